@@ -11,7 +11,6 @@ import os
 import re
 import sys
 import time
-from decimal import Decimal
 from pathlib import Path
 
 from sql_queries import ANALYTICS, CATALOGUE, CLOSURE, PEOPLE, REACHABLE, SHOP
@@ -21,7 +20,6 @@ SYSTEM, FOLDER, SUITES = os.environ["SYSTEM"], Path(sys.argv[1]), sys.argv[2:]
 WARM_UP = int(os.environ.get("WARM_UP_MS", "500")) / 1e3
 BATCH = int(os.environ.get("BATCH_MS", "200")) / 1e3
 RUNS = 5
-READ = {"bigint": int, "double precision": float, "decimal(12,2)": Decimal}
 PERSON = {"name": "text", "last_name": "text", "sex": "text", "age": "integer", "salary": "integer"}
 
 database = SYSTEMS[SYSTEM]()
@@ -184,16 +182,21 @@ def mbrainz():
 
 
 def analytics():
-    """A table an entity, as everybody has them in SQL; no index but the keys."""
+    """A table an entity, as everybody has them in SQL; no index. With one thread, then with all."""
+    if not database.MATCHES:
+        print("# left out: it has no decimals, instants and regular expressions", flush=True)
+        return
     for table, columns in SHOP.items():
         database.run(f"drop table if exists {table}")
         database.run(f"create table {table}({','.join(f'{name} {kind}' for name, kind in columns.items())})")
-        rows = [text.split(",") for text in (FOLDER / f"{table.rstrip('s')}.csv").read_text().split("\n") if text]
-        database.insert(table, [[READ.get(kind, str)(cell) for cell, kind in zip(row, columns.values())]
-                                for row in rows])
+        database.load_csv(table, FOLDER / f"{table.rstrip('s')}.csv")
     database.analyze()
-    for row, sql in ANALYTICS.items():
-        measure("analytics", row, CASES["analytics"][row][0], database.query(sql))
+    for suffix, threads in (("", 1), ("-all-cores", len(os.sched_getaffinity(0)))):
+        database.use_threads(threads)
+        for row, sql in ANALYTICS.items():
+            query = database.query(sql.format(matches=database.MATCHES))
+            measure("analytics", row + suffix, CASES["analytics"][row][0], query)
+    database.use_threads(1)
 
 
 def reads():

@@ -15,6 +15,8 @@ class Database:
     JOIN_AS_WRITTEN = "join"
     # Of the people that are written one by one every so many-th is; times are scaled.
     SHARE = 1
+    # The function that tells whether a regular expression is found in a text.
+    MATCHES = ""
 
     def table(self, name, kind, many, by_value):
         """A new table of facts, entity and value, with the indexes that an attribute of this kind has."""
@@ -72,9 +74,7 @@ class Sqlite(Database):
 
     def __init__(self):
         import sqlite3
-        from decimal import Decimal
 
-        sqlite3.register_adapter(Decimal, float)
         self.connection = sqlite3.connect(":memory:", isolation_level=None, cached_statements=1000)
         self.run = self.connection.execute
 
@@ -98,6 +98,7 @@ class Duckdb(Database):
 
     # A transaction of one row takes it a thousand times as long as one of many does a row.
     SHARE = 20
+    MATCHES = "regexp_matches"
 
     def __init__(self):
         import duckdb
@@ -106,8 +107,14 @@ class Duckdb(Database):
         self.arrow = pyarrow
         self.connection = duckdb.connect()
         self.run = self.connection.execute
-        self.run("set threads=1")
+        self.use_threads(1)
         self.statements = 0
+
+    def use_threads(self, threads):
+        self.run(f"set threads={threads}")
+
+    def load_csv(self, table, path):
+        self.run(f"insert into {table} select * from read_csv(?, header=false, all_varchar=true)", [str(path)])
 
     def columns(self, rows):
         return self.arrow.table([self.arrow.array(column) for column in zip(*rows)],
@@ -144,6 +151,8 @@ class Duckdb(Database):
 class Postgres(Database):
     """A server of its own on a socket in $SCRATCH, without syncing; statements prepared, rows in binary."""
 
+    MATCHES = "regexp_like"
+
     def __init__(self):
         import psycopg
 
@@ -164,7 +173,15 @@ class Postgres(Database):
         )
         self.cursor = self.connection.cursor(binary=True)
         self.run = self.cursor.execute
-        self.run("set max_parallel_workers_per_gather=0")
+        self.use_threads(1)
+
+    def use_threads(self, threads):
+        self.run(f"set max_parallel_workers_per_gather={threads - 1}")
+        self.run("discard plans")
+
+    def load_csv(self, table, path):
+        with self.connection.cursor().copy(f"copy {table} from stdin (format csv)") as copy:
+            copy.write(path.read_bytes())
 
     def insert(self, table, rows):
         with self.connection.cursor().copy(f"copy {table} from stdin") as copy:

@@ -1,4 +1,4 @@
-//! A shop: customers, products, orders and their lines, with money as decimals and as doubles.
+//! A shop: places, customers, products, orders, their lines and visits of its pages, with money as decimals and as doubles.
 
 use std::fmt::Write as _;
 
@@ -8,12 +8,12 @@ use crate::random::Random;
 const BATCH: usize = 5_000;
 /// The seed.
 const SEED: u64 = 20_261_220;
-/// Datoms of an order with its lines, its share of customers and products included.
-const DATOMS_PER_ORDER: u64 = 33;
-/// 2024-01-01, milliseconds, and how many days follow.
+/// Datoms of an order with its lines and events, its share of customers and products included.
+const DATOMS_PER_ORDER: u64 = 40;
+/// 2024-01-01, milliseconds, and how many seconds follow.
 const FIRST_DAY: i64 = 1_704_067_200_000;
-const DAYS: u64 = 730;
-const DAY: i64 = 86_400_000;
+const SECONDS: u64 = 730 * 86_400;
+const PLACES: u64 = 200;
 
 const COUNTRIES: [&str; 12] = ["de", "fr", "it", "es", "pl", "nl", "pt", "se", "at", "dk", "ie", "fi"];
 const CATEGORIES: [&str; 16] = [
@@ -21,13 +21,16 @@ const CATEGORIES: [&str; 16] = [
     "clocks", "bikes", "games", "seeds",
 ];
 const STATES: [&str; 4] = ["paid", "sent", "returned", "open"];
+const KINDS: [&str; 4] = ["view", "search", "basket", "review"];
 const WORDS: [&str; 8] = ["small", "red", "blue", "old", "fine", "round", "light", "quick"];
 
 /// Attributes of the shop.
 pub const SCHEMA: &str = "[
+ {:db/ident :place/number :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}
+ {:db/ident :place/country :db/valueType :db.type/keyword :db/cardinality :db.cardinality/one}
  {:db/ident :customer/number :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}
  {:db/ident :customer/name :db/valueType :db.type/string :db/cardinality :db.cardinality/one}
- {:db/ident :customer/country :db/valueType :db.type/keyword :db/cardinality :db.cardinality/one}
+ {:db/ident :customer/place :db/valueType :db.type/ref :db/cardinality :db.cardinality/one}
  {:db/ident :product/number :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}
  {:db/ident :product/name :db/valueType :db.type/string :db/cardinality :db.cardinality/one}
  {:db/ident :product/category :db/valueType :db.type/keyword :db/cardinality :db.cardinality/one}
@@ -40,11 +43,16 @@ pub const SCHEMA: &str = "[
  {:db/ident :line/quantity :db/valueType :db.type/long :db/cardinality :db.cardinality/one}
  {:db/ident :line/price :db/valueType :db.type/double :db/cardinality :db.cardinality/one}
  {:db/ident :line/discount :db/valueType :db.type/double :db/cardinality :db.cardinality/one}
- {:db/ident :line/amount :db/valueType :db.type/bigdec :db/cardinality :db.cardinality/one}]";
+ {:db/ident :line/amount :db/valueType :db.type/bigdec :db/cardinality :db.cardinality/one}
+ {:db/ident :line/cost :db/valueType :db.type/bigdec :db/cardinality :db.cardinality/one}
+ {:db/ident :event/customer :db/valueType :db.type/ref :db/cardinality :db.cardinality/one}
+ {:db/ident :event/time :db/valueType :db.type/instant :db/cardinality :db.cardinality/one}
+ {:db/ident :event/kind :db/valueType :db.type/keyword :db/cardinality :db.cardinality/one}
+ {:db/ident :event/path :db/valueType :db.type/string :db/cardinality :db.cardinality/one}]";
 
 /// One entity and its table.
 pub struct Row {
-    /// `customer`, `product`, `order` or `line`
+    /// the namespace of its attributes
     pub table: &'static str,
     /// columns and their values; references are numbers of the table that they name
     pub cells: Vec<(&'static str, Cell)>,
@@ -58,8 +66,8 @@ pub enum Cell {
     Text(String),
     /// a name of a few
     Word(&'static str),
-    /// days since the first
-    Day(u64),
+    /// seconds since the first day began
+    Time(u64),
     /// cents, as a double
     Double(u64),
     /// cents, as a decimal
@@ -84,32 +92,37 @@ pub fn transactions(datoms: u64) -> impl Iterator<Item = String> {
     })
 }
 
-/// The rows of a shop of about `datoms`, lines after their orders and these after all else.
+/// The rows of a shop of about `datoms`, each after those that it names.
 pub fn rows(datoms: u64) -> impl Iterator<Item = Row> {
     let mut random = Random(SEED);
     let orders = (datoms / DATOMS_PER_ORDER).max(100);
     let (customers, products) = (orders / 10 + 1, orders / 50 + 10);
+    let places = (0..PLACES).map(|number| (Kind::Place, number));
     let people = (0..customers).map(|number| (Kind::Customer, number));
     let things = (0..products).map(|number| (Kind::Product, number));
     let sold = (0..orders).map(|number| (Kind::Order, number));
-    people.chain(things).chain(sold).flat_map(move |(kind, number)| match kind {
+    let events = (0..2 * orders).map(|number| (Kind::Event, number));
+    places.chain(people).chain(things).chain(sold).chain(events).flat_map(move |(kind, number)| match kind {
+        Kind::Place => vec![place(&mut random, number)],
         Kind::Customer => vec![customer(&mut random, number)],
         Kind::Product => vec![product(&mut random, number)],
-        Kind::Order => order(&mut random, number, orders, customers, products),
+        Kind::Order => order(&mut random, number, customers, products),
+Kind::Event => vec![event(&mut random, number * SECONDS / (2 * orders), customers, products)],
     })
 }
 
-enum Kind {
-    Customer,
-    Product,
-    Order,
+enum Kind { Place, Customer, Product, Order, Event }
+
+fn place(random: &mut Random, number: u64) -> Row {
+    let country = COUNTRIES[random.skewed(12) as usize];
+    Row { table: "place", cells: vec![("number", Cell::Long(number)), ("country", Cell::Word(country))] }
 }
 
 fn customer(random: &mut Random, number: u64) -> Row {
     let cells = vec![
         ("number", Cell::Long(number)),
         ("name", Cell::Text(format!("{} {number}", random.pick(&WORDS)))),
-        ("country", Cell::Word(COUNTRIES[random.skewed(12) as usize])),
+        ("place", Cell::Ref("place", random.skewed(PLACES))),
     ];
     Row { table: "customer", cells }
 }
@@ -124,11 +137,24 @@ fn product(random: &mut Random, number: u64) -> Row {
     Row { table: "product", cells }
 }
 
-fn order(random: &mut Random, number: u64, orders: u64, customers: u64, products: u64) -> Vec<Row> {
+/// Events come in the order of time.
+fn event(random: &mut Random, time: u64, customers: u64, products: u64) -> Row {
+    let path = format!("/{}/{}-{}", random.pick(&CATEGORIES), random.pick(&WORDS), random.below(products));
+    let cells = vec![
+        ("customer", Cell::Ref("customer", random.skewed(customers))),
+        ("time", Cell::Time(time)),
+        ("kind", Cell::Word(KINDS[random.skewed(4) as usize])),
+        ("path", Cell::Text(path)),
+    ];
+    Row { table: "event", cells }
+}
+
+/// Orders do not, as after an import from another system: their index by date has the entities in no order.
+fn order(random: &mut Random, number: u64, customers: u64, products: u64) -> Vec<Row> {
     let cells = vec![
         ("number", Cell::Long(number)),
         ("customer", Cell::Ref("customer", random.skewed(customers))),
-        ("date", Cell::Day(number * DAYS / orders)),
+        ("date", Cell::Time(random.below(SECONDS))),
         ("state", Cell::Word(STATES[random.skewed(4) as usize])),
     ];
     let mut rows = vec![Row { table: "order", cells }];
@@ -143,6 +169,7 @@ fn order(random: &mut Random, number: u64, orders: u64, customers: u64, products
                 ("price", Cell::Double(price)),
                 ("discount", Cell::Double(5 * random.below(4))),
                 ("amount", Cell::Decimal(quantity * price)),
+("cost", Cell::Decimal(price * (50 + random.below(40)) / 100)),
             ],
         });
     }
@@ -162,7 +189,7 @@ impl Row {
                 Cell::Long(number) => write!(text, "{number} "),
                 Cell::Text(words) => write!(text, "{words:?} "),
                 Cell::Word(word) => write!(text, ":{word} "),
-                Cell::Day(day) => write!(text, "#inst \"{}\" ", instant(*day)),
+                Cell::Time(seconds) => write!(text, "#inst \"{}\" ", instant(*seconds)),
                 Cell::Double(cents) => write!(text, "{}.{:02} ", cents / 100, cents % 100),
                 Cell::Decimal(cents) => write!(text, "{}.{:02}M ", cents / 100, cents % 100),
                 Cell::Ref("order", number) => write!(text, "\"order {number}\" "),
@@ -178,15 +205,15 @@ impl Row {
             Cell::Long(number) | Cell::Ref(_, number) => number.to_string(),
             Cell::Text(words) => words.clone(),
             Cell::Word(word) => (*word).to_string(),
-            Cell::Day(day) => instant(*day),
+            Cell::Time(seconds) => instant(*seconds),
             Cell::Double(cents) | Cell::Decimal(cents) => format!("{}.{:02}", cents / 100, cents % 100),
         };
         self.cells.iter().map(cell).collect::<Vec<_>>().join(",")
     }
 }
 
-fn instant(day: u64) -> String {
+fn instant(seconds: u64) -> String {
     let mut text = String::new();
-    let _ = annals_edn::instant::write(&mut text, FIRST_DAY + day as i64 * DAY);
+    let _ = annals_edn::instant::write(&mut text, FIRST_DAY + seconds as i64 * 1000);
     text
 }
