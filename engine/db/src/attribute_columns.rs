@@ -12,7 +12,7 @@ pub(crate) mod entity_directory;
 pub(crate) mod row_order;
 pub(crate) mod window;
 
-pub(crate) use columns::{AttributeColumns, AttributeValues, VisibleRows};
+pub(crate) use columns::{AttributeColumns, AttributeValues, VisibleRows, within};
 pub(crate) use ended_facts::EndedFacts;
 pub(crate) use row_order::{RowOrder, RowPlace};
 pub(crate) use window::{FactEvent, FactHistory, LayerWindow, Window};

@@ -155,6 +155,13 @@ impl Db {
         Scan::new(self, range, columns)
     }
 
+    /// Ranges of about `rows` rows or more that, one after the other, are `range`. Only a range within one attribute of
+    /// AEVT or AVET is cut. Reads no leaf.
+    #[must_use]
+    pub fn split(&self, range: &Range, rows: usize) -> Vec<Range> {
+        self.sources.split(range, rows)
+    }
+
     /// The same value with further attributes in its schema, as if they had always been there.
     pub(crate) fn with_attributes(&self, made: &boxcar::Vec<Attribute>) -> Db {
         let schema = self.schema().with(made.iter().map(|(_, attribute)| attribute));

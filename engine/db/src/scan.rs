@@ -12,6 +12,7 @@ mod fold;
 mod level_endings;
 pub(crate) mod merge;
 pub(crate) mod run_cursor;
+mod split;
 pub(crate) mod transaction_table;
 pub(crate) mod tree;
 pub(crate) mod trees;
@@ -27,8 +28,9 @@ use crate::Result;
 use crate::attribute_columns::{EndedFacts, LayerWindow, RowOrder, Window};
 use crate::datoms::id::AttrId;
 use crate::datoms::order::Index;
-use crate::datoms::range::{Batch, Columns, Key, Range};
+use crate::datoms::range::{Columns, Key, PackedBatch, Range};
 use crate::novelty::fold_cache::FoldEntry;
+use crate::segment::zone::Zone;
 use crate::sources::Sources;
 use by_value::ByValue;
 use cursor::Cursor;
@@ -47,6 +49,8 @@ pub(crate) const SOURCE_ROWS: usize = 8;
 pub(crate) struct ViewScan<'a> {
     sources: &'a Sources,
     columns: Columns,
+    /// the values that matter to the reader; others may be left out
+    pub(crate) wanted: Option<Zone>,
     /// what is still to be opened, the next one last
     parts: SmallVec<[RangePart; 1]>,
     open: OpenScan,
@@ -71,7 +75,7 @@ enum OpenScan {
 
 impl OpenScan {
     /// Appends rows until the batch is full or there are no more.
-    fn fill(&mut self, columns: Columns, batch: &mut Batch) -> Result<()> {
+    fn fill(&mut self, columns: Columns, batch: &mut PackedBatch) -> Result<()> {
         match self {
             OpenScan::Nothing => {}
             OpenScan::Merge(merge) => merge.fill(batch)?,
@@ -90,12 +94,12 @@ impl<'a> ViewScan<'a> {
             _ => smallvec![RangePart::Merge(range.clone())],
         };
         parts.reverse();
-        ViewScan { sources, columns, parts, open: OpenScan::Nothing, fold: None }
+        ViewScan { sources, columns, wanted: None, parts, open: OpenScan::Nothing, fold: None }
     }
 
     /// Refills `batch` (cleared first) with at most [`crate::range::BATCH_ROWS`] rows; false at the end.
-    pub(crate) fn next(&mut self, batch: &mut Batch) -> Result<bool> {
-        batch.clear();
+    pub(crate) fn next(&mut self, batch: &mut PackedBatch) -> Result<bool> {
+        batch.drop_all();
         loop {
             let before = batch.rows;
             self.open.fill(self.columns, batch)?;
@@ -107,7 +111,7 @@ impl<'a> ViewScan<'a> {
             }
             let Some(part) = self.parts.pop() else { return Ok(batch.rows > 0) };
             (self.open, self.fold) = match part {
-                RangePart::Merge(range) => open(self.sources, &range, self.columns)?,
+                RangePart::Merge(range) => open(self.sources, &range, self.columns, self.wanted)?,
                 RangePart::ByValue(a, range) => (OpenScan::ByValue(by_value(self.sources, a, &range)?), None),
             };
         }
@@ -115,7 +119,12 @@ impl<'a> ViewScan<'a> {
 }
 
 /// The best source of `range`; where it is every one that has rows in it, the fold that they could have.
-fn open(sources: &Sources, range: &Range, columns: Columns) -> Result<(OpenScan, Option<Arc<FoldEntry>>)> {
+fn open(
+    sources: &Sources,
+    range: &Range,
+    columns: Columns,
+    wanted: Option<Zone>,
+) -> Result<(OpenScan, Option<Arc<FoldEntry>>)> {
     let window = sources.window();
     let woven = woven(range, &window);
     let mut fold = None;
@@ -132,7 +141,7 @@ fn open(sources: &Sources, range: &Range, columns: Columns) -> Result<(OpenScan,
             }
         }
     }
-    Ok((every_source(sources, range, woven, &window, columns)?, fold))
+    Ok((every_source(sources, range, woven, &window, columns, wanted)?, fold))
 }
 
 /// Every source that has rows in `range`, read as one; `woven` is what [`woven`] says of the range.
@@ -142,6 +151,7 @@ fn every_source(
     woven: Option<(AttrId, RowOrder)>,
     window: &Window,
     columns: Columns,
+    wanted: Option<Zone>,
 ) -> Result<OpenScan> {
     let mut cursors = Vec::new();
     for held in &sources.layers {
@@ -159,7 +169,7 @@ fn every_source(
         cursors.extend(runs);
     }
     for (tree, role) in sources.trees(range.index, window) {
-        cursors.extend(TreeCursor::open(tree, role, window, range).map(Cursor::Tree));
+        cursors.extend(TreeCursor::open(tree, role, window, range, wanted).map(Cursor::Tree));
     }
     for column in TableColumn::ALL {
         cursors.extend(TableCursor::open(sources, column, window, range)?.map(Cursor::Table));
@@ -198,11 +208,12 @@ fn by_value(sources: &Sources, a: AttrId, range: &Range) -> Result<ByValue> {
     let mut scan = ViewScan {
         sources,
         columns: Columns::ALL,
+        wanted: None,
         parts: smallvec![RangePart::Merge(Range::attr(a))],
         open: OpenScan::Nothing,
         fold: None,
     };
-    let (mut batch, mut rows) = (Batch::new(ty), ByValue::default());
+    let (mut batch, mut rows) = (PackedBatch::of_type(ty), ByValue::default());
     while scan.next(&mut batch)? {
         rows.take(a, range, &batch);
     }

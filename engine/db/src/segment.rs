@@ -30,6 +30,7 @@ pub(crate) mod symbols;
 pub(crate) mod testing;
 pub(crate) mod texts;
 pub mod tree;
+pub(crate) mod zone;
 
 use std::sync::Arc;
 

@@ -150,11 +150,28 @@ pub fn write(out: &mut impl fmt::Write, millis: i64) -> fmt::Result {
     let in_day = millis.rem_euclid(DAY_MS);
     let (seconds, milli) = (in_day / 1000, in_day % 1000);
     let (hour, minute, second) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
-    match year {
-        0..=9999 => write!(out, "{year:04}")?,
-        _ => write!(out, "{year:+05}")?,
+    // Digit by digit: queries do this for millions of rows, and `write!` takes ten times as long.
+    let mut text = *b"0000-00-00T00:00:00.000-00:00";
+    let pairs = [
+        (0, year / 100),
+        (2, year),
+        (5, month),
+        (8, day),
+        (11, hour),
+        (14, minute),
+        (17, second),
+        (20, milli / 10),
+        (21, milli),
+    ];
+    for (at, number) in pairs {
+        let number = (number as u32 % 100) as u8;
+        (text[at], text[at + 1]) = (b'0' + number / 10, b'0' + number % 10);
     }
-    write!(out, "-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{milli:03}-00:00")
+    let text = std::str::from_utf8(&text).map_err(|_| fmt::Error)?;
+    match year {
+        0..=9999 => out.write_str(text),
+        _ => write!(out, "{year:+05}{}", &text[4..]),
+    }
 }
 
 fn is_leap(year: i64) -> bool {
@@ -180,17 +197,19 @@ fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
 }
 
 /// Year, month and day, both from 1, of the day that is so many after the first of 1970.
+#[inline]
 #[must_use]
 pub fn civil_from_days(days: i64) -> (i64, i64, i64) {
     let days = days + 719_468;
     let era = days.div_euclid(146_097);
-    let day_of_era = days.rem_euclid(146_097);
+    // Small unsigned numbers are divided quicker.
+    let day_of_era = days.rem_euclid(146_097) as u32;
     let year_of_era = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
     let march_month = (5 * day_of_year + 2) / 153;
     let day = day_of_year - (153 * march_month + 2) / 5 + 1;
     let month = if march_month < 10 { march_month + 3 } else { march_month - 9 };
-    (era * 400 + year_of_era + i64::from(month <= 2), month, day)
+    (era * 400 + i64::from(year_of_era) + i64::from(month <= 2), month.into(), day.into())
 }
 
 #[cfg(test)]

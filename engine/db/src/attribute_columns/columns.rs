@@ -13,6 +13,7 @@ use super::window::LayerWindow;
 use crate::datoms::column::{Column, head};
 use crate::datoms::gallop::{gallop, seek};
 use crate::datoms::order::Index;
+use crate::datoms::packed_column::PackedColumn::{self, Plain};
 use crate::datoms::value::ValueRef;
 
 /// Lines of a run or a leaf of AEVT or AVET, in its order: those of a run are of one attribute.
@@ -42,11 +43,13 @@ pub(crate) struct AttributeValues {
     /// which lines they are
     pub(crate) at: Range<usize>,
     /// their values, from 0
-    pub(crate) values: Column,
+    pub(crate) values: PackedColumn,
     /// from this t on the run ends facts that older sources have; `u32::MAX` for never
     pub(crate) closes_from: u32,
     /// of entities in AEVT, of references in AVET
     directory: Option<EntityDirectory>,
+    /// in AEVT: no entity has two lines
+    single: bool,
     /// of texts in AVET the first bytes: a search reads only those that begin alike
     heads: Box<[u64]>,
 }
@@ -143,7 +146,10 @@ impl AttributeColumns {
     }
 
     /// Parts of `lines`, one an attribute.
-    pub(crate) fn parts(&self, lines: Range<usize>) -> impl Iterator<Item = (u32, &Column, Range<usize>)> {
+    pub(crate) fn parts(
+        &self,
+        lines: Range<usize>,
+    ) -> impl Iterator<Item = (u32, &PackedColumn, Range<usize>)> {
         let first = self.attributes.partition_point(|part| part.at.end <= lines.start);
         let parts = self.attributes[first..].iter().take_while(move |part| part.at.start < lines.end);
         parts.filter(|part| !part.at.is_empty()).map(move |part| {
@@ -168,8 +174,16 @@ impl AttributeColumns {
 
 impl AttributeValues {
     /// The lines `at` of an attribute that ends nothing elsewhere.
-    pub(crate) fn new(a: u32, at: Range<usize>, values: Column) -> AttributeValues {
-        AttributeValues { a, at, values, closes_from: u32::MAX, directory: None, heads: Box::default() }
+    pub(crate) fn new(a: u32, at: Range<usize>, values: PackedColumn) -> AttributeValues {
+        AttributeValues {
+            a,
+            at,
+            values,
+            closes_from: u32::MAX,
+            directory: None,
+            single: false,
+            heads: Box::default(),
+        }
     }
 
     /// Which attribute.
@@ -178,12 +192,13 @@ impl AttributeValues {
     }
 
     pub(crate) fn make_shortcuts(&mut self, e: &[u64], index: Index) {
+        self.single = index == Index::Aevt && e[self.at.clone()].is_sorted_by(|x, y| x < y);
         self.directory = match (&self.values, index) {
             (_, Index::Aevt) => EntityDirectory::new(&e[self.at.clone()]),
-            (Column::Ref(values), Index::Avet) => EntityDirectory::new(values),
+            (Plain(Column::Ref(values)), Index::Avet) => EntityDirectory::new(values),
             _ => None,
         };
-        if let (Column::String(texts), Index::Avet) = (&self.values, index) {
+        if let (Plain(Column::String(texts)), Index::Avet) = (&self.values, index) {
             self.heads = (0..texts.len()).map(|line| texts.head(line)).collect();
         }
     }
@@ -191,7 +206,8 @@ impl AttributeValues {
     /// The first line (from the attribute's first) from `from` on whose value does not come before `v`; with `past`,
     /// that comes after it. The attribute's lines must be in the order of values. O(log n).
     pub(crate) fn border(&self, from: usize, v: &ValueRef<'_>, past: bool) -> usize {
-        let (Column::String(texts), ValueRef::String(text), false) = (&self.values, v, self.heads.is_empty())
+        let (Plain(Column::String(texts)), ValueRef::String(text), false) =
+            (&self.values, v, self.heads.is_empty())
         else {
             return self.values.border(from, v, past);
         };
@@ -207,11 +223,35 @@ impl AttributeValues {
 
     /// The lines (from the attribute's first) of a word of `words`, which are its entities or references and ascend.
     pub(crate) fn rows_of_word(&self, words: &[u64], word: u64) -> Range<usize> {
-        let first = match &self.directory {
-            Some(directory) => directory.line(word).unwrap_or(words.len()),
-            None => words.partition_point(|other| *other < word),
-        };
+        if let Some(directory) = &self.directory {
+            let Range { start, end } = directory.lines(word);
+            return start as usize..end as usize;
+        }
+        let first = words.partition_point(|other| *other < word);
         first..seek(first..words.len(), |line| words[line] == word)
+    }
+
+    /// The lines (from the attribute's first) of `keys`, if they are neighbours, one for each. That is how the attributes
+    /// of one kind of entity lie beside one another.
+    pub(crate) fn aligned_with(&self, e: &[u64], keys: &[u64]) -> Option<Range<usize>> {
+        let e = &e[self.at.clone()];
+        let first = self.rows_of_word(e, *keys.first().filter(|_| self.single)?).start;
+        e[first..].starts_with(keys).then_some(first..first + keys.len())
+    }
+
+    /// See [`EntityDirectory::find`]; `None` without a directory.
+    pub(crate) fn find_directly(
+        &self,
+        words: &[u64],
+        first: u32,
+        numbers: &mut Vec<u32>,
+    ) -> Option<Vec<u32>> {
+        let directory = self.directory.as_ref()?;
+        Some(if self.single {
+            directory.find::<1>(words, first, numbers)
+        } else {
+            directory.find::<8>(words, first, numbers)
+        })
     }
 
     /// Calls `hit` with the number of each key and each of its lines (from the attribute's first). `keys` ascend; the
@@ -221,11 +261,12 @@ impl AttributeValues {
     }
 
     fn find_words(&self, lines: &[u64], keys: &[u64], hit: &mut impl FnMut(u32, u32)) {
-        if self.directory.is_none() {
-            return find(lines, keys.iter(), |line, key| line.cmp(key), hit);
-        }
-        for (number, key) in keys.iter().enumerate() {
-            self.rows_of_word(lines, *key).for_each(|line| hit(number as u32, line as u32));
+        let Some(directory) = &self.directory else {
+            return find(lines, keys, hit);
+        };
+        let within = within(lines, keys);
+        for (number, key) in (within.start as u32..).zip(&keys[within]) {
+            directory.lines(*key).for_each(|line| hit(number, line));
         }
     }
 
@@ -233,9 +274,10 @@ impl AttributeValues {
     /// the order of values. Keys are numbered from the first of `some`.
     pub(crate) fn find_values(&self, keys: &Column, some: Range<usize>, mut hit: impl FnMut(u32, u32)) {
         match (&self.values, keys) {
-            (Column::Ref(values), Column::Ref(keys)) => self.find_words(values, &keys[some], &mut hit),
-            (Column::Long(values), Column::Long(keys)) | (Column::Instant(values), Column::Instant(keys)) => {
-                find(values, keys[some].iter(), |x, y| x.cmp(y), &mut hit);
+            (Plain(Column::Ref(values)), Column::Ref(keys)) => self.find_words(values, &keys[some], &mut hit),
+            (Plain(Column::Long(values)), Column::Long(keys))
+            | (Plain(Column::Instant(values)), Column::Instant(keys)) => {
+                find(values, &keys[some], &mut hit);
             }
             (_, keys) => {
                 let (mut at, first) = (0, some.start);
@@ -251,23 +293,24 @@ impl AttributeValues {
     }
 }
 
-/// Passes forward through `lines` for each key in turn.
-fn find<'k, X, K: 'k>(
-    lines: &[X],
-    keys: impl Iterator<Item = &'k K>,
-    order: impl Fn(&X, &K) -> Ordering,
-    hit: &mut impl FnMut(u32, u32),
-) {
-    let mut at = 0;
-    for (number, key) in keys.enumerate() {
-        at = gallop(at..lines.len(), |line| order(&lines[line], key) == Ordering::Less);
-        if at == lines.len() {
-            return;
-        }
-        let mut line = at;
-        while line < lines.len() && order(&lines[line], key) == Ordering::Equal {
-            hit(number as u32, line as u32);
-            line += 1;
+/// Those of `keys` that lie between the first and the last of `lines`. Both ascend.
+pub(crate) fn within(lines: &[u64], keys: &[u64]) -> Range<usize> {
+    let (Some(first), Some(last)) = (lines.first(), lines.last()) else { return 0..0 };
+    keys.partition_point(|key| key < first)..keys.partition_point(|key| key <= last)
+}
+
+/// Passes forward through `lines` and `keys`, which ascend, in each as far as the other is ahead.
+fn find<X: Ord>(lines: &[X], keys: &[X], hit: &mut impl FnMut(u32, u32)) {
+    let (mut at, mut key) = (0, 0);
+    while at < lines.len() && key < keys.len() {
+        match lines[at].cmp(&keys[key]) {
+            Ordering::Less => at = gallop(at + 1..lines.len(), |line| lines[line] < keys[key]),
+            Ordering::Greater => key = gallop(key + 1..keys.len(), |key| keys[key] < lines[at]),
+            Ordering::Equal => {
+                let same = (at..lines.len()).take_while(|line| lines[*line] == keys[key]);
+                same.for_each(|line| hit(key as u32, line as u32));
+                key += 1;
+            }
         }
     }
 }

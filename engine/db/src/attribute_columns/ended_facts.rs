@@ -7,23 +7,23 @@
 use std::cmp::Ordering;
 
 use super::row_order::{RowOrder, RowPlace};
-use crate::datoms::column::Column;
 use crate::datoms::gallop::gallop;
-use crate::datoms::range::{Batch, Probe};
+use crate::datoms::packed_column::PackedColumn;
+use crate::datoms::range::{PackedBatch, PackedProbe};
 use crate::datoms::value::ValueType;
 
 /// Ended facts of one attribute from several runs, in index order.
 #[derive(Debug)]
 pub(crate) struct EndedFacts {
     e: Vec<u64>,
-    v: Column,
+    v: PackedColumn,
     t: Vec<u64>,
 }
 
 impl EndedFacts {
     /// None yet, of values of `ty`.
     pub(crate) fn new(ty: Option<ValueType>) -> EndedFacts {
-        EndedFacts { e: Vec::new(), v: Column::of(ty), t: Vec::new() }
+        EndedFacts { e: Vec::new(), v: PackedColumn::of(ty), t: Vec::new() }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -41,7 +41,7 @@ impl EndedFacts {
 
     /// Those from number `first` on; their values are of `ty`.
     pub(crate) fn from(&self, first: usize, ty: Option<ValueType>) -> EndedFacts {
-        let mut v = Column::of(ty);
+        let mut v = PackedColumn::of(ty);
         v.extend_range(&self.v, first..self.e.len());
         EndedFacts { e: self.e[first..].to_vec(), v, t: self.t[first..].to_vec() }
     }
@@ -52,8 +52,18 @@ impl EndedFacts {
         self.t.push(t);
     }
 
+    /// As [`EndedFacts::push`], for who has the value in a column: `append` puts it among the others.
+    pub(crate) fn push_with(&mut self, e: u64, append: impl FnOnce(&mut PackedColumn), t: u64) {
+        self.e.push(e);
+        append(&mut self.v);
+        self.t.push(t);
+    }
+
     /// Brings those of several runs into one order.
     pub(crate) fn sort(&mut self, order: RowOrder) {
+        if (1..self.e.len()).all(|row| self.cmp(order, row - 1, row).is_le()) {
+            return;
+        }
         let mut rows: Vec<u32> = (0..self.e.len() as u32).collect();
         rows.sort_by(|x, y| self.cmp(order, *x as usize, *y as usize));
         let pick = |column: &[u64]| rows.iter().map(|&row| column[row as usize]).collect();
@@ -70,11 +80,11 @@ impl EndedFacts {
 
     /// Takes the rows out of a source's next batch that are ended; `from` is the first ended fact that may end one, and
     /// is moved on.
-    pub(crate) fn take_out(&self, order: RowOrder, from: &mut usize, batch: &mut Batch) {
+    pub(crate) fn take_out(&self, order: RowOrder, from: &mut usize, batch: &mut PackedBatch) {
         let (mut ended, mut row) = (Vec::new(), 0);
         while *from < self.e.len() && row < batch.rows {
             let cmp = |row: usize| order.cmp(RowPlace { e: &batch.e, v: &batch.v, row }, self.place(*from));
-            row = gallop(row..batch.rows, |row| cmp(row).is_lt());
+            row = order.before(RowPlace { e: &batch.e, v: &batch.v, row }, batch.rows, self.place(*from));
             if row == batch.rows {
                 break;
             }
@@ -88,12 +98,13 @@ impl EndedFacts {
         }
     }
 
-    /// Takes out of what a source found what is ended; `keys` are the numbers of the keys of these ended facts,
-    /// ascending.
-    pub(crate) fn take_from(&self, keys: &[u32], probe: &mut Probe) {
+    /// Takes out of what a source found what is ended; `keys` are the numbers of the keys of these ended facts.
+    pub(crate) fn take_from(&self, keys: &[u32], probe: &mut PackedProbe) {
         let (by_entity, mut row, mut ended) = (probe.e.is_empty(), 0, Vec::new());
         for (at, &key) in keys.iter().enumerate() {
-            row = gallop(row..probe.input.len(), |row| probe.input[row] < key);
+            // They ascend, but for a key that is given twice and lies in two leaves.
+            let from = if at > 0 && key < keys[at - 1] { 0 } else { row };
+            row = gallop(from..probe.input.len(), |row| probe.input[row] < key);
             for same in (row..probe.input.len()).take_while(|&row| probe.input[row] == key) {
                 let is_it = match by_entity {
                     true => probe.v.cmp_rows(same, &self.v, at).is_eq(),

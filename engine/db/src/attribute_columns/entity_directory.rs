@@ -1,8 +1,10 @@
 //! Where each entity's or reference's lines begin, by number: entity ids lie close together, so a look-up is one access
-//! to an array instead of a search in one. About four to sixteen bytes a line.
+//! to an array instead of a search in one. About 4 to 32 bytes a line.
+
+use std::ops::Range;
 
 /// Numbers between the first word and the last, at most, for each line.
-const SPREAD: u64 = 4;
+const SPREAD: u64 = 8;
 /// Fewer lines are searched as fast.
 const MIN_LINES: usize = 64;
 
@@ -11,7 +13,7 @@ const MIN_LINES: usize = 64;
 pub(crate) struct EntityDirectory {
     /// the least word
     first: u64,
-    /// by distance from it: the first line of the word, plus one; 0 for none
+    /// by distance from it: how many lines come before the word; one more for the end
     lines: Box<[u32]>,
 }
 
@@ -23,18 +25,56 @@ impl EntityDirectory {
         if words.len() < MIN_LINES || span / SPREAD > words.len() as u64 {
             return None;
         }
-        let mut lines = vec![0; span as usize + 1];
-        for (line, word) in words.iter().enumerate().rev() {
-            lines[(word - first) as usize] = line as u32 + 1;
+        let mut lines = vec![0; span as usize + 2];
+        words.iter().zip(1..).for_each(|(word, end)| lines[(word - first) as usize + 1] = end);
+        let mut before = 0;
+        for line in &mut lines {
+            before = before.max(*line);
+            *line = before;
         }
         Some(EntityDirectory { first, lines: lines.into() })
     }
 
-    /// The first line of `word`. O(1).
+    /// The lines of `word`. O(1).
     #[inline]
-    pub(crate) fn line(&self, word: u64) -> Option<usize> {
-        let line = *self.lines.get(usize::try_from(word.checked_sub(self.first)?).ok()?)?;
-        line.checked_sub(1).map(|line| line as usize)
+    pub(crate) fn lines(&self, word: u64) -> Range<u32> {
+        match self.lines.get(word.wrapping_sub(self.first) as usize..) {
+            Some(&[start, end, ..]) => start..end,
+            _ => 0..0,
+        }
+    }
+
+    /// Every line of each of `words`; beside each the number of its word, counted from `first`, goes into `numbers`.
+    ///
+    /// A word gets `AHEAD` lines whether it has them or not, and the next one writes over those it has not: a branch on
+    /// how many they are would be mispredicted for most words.
+    pub(crate) fn find<const AHEAD: usize>(
+        &self,
+        words: &[u64],
+        first: u32,
+        numbers: &mut Vec<u32>,
+    ) -> Vec<u32> {
+        let count: usize = words.iter().map(|word| self.lines(*word).len()).sum();
+        let (known, mut lines, mut at) = (numbers.len(), vec![0; count + AHEAD], 0);
+        numbers.resize(known + count + AHEAD, 0);
+        let new = &mut numbers[known..];
+        for (word, number) in words.iter().zip(first..) {
+            let (found, mut done) = (self.lines(*word), 0);
+            loop {
+                new[at + done..][..AHEAD].copy_from_slice(&[number; AHEAD]);
+                for (i, line) in lines[at + done..][..AHEAD].iter_mut().enumerate() {
+                    *line = found.start + (done + i) as u32;
+                }
+                done += AHEAD;
+                if done >= found.len() {
+                    break;
+                }
+            }
+            at += found.len();
+        }
+        numbers.truncate(known + count);
+        lines.truncate(count);
+        lines
     }
 
     /// Bytes it occupies.
@@ -48,13 +88,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn finds_the_first_line_of_what_is_there() {
+    fn finds_the_lines_of_what_is_there() {
         let words: Vec<u64> = (0..500).map(|i| (1 << 42) + i / 3 * 2).collect();
         let directory = EntityDirectory::new(&words).expect("they lie close together");
         for word in (1 << 42) - 2..(1 << 42) + 400 {
-            assert_eq!(directory.line(word), words.iter().position(|known| *known == word));
+            let lines: Vec<u32> = (0..500).filter(|line| words[*line as usize] == word).collect();
+            assert_eq!(Vec::from_iter(directory.lines(word)), lines);
+            let mut numbers = vec![3];
+            assert_eq!(directory.find::<2>(&[0, word, u64::MAX], 7, &mut numbers), lines);
+            assert_eq!(numbers, [vec![3], vec![8; lines.len()]].concat());
         }
-        assert_eq!((directory.line(0), directory.line(u64::MAX)), (None, None));
     }
 
     #[test]

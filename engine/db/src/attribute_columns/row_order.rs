@@ -5,12 +5,13 @@ use std::cmp::Ordering;
 use crate::datoms::column::Column;
 use crate::datoms::gallop::gallop;
 use crate::datoms::order::Index;
+use crate::datoms::packed_column::PackedColumn::{self, Plain};
 
 /// A row of some columns.
 #[derive(Clone, Copy)]
 pub(crate) struct RowPlace<'a> {
     pub(crate) e: &'a [u64],
-    pub(crate) v: &'a Column,
+    pub(crate) v: &'a PackedColumn,
     pub(crate) row: usize,
 }
 
@@ -35,6 +36,7 @@ impl RowOrder {
         }
     }
 
+    #[inline]
     pub(crate) fn cmp(self, x: RowPlace<'_>, y: RowPlace<'_>) -> Ordering {
         let by_entity = || x.e[x.row].cmp(&y.e[y.row]);
         let by_value = || x.v.cmp_rows(x.row, y.v, y.row);
@@ -56,10 +58,11 @@ impl RowOrder {
                 let start = gallop(rows, |row| e[row] < key);
                 (start..end).find(|row| !all(*row)).unwrap_or(end)
             }
-            (_, Column::Long(x), Column::Long(values)) | (_, Column::Instant(x), Column::Instant(values)) => {
+            (_, Plain(Column::Long(x)), Plain(Column::Long(values)))
+            | (_, Plain(Column::Instant(x)), Plain(Column::Instant(values))) => {
                 gallop(rows, |row| (x[row], e[row]) < (values[y.row], key))
             }
-            (_, Column::Ref(x), Column::Ref(values)) => {
+            (_, Plain(Column::Ref(x)), Plain(Column::Ref(values))) => {
                 gallop(rows, |row| (x[row], e[row]) < (values[y.row], key))
             }
             _ => gallop(rows, all),

@@ -14,7 +14,7 @@ use crate::datoms::column::Column;
 use crate::datoms::datom::Datom;
 use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::order::Index;
-use crate::datoms::range::{Batch, Columns, Probe, Range};
+use crate::datoms::range::{Batch, Columns, PackedProbe, Range};
 use crate::datoms::value::{Value, ValueRef};
 use crate::transaction::TxBody;
 
@@ -163,10 +163,10 @@ impl Db {
     pub(super) fn shown_probe(
         &self,
         a: AttrId,
-        probe: Probe,
+        probe: PackedProbe,
         keys: SoughtKeys<'_>,
         with_t: bool,
-    ) -> Result<Probe> {
+    ) -> Result<PackedProbe> {
         let rows = 0..probe.input.len();
         let found = |i: usize| {
             let (key, t) = (probe.input[i] as usize, T(probe.t[i]));
@@ -181,7 +181,7 @@ impl Db {
             true => Vec::new(),
             false => rows.iter().map(|i| from[*i as usize]).collect(),
         };
-        Ok(Probe {
+        Ok(PackedProbe {
             input: rows.iter().map(|i| probe.input[*i as usize]).collect(),
             e: pick(&probe.e),
             v: if probe.v.is_empty() { probe.v.clone() } else { probe.v.gather(&rows) },
@@ -203,7 +203,7 @@ fn row(e: EntityId, a: AttrId, v: ValueRef<'_>, t: T) -> crate::DatomRef<'_> {
 
 fn batch_of<'a>(rows: impl Iterator<Item = crate::DatomRef<'a>>) -> Batch {
     let mut batch = Batch::new(None);
-    rows.for_each(|datom| crate::scan::fill::row(&mut batch, Columns::ALL, &datom));
+    rows.for_each(|datom| batch.as_packed(|batch| crate::scan::fill::row(batch, Columns::ALL, &datom)));
     batch
 }
 

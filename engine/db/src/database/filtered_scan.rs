@@ -1,9 +1,14 @@
 //! Scans as users hold them: what the view shows, and of that what the filters keep.
 
+use std::ops::Bound;
+
 use super::Db;
 use crate::Result;
-use crate::datoms::range::{Batch, Columns, Range};
+use crate::datoms::packed_column::PackedColumn;
+use crate::datoms::range::{Batch, Columns, PackedBatch, Range};
+use crate::datoms::value::Value;
 use crate::scan::ViewScan;
+use crate::segment::zone::Zone;
 
 /// Rows of a range, a batch at a time.
 pub struct Scan<'a> {
@@ -25,10 +30,32 @@ impl<'a> Scan<'a> {
     /// # Errors
     /// `SEGMENT_UNAVAILABLE` or `DATA_LOSS` from the store; those of filters.
     pub fn next(&mut self, batch: &mut Batch) -> Result<bool> {
-        let more = self.rows.next(batch)?;
+        let more = batch.as_packed(|batch| self.rows.next(batch))?;
         if let Some((db, columns)) = self.filtered {
             batch.retain(&db.kept(batch)?, columns);
         }
         Ok(more)
+    }
+
+    /// As [`Scan::next`], without boxing decimals where that can be avoided.
+    ///
+    /// # Errors
+    /// As [`Scan::next`].
+    pub fn next_packed(&mut self, batch: &mut PackedBatch) -> Result<bool> {
+        if self.filtered.is_none() {
+            return self.rows.next(batch);
+        }
+        batch.drop_all();
+        let mut boxed = batch.clone().map_values(PackedColumn::into_column);
+        let more = self.next(&mut boxed)?;
+        *batch = boxed.map_values(PackedColumn::Plain);
+        Ok(more)
+    }
+
+    /// For a reader that drops the values beyond `wanted` anyway: leaves that hold no others may be passed over.
+    #[must_use]
+    pub fn wanting(mut self, wanted: (Bound<Value>, Bound<Value>)) -> Scan<'a> {
+        self.rows.wanted = Zone::between(&wanted.0, &wanted.1);
+        self
     }
 }

@@ -17,7 +17,8 @@ use crate::datoms::column::Column;
 use crate::datoms::gallop::gallop;
 use crate::datoms::id::{AttrId, EntityId};
 use crate::datoms::order::Index;
-use crate::datoms::range::{Batch, Columns, Probe, Range};
+use crate::datoms::packed_column::PackedColumn;
+use crate::datoms::range::{Batch, Columns, PackedProbe, Probe, Range};
 use crate::datoms::value::{ValueRef, ValueType};
 use crate::scan::SOURCE_ROWS;
 use crate::scan::transaction_table::TableColumn;
@@ -36,6 +37,14 @@ impl Db {
     /// # Errors
     /// Only of the store.
     pub fn probe_entities(&self, a: AttrId, entities: &[u64], with_t: bool) -> Result<Probe> {
+        self.probe_entities_packed(a, entities, with_t).map(PackedProbe::boxed)
+    }
+
+    /// As [`Db::probe_entities`], without boxing decimals where that can be avoided.
+    ///
+    /// # Errors
+    /// Only of the store.
+    pub fn probe_entities_packed(&self, a: AttrId, entities: &[u64], with_t: bool) -> Result<PackedProbe> {
         if !self.hides() {
             return self.held_by_entities(a, entities, with_t);
         }
@@ -43,7 +52,7 @@ impl Db {
         self.shown_probe(a, probe, SoughtKeys::Entities(entities), with_t)
     }
 
-    fn held_by_entities(&self, a: AttrId, entities: &[u64], with_t: bool) -> Result<Probe> {
+    fn held_by_entities(&self, a: AttrId, entities: &[u64], with_t: bool) -> Result<PackedProbe> {
         let window = self.sources.netting_window();
         let few = entities.len() <= FEW_KEYS && self.base().is_some();
         let folded = || self.sources.ready_fold(Index::Aevt, a, &window).is_some();
@@ -66,13 +75,13 @@ impl Db {
     /// Only of the store.
     pub fn probe_values(&self, a: AttrId, values: &Column, with_t: bool) -> Result<Probe> {
         if !self.hides() {
-            return self.held_by_values(a, values, with_t);
+            return self.held_by_values(a, values, with_t).map(PackedProbe::boxed);
         }
         let probe = self.held_by_values(a, values, true)?;
-        self.shown_probe(a, probe, SoughtKeys::Values(values), with_t)
+        self.shown_probe(a, probe, SoughtKeys::Values(values), with_t).map(PackedProbe::boxed)
     }
 
-    fn held_by_values(&self, a: AttrId, values: &Column, with_t: bool) -> Result<Probe> {
+    fn held_by_values(&self, a: AttrId, values: &Column, with_t: bool) -> Result<PackedProbe> {
         if !self.avet_is_whole(a) || TableColumn::of_attr(a).is_some() {
             let mut probe = self.no_probe(a);
             self.probe_by_scan(a, values, with_t, &mut probe)?;
@@ -82,8 +91,13 @@ impl Db {
         self.probe(Index::Avet, a, &LookupKeys::Values(Cow::Borrowed(values)), &window, with_t)
     }
 
-    fn no_probe(&self, a: AttrId) -> Probe {
-        Probe { input: Vec::new(), e: Vec::new(), v: Column::of(self.sources.value_type(a)), t: Vec::new() }
+    fn no_probe(&self, a: AttrId) -> PackedProbe {
+        PackedProbe {
+            input: Vec::new(),
+            e: Vec::new(),
+            v: PackedColumn::of(self.sources.value_type(a)),
+            t: Vec::new(),
+        }
     }
 
     /// Keys of which every source knows only what holds are sought in each source by itself, in one tight pass; what
@@ -95,7 +109,7 @@ impl Db {
         keys: &LookupKeys<'_>,
         window: &Window,
         with_t: bool,
-    ) -> Result<Probe> {
+    ) -> Result<PackedProbe> {
         let fold = match self.sources.best_source(index, a, window) {
             BestSource::Whole(whole) => return Ok(self.probe_whole(&whole, a, keys, with_t)),
             BestSource::Several(fold) => fold,
@@ -110,26 +124,23 @@ impl Db {
         }
         let mut touched: Vec<u32> = Vec::new();
         for source in sources.iter_mut().filter(|source| !source.is_simple()) {
-            for i in 0..keys.len() {
-                if source.seek(&keys.wanted(i))? > 0 {
-                    touched.push(i as u32);
-                }
-            }
+            source.touched(keys, &mut touched)?;
         }
         touched.sort_unstable();
         touched.dedup();
-        let mut parts: SmallVec<[Probe; 6]> = SmallVec::new();
+        let mut parts: SmallVec<[PackedProbe; 6]> = SmallVec::new();
         let (rest, numbers) = keys.without(&touched);
-        let closing = sources.iter().any(ProbeSource::closes);
+        let mut endings = Vec::new();
+        for source in sources.iter().filter(|source| source.closes()) {
+            let mut facts = EndedFacts::new(self.sources.value_type(a));
+            let keys = source.ended_facts(&rest, &mut facts)?;
+            endings.extend((!keys.is_empty()).then_some((facts, keys)));
+        }
         for source in sources.iter_mut().filter(|source| source.is_simple()) {
             let mut part = self.no_probe(a);
-            source.seek_all(&rest, with_t || closing, &mut part)?;
+            source.seek_all(&rest, with_t || !endings.is_empty(), &mut part)?;
+            endings.iter().for_each(|(facts, keys)| facts.take_from(keys, &mut part));
             parts.push(part);
-        }
-        for source in sources.iter().filter(|source| source.closes()) {
-            let mut ended_facts = EndedFacts::new(self.sources.value_type(a));
-            let keys = source.ended_facts(&rest, &mut ended_facts);
-            parts.iter_mut().for_each(|part| ended_facts.take_from(&keys, part));
         }
         for part in &mut parts {
             part.renumber(numbers.as_deref());
@@ -147,7 +158,13 @@ impl Db {
         Ok(merged(parts, self.no_probe(a)))
     }
 
-    fn probe_whole(&self, whole: &WholeAttribute, a: AttrId, keys: &LookupKeys<'_>, with_t: bool) -> Probe {
+    fn probe_whole(
+        &self,
+        whole: &WholeAttribute,
+        a: AttrId,
+        keys: &LookupKeys<'_>,
+        with_t: bool,
+    ) -> PackedProbe {
         let (mut probe, seen) = (self.no_probe(a), whole.seen());
         if let Some(of) = seen.lines.of(a.0) {
             find_lines(seen, of, whole.base(), keys, 0..keys.len(), with_t, &mut probe);
@@ -163,7 +180,7 @@ impl Db {
         keys: &LookupKeys<'_>,
         window: &Window,
         with_t: bool,
-    ) -> Result<Probe> {
+    ) -> Result<PackedProbe> {
         let mut probe = self.no_probe(a);
         for i in 0..keys.len() {
             let key = keys.wanted(i);
@@ -175,7 +192,7 @@ impl Db {
         Ok(probe)
     }
 
-    fn probe_by_scan(&self, a: AttrId, values: &Column, with_t: bool, probe: &mut Probe) -> Result<()> {
+    fn probe_by_scan(&self, a: AttrId, values: &Column, with_t: bool, probe: &mut PackedProbe) -> Result<()> {
         let ty = self.sources.value_type(a);
         let netting = self.unfiltered().with_view(View { history: false, ..self.sources.view });
         let mut batch = Batch::new(ty);
@@ -277,7 +294,7 @@ fn net(window: &Window, marks: impl Iterator<Item = FactEvent>) -> Option<u64> {
 }
 
 /// What several sources found, none of it twice, in the order of keys, then of values or entities.
-fn merged(mut parts: SmallVec<[Probe; 6]>, nothing: Probe) -> Probe {
+fn merged(mut parts: SmallVec<[PackedProbe; 6]>, nothing: PackedProbe) -> PackedProbe {
     parts.retain(|part| !part.input.is_empty());
     if parts.len() < 2 {
         return parts.pop().unwrap_or(nothing);
@@ -285,7 +302,7 @@ fn merged(mut parts: SmallVec<[Probe; 6]>, nothing: Probe) -> Probe {
     let mut all = nothing;
     all.input.reserve(parts.iter().map(|part| part.input.len()).sum());
     // The parts that are left with their next rows, the one that comes first in front.
-    let mut heads: SmallVec<[(&Probe, usize); 6]> = parts.iter().map(|part| (part, 0)).collect();
+    let mut heads: SmallVec<[(&PackedProbe, usize); 6]> = parts.iter().map(|part| (part, 0)).collect();
     heads.sort_by(|x, y| x.0.cmp_row(x.1, *y));
     while let [(part, at), others @ ..] = &mut heads[..] {
         let end = others.first().map_or(part.input.len(), |next| part.before(*at, *next));
@@ -302,9 +319,9 @@ fn merged(mut parts: SmallVec<[Probe; 6]>, nothing: Probe) -> Probe {
     all
 }
 
-impl Probe {
+impl PackedProbe {
     /// Where row `i` stands to one of another source: by key, then by value or entity.
-    fn cmp_row(&self, i: usize, (other, j): (&Probe, usize)) -> Ordering {
+    fn cmp_row(&self, i: usize, (other, j): (&PackedProbe, usize)) -> Ordering {
         self.input[i].cmp(&other.input[j]).then_with(|| match self.e.is_empty() {
             true => self.v.cmp_rows(i, &other.v, j),
             false => self.e[i].cmp(&other.e[j]),
@@ -312,7 +329,7 @@ impl Probe {
     }
 
     /// One past the last row from `at` on that comes before another source's; there is one.
-    fn before(&self, at: usize, other: (&Probe, usize)) -> usize {
+    fn before(&self, at: usize, other: (&PackedProbe, usize)) -> usize {
         let (rows, key) = (self.input.len(), other.0.input[other.1]);
         let start = gallop(at..rows, |row| self.input[row] < key);
         let before = |row: usize| self.cmp_row(row, other).is_lt();
@@ -320,7 +337,7 @@ impl Probe {
         (start..rows).find(|row| !before(*row)).unwrap_or(rows).max(at + 1)
     }
 
-    fn extend(&mut self, from: &Probe, rows: Rows<usize>) {
+    fn extend(&mut self, from: &PackedProbe, rows: Rows<usize>) {
         self.input.extend_from_slice(&from.input[rows.clone()]);
         for (to, from) in [(&mut self.e, &from.e), (&mut self.t, &from.t)] {
             if !from.is_empty() {
@@ -334,9 +351,6 @@ impl Probe {
 
     /// Puts what was found of keys that were given twice in the order of keys.
     fn sort(&mut self) {
-        if self.input.is_sorted() {
-            return;
-        }
         let mut order: Vec<u32> = (0..self.input.len() as u32).collect();
         order.sort_by_key(|&row| self.input[row as usize]);
         self.input.sort_unstable();

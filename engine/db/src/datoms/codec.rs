@@ -8,6 +8,7 @@ use bigdecimal::BigDecimal;
 use bigdecimal::num_bigint::BigInt;
 
 use crate::Result;
+use crate::datoms::decimal::{Decimal, DecimalColumn};
 use crate::datoms::id::EntityId;
 use crate::datoms::value::{Value, ValueRef, ValueType};
 
@@ -145,6 +146,27 @@ impl<'a> Reader<'a> {
         })
     }
 
+    /// So many values, if each is a decimal that fits a word; else nothing is read.
+    pub(crate) fn decimals(&mut self, count: usize) -> Option<DecimalColumn> {
+        let mut ahead = Reader { buf: self.buf, at: self.at };
+        let decimals = (0..count).map(|_| ahead.decimal()).collect::<Option<_>>()?;
+        self.at = ahead.at;
+        Some(decimals)
+    }
+
+    #[inline]
+    fn decimal(&mut self) -> Option<Decimal> {
+        // The scale, in zigzag form, and the length of the digits take a byte each.
+        let [tag, scale, len @ 1..=8, ref rest @ ..] = self.buf[self.at..] else { return None };
+        if tag != ValueType::BigDec as u8 || scale % 2 == 1 {
+            return None;
+        }
+        let (highest, lower) = rest.get(..usize::from(len))?.split_last()?;
+        self.at += 3 + usize::from(len);
+        let digits = lower.iter().rfold(i64::from(*highest as i8), |all, byte| all << 8 | i64::from(*byte));
+        Decimal::new(digits, u32::from(scale / 2))
+    }
+
     fn big_int(&mut self) -> Result<BigInt> {
         Ok(BigInt::from_signed_bytes_le(self.blob()?))
     }
@@ -208,6 +230,26 @@ pub(crate) fn put_value(out: &mut Vec<u8>, value: ValueRef<'_>) {
                 }
             }
         }
+    }
+}
+
+impl ValueRef<'_> {
+    /// Appends the value as segments and the log have it.
+    pub fn encode(self, out: &mut Vec<u8>) {
+        put_value(out, self);
+    }
+}
+
+impl Value {
+    /// Takes what [`ValueRef::encode`] wrote from the front of `bytes`.
+    ///
+    /// # Errors
+    /// `DATA_LOSS` for other bytes, and for tuples nested deeper than stored ones.
+    pub fn decode(bytes: &mut &[u8]) -> Result<Value> {
+        let mut reader = Reader::new(bytes);
+        let value = reader.value()?;
+        *bytes = &bytes[reader.position()..];
+        Ok(value)
     }
 }
 

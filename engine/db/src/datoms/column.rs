@@ -29,6 +29,7 @@ enum SharedBytes {
 }
 
 impl SharedBytes {
+    #[inline]
     fn bytes(&self) -> &[u8] {
         match self {
             SharedBytes::Bytes(bytes) => bytes,
@@ -54,6 +55,7 @@ struct TextView {
 }
 
 impl TextView {
+    #[inline]
     fn range(self) -> std::ops::Range<usize> {
         self.start as usize..(self.start + self.len) as usize
     }
@@ -69,12 +71,14 @@ pub(crate) fn head(text: &[u8]) -> u64 {
 
 impl TextColumn {
     /// Rows.
+    #[inline]
     #[must_use]
     pub fn len(&self) -> usize {
         self.views.len()
     }
 
     /// True without rows.
+    #[inline]
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.views.is_empty()
@@ -114,6 +118,7 @@ impl TextColumn {
     }
 
     /// The text of row `i`. O(1), but O(len) for texts of a segment, which are checked.
+    #[inline]
     #[must_use]
     pub fn get(&self, i: usize) -> &str {
         let view = self.views[i];
@@ -127,6 +132,7 @@ impl TextColumn {
     }
 
     /// The bytes of row `i`. O(1).
+    #[inline]
     #[must_use]
     pub fn bytes(&self, i: usize) -> &[u8] {
         let view = self.views[i];
@@ -137,6 +143,7 @@ impl TextColumn {
     }
 
     /// What [`head`] makes of row `i`. O(1).
+    #[inline]
     #[must_use]
     pub fn head(&self, i: usize) -> u64 {
         head(self.bytes(i))
@@ -144,13 +151,21 @@ impl TextColumn {
 
     /// Where the text of row `i` lies among the shared buffers: rows of one column with equal places have the same
     /// text. `None` where the column holds it itself. O(1).
+    #[inline]
     #[must_use]
     pub fn place(&self, i: usize) -> Option<[u32; 3]> {
         let TextView { buffer, start, len } = self.views[i];
         (buffer > 0).then_some([buffer, start, len])
     }
 
+    /// Bytes of the texts that it holds itself.
+    #[must_use]
+    pub fn own_bytes(&self) -> usize {
+        self.own.len()
+    }
+
     /// Copies `text` into the column.
+    #[inline]
     pub fn push(&mut self, text: &str) {
         let view = TextView { buffer: 0, start: self.own.len() as u32, len: text.len() as u32 };
         self.own.push_str(text);
@@ -216,6 +231,10 @@ impl TextColumn {
             own: String::new(),
             views: Vec::with_capacity(rows.len()),
         };
+        if self.own.is_empty() {
+            picked.views.extend(rows.iter().map(|&row| self.views[row as usize]));
+            return picked;
+        }
         for &row in rows {
             let view = self.views[row as usize];
             match view.buffer {
@@ -289,6 +308,7 @@ impl Column {
     }
 
     /// Rows.
+    #[inline]
     #[must_use]
     pub fn len(&self) -> usize {
         match self {
@@ -303,6 +323,7 @@ impl Column {
     }
 
     /// True without rows.
+    #[inline]
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
@@ -321,6 +342,7 @@ impl Column {
     }
 
     /// Row `i`, borrowed. O(1).
+    #[inline]
     #[must_use]
     pub fn get(&self, i: usize) -> ValueRef<'_> {
         match self {
@@ -415,7 +437,8 @@ impl Column {
     }
 
     /// Bytes of its texts, each counted for every row that has it.
-    pub(crate) fn text_bytes(&self) -> usize {
+    #[must_use]
+    pub fn text_bytes(&self) -> usize {
         match self {
             Column::Keyword(texts) | Column::String(texts) => {
                 texts.views.iter().map(|view| view.len as usize).sum()
@@ -476,6 +499,22 @@ impl Column {
         capacity - self.len() >= more
     }
 
+    /// Drops some rows, given ascending.
+    pub(crate) fn drop_rows(&mut self, dropped: &[u32]) {
+        match self {
+            Column::Boolean(x) => drop_rows(x, dropped),
+            Column::Long(x) | Column::Instant(x) => drop_rows(x, dropped),
+            Column::Ref(x) => drop_rows(x, dropped),
+            Column::Double(x) => drop_rows(x, dropped),
+            Column::Uuid(x) => drop_rows(x, dropped),
+            Column::Keyword(x) | Column::String(x) => drop_rows(&mut x.views, dropped),
+            Column::Mixed(x) => {
+                let (mut rows, mut dropped) = (0.., dropped.iter().peekable());
+                x.retain(|_| rows.next().and_then(|row| dropped.next_if(|next| **next == row)).is_none());
+            }
+        }
+    }
+
     /// Drops all rows; the type stays, and what was allocated.
     pub fn clear(&mut self) {
         match self {
@@ -507,4 +546,16 @@ impl Column {
             Column::Mixed(x) => Column::Mixed(pick(x, rows)),
         }
     }
+}
+
+/// Drops some rows, given ascending, of a column that is filled; those between them move up as slices.
+pub(crate) fn drop_rows<T: Copy>(column: &mut Vec<T>, dropped: &[u32]) {
+    if column.is_empty() {
+        return;
+    }
+    for (before, row) in dropped.iter().enumerate() {
+        let end = dropped.get(before + 1).map_or(column.len(), |next| *next as usize);
+        column.copy_within(*row as usize + 1..end, *row as usize - before);
+    }
+    column.truncate(column.len() - dropped.len());
 }

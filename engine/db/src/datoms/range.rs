@@ -2,9 +2,10 @@
 
 use std::ops::Bound;
 
-use crate::datoms::column::Column;
+use crate::datoms::column::{Column, drop_rows};
 use crate::datoms::id::{AttrId, EntityId};
 use crate::datoms::order::Index;
+use crate::datoms::packed_column::PackedColumn;
 use crate::datoms::value::{Value, ValueType};
 
 /// A prefix of an index's components: in EAVT e, a, v; in AEVT a, e, v; in AVET a, v, e. Components after the first
@@ -146,7 +147,7 @@ impl Columns {
 
 /// Rows of a scan, column-wise. Columns that were not asked for are empty; `rows` counts.
 #[derive(Clone, Debug)]
-pub struct Batch {
+pub struct Batch<V = Column> {
     /// rows in this batch
     pub rows: usize,
     /// entities
@@ -154,12 +155,15 @@ pub struct Batch {
     /// attributes
     pub a: Vec<u32>,
     /// values
-    pub v: Column,
+    pub v: V,
     /// transaction numbers
     pub t: Vec<u64>,
     /// asserted or retracted
     pub added: Vec<bool>,
 }
+
+/// A batch whose decimals are machine words where they fit.
+pub type PackedBatch = Batch<PackedColumn>;
 
 /// The most rows a scan puts in one batch.
 pub const BATCH_ROWS: usize = 2048;
@@ -168,25 +172,57 @@ impl Batch {
     /// An empty batch whose value column is fit for `ty` (`None`: mixed).
     #[must_use]
     pub fn new(ty: Option<ValueType>) -> Batch {
-        let v = Column::of(ty);
-        Batch { rows: 0, e: Vec::new(), a: Vec::new(), v, t: Vec::new(), added: Vec::new() }
-    }
-
-    /// Drops some rows, given ascending.
-    pub(crate) fn drop_rows(&mut self, dropped: &[u32]) {
-        let kept = kept(self.rows, dropped);
-        self.rows = kept.len();
-        pick(&mut self.e, &kept);
-        pick(&mut self.a, &kept);
-        pick(&mut self.t, &kept);
-        pick(&mut self.added, &kept);
-        if !self.v.is_empty() {
-            self.v = self.v.gather(&kept);
-        }
+        Batch::of(Column::of(ty))
     }
 
     /// Drops the rows; keeps the type of the value column and what was allocated.
     pub fn clear(&mut self) {
+        self.as_packed(PackedBatch::drop_all);
+    }
+
+    /// Lends it to what fills packed batches.
+    #[inline]
+    pub(crate) fn as_packed<R>(&mut self, fill: impl FnOnce(&mut PackedBatch) -> R) -> R {
+        let mut packed = std::mem::replace(self, Batch::new(None)).map_values(PackedColumn::Plain);
+        let filled = fill(&mut packed);
+        *self = packed.map_values(PackedColumn::into_column);
+        filled
+    }
+}
+
+impl<V> Batch<V> {
+    #[inline]
+    fn of(v: V) -> Batch<V> {
+        Batch { rows: 0, e: Vec::new(), a: Vec::new(), v, t: Vec::new(), added: Vec::new() }
+    }
+
+    /// The same rows with their values in another form.
+    #[inline]
+    pub fn map_values<W>(self, convert: impl FnOnce(V) -> W) -> Batch<W> {
+        let Batch { rows, e, a, v, t, added } = self;
+        Batch { rows, e, a, v: convert(v), t, added }
+    }
+}
+
+impl PackedBatch {
+    /// An empty one, fit for values of `ty`.
+    #[must_use]
+    pub fn of_type(ty: Option<ValueType>) -> PackedBatch {
+        Batch::of(PackedColumn::of(ty))
+    }
+
+    /// Drops some rows, given ascending.
+    pub(crate) fn drop_rows(&mut self, dropped: &[u32]) {
+        self.rows -= dropped.len();
+        drop_rows(&mut self.e, dropped);
+        drop_rows(&mut self.a, dropped);
+        drop_rows(&mut self.t, dropped);
+        drop_rows(&mut self.added, dropped);
+        self.v.drop_rows(dropped);
+    }
+
+    /// As [`Batch::clear`].
+    pub(crate) fn drop_all(&mut self) {
         self.rows = 0;
         self.e.clear();
         self.a.clear();
@@ -196,42 +232,34 @@ impl Batch {
     }
 }
 
-/// The rows but some.
-fn kept(rows: usize, dropped: &[u32]) -> Vec<u32> {
-    let mut dropped = dropped.iter().copied().peekable();
-    (0..rows as u32).filter(|row| dropped.next_if_eq(row).is_none()).collect()
-}
-
-/// Leaves some rows of a column that is filled.
-fn pick<T: Copy>(column: &mut Vec<T>, rows: &[u32]) {
-    if !column.is_empty() {
-        *column = rows.iter().map(|&row| column[row as usize]).collect();
-    }
-}
-
 /// What a batched look-up found: row `i` says that input number `input[i]` has this row. Inputs in order; an input
 /// may have no row or several.
 #[derive(Clone, Debug)]
-pub struct Probe {
+pub struct Probe<V = Column> {
     /// position in the probed keys
     pub input: Vec<u32>,
     /// entities (look-up by value)
     pub e: Vec<u64>,
     /// values (look-up by entity)
-    pub v: Column,
+    pub v: V,
     /// transaction numbers, if asked for
     pub t: Vec<u64>,
 }
 
-impl Probe {
+/// A probe whose decimals are machine words where they fit.
+pub type PackedProbe = Probe<PackedColumn>;
+
+impl PackedProbe {
+    /// With decimals boxed.
+    pub(crate) fn boxed(self) -> Probe {
+        Probe { input: self.input, e: self.e, v: self.v.into_column(), t: self.t }
+    }
+
     /// Drops some rows, given ascending.
     pub(crate) fn drop_rows(&mut self, dropped: &[u32]) {
-        let kept = kept(self.input.len(), dropped);
-        pick(&mut self.input, &kept);
-        pick(&mut self.e, &kept);
-        pick(&mut self.t, &kept);
-        if !self.v.is_empty() {
-            self.v = self.v.gather(&kept);
-        }
+        drop_rows(&mut self.input, dropped);
+        drop_rows(&mut self.e, dropped);
+        drop_rows(&mut self.t, dropped);
+        self.v.drop_rows(dropped);
     }
 }

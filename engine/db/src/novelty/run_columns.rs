@@ -8,6 +8,7 @@ use super::event::Event;
 use super::run::SortedRun;
 use crate::attribute_columns::{AttributeColumns, AttributeValues};
 use crate::datoms::column::{Column, TextColumn};
+use crate::datoms::packed_column::PackedColumn;
 use crate::datoms::value::{ValueRef, ValueType};
 
 /// Live or past lines of some rows, which are all that a run has of one attribute; `None` when the texts are too long
@@ -161,8 +162,8 @@ impl SortedRun {
 }
 
 /// Values of one attribute as a column.
-fn column<'e>(events: impl Iterator<Item = &'e Event> + Clone) -> Option<Column> {
-    let Some(first) = events.clone().next() else { return Some(Column::Mixed(Vec::new())) };
+fn column<'e>(events: impl Iterator<Item = &'e Event> + Clone) -> Option<PackedColumn> {
+    let Some(first) = events.clone().next() else { return Some(PackedColumn::of(None)) };
     let ty = first.v().value_type();
     let text = |event: &'e Event| match event.v() {
         ValueRef::Keyword(text) | ValueRef::String(text) => text,
@@ -170,10 +171,10 @@ fn column<'e>(events: impl Iterator<Item = &'e Event> + Clone) -> Option<Column>
     };
     let of_one_type = events.clone().all(|event| event.v().value_type() == ty);
     Some(match ty {
-        ValueType::Keyword if of_one_type => Column::Keyword(TextColumn::interned(events.map(text))?),
-        ValueType::String if of_one_type => Column::String(TextColumn::interned(events.map(text))?),
+        ValueType::Keyword if of_one_type => Column::Keyword(TextColumn::interned(events.map(text))?).into(),
+        ValueType::String if of_one_type => Column::String(TextColumn::interned(events.map(text))?).into(),
         _ => {
-            let mut column = if of_one_type { Column::of(Some(ty)) } else { Column::Mixed(Vec::new()) };
+            let mut column = PackedColumn::of(of_one_type.then_some(ty));
             events.for_each(|event| column.push(event.v()));
             column
         }

@@ -7,7 +7,7 @@ use super::fill;
 use crate::datoms::datom::{Datom, DatomRef};
 use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::order::Index;
-use crate::datoms::range::{Batch, Columns, Range};
+use crate::datoms::range::{Columns, PackedBatch, Range};
 use crate::novelty::SeekKey;
 
 /// Materialised rows in AVET order. O(n log n) in the attribute's datoms, memory O(rows in range).
@@ -19,7 +19,7 @@ pub(crate) struct ByValue {
 
 impl ByValue {
     /// Takes the rows of an AEVT batch of attribute `a` that lie in the AVET range `range`.
-    pub(crate) fn take(&mut self, a: AttrId, range: &Range, batch: &Batch) {
+    pub(crate) fn take(&mut self, a: AttrId, range: &Range, batch: &PackedBatch) {
         for i in 0..batch.rows {
             let (e, t) = (EntityId(batch.e[i]), T(batch.t[i]));
             let row = DatomRef { e, a, v: batch.v.get(i), t, added: batch.added[i] };
@@ -33,7 +33,7 @@ impl ByValue {
         self.rows.sort_unstable_by(|x, y| Index::Avet.cmp(&x.as_ref(), &y.as_ref()));
     }
 
-    pub(crate) fn fill(&mut self, columns: Columns, batch: &mut Batch) {
+    pub(crate) fn fill(&mut self, columns: Columns, batch: &mut PackedBatch) {
         while let Some(datom) = self.rows.get(self.at)
             && !fill::is_full(batch)
         {

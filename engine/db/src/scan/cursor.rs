@@ -8,7 +8,7 @@ use super::tree::TreeCursor;
 use crate::Result;
 use crate::attribute_columns::{EndedFacts, FactEvent, FactHistory, Window};
 use crate::datoms::datom::DatomRef;
-use crate::datoms::range::{Batch, Columns};
+use crate::datoms::range::{Columns, PackedBatch};
 use crate::datoms::value::ValueType;
 
 /// A sorted source, positioned at a row.
@@ -76,7 +76,7 @@ impl Cursor {
         bound: Option<&DatomRef<'_>>,
         columns: Columns,
         window: &Window,
-        batch: &mut Batch,
+        batch: &mut PackedBatch,
     ) -> Result<()> {
         match self {
             Cursor::SortedRun(run) => {

@@ -5,15 +5,15 @@ use std::ops::Range;
 use super::run_cursor::RunCursor;
 use crate::attribute_columns::{AttributeColumns, VisibleRows, Window};
 use crate::datoms::datom::DatomRef;
-use crate::datoms::range::{BATCH_ROWS, Batch, Columns};
+use crate::datoms::range::{BATCH_ROWS, Columns, PackedBatch};
 use crate::novelty::{Event, Events};
 
-pub(crate) fn is_full(batch: &Batch) -> bool {
+pub(crate) fn is_full(batch: &PackedBatch) -> bool {
     batch.rows >= BATCH_ROWS
 }
 
 /// One row.
-pub(crate) fn row(batch: &mut Batch, columns: Columns, row: &DatomRef<'_>) {
+pub(crate) fn row(batch: &mut PackedBatch, columns: Columns, row: &DatomRef<'_>) {
     batch.rows += 1;
     if columns.has(Columns::E) {
         batch.e.push(row.e.0);
@@ -34,7 +34,13 @@ pub(crate) fn row(batch: &mut Batch, columns: Columns, row: &DatomRef<'_>) {
 
 /// The rows of a run from its head to `to` that `window` shows, until the batch is full. No other source has a row
 /// among them, so the run nets alone.
-pub(crate) fn run(cursor: &mut RunCursor, to: usize, columns: Columns, window: &Window, batch: &mut Batch) {
+pub(crate) fn run(
+    cursor: &mut RunCursor,
+    to: usize,
+    columns: Columns,
+    window: &Window,
+    batch: &mut PackedBatch,
+) {
     let room = BATCH_ROWS - batch.rows;
     if !window.history
         && let Some(seen) = cursor.lines()
@@ -64,7 +70,7 @@ fn stretch(
     seen: VisibleRows<'_>,
     to: usize,
     columns: Columns,
-    batch: &mut Batch,
+    batch: &mut PackedBatch,
 ) -> usize {
     let lines = seen.lines;
     let (first, last) = (lines.line_at(cursor.at), lines.line_at(to));
@@ -78,7 +84,7 @@ pub(crate) fn lines_shown(
     base: u64,
     at: Range<usize>,
     columns: Columns,
-    batch: &mut Batch,
+    batch: &mut PackedBatch,
 ) -> usize {
     let (lines, first, last) = (seen.lines, at.start, at.end);
     let room = BATCH_ROWS - batch.rows;
@@ -94,7 +100,13 @@ pub(crate) fn lines_shown(
 }
 
 /// Lines of a stretch, which are facts that hold.
-fn fill_lines(batch: &mut Batch, columns: Columns, lines: &AttributeColumns, base: u64, at: Range<usize>) {
+fn fill_lines(
+    batch: &mut PackedBatch,
+    columns: Columns,
+    lines: &AttributeColumns,
+    base: u64,
+    at: Range<usize>,
+) {
     batch.rows += at.len();
     if columns.has(Columns::E) {
         batch.e.extend_from_slice(&lines.e[at.clone()]);
@@ -135,7 +147,13 @@ fn choose_shown(seen: VisibleRows<'_>, lines: Range<usize>, room: usize) -> (Vec
 }
 
 /// Some lines.
-fn pick_lines(batch: &mut Batch, columns: Columns, lines: &AttributeColumns, base: u64, chosen: &[u32]) {
+fn pick_lines(
+    batch: &mut PackedBatch,
+    columns: Columns,
+    lines: &AttributeColumns,
+    base: u64,
+    chosen: &[u32],
+) {
     batch.rows += chosen.len();
     if columns.has(Columns::E) {
         batch.e.extend(chosen.iter().map(|&line| lines.e[line as usize]));
@@ -206,7 +224,7 @@ fn choose_netted(cursor: &mut RunCursor, to: usize, room: usize, chosen: &mut Ve
     cursor.at = at;
 }
 
-fn fill(batch: &mut Batch, columns: Columns, events: &Events, base: u64, positions: &[u32]) {
+fn fill(batch: &mut PackedBatch, columns: Columns, events: &Events, base: u64, positions: &[u32]) {
     let rows = || positions.iter().map(|&at| -> &Event { &events[at as usize] });
     batch.rows += positions.len();
     if columns.has(Columns::E) {

@@ -14,7 +14,8 @@ use crate::attribute_columns::{AttributeColumns, AttributeValues, Window};
 use crate::datoms::column::Column;
 use crate::datoms::id::AttrId;
 use crate::datoms::order::Index;
-use crate::datoms::range::{Batch, Columns, Range};
+use crate::datoms::packed_column::PackedColumn;
+use crate::datoms::range::{Columns, PackedBatch, Range};
 use crate::novelty::SortedRun;
 use crate::novelty::fold_cache::{Fold, FoldEntry, FoldKey};
 use crate::sources::Sources;
@@ -122,11 +123,11 @@ impl Sources {
         let range = of_attribute(index, a);
         let ty = self.value_type(a);
         let columns = Columns::E.with(Columns::V).with(Columns::T);
-        let mut rows = every_source(self, &range, woven(&range, window), window, columns)?;
-        let (mut e, mut v, mut t) = (Vec::new(), Column::of(ty), Vec::new());
-        let (mut batch, mut bytes) = (Batch::new(ty), 0);
+        let mut rows = every_source(self, &range, woven(&range, window), window, columns, None)?;
+        let (mut e, mut v, mut t) = (Vec::new(), PackedColumn::of(ty), Vec::new());
+        let (mut batch, mut bytes) = (PackedBatch::of_type(ty), 0);
         loop {
-            batch.clear();
+            batch.drop_all();
             rows.fill(columns, &mut batch)?;
             bytes += batch.v.text_bytes();
             if bytes > MOST_BYTES || e.len() as u64 > MOST_ROWS {
@@ -141,11 +142,11 @@ impl Sources {
         }
         let base = t.iter().copied().min().unwrap_or(window.hi);
         let relative: Option<Box<[u32]>> = t.iter().map(|t| u32::try_from(t - base).ok()).collect();
-        let (Some(t), Some(values)) = (relative, v.compact()) else { return Ok(None) };
+        let (Some(t), Some(values)) = (relative, v.into_column().compact()) else { return Ok(None) };
         let (events, last) = self.committed_events(index, a);
         // Of a time before the index root the trees may have later events too.
         let last = last.max(self.committed().layer.t_offset);
-        let attribute = [AttributeValues::new(a.0, 0..e.len(), values)];
+        let attribute = [AttributeValues::new(a.0, 0..e.len(), values.into())];
         let lines = AttributeColumns::of_columns(e.into(), t, None, attribute.into(), index);
         self.committed().layer.folds.make_room(lines.weight());
         Ok(Some(Fold { lines, base, hi: window.hi, events: (last <= window.hi).then_some(events) }))

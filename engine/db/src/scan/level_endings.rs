@@ -4,7 +4,7 @@ use std::ops::Range as Rows;
 
 use crate::Result;
 use crate::attribute_columns::{EndedFacts, RowOrder, RowPlace};
-use crate::datoms::range::{Batch, Range};
+use crate::datoms::range::{PackedBatch, Range};
 use crate::datoms::value::ValueType;
 use crate::segment::Tree;
 
@@ -39,7 +39,7 @@ impl LevelEndings {
     }
 
     /// Takes the rows out of the next batch of `source` that are ended here.
-    pub(crate) fn take_out(&mut self, order: RowOrder, source: usize, batch: &mut Batch) -> Result<()> {
+    pub(crate) fn take_out(&mut self, order: RowOrder, source: usize, batch: &mut PackedBatch) -> Result<()> {
         let Some(row) = batch.rows.checked_sub(1).filter(|_| self.next[source] != usize::MAX) else {
             return Ok(());
         };
@@ -66,7 +66,9 @@ impl LevelEndings {
         let leaf = self.tree.leaf(at)?;
         for row in leaf.rows(&self.range) {
             let ended = leaf.ended(row).filter(|ended| ended.0 <= self.hi);
-            ended.into_iter().for_each(|t| self.read.push(leaf.e(row).0, leaf.v(row), t.0));
+            ended
+                .into_iter()
+                .for_each(|t| self.read.push_with(leaf.e(row).0, |values| leaf.v_into(row, values), t.0));
         }
         Ok(())
     }

@@ -15,7 +15,7 @@ use crate::attribute_columns::{FactHistory, Window};
 use crate::datoms::datom::DatomRef;
 use crate::datoms::id::T;
 use crate::datoms::order::Index;
-use crate::datoms::range::{Batch, Columns};
+use crate::datoms::range::{Columns, PackedBatch};
 
 /// Sources under one index, each at its least row not yet emitted.
 pub(crate) struct Merge {
@@ -35,7 +35,7 @@ impl Merge {
     }
 
     /// Emits rows until the batch is full or the sources are at their end.
-    pub(crate) fn fill(&mut self, batch: &mut Batch) -> Result<()> {
+    pub(crate) fn fill(&mut self, batch: &mut PackedBatch) -> Result<()> {
         while !fill::is_full(batch) {
             self.place()?;
             let Some(&least) = self.order.first() else { return Ok(()) };
@@ -74,7 +74,7 @@ impl Merge {
         1 + others.iter().take_while(|&&other| self.cmp_head(other, &head) == Ordering::Equal).count()
     }
 
-    fn stretch(&mut self, batch: &mut Batch) -> Result<()> {
+    fn stretch(&mut self, batch: &mut PackedBatch) -> Result<()> {
         let least = self.order.remove(0);
         self.unplaced.push(least);
         let Some(&next) = self.order.first() else {
@@ -85,7 +85,7 @@ impl Merge {
     }
 
     /// Nets the fact at the head of the first `ties` sources and goes past it.
-    fn fact(&mut self, ties: usize, batch: &mut Batch) {
+    fn fact(&mut self, ties: usize, batch: &mut PackedBatch) {
         let mut marks = FactHistory::new();
         let mut passed: SmallVec<[usize; 8]> = SmallVec::new();
         passed.extend(self.order[..ties].iter().map(|&at| self.cursors[at].peek_fact(&mut marks)));

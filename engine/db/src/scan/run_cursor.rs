@@ -79,19 +79,21 @@ impl RunCursor {
         if self.run.plain {
             return;
         }
-        let mut close = |event: &Event, t: u32| {
-            if t <= self.span.hi {
-                ended_facts.push(event.e, event.v(), self.layer.t_offset + u64::from(t));
-            }
+        let absolute = |t: u32| (t <= self.span.hi).then(|| self.layer.t_offset + u64::from(t));
+        let Some(seen) = self.lines() else {
+            return self.run.ended_facts(self.layer.events(), self.at..self.end, |event, t| {
+                absolute(t).into_iter().for_each(|t| ended_facts.push(event.e, event.v(), t));
+            });
         };
-        match self.lines() {
-            Some(seen) => {
-                let Some(lines) = seen.lines.ended_facts.as_deref() else { return };
-                for line in lines.line_at(self.at)..lines.line_at(self.end) {
-                    close(self.event(lines.row_of(line)), lines.t[line]);
-                }
+        let Some((lines, of)) = self.a.and_then(|a| seen.ended_facts(a)) else { return };
+        for line in lines.line_at(self.at)..lines.line_at(self.end) {
+            if let Some(t) = absolute(lines.t[line]) {
+                ended_facts.push_with(
+                    lines.e[line],
+                    |values| values.extend_range(&of.values, line..line + 1),
+                    t,
+                );
             }
-            None => self.run.ended_facts(self.layer.events(), self.at..self.end, close),
         }
     }
 

@@ -11,7 +11,7 @@ use crate::attribute_columns::Window;
 use crate::datoms::datom::DatomRef;
 use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::order::Index;
-use crate::datoms::range::{Batch, Columns, Key, Range};
+use crate::datoms::range::{Columns, Key, PackedBatch, Range};
 use crate::datoms::value::ValueRef;
 use crate::novelty::{LayerView, SeekKey};
 use crate::schema::bootstrap::attr;
@@ -182,7 +182,7 @@ impl TableCursor {
         &mut self,
         bound: Option<&DatomRef<'_>>,
         columns: Columns,
-        batch: &mut Batch,
+        batch: &mut PackedBatch,
     ) -> Result<()> {
         while !fill::is_full(batch)
             && let Some(row) = self.head()

@@ -12,8 +12,9 @@ use crate::Result;
 use crate::attribute_columns::{FactEvent, FactHistory, Window};
 use crate::datoms::datom::DatomRef;
 use crate::datoms::gallop::gallop;
-use crate::datoms::range::{BATCH_ROWS, Batch, Columns, Key, Range};
+use crate::datoms::range::{BATCH_ROWS, Columns, Key, PackedBatch, Range};
 use crate::datoms::value::{Value, ValueType};
+use crate::segment::zone::Zone;
 use crate::segment::{Leaf, Span, Tree};
 
 /// What a tree's rows are to a view.
@@ -35,6 +36,8 @@ pub(crate) struct TreeCursor {
     range: Range,
     /// `range` is wider than what was asked for, which is this
     asked: Option<Range>,
+    /// the values that matter to the reader
+    wanted: Option<Zone>,
     /// leaves not yet read
     leaves: Rows<usize>,
     /// what was read of the range, the head first; no part is empty
@@ -64,7 +67,13 @@ impl LeafRows {
 const PREFETCH_LEAVES: usize = 8;
 
 impl TreeCursor {
-    pub(crate) fn open(tree: &Tree, role: TreeRole, window: &Window, range: &Range) -> Option<TreeCursor> {
+    pub(crate) fn open(
+        tree: &Tree,
+        role: TreeRole,
+        window: &Window,
+        range: &Range,
+        wanted: Option<Zone>,
+    ) -> Option<TreeCursor> {
         let wide = widened(range);
         let asked = wide.is_some().then(|| range.clone());
         let range = wide.unwrap_or_else(|| range.clone());
@@ -76,6 +85,7 @@ impl TreeCursor {
             window,
             range,
             asked,
+            wanted,
             leaves,
             parts: VecDeque::new(),
         })
@@ -136,6 +146,11 @@ impl TreeCursor {
 
     fn read_leaf(&mut self) -> Result<()> {
         let Some(at) = self.leaves.next() else { return Ok(()) };
+        if let Some(wanted) = self.wanted.filter(|_| self.skips())
+            && self.tree.misses(at, &wanted)?
+        {
+            return Ok(());
+        }
         if !self.leaves.is_empty() && at % PREFETCH_LEAVES == 0 {
             self.tree.prefetch(self.leaves.start..self.leaves.end.min(self.leaves.start + PREFETCH_LEAVES));
         }
@@ -163,7 +178,7 @@ impl TreeCursor {
     }
 
     /// Emits rows of the first leaf that are shown and come before `bound`, until the batch is full.
-    pub(crate) fn emit(&mut self, bound: Option<&DatomRef<'_>>, columns: Columns, batch: &mut Batch) {
+    pub(crate) fn emit(&mut self, bound: Option<&DatomRef<'_>>, columns: Columns, batch: &mut PackedBatch) {
         let Some(part) = self.parts.front_mut() else { return };
         let index = self.tree.index();
         let before = |bound: &DatomRef<'_>| {
@@ -179,7 +194,7 @@ impl TreeCursor {
         }
         if part.clear {
             let end = to.min(part.rows.start + BATCH_ROWS - batch.rows);
-            part.leaf.slice_into(part.rows.start..end, columns, batch);
+            part.leaf.slice_packed(part.rows.start..end, columns, batch);
             part.rows.start = end;
             return;
         }
@@ -188,7 +203,7 @@ impl TreeCursor {
             let start = part.rows.start;
             let most = to.min(start + BATCH_ROWS - batch.rows);
             let end = (start..most).find(|&i| !shown(i)).unwrap_or(most);
-            part.leaf.slice_into(start..end, columns, batch);
+            part.leaf.slice_packed(start..end, columns, batch);
             part.rows.start = (end..to).find(|&i| shown(i)).unwrap_or(to);
         }
     }

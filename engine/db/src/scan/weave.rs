@@ -16,7 +16,7 @@ use super::fill;
 use super::level_endings::LevelEndings;
 use crate::Result;
 use crate::attribute_columns::{EndedFacts, RowOrder, RowPlace, Window};
-use crate::datoms::range::{BATCH_ROWS, Batch, Columns};
+use crate::datoms::range::{BATCH_ROWS, Columns, PackedBatch};
 use crate::datoms::value::ValueType;
 
 /// What is woven.
@@ -53,7 +53,7 @@ struct SourceRows {
     /// as [`LevelEndings`] count the sources
     number: usize,
     cursor: Cursor,
-    batch: Batch,
+    batch: PackedBatch,
     at: usize,
     /// the first ended fact that may end a later row
     next_ended: usize,
@@ -75,7 +75,7 @@ impl Weave {
         ended: Ended,
     ) -> Weave {
         let strand = |(number, cursor)| {
-            let batch = Batch::new(ty);
+            let batch = PackedBatch::of_type(ty);
             SourceRows { number, cursor, batch, at: 0, next_ended: 0 }
         };
         let strands = cursors.into_iter().enumerate().map(strand).collect();
@@ -90,7 +90,7 @@ impl Weave {
     }
 
     /// Emits rows until the batch is full or the sources are at their end.
-    pub(crate) fn fill(&mut self, batch: &mut Batch) -> Result<()> {
+    pub(crate) fn fill(&mut self, batch: &mut PackedBatch) -> Result<()> {
         while !fill::is_full(batch) {
             for strand in 0..self.strands.len() {
                 self.refill(strand)?;
@@ -110,7 +110,7 @@ impl Weave {
         let (wanted, order) = (self.wanted(), self.order);
         let SourceRows { number, cursor, batch, at, next_ended } = &mut self.strands[strand];
         while *at == batch.rows {
-            batch.clear();
+            batch.drop_all();
             *at = 0;
             cursor.load()?;
             if cursor.head().is_none() {
@@ -172,7 +172,7 @@ impl Weave {
         }
     }
 
-    fn give_out(&self, chosen: &[RowRange], batch: &mut Batch) {
+    fn give_out(&self, chosen: &[RowRange], batch: &mut PackedBatch) {
         for RowRange { source, rows } in chosen {
             let from = &self.strands[*source].batch;
             batch.rows += rows.len();

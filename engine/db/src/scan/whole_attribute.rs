@@ -10,7 +10,8 @@ use crate::datoms::column::Column;
 use crate::datoms::gallop::seek;
 use crate::datoms::id::AttrId;
 use crate::datoms::order::Index;
-use crate::datoms::range::{Batch, Columns, Key, Range};
+use crate::datoms::packed_column::PackedColumn;
+use crate::datoms::range::{Columns, Key, PackedBatch, Range};
 use crate::datoms::value::ValueRef;
 use crate::novelty::fold_cache::{Fold, FoldEntry};
 use crate::novelty::{SeekKey, SortedRun};
@@ -87,7 +88,8 @@ impl Sources {
         let (window, mut read) = (self.window(), Some(read));
         let mut show = |lines: &AttributeColumns| {
             let of = lines.of(a.0)?;
-            Some(read.take()?(&VisibleAttribute { entities: &lines.e[of.at.clone()], of }))
+            let PackedColumn::Plain(values) = &of.values else { return None };
+            Some(read.take()?(&VisibleAttribute { values, entities: &lines.e[of.at.clone()], of }))
         };
         match self.in_sole_run(index, a, &window, |_, _, seen| show(seen.lines)) {
             Some(found) => found,
@@ -124,6 +126,7 @@ impl Sources {
 pub struct VisibleAttribute<'p> {
     entities: &'p [u64],
     of: &'p AttributeValues,
+    values: &'p Column,
 }
 
 impl<'p> VisibleAttribute<'p> {
@@ -136,7 +139,7 @@ impl<'p> VisibleAttribute<'p> {
     /// Row by row.
     #[must_use]
     pub fn values(&self) -> &'p Column {
-        &self.of.values
+        self.values
     }
 
     /// The rows of an entity, in the order of values; of AEVT only. O(log n), O(1) where ids lie close together.
@@ -149,7 +152,7 @@ impl<'p> VisibleAttribute<'p> {
     /// O(log n).
     #[must_use]
     pub fn of_value(&self, v: &ValueRef<'_>) -> Rows<usize> {
-        if let (Column::Ref(values), ValueRef::Ref(e)) = (&self.of.values, v) {
+        if let (Column::Ref(values), ValueRef::Ref(e)) = (self.values, v) {
             return self.of.rows_of_word(values, e.0);
         }
         let start = self.of.border(0, v, false);
@@ -242,7 +245,7 @@ impl WholeAttributeScan {
     }
 
     /// Gives out lines until the batch is full.
-    pub(crate) fn fill(&mut self, columns: Columns, batch: &mut Batch) {
+    pub(crate) fn fill(&mut self, columns: Columns, batch: &mut PackedBatch) {
         while !self.left.is_empty() && !fill::is_full(batch) {
             let (seen, base) = (self.whole.seen(), self.whole.base());
             self.left.start = fill::lines_shown(seen, base, self.left.clone(), columns, batch);

@@ -31,7 +31,8 @@ use crate::datoms::datom::DatomRef;
 use crate::datoms::gallop::{gallop, search};
 use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::order::Index;
-use crate::datoms::range::{Batch, Columns, Key, Range};
+use crate::datoms::packed_column::PackedColumn;
+use crate::datoms::range::{Batch, Columns, Key, PackedBatch, Range};
 use crate::datoms::value::{ValueRef, ValueType};
 pub(crate) use columns::LeafColumns;
 
@@ -117,6 +118,12 @@ impl Leaf {
     pub fn v(&self, i: usize) -> ValueRef<'_> {
         let (code, position) = self.place(i);
         self.attributes[code].values.get(&self.payload, position)
+    }
+
+    /// Appends the value of row `i` to `column`.
+    pub(crate) fn v_into(&self, i: usize, column: &mut PackedColumn) {
+        let (code, position) = self.place(i);
+        self.attributes[code].values.copy_into(&self.payload, position..position + 1, column);
     }
 
     /// The transaction that added row `i`. O(1).
@@ -244,6 +251,10 @@ impl Leaf {
     /// Appends `rows` to `batch`: the columns asked for, all marked as added. Values go into a column of their type
     /// without boxing; texts share this leaf's bytes.
     pub fn slice_into(&self, rows: Rows<usize>, columns: Columns, batch: &mut Batch) {
+        batch.as_packed(|batch| self.slice_packed(rows, columns, batch));
+    }
+
+    pub(crate) fn slice_packed(&self, rows: Rows<usize>, columns: Columns, batch: &mut PackedBatch) {
         batch.rows += rows.len();
         let payload = &self.payload;
         if columns.has(Columns::E) {
@@ -273,7 +284,7 @@ impl Leaf {
         }
     }
 
-    fn slice_runs(&self, rows: Rows<usize>, columns: Columns, batch: &mut Batch) {
+    fn slice_runs(&self, rows: Rows<usize>, columns: Columns, batch: &mut PackedBatch) {
         let mut i = rows.start;
         while i < rows.end {
             let code = self.attributes.partition_point(|stream| stream.first_row <= i) - 1;

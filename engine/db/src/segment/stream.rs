@@ -15,7 +15,9 @@ use super::texts::{TextPlaces, put_texts};
 use crate::Result;
 use crate::datoms::codec::{Reader, damaged, put_value};
 use crate::datoms::column::{Column, TextColumn};
+use crate::datoms::decimal::DecimalColumn;
 use crate::datoms::id::EntityId;
+use crate::datoms::packed_column::PackedColumn;
 use crate::datoms::value::{Value, ValueRef, ValueType};
 
 const PACKED: u8 = 0;
@@ -37,6 +39,7 @@ pub(crate) enum ValueStream {
     Double(usize),
     Uuid(usize),
     Text(ValueType, TextPlaces),
+    Decimals(DecimalColumn),
     Values(Box<[Value]>),
 }
 
@@ -65,12 +68,27 @@ impl ValueStream {
             ValueStream::Text(ValueType::Symbol, x) => ValueRef::Symbol(text(payload, x, i)),
             ValueStream::Text(ValueType::Uri, x) => ValueRef::Uri(text(payload, x, i)),
             ValueStream::Text(_, x) => ValueRef::String(text(payload, x, i)),
+            ValueStream::Decimals(x) => x.get(i),
             ValueStream::Values(x) => x[i].as_ref(),
         }
     }
 
     /// Appends the values `rows` to `column`: without boxing where the column has the stream's type.
-    pub(crate) fn copy_into(&self, payload: &Arc<[u8]>, rows: std::ops::Range<usize>, column: &mut Column) {
+    pub(crate) fn copy_into(
+        &self,
+        payload: &Arc<[u8]>,
+        rows: std::ops::Range<usize>,
+        column: &mut PackedColumn,
+    ) {
+        match (self, column) {
+            (ValueStream::Decimals(x), out) => out.extend_decimals(x.rows()[rows].iter().copied()),
+            (_, PackedColumn::Plain(out)) => self.copy_plain(payload, rows, out),
+            (_, out) => rows.for_each(|i| out.push(self.get(payload, i))),
+        }
+    }
+
+    fn copy_plain(&self, payload: &Arc<[u8]>, rows: std::ops::Range<usize>, column: &mut Column) {
+        column.reserve(rows.len());
         match (self, column) {
             (ValueStream::Boolean(x), Column::Boolean(out)) => x.each(payload, rows, |n| out.push(n != 0)),
             (ValueStream::Long(x), Column::Long(out)) => x.each(payload, rows, |n| out.push(n)),
@@ -89,7 +107,7 @@ impl ValueStream {
     }
 
     /// All its values as a column; its texts lie in a buffer of their own, known to be text.
-    pub(crate) fn dense(&self, payload: &Arc<[u8]>, rows: usize) -> Column {
+    pub(crate) fn dense(&self, payload: &Arc<[u8]>, rows: usize) -> PackedColumn {
         let texts = |texts: &TextPlaces| {
             let (text, start) = texts.text(payload);
             let views = (0..rows).map(|i| {
@@ -99,11 +117,11 @@ impl ValueStream {
             TextColumn::of_views(text.into(), views)
         };
         match self {
-            ValueStream::Text(ValueType::Keyword, x) => Column::Keyword(texts(x)),
-            ValueStream::Text(ValueType::String, x) => Column::String(texts(x)),
+            ValueStream::Text(ValueType::Keyword, x) => Column::Keyword(texts(x)).into(),
+            ValueStream::Text(ValueType::String, x) => Column::String(texts(x)).into(),
             _ => {
                 let mixed = matches!(self, ValueStream::Values(_));
-                let mut column = if mixed { Column::of(None) } else { Column::of(self.value_type()) };
+                let mut column = PackedColumn::of(self.value_type().filter(|_| !mixed));
                 self.copy_into(payload, 0..rows, &mut column);
                 column
             }
@@ -120,6 +138,7 @@ impl ValueStream {
             ValueStream::Double(_) => Some(ValueType::Double),
             ValueStream::Uuid(_) => Some(ValueType::Uuid),
             ValueStream::Text(ty, _) => Some(*ty),
+            ValueStream::Decimals(_) => Some(ValueType::BigDec),
             ValueStream::Values(values) => values.first().map(Value::value_type),
         }
     }
@@ -134,6 +153,8 @@ impl ValueStream {
             ValueStream::Text(_, texts) => texts.heap_bytes(),
             // Big numbers and tuples own some more; an estimate serves the cache.
             ValueStream::Values(values) => values.len() * 64,
+            // Any reader may box them, without the cache hearing of it.
+            ValueStream::Decimals(decimals) => decimals.rows().len() * 64,
         }
     }
 
@@ -188,6 +209,9 @@ fn raw(reader: &mut Reader<'_>, rows: usize, width: usize) -> Result<usize> {
 fn read_values(reader: &mut Reader<'_>, rows: usize) -> Result<ValueStream> {
     if rows > reader.left() {
         return Err(damaged("a value stream is cut short"));
+    }
+    if let Some(decimals) = reader.decimals(rows) {
+        return Ok(ValueStream::Decimals(decimals));
     }
     Ok(ValueStream::Values((0..rows).map(|_| reader.value()).collect::<Result<_>>()?))
 }

@@ -5,7 +5,7 @@
 
 use std::ops::Range as Rows;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, Weak};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock, Weak};
 
 use super::Segment;
 use super::hash::Hash;
@@ -13,6 +13,7 @@ use super::inner::{Entry, Span};
 use super::leaf::{Leaf, LeafColumns};
 use super::port::SegmentPort;
 use super::sep::{Edge, Sep};
+use super::zone::Zone;
 use crate::Result;
 use crate::attribute_columns::Window;
 use crate::datoms::codec::{Reader, damaged, put_varint};
@@ -30,6 +31,7 @@ struct RememberedLeaf {
     remade: Option<Arc<Leaf>>,
     leaf: RwLock<Weak<Leaf>>,
     uses: AtomicU32,
+    zone: OnceLock<Option<Zone>>,
 }
 
 /// Of so many uses of a leaf the port hears of one, so that a cache knows what is wanted.
@@ -129,6 +131,7 @@ pub struct Tree {
     leaves: Arc<[RememberedLeaf]>,
     /// rows before each leaf, and in all at the end
     before: Arc<[u64]>,
+    span: Span,
 }
 
 impl Tree {
@@ -148,7 +151,14 @@ impl Tree {
             Some(*sum)
         }));
         let leaves = entries.iter().map(|_| RememberedLeaf::default()).collect();
-        Ok(Tree { index, port: port.clone(), entries: entries.into(), leaves, before: before.into() })
+        Ok(Tree {
+            index,
+            port: port.clone(),
+            entries: entries.into(),
+            leaves,
+            before: before.into(),
+            span: top.map_or(Span::EMPTY, |top| top.span),
+        })
     }
 
     /// Puts other leaves in place of those that are stored: of each its position, its entry and itself.
@@ -171,6 +181,11 @@ impl Tree {
     #[must_use]
     pub fn index(&self) -> Index {
         self.index
+    }
+
+    /// The bounds of the t of all rows.
+    pub(crate) fn span(&self) -> Span {
+        self.span
     }
 
     /// Where its segments come from.
@@ -243,6 +258,16 @@ impl Tree {
             self.port.grown(&self.entries[at].hash);
         }
         dense
+    }
+
+    /// True when leaf `at` has no value in `wanted`. Only the first to ask reads it.
+    pub(crate) fn misses(&self, at: usize, wanted: &Zone) -> Result<bool> {
+        let known = &self.leaves[at].zone;
+        if known.get().is_none() {
+            let leaf = self.leaf(at)?;
+            known.get_or_init(|| Zone::of(&leaf));
+        }
+        Ok(matches!(known.get(), Some(Some(zone)) if zone.misses(wanted)))
     }
 
     /// True when `window` shows every row of leaf `at` of a tree of the present.

@@ -10,11 +10,11 @@ use smallvec::SmallVec;
 use super::tree::TreeSource;
 use crate::Result;
 use crate::attribute_columns::{
-    AttributeValues, EndedFacts, FactEvent, FactHistory, LayerWindow, VisibleRows, Window,
+    AttributeValues, EndedFacts, FactEvent, FactHistory, LayerWindow, VisibleRows, Window, within,
 };
 use crate::datoms::column::Column;
 use crate::datoms::gallop::gallop;
-use crate::datoms::range::Probe;
+use crate::datoms::range::PackedProbe;
 use crate::datoms::value::{Value, ValueRef, ValueType};
 use crate::novelty::{Event, Layer, LayerView, SortedRun};
 use crate::scan::SOURCE_ROWS;
@@ -45,6 +45,20 @@ impl LookupKeys<'_> {
         match self {
             LookupKeys::Entities(entities) => LookupKey { e: Some(entities[i]), v: None },
             LookupKeys::Values(values) => LookupKey { e: None, v: Some(values.get(i)) },
+        }
+    }
+
+    /// Entities, or values that are references.
+    fn words(&self) -> Option<&[u64]> {
+        match self {
+            LookupKeys::Entities(entities) => Some(entities),
+            LookupKeys::Values(values) => {
+                if let Column::Ref(words) = &**values {
+                    Some(words)
+                } else {
+                    None
+                }
+            }
         }
     }
 
@@ -99,6 +113,15 @@ impl<'a> ProbeSource<'a> {
         }
     }
 
+    /// Adds the numbers of the keys that it has rows of.
+    pub(super) fn touched(&mut self, keys: &LookupKeys<'_>, touched: &mut Vec<u32>) -> Result<()> {
+        match self {
+            ProbeSource::SortedRun(run) => run.each_key(keys, |_, key, _| touched.push(key as u32)),
+            ProbeSource::Tree(tree) => tree.each_row(keys, |key, _, _| touched.push(key))?,
+        }
+        Ok(())
+    }
+
     /// Every row is shown as it is.
     pub(super) fn is_clear(&self) -> bool {
         match self {
@@ -117,23 +140,37 @@ impl<'a> ProbeSource<'a> {
 
     /// A simple source that ends facts of others.
     pub(super) fn closes(&self) -> bool {
-        matches!(self, ProbeSource::SortedRun(run) if run.simple && run.closes)
+        match self {
+            ProbeSource::SortedRun(run) => run.simple && run.closes,
+            ProbeSource::Tree(tree) => tree.closes,
+        }
     }
 
-    /// Which of the keys' facts, in older sources, a simple source ends: the key of each, ascending.
-    pub(super) fn ended_facts(&self, keys: &LookupKeys<'_>, ended_facts: &mut EndedFacts) -> Vec<u32> {
+    /// Which of the keys' facts, in older sources, a simple source ends: the key of each.
+    pub(super) fn ended_facts(
+        &self,
+        keys: &LookupKeys<'_>,
+        ended_facts: &mut EndedFacts,
+    ) -> Result<Vec<u32>> {
+        let run = match self {
+            ProbeSource::Tree(tree) => return tree.ended_facts(keys, ended_facts),
+            ProbeSource::SortedRun(run) => run,
+        };
         let mut found = Vec::new();
-        let ProbeSource::SortedRun(run) = self else { return found };
         let Some((lines, of)) = run.run.ready(run.a, &run.span).and_then(|seen| seen.ended_facts(run.a))
         else {
-            return found;
+            return Ok(found);
         };
         let first = of.at.start;
         let mut hit = |key: u32, line: u32| {
             let t = lines.t[first + line as usize];
             if t <= run.span.hi {
-                let (e, v) = (lines.e[first + line as usize], of.values.get(line as usize));
-                ended_facts.push(e, v, run.layer.t_offset + u64::from(t));
+                let line = line as usize;
+                ended_facts.push_with(
+                    lines.e[first + line],
+                    |values| values.extend_range(&of.values, line..line + 1),
+                    run.layer.t_offset + u64::from(t),
+                );
                 found.push(key);
             }
         };
@@ -141,11 +178,16 @@ impl<'a> ProbeSource<'a> {
             LookupKeys::Entities(keys) => of.find_entities(&lines.e, keys, &mut hit),
             LookupKeys::Values(keys) => of.find_values(keys, 0..keys.len(), &mut hit),
         }
-        found
+        Ok(found)
     }
 
     /// What a simple source, not sought yet, has of all keys.
-    pub(super) fn seek_all(&mut self, keys: &LookupKeys<'_>, with_t: bool, probe: &mut Probe) -> Result<()> {
+    pub(super) fn seek_all(
+        &mut self,
+        keys: &LookupKeys<'_>,
+        with_t: bool,
+        probe: &mut PackedProbe,
+    ) -> Result<()> {
         let run = match self {
             ProbeSource::Tree(tree) => return tree.find_all(keys, with_t, probe),
             ProbeSource::SortedRun(run) => run,
@@ -154,9 +196,8 @@ impl<'a> ProbeSource<'a> {
             run.find_lines(seen, keys, with_t, probe);
             return Ok(());
         }
-        for i in 0..keys.len() {
+        run.each_key(keys, |run, i, rows| {
             let key = keys.wanted(i);
-            let rows = run.seek(&key);
             for event in (run.at..run.at + rows).map(|row| run.event(row)) {
                 match key.v {
                     _ if !run.span.shows(event) => {}
@@ -164,7 +205,7 @@ impl<'a> ProbeSource<'a> {
                     Some(_) => probe.push_entity(i, event.e, run.t(event), with_t),
                 }
             }
-        }
+        });
         Ok(())
     }
 
@@ -206,21 +247,41 @@ pub(super) fn find_lines(
     keys: &LookupKeys<'_>,
     some: Range<usize>,
     with_t: bool,
-    probe: &mut Probe,
+    probe: &mut PackedProbe,
 ) {
     let (lines, first, from) = (seen.lines, of.at.start, some.start as u32);
-    let mut hits: Vec<u32> = Vec::with_capacity(some.len());
-    probe.input.reserve(some.len());
-    let mut hit = |key: u32, line: u32| {
-        if seen.shows(first + line as usize) {
-            probe.input.push(from + key);
-            hits.push(line);
+    if let (LookupKeys::Entities(keys), None) = (keys, seen.part) {
+        let keys = &keys[some.clone()];
+        let within = within(&lines.e[of.at.clone()], keys);
+        if within.is_empty() {
+            return;
         }
-    };
-    match keys {
-        LookupKeys::Entities(keys) => of.find_entities(&lines.e, &keys[some], &mut hit),
-        LookupKeys::Values(keys) => of.find_values(keys, some, &mut hit),
+        if let Some(rows) = of.aligned_with(&lines.e, &keys[within.clone()]) {
+            probe.input.extend(from + within.start as u32..from + within.end as u32);
+            if with_t {
+                probe.t.extend(lines.t[first..][rows.clone()].iter().map(|t| base + u64::from(*t)));
+            }
+            return probe.v.extend_range(&of.values, rows);
+        }
     }
+    let words = keys.words().filter(|_| seen.part.is_none());
+    let hits = words
+        .and_then(|words| of.find_directly(&words[some.clone()], from, &mut probe.input))
+        .unwrap_or_else(|| {
+            let mut hits: Vec<u32> = Vec::with_capacity(some.len());
+            probe.input.reserve(some.len());
+            let mut hit = |key: u32, line: u32| {
+                if seen.shows(first + line as usize) {
+                    probe.input.push(from + key);
+                    hits.push(line);
+                }
+            };
+            match keys {
+                LookupKeys::Entities(keys) => of.find_entities(&lines.e, &keys[some], &mut hit),
+                LookupKeys::Values(keys) => of.find_values(keys, some, &mut hit),
+            }
+            hits
+        });
     match keys {
         LookupKeys::Entities(_) => probe.v.extend_rows(&of.values, &hits),
         LookupKeys::Values(_) => probe.e.extend(hits.iter().map(|&line| lines.e[first + line as usize])),
@@ -276,7 +337,13 @@ impl<'a> RunSource<'a> {
     }
 
     /// What the run's lines have of all keys.
-    fn find_lines(&self, seen: VisibleRows<'_>, keys: &LookupKeys<'_>, with_t: bool, probe: &mut Probe) {
+    fn find_lines(
+        &self,
+        seen: VisibleRows<'_>,
+        keys: &LookupKeys<'_>,
+        with_t: bool,
+        probe: &mut PackedProbe,
+    ) {
         if let Some(of) = seen.lines.of(self.a) {
             find_lines(seen, of, self.layer.t_offset, keys, 0..keys.len(), with_t, probe);
         }
@@ -284,6 +351,25 @@ impl<'a> RunSource<'a> {
 
     fn event(&self, i: usize) -> &'a Event {
         &self.layer.events()[self.run.positions[i] as usize]
+    }
+
+    /// Goes to each key that it has rows of, and tells `visit` its number and how many they are.
+    fn each_key(&mut self, keys: &LookupKeys<'_>, mut visit: impl FnMut(&Self, usize, usize)) {
+        let mut key = 0;
+        while key < keys.len() {
+            let rows = self.seek(&keys.wanted(key));
+            if rows > 0 {
+                visit(self, key, rows);
+            } else if self.at == self.end {
+                return;
+            }
+            // A young run has few rows for many keys.
+            let next = self.event(self.at);
+            key = gallop(key + 1..keys.len(), |key| match keys {
+                LookupKeys::Entities(entities) => entities[key] < next.e,
+                LookupKeys::Values(values) => values.get(key).cmp_class(&next.v()).is_lt(),
+            });
+        }
     }
 
     fn seek(&mut self, key: &LookupKey<'_>) -> usize {

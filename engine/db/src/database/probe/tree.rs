@@ -9,11 +9,12 @@ use smallvec::SmallVec;
 
 use super::source::{LookupKey, LookupKeys, find_lines};
 use crate::Result;
-use crate::attribute_columns::Window;
+use crate::attribute_columns::{EndedFacts, Window};
 use crate::datoms::gallop::gallop;
 use crate::datoms::id::{AttrId, EntityId};
-use crate::datoms::range::{Key, Probe};
+use crate::datoms::range::{Key, PackedProbe};
 use crate::datoms::value::ValueType;
+use crate::scan::SOURCE_ROWS;
 use crate::scan::tree::TreeRole;
 use crate::segment::{Edge, Leaf, Tree};
 
@@ -22,6 +23,22 @@ struct FoundLeaf<'a> {
     at: usize,
     leaf: &'a Leaf,
     rows: Rows<usize>,
+}
+
+impl FoundLeaf<'_> {
+    /// Tells `visit` the number of each of `some` keys with each of its rows, found in the packed columns.
+    fn each_row(&self, keys: &LookupKeys<'_>, mut some: Rows<usize>, mut visit: impl FnMut(usize, usize)) {
+        let (leaf, mut rows) = (self.leaf, self.rows.clone());
+        while let Some(i) = some.next() {
+            let key = keys.wanted(i);
+            rows.start = gallop(rows.clone(), |row| order(leaf, row, &key).is_lt());
+            if rows.is_empty() {
+                return;
+            }
+            rows.clone().take_while(|&row| order(leaf, row, &key).is_eq()).for_each(|row| visit(i, row));
+            some.start = gallop(some.clone(), |i| order(leaf, rows.start, &keys.wanted(i)).is_gt());
+        }
+    }
 }
 
 /// The rows of one attribute in one tree. Only the leaves of the key sought last are held.
@@ -39,15 +56,18 @@ pub(super) struct TreeSource<'a> {
     pub(super) clear: bool,
     /// what is shown of a row is told by the row alone
     pub(super) simple: bool,
+    /// simple, for it shows nothing and only ends facts of older levels
+    pub(super) closes: bool,
     window: Window,
 }
 
 impl<'a> TreeSource<'a> {
     pub(super) fn open(tree: &'a Tree, role: TreeRole, a: AttrId, window: &Window) -> TreeSource<'a> {
-        let spans = || tree.entries().iter().map(|entry| entry.span);
-        let shown = || spans().all(|span| window.lo <= span.added_min.0 && span.added_max.0 <= window.hi);
-        let clear = role == TreeRole::Current && !window.careful && shown();
-        let simple = role != TreeRole::Closing && !window.careful;
+        let span = tree.span();
+        let shown = window.lo <= span.added_min.0 && span.added_max.0 <= window.hi;
+        let clear = role == TreeRole::Current && !window.careful && shown;
+        let closes = role == TreeRole::Closing && !window.careful && span.ended_max.0 <= window.hi;
+        let simple = closes || (role != TreeRole::Closing && !window.careful);
         TreeSource {
             tree,
             a,
@@ -57,19 +77,64 @@ impl<'a> TreeSource<'a> {
             ended: false,
             clear,
             simple,
+            closes,
             window: *window,
         }
     }
 
     /// What a simple tree has of all keys: those of one leaf at a time.
-    pub(super) fn find_all(&self, keys: &LookupKeys<'_>, with_t: bool, probe: &mut Probe) -> Result<()> {
-        self.find_by_leaf(keys, with_t, probe)?;
+    pub(super) fn find_all(
+        &self,
+        keys: &LookupKeys<'_>,
+        with_t: bool,
+        probe: &mut PackedProbe,
+    ) -> Result<()> {
+        if self.closes {
+            return Ok(());
+        }
         // Keys that are given twice and lie in two leaves are found leaf by leaf.
-        probe.sort();
+        let mut in_order = true;
+        self.each_leaf(keys, |found, some| {
+            in_order &= probe.input.last().is_none_or(|last| *last as usize <= some.start);
+            self.find_in(found, keys, some, with_t, probe);
+        })?;
+        if !in_order {
+            probe.sort();
+        }
         Ok(())
     }
 
-    fn find_by_leaf(&self, keys: &LookupKeys<'_>, with_t: bool, probe: &mut Probe) -> Result<()> {
+    /// The facts of all keys that a closing tree ends: the key of each.
+    pub(super) fn ended_facts(&self, keys: &LookupKeys<'_>, facts: &mut EndedFacts) -> Result<Vec<u32>> {
+        let mut found = Vec::new();
+        self.each_row(keys, |key, leaf, row| {
+            found.push(key);
+            facts.push_with(
+                leaf.e(row).0,
+                |values| leaf.v_into(row, values),
+                leaf.ended(row).map_or(0, |t| t.0),
+            );
+        })?;
+        Ok(found)
+    }
+
+    /// Tells `visit` every row of every key, shown or not, leaf by leaf.
+    pub(super) fn each_row(
+        &self,
+        keys: &LookupKeys<'_>,
+        mut visit: impl FnMut(u32, &Leaf, usize),
+    ) -> Result<()> {
+        self.each_leaf(keys, |found, some| {
+            found.each_row(keys, some, |key, row| visit(key as u32, found.leaf, row))
+        })
+    }
+
+    /// Tells `visit` each leaf with the keys that may lie in it.
+    fn each_leaf(
+        &self,
+        keys: &LookupKeys<'_>,
+        mut visit: impl FnMut(&FoundLeaf<'_>, Rows<usize>),
+    ) -> Result<()> {
         let (mut key, mut least) = (0, 0);
         while key < keys.len() {
             let at = self.leaf_of(&keys.wanted(key)).max(least);
@@ -89,7 +154,7 @@ impl<'a> TreeSource<'a> {
             // What comes after the last row can only be in later leaves; what equals it can be there too.
             let behind = gallop(key..keys.len(), |i| order(&leaf, last, &keys.wanted(i)).is_ge());
             if behind > key {
-                self.find_in(&FoundLeaf { at, leaf: &leaf, rows }, keys, key..behind, with_t, probe);
+                visit(&FoundLeaf { at, leaf: &leaf, rows }, key..behind);
             }
             // Some key may be given twice.
             let same = |i: &usize| order(&leaf, last, &keys.wanted(*i)).is_eq();
@@ -112,30 +177,28 @@ impl<'a> TreeSource<'a> {
         keys: &LookupKeys<'_>,
         some: Rows<usize>,
         with_t: bool,
-        probe: &mut Probe,
+        probe: &mut PackedProbe,
     ) {
         let FoundLeaf { at, leaf, ref rows } = *found;
-        if let Some(dense) = self.tree.dense(at, leaf, some.len().min(rows.len())) {
+        if let Some(dense) = self.tree.dense(at, leaf, (some.len() * SOURCE_ROWS).min(rows.len())) {
             let covered = !leaf.is_history() && self.tree.covers(at, &self.window);
             if let (Some(seen), Some(of)) = (dense.seen(&self.window, covered), dense.lines.of(self.a.0)) {
                 find_lines(seen, of, dense.base, keys, some, with_t, probe);
             }
             return;
         }
-        let mut rows = rows.clone();
-        for i in some {
-            let key = keys.wanted(i);
-            rows.start = gallop(rows.clone(), |row| order(leaf, row, &key).is_lt());
-            for row in rows.clone().take_while(|&row| order(leaf, row, &key).is_eq()) {
-                let t = leaf.t(row).0;
-                let ended = leaf.ended(row).is_some_and(|ended| ended.0 <= self.window.hi);
-                match key.v {
-                    _ if ended || !self.window.shows(t) => {}
-                    None => probe.push_value(i, leaf.v(row), t, with_t),
-                    Some(_) => probe.push_entity(i, leaf.e(row).0, t, with_t),
-                }
+        found.each_row(keys, some, |key, row| {
+            let t = leaf.t(row).0;
+            if !self.window.shows(t) || leaf.ended(row).is_some_and(|ended| ended.0 <= self.window.hi) {
+                return;
             }
-        }
+            probe.input.push(key as u32);
+            probe.t.extend(with_t.then_some(t));
+            match keys {
+                LookupKeys::Entities(_) => leaf.v_into(row, &mut probe.v),
+                LookupKeys::Values(_) => probe.e.push(leaf.e(row).0),
+            }
+        });
     }
 
     pub(super) fn seek(&mut self, key: &LookupKey<'_>) -> Result<usize> {

@@ -36,6 +36,11 @@ fn scans(db: &Db, model: &Model, visible: &[Datom], random: &mut Random, context
         let expected = model.rows(visible, &range);
         assert_rows(&rows(db, &range), &expected, &format!("{context} {range:?}"));
         narrow(db, &range, &expected, random, context);
+        let parts = db.split(&range, 1 + expected.len() % 3);
+        let in_parts: Vec<Datom> =
+            parts.iter().flat_map(|part| packed_rows(db.scan(part, Columns::ALL))).collect();
+        assert_rows(&in_parts, &expected, &format!("{context} {parts:?}"));
+        wanted(db, &range, &expected, context);
         if model.view == View::default() && counts_exactly(db, &range) {
             assert_eq!(db.count(&range).unwrap(), expected.len() as u64, "{context} count {range:?}");
         }
@@ -55,6 +60,22 @@ fn counts_exactly(db: &Db, range: &Range) -> bool {
     }
     let whole = range.start == range.end && start.is_some_and(|a| db.avet_is_whole(a));
     (start, end) != (Some(attr::TX_ID), Some(attr::TX_ID)) && (range.index != Index::Avet || whole)
+}
+
+fn packed_rows(mut scan: crate::Scan<'_>) -> Vec<Datom> {
+    let (mut batch, mut all) = (crate::PackedBatch::of_type(Some(ValueType::BigDec)), Vec::new());
+    while scan.next_packed(&mut batch).unwrap() {
+        all.extend(datoms_of(&batch.clone().map_values(crate::PackedColumn::into_column)));
+    }
+    all
+}
+
+/// Whatever leaves are passed over, the rows of the value that is wanted are the same.
+fn wanted(db: &Db, range: &Range, expected: &[Datom], context: &str) {
+    let Some(Datom { v, .. }) = expected.get(expected.len() / 2) else { return };
+    let of_value = |all: &[Datom]| Vec::from_iter(all.iter().filter(|datom| datom.v.identical(v)).cloned());
+    let scan = db.scan(range, Columns::ALL).wanting((Bound::Included(v.clone()), Bound::Included(v.clone())));
+    assert_rows(&of_value(&packed_rows(scan)), &of_value(expected), &format!("{context} {range:?} of {v:?}"));
 }
 
 /// Some columns only.

@@ -6,6 +6,8 @@
 
 use std::ops::Bound;
 
+use bigdecimal::ToPrimitive;
+
 use crate::datoms::id::AttrId;
 use crate::datoms::order::Index;
 use crate::datoms::range::{Key, Range};
@@ -71,9 +73,7 @@ fn between(tree: &Tree, stats: &Stats, range: &Range) -> Option<u64> {
     let of = stats.attribute(a)?;
     let leaves = tree.leaf_range(&Range::attr_by_value(a));
     if leaves.len() <= FEW_LEAVES {
-        let least = part(of, start.v.as_ref(), 0.0);
-        let most = part(of, end.v.as_ref(), 1.0);
-        let part = least.zip(most).map_or(UNKNOWN_PART, |(least, most)| (most - least).max(0.0));
+        let part = of.part_between(start.v.as_ref(), end.v.as_ref()).unwrap_or(UNKNOWN_PART);
         return Some((of.datoms as f64 * part).round() as u64);
     }
     let inside = tree.leaf_range(range);
@@ -85,6 +85,14 @@ fn between(tree: &Tree, stats: &Stats, range: &Range) -> Option<u64> {
     let before = counts(first) * within(tree, a, first, start.v.as_ref(), 0.0);
     let after = counts(last) * (1.0 - within(tree, a, last, end.v.as_ref(), 1.0));
     Some((whole - before - after).max(0.0).round() as u64).map(|count| count.min(of.datoms))
+}
+
+impl AttrStats {
+    /// The part of the datoms between two numbers or instants, if they are spread evenly from the least to the greatest.
+    #[must_use]
+    pub fn part_between(&self, start: Option<&Value>, end: Option<&Value>) -> Option<f64> {
+        Some((part(self, end, 1.0)? - part(self, start, 0.0)?).max(0.0))
+    }
 }
 
 /// Where `v` lies between the least and the greatest value of an attribute, from 0 to 1.
@@ -113,6 +121,7 @@ fn number(v: &Value) -> Option<f64> {
         ValueRef::Long(x) | ValueRef::Instant(x) => Some(x as f64),
         ValueRef::Double(x) => Some(x),
         ValueRef::Float(x) => Some(x.into()),
+        ValueRef::BigDec(x) => x.to_f64(),
         _ => None,
     }
 }

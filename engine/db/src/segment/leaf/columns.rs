@@ -10,8 +10,8 @@ use std::sync::atomic::Ordering;
 use super::super::stream::ValueStream;
 use super::{Leaf, RowPlaces};
 use crate::attribute_columns::{AttributeColumns, AttributeValues, LayerWindow, VisibleRows, Window};
-use crate::datoms::column::Column;
 use crate::datoms::order::Index;
+use crate::datoms::packed_column::PackedColumn;
 
 /// Columns of all rows of a leaf.
 #[derive(Debug)]
@@ -93,7 +93,7 @@ impl Leaf {
         })
     }
 
-    fn values(&self, stream: &ValueStream, rows: Rows<usize>) -> Column {
+    fn values(&self, stream: &ValueStream, rows: Rows<usize>) -> PackedColumn {
         stream.dense(&self.payload, rows.len())
     }
 
