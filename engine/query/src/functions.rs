@@ -2,7 +2,7 @@
 //!
 //! Reading order: [`names`] what a symbol means, the tables of scalar functions ([`scalar`] and the files by subject),
 //! [`refusal`] how they refuse, [`callee`] what stands for a function where one is taken, [`database`] those that read,
-//! [`batch`] calls over columns, [`aggregate`].
+//! [`batch`] calls over columns, [`kernels`] over typed ones, [`aggregate`].
 //!
 //! Names are resolved when a query is parsed; a call at run time costs no look-up. A call that fails marks its row
 //! ([`Evaluated::errors`]) and goes on, so that which error a query reports does not depend on its plan.
@@ -15,6 +15,7 @@ mod collections;
 mod database;
 mod higher_order;
 mod java_regex;
+pub(crate) mod kernels;
 #[cfg(test)]
 mod list;
 mod maps;

@@ -32,6 +32,7 @@ pub use pull::{IndexPull, Pattern, Pull, index_pull, pull, pull_many, pull_many_
 pub use result::rows::{Position, RowBatch, Rows};
 pub use run::budget::{Counters, QueryCtx, QueryLimits};
 pub use run::meter::{Clock, Spent, Timer};
+pub use run::resources::{Resources, SpillFile, SpillSpace};
 pub use syntax::ast::{self, Query};
 pub use syntax::check::{self, CheckedQuery, Given, InputShape, Role, check};
 pub use syntax::parse::{self, parse, parse_inputs, parse_text};

@@ -31,6 +31,7 @@ use crate::result::shaper::Shaper;
 use crate::run::budget::QueryCtx;
 use crate::run::context::BoundArguments;
 use crate::run::meter::{Meter, Spent, Timer};
+use crate::run::resources::Resources;
 use crate::syntax::ast::{Input, Query};
 use crate::syntax::check::{CheckedQuery, InputShape, check};
 use crate::syntax::parse::{parse, parse_inputs, parse_text};
@@ -51,6 +52,8 @@ pub struct Prepared {
     point: Option<OnceLock<ShapedPlan>>,
     /// the queries within it
     nested: Arc<NestedCell>,
+    /// what its runs may use beside their own thread and memory
+    resources: Option<Arc<Resources>>,
 }
 
 /// What of an argument a prepared query depends on.
@@ -101,7 +104,14 @@ impl Prepared {
         let shapes = shapes(&parsed, args);
         let point = is_point(&logic).then(OnceLock::new);
         let (plans, nested) = Default::default();
-        Ok(Prepared { checked, logic, shapes, stored, plans, point, nested })
+        Ok(Prepared { checked, logic, shapes, stored, plans, point, nested, resources: None })
+    }
+
+    /// The same, run on the free cores of `resources` where that pays, and on their disk where memory does not suffice.
+    /// Answers are the same without.
+    #[must_use]
+    pub fn using(self, resources: Arc<Resources>) -> Prepared {
+        Prepared { resources: Some(resources), nested: Arc::default(), ..self }
     }
 
     /// True when the query can run on `args` as it is; otherwise prepare it anew.
@@ -233,9 +243,9 @@ impl Prepared {
         ctx: QueryCtx<'a>,
         position: Option<&Position>,
     ) -> Rows<'a> {
-        let nested = Box::new(NestedQueryRunner::new(ctx, self.nested.clone()));
-        let (checked, logic) = (&self.checked, &self.logic);
-        Rows::new(RowsStart { checked, logic, plan, bound, args, ctx, nested, position })
+        let nested = Box::new(NestedQueryRunner::new(ctx, self.nested.clone(), self.resources.clone()));
+        let (checked, logic, resources) = (&self.checked, &self.logic, self.resources.clone());
+        Rows::new(RowsStart { checked, logic, plan, bound, args, ctx, nested, resources, position })
     }
 
     /// The plan for these arguments, and whether it was known.

@@ -7,10 +7,11 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use annals_db::{Attribute, Db, Index, Value};
+use annals_db::{Attribute, Db, Index, Range, Value};
 use annals_edn::{Code, Error};
 use smallvec::SmallVec;
 
+use crate::batches::frame::FrameColumn;
 use crate::syntax::ast::SourceId;
 use crate::values::datum::{Datum, DatumColumn};
 
@@ -60,6 +61,8 @@ pub(crate) struct ScanRequest {
     pub identity: bool,
     /// rows before this value of the index's leading free component may be left out
     pub start: Option<Datum>,
+    /// only this one of the parts that [`Source::split`] made of it
+    pub part: Option<Box<Range>>,
 }
 
 /// Rows by position; positions that were not wanted are `None`.
@@ -68,14 +71,14 @@ pub(crate) struct Fields {
     /// how many rows
     pub rows: usize,
     /// by position
-    pub cols: Vec<Option<DatumColumn>>,
+    pub cols: Vec<Option<FrameColumn>>,
 }
 
 impl Fields {
     /// Takes the column of a position that was wanted. Without rows there may be none.
-    pub(crate) fn take(&mut self, position: usize) -> Result<DatumColumn, Error> {
+    pub(crate) fn take(&mut self, position: usize) -> Result<FrameColumn, Error> {
         let column = self.cols.get_mut(position).and_then(Option::take);
-        let column = column.or_else(|| (self.rows == 0).then(DatumColumn::empty));
+        let column = column.or_else(|| (self.rows == 0).then(|| FrameColumn::Data(DatumColumn::empty())));
         column.ok_or_else(|| Error::new(Code::Internal, "a source left out a column that was asked for"))
     }
 }
@@ -109,6 +112,11 @@ pub(crate) trait Source<'a> {
         keys: &DatumColumn,
     ) -> Result<Option<FoundRows>, Error>;
 
+    /// A scan in parts of about `rows` rows; none where it cannot be cut.
+    fn split(&self, _: &ScanRequest, _rows: usize) -> Result<Vec<Range>, Error> {
+        Ok(Vec::new())
+    }
+
     /// At most how many rows a look-up would find, if they can be many; for few keys.
     fn weight(&self, _: &ScanRequest, _: usize, _: &DatumColumn) -> Result<u64, Error> {
         Ok(0)
@@ -116,12 +124,14 @@ pub(crate) trait Source<'a> {
 }
 
 /// The sources of one run, by number.
+#[derive(Clone)]
 pub(crate) struct QuerySources<'a> {
     /// a database or a relation each
     pub kinds: Vec<SourceKind<'a>>,
 }
 
 /// One source of a run.
+#[derive(Clone)]
 pub(crate) enum SourceKind<'a> {
     /// a database value
     Database(Database<'a>),

@@ -10,6 +10,8 @@
 
 #[path = "differential/data.rs"]
 mod data;
+#[path = "differential/disk.rs"]
+mod disk;
 #[path = "differential/naive.rs"]
 mod naive;
 #[path = "differential/queries.rs"]
@@ -19,7 +21,7 @@ mod random;
 
 use annals_db::{Db, Value};
 use annals_edn::{Code, Error, read_one};
-use annals_query::{Argument, Datum, Position, Prepared, QueryCtx, QueryLimits, Rows};
+use annals_query::{Argument, Datum, Position, Prepared, QueryCtx, QueryLimits, Resources, Rows};
 
 use data::{Seen, is_no_identifier};
 use random::Random;
@@ -112,6 +114,19 @@ fn resumed(
     Ok(found)
 }
 
+/// Answers in morsels of a row or so, with all memory and with so little as will do.
+fn on_threads_and_disk(form: &annals_edn::Edn, args: &[Argument]) -> Vec<Answer> {
+    let resources = Resources::new(3).with_part_rows(1).with_spill(disk::Disk::default());
+    let prepared = Prepared::new(form, args).expect("it was before").using(resources.into());
+    let within = |bytes| {
+        let limits = QueryLimits { bytes, ..QueryLimits::default() };
+        taken(prepared.run(args, QueryCtx { limits, ..QueryCtx::default() }))
+    };
+    let fits =
+        |answer: &Answer| !answer.as_ref().is_err_and(|error| error.code() == Code::MemoryBudgetExceeded);
+    (8..16).map(|bits| within(1 << bits)).find(fits).into_iter().chain([within(1 << 30)]).collect()
+}
+
 /// What plans find of a query that is too large for nested loops is the same.
 fn check_plans(prepared: &Prepared, args: &[Argument], text: &str) {
     let limits = QueryLimits { rows: MAX_PRODUCED, ..QueryLimits::default() };
@@ -162,6 +177,9 @@ fn ask(
     for seed in 0..PLANS {
         let ctx = QueryCtx { limits, ..QueryCtx::default() };
         same(taken(prepared.run_any_plan(&args, ctx, seed)), &format!("plan {seed}"));
+    }
+    for answer in on_threads_and_disk(&form, &args) {
+        same(answer, "on threads and a disk");
     }
     if !found.is_empty() && (asked.limit.is_some() || !asked.ordered) {
         let first = random.below(found.len() + 1);

@@ -2,8 +2,12 @@
 
 #[path = "engine/beyond.rs"]
 mod beyond;
+#[path = "engine/business.rs"]
+mod business;
 #[path = "engine/cancel.rs"]
 mod cancel;
+#[path = "differential/disk.rs"]
+mod disk;
 #[path = "engine/equal.rs"]
 mod equal;
 #[path = "engine/errors.rs"]

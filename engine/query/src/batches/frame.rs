@@ -3,7 +3,7 @@
 //! What it is not: a relation with names; columns are found by variable number. A variable that is not bound yet, or
 //! not needed any more, is [`FrameColumn::Absent`] and costs nothing.
 
-use annals_db::{Column, Value, ValueRef};
+use annals_db::{Column, DecimalColumn, PackedColumn, Value, ValueRef};
 use annals_edn::{Code, Error};
 
 use crate::values::datum::{Datum, DatumColumn};
@@ -19,6 +19,8 @@ pub(crate) enum FrameColumn {
     Const(Datum),
     /// a value a row
     Data(DatumColumn),
+    /// the same of decimals that fit a word
+    Decimals(DecimalColumn),
 }
 
 /// The mark of a row in which nothing failed.
@@ -88,7 +90,7 @@ impl DataFrame {
     /// Drops the variables that are not in `keep`; constants stay.
     pub(crate) fn keep(&mut self, keep: &VarSet) {
         for (i, col) in self.cols.iter_mut().enumerate() {
-            if matches!(col, FrameColumn::Data(_)) && !keep.has(VarId(i as u32)) {
+            if col.is_data() && !keep.has(VarId(i as u32)) {
                 *col = FrameColumn::Absent;
             }
         }
@@ -96,10 +98,24 @@ impl DataFrame {
 
     /// The rows of `rows`, in that order, as often as they stand there; only the variables in `keep`.
     pub(crate) fn gather(&self, rows: &[u32], keep: &VarSet) -> DataFrame {
+        self.gather_some(rows, |var| keep.has(var))
+    }
+
+    /// As [`DataFrame::gather`], with all variables.
+    pub(crate) fn gather_all(&self, rows: &[u32]) -> DataFrame {
+        self.gather_some(rows, |_| true)
+    }
+
+    /// The same of neighbouring rows.
+    pub(crate) fn slice(&self, rows: std::ops::Range<usize>) -> DataFrame {
+        self.gather_all(&Vec::from_iter(rows.start as u32..rows.end as u32))
+    }
+
+    fn gather_some(&self, rows: &[u32], keep: impl Fn(VarId) -> bool) -> DataFrame {
         let pick = |(i, col): (usize, &FrameColumn)| match col {
-            FrameColumn::Data(data) if keep.has(VarId(i as u32)) => FrameColumn::Data(gather(data, rows)),
-            FrameColumn::Data(_) | FrameColumn::Absent => FrameColumn::Absent,
             FrameColumn::Const(datum) => FrameColumn::Const(datum.clone()),
+            col if col.is_data() && keep(VarId(i as u32)) => col.gather(rows),
+            _ => FrameColumn::Absent,
         };
         let cols = self.cols.iter().enumerate().map(pick).collect();
         let marks = match self.marks.is_empty() {
@@ -152,25 +168,31 @@ impl DataFrame {
     /// Makes room for `more` rows.
     pub(crate) fn reserve(&mut self, more: usize) {
         for col in &mut self.cols {
-            if let FrameColumn::Data(data) = col {
-                data.reserve(more);
+            match col {
+                FrameColumn::Data(data) => data.reserve(more),
+                FrameColumn::Decimals(decimals) => decimals.rows_mut().reserve(more),
+                FrameColumn::Absent | FrameColumn::Const(_) => {}
             }
         }
     }
 
     /// About how many bytes the rows take.
     pub(crate) fn bytes(&self) -> usize {
-        let data = self.cols.iter().filter(|col| matches!(col, FrameColumn::Data(_))).count();
-        self.rows * data * 16
+        self.cols.iter().map(FrameColumn::bytes).sum()
     }
 }
 
-fn append_col(mine: &mut FrameColumn, left: usize, theirs: FrameColumn, right: usize) {
+/// Appends the `right` rows of `theirs` to the `left` rows of `mine`.
+pub(crate) fn append_col(mine: &mut FrameColumn, left: usize, theirs: FrameColumn, right: usize) {
     match (&mut *mine, theirs) {
+        (_, theirs) if left == 0 => *mine = theirs,
         (FrameColumn::Const(x), FrameColumn::Const(y)) if *x == y => {}
         (FrameColumn::Absent, _) => {}
         (_, FrameColumn::Absent) => *mine = FrameColumn::Absent,
         (FrameColumn::Data(x), FrameColumn::Data(y)) => append(x, &y),
+        (FrameColumn::Decimals(x), FrameColumn::Decimals(y)) => x.rows_mut().extend(y.rows()),
+        (FrameColumn::Decimals(_), _) if right == 0 => {}
+        (FrameColumn::Data(x), theirs) => append(x, &materialize(&theirs, right)),
         (_, theirs) => {
             let mut data = materialize(mine, left);
             append(&mut data, &materialize(&theirs, right));
@@ -183,6 +205,7 @@ fn append_col(mine: &mut FrameColumn, left: usize, theirs: FrameColumn, right: u
 pub(crate) fn materialize(col: &FrameColumn, rows: usize) -> DatumColumn {
     match col {
         FrameColumn::Data(data) => data.clone(),
+        FrameColumn::Decimals(decimals) => decimals.to_column().into(),
         FrameColumn::Const(Datum::Value(value)) => {
             let mut column = Column::of(value.value_type());
             (0..rows).for_each(|_| column.push(value.as_ref()));
@@ -221,6 +244,7 @@ impl FrameColumn {
     pub(crate) fn gather(&self, rows: &[u32]) -> FrameColumn {
         match self {
             FrameColumn::Data(data) => FrameColumn::Data(gather(data, rows)),
+            FrameColumn::Decimals(decimals) => FrameColumn::Decimals(decimals.gather(rows)),
             other => other.clone(),
         }
     }
@@ -229,6 +253,7 @@ impl FrameColumn {
     pub(crate) fn get_ref(&self, i: usize) -> Option<ValueRef<'_>> {
         match self {
             FrameColumn::Data(data) => data.get_ref(i),
+            FrameColumn::Decimals(decimals) => Some(decimals.get(i)),
             FrameColumn::Const(datum) => datum.value().map(Value::as_ref),
             FrameColumn::Absent => None,
         }
@@ -238,6 +263,7 @@ impl FrameColumn {
     pub(crate) fn get(&self, i: usize) -> Datum {
         match self {
             FrameColumn::Data(data) => data.get(i),
+            FrameColumn::Decimals(decimals) => decimals.rows()[i].to_value().into(),
             FrameColumn::Const(datum) => datum.clone(),
             FrameColumn::Absent => Datum::Nil,
         }
@@ -260,6 +286,59 @@ impl FrameColumn {
 
     /// True for one bound to a value a row.
     pub(crate) fn is_data(&self) -> bool {
-        matches!(self, FrameColumn::Data(_))
+        matches!(self, FrameColumn::Data(_) | FrameColumn::Decimals(_))
     }
+
+    /// As [`materialize`], without a copy where it is such a column.
+    pub(crate) fn into_data(self, rows: usize) -> DatumColumn {
+        match self {
+            FrameColumn::Data(data) => data,
+            other => materialize(&other, rows),
+        }
+    }
+
+    /// About how many bytes its rows take, with room to grow; of texts those that no segment holds anyway. O(1).
+    pub(crate) fn bytes(&self) -> usize {
+        const ROW: usize = 16;
+        match self {
+            FrameColumn::Absent | FrameColumn::Const(_) => 0,
+            FrameColumn::Data(DatumColumn::Stored(Column::String(texts) | Column::Keyword(texts))) => {
+                texts.len() * ROW + texts.own_bytes()
+            }
+            FrameColumn::Data(data) => data.len() * ROW,
+            FrameColumn::Decimals(decimals) => decimals.rows().len() * ROW,
+        }
+    }
+}
+
+impl From<Column> for FrameColumn {
+    fn from(column: Column) -> FrameColumn {
+        FrameColumn::Data(column.into())
+    }
+}
+
+impl From<PackedColumn> for FrameColumn {
+    fn from(column: PackedColumn) -> FrameColumn {
+        match column {
+            PackedColumn::Plain(column) => column.into(),
+            PackedColumn::Decimals(decimals) => FrameColumn::Decimals(decimals),
+        }
+    }
+}
+
+/// True where `rows` are 0, 1, 2 and so on. Without an early exit many are compared at a time.
+pub(crate) fn is_identity(rows: &[u32]) -> bool {
+    rows.iter().zip(0..).fold(0, |differences, (row, i)| differences | (row ^ i)) == 0
+}
+
+/// The numbers of the rows for which something holds, found without a branch.
+#[inline]
+pub(crate) fn selected(truths: impl ExactSizeIterator<Item = bool>) -> Vec<u32> {
+    let (mut rows, mut count) = (vec![0; truths.len()], 0);
+    for (holds, row) in truths.zip(0..) {
+        rows[count] = row;
+        count += usize::from(holds);
+    }
+    rows.truncate(count);
+    rows
 }

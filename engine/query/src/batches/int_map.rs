@@ -78,6 +78,43 @@ impl IntMap {
         (number, number == next)
     }
 
+    /// Inserts the `word` of each of `keys` and fills in their `numbers`; answers how many words there are then.
+    pub(crate) fn number<K: Copy>(
+        &mut self,
+        keys: &[K],
+        word: impl Fn(K) -> u64,
+        numbers: &mut [u32],
+    ) -> u32 {
+        let mut done = self.number_placed(keys, &word, numbers);
+        if done < keys.len() {
+            let words = keys[done..].iter().map(|key| word(*key));
+            let (least, most) = words.fold((u64::MAX, 0), |(least, most), x| (least.min(x), most.max(x)));
+            self.expect(least, most, keys.len());
+            done += self.number_placed(&keys[done..], &word, &mut numbers[done..]);
+        }
+        keys[done..]
+            .iter()
+            .zip(&mut numbers[done..])
+            .for_each(|(key, number)| *number = self.insert(word(*key)).0);
+        self.len
+    }
+
+    /// The same up to the first key that has no place; how many they were.
+    fn number_placed<K: Copy>(&mut self, keys: &[K], word: impl Fn(K) -> u64, numbers: &mut [u32]) -> usize {
+        let (first, places, mut done) = (self.first, &mut self.places[..], 0);
+        for (key, number) in keys.iter().zip(numbers) {
+            let word = word(*key);
+            let Some(place) = places.get_mut(word.wrapping_sub(first) as usize) else { break };
+            if *place == 0 {
+                self.len += 1;
+                (*place, self.ends) = (self.len, (self.ends.0.min(word), self.ends.1.max(word)));
+            }
+            *number = *place - 1;
+            done += 1;
+        }
+        done
+    }
+
     /// Tells that up to `count` words from `least` to `most` come next.
     pub(crate) fn expect(&mut self, least: u64, most: u64, count: usize) {
         let known = |word: u64| (word.wrapping_sub(self.first) as usize) < self.places.len();
@@ -86,7 +123,7 @@ impl IntMap {
         }
         let ends = (self.ends.0.min(least), self.ends.1.max(most));
         // They may be few that repeat, so more of the places must be thought to be taken.
-        self.address(ends, (self.len as usize + count) as u64 * SPREAD / 4);
+        self.address(ends, (self.len as usize + count / 4) as u64 * SPREAD);
     }
 
     /// Addresses directly if what is known lies close together.
@@ -104,10 +141,14 @@ impl IntMap {
         // What comes next lies near, on either side.
         let room = (most - least) / 2 + MIN_DENSE as u64;
         let first = least.saturating_sub(room);
-        let len = (most - first).saturating_add(room).saturating_add(1);
+        let len = (most.saturating_add(room) - first).saturating_add(1);
         let Ok(len) = usize::try_from(len) else { return };
         let mut places = vec![0; len];
-        self.each(|word, number| places[(word - first) as usize] = number + 1);
+        let from = self.first.max(first);
+        let old = self.places.get((from - self.first) as usize..).unwrap_or_default();
+        let new = places.get_mut((from - first) as usize..).unwrap_or_default();
+        new.iter_mut().zip(old).for_each(|(new, old)| *new = *old);
+        self.beyond.iter().for_each(|(word, number)| places[(word - first) as usize] = number + 1);
         (self.first, self.places, self.beyond) = (first, places, ShardedTable::default());
         self.review = MIN_DENSE.max(self.len as usize);
     }

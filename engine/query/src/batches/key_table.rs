@@ -7,7 +7,7 @@
 use std::hash::{Hash, Hasher};
 use std::ops::Range;
 
-use annals_db::{Column, ValueRef};
+use annals_db::{Column, Decimal, ValueRef};
 use annals_edn::Error;
 use rustc_hash::FxHasher;
 
@@ -153,22 +153,47 @@ impl KeyTable {
         }
     }
 
-    /// Texts that repeat are hashed once for each place that they lie in.
+    /// As [`KeyTable::insert`] for one column, with the rows from `from` on: fills in their `ids`. Texts that repeat are
+    /// hashed once for each place that they lie in.
+    pub(crate) fn number(&mut self, col: &FrameColumn, from: usize, ids: &mut [u32]) {
+        let rows = from..from + ids.len();
+        match (&mut self.form, ints(col)) {
+            (KeyForm::One(map), Some(IntegerColumn::Refs(x))) => self.len = map.number(&x[rows], |x| x, ids),
+            (KeyForm::One(map), Some(IntegerColumn::Longs(x))) => {
+                self.len = map.number(&x[rows], |x| x as u64, ids)
+            }
+            _ => match texts(col).and_then(|texts| TextPlaces::of(texts, rows.start as u32..rows.end as u32))
+            {
+                Some(TextPlaces { numbers, first }) => {
+                    let mut of_place = vec![0; first.len()];
+                    self.number_hashed(&col.gather(&first), 0, &mut of_place);
+                    ids.iter_mut().zip(numbers).for_each(|(id, place)| *id = of_place[place as usize]);
+                }
+                None if ints(col).is_some() => self.insert(&[col], rows, |row, id, _| ids[row - from] = id),
+                None => self.number_hashed(col, from, ids),
+            },
+        }
+    }
+
+    fn number_hashed(&mut self, col: &FrameColumn, from: usize, ids: &mut [u32]) {
+        self.suit(&[col]);
+        self.insert_hashed(&[col], from..from + ids.len(), |row, id, _| ids[row - from] = id);
+    }
+
     fn insert_any(
         &mut self,
         cols: &[&FrameColumn],
         rows: Range<usize>,
         mut each: impl FnMut(usize, u32, bool),
     ) {
-        let texts = if let [col] = cols { texts(col) } else { None };
-        let places = texts.and_then(|texts| TextPlaces::of(texts, rows.start as u32..rows.end as u32));
-        let Some(TextPlaces { numbers, first }) = places else { return self.insert_hashed(cols, rows, each) };
-        let some = cols[0].gather(&first);
-        let mut ids = Vec::with_capacity(first.len());
-        self.insert_hashed(&[&some], 0..first.len(), |_, id, new| ids.push((id, new)));
-        for (row, number) in rows.zip(numbers) {
-            let (id, new) = &mut ids[number as usize];
-            each(row, *id, std::mem::take(new));
+        if !matches!(cols, [col] if texts(col).is_some()) {
+            return self.insert_hashed(cols, rows, each);
+        }
+        let (mut next, mut ids) = (self.len, vec![0; rows.len()]);
+        self.number(cols[0], rows.start, &mut ids);
+        for (row, id) in rows.zip(ids) {
+            each(row, id, id == next);
+            next += u32::from(id == next);
         }
     }
 
@@ -205,14 +230,7 @@ impl KeyTable {
             return;
         }
         for (key, col) in keys.iter_mut().zip(cols) {
-            let rows = match col {
-                FrameColumn::Data(data) => frame::gather(data, &new),
-                other => frame::materialize(other, new.len()),
-            };
-            match key {
-                FrameColumn::Data(held) => frame::append(held, &rows),
-                none => *none = FrameColumn::Data(rows),
-            }
+            frame::append_col(key, held as usize, col.gather(&new), new.len());
         }
     }
 
@@ -275,6 +293,17 @@ impl KeyTable {
     }
 }
 
+/// The first row of each of the ids that are `new` among `ids`.
+pub(crate) fn first_rows(ids: &[u32], new: Range<usize>) -> Vec<u32> {
+    let (mut rows, mut found) = (vec![0; new.len()], 0);
+    for (id, row) in ids.iter().zip(0..) {
+        let Some(first) = rows.get_mut(found) else { break };
+        *first = row;
+        found += usize::from(*id as usize == new.start + found);
+    }
+    rows
+}
+
 /// The rows of each key, in order: `rows[starts[id]..starts[id + 1]]`.
 #[derive(Clone, Debug)]
 pub(crate) struct RowGroups {
@@ -309,6 +338,7 @@ impl RowGroups {
     }
 
     /// The rows of one key, ascending.
+    #[inline]
     pub(crate) fn of(&self, id: u32) -> &[u32] {
         &self.rows[self.starts[id as usize] as usize..self.starts[id as usize + 1] as usize]
     }
@@ -321,8 +351,11 @@ fn same(keys: &[FrameColumn], id: usize, cols: &[&FrameColumn], row: usize) -> b
 
 /// True when two rows hold identical values.
 pub(crate) fn identical(x: &FrameColumn, i: usize, y: &FrameColumn, j: usize) -> bool {
+    if let (FrameColumn::Decimals(x), FrameColumn::Decimals(y)) = (x, y) {
+        return x.rows()[i].cmp_value(y.rows()[j]).is_eq();
+    }
     if let (FrameColumn::Data(DatumColumn::Stored(x)), FrameColumn::Data(DatumColumn::Stored(y))) = (x, y)
-        && let (Column::String(x), Column::String(y)) = (x, y)
+        && let (Column::String(x), Column::String(y)) | (Column::Keyword(x), Column::Keyword(y)) = (x, y)
     {
         return x.bytes(i) == y.bytes(j);
     }
@@ -342,21 +375,52 @@ fn find_pair(map: &ShardedTable<((u64, u64), u32)>, key: (u64, u64)) -> Option<u
 }
 
 /// Tables take their buckets from the low bits, which a product leaves weak.
+#[inline]
 pub(crate) fn finish_hash(hash: u64) -> u64 {
     hash ^ hash >> 32
 }
 
 /// Takes one word more into a hash; [`finish_hash`] it in the end.
+#[inline]
 pub(crate) fn mix(hash: u64, word: u64) -> u64 {
     (hash.rotate_left(23) ^ word).wrapping_mul(0x9E37_79B9_7F4A_7C15)
 }
 
 fn hash_ref(value: &ValueRef<'_>) -> u64 {
-    if let Some(integer) = value.as_integer() {
-        return integer as u64;
+    match value {
+        ValueRef::Long(x) | ValueRef::Instant(x) => *x as u64,
+        ValueRef::Ref(entity) => entity.0,
+        ValueRef::String(text) | ValueRef::Keyword(text) => hash_text(text.as_bytes()),
+        _ => equal_word(value).map_or_else(
+            || {
+                let mut hasher = FxHasher::default();
+                value.hash_identity(&mut hasher);
+                hasher.finish()
+            },
+            hash_decimal,
+        ),
     }
+}
+
+/// A decimal of the same value that fits a word, though this one may have too many zeros for that.
+fn equal_word(value: &ValueRef<'_>) -> Option<Decimal> {
+    let ValueRef::BigDec(decimal) = value else { return None };
+    Decimal::of(value).or_else(|| {
+        let (digits, scale) = decimal.normalized().into_bigint_and_exponent();
+        let zeros = 10_i64.checked_pow(scale.min(0).unsigned_abs().try_into().ok()?)?;
+        Decimal::new(i64::try_from(digits).ok()?.checked_mul(zeros)?, scale.max(0).try_into().ok()?)
+    })
+}
+
+fn hash_decimal(decimal: Decimal) -> u64 {
+    let least = decimal.normalized();
+    mix(least.scale().into(), least.digits() as u64)
+}
+
+#[inline]
+fn hash_text(text: &[u8]) -> u64 {
     let mut hasher = FxHasher::default();
-    value.hash_identity(&mut hasher);
+    hasher.write(text);
     hasher.finish()
 }
 
@@ -380,6 +444,16 @@ pub(crate) fn hash_rows(cols: &[&FrameColumn], rows: Range<usize>) -> Vec<u64> {
             continue;
         }
         match col {
+            FrameColumn::Data(DatumColumn::Stored(Column::String(texts) | Column::Keyword(texts))) => {
+                for (row, hash) in rows.clone().zip(&mut hashes) {
+                    *hash = mix(*hash, hash_text(texts.bytes(row)));
+                }
+            }
+            FrameColumn::Decimals(decimals) => {
+                for (hash, decimal) in hashes.iter_mut().zip(&decimals.rows()[rows.clone()]) {
+                    *hash = mix(*hash, hash_decimal(*decimal));
+                }
+            }
             FrameColumn::Data(DatumColumn::Stored(column)) => {
                 for (row, hash) in rows.clone().zip(&mut hashes) {
                     *hash = mix(*hash, hash_ref(&column.get(row)));

@@ -37,3 +37,20 @@ pub(crate) fn insert(
     }
     Ok(())
 }
+
+/// The same for one column: the id of each row.
+pub(crate) fn number(
+    check: Check<'_>,
+    table: &mut KeyTable,
+    col: &FrameColumn,
+    rows: usize,
+) -> Result<Vec<u32>, Error> {
+    let mut ids = vec![0; rows];
+    for (from, ids) in (0..).step_by(KEYS).zip(ids.chunks_mut(KEYS)) {
+        table.number(col, from, ids);
+        if ids.len() == KEYS {
+            check(KEYS)?;
+        }
+    }
+    Ok(ids)
+}

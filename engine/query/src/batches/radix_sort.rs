@@ -43,10 +43,28 @@ pub(crate) fn sort(rows: &mut [(u64, u32)]) {
     }
 }
 
+/// True where each word is greater than the one before by `step` or more; it may be false if one is by 2^63. Without a
+/// comparison or an early exit many are looked at together.
+pub(crate) fn ascend(words: &[u64], step: u64) -> bool {
+    let pairs = words.iter().zip(words.get(1..).unwrap_or_default());
+    pairs.fold(0, |borrows, (x, y)| borrows | y.wrapping_sub(*x).wrapping_sub(step) | (x & !y)) >> 63 == 0
+}
+
 /// The distinct words, ascending, and which of them each row has; `None`: row `i` has number `i`. O(n).
-pub(crate) fn distinct(words: Vec<u64>) -> (Vec<u64>, Option<Vec<u32>>) {
-    if words.is_sorted_by(|x, y| x < y) {
+pub(crate) fn distinct(mut words: Vec<u64>) -> (Vec<u64>, Option<Vec<u32>>) {
+    if ascend(&words, 1) {
         return (words, None);
+    }
+    if ascend(&words, 0) {
+        let (mut of_row, mut last, mut before) = (vec![0; words.len()], 0, words[0]);
+        // Without a branch, which would be mispredicted once a word.
+        for (row, number) in of_row.iter_mut().enumerate() {
+            last += usize::from(words[row] != before);
+            before = words[row];
+            (words[last], *number) = (before, last as u32);
+        }
+        words.truncate(last + 1);
+        return (words, Some(of_row));
     }
     let mut order: Vec<(u64, u32)> = words.iter().copied().zip(0..).collect();
     sort(&mut order);

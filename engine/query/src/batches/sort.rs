@@ -9,8 +9,9 @@
 
 use std::cell::RefCell;
 use std::cmp::Ordering;
+use std::collections::BinaryHeap;
 
-use annals_db::Column;
+use annals_db::{Column, Decimal};
 use annals_edn::Error;
 
 use crate::batches::frame::FrameColumn;
@@ -20,6 +21,8 @@ use crate::values::datum::DatumColumn;
 
 /// So few rows are sorted as a whole: what is done for each key does not pay.
 const FEW: usize = 16;
+/// What orders a signed number among words.
+const SIGN: u64 = 1 << 63;
 
 /// One key of an order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,14 +59,39 @@ pub(crate) fn sorted(
     many(cols, rows, keys, distinct, check)
 }
 
+/// The rows that may be among the first `wanted` of distinct ones, ascending; `None` where the first key does not tell
+/// without a sort. O(n).
+pub(crate) fn candidates(
+    cols: &[FrameColumn],
+    rows: usize,
+    keys: &[SortKey],
+    wanted: usize,
+) -> Option<Vec<u32>> {
+    let key = keys.first().filter(|_| wanted < rows)?;
+    let mut order: Vec<(u64, u32)> = (0..rows as u32).map(|row| (0, row)).collect();
+    encode(&cols[key.column], key, &mut order)?;
+    let mut least: BinaryHeap<u64> = order[..wanted].iter().map(|(code, _)| *code).collect();
+    let mut last = *least.peek()?;
+    for (code, _) in &order[wanted..] {
+        if *code < last {
+            *least.peek_mut()? = *code;
+            last = *least.peek()?;
+        }
+    }
+    Some(order.iter().filter(|(code, _)| *code <= last).map(|(_, row)| *row).collect())
+}
+
+/// Where one row stands to another by `keys`.
+pub(crate) fn compare_rows(cols: &[FrameColumn], keys: &[SortKey], x: u32, y: u32) -> Ordering {
+    let mut orders = keys.iter().map(|key| compare(&cols[key.column], key, x, y));
+    orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
+}
+
 /// As [`sorted`], row by row, where equal keys mean identical rows.
 fn few(cols: &[FrameColumn], rows: usize, keys: &[SortKey], distinct: bool) -> Vec<u32> {
     let mut order: Vec<u32> = Vec::with_capacity(rows);
     for row in 0..rows as u32 {
-        let compared = |other: &u32| {
-            let mut orders = keys.iter().map(|key| compare(&cols[key.column], key, *other, row));
-            orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
-        };
+        let compared = |other: &u32| compare_rows(cols, keys, *other, row);
         // Rows often come in order.
         let mut at = order.len();
         let mut found = Ordering::Less;
@@ -94,7 +122,13 @@ fn many(
         order.extend((from as u32..rows.min(from + BULK) as u32).map(|row| (0, row)));
         every_bulk(order.len(), check)?;
     }
-    let sorter = Sorter { cols, keys, check, repeats: RefCell::default() };
+    let sorter = Sorter {
+        cols,
+        keys,
+        check,
+        mixed: cols.iter().filter(|col| is_mixed(col)).collect(),
+        repeats: RefCell::default(),
+    };
     sorter.sort(&mut order, 0)?;
     let mut result: Vec<u32> = Vec::with_capacity(rows);
     let distinct = if distinct { sorter.repeats(rows) } else { RepeatedRows::Kept };
@@ -136,6 +170,8 @@ struct Sorter<'a> {
     cols: &'a [FrameColumn],
     keys: &'a [SortKey],
     check: Check<'a>,
+    /// the columns in which identical values may print differently
+    mixed: Vec<&'a FrameColumn>,
     /// rows that are equal to another one by every key
     repeats: RefCell<Vec<u32>>,
 }
@@ -144,7 +180,7 @@ impl Sorter<'_> {
     /// Which of the sorted rows repeat others, if the keys cover every column.
     fn repeats(&self, rows: usize) -> RepeatedRows {
         // Identity is coarser than the order of decimals and of numbers of several types.
-        if self.cols.iter().any(is_mixed) {
+        if !self.mixed.is_empty() {
             return RepeatedRows::Compared;
         }
         let found = self.repeats.borrow();
@@ -200,12 +236,12 @@ impl Sorter<'_> {
 
     /// The last tie-break: decimals by scale.
     fn sort_by_scale(&self, order: &mut [(u64, u32)]) -> Result<(), Error> {
-        if !self.cols.iter().any(is_mixed) {
+        if self.mixed.is_empty() {
             return Ok(());
         }
         self.sort_slice(order, |x, y| {
-            let columns = self.cols.iter().filter(|col| is_mixed(col));
-            let mut orders = columns.map(|col| col.get(x.1 as usize).cmp_index(&col.get(y.1 as usize)));
+            let mut orders =
+                self.mixed.iter().map(|col| col.get(x.1 as usize).cmp_index(&col.get(y.1 as usize)));
             orders.find(|order| *order != Ordering::Equal).unwrap_or(Ordering::Equal)
         })
     }
@@ -219,10 +255,8 @@ impl Sorter<'_> {
     ) -> Result<Option<bool>, Error> {
         let mut exact = None;
         for piece in order.chunks_mut(BULK) {
-            exact = encode(col, key, piece);
-            if exact.is_none() {
-                break;
-            }
+            let Some(is_exact) = encode(col, key, piece) else { return Ok(None) };
+            exact = Some(is_exact && exact != Some(false));
             every_bulk(piece.len(), self.check)?;
         }
         Ok(exact)
@@ -297,8 +331,11 @@ impl Sorter<'_> {
     }
 }
 
-/// True for a column in which identical values may print differently.
+/// True for a column in which identical values may print differently. O(n) for decimals.
 pub(crate) fn is_mixed(col: &FrameColumn) -> bool {
+    if let FrameColumn::Decimals(decimals) = col {
+        return decimals.common_scale().is_none();
+    }
     matches!(col, FrameColumn::Data(DatumColumn::Any(_) | DatumColumn::Stored(Column::Mixed(_))))
 }
 
@@ -345,12 +382,38 @@ fn number_runs(
 /// Fills in the codes; true when equal codes mean equal values, false when they may tie unequal ones, `None` when the
 /// column has no codes.
 fn encode(col: &FrameColumn, key: &SortKey, order: &mut [(u64, u32)]) -> Option<bool> {
-    let FrameColumn::Data(DatumColumn::Stored(column)) = col else { return None };
-    const SIGN: u64 = 1 << 63;
+    let exact = match col {
+        FrameColumn::Data(DatumColumn::Stored(column)) => encode_stored(column, key, order)?,
+        FrameColumn::Decimals(decimals) => encode_decimals(decimals.rows(), order),
+        _ => return None,
+    };
+    if key.descending {
+        order.iter_mut().for_each(|slot| slot.0 = !slot.0);
+    }
+    Some(exact)
+}
+
+/// In millionths, cut off where there are more digits at either end.
+fn encode_decimals(decimals: &[Decimal], order: &mut [(u64, u32)]) -> bool {
+    const FACTORS: [i64; 7] = [1_000_000, 100_000, 10_000, 1_000, 100, 10, 1];
+    let mut exact = true;
+    for (code, row) in order {
+        let (digits, scale) = (decimals[*row as usize].digits(), decimals[*row as usize].scale());
+        let factor = FACTORS.get(scale as usize);
+        let millionths = factor.and_then(|factor| digits.checked_mul(*factor)).unwrap_or_else(|| {
+            exact = false;
+            factor.map_or_else(|| digits / 10_i64.pow(scale - 6), |factor| digits.saturating_mul(*factor))
+        });
+        *code = millionths as u64 ^ SIGN;
+    }
+    exact
+}
+
+fn encode_stored(column: &Column, key: &SortKey, order: &mut [(u64, u32)]) -> Option<bool> {
     fn fill(order: &mut [(u64, u32)], code: impl Fn(usize) -> u64) {
         order.iter_mut().for_each(|slot| slot.0 = code(slot.1 as usize));
     }
-    let exact = match column {
+    Some(match column {
         Column::Long(x) | Column::Instant(x) => {
             fill(order, |i| x[i] as u64 ^ SIGN);
             true
@@ -375,12 +438,13 @@ fn encode(col: &FrameColumn, key: &SortKey, order: &mut [(u64, u32)]) -> Option<
             fill(order, |i| x.head(i));
             false
         }
-        Column::Double(_) | Column::Keyword(_) | Column::Mixed(_) => return None,
-    };
-    if key.descending {
-        order.iter_mut().for_each(|slot| slot.0 = !slot.0);
-    }
-    Some(exact)
+        Column::Double(x) => {
+            // Both zeros are one, and so are all NaN.
+            fill(order, |i| if x[i].is_nan() { u64::MAX } else { total(x[i] + 0.0) });
+            true
+        }
+        Column::Keyword(_) | Column::Mixed(_) => return None,
+    })
 }
 
 /// A double's place in the IEEE total order.
@@ -398,6 +462,9 @@ fn compare(col: &FrameColumn, key: &SortKey, x: u32, y: u32) -> Ordering {
 fn compare_values(col: &FrameColumn, key: &SortKey, x: usize, y: usize) -> Ordering {
     if let FrameColumn::Data(DatumColumn::Stored(Column::String(texts))) = col {
         return texts.bytes(x).cmp(texts.bytes(y));
+    }
+    if let FrameColumn::Decimals(decimals) = col {
+        return decimals.rows()[x].cmp_value(decimals.rows()[y]);
     }
     match (col.get_ref(x), col.get_ref(y)) {
         (Some(x), Some(y)) if !key.compared => x.cmp_class(&y),

@@ -10,6 +10,26 @@ use crate::run::meter::Spent;
 /// Lines longer than this do not push the numbers of the others further to the right.
 const WIDEST: usize = 72;
 
+/// An estimate is pointed out when it is wrong by more than so many times, and by so many rows.
+const WRONG_TIMES: f64 = 10.0;
+const WRONG_ROWS: f64 = 100.0;
+
+impl Explanation {
+    /// Steps of the query itself, with the rows that they were wrongly expected to make and those that they made.
+    fn misestimated(&self) -> impl Iterator<Item = (usize, f64, u64)> {
+        let may_end_early = self.result.iter().any(|operator| operator.kind == "limit");
+        self.operators.iter().enumerate().filter_map(move |(at, operator)| {
+            let ((expected, _), made) = (operator.expected?, operator.actual.as_ref()?.rows_out);
+            let exceeds = |more: f64, less: f64| more > less * WRONG_TIMES && more > less + WRONG_ROWS;
+            // The estimate of a pattern is of what the comparisons after it leave.
+            let is_filtered = self.operators.get(at + 1).is_some_and(|next| next.kind == "filter");
+            let is_wrong = (exceeds(made as f64, expected) && !is_filtered)
+                || (exceeds(expected, made as f64) && !may_end_early);
+            is_wrong.then_some((operator.step?, expected, made))
+        })
+    }
+}
+
 impl fmt::Display for Explanation {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let repeats = if self.distinct { "no repeats possible" } else { "repeats looked for" };
@@ -31,6 +51,14 @@ impl fmt::Display for Explanation {
                 "{rows} in {}; {read} read, {made} made; {segments}, {} bytes",
                 time(ran.nanos as f64),
                 ran.bytes
+            )?;
+        }
+        for (step, expected, made) in self.misestimated() {
+            writeln!(
+                out,
+                "misestimated: #{step} made {}, about {} were expected",
+                counted(made, "row"),
+                about(expected)
             )?;
         }
         writeln!(out)?;
@@ -153,6 +181,10 @@ impl Explanation {
                 ("bytes", long(ran.bytes)),
             ];
             entries.push(("run", map(run)));
+        }
+        let wrong: Vec<Edn> = self.misestimated().map(|(step, ..)| long(step as u64)).collect();
+        if !wrong.is_empty() {
+            entries.push(("misestimated", Edn::vector(wrong)));
         }
         entries.push(("operators", all(&self.operators)));
         entries.push(("result", all(&self.result)));

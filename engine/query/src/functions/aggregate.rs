@@ -5,16 +5,17 @@
 
 mod exact;
 mod fixed;
+mod group_distinct;
+mod group_extremes;
+mod group_sums;
 pub(crate) mod grouped;
+mod sums;
 
 use std::cmp::Ordering;
 
 use annals_db::split_mix;
 use annals_db::{Column, Value};
 use annals_edn::{Code, Error};
-use bigdecimal::num_bigint::BigInt;
-use bigdecimal::{BigDecimal, ToPrimitive};
-use smallvec::SmallVec;
 
 use super::{Aggregate, Arithmetic};
 use crate::batches::frame::FrameColumn;
@@ -22,8 +23,9 @@ use crate::batches::pace::{BULK, Check, every_bulk};
 use crate::batches::sort::{self, SortKey};
 use crate::values::compare::{compare, compare_doubles};
 use crate::values::datum::{Datum, DatumColumn};
-use crate::values::number::{Number, calculate, overflow};
+use crate::values::number::{Number, calculate};
 use exact::Exact;
+use sums::Sums;
 
 impl Aggregate {
     /// Aggregates the values at `rows`, which are not empty, in any order. `seed` decides `rand` and `sample`, which
@@ -126,18 +128,10 @@ impl Group<'_> {
         let order = self.compared(false)?;
         let at = |i: usize| self.values.get(order[i] as usize);
         let middle = order.len() / 2;
-        if order.len() % 2 == 1 {
-            return Ok(at(middle));
+        match order.len() % 2 {
+            1 => Ok(at(middle)),
+            _ => between(&at(middle - 1), &at(middle)),
         }
-        let (x, y) = (Number::from_datum(&at(middle - 1))?, Number::from_datum(&at(middle))?);
-        let half = match (&x, &y) {
-            // Two great longs have a mean in 64 bits though not a sum.
-            (Number::Long(x), Number::Long(y)) => {
-                Number::Long(((i128::from(*x) + i128::from(*y)) / 2) as i64)
-            }
-            _ => calculate(Arithmetic::Divide, &calculate(Arithmetic::Add, &x, &y)?, &Number::Long(2))?,
-        };
-        Ok(Datum::Value(half.into_value()))
     }
 
     /// Of the population. Longs and doubles exactly, rounded once; the rest as doubles.
@@ -181,6 +175,17 @@ impl Group<'_> {
     }
 }
 
+/// The median of two numbers.
+fn between(x: &Datum, y: &Datum) -> Result<Datum, Error> {
+    let (x, y) = (Number::from_datum(x)?, Number::from_datum(y)?);
+    let half = match (&x, &y) {
+        // Two great longs have a mean in 64 bits though not a sum.
+        (Number::Long(x), Number::Long(y)) => Number::Long(((i128::from(*x) + i128::from(*y)) / 2) as i64),
+        _ => calculate(Arithmetic::Divide, &calculate(Arithmetic::Add, &x, &y)?, &Number::Long(2))?,
+    };
+    Ok(Datum::Value(half.into_value()))
+}
+
 /// The row of the least or greatest value.
 fn extreme_of(values: &DatumColumn, rows: &[u32], wanted: Ordering) -> u32 {
     fn best<T>(rows: &[u32], get: impl Fn(usize) -> T, better: impl Fn(&T, &T) -> bool) -> u32 {
@@ -204,127 +209,6 @@ fn extreme_of(values: &DatumColumn, rows: &[u32], wanted: Ordering) -> u32 {
             };
             best(rows, |row| values.get(row), better)
         }
-    }
-}
-
-/// The sum of a group, by kinds of number.
-#[derive(Default)]
-struct Sums {
-    count: u64,
-    /// longs
-    longs: i128,
-    /// bigints, if any
-    bigint: Option<BigInt>,
-    /// bigdecs, if any
-    decimal: Option<Decimals>,
-    /// doubles, if any
-    doubles: Option<Box<Exact>>,
-}
-
-impl Sums {
-    fn of(Group { values, rows, check }: Group<'_>) -> Result<Sums, Error> {
-        let mut sums = Sums { count: rows.len() as u64, ..Sums::default() };
-        for piece in rows.chunks(BULK) {
-            match values {
-                DatumColumn::Stored(Column::Long(column)) => {
-                    sums.longs += piece.iter().map(|&row| i128::from(column[row as usize])).sum::<i128>();
-                }
-                DatumColumn::Stored(Column::Double(column)) => {
-                    let doubles = sums.doubles.get_or_insert_default();
-                    piece.iter().for_each(|&row| doubles.add(column[row as usize]));
-                }
-                DatumColumn::Stored(Column::Mixed(column)) => {
-                    for &row in piece {
-                        match &column[row as usize] {
-                            Value::BigDec(x) => sums.decimal.get_or_insert_default().add(x),
-                            _ => sums.add(Number::from_datum(&values.get(row as usize))?),
-                        }
-                    }
-                }
-                _ => {
-                    for &row in piece {
-                        sums.add(Number::from_datum(&values.get(row as usize))?);
-                    }
-                }
-            }
-            every_bulk(piece.len(), check)?;
-        }
-        Ok(sums)
-    }
-
-    fn add(&mut self, number: Number) {
-        match number {
-            Number::Long(x) => self.longs += i128::from(x),
-            Number::BigInt(x) => *self.bigint.get_or_insert_default() += x,
-            Number::BigDec(x) => self.decimal.get_or_insert_default().add(&x),
-            Number::Double(x) => self.doubles.get_or_insert_default().add(x),
-        }
-    }
-
-    /// In the widest kind that the group has.
-    fn sum(self) -> Result<Datum, Error> {
-        if self.doubles.is_some() {
-            return Ok(Datum::Value(Value::Double(self.divided(1))));
-        }
-        let number = match (self.decimal, self.bigint) {
-            (None, None) => Number::Long(i64::try_from(self.longs).map_err(|_| overflow())?),
-            (None, Some(bigint)) => Number::BigInt(bigint + BigInt::from(self.longs)),
-            (Some(decimal), bigint) => {
-                let integers = bigint.unwrap_or_default() + BigInt::from(self.longs);
-                Number::BigDec(decimal.sum() + BigDecimal::from(integers))
-            }
-        };
-        Ok(Datum::Value(number.into_value()))
-    }
-
-    fn avg(self) -> f64 {
-        let count = self.count;
-        self.divided(count)
-    }
-
-    /// The sum divided by `count`, rounded once where no decimal is among the numbers.
-    fn divided(self, count: u64) -> f64 {
-        let integers = self.bigint.unwrap_or_default() + BigInt::from(self.longs);
-        let doubles = self.doubles.unwrap_or_default();
-        match self.decimal {
-            None => doubles.mean_with(&integers, count),
-            Some(decimal) => {
-                let exact = (decimal.sum() + BigDecimal::from(integers)) / BigDecimal::from(count);
-                Number::BigDec(exact).to_f64() + doubles.mean_with(&BigInt::default(), count)
-            }
-        }
-    }
-}
-
-/// Scales of which sums are kept apart.
-const SCALES: usize = 4;
-
-/// The sum of decimals. Those of one scale, as sums of money are, are added as integers.
-#[derive(Default)]
-struct Decimals {
-    /// a scale and the sum of its unscaled values
-    scaled: SmallVec<[(i64, i128); 2]>,
-    /// the others
-    long: Option<BigDecimal>,
-}
-
-impl Decimals {
-    fn add(&mut self, x: &BigDecimal) {
-        let (unscaled, scale) = x.as_bigint_and_scale();
-        let known = self.scaled.iter().position(|(known, _)| *known == scale);
-        match (known, unscaled.to_i64()) {
-            // Fewer than 2^63 of them fit any memory.
-            (Some(at), Some(unscaled)) => self.scaled[at].1 += i128::from(unscaled),
-            (None, Some(unscaled)) if self.scaled.len() < SCALES => {
-                self.scaled.push((scale, unscaled.into()));
-            }
-            _ => *self.long.get_or_insert_default() += x,
-        }
-    }
-
-    fn sum(self) -> BigDecimal {
-        let scaled = self.scaled.into_iter().map(|(scale, sum)| BigDecimal::new(sum.into(), scale));
-        scaled.chain(self.long).reduce(|x, y| x + y).unwrap_or_default()
     }
 }
 

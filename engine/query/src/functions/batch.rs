@@ -1,17 +1,16 @@
-//! Calls over columns. Longs, ids, doubles, instants and text are compared and calculated in place; everything else
-//! goes row by row through [`Function::call`].
+//! Calls over columns. What has no kernel ([`super::kernels`]) goes row by row through [`Function::call`].
 
-use annals_db::{Column, Value, ValueRef};
+use annals_db::{Column, Value};
 use annals_edn::{Code, Edn, Error};
 
+use super::kernels::TypedOperand;
 use super::scalar::{Eval, TABLE};
 use super::size::{AnswerMemory, bounded};
-use super::{
-    Arithmetic, Comparison, Evaluated, Function, Nested, Operand, Scalar, database, math, stops, text,
-};
-use crate::values::compare::{equal, equal_values, same_number};
+use super::{Evaluated, Function, Nested, Operand, Scalar, database, math, stops};
+use crate::batches::frame::selected;
+use crate::batches::text_places::TextPlaces;
+use crate::values::compare::{equal, same_number};
 use crate::values::datum::{Datum, DatumColumn};
-use crate::values::number::{double, long_op};
 
 /// The rows that failed and why.
 type FailedRows = Vec<(u32, Error)>;
@@ -20,22 +19,12 @@ impl Function {
     /// Calls the function once a row, `rows` times.
     #[must_use]
     pub fn eval_batch(self, args: &[Operand<'_>], rows: usize, nested: &dyn Nested) -> Evaluated {
-        match (self, args) {
-            (Function::Compare(comparison), [x, y]) => {
-                if let Some(truths) = compare_lanes(comparison, x, y, rows) {
-                    return evaluated(Column::Boolean(truths), FailedRows::new());
-                }
-            }
-            (Function::Arithmetic(operation), [x, y]) => {
-                if let Some(done) = calculate_lanes(operation, x, y, rows) {
-                    return done;
-                }
-            }
-            _ => {}
+        if let Some(column) = typed(args, rows).and_then(|args| self.eval_kernel(&args, rows)) {
+            return Evaluated { column: column.into_column().into(), errors: FailedRows::new() };
         }
         match self.reads() {
             true => database::eval(self, args, rows, nested),
-            false => by_row(self, args, rows, nested),
+            false => by_place(self, args, rows, nested).unwrap_or_else(|| by_row(self, args, rows, nested)),
         }
     }
 
@@ -48,26 +37,18 @@ impl Function {
         rows: usize,
         nested: &dyn Nested,
     ) -> (Vec<u32>, FailedRows) {
-        let fast = match (self, args) {
-            (Function::Compare(comparison), [x, y]) => filter_comparison(comparison, x, y, rows),
-            (Function::Equal, [x, y]) => filter_equal(x, y, rows, true),
-            (Function::NotEqual, [x, y]) => filter_equal(x, y, rows, false),
-            (
-                Function::Scalar(_),
-                [
-                    Operand::Column(DatumColumn::Stored(Column::String(texts))),
-                    Operand::Const(Datum::Value(Value::String(part))),
-                ],
-            ) => text::holding(self.name(), texts, part, rows),
-            _ => None,
-        };
-        if let Some(selected) = fast {
-            return (selected, FailedRows::new());
+        if let Some(truths) = typed(args, rows).and_then(|args| self.test_kernel(&args, rows)) {
+            return (selected(truths.into_iter()), FailedRows::new());
         }
-        if !self.reads() && args.iter().any(|arg| matches!(arg, Operand::Column(_))) {
-            return filter_by_row(self, args, rows, nested);
-        }
-        let Evaluated { column, errors } = self.eval_batch(args, rows, nested);
+        let Evaluated { column, errors } =
+            if !self.reads() && args.iter().any(|arg| matches!(arg, Operand::Column(_))) {
+                let Some(evaluated) = by_place(self, args, rows, nested) else {
+                    return filter_by_row(self, args, rows, nested);
+                };
+                evaluated
+            } else {
+                self.eval_batch(args, rows, nested)
+            };
         let failed: rustc_hash::FxHashSet<u32> = errors.iter().map(|(row, _)| *row).collect();
         let truthy = |row: &u32| match &column {
             DatumColumn::Stored(Column::Boolean(truths)) => truths[*row as usize],
@@ -130,13 +111,34 @@ fn untuple(datum: &Datum) -> Result<Datum, Error> {
     }
 }
 
-fn evaluated(column: Column, errors: FailedRows) -> Evaluated {
-    Evaluated { column: DatumColumn::Stored(column), errors }
+fn typed<'a>(args: &[Operand<'a>], rows: usize) -> Option<Vec<TypedOperand<'a>>> {
+    args.iter().map(|arg| TypedOperand::of_operand(arg, rows)).collect()
 }
 
 /// True for an error that ends the query, and so the calls for the rows that are left.
 fn ends(error: &Error) -> bool {
     stops(error) || matches!(error.code(), Code::RowsBudgetExceeded | Code::MemoryBudgetExceeded)
+}
+
+/// A call of constants and one column of texts that repeat, as states and kinds do: once for each place of a text.
+fn by_place(
+    function: Function,
+    operands: &[Operand<'_>],
+    rows: usize,
+    nested: &dyn Nested,
+) -> Option<Evaluated> {
+    /// Longer answers are not copied for each row unseen by the limits.
+    const MOST_BYTES: usize = 4096;
+    let mut columns =
+        operands.iter().enumerate().filter(|(_, operand)| matches!(operand, Operand::Column(_)));
+    let (Some((at, Operand::Column(column))), None) = (columns.next(), columns.next()) else { return None };
+    let DatumColumn::Stored(Column::Keyword(texts) | Column::String(texts)) = column else { return None };
+    let TextPlaces { numbers, first } = TextPlaces::of(texts, 0..rows as u32)?;
+    let (some, mut operands) = (column.gather(&first), operands.to_vec());
+    operands[at] = Operand::Column(&some);
+    let Evaluated { column, errors } = by_row(function, &operands, first.len(), nested);
+    let is_long = matches!(&column, DatumColumn::Stored(answers) if answers.text_bytes() > MOST_BYTES);
+    (errors.is_empty() && !is_long).then(|| Evaluated { column: column.gather(&numbers), errors })
 }
 
 fn by_row(function: Function, operands: &[Operand<'_>], rows: usize, nested: &dyn Nested) -> Evaluated {
@@ -211,177 +213,4 @@ pub(super) fn refresh(args: &mut [Datum], operands: &[Operand<'_>], row: usize) 
             *arg = column.get(row);
         }
     }
-}
-
-/// Integers without a value a row: longs, ids, instants.
-enum LongColumn<'a> {
-    Column(&'a [i64]),
-    Ids(&'a [u64]),
-    Const(i64),
-}
-
-impl LongColumn<'_> {
-    #[inline]
-    fn at(&self, row: usize) -> i64 {
-        match self {
-            LongColumn::Column(column) => column[row],
-            LongColumn::Ids(column) => column[row] as i64,
-            LongColumn::Const(number) => *number,
-        }
-    }
-}
-
-fn longs<'a>(operand: &Operand<'a>) -> Option<LongColumn<'a>> {
-    match operand {
-        Operand::Column(DatumColumn::Stored(Column::Long(column))) => Some(LongColumn::Column(column)),
-        Operand::Column(DatumColumn::Stored(Column::Ref(column))) => Some(LongColumn::Ids(column)),
-        Operand::Const(Datum::Value(value)) => value.as_ref().as_integer().map(LongColumn::Const),
-        _ => None,
-    }
-}
-
-fn instants<'a>(operand: &Operand<'a>) -> Option<LongColumn<'a>> {
-    match operand {
-        Operand::Column(DatumColumn::Stored(Column::Instant(column))) => Some(LongColumn::Column(column)),
-        Operand::Const(Datum::Value(Value::Instant(instant))) => Some(LongColumn::Const(*instant)),
-        _ => None,
-    }
-}
-
-enum DoubleColumn<'a> {
-    Column(&'a [f64]),
-    Const(f64),
-    /// taken for doubles
-    Longs(LongColumn<'a>),
-}
-
-impl DoubleColumn<'_> {
-    #[inline]
-    fn at(&self, row: usize) -> f64 {
-        match self {
-            DoubleColumn::Column(column) => column[row],
-            DoubleColumn::Const(number) => *number,
-            DoubleColumn::Longs(longs) => longs.at(row) as f64,
-        }
-    }
-}
-
-fn doubles<'a>(operand: &Operand<'a>) -> Option<DoubleColumn<'a>> {
-    match operand {
-        Operand::Column(DatumColumn::Stored(Column::Double(column))) => Some(DoubleColumn::Column(column)),
-        Operand::Const(Datum::Value(Value::Double(number))) => Some(DoubleColumn::Const(*number)),
-        _ => None,
-    }
-}
-
-/// Longs beside doubles are calculated as doubles. Compared they are by value, which is another thing.
-fn widened<'a>(operand: &Operand<'a>) -> Option<DoubleColumn<'a>> {
-    longs(operand).map(DoubleColumn::Longs)
-}
-
-/// Two sides that compare as integers.
-fn integer_sides<'a>(x: &Operand<'a>, y: &Operand<'a>) -> Option<(LongColumn<'a>, LongColumn<'a>)> {
-    match (longs(x), longs(y)) {
-        (Some(x), Some(y)) => Some((x, y)),
-        _ => Some((instants(x)?, instants(y)?)),
-    }
-}
-
-fn compare_lanes(comparison: Comparison, x: &Operand<'_>, y: &Operand<'_>, rows: usize) -> Option<Vec<bool>> {
-    if let Some((x, y)) = integer_sides(x, y) {
-        return Some((0..rows).map(|row| comparison.holds(x.at(row).cmp(&y.at(row)))).collect());
-    }
-    let (x, y) = (doubles(x)?, doubles(y)?);
-    Some((0..rows).map(|row| comparison.holds_of_doubles(x.at(row), y.at(row))).collect())
-}
-
-fn select(rows: usize, holds: impl Fn(usize) -> bool) -> Vec<u32> {
-    let mut selected = vec![0; rows];
-    let mut count = 0;
-    for row in 0..rows {
-        selected[count] = row as u32;
-        count += usize::from(holds(row));
-    }
-    selected.truncate(count);
-    selected
-}
-
-fn filter_comparison(
-    comparison: Comparison,
-    x: &Operand<'_>,
-    y: &Operand<'_>,
-    rows: usize,
-) -> Option<Vec<u32>> {
-    if let Some((x, y)) = integer_sides(x, y) {
-        return Some(match comparison {
-            Comparison::Less => select(rows, |row| x.at(row) < y.at(row)),
-            Comparison::LessOrEqual => select(rows, |row| x.at(row) <= y.at(row)),
-            Comparison::Greater => select(rows, |row| x.at(row) > y.at(row)),
-            Comparison::GreaterOrEqual => select(rows, |row| x.at(row) >= y.at(row)),
-        });
-    }
-    if let (Some(x), Some(y)) = (doubles(x), doubles(y)) {
-        return Some(select(rows, |row| comparison.holds_of_doubles(x.at(row), y.at(row))));
-    }
-    let (x, y) = (stored(x)?, stored(y)?);
-    Some(select(rows, |row| comparison.holds_of_values(&x.at(row), &y.at(row))))
-}
-
-fn filter_equal(x: &Operand<'_>, y: &Operand<'_>, rows: usize, wanted: bool) -> Option<Vec<u32>> {
-    if let Some((x, y)) = integer_sides(x, y) {
-        return Some(select(rows, |row| (x.at(row) == y.at(row)) == wanted));
-    }
-    let (x, y) = (stored(x)?, stored(y)?);
-    Some(select(rows, |row| equal_values(&x.at(row), &y.at(row)) == wanted))
-}
-
-/// Stored values of any type, borrowed.
-enum StoredColumn<'a> {
-    Column(&'a Column),
-    Const(&'a Value),
-}
-
-impl<'a> StoredColumn<'a> {
-    fn at(&self, row: usize) -> ValueRef<'a> {
-        match self {
-            StoredColumn::Column(column) => column.get(row),
-            StoredColumn::Const(value) => value.as_ref(),
-        }
-    }
-}
-
-fn stored<'a>(operand: &Operand<'a>) -> Option<StoredColumn<'a>> {
-    match operand {
-        Operand::Column(DatumColumn::Stored(column)) => Some(StoredColumn::Column(column)),
-        Operand::Const(Datum::Value(value)) => Some(StoredColumn::Const(value)),
-        _ => None,
-    }
-}
-
-fn calculate_lanes(
-    operation: Arithmetic,
-    x: &Operand<'_>,
-    y: &Operand<'_>,
-    rows: usize,
-) -> Option<Evaluated> {
-    let mut errors = FailedRows::new();
-    if let (Some(x), Some(y)) = (longs(x), longs(y)) {
-        let results = (0..rows).map(|row| {
-            long_op(operation, x.at(row), y.at(row)).unwrap_or_else(|error| {
-                errors.push((row as u32, error));
-                0
-            })
-        });
-        let results = results.collect();
-        return Some(evaluated(Column::Long(results), errors));
-    }
-    let (x, y) = (doubles(x).or_else(|| widened(x))?, doubles(y).or_else(|| widened(y))?);
-    let results = (0..rows).map(|row| {
-        double(operation, x.at(row), y.at(row)).unwrap_or_else(|error| {
-            errors.push((row as u32, error));
-            0.0
-        })
-    });
-    let results = results.collect();
-    Some(evaluated(Column::Double(results), errors))
 }

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use annals_db::{Attribute, Cardinality, Column, Db, EntityId, Probe, Range, T, Value, ValueType};
+use annals_db::{Attribute, Cardinality, Column, Db, EntityId, PackedProbe, Range, T, Value, ValueType};
 use annals_edn::{Code, Error};
 use rustc_hash::FxHashMap;
 
 use super::batch::refresh;
 use super::refusal::wrong;
 use super::{Evaluated, Function, Nested, Operand, stops};
+use crate::batches::radix_sort;
 use crate::values::datum::{Datum, DatumColumn};
 use crate::values::entity::Entity;
 use crate::values::identify::{self, Role};
@@ -194,10 +195,12 @@ fn get_else_column(args: &[Operand<'_>]) -> Option<Evaluated> {
         return None;
     }
     let (probe, places) = probed(db, entities, &*one_valued(db, attribute).ok()?)?;
-    let value = |at: Option<usize>| {
-        at.map_or_else(|| (*default).clone(), |at| Datum::from(probe.v.get(at).to_value()))
-    };
-    let column = DatumColumn::from_data(places.into_iter().map(value).collect());
+    let mut values = DatumColumn::from(probe.v.into_column());
+    let missing = values.len();
+    if places.contains(&None) {
+        values.push((*default).clone());
+    }
+    let column = values.gather(&Vec::from_iter(places.iter().map(|at| at.unwrap_or(missing) as u32)));
     Some(Evaluated { column, errors: Vec::new() })
 }
 
@@ -224,22 +227,22 @@ fn identify_column(role: Role, args: &[Operand<'_>]) -> Option<Evaluated> {
 
 /// What the entities of a column have of an attribute, and where the values of each row begin; `None` where rows are
 /// better asked one by one.
-fn probed(db: &Db, entities: &DatumColumn, attribute: &Attribute) -> Option<(Probe, Vec<Option<usize>>)> {
+fn probed(
+    db: &Db,
+    entities: &DatumColumn,
+    attribute: &Attribute,
+) -> Option<(PackedProbe, Vec<Option<usize>>)> {
     let DatumColumn::Stored(Column::Ref(entities)) = entities else { return None };
     if db.view().history {
         return None;
     }
-    let mut keys = entities.clone();
-    keys.sort_unstable();
-    keys.dedup();
-    let probe = db.probe_entities(attribute.id, &keys, false).ok()?;
-    let place = |e: &u64| {
-        let key = keys.binary_search(e).expect("every entity is a key") as u32;
-        // In the past an attribute of one value may have had many.
-        let first = probe.input.partition_point(|known| *known < key);
-        (probe.input.get(first) == Some(&key)).then_some(first)
-    };
-    let places = entities.iter().map(place).collect();
+    let (keys, of_row) = radix_sort::distinct(entities.clone());
+    let probe = db.probe_entities_packed(attribute.id, &keys, false).ok()?;
+    let mut places = vec![None; keys.len()];
+    probe.input.iter().enumerate().rev().for_each(|(at, key)| places[*key as usize] = Some(at));
+    if let Some(of_row) = of_row {
+        places = of_row.iter().map(|key| places[*key as usize]).collect();
+    }
     Some((probe, places))
 }
 

@@ -10,7 +10,7 @@ use crate::functions::CallResult;
 use crate::values::compare::{compare, equal};
 use crate::values::datum::{Datum, show};
 
-const DAY_MS: i64 = 86_400_000;
+pub(super) const DAY_MS: i64 = 86_400_000;
 
 fn millis(function: &str, datum: &Datum) -> Result<i64, Error> {
     match datum {

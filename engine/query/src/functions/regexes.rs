@@ -27,7 +27,7 @@ thread_local! {
     static KEPT: RefCell<Vec<(RegexKey, Regex)>> = const { RefCell::new(Vec::new()) };
 }
 
-fn compiled<T>(pattern: &str, whole: bool, run: impl FnOnce(&Regex) -> T) -> Result<T, Error> {
+pub(super) fn compiled<T>(pattern: &str, whole: bool, run: impl FnOnce(&Regex) -> T) -> Result<T, Error> {
     KEPT.with_borrow_mut(|kept| {
         let at = match kept.iter().rposition(|((known, all), _)| **known == *pattern && *all == whole) {
             Some(at) => at,
@@ -68,7 +68,7 @@ fn invalid(pattern: &str, reason: &str) -> Error {
 }
 
 /// The text of a pattern.
-fn pattern<'a>(function: &str, datum: &'a Datum) -> Result<&'a str, Error> {
+pub(super) fn pattern<'a>(function: &str, datum: &'a Datum) -> Result<&'a str, Error> {
     match datum {
         Datum::Regex(text) | Datum::Value(Value::String(text)) => Ok(text),
         _ => Err(wrong(function, "a regular expression", datum)),

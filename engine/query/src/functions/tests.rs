@@ -1,6 +1,6 @@
 //! Functions and aggregates called with written values.
 
-mod decimals;
+mod columns;
 
 use annals_edn::{Code, Edn, Error, Symbol, read_one};
 

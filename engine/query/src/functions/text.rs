@@ -3,9 +3,8 @@
 use std::fmt::{Debug, LowerExp};
 use std::sync::Arc;
 
-use annals_db::{TextColumn, Value};
+use annals_db::Value;
 use annals_edn::{Error, Keyword, Symbol};
-use memchr::memmem;
 
 use super::refusal::wrong;
 use super::text_builder::TextBuilder;
@@ -211,22 +210,6 @@ pub(super) fn symbol(args: &[Datum]) -> CallResult {
 
 fn two<'a>(function: &str, args: &'a [Datum]) -> Result<(&'a str, &'a str), Error> {
     Ok((text(function, &args[0])?, text(function, &args[1])?))
-}
-
-/// The rows, of the first `rows`, whose text begins or ends with `part` or holds it; `None` for another function. As
-/// the functions below, without a value a row.
-pub(super) fn holding(function: &str, texts: &TextColumn, part: &str, rows: usize) -> Option<Vec<u32>> {
-    let rows = 0..rows as u32;
-    let (part, text) = (part.as_bytes(), |row: &u32| texts.bytes(*row as usize));
-    Some(match function {
-        "clojure.string/starts-with?" => rows.filter(|row| text(row).starts_with(part)).collect(),
-        "clojure.string/ends-with?" => rows.filter(|row| text(row).ends_with(part)).collect(),
-        "clojure.string/includes?" => {
-            let finder = memmem::Finder::new(part);
-            rows.filter(|row| finder.find(text(row)).is_some()).collect()
-        }
-        _ => return None,
-    })
 }
 
 pub(super) fn starts_with(args: &[Datum]) -> CallResult {

@@ -309,7 +309,9 @@ impl<'a> Statistics<'a> {
             Some(None) => Ok(value_sample.average()),
             None => {
                 let (start, end) = self.value_bounds(a, key);
-                Ok(value_sample.between(&start, &end))
+                Ok(value_sample
+                    .between_in_index(db, a.id, &start, &end)
+                    .unwrap_or_else(|| value_sample.between(&start, &end)))
             }
         }
     }

@@ -20,6 +20,7 @@ use crate::prepared::prepared_cell::{PreparedCell, PreparedWithNote};
 use crate::result::rows::{RowBatch, Rows};
 use crate::run::budget::{Budget, Counters, QueryCtx};
 use crate::run::nested::{NestedQueries, NestedRun};
+use crate::run::resources::Resources;
 use crate::values::argument::Argument;
 use crate::values::datum::{Datum, DatumColumn};
 use allowance::Allowance;
@@ -52,6 +53,7 @@ pub(crate) struct NestedQuery {
 pub(crate) struct NestedQueryRunner<'a> {
     ctx: QueryCtx<'a>,
     prepared: Arc<NestedCell>,
+    resources: Option<Arc<Resources>>,
     /// what each call has been asked
     known: RefCell<Vec<NumberedAnswers>>,
     /// in a measured run
@@ -87,10 +89,15 @@ impl Drop for NestingGuard {
 
 impl<'a> NestedQueryRunner<'a> {
     /// Under this context.
-    pub(crate) fn new(ctx: QueryCtx<'a>, prepared: Arc<NestedCell>) -> NestedQueryRunner<'a> {
+    pub(crate) fn new(
+        ctx: QueryCtx<'a>,
+        prepared: Arc<NestedCell>,
+        resources: Option<Arc<Resources>>,
+    ) -> NestedQueryRunner<'a> {
         NestedQueryRunner {
             ctx,
             prepared,
+            resources,
             known: RefCell::default(),
             runs: RefCell::default(),
             spent: Cell::default(),
@@ -105,6 +112,10 @@ impl NestedQueries for NestedQueryRunner<'_> {
 
     fn runs(&self) -> Vec<NestedRun> {
         self.runs.borrow().clone()
+    }
+
+    fn fork(&self) -> Box<dyn NestedQueries + '_> {
+        Box::new(NestedQueryRunner::new(self.ctx, self.prepared.clone(), self.resources.clone()))
     }
 }
 
@@ -194,7 +205,7 @@ impl NestedQueryRunner<'_> {
         if singly < PREPARING && kept.note.at_once.get().is_none() {
             return Ok(None);
         }
-        let new = || AtOnce::new(asked.query, asked.args, &args);
+        let new = || AtOnce::new(asked.query, asked.args, &args, self.resources.clone());
         let (known, other) = (kept.note.at_once.get_or_init(new), OnceLock::new());
         let at_once = if known.is_for(asked.args) { known } else { other.get_or_init(new) };
         let questions: Vec<DatumColumn> =
@@ -224,7 +235,7 @@ impl NestedQueryRunner<'_> {
     fn prepared(&self, query: &Edn, args: &[Argument]) -> Result<Arc<PreparedWithNote<NestedQuery>>, Error> {
         let prepare = || {
             let note = NestedQuery { form: query.clone(), at_once: OnceLock::new() };
-            Ok((Prepared::new(query, args)?, note))
+            Ok((Prepared { resources: self.resources.clone(), ..Prepared::new(query, args)? }, note))
         };
         self.prepared.get(args, |known| known.form == *query, prepare)
     }

@@ -2,15 +2,18 @@
 
 use annals_edn::{Code, Error};
 
-use crate::batches::frame::{self, DataFrame, FrameColumn};
-use crate::batches::pace::every_bulk;
-use crate::batches::sort::{self, SortKey};
-use crate::functions::Operand;
-use crate::result::group;
+use crate::batches::frame::{DataFrame, FrameColumn};
+use crate::batches::key_table::KeyTable;
+use crate::batches::pace::{self, BULK, every_bulk};
+use crate::batches::sort;
+use crate::functions::aggregate::Group;
+use crate::functions::{Aggregate, Operand};
+use crate::result::collector::Collector;
+use crate::result::group::GroupTable;
 use crate::result::shape::{Mode, ResultShape};
 use crate::run::budget::Budget;
 use crate::run::context::RunContext;
-use crate::syntax::ast::{ConstId, FindElem, Query, SourceId};
+use crate::syntax::ast::{ConstId, Query, SourceId};
 use crate::values::datum::{Datum, DatumColumn};
 
 /// Sorts and groups the rows of one run.
@@ -35,6 +38,7 @@ pub(crate) struct OrderedRows {
 }
 
 /// A whole result: its columns, and their rows in order.
+#[derive(Default)]
 pub(crate) struct SortedRows {
     pub cols: Vec<FrameColumn>,
     pub order: Vec<u32>,
@@ -42,12 +46,11 @@ pub(crate) struct SortedRows {
 
 impl ResultBuilder<'_, '_> {
     /// One or more whole lead values: sorted, distinct.
-    pub(crate) fn part(&self, mut frame: DataFrame) -> Result<OrderedRows, Error> {
-        let cols = self.basis_of(&mut frame);
-        let DataFrame { rows, marks, .. } = frame;
+    pub(crate) fn part(&self, frame: DataFrame) -> Result<OrderedRows, Error> {
+        let DataFrame { cols, rows, marks } = self.shape.basis_of(frame);
         if matches!(self.shape.mode, Mode::Pass(_)) {
             return Ok(OrderedRows {
-                cols: cols.into_iter().map(|col| column(col, rows)).collect(),
+                cols: cols.into_iter().map(|col| col.into_data(rows)).collect(),
                 rows,
                 marks,
             });
@@ -85,22 +88,17 @@ impl ResultBuilder<'_, '_> {
         Ok(kept.into_iter().unzip())
     }
 
-    /// The columns of the basis, taken out of a frame.
-    fn basis_of(&self, frame: &mut DataFrame) -> Vec<FrameColumn> {
-        self.shape.basis.iter().map(|var| std::mem::take(&mut frame.cols[var.0 as usize])).collect()
-    }
-
     /// All rows in order, or their groups. Of those that are given out, `left` after `skip`, none may have failed.
-    pub(crate) fn whole(&self, all: DataFrame, skip: u64, left: u64) -> Result<SortedRows, Error> {
+    pub(crate) fn whole(&self, all: Collector<'_>, skip: u64, left: u64) -> Result<SortedRows, Error> {
         self.budget.measure(self.step, || self.sorted(all, skip, left))
     }
 
-    fn sorted(&self, mut all: DataFrame, skip: u64, left: u64) -> Result<SortedRows, Error> {
-        let cols = self.basis_of(&mut all);
+    fn sorted(&self, all: Collector<'_>, skip: u64, left: u64) -> Result<SortedRows, Error> {
         if self.shape.aggregates {
-            self.context.refuse_failed(&all.marks)?;
-            return self.aggregate(cols, all.rows);
+            return self.aggregate(all, usize::try_from(skip.saturating_add(left)).unwrap_or(usize::MAX));
         }
+        let all = all.rows.whole(self.budget)?.unwrap_or_else(|| DataFrame::empty(0));
+        let cols = all.cols;
         let (order, marks) = self.in_order(&cols, all.rows, &all.marks)?;
         let left = usize::try_from(left).unwrap_or(usize::MAX);
         let given: Vec<u32> = marks.into_iter().skip(skip as usize).take(left).collect();
@@ -123,49 +121,52 @@ impl ResultBuilder<'_, '_> {
         self.context.nested.run(ask, &args).map_err(Error::without_span)
     }
 
-    fn aggregate(&self, cols: Vec<FrameColumn>, rows: usize) -> Result<SortedRows, Error> {
-        let groups = group::Grouping {
-            elements: &self.shape.elements,
-            find: &self.shape.find,
-            keys: &self.shape.keys,
-            distinct: self.shape.distinct,
-            seed: self.seed,
-            stored: &|constant, values| self.stored_aggregate(constant, values),
-            check: &self.budget.pace(),
-        };
-        let (columns, rows) = groups.apply(cols, rows)?;
-        let cols: Vec<FrameColumn> = columns.into_iter().map(FrameColumn::Data).collect();
-        let mut keys: Vec<SortKey> = self
-            .shape
-            .order_by
-            .iter()
-            .map(|key| SortKey { column: key.column, descending: key.descending, compared: true })
-            .collect();
-        // Groups are sorted by the find columns that are not aggregated, entities first.
-        for column in &self.shape.canonical {
-            let at = (0..self.shape.find.len()).filter(|i| {
-                self.shape.find[*i] == *column
-                    && !matches!(self.shape.elements[*i], FindElem::Aggregate { .. })
-            });
-            keys.extend(at.map(SortKey::index));
+    /// The groups in order, the first `wanted` at least.
+    fn aggregate(&self, all: Collector<'_>, wanted: usize) -> Result<SortedRows, Error> {
+        self.context.refuse_failed(&[all.mark])?;
+        all.refusal.map_or(Ok(()), Err)?;
+        let (keys, check) = (&self.shape.group_order, self.budget.pace());
+        let mut groups = all.groups.unwrap_or_else(|| GroupTable::new(self.shape, true));
+        if let Some(rows) = all.rows.whole(self.budget)? {
+            for piece in self.distinct(&rows)?.chunks(BULK) {
+                groups.add(&rows.gather_all(piece), &check)?;
+                every_bulk(piece.len(), &check)?;
+            }
         }
-        let order = sort::sorted(&cols, rows, &keys, false, &self.budget.pace())?;
-        Ok(SortedRows { cols, order })
+        let mut groups = self.finish(groups)?;
+        if let Some(first) = sort::candidates(&groups.cols, groups.rows, keys, wanted) {
+            groups = groups.gather_all(&first);
+        }
+        let order = sort::sorted(&groups.cols, groups.rows, keys, false, &check)?;
+        Ok(SortedRows { cols: groups.cols, order })
     }
-}
 
-/// A column of `rows` values, not copied where it is one.
-fn column(col: FrameColumn, rows: usize) -> DatumColumn {
-    match col {
-        FrameColumn::Data(data) => data,
-        other => frame::materialize(&other, rows),
+    /// The answers of all aggregates.
+    pub(crate) fn finish(&self, groups: GroupTable<'_>) -> Result<DataFrame, Error> {
+        let of_one = |aggregate: Aggregate, group: Group<'_>| match aggregate {
+            Aggregate::Stored(constant) => self.stored_aggregate(constant, &group.ordered()?),
+            aggregate => aggregate.apply_to(group, self.seed),
+        };
+        groups.finish(&of_one, &self.budget.pace())
+    }
+
+    /// One of each set of identical rows.
+    fn distinct(&self, all: &DataFrame) -> Result<Vec<u32>, Error> {
+        let check = self.budget.pace();
+        // Which of `1.0M` and `1.00M` counts must not depend on which came first.
+        if all.cols.iter().any(sort::is_mixed) {
+            return sort::sorted(&all.cols, all.rows, &self.shape.keys, true, &check);
+        }
+        let data: Vec<&FrameColumn> = all.cols.iter().filter(|col| col.is_data()).collect();
+        let mut picked = Vec::with_capacity(all.rows);
+        pace::insert(&check, &mut KeyTable::new(data.len()), &data, all.rows, |row, _, new| {
+            picked.extend(new.then_some(row as u32))
+        })?;
+        Ok(picked)
     }
 }
 
 /// These rows of a column.
 pub(crate) fn pick(col: &FrameColumn, rows: &[u32]) -> DatumColumn {
-    match col {
-        FrameColumn::Data(data) => data.gather(rows),
-        other => frame::materialize(other, rows.len()),
-    }
+    col.gather(rows).into_data(rows.len())
 }

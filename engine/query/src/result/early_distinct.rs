@@ -56,7 +56,9 @@ impl EarlyDistinct {
         }
         let cols = frame.all_bound(basis)?;
         // Of rows that are identical and print differently the least is kept, which sorting finds.
-        if cols.is_empty() || cols.iter().any(|col| sort::is_mixed(col)) {
+        if cols.is_empty()
+            || cols.iter().any(|col| matches!(col, FrameColumn::Decimals(_)) || sort::is_mixed(col))
+        {
             self.look = DistinctState::NoMore;
         }
         if matches!(self.look, DistinctState::NotYet) {
@@ -64,8 +66,7 @@ impl EarlyDistinct {
         }
         let DistinctState::Among(seen) = &mut self.look else { return Ok(frame) };
         let rows = paced::unseen(budget, seen, basis, &frame)?;
-        budget.check_bytes(seen.bytes())?;
-        if seen.len() * 2 > self.taken {
+        if seen.len() * 2 > self.taken || seen.bytes() > budget.ctx.limits.bytes {
             self.look = DistinctState::NoMore;
         }
         Ok(frame.select(&rows, &basis.iter().copied().collect()))

@@ -1,41 +1,164 @@
 //! Aggregates: distinct rows of the basis, grouped by the find columns that are not aggregated.
+//!
+//! Rows are not kept. Each batch is numbered by group and handed to an accumulator for each column of the result.
 
-use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
 
+use annals_db::Column;
 use annals_edn::Error;
 use rustc_hash::FxHasher;
 
-use crate::batches::frame::{self, FrameColumn};
-use crate::batches::key_table::{KeyTable, RowGroups};
-use crate::batches::pace;
-use crate::batches::pace::Check;
-use crate::batches::sort::{self, SortKey};
+use crate::batches::frame::{DataFrame, FrameColumn};
+use crate::batches::key_table::{KeyTable, first_rows};
+use crate::batches::pace::{self, Check};
 use crate::functions::Aggregate;
-use crate::functions::aggregate::Group;
-use crate::functions::aggregate::grouped::Groups;
-use crate::result::builder::pick;
+use crate::functions::aggregate::grouped::{Accumulator, GroupedRows, OfOneGroup};
+use crate::result::shape::ResultShape;
 use crate::syntax::ast::FindElem;
 use crate::syntax::check::CheckedQuery;
 use crate::values::argument::Argument;
-use crate::values::datum::{Datum, DatumColumn};
 
-/// What is grouped, and by what.
-pub(crate) struct Grouping<'g> {
-    /// find elements
-    pub elements: &'g [FindElem],
-    /// basis column of each
-    pub find: &'g [usize],
-    /// by which the basis is sorted
-    pub keys: &'g [SortKey],
-    /// rows are distinct already
-    pub distinct: bool,
-    /// for `rand` and `sample`
-    pub seed: u64,
-    /// asks a stored aggregate, by its constant, about a group
-    pub stored: &'g dyn Fn(u32, &Datum) -> Result<Datum, Error>,
-    /// whether to go on
-    pub check: Check<'g>,
+/// The groups of the rows so far.
+pub(crate) struct GroupTable<'s> {
+    shape: &'s ResultShape,
+    numbers: GroupNumbers,
+    /// rows, by group
+    counts: Vec<u64>,
+    /// by find element
+    columns: Vec<Accumulator>,
+}
+
+/// Numbers keys in the order in which they come.
+///
+/// Each column is numbered by itself, in the way that is quickest for its type, and then together with those before it.
+struct GroupNumbers {
+    columns: Vec<KeyTable>,
+    pairs: Vec<KeyTable>,
+}
+
+impl<'s> GroupTable<'s> {
+    /// Without rows. With `distinct` none will come twice.
+    pub(crate) fn new(shape: &'s ResultShape, distinct: bool) -> GroupTable<'s> {
+        let is_all_that_differs = |column: usize| {
+            (0..shape.basis.len()).all(|other| other == column || shape.group_by.contains(&other))
+        };
+        let accumulator = |(elem, column): (&FindElem, &usize)| {
+            Accumulator::new(match elem {
+                FindElem::Aggregate { aggregate: Aggregate::CountDistinct, .. }
+                    if distinct && is_all_that_differs(*column) =>
+                {
+                    Some(Aggregate::Count)
+                }
+                FindElem::Aggregate { aggregate, .. } => Some(*aggregate),
+                _ => None,
+            })
+        };
+        let (columns, keys) =
+            (shape.elements.iter().zip(&shape.find).map(accumulator).collect(), shape.group_by.len());
+        let tables = |count: usize| (0..count).map(|_| KeyTable::new(1)).collect();
+        let numbers = GroupNumbers { columns: tables(keys), pairs: tables(keys.saturating_sub(1)) };
+        GroupTable { shape, numbers, counts: Vec::new(), columns }
+    }
+
+    /// Takes rows of the basis.
+    ///
+    /// # Errors
+    /// What an aggregate refuses, and those of `check`.
+    pub(crate) fn add(&mut self, basis: &DataFrame, check: Check<'_>) -> Result<(), Error> {
+        let keys = self.shape.group_by.iter().map(|column| &basis.cols[*column]);
+        let (ids, new) = self.numbers.of(keys, basis.rows, self.counts.len(), check)?;
+        self.counts.resize(self.counts.len() + new.len(), 0);
+        match &mut self.counts[..] {
+            [only] => *only += basis.rows as u64,
+            counts => ids.iter().for_each(|group| counts[*group as usize] += 1),
+        }
+        let rows = GroupedRows { ids: &ids, new: &new, groups: self.counts.len() };
+        for (at, column) in self.columns.iter_mut().enumerate() {
+            column
+                .add(&basis.cols[self.shape.find[at]], rows)
+                .map_err(|error| placed(error, &self.shape.elements[at]))?;
+        }
+        Ok(())
+    }
+
+    /// Takes the groups of another thread.
+    ///
+    /// # Errors
+    /// Those of `check`.
+    pub(crate) fn merge(&mut self, other: GroupTable<'_>, check: Check<'_>) -> Result<(), Error> {
+        if other.counts.is_empty() {
+            return Ok(());
+        }
+        let keys = other.columns.iter().filter_map(Accumulator::key);
+        let (ids, new) = self.numbers.of(keys, other.counts.len(), self.counts.len(), check)?;
+        self.counts.resize(self.counts.len() + new.len(), 0);
+        ids.iter().zip(&other.counts).for_each(|(group, count)| self.counts[*group as usize] += count);
+        let rows = GroupedRows { ids: &ids, new: &new, groups: self.counts.len() };
+        self.columns
+            .iter_mut()
+            .zip(other.columns)
+            .try_for_each(|(mine, theirs)| mine.merge(theirs, &other.counts, rows))
+    }
+
+    /// A column for each find element, a row for each group, in no order.
+    ///
+    /// # Errors
+    /// What an aggregate refuses, and those of `check`.
+    pub(crate) fn finish(self, of_one: OfOneGroup<'_>, check: Check<'_>) -> Result<DataFrame, Error> {
+        drop(self.numbers);
+        let finished = self.columns.into_iter().zip(&self.shape.elements).map(|(column, elem)| {
+            column.finish(&self.counts, of_one, check).map_err(|error| placed(error, elem))
+        });
+        Ok(DataFrame {
+            rows: self.counts.len(),
+            cols: finished.collect::<Result<_, _>>()?,
+            marks: Vec::new(),
+        })
+    }
+
+    /// About how many bytes it holds.
+    pub(crate) fn bytes(&self) -> usize {
+        let numbers = self.numbers.columns.iter().chain(&self.numbers.pairs).map(KeyTable::bytes);
+        numbers.chain(self.columns.iter().map(Accumulator::bytes)).sum::<usize>()
+            + size_of_val(&self.counts[..])
+    }
+}
+
+impl GroupNumbers {
+    /// The group of each row, and the first rows of those that are not among the `known` ones.
+    fn of<'k>(
+        &mut self,
+        keys: impl Iterator<Item = &'k FrameColumn>,
+        rows: usize,
+        known: usize,
+        check: Check<'_>,
+    ) -> Result<(Vec<u32>, Vec<u32>), Error> {
+        let (mut ids, mut groups) = (None::<Vec<u32>>, rows.min(1));
+        for (at, key) in keys.enumerate() {
+            let mut table = &mut self.columns[at];
+            let mut numbers = pace::number(check, table, key, rows)?;
+            if let Some(before) = ids {
+                let pairs = Column::Ref(before.iter().zip(numbers).map(|(x, y)| pair(*x, y)).collect());
+                table = &mut self.pairs[at - 1];
+                numbers = pace::number(check, table, &pairs.into(), rows)?;
+            }
+            (ids, groups) = (Some(numbers), table.len());
+        }
+        let ids = ids.unwrap_or_else(|| vec![0; rows]);
+        let new = first_rows(&ids, known..groups);
+        Ok((ids, new))
+    }
+}
+
+/// One number for two, small where both are: pairs are counted square by square.
+#[inline]
+fn pair(x: u32, y: u32) -> u64 {
+    let (greater, x, y) = (u64::from(x.max(y)), u64::from(x), u64::from(y));
+    greater * greater + greater + x - y
+}
+
+fn placed(error: Error, elem: &FindElem) -> Error {
+    if let FindElem::Aggregate { at, .. } = elem { error.at(at.0) } else { error }
 }
 
 /// True for an aggregate that draws at random.
@@ -45,7 +168,7 @@ pub(crate) fn is_random(elem: &FindElem) -> bool {
 }
 
 /// True where rows that repeat others change nothing.
-fn ignores_repeats(elem: &FindElem) -> bool {
+pub(crate) fn ignores_repeats(elem: &FindElem) -> bool {
     let FindElem::Aggregate { aggregate, .. } = elem else { return true };
     matches!(
         aggregate,
@@ -79,101 +202,4 @@ pub(crate) fn seed(checked: &CheckedQuery, args: &[Argument]) -> u64 {
         }
     }
     hasher.finish()
-}
-
-impl Grouping<'_> {
-    /// A column for each find element, a row for each group.
-    ///
-    /// # Errors
-    /// What an aggregate refuses.
-    pub(crate) fn apply(
-        &self,
-        cols: Vec<FrameColumn>,
-        rows: usize,
-    ) -> Result<(Vec<DatumColumn>, usize), Error> {
-        let (cols, rows) = self.distinct_rows(cols, rows)?;
-        let is_key = |i: &usize| !matches!(self.elements[*i], FindElem::Aggregate { .. });
-        let by: Vec<usize> = (0..self.elements.len()).filter(is_key).map(|i| self.find[i]).collect();
-        let keys: Vec<&FrameColumn> = by.iter().map(|column| &cols[*column]).collect();
-        let (ids, first) = self.number_groups(&keys, rows)?;
-        let groups = Groups { ids: ids.as_deref(), rows, count: first.len(), check: self.check };
-        // The rows of each group, once an aggregate asks for them.
-        let mut apart = None;
-        let mut columns = Vec::with_capacity(self.elements.len());
-        for (elem, column) in self.elements.iter().zip(self.find) {
-            let FindElem::Aggregate { aggregate, at, .. } = elem else {
-                columns.push(pick(&cols[*column], &first));
-                continue;
-            };
-            let values = match &cols[*column] {
-                FrameColumn::Data(data) => Cow::Borrowed(data),
-                other => Cow::Owned(frame::materialize(other, rows)),
-            };
-            if let Some(answers) = aggregate.of_groups(&values, groups).map_err(|error| error.at(at.0))? {
-                columns.push(answers);
-                continue;
-            }
-            if apart.is_none() {
-                let all = vec![0; if ids.is_none() { rows } else { 0 }];
-                apart = Some(RowGroups::new(ids.as_ref().unwrap_or(&all), first.len(), self.check)?);
-            }
-            let rows = apart.as_ref().expect("made just now");
-            let results = (0..first.len() as u32).map(|group| {
-                let group = Group { values: &values, rows: rows.of(group), check: self.check };
-                self.aggregate(*aggregate, group).map_err(|error| error.at(at.0))
-            });
-            columns.push(DatumColumn::from_data(results.collect::<Result<_, _>>()?));
-        }
-        Ok((columns, first.len()))
-    }
-
-    fn aggregate(&self, aggregate: Aggregate, group: Group<'_>) -> Result<Datum, Error> {
-        match aggregate {
-            Aggregate::Stored(constant) => (self.stored)(constant, &group.ordered()?),
-            aggregate => aggregate.apply_to(group, self.seed),
-        }
-    }
-
-    /// The group of each row, none where all are in one, and the first row of each group.
-    fn number_groups(
-        &self,
-        keys: &[&FrameColumn],
-        rows: usize,
-    ) -> Result<(Option<Vec<u32>>, Vec<u32>), Error> {
-        if keys.is_empty() {
-            return Ok((None, if rows > 0 { vec![0] } else { Vec::new() }));
-        }
-        let (mut ids, mut first) = (Vec::with_capacity(rows), Vec::new());
-        pace::insert(self.check, &mut KeyTable::new(keys.len()), keys, rows, |row, id, new| {
-            if new {
-                first.push(row as u32);
-            }
-            ids.push(id);
-        })?;
-        Ok((Some(ids), first))
-    }
-
-    fn distinct_rows(&self, cols: Vec<FrameColumn>, rows: usize) -> Result<(Vec<FrameColumn>, usize), Error> {
-        let random = self.elements.iter().any(is_random);
-        if (self.distinct || self.elements.iter().all(ignores_repeats)) && !random {
-            return Ok((cols, rows));
-        }
-        let picked: Vec<u32> = if random {
-            sort::sorted(&cols, rows, self.keys, true, self.check)?
-        } else {
-            let data: Vec<&FrameColumn> = cols.iter().filter(|col| col.is_data()).collect();
-            let mut picked = Vec::with_capacity(rows);
-            pace::insert(self.check, &mut KeyTable::new(data.len()), &data, rows, |row, _, new| {
-                if new {
-                    picked.push(row as u32);
-                }
-            })?;
-            picked
-        };
-        let gather = |col: FrameColumn| match col {
-            FrameColumn::Data(data) => FrameColumn::Data(data.gather(&picked)),
-            other => other,
-        };
-        Ok((cols.into_iter().map(gather).collect(), picked.len()))
-    }
 }

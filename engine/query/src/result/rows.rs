@@ -1,8 +1,10 @@
 //! The result: batches of rows in canonical order, computed as they are asked for.
 //!
 //! Where the driving scan delivers the order, rows leave before the scan ends: those with one lead value are sorted and
-//! made distinct among themselves (or pass as they are, where one lead value means one row). Otherwise all rows are
-//! gathered and sorted, once. Aggregates gather, group and sort their groups. Offset and limit come last.
+//! made distinct among themselves (or pass as they are, where one lead value means one row). Otherwise the result is
+//! made as a [`whole`]. Offset and limit come last.
+
+mod whole;
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -16,16 +18,17 @@ use crate::plan::logical::{Call, CallArg, LogicalPlan};
 use crate::plan::steps::Plan;
 use crate::result::builder::{OrderedRows, ResultBuilder, SortedRows, pick};
 use crate::result::early_distinct::EarlyDistinct;
-use crate::result::greatest_rows::{self, GreatestRows};
+use crate::result::greatest_rows::GreatestRows;
 use crate::result::group;
+use crate::result::on_disk::external_sort::MergedRuns;
 use crate::result::shape::{Mode, ResultShape, ShapedPlan};
 use crate::run::budget::{Budget, Counters, QueryCtx, STEP};
 use crate::run::context::{BoundArguments, Execution, RunContext};
 use crate::run::meter::Meter;
 use crate::run::meter::RunMeasurements;
 use crate::run::nested::{NestedQueries, NestedRun};
-use crate::run::paced::GatheredRows;
 use crate::run::pipeline::RunningPipeline;
+use crate::run::resources::Resources;
 use crate::syntax::ast::FindShape;
 use crate::syntax::check::CheckedQuery;
 use crate::values::argument::Argument;
@@ -83,7 +86,10 @@ pub struct Rows<'a> {
     plan: Arc<Plan>,
     budget: Budget<'a>,
     context: RunContext<'a>,
-    pipe: RunningPipeline<'a>,
+    /// where rows leave as they are found
+    pipe: Option<RunningPipeline<'a>>,
+    /// the rows after those that are sorted in memory
+    on_disk: Option<Box<MergedRuns>>,
     shape: Arc<ResultShape>,
     /// of aggregates that pick at random
     seed: u64,
@@ -109,6 +115,7 @@ pub(crate) struct RowsStart<'s, 'a> {
     pub args: &'s [Argument],
     pub ctx: QueryCtx<'a>,
     pub nested: Box<dyn NestedQueries + 'a>,
+    pub resources: Option<Arc<Resources>>,
     /// how far the result was taken already
     pub position: Option<&'s Position>,
 }
@@ -123,7 +130,7 @@ enum ResultState {
 
 impl<'a> Rows<'a> {
     pub(crate) fn new(from: RowsStart<'_, 'a>) -> Rows<'a> {
-        let RowsStart { checked, logic, plan, bound, args, ctx, nested, position } = from;
+        let RowsStart { checked, logic, plan, mut bound, args, ctx, nested, resources, position } = from;
         let ShapedPlan { plan, shape } = plan;
         let query = &checked.query;
         let random = shape.aggregates && shape.elements.iter().any(group::is_random);
@@ -146,25 +153,16 @@ impl<'a> Rows<'a> {
         } else {
             ResultState::Pulling(DataFrame::empty(0))
         };
-        let mut constants = bound.fixed;
-        constants.cols.resize(plan.width.max(constants.cols.len()), FrameColumn::Absent);
+        bound.fixed.cols.resize(plan.width.max(bound.fixed.cols.len()), FrameColumn::Absent);
         let budget = Budget {
             ctx,
             counters: RefCell::new(Counters::of(plan.steps + 1)),
             meter: ctx.timer.zip(ctx.reads).map(|(timer, reads)| Meter::new(timer, reads)),
         };
-        let context = RunContext {
-            sources: bound.sources,
-            constants,
-            inputs: bound.inputs,
-            errors: RefCell::default(),
-            built: RefCell::default(),
-            farthest: RefCell::default(),
-            nested,
-        };
-        let pipe = RunningPipeline::new(&plan.root, context.constants.clone(), start.clone());
-        let pipe = if shape.mode == Mode::Whole { pipe.patient() } else { pipe };
-        let repeats = EarlyDistinct::new(shape.distinct || shape.aggregates);
+        let context = RunContext::new(bound, nested, resources);
+        let pipe = (shape.mode != Mode::Whole)
+            .then(|| RunningPipeline::new(&plan.root, context.constants.clone(), start.clone()));
+        let repeats = EarlyDistinct::new(shape.distinct);
         let position = Position { rows: position.rows, ..Position::default() };
         let (checked, logic) = (checked.clone(), logic.clone());
         Rows {
@@ -174,6 +172,7 @@ impl<'a> Rows<'a> {
             budget,
             context,
             pipe,
+            on_disk: None,
             shape,
             seed,
             repeats,
@@ -192,6 +191,13 @@ impl<'a> Rows<'a> {
     /// Of functions that failed on a row given out, of budgets, `CANCELLED`, and of the store.
     #[allow(clippy::should_implement_trait)]
     pub fn next(&mut self) -> Result<Option<RowBatch>, Error> {
+        match self.context.resources.clone() {
+            Some(resources) => resources.at_work(|| self.next_measured()),
+            None => self.next_measured(),
+        }
+    }
+
+    fn next_measured(&mut self) -> Result<Option<RowBatch>, Error> {
         // Making the result has the number after the steps, all of it the next one.
         let (whole, meter) = (self.plan.steps + 1, self.budget.meter.take());
         let Some(meter) = meter else { return self.advance().map_err(|error| self.blamed(error)) };
@@ -222,7 +228,7 @@ impl<'a> Rows<'a> {
                 ResultState::Done => return Ok(None),
                 ResultState::Sorted(SortedRows { cols, order }, at) => {
                     if *at >= order.len() {
-                        self.state = ResultState::Done;
+                        self.state = self.after_sorted()?;
                         continue;
                     }
                     let take = order.len().min(*at + CHUNK);
@@ -289,7 +295,7 @@ impl<'a> Rows<'a> {
     /// Pulls once; rows in order, or `None` when there is nothing to give out yet.
     fn pull(&mut self) -> Result<Option<OrderedRows>, Error> {
         if self.shape.mode == Mode::Whole {
-            self.gather()?;
+            self.state = self.whole()?;
             return Ok(None);
         }
         let next = self.found()?;
@@ -334,7 +340,9 @@ impl<'a> Rows<'a> {
     /// The next rows of the pipeline, without most of those that were there before.
     fn found(&mut self) -> Result<Option<DataFrame>, Error> {
         let run = Execution { budget: &self.budget, context: &self.context, tables: None };
-        while let Some(frame) = self.pipe.next(run)? {
+        while let Some(pipe) = &mut self.pipe
+            && let Some(frame) = pipe.next(run)?
+        {
             let frame = self.repeats.leave_out(&self.budget, &self.shape.basis, frame)?;
             if frame.rows > 0 {
                 return Ok(Some(frame));
@@ -352,42 +360,6 @@ impl<'a> Rows<'a> {
             seed: self.seed,
             step: self.plan.steps,
         }
-    }
-
-    /// Everything that is wanted, sorted: of the greatest rows no more than it takes, if a scan can start there.
-    fn gather(&mut self) -> Result<(), Error> {
-        let wanted = self.skip.saturating_add(self.left);
-        let mut most = wanted;
-        while let Some(top) = &self.top
-            && let Some(start) = top.start(&self.context, most)?
-        {
-            self.restart(Some(start));
-            self.gather_all()?;
-            if matches!(&self.state, ResultState::Sorted(found, _) if found.order.len() as u64 >= wanted) {
-                return Ok(());
-            }
-            self.restart(None);
-            most = most.saturating_mul(greatest_rows::GROWTH);
-        }
-        self.gather_all()
-    }
-
-    fn restart(&mut self, start: Option<Datum>) {
-        let constants = self.context.constants.clone();
-        self.pipe = RunningPipeline::new(&self.plan.root, constants, start).patient();
-        self.repeats = EarlyDistinct::new(self.shape.distinct || self.shape.aggregates);
-    }
-
-    fn gather_all(&mut self) -> Result<(), Error> {
-        let mut all = GatheredRows::default();
-        while let Some(frame) = self.found()? {
-            all.add(&self.budget, frame)?;
-        }
-        self.state = match all.whole(&self.budget)? {
-            Some(all) => ResultState::Sorted(self.builder().whole(all, self.skip, self.left)?, 0),
-            None => ResultState::Done,
-        };
-        Ok(())
     }
 
     /// Passes over what is skipped, cuts off what is too much, and notes the position. Rows given out must not have

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::batches::frame::DataFrame;
 use crate::batches::sort::SortKey;
 use crate::plan::logical::LogicalPlan;
 use crate::plan::result_order::streamed_lead;
@@ -34,8 +35,10 @@ pub(crate) struct ResultShape {
     /// basis column of each find element
     pub find: Vec<usize>,
     pub elements: Vec<FindElem>,
-    pub order_by: Vec<crate::syntax::ast::OrderKey>,
-    pub canonical: Vec<usize>,
+    /// with aggregates: the basis columns of the find elements that are none
+    pub group_by: Vec<usize>,
+    /// by which groups are sorted, of find elements
+    pub group_order: Vec<SortKey>,
     pub aggregates: bool,
     pub distinct: bool,
     pub mode: Mode,
@@ -78,7 +81,35 @@ impl ResultShape {
             None => Mode::Whole,
         };
         let elements = query.find.elements.clone();
-        let (order_by, distinct) = (query.order_by.clone(), plan.distinct);
-        ResultShape { basis, keys, find, elements, order_by, canonical, aggregates, distinct, mode }
+        let (mut group_by, mut group_order) = (Vec::new(), Vec::new());
+        if aggregates {
+            let plain = || (0..find.len()).filter(|at| !matches!(elements[*at], FindElem::Aggregate { .. }));
+            group_by.extend(plain().map(|at| find[at]));
+            group_order.extend(query.order_by.iter().map(|key| SortKey {
+                column: key.column,
+                descending: key.descending,
+                compared: true,
+            }));
+            for column in canonical {
+                group_order.extend(plain().filter(|at| find[*at] == column).map(SortKey::index));
+            }
+        }
+        ResultShape {
+            basis,
+            keys,
+            find,
+            elements,
+            group_by,
+            group_order,
+            aggregates,
+            distinct: plan.distinct,
+            mode,
+        }
+    }
+
+    /// The rows of `frame` with the columns of the basis, in its order.
+    pub(crate) fn basis_of(&self, mut frame: DataFrame) -> DataFrame {
+        let cols = self.basis.iter().map(|var| std::mem::take(&mut frame.cols[var.0 as usize])).collect();
+        DataFrame { cols, ..frame }
     }
 }

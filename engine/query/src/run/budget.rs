@@ -182,6 +182,11 @@ impl Budget<'_> {
         self.counters.borrow_mut().datoms += rows as u64;
     }
 
+    /// The bytes that one step takes at most where it has the choice: others need some too.
+    pub(crate) fn share(&self) -> usize {
+        self.ctx.limits.bytes / 4
+    }
+
     /// Holds rows that are kept to the budget.
     ///
     /// # Errors

@@ -1,6 +1,6 @@
 //! What every operator of one run works with beside its budget: sources, constants, what others have made.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -12,8 +12,9 @@ use crate::batches::frame::{DataFrame, SOUND};
 use crate::run::budget::Budget;
 use crate::run::exists::extremum::FarthestSolutions;
 use crate::run::fixpoint::RuleTables;
-use crate::run::join::JoinTable;
 use crate::run::nested::NestedQueries;
+use crate::run::resources::Resources;
+use crate::run::shared_tables::SharedTables;
 use crate::sources::QuerySources;
 use crate::values::datum::DatumColumn;
 
@@ -51,8 +52,12 @@ pub(crate) struct RunContext<'a> {
     pub inputs: InputList,
     /// the first error of each call that failed on a row
     pub errors: RefCell<BTreeMap<u32, Error>>,
-    /// the other sides of hash joins, by number of step
-    pub built: RefCell<FxHashMap<usize, Arc<JoinTable>>>,
+    /// once a step has one
+    pub tables: OnceCell<Arc<SharedTables>>,
+    /// cores and disk, where some were lent
+    pub resources: Option<Arc<Resources>>,
+    /// the result drops repeats whatever the plan says, so steps may let some pass
+    pub tolerates_repeats: bool,
     /// what decides comparisons with the greatest or least, by number of step
     pub farthest: RefCell<FxHashMap<usize, FarthestSolutions>>,
     /// runs nested queries
@@ -70,7 +75,43 @@ pub(crate) struct Execution<'e, 'a> {
     pub tables: Option<&'e RuleTables>,
 }
 
-impl RunContext<'_> {
+impl<'a> RunContext<'a> {
+    /// Before any step has run.
+    pub(crate) fn new(
+        bound: BoundArguments<'a>,
+        nested: Box<dyn NestedQueries + 'a>,
+        resources: Option<Arc<Resources>>,
+    ) -> RunContext<'a> {
+        let BoundArguments { sources, fixed: constants, inputs, .. } = bound;
+        let (errors, tables, farthest) = Default::default();
+        RunContext {
+            sources,
+            constants,
+            inputs,
+            errors,
+            tables,
+            resources,
+            tolerates_repeats: false,
+            farthest,
+            nested,
+        }
+    }
+
+    /// For another thread of the same run.
+    pub(crate) fn fork(&self) -> RunContext<'_> {
+        let (sources, fixed, inputs) = (self.sources.clone(), self.constants.clone(), self.inputs.clone());
+        let bound = BoundArguments { sources, fixed, inputs, nothing: false };
+        RunContext {
+            tables: self.tables().clone().into(),
+            ..RunContext::new(bound, self.nested.fork(), self.resources.clone())
+        }
+    }
+
+    /// What steps build once.
+    pub(crate) fn tables(&self) -> &Arc<SharedTables> {
+        self.tables.get_or_init(Arc::default)
+    }
+
     /// Remembers why call number `call` failed, if it is the first time.
     pub(crate) fn fail(&self, call: u32, error: Error) {
         self.errors.borrow_mut().entry(call).or_insert(error);

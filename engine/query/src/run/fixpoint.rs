@@ -10,7 +10,7 @@ use std::sync::Arc;
 use annals_edn::Error;
 use rustc_hash::FxHashMap;
 
-use crate::batches::frame::{self, DataFrame, FrameColumn, SOUND};
+use crate::batches::frame::{DataFrame, FrameColumn, SOUND};
 use crate::batches::key_table::{KeyTable, NONE};
 use crate::batches::pace;
 use crate::plan::steps::{FixpointPlan, FixpointRule, FixpointStep};
@@ -70,10 +70,7 @@ impl RuleTable {
             return Ok(());
         }
         for (mine, theirs) in self.cols.iter_mut().zip(cols) {
-            let data = match theirs {
-                FrameColumn::Data(data) => paced::column(budget, data, &fresh)?,
-                other => frame::materialize(other, fresh.len()),
-            };
+            let data = paced::frame_column(budget, theirs, &fresh)?.into_data(fresh.len());
             if mine.is_empty() {
                 *mine = data;
             } else {

@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use annals_edn::{Code, Error};
 
-use crate::batches::frame::{DataFrame, FrameColumn, SOUND};
+use crate::batches::frame::{DataFrame, FrameColumn, SOUND, selected};
 use crate::batches::key_table::{KeyTable, NONE, RowGroups};
 use crate::batches::pace;
 use crate::plan::logical::InputPattern;
 use crate::plan::logical::TableDelta;
 use crate::plan::steps::{HashStep, TableStep};
 use crate::run::context::Execution;
-use crate::run::paced::{self, RowPairs};
-use crate::run::pipeline::{BatchOperator, collect};
+use crate::run::paced::{self, GatheredRows, RowPairs};
+use crate::run::pipeline::{BatchOperator, RunningPipeline};
 use crate::values::variable::{VarId, VarSet};
 
 /// Rows to join with, by key.
@@ -65,6 +65,11 @@ impl JoinTable {
         }
         let cols = frame.all_bound(&self.keys)?;
         let ids = self.table.find(&cols, frame.rows);
+        if once || self.table.len() == self.rows.rows {
+            pairs.left = selected(ids.iter().map(|id| *id != NONE));
+            pairs.right = pairs.left.iter().map(|row| self.groups.of(ids[*row as usize])[0]).collect();
+            return Ok(pairs);
+        }
         for (row, id) in ids.iter().enumerate().filter(|(_, id)| **id != NONE) {
             let matches = self.groups.of(*id);
             run.budget.check_size(pairs.left.len() + matches.len(), 0)?;
@@ -85,11 +90,7 @@ pub(crate) fn paired(
 ) -> Result<DataFrame, Error> {
     let mut joined = paced::gather(run.budget, frame, &pairs.left, keep)?;
     for var in outs.iter().filter(|var| keep.has(**var)) {
-        let col = match other.col(*var) {
-            FrameColumn::Data(data) => FrameColumn::Data(paced::column(run.budget, data, &pairs.right)?),
-            col => col.clone(),
-        };
-        joined.set(*var, col);
+        joined.set(*var, paced::frame_column(run.budget, other.col(*var), &pairs.right)?);
     }
     if !other.marks.is_empty() {
         joined.marks.resize(joined.rows, SOUND);
@@ -101,11 +102,15 @@ pub(crate) fn paired(
 }
 
 /// A hash join; its other side runs when the first rows arrive, once in a run however often the join is opened.
+///
+/// A side that is too large for the memory stays on the disk where it is: it is scanned again for every large batch, and
+/// only what matches that is held.
 pub(crate) struct HashJoin {
     /// number of the step, under which the run keeps the other side
     id: usize,
     hash: Arc<HashStep>,
-    build: Option<Arc<JoinTable>>,
+    /// once it was asked for
+    build: Option<Option<Arc<JoinTable>>>,
 }
 
 impl HashJoin {
@@ -114,29 +119,58 @@ impl HashJoin {
         HashJoin { id, hash, build: None }
     }
 
-    /// The other side.
-    fn built(&self, run: Execution<'_, '_>) -> Result<Arc<JoinTable>, Error> {
-        if let Some(known) = run.context.built.borrow().get(&self.id) {
-            return Ok(known.clone());
+    /// The other side, unless it is too large.
+    fn whole(&self, run: Execution<'_, '_>) -> Result<Option<JoinTable>, Error> {
+        let has_choice = run.context.resources.is_some() && !self.hash.keys.is_empty();
+        let mut all = GatheredRows::default();
+        let mut scan = RunningPipeline::new(&self.hash.build, run.context.constants.clone(), None);
+        while let Some(frame) = scan.next(run)? {
+            // The table takes as much again as its rows.
+            if has_choice && all.bytes() + frame.bytes() > run.budget.ctx.limits.bytes / 2 {
+                return Ok(None);
+            }
+            all.add(run.budget, frame)?;
         }
-        let rows = collect(run, &self.hash.build, run.context.constants.clone())?;
-        let build = Arc::new(JoinTable::new(run, rows, self.hash.keys.clone())?);
-        run.context.built.borrow_mut().insert(self.id, build.clone());
-        Ok(build)
+        self.indexed(run, all).map(Some)
+    }
+
+    /// What the other side has of the keys of `frame`.
+    fn matching(&self, run: Execution<'_, '_>, frame: &DataFrame) -> Result<JoinTable, Error> {
+        let keys = &self.hash.keys;
+        let (mut wanted, mut all) = (KeyTable::new(keys.len()), GatheredRows::default());
+        pace::insert(&run.budget.pace(), &mut wanted, &frame.all_bound(keys)?, frame.rows, |_, _, _| {})?;
+        let mut scan = RunningPipeline::new(&self.hash.build, run.context.constants.clone(), None);
+        while let Some(other) = scan.next(run)? {
+            let ids = wanted.find(&other.all_bound(keys)?, other.rows);
+            all.add(run.budget, other.gather_all(&selected(ids.iter().map(|id| *id != NONE))))?;
+        }
+        self.indexed(run, all)
+    }
+
+    fn indexed(&self, run: Execution<'_, '_>, rows: GatheredRows) -> Result<JoinTable, Error> {
+        let rows =
+            rows.whole(run.budget)?.unwrap_or_else(|| DataFrame::empty(run.context.constants.cols.len()));
+        JoinTable::new(run, rows, self.hash.keys.clone())
     }
 }
 
 impl BatchOperator for HashJoin {
     fn apply(&mut self, run: Execution<'_, '_>, frame: DataFrame, keep: &VarSet) -> Result<DataFrame, Error> {
-        let build = match self.build.take() {
-            Some(build) => build,
-            None => self.built(run)?,
+        if self.build.is_none() {
+            self.build = Some(run.context.tables().joins.get(self.id, || self.whole(run))?);
+        }
+        let build = match &self.build {
+            Some(Some(whole)) => whole,
+            _ => &self.matching(run, &frame)?,
         };
-        let build = self.build.insert(build);
         if build.rows.rows == 0 {
             return Ok(DataFrame::empty(frame.cols.len()));
         }
         build.join(run, frame, &self.hash.outs, keep)
+    }
+
+    fn wants_many(&self) -> bool {
+        matches!(self.build, Some(None))
     }
 
     fn joins(&self) -> (Vec<VarId>, Vec<VarId>) {

@@ -1,19 +1,21 @@
 //! Batched look-ups: the keys of a batch, sorted and made distinct, are asked of the source in one pass, and what is
 //! found is put beside the rows in their own order.
 
+pub(crate) mod entity_table;
 pub(crate) mod few_keys;
 
 use std::sync::Arc;
 
-use annals_db::Column;
+use annals_db::{Cardinality, Column, Range};
 use annals_edn::{Code, Error};
 
-use crate::batches::frame::{DataFrame, FrameColumn};
+use crate::batches::frame::{DataFrame, FrameColumn, is_identity};
 use crate::batches::key_table::{self, IntegerColumn};
 use crate::batches::radix_sort;
 use crate::batches::sort::{self, SortKey};
 use crate::plan::steps::{LookupBy, LookupStep};
 use crate::run::context::Execution;
+use crate::run::lookup::entity_table::EntityTable;
 use crate::run::lookup::few_keys::FewKeysLookup;
 use crate::run::paced::{self, RowPairs};
 use crate::run::pipeline::{BatchOperator, positions};
@@ -27,17 +29,59 @@ const FEW_KEYS: usize = 16;
 const SIGN: u64 = 1 << 63;
 /// More rows than this are not looked up in one go.
 const HEAVY: u64 = 1 << 17;
+/// Rows that are scanned into a table in the time that one key out of order is looked up.
+const ROWS_A_KEY: usize = 8;
+/// Smaller batches do not count towards that.
+const MANY_KEYS: usize = 256;
 
 /// A join with what a source finds by a bound variable. Where that binds nothing that anybody asks for later, it is a
 /// test: a row passes once, however much is found for it.
 pub(crate) struct LookupJoin {
+    /// number of the step
+    id: usize,
     lookup: Arc<LookupStep>,
+    /// keys so far that came in no order
+    astray: usize,
+    /// once they were enough to ask for one
+    table: Option<Option<Arc<EntityTable>>>,
 }
 
 impl LookupJoin {
-    /// Of what is looked up.
-    pub(crate) fn new(lookup: Arc<LookupStep>) -> LookupJoin {
-        LookupJoin { lookup }
+    /// Of what step number `id` looks up.
+    pub(crate) fn new(id: usize, lookup: Arc<LookupStep>) -> LookupJoin {
+        LookupJoin { id, lookup, astray: 0, table: None }
+    }
+
+    /// The whole attribute, from when keys out of order have cost as much as it does.
+    fn table(
+        &mut self,
+        run: Execution<'_, '_>,
+        ask: &LookupRequest,
+        keys: &[u64],
+    ) -> Result<Option<Arc<EntityTable>>, Error> {
+        let (pattern, request) = (&self.lookup.pattern, &ask.request);
+        // Another batch may have the value bound in another way.
+        let is_same = |v| request.fixed[sources::V].is_some() == run.context.constants.constant(v).is_some();
+        let is_plain =
+            ask.by == sources::E && ask.tests.is_empty() && (pattern.tx, pattern.op) == (None, None);
+        if keys.len() < MANY_KEYS || !is_plain || !pattern.v.is_none_or(is_same) {
+            return Ok(None);
+        }
+        if self.table.is_none()
+            && let Some(attribute) = request.attribute.as_ref().filter(|it| it.cardinality == Cardinality::One)
+            && !radix_sort::ascend(&keys[..MANY_KEYS], 0)
+            && let Some(db) = run.context.sources.database(pattern.source)
+            // A filter is asked about what is looked up only: it may be slow, or fail for others.
+            && db.filter_names().next().is_none()
+        {
+            self.astray += keys.len();
+            let rows = db.count(&Range::attr(attribute.id))? as usize;
+            if self.astray * ROWS_A_KEY >= rows && rows * entity_table::ROW_BYTES <= run.budget.share() {
+                let build = || EntityTable::new(run.budget, &sources::Database(db), request);
+                self.table = Some(run.context.tables().entities.get(self.id, build)?);
+            }
+        }
+        Ok(self.table.clone().flatten())
     }
 }
 
@@ -48,11 +92,21 @@ impl BatchOperator for LookupJoin {
             return Ok(few.join(run, frame, keep));
         }
         let ask = LookupRequest::new(&frame, lookup, keep);
+        let at = lookup.pattern.at;
+        if let Some(IntegerColumn::Refs(keys)) = key_table::ints(frame.bound(lookup.key)?)
+            && let Some(table) = self.table(run, &ask, keys).map_err(|error| error.at(at))?
+        {
+            let found = table.find(keys);
+            let joined = table.join(frame, found, ask.outs.first().map(|(_, var)| *var), keep);
+            run.budget.read(joined.rows);
+            return Ok(joined);
+        }
+        let lookup = &*self.lookup;
         let keys = DistinctKeys::of(run, frame.bound(lookup.key)?, frame.rows)?;
         let source = run.context.sources.get(lookup.pattern.source);
         let source = source.ok_or_else(|| Error::new(Code::InvalidDataSource, "no such source"))?;
         let found = ask.found(run, source, &keys.distinct, lookup.many);
-        let found = found.map_err(|error| error.at(lookup.pattern.at))?;
+        let found = found.map_err(|error| error.at(at))?;
         run.budget.read(found.input.len());
         run.budget.check_bytes(found.input.len() * 16)?;
         ask.join(run, frame, &keys, found, keep)
@@ -88,7 +142,7 @@ impl LookupRequest {
             let Some(var) = term.filter(|_| i != by) else { continue };
             match frame.col(var) {
                 FrameColumn::Const(datum) => fixed[i] = Some(datum.clone()),
-                FrameColumn::Data(_) => tests.push((i, var)),
+                FrameColumn::Data(_) | FrameColumn::Decimals(_) => tests.push((i, var)),
                 FrameColumn::Absent if keep.has(var) => outs.push((i, var)),
                 FrameColumn::Absent => {}
             }
@@ -97,8 +151,16 @@ impl LookupRequest {
         outs.iter().chain(&tests).for_each(|(i, _)| wanted[*i] = true);
         let open = (std::ops::Bound::Unbounded, std::ops::Bound::Unbounded);
         let index = annals_db::Index::Aevt;
-        let request =
-            ScanRequest { attribute, fixed, wanted, index, bounds: open, identity: false, start: None };
+        let request = ScanRequest {
+            attribute,
+            fixed,
+            wanted,
+            index,
+            bounds: open,
+            identity: false,
+            start: None,
+            part: None,
+        };
         LookupRequest { request, by, outs, tests }
     }
 
@@ -156,11 +218,19 @@ impl LookupRequest {
             let rows = self.met(run, &frame, keys, &input, &fields.cols)?;
             return Ok(frame.select(&rows, keep));
         }
-        if self.tests.is_empty() && keys.is_identity(&input) {
+        // Every key has just one answer.
+        if self.tests.is_empty() && input.len() == keys.distinct.len() && is_identity(&input) {
             let mut frame = frame;
             frame.keep(keep);
             for (position, var) in &self.outs {
-                frame.set(*var, FrameColumn::Data(fields.take(*position)?));
+                let col = fields.take(*position)?;
+                frame.set(
+                    *var,
+                    match &keys.of_row {
+                        Some(of_row) => col.gather(of_row),
+                        None => col,
+                    },
+                );
             }
             return Ok(frame);
         }
@@ -168,13 +238,12 @@ impl LookupRequest {
         if !self.tests.is_empty() {
             self.test(&frame, &fields.cols, &mut left, &mut right)?;
         }
-        let in_place =
-            right.len() == input.len() && right.iter().enumerate().all(|(i, row)| i == *row as usize);
+        let in_place = right.len() == input.len() && is_identity(&right);
         let mut joined = frame.gather_or_keep(run, left, keep)?;
         for (position, var) in &self.outs {
             let col = fields.take(*position)?;
-            let col = if in_place { col } else { paced::column(run.budget, &col, &right)? };
-            joined.set(*var, FrameColumn::Data(col));
+            let col = if in_place { col } else { paced::frame_column(run.budget, &col, &right)? };
+            joined.set(*var, col);
         }
         Ok(joined)
     }
@@ -186,7 +255,7 @@ impl LookupRequest {
         frame: &DataFrame,
         keys: &DistinctKeys,
         input: &[u32],
-        cols: &[Option<DatumColumn>],
+        cols: &[Option<FrameColumn>],
     ) -> Result<Vec<u32>, Error> {
         if self.tests.is_empty() {
             return Ok(keys.met(input));
@@ -201,14 +270,14 @@ impl LookupRequest {
     fn test(
         &self,
         frame: &DataFrame,
-        cols: &[Option<DatumColumn>],
+        cols: &[Option<FrameColumn>],
         left: &mut Vec<u32>,
         right: &mut Vec<u32>,
     ) -> Result<(), Error> {
         let found = |(i, var): &(usize, VarId)| {
             let col = cols.get(*i).cloned().flatten();
             let col = col.ok_or_else(|| Error::new(Code::Internal, "a look-up lacks what is compared"))?;
-            Ok((FrameColumn::Data(col), frame.col(*var)))
+            Ok((col, frame.col(*var)))
         };
         let held: Vec<(FrameColumn, &FrameColumn)> =
             self.tests.iter().map(found).collect::<Result<_, Error>>()?;
@@ -232,7 +301,7 @@ impl DataFrame {
         rows: Vec<u32>,
         keep: &VarSet,
     ) -> Result<DataFrame, Error> {
-        if rows.len() == self.rows && rows.iter().enumerate().all(|(i, row)| i == *row as usize) {
+        if rows.len() == self.rows && is_identity(&rows) {
             self.keep(keep);
             return Ok(self);
         }
@@ -282,13 +351,6 @@ impl DistinctKeys {
             of_row[row as usize] = first.len() as u32 - 1;
         }
         Ok(DistinctKeys { distinct: data.gather(&first), of_row: Some(of_row) })
-    }
-
-    /// True when every row found exactly one answer.
-    fn is_identity(&self, input: &[u32]) -> bool {
-        self.of_row.is_none()
-            && input.len() == self.distinct.len()
-            && input.iter().enumerate().all(|(i, key)| i == *key as usize)
     }
 
     /// The rows that have an answer.

@@ -17,6 +17,9 @@ pub(crate) trait NestedQueries: Nested + Send {
 
     /// Those of a measured run.
     fn runs(&self) -> Vec<NestedRun>;
+
+    /// One for another thread of the same run.
+    fn fork(&self) -> Box<dyn NestedQueries + '_>;
 }
 
 /// What is remembered of a nested query in a measured run.

@@ -60,6 +60,16 @@ impl GatheredRows {
         self.rows
     }
 
+    /// About how many bytes they take.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// All rows, as they are kept.
+    pub(crate) fn into_pieces(self) -> impl Iterator<Item = DataFrame> {
+        self.pieces.into_iter()
+    }
+
     /// True without any.
     pub(crate) fn is_empty(&self) -> bool {
         self.rows == 0
@@ -75,6 +85,18 @@ impl GatheredRows {
             all.append(piece);
         }
         Ok(Some(all))
+    }
+}
+
+/// As [`column()`], of any column of a frame.
+pub(crate) fn frame_column(
+    budget: &Budget<'_>,
+    from: &FrameColumn,
+    rows: &[u32],
+) -> Result<FrameColumn, Error> {
+    match from {
+        FrameColumn::Data(data) => column(budget, data, rows).map(FrameColumn::Data),
+        other => Ok(other.gather(rows)),
     }
 }
 

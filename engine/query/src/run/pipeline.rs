@@ -7,7 +7,7 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use annals_db::Value;
+use annals_db::{Range, Value};
 use annals_edn::{Code, Error};
 use smallvec::SmallVec;
 
@@ -27,7 +27,7 @@ use crate::run::lookup::few_keys::FewKeysLookup;
 use crate::run::paced::GatheredRows;
 use crate::run::row_steps::{BindResults, DistinctRows, FilterRows, UnifyVariables};
 use crate::run::union::UnionJoin;
-use crate::sources::{self, Cursor, Fields, ScanRequest};
+use crate::sources::{self, Cursor, Fields, ScanRequest, Source};
 use crate::values::datum::{Datum, DatumColumn};
 use crate::values::variable::{VarId, VarSet};
 
@@ -39,6 +39,11 @@ pub(crate) trait BatchOperator: Send {
     /// Variables that it joins by, and those that it binds: rows whose join value failed are passed around it.
     fn joins(&self) -> (Vec<VarId>, Vec<VarId>) {
         (Vec::new(), Vec::new())
+    }
+
+    /// True once it has found that a batch costs it much, however few rows that has.
+    fn wants_many(&self) -> bool {
+        false
     }
 }
 
@@ -70,6 +75,8 @@ struct PipelineScan<'a> {
     step: Arc<Step>,
     scan: Arc<ScanStep>,
     open: Option<OpenScan<'a>>,
+    /// all that it reads
+    part: Option<Box<Range>>,
 }
 
 /// A frame too large for one step, taken in pieces.
@@ -123,6 +130,7 @@ impl<'a> RunningPipeline<'a> {
                 step: step.clone(),
                 scan: scan.clone(),
                 open: None,
+                part: None,
             }),
             after: operators(&pipeline.steps[after..]),
             pending: Vec::new(),
@@ -134,6 +142,14 @@ impl<'a> RunningPipeline<'a> {
     pub(crate) fn patient(mut self) -> RunningPipeline<'a> {
         self.waiting.iter_mut().for_each(|waiting| waiting.enough = TOGETHER);
         self
+    }
+
+    /// After its end: starts again from other seeds, or on another part of its scan. Steps keep what they have learnt.
+    pub(crate) fn again(&mut self, seeds: DataFrame, part: Option<Range>) {
+        self.seeds = Some(seeds);
+        if let Some(scan) = &mut self.scan {
+            scan.part = part.map(Box::new);
+        }
     }
 
     /// The next batch, not empty; `None` at the end.
@@ -163,6 +179,14 @@ impl<'a> RunningPipeline<'a> {
                 }
                 let (step, operator) = &mut self.after[at];
                 frame = pass(run, step, operator.as_mut(), frame)?;
+                if operator.wants_many()
+                    && let Err(place) = self.waiting.binary_search_by_key(&at, |waiting| waiting.step)
+                {
+                    self.waiting.insert(
+                        place,
+                        WaitingRows { step: at, held: GatheredRows::default(), enough: TOGETHER },
+                    );
+                }
                 at += 1;
             }
             if frame.rows > 0 {
@@ -179,9 +203,7 @@ impl<'a> RunningPipeline<'a> {
             return Ok(pulled.map_err(|error| blame(error, scan))?.map(|frame| (0, frame)));
         };
         let to = frame.rows.min(from + self.most(run, step));
-        let rows: Vec<u32> = (from as u32..to as u32).collect();
-        let all = (0..frame.cols.len() as u32).map(VarId).collect();
-        let piece = frame.gather(&rows, &all);
+        let piece = frame.slice(from..to);
         if to < frame.rows {
             self.pending.push(PendingRows { step, frame, from: to });
         }
@@ -235,7 +257,7 @@ impl WaitingRows {
         if frame.rows > 0 {
             self.held.add(budget, frame)?;
         }
-        if self.held.rows() < self.enough && !last {
+        if self.held.rows() < self.enough && self.held.bytes() < budget.share() && !last {
             return Ok(DataFrame::empty(0));
         }
         self.enough = self.enough.max(self.held.rows()).saturating_mul(GROWTH).min(TOGETHER);
@@ -244,7 +266,7 @@ impl WaitingRows {
 }
 
 /// True for a step that asks a nested query.
-fn is_nested(step: &Step) -> bool {
+pub(crate) fn is_nested(step: &Step) -> bool {
     match &step.kind {
         StepKind::Bind(bind) => bind.call.function == Function::Query,
         StepKind::Filter(call) => call.function == Function::Query,
@@ -262,13 +284,17 @@ impl<'a> PipelineScan<'a> {
     ) -> Result<Option<DataFrame>, Error> {
         let (step, scan) = (&*self.step, &*self.scan);
         if start.is_none()
+            && self.part.is_none()
             && let Some(few) = FewKeysLookup::scan(run, &left, scan, &step.keep)
         {
             let frame = few.join(run, left, &step.keep);
             run.budget.count(step.id, 0, frame.rows)?;
             return Ok(Some(frame));
         }
-        self.open.insert(start_scan(run.context, scan, &step.keep, left, start)?).next(run.budget, step)
+        let (request, outs) = request(&left, scan, start, |var| step.keep.has(var))?;
+        let request = ScanRequest { part: self.part.take(), ..request };
+        let cursor = ask_source(run.context, scan, |source| source.scan(&request))?;
+        self.open.insert(OpenScan { left, cursor, outs }).next(run.budget, step)
     }
 }
 
@@ -304,19 +330,18 @@ impl OpenScan<'_> {
             _ => return self.cross(fields),
         };
         for (position, var) in &self.outs {
-            frame.set(*var, FrameColumn::Data(fields.take(*position)?));
+            frame.set(*var, fields.take(*position)?);
         }
         Ok(frame)
     }
 
     fn cross(&self, mut fields: Fields) -> Result<DataFrame, Error> {
         let column = |(position, var): &(usize, VarId)| Ok((*var, fields.take(*position)?));
-        let outs: Vec<(VarId, DatumColumn)> = self.outs.iter().map(column).collect::<Result<_, Error>>()?;
+        let outs: Vec<(VarId, FrameColumn)> = self.outs.iter().map(column).collect::<Result<_, Error>>()?;
         let mut all = DataFrame::empty(self.left.cols.len());
         for row in 0..self.left.rows {
-            let keep = (0..self.left.cols.len() as u32).map(VarId).collect();
-            let mut frame = repeat(&self.left.gather(&[row as u32], &keep), fields.rows);
-            outs.iter().for_each(|(var, col)| frame.set(*var, FrameColumn::Data(col.clone())));
+            let mut frame = repeat(&self.left.slice(row..row + 1), fields.rows);
+            outs.iter().for_each(|(var, col)| frame.set(*var, col.clone()));
             all.append(frame);
         }
         Ok(all)
@@ -326,29 +351,31 @@ impl OpenScan<'_> {
 /// The one row of `left`, `rows` times.
 fn repeat(left: &DataFrame, rows: usize) -> DataFrame {
     let repeated = |col: &FrameColumn| match col {
-        FrameColumn::Data(data) => FrameColumn::Data(data.gather(&vec![0; rows])),
+        col if col.is_data() => col.gather(&vec![0; rows]),
         other => other.clone(),
     };
     let marks = if left.marks.is_empty() { Vec::new() } else { vec![left.marks[0]; rows] };
     DataFrame { rows, cols: left.cols.iter().map(repeated).collect(), marks }
 }
 
-fn start_scan<'a>(
+/// A scan of the constants alone, in parts of about `rows` rows; none where it cannot be cut.
+pub(crate) fn split(context: &RunContext<'_>, scan: &ScanStep, rows: usize) -> Result<Vec<Range>, Error> {
+    let (request, _) = request(&context.constants, scan, None, |_| false)?;
+    ask_source(context, scan, |source| source.split(&request, rows))
+}
+
+fn ask_source<'a, R>(
     context: &RunContext<'a>,
     scan: &ScanStep,
-    keep: &VarSet,
-    left: DataFrame,
-    start: Option<Datum>,
-) -> Result<OpenScan<'a>, Error> {
-    let (request, outs) = request(&left, scan, start, |var| keep.has(var))?;
+    ask: impl FnOnce(&dyn Source<'a>) -> Result<R, Error>,
+) -> Result<R, Error> {
     let (source, at) = match &scan.pattern {
         ScanPattern::Data(pattern) => (pattern.source, pattern.at),
         ScanPattern::Tuple(pattern) => (pattern.source, pattern.at),
     };
     let source =
         context.sources.get(source).ok_or_else(|| Error::new(Code::InvalidDataSource, "no such source"))?;
-    let cursor = source.scan(&request).map_err(|error| error.at(at))?;
-    Ok(OpenScan { left, cursor, outs })
+    ask(source).map_err(|error| error.at(at))
 }
 
 /// What a scan asks of its source, and which positions it binds.
@@ -372,7 +399,7 @@ fn request(
         let Some(var) = *term else { continue };
         match left.col(var) {
             FrameColumn::Const(datum) => fixed[i] = Some(datum.clone()),
-            FrameColumn::Data(_) => {
+            FrameColumn::Data(_) | FrameColumn::Decimals(_) => {
                 return Err(Error::new(Code::Internal, "a scan would bind what rows have already"));
             }
             FrameColumn::Absent if keep(var) => outs.push((i, var)),
@@ -387,7 +414,19 @@ fn request(
         Bound::Unbounded => Bound::Unbounded,
     };
     let bounds = (bound(&scan.bounds.0), bound(&scan.bounds.1));
-    Ok((ScanRequest { attribute, fixed, wanted, index: scan.index, bounds, identity: false, start }, outs))
+    Ok((
+        ScanRequest {
+            attribute,
+            fixed,
+            wanted,
+            index: scan.index,
+            bounds,
+            identity: false,
+            start,
+            part: None,
+        },
+        outs,
+    ))
 }
 
 fn value_of(left: &DataFrame, var: VarId) -> Option<Value> {
@@ -452,18 +491,18 @@ fn pass_around(
     let taken = frame.rows;
     let (keys, outs) = if frame.marks.is_empty() { Default::default() } else { operator.joins() };
     let unsound = |row: &u32| keys.iter().any(|var| frame.col(*var).failed(*row as usize));
-    let bad: Vec<u32> = (0..frame.rows as u32).filter(unsound).collect();
+    let bad: Vec<u32> =
+        if keys.is_empty() { Vec::new() } else { (0..frame.rows as u32).filter(unsound).collect() };
     let result = if bad.is_empty() {
         operator.apply(run, frame, &step.keep)?
     } else {
-        let all = (0..frame.cols.len() as u32).map(VarId).collect();
         let good: Vec<u32> = (0..frame.rows as u32).filter(|row| bad.binary_search(row).is_err()).collect();
         let mut around = frame.gather(&bad, &step.keep);
         let is_free = |var: &&VarId| matches!(frame.col(**var), FrameColumn::Absent);
         for var in outs.iter().filter(|var| step.keep.has(**var)).filter(is_free) {
             around.set(*var, FrameColumn::Data(DatumColumn::Any(vec![Datum::Failed; bad.len()])));
         }
-        let mut result = operator.apply(run, frame.gather(&good, &all), &step.keep)?;
+        let mut result = operator.apply(run, frame.gather_all(&good), &step.keep)?;
         result.append(around);
         result
     };
@@ -475,7 +514,7 @@ fn pass_around(
 fn operator(step: &Step) -> Box<dyn BatchOperator> {
     match &step.kind {
         StepKind::Scan(_) => Box::new(MisplacedScan),
-        StepKind::Lookup(lookup) => Box::new(LookupJoin::new(lookup.clone())),
+        StepKind::Lookup(lookup) => Box::new(LookupJoin::new(step.id, lookup.clone())),
         StepKind::Rows(input) => Box::new(InputJoin::new(input.clone())),
         StepKind::Hash(hash) => Box::new(HashJoin::new(step.id, hash.clone())),
         StepKind::Table(read) => Box::new(TableJoin::new(read.clone())),

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use annals_edn::{Code, Error};
+use smallvec::SmallVec;
 
-use crate::batches::frame::{DataFrame, FrameColumn};
+use crate::batches::frame::{DataFrame, FrameColumn, selected};
 use crate::batches::key_table::{self, KeyTable};
+use crate::functions::kernels::TypedOperand;
 use crate::functions::{Evaluated, Operand};
 use crate::plan::logical::{Call, CallArg};
 use crate::plan::steps::BindStep;
@@ -80,6 +82,9 @@ impl DistinctRows {
 impl BatchOperator for DistinctRows {
     fn apply(&mut self, run: Execution<'_, '_>, frame: DataFrame, keep: &VarSet) -> Result<DataFrame, Error> {
         let rows = paced::unseen(run.budget, &mut self.seen, &self.vars, &frame)?;
+        if run.context.tolerates_repeats && self.seen.bytes() > run.budget.share() {
+            self.seen = KeyTable::new(self.vars.len());
+        }
         run.budget.check_bytes(self.seen.bytes())?;
         Ok(frame.select(&rows, keep))
     }
@@ -105,6 +110,11 @@ impl BatchOperator for FilterRows {
         keep: &VarSet,
     ) -> Result<DataFrame, Error> {
         let call = &*self.call;
+        if let Some(truths) =
+            typed(call, &frame).and_then(|args| call.function.test_kernel(&args, frame.rows))
+        {
+            return Ok(frame.select(&selected(truths.into_iter()), keep));
+        }
         let calls = CallableRows::new(call, &frame);
         let (mut rows, errors) = calls.with(run.context, &frame, |operands, rows| {
             call.function.filter_batch(operands, rows, run.context.nested.as_ref())
@@ -125,6 +135,15 @@ impl BatchOperator for FilterRows {
         rows.dedup();
         Ok(frame.select(&rows, keep))
     }
+}
+
+/// The arguments of a call as kernels take them.
+fn typed<'f>(call: &Call, frame: &'f DataFrame) -> Option<SmallVec<[TypedOperand<'f>; 3]>> {
+    let operand = |arg: &CallArg| match arg {
+        CallArg::Var(var) => TypedOperand::of_column(frame.col(*var)),
+        CallArg::Source(_) | CallArg::Form(_) => None,
+    };
+    call.args.iter().map(operand).collect()
 }
 
 /// The rows of a frame for which a call can be made: all but those in which an argument failed.
@@ -151,10 +170,8 @@ impl<'c> CallableRows<'c> {
         frame: &DataFrame,
         eval: impl FnOnce(&[Operand<'_>], usize) -> R,
     ) -> Result<R, Error> {
-        let narrowed: Vec<Option<DatumColumn>> = match &self.good {
-            None => Vec::new(),
-            Some(good) => self.call.args.iter().map(|arg| narrow(frame, arg, good)).collect(),
-        };
+        let narrowed: Vec<Option<DatumColumn>> =
+            self.call.args.iter().map(|arg| narrow(frame, arg, self.good.as_deref())).collect();
         let mut operands = Vec::with_capacity(self.call.args.len());
         for (i, arg) in self.call.args.iter().enumerate() {
             operands.push(match arg {
@@ -162,7 +179,7 @@ impl<'c> CallableRows<'c> {
                     (Some(Some(data)), _) => Operand::Column(data),
                     (_, FrameColumn::Data(data)) => Operand::Column(data),
                     (_, FrameColumn::Const(datum)) => Operand::Const(datum),
-                    (_, FrameColumn::Absent) => {
+                    (_, FrameColumn::Absent | FrameColumn::Decimals(_)) => {
                         return Err(defect("a call has an argument that is not bound"));
                     }
                 },
@@ -184,13 +201,13 @@ fn defect(what: &str) -> Error {
     Error::new(Code::Internal, what)
 }
 
-fn narrow(frame: &DataFrame, arg: &CallArg, good: &[u32]) -> Option<DatumColumn> {
-    match arg {
-        CallArg::Var(var) => match frame.col(*var) {
-            FrameColumn::Data(data) => Some(data.gather(good)),
-            _ => None,
-        },
-        CallArg::Source(_) | CallArg::Form(_) => None,
+/// A column of the `good` rows, where the frame's own does not serve as it is.
+fn narrow(frame: &DataFrame, arg: &CallArg, good: Option<&[u32]>) -> Option<DatumColumn> {
+    let CallArg::Var(var) = arg else { return None };
+    match (frame.col(*var), good) {
+        (col, Some(good)) if col.is_data() => Some(col.gather(good).into_data(good.len())),
+        (FrameColumn::Decimals(decimals), _) => Some(decimals.to_column().into()),
+        _ => None,
     }
 }
 
@@ -214,6 +231,16 @@ impl BatchOperator for BindResults {
         keep: &VarSet,
     ) -> Result<DataFrame, Error> {
         let call = &self.step.call;
+        if let Binding::Scalar(var) = self.step.binding
+            && matches!(frame.col(var), FrameColumn::Absent)
+            && let Some(column) =
+                typed(call, &frame).and_then(|args| call.function.eval_kernel(&args, frame.rows))
+        {
+            frame.set(var, column.into());
+            frame.keep(keep);
+            run.budget.check_bytes(frame.bytes())?;
+            return Ok(frame);
+        }
         let calls = CallableRows::new(call, &frame);
         let Evaluated { column, errors } = calls.with(run.context, &frame, |operands, rows| {
             call.function.eval_batch(operands, rows, run.context.nested.as_ref())
@@ -271,9 +298,8 @@ impl BindResults {
 
 /// Sets the columns; of a variable that is bound already only rows with the same value stay.
 fn unify(frame: DataFrame, rows: &[u32], columns: Vec<(VarId, DatumColumn)>, keep: &VarSet) -> DataFrame {
-    let all = (0..frame.cols.len() as u32).map(VarId).collect();
     let identity = rows.len() == frame.rows && rows.iter().enumerate().all(|(i, row)| i == *row as usize);
-    let mut wide = if identity { frame } else { frame.gather(rows, &all) };
+    let mut wide = if identity { frame } else { frame.gather_all(rows) };
     let mut tests = Vec::new();
     for (var, column) in columns {
         let column = FrameColumn::Data(column);

@@ -12,7 +12,10 @@ use std::sync::Arc;
 
 use annals_db::bootstrap::attr;
 use annals_db::range::{Batch, Key};
-use annals_db::{AttrId, Attribute, Column, Columns, Db, EntityId, Index, Probe, Range, T, Value, ValueType};
+use annals_db::{
+    AttrId, Attribute, Column, Columns, Db, EntityId, Index, PackedColumn, PackedProbe, Probe, Range, T,
+    Value, ValueType,
+};
 use annals_edn::Error;
 use smallvec::{SmallVec, smallvec};
 
@@ -48,7 +51,10 @@ type ScanRanges = SmallVec<[ScanRange; 1]>;
 
 impl<'a> Source<'a> for Database<'a> {
     fn scan(&self, request: &ScanRequest) -> Result<Box<dyn Cursor + Send + 'a>, Error> {
-        let (parts, residual) = self.parts(request)?.unwrap_or_default();
+        let (mut parts, residual) = self.parts(request)?.unwrap_or_default();
+        if let (Some(part), [whole]) = (&request.part, &mut parts[..]) {
+            whole.range = Range::clone(part);
+        }
         if let Some(found) = self.of_transaction(request, &parts, &residual)? {
             return Ok(Box::new(SingleBatch(Some(found))));
         }
@@ -79,12 +85,21 @@ impl<'a> Source<'a> for Database<'a> {
         }
     }
 
+    fn split(&self, request: &ScanRequest, rows: usize) -> Result<Vec<Range>, Error> {
+        let (parts, residual) = self.parts(request)?.unwrap_or_default();
+        Ok(match &parts[..] {
+            // The rows of one transaction come from the log.
+            [whole] if residual.t.is_none() => self.0.split(&whole.range, rows),
+            _ => Vec::new(),
+        })
+    }
+
     fn weight(&self, request: &ScanRequest, by: usize, keys: &DatumColumn) -> Result<u64, Error> {
         let Some(a) = &request.attribute else { return Ok(0) };
         let mut rows = 0;
         match by {
             E => {
-                for e in entities(keys).0 {
+                for &e in entities(keys).0.iter() {
                     rows += self.0.count(&Range::entity_attr(EntityId(e), a.id))?;
                 }
             }
@@ -150,13 +165,13 @@ impl Database<'_> {
         if self.0.count(&part.range)? < MERGE_KEYS as u64 {
             return Ok(None);
         }
-        let Some(mut asserted) = self.0.asserted_by(T(t))? else { return Ok(None) };
+        let Some(asserted) = self.0.asserted_by(T(t))? else { return Ok(None) };
         let attribute = match (&request.attribute, &request.fixed[A]) {
             (Some(attribute), _) => Some(attribute.clone()),
             (None, datum) => datum.as_ref().and_then(|datum| self.attribute(datum)),
         };
         let residual = Residual { attribute: attribute.map(|attribute| attribute.id.0), ..residual.clone() };
-        Ok(Some(residual.fields(&mut asserted, None, &request.wanted)))
+        Ok(Some(residual.fields(&mut asserted.map_values(PackedColumn::Plain), None, &request.wanted)))
     }
 
     fn transaction(&self, datum: &Datum) -> Result<Option<T>, Error> {
@@ -260,7 +275,7 @@ impl Database<'_> {
             let probe = self.merge(a, &range, &entities, with_t)?;
             return self.found(request, probe, &numbers, None);
         }
-        let probe = self.0.probe_entities(a.id, &entities, with_t)?;
+        let probe = self.0.probe_entities_packed(a.id, &entities, with_t)?;
         self.found(request, probe, &numbers, value)
     }
 
@@ -279,9 +294,15 @@ impl Database<'_> {
     }
 
     /// Which entities have the one value of `range`, by one scan of it.
-    fn merge(&self, a: &Attribute, range: &Range, entities: &[u64], with_t: bool) -> Result<Probe, Error> {
-        let v = Column::of(a.value_type);
-        let mut probe = Probe { input: Vec::new(), e: Vec::new(), v, t: Vec::new() };
+    fn merge(
+        &self,
+        a: &Attribute,
+        range: &Range,
+        entities: &[u64],
+        with_t: bool,
+    ) -> Result<PackedProbe, Error> {
+        let v = PackedColumn::of(a.value_type);
+        let mut probe = PackedProbe { input: Vec::new(), e: Vec::new(), v, t: Vec::new() };
         let columns = if with_t { Columns::E.with(Columns::T) } else { Columns::E };
         let mut batch = Batch::new(a.value_type);
         let mut scan = self.0.scan(range, columns);
@@ -305,15 +326,15 @@ impl Database<'_> {
             return Ok(FoundRows::default());
         };
         let with_t = request.wanted[TX] || request.fixed[TX].is_some();
-        let probe = self.0.probe_values(a.id, &values, with_t)?;
-        self.found(request, probe, &numbers, None)
+        let Probe { input, e, v, t } = self.0.probe_values(a.id, &values, with_t)?;
+        self.found(request, Probe { input, e, v: v.into(), t }, &numbers, None)
     }
 
     /// Filters what a probe found, and numbers it by the keys as they were given.
     fn found(
         &self,
         request: &ScanRequest,
-        probe: Probe,
+        probe: PackedProbe,
         numbers: &Option<Vec<u32>>,
         value: Option<Value>,
     ) -> Result<FoundRows, Error> {
@@ -324,7 +345,7 @@ impl Database<'_> {
             },
             None => None,
         };
-        let Probe { mut input, mut e, mut v, t: mut ts } = probe;
+        let PackedProbe { mut input, mut e, mut v, t: mut ts } = probe;
         if value.is_some() || t.is_some() {
             let mut rows = equal_rows(&v, value.as_ref(), input.len());
             rows.retain(|row| t.is_none_or(|t| ts[*row as usize] == t));
@@ -379,12 +400,12 @@ impl Fields {
             *self = other;
             return;
         }
-        self.rows += other.rows;
-        for (mine, theirs) in self.cols.iter_mut().zip(&other.cols) {
+        for (mine, theirs) in self.cols.iter_mut().zip(other.cols) {
             if let (Some(mine), Some(theirs)) = (mine, theirs) {
-                frame::append(mine, theirs);
+                frame::append_col(mine, self.rows, theirs, other.rows);
             }
         }
+        self.rows += other.rows;
     }
 }
 

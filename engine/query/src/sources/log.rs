@@ -132,7 +132,7 @@ impl Cursor for LogCursor<'_> {
         let picked: Vec<u32> = (0..rows as u32).filter(fits).collect();
         let wanted = self.request.wanted.iter().enumerate();
         let cols = wanted.map(|(i, wanted)| match &cols[i] {
-            FrameColumn::Data(data) if *wanted => Some(data.gather(&picked)),
+            col if *wanted && col.is_data() => Some(col.gather(&picked)),
             _ => None,
         });
         Ok(Some(Fields { rows: picked.len(), cols: cols.collect() }))

@@ -66,7 +66,7 @@ impl<'a> Source<'a> for Arc<Relation> {
         let rows: Vec<u32> = (0..self.rows as u32).filter(fits).collect();
         let wanted = request.wanted.iter().enumerate();
         let cols = wanted.map(|(i, wanted)| match self.cols.get(i) {
-            Some(col) if *wanted => Some(col.gather(&rows)),
+            Some(col) if *wanted => Some(FrameColumn::Data(col.gather(&rows))),
             _ => None,
         });
         let fields = Fields { rows: rows.len(), cols: cols.collect() };

@@ -199,9 +199,11 @@ fn bigint(operation: Arithmetic, x: &BigInt, y: &BigInt) -> Result<Number, Error
 }
 
 fn decimal(operation: Arithmetic, x: &BigDecimal, y: &BigDecimal) -> Result<Number, Error> {
+    let scale = x.fractional_digit_count().max(y.fractional_digit_count());
     Ok(Number::BigDec(match operation {
-        Arithmetic::Add => x + y,
-        Arithmetic::Subtract => x - y,
+        // The library may lose the scale of a zero.
+        Arithmetic::Add => (x + y).with_scale(scale),
+        Arithmetic::Subtract => (x - y).with_scale(scale),
         Arithmetic::Multiply => product(x, y),
         Arithmetic::Divide if y.is_zero() => return Err(zero_divisor()),
         Arithmetic::Divide => exact_quotient(x, y)?,

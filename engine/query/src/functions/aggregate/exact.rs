@@ -60,7 +60,16 @@ impl Exact {
         self.add_parts(false, magnitude * magnitude, 0);
     }
 
-    fn add_parts(&mut self, negative: bool, mantissa: u128, exponent: i64) {
+    /// Adds another sum.
+    pub(super) fn merge(&mut self, other: &Exact) {
+        self.carry();
+        self.limbs.iter_mut().zip(other.limbs).for_each(|(mine, theirs)| *mine += theirs);
+        self.carry();
+        self.special = self.special.into_iter().chain(other.special).reduce(|x, y| x + y);
+    }
+
+    /// Adds `mantissa` * 2^`exponent`.
+    pub(super) fn add_parts(&mut self, negative: bool, mantissa: u128, exponent: i64) {
         let position = (exponent - LOWEST) as usize;
         let (mut at, shift) = (position / 32, position % 32);
         let mut add = |chunk: u64, at: usize| {
@@ -158,7 +167,7 @@ fn parts(x: f64) -> Option<(bool, u64, i64)> {
 }
 
 /// numerator / denominator * 2^exponent as the nearest double, ties to even.
-fn ratio(numerator: &BigInt, denominator: &BigInt, exponent: i64) -> f64 {
+pub(super) fn ratio(numerator: &BigInt, denominator: &BigInt, exponent: i64) -> f64 {
     if numerator.is_zero() {
         return 0.0;
     }

@@ -1,55 +1,82 @@
-//! Exact sums of doubles that are not too far apart: as integers of 128 bits, each a multiple of the last bit that any
-//! of the doubles can have. [`super::exact`] is for the others.
+//! Exact sums of doubles that are not too far apart: as integers of 128 bits, each a multiple of one small power of two.
+//! [`super::exact`] is for the others.
 
-use super::exact;
+use super::exact::{self, Exact};
 
-/// Bits of an integer that a sum may take.
-const BITS: i64 = 126;
-
-/// Exponents, as doubles hold them, between which no result leaves the normal numbers.
+/// How many exponents a fixed point serves.
+const EXPONENTS: i64 = 63;
+/// The least exponent, as doubles hold them, of the point that serves 10^-6 to 10^12.
+const USUAL: i64 = 1003;
+/// Exponents between which no result leaves the normal numbers.
 const LEAST: i64 = 200;
-const MOST: i64 = 1900;
+const MOST: i64 = 1800;
+/// From an exponent as doubles hold it to that of their last bit.
+const BIAS: i64 = 1075;
 
-/// What the doubles of a column are multiples of.
-#[derive(Clone, Copy, Debug)]
+/// What some doubles are multiples of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct FixedPoint {
     /// the least exponent
     least: i64,
 }
 
 impl FixedPoint {
-    /// For sums of any of `all`; `None` if one may not be exact.
-    pub(super) fn of(all: &[f64]) -> Option<FixedPoint> {
-        let (mut least, mut most) = (MOST, LEAST);
-        for x in all {
-            let exponent = exponent(*x);
-            // Zeros say nothing.
-            least = least.min(if *x == 0.0 { MOST } else { exponent });
-            most = most.max(exponent);
+    /// For doubles like these. Threads mostly choose the same, so that their sums can be added as they are.
+    pub(super) fn near(some: &[f64]) -> FixedPoint {
+        let usual = FixedPoint { least: USUAL };
+        let odd: Vec<&f64> = some.iter().filter(|x| usual.number(**x).is_none()).collect();
+        match odd.len() * 2 > some.len() {
+            true => FixedPoint { least: (exponent(*odd[0]) / 16 * 16 - 24).clamp(LEAST, MOST) },
+            false => usual,
         }
-        let bits = most - least + 53 + i64::from(usize::BITS - all.len().leading_zeros());
-        (least >= LEAST && most <= MOST && bits <= BITS).then_some(FixedPoint { least })
     }
 
-    /// `x` as an integer.
+    /// `x` as an integer, if it is one.
     #[inline]
-    pub(super) fn number(self, x: f64) -> i128 {
-        let bits = x.to_bits();
-        if x == 0.0 {
-            return 0;
-        }
-        let mantissa = (bits & ((1 << 52) - 1)) | 1 << 52;
-        let magnitude = i128::from(mantissa) << (exponent(x) - self.least);
-        if x.is_sign_negative() { -magnitude } else { magnitude }
+    pub(super) fn number(self, x: f64) -> Option<i128> {
+        // Zeros are common and come at random, so they take no branch.
+        let (bits, is_some) = (x.to_bits() as i64, -i64::from(x != 0.0));
+        let (shift, sign) = ((exponent(x) - self.least) & is_some, bits >> 63);
+        let mantissa = (bits & ((1 << 52) - 1) | 1 << 52) & is_some;
+        (0..EXPONENTS)
+            .contains(&shift)
+            .then(|| i128::from((mantissa ^ sign) - sign) * i128::from(1_i64 << shift))
+    }
+
+    /// The sum of [`FixedPoint::number`] of all, unless one is large or no integer. Several times as quick: adding a great
+    /// constant rounds a double to an integer that stands in its last bits, for many at a time.
+    pub(super) fn sum(self, all: &[f64]) -> Option<i128> {
+        /// Of each of the two integers that a double is cut into.
+        const BITS: i64 = 51;
+        let rounding = |exponent: i64| f64::from_bits((exponent as u64) << 52 | 1 << 51);
+        let (coarse, fine) = (rounding(self.least + BITS), rounding(self.least));
+        all.chunks(1 << (62 - BITS)).try_fold(0_i128, |sum, some| {
+            let (mut high, mut low, mut lost) = (0_u64, 0_u64, 0);
+            for x in some {
+                let first = x + coarse;
+                let rest = x - (first - coarse);
+                let second = rest + fine;
+                high = high.wrapping_add(first.to_bits().wrapping_sub(coarse.to_bits()));
+                low = low.wrapping_add(second.to_bits().wrapping_sub(fine.to_bits()));
+                lost |= (first.to_bits() ^ coarse.to_bits()) >> 52 | (rest - (second - fine)).to_bits() << 1;
+            }
+            sum.checked_add((i128::from(high as i64) << BITS) + i128::from(low as i64)).filter(|_| lost == 0)
+        })
     }
 
     /// `sum` / `count`, rounded once.
-    pub(super) fn mean(self, sum: i128, count: u32) -> f64 {
-        exact::quotient(sum, count.into()) * 2f64.powi((self.least - 1075) as i32)
+    pub(super) fn mean(self, sum: i128, count: u64) -> f64 {
+        exact::quotient(sum, count.into()) * 2f64.powi((self.least - BIAS) as i32)
+    }
+
+    /// Adds `sum` to one of any doubles.
+    pub(super) fn add_to(self, sum: i128, exact: &mut Exact) {
+        exact.add_parts(sum < 0, sum.unsigned_abs(), self.least - BIAS);
     }
 }
 
 /// 0 for zeros and what is too small, 2047 for what is no number.
+#[inline]
 fn exponent(x: f64) -> i64 {
     ((x.to_bits() >> 52) & 0x7ff) as i64
 }

@@ -1,119 +1,232 @@
-//! Aggregates of all groups in one pass over a typed column. Answers are those of one group after the other.
+//! One column of the result for all groups, worked out as batches come.
+//!
+//! Answers are those of [`Aggregate::apply`], in whatever order rows come and however they are shared among threads.
 
 use std::cmp::Ordering;
 
-use annals_db::Column;
+use annals_db::{Column, Decimal, Value};
 use annals_edn::Error;
 
-use super::fixed::FixedPoint;
-use crate::batches::pace::{BULK, Check, every_bulk};
+use super::group_distinct::GroupDistinct;
+use super::group_extremes::improve;
+use super::group_sums::GroupSums;
+use super::{Group, between};
+use crate::batches::frame::{FrameColumn, append_col};
+use crate::batches::key_table::RowGroups;
+use crate::batches::pace::Check;
+use crate::batches::sort::{self, SortKey};
 use crate::functions::Aggregate;
-use crate::values::compare::{compare_doubles, compare_values};
-use crate::values::datum::DatumColumn;
-use crate::values::number::overflow;
+use crate::values::datum::{Datum, DatumColumn};
 
-/// Which group each row belongs to. No group is empty.
+/// Which group each row of a batch belongs to.
 #[derive(Clone, Copy)]
-pub(crate) struct Groups<'g> {
-    /// the group of each row; `None`: there is one
-    pub ids: Option<&'g [u32]>,
-    pub rows: usize,
-    pub count: usize,
-    /// stops the work
-    pub check: Check<'g>,
+pub(crate) struct GroupedRows<'g> {
+    /// by row
+    pub ids: &'g [u32],
+    /// the first row of each group that is new; these are the last groups
+    pub new: &'g [u32],
+    /// how many groups there are with them
+    pub groups: usize,
 }
 
-/// No row yet.
-const NONE: u32 = u32::MAX;
+/// What is kept of a column's values, for all groups.
+pub(crate) struct Accumulator(Kept);
 
-impl Aggregate {
-    /// The answer for each group; `None` where each is to be aggregated by itself.
+enum Kept {
+    /// the value that the group is of; of decimals the one with the least scale
+    Key(FrameColumn),
+    /// nothing: rows are counted anyway
+    Count,
+    Sums {
+        sums: GroupSums,
+        means: bool,
+    },
+    Extreme(FrameColumn, Ordering),
+    CountDistinct(GroupDistinct),
+    /// for an aggregate that needs all values at once
+    All(HeldValues, Aggregate),
+}
+
+/// Values, and the group of each.
+#[derive(Default)]
+struct HeldValues {
+    ids: Vec<u32>,
+    values: FrameColumn,
+}
+
+/// Answers an aggregate for one group by itself.
+pub(crate) type OfOneGroup<'o> = &'o dyn Fn(Aggregate, Group<'_>) -> Result<Datum, Error>;
+
+impl Accumulator {
+    /// For an aggregate; without one for a column that rows are grouped by.
+    pub(crate) fn new(aggregate: Option<Aggregate>) -> Accumulator {
+        Accumulator(match aggregate {
+            None => Kept::Key(FrameColumn::Absent),
+            Some(Aggregate::Count) => Kept::Count,
+            Some(Aggregate::Sum) => Kept::Sums { sums: GroupSums::default(), means: false },
+            Some(Aggregate::Avg) => Kept::Sums { sums: GroupSums::default(), means: true },
+            Some(Aggregate::Min) => Kept::Extreme(FrameColumn::Absent, Ordering::Less),
+            Some(Aggregate::Max) => Kept::Extreme(FrameColumn::Absent, Ordering::Greater),
+            Some(Aggregate::CountDistinct) => Kept::CountDistinct(GroupDistinct::new()),
+            Some(other) => Kept::All(HeldValues::default(), other),
+        })
+    }
+
+    /// Of a column that rows are grouped by: its value for each group.
+    pub(crate) fn key(&self) -> Option<&FrameColumn> {
+        if let Kept::Key(values) = &self.0 { Some(values) } else { None }
+    }
+
+    /// Takes a batch.
     ///
     /// # Errors
-    /// `INTEGER_OVERFLOW`, and those of `check`.
-    pub(crate) fn of_groups(
-        self,
-        values: &DatumColumn,
-        groups: Groups<'_>,
-    ) -> Result<Option<DatumColumn>, Error> {
-        if self == Aggregate::Count {
-            let counts = groups.fold(0, |count: &mut i64, _| *count += 1)?;
-            return Ok(Some(Column::Long(counts).into()));
-        }
-        let DatumColumn::Stored(column) = values else { return Ok(None) };
-        let answers = match (self, column) {
-            (Aggregate::Min, _) => Some(column.gather(&groups.extremes(column, Ordering::Less)?)),
-            (Aggregate::Max, _) => Some(column.gather(&groups.extremes(column, Ordering::Greater)?)),
-            (Aggregate::Sum, Column::Long(x)) => {
-                let sums = groups.sums(x)?;
-                let sums = sums.into_iter().map(|sum| i64::try_from(sum).map_err(|_| overflow()));
-                Some(Column::Long(sums.collect::<Result<_, _>>()?))
+    /// `FUNCTION_FAILED` for a sum of what is no number.
+    pub(crate) fn add(&mut self, values: &FrameColumn, rows: GroupedRows<'_>) -> Result<(), Error> {
+        let begin_groups = |best: &mut FrameColumn| {
+            if !rows.new.is_empty() {
+                append_col(best, rows.groups - rows.new.len(), values.gather(rows.new), rows.new.len());
             }
-            (Aggregate::Sum | Aggregate::Avg, Column::Double(x)) => {
-                let Some(fixed) = FixedPoint::of(x) else { return Ok(None) };
-                let sums = groups.fold(0, |sum: &mut i128, row| *sum += fixed.number(x[row]))?;
-                let counts = match self {
-                    Aggregate::Avg => groups.fold(0, |count: &mut u32, _| *count += 1)?,
-                    _ => vec![1; groups.count],
-                };
-                let means = sums.into_iter().zip(counts).map(|(sum, count)| fixed.mean(sum, count));
-                Some(Column::Double(means.collect()))
-            }
-            _ => None,
         };
-        Ok(answers.map(DatumColumn::Stored))
+        match &mut self.0 {
+            Kept::Key(least) => {
+                begin_groups(least);
+                if let FrameColumn::Decimals(_)
+                | FrameColumn::Data(DatumColumn::Any(_) | DatumColumn::Stored(Column::Mixed(_))) = values
+                {
+                    improve(least, values, rows, Ordering::Less);
+                }
+            }
+            Kept::Count => {}
+            Kept::Sums { sums, .. } => sums.add(values, rows)?,
+            Kept::Extreme(best, wanted) => {
+                begin_groups(best);
+                improve(best, values, rows, *wanted);
+            }
+            Kept::CountDistinct(distinct) => distinct.add(values, rows.ids),
+            Kept::All(held, _) => held.add(values.clone(), rows.ids.iter().copied()),
+        }
+        Ok(())
+    }
+
+    /// Takes what another thread has of the same column, whose groups are `rows` here and have `counts` rows.
+    ///
+    /// # Errors
+    /// As [`Accumulator::add`].
+    pub(crate) fn merge(
+        &mut self,
+        other: Accumulator,
+        counts: &[u64],
+        rows: GroupedRows<'_>,
+    ) -> Result<(), Error> {
+        match (&mut self.0, other.0) {
+            (_, Kept::Key(values) | Kept::Extreme(values, _)) => self.add(&values, rows)?,
+            (Kept::CountDistinct(mine), Kept::CountDistinct(theirs)) => mine.merge(&theirs, rows.ids),
+            (Kept::All(mine, _), Kept::All(theirs, _)) => {
+                mine.add(theirs.values, theirs.ids.iter().map(|group| rows.ids[*group as usize]))
+            }
+            (Kept::Sums { sums, .. }, Kept::Sums { sums: theirs, .. }) => sums.merge(theirs, counts, rows),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// The answers for groups of `counts` rows.
+    ///
+    /// # Errors
+    /// What the aggregate refuses, and those of `check`.
+    pub(crate) fn finish(
+        self,
+        counts: &[u64],
+        of_one: OfOneGroup<'_>,
+        check: Check<'_>,
+    ) -> Result<FrameColumn, Error> {
+        Ok(match self.0 {
+            Kept::Key(values) | Kept::Extreme(values, _) => match values {
+                FrameColumn::Data(DatumColumn::Any(items)) => {
+                    FrameColumn::Data(DatumColumn::from_data(items))
+                }
+                typed => typed,
+            },
+            Kept::Count => Column::Long(counts.iter().map(|count| *count as i64).collect()).into(),
+            Kept::Sums { sums, means } => sums.finish(counts, means, check)?,
+            Kept::CountDistinct(distinct) => distinct.counts(counts.len()).into(),
+            Kept::All(held, aggregate) => {
+                FrameColumn::Data(held.answers(aggregate, counts.len(), of_one, check)?)
+            }
+        })
+    }
+
+    /// About how many bytes it holds.
+    pub(crate) fn bytes(&self) -> usize {
+        match &self.0 {
+            Kept::Key(values) | Kept::Extreme(values, _) => values.bytes(),
+            Kept::Count => 0,
+            Kept::Sums { sums, .. } => sums.bytes(),
+            Kept::CountDistinct(distinct) => distinct.bytes(),
+            Kept::All(held, _) => held.values.bytes().max(size_of_val(&held.ids[..])),
+        }
     }
 }
 
-impl Groups<'_> {
-    /// Adds every row to what its group has so far.
-    fn fold<T: Copy>(self, start: T, add: impl Fn(&mut T, usize)) -> Result<Vec<T>, Error> {
-        let mut all = vec![start; self.count];
-        for from in (0..self.rows).step_by(BULK) {
-            let to = self.rows.min(from + BULK);
-            match self.ids {
-                Some(ids) => {
-                    for (row, id) in (from..to).zip(&ids[from..to]) {
-                        add(&mut all[*id as usize], row);
-                    }
-                }
-                None => {
-                    let mut one = all[0];
-                    (from..to).for_each(|row| add(&mut one, row));
-                    all[0] = one;
-                }
+impl HeldValues {
+    fn add(&mut self, values: FrameColumn, ids: impl ExactSizeIterator<Item = u32>) {
+        append_col(&mut self.values, self.ids.len(), values, ids.len());
+        self.ids.extend(ids);
+    }
+
+    fn answers(
+        self,
+        aggregate: Aggregate,
+        groups: usize,
+        of_one: OfOneGroup<'_>,
+        check: Check<'_>,
+    ) -> Result<DatumColumn, Error> {
+        let rows = RowGroups::new(&self.ids, groups, check)?;
+        let by_itself = |rows: &[u32]| match &self.values {
+            FrameColumn::Data(values) => of_one(aggregate, Group { values, rows, check }),
+            values => {
+                let values = &values.gather(rows).into_data(rows.len());
+                of_one(aggregate, Group { values, rows: &Vec::from_iter(0..rows.len() as u32), check })
             }
-            every_bulk(to - from, self.check)?;
-        }
-        Ok(all)
-    }
-
-    fn sums(self, x: &[i64]) -> Result<Vec<i128>, Error> {
-        // Fewer than 2^63 of them fit any memory.
-        self.fold(0, |sum: &mut i128, row| *sum += i128::from(x[row]))
-    }
-
-    /// The row of the least or greatest value of each group; of equal ones the least in index order.
-    fn extremes(self, column: &Column, wanted: Ordering) -> Result<Vec<u32>, Error> {
-        match column {
-            Column::Long(x) | Column::Instant(x) => self.best(|row, best| x[row].cmp(&x[best]) == wanted),
-            Column::Double(x) => self.best(|row, best| {
-                let order = compare_doubles(x[row], x[best]);
-                order == wanted || (order.is_eq() && x[row].total_cmp(&x[best]).is_lt())
-            }),
-            _ => self.best(|row, best| {
-                let (row, best) = (column.get(row), column.get(best));
-                let order = compare_values(&row, &best);
-                order == wanted || (order.is_eq() && row.cmp_index(&best).is_lt())
-            }),
-        }
-    }
-
-    fn best(self, is_better: impl Fn(usize, usize) -> bool) -> Result<Vec<u32>, Error> {
-        self.fold(NONE, |best, row| {
-            if *best == NONE || is_better(row, *best as usize) {
-                *best = row as u32;
+        };
+        let answer = |group: u32| {
+            let rows = rows.of(group);
+            check(rows.len())?;
+            match (aggregate, &self.values) {
+                (Aggregate::Median, FrameColumn::Data(DatumColumn::Stored(Column::Long(x)))) => {
+                    median(x, rows, i64::cmp, Value::Long)
+                }
+                (Aggregate::Median, FrameColumn::Data(DatumColumn::Stored(Column::Double(x)))) => {
+                    median(x, rows, |x, y| x.is_nan().cmp(&y.is_nan()).then(x.total_cmp(y)), Value::Double)
+                }
+                (Aggregate::Median, FrameColumn::Decimals(x)) => {
+                    median(x.rows(), rows, |x, y| x.cmp_index(*y), Decimal::to_value)
+                }
+                (Aggregate::MinN(n) | Aggregate::MaxN(n), values) if rows.len() as u64 > n => {
+                    let key =
+                        SortKey { column: 0, descending: aggregate == Aggregate::MaxN(n), compared: true };
+                    let first = sort::candidates(&[values.gather(rows)], rows.len(), &[key], n as usize);
+                    let first = first.map(|first| Vec::from_iter(first.iter().map(|at| rows[*at as usize])));
+                    by_itself(first.as_deref().unwrap_or(rows))
+                }
+                _ => by_itself(rows),
             }
-        })
+        };
+        Ok(DatumColumn::from_data((0..groups as u32).map(answer).collect::<Result<_, _>>()?))
+    }
+}
+
+/// By selection instead of a sort. O(n).
+fn median<T: Copy>(
+    all: &[T],
+    rows: &[u32],
+    order: impl Fn(&T, &T) -> Ordering,
+    value: fn(T) -> Value,
+) -> Result<Datum, Error> {
+    let mut group: Vec<T> = rows.iter().map(|row| all[*row as usize]).collect();
+    let (less, middle, _) = group.select_nth_unstable_by(rows.len() / 2, &order);
+    match less.iter().copied().max_by(&order).filter(|_| rows.len().is_multiple_of(2)) {
+        Some(before) => between(&value(before).into(), &value(*middle).into()),
+        None => Ok(value(*middle).into()),
     }
 }

@@ -1,12 +1,13 @@
-//! Columns of decimals beside decimals one by one: the same answers and errors, digits and scales included.
+//! Kernels and accumulators beside values one by one: the same answers and errors, digits and scales included.
 
-use annals_db::Value;
+use annals_db::{Decimal, Value};
 use annals_edn::Symbol;
 use bigdecimal::BigDecimal;
 use proptest::prelude::*;
 
 use super::NoQueries;
-use crate::functions::aggregate::grouped::Groups;
+use crate::batches::frame::FrameColumn;
+use crate::functions::aggregate::grouped::{Accumulator, GroupedRows};
 use crate::functions::{Aggregate, Function, Operand};
 use crate::values::datum::{Datum, DatumColumn};
 
@@ -45,13 +46,54 @@ fn column(of: impl Strategy<Value = Datum> + 'static) -> BoxedStrategy<Vec<Datum
 }
 
 fn decimals() -> BoxedStrategy<Vec<Datum>> {
-    prop_oneof![column(money()), column(any_decimal())].boxed()
+    prop_oneof![
+        column(money()),
+        column(any_decimal()),
+        column((-50_i64..50, 0_i64..19).prop_map(|(digits, scale)| decimal(digits, scale)))
+    ]
+    .boxed()
 }
 
 /// A column, or one value for all rows.
-fn side(of: impl Strategy<Value = Datum> + Clone + 'static) -> BoxedStrategy<(Vec<Datum>, bool)> {
-    let constant = of.clone().prop_map(|one| (vec![one; ROWS], true));
-    prop_oneof![column(of).prop_map(|all| (all, false)), constant].boxed()
+fn side(of: impl Strategy<Value = Datum> + Clone + 'static) -> BoxedStrategy<Vec<Datum>> {
+    prop_oneof![column(of.clone()), of.prop_map(|one| vec![one])].boxed()
+}
+
+fn doubles() -> BoxedStrategy<Vec<Datum>> {
+    let cents = |unit: f64| {
+        column((-100_000_i32..100_000).prop_map(move |x| Value::Double(f64::from(x) / unit).into()))
+    };
+    prop_oneof![column(double()), cents(100.0), cents(1e9), cents(1e30), cents(1e-5)].boxed()
+}
+
+fn numbers() -> BoxedStrategy<Vec<Datum>> {
+    prop_oneof![decimals(), doubles(), column(long()), column((1_i64..50).prop_map(Datum::long))].boxed()
+}
+
+/// As a scan gives them.
+fn packed(data: &[Datum]) -> FrameColumn {
+    let decimals = data.iter().map(|datum| Decimal::of(&datum.value()?.as_ref())).collect::<Option<_>>();
+    decimals.map_or_else(|| FrameColumn::Data(DatumColumn::from_data(data.to_vec())), FrameColumn::Decimals)
+}
+
+/// An argument of one value is a constant.
+fn agree(name: &str, args: &[&[Datum]]) -> Result<(), TestCaseError> {
+    let function = Function::resolve(&Symbol::new(name), args.len()).expect("known");
+    let columns: Vec<DatumColumn> = args.iter().map(|data| DatumColumn::from_data(data.to_vec())).collect();
+    let operand =
+        |at: usize| if let [one] = args[at] { Operand::Const(one) } else { Operand::Column(&columns[at]) };
+    let operands: Vec<Operand<'_>> = (0..args.len()).map(operand).collect();
+    let single = |row: usize| function.call(&Vec::from_iter(operands.iter().map(|operand| operand.at(row))));
+    let all = function.eval_batch(&operands, ROWS, &NoQueries);
+    for row in 0..ROWS {
+        let failed = all.errors.iter().find(|(failed, _)| *failed as usize == row);
+        let answer = failed.map_or_else(|| Ok(all.column.get(row)), |(_, error)| Err(error.clone()));
+        prop_assert_eq!(show(answer), show(single(row)), "{} in row {}", name, row);
+    }
+    let (selected, _) = function.filter_batch(&operands, ROWS, &NoQueries);
+    let truthy = |row: &u32| single(*row as usize).is_ok_and(|answer| answer.truthy());
+    prop_assert_eq!(selected, (0..ROWS as u32).filter(truthy).collect::<Vec<_>>(), "{}", name);
+    Ok(())
 }
 
 fn show(answer: Result<Datum, annals_edn::Error>) -> String {
@@ -64,61 +106,69 @@ proptest! {
     #[test]
     fn calls_agree(
         x in decimals(),
-        (y, is_constant) in prop_oneof![side(any_decimal().boxed()), side(long().boxed()), side(double().boxed())],
+        y in prop_oneof![side(any_decimal().boxed()), side(long().boxed()), side(double().boxed())],
         flipped in any::<bool>(),
     ) {
-        let columns = [&x, &y].map(|data| DatumColumn::from_data(data.clone()));
-        let mut operands = [
-            Operand::Column(&columns[0]),
-            if is_constant { Operand::Const(&y[0]) } else { Operand::Column(&columns[1]) },
-        ];
-        let mut sides = [&x, &y];
-        if flipped {
-            operands.reverse();
-            sides.reverse();
-        }
         for name in ["+", "-", "*", "/", "<", "<=", ">", ">=", "=", "!=", "=="] {
-            let function = Function::resolve(&Symbol::new(name), 2).expect("known");
-            let single = |row: usize| function.call(&sides.map(|side| side[row].clone()));
-            let all = function.eval_batch(&operands, ROWS, &NoQueries);
-            for (row, (left, right)) in sides[0].iter().zip(sides[1]).enumerate() {
-                let failed = all.errors.iter().find(|(failed, _)| *failed as usize == row);
-                let answer = failed.map_or_else(|| Ok(all.column.get(row)), |(_, error)| Err(error.clone()));
-                prop_assert_eq!(show(answer), show(single(row)), "({} {:?} {:?})", name, left, right);
-            }
-            let (selected, _) = function.filter_batch(&operands, ROWS, &NoQueries);
-            let truthy = |row: &u32| single(*row as usize).is_ok_and(|answer| answer.truthy());
-            prop_assert_eq!(selected, (0..ROWS as u32).filter(truthy).collect::<Vec<_>>(), "{}", name);
+            agree(name, &if flipped { [&y[..], &x] } else { [&x[..], &y] })?;
         }
     }
 
+
+    #[test]
+    fn numbers_are_converted_and_divided_as_one_by_one(x in numbers(), y in numbers()) {
+        for name in ["double", "bigdec", "inc", "dec", "pos?", "neg?"] {
+            agree(name, &[&x])?;
+        }
+        for name in ["quot", "rem", "mod", "+", "*", "/", "<", ">=", "="] {
+            agree(name, &[&x, &y])?;
+        }
+        agree("-", &[&x, &y, &x])?;
+for divisor in [Datum::long(100), Datum::long(-8), decimal(100, 2), decimal(25, 1), decimal(-1, 0)] { agree("/", &[&x, &[divisor]])?; }
+    }
+
+    #[test]
+    fn instants_and_texts_agree(
+        instants in column((-1_i64 << 48..1 << 48).prop_map(|ms| Value::Instant(ms).into())),
+        texts in prop_oneof![column("[aAßΣé1]{3,6}".prop_map(|x| Datum::text(&x))), column("-?[0-9]{1,19}".prop_map(|x| Datum::text(&x)))],
+        (start, end) in (0_i64..4, 0_i64..5),
+    ) {
+        for name in ["year", "month", "day", ".getYear", ".getMonth", "inst-ms", "str"] {
+            agree(name, &[&instants])?;
+        }
+        for name in ["parse-long", "clojure.string/lower-case", "clojure.string/upper-case"] {
+            agree(name, &[&texts])?;
+        }
+        agree("subs", &[&texts, &[Datum::long(start)]])?;
+        agree("subs", &[&texts, &[Datum::long(start)], &[Datum::long(end)]])?;
+        agree("clojure.string/includes?", &[&texts, &[Datum::text("é1")]])?;
+        for name in ["re-find", "re-matches"] {
+            agree(name, &[&[Datum::Regex("(a|1).*é".into())], &texts])?;
+        }
+    }
+
+    /// Two batches on one thread and a third on another, each of any kind of numbers.
     #[test]
     fn groups_agree(
-        data in prop_oneof![decimals(), column(double()), column(long())],
-        ids in prop::collection::vec(0_u32..3, ROWS),
+        batches in prop_oneof![[numbers(), numbers(), numbers()], [decimals(), decimals(), decimals()], [doubles(), doubles(), doubles()]],
+        groups in 1_u32..4,
     ) {
-        let values = DatumColumn::from_data(data);
-        let ids: Vec<u32> = [0, 1, 2].into_iter().chain(ids).take(ROWS).collect();
-        let all = vec![0; ROWS];
-        for (name, ids) in ["sum", "avg", "min", "max", "count"].iter().flat_map(|x| [(x, &ids), (x, &all)]) {
-            let aggregate = Aggregate::resolve(&Symbol::new(*name), None).expect("known");
-            let count = *ids.iter().max().expect("there are rows") as usize + 1;
-            let ids_if_several = (count > 1).then_some(&ids[..]);
-            let groups = Groups { ids: ids_if_several, rows: ROWS, count, check: &|_| Ok(()) };
-            let together = aggregate.of_groups(&values, groups);
-            let single = |group: usize| {
-                let rows: Vec<u32> = (0..ROWS as u32).filter(|row| ids[*row as usize] as usize == group).collect();
-                aggregate.apply(&values, &rows, 0)
-            };
-            match together {
-                Ok(Some(answers)) => {
-                    for group in 0..count {
-                        prop_assert_eq!(show(Ok(answers.get(group))), show(single(group)), "({} {:?})", name, values);
-                    }
-                }
-                Ok(None) => {}
-                Err(error) => prop_assert!((0..count).any(|group| show(single(group)) == error.to_string())),
-            }
+        let values = DatumColumn::Any(batches.concat());
+        let (ids, each): (Vec<u32>, Vec<u32>) = ((0..ROWS as u32).map(|row| row % groups).collect(), (0..groups).collect());
+        let first = GroupedRows { ids: &ids, new: &each, groups: each.len() };
+        let counts = |batches: usize| vec![(batches * ROWS / each.len()) as u64; each.len()];
+        for name in ["sum", "avg", "min", "max", "count", "count-distinct", "median"] {
+            let aggregate = Aggregate::resolve(&Symbol::new(name), None).expect("known");
+            let [mut mine, mut theirs] = [(); 2].map(|()| Accumulator::new(Some(aggregate)));
+            mine.add(&packed(&batches[0]), first).unwrap();
+            mine.add(&packed(&batches[1]), GroupedRows { new: &[], ..first }).unwrap();
+            theirs.add(&packed(&batches[2]), first).unwrap();
+            mine.merge(theirs, &counts(1), GroupedRows { ids: &each, new: &[], ..first }).unwrap();
+            let together = mine.finish(&counts(3), &|aggregate, group| aggregate.apply_to(group, 0), &|_| Ok(()));
+            let together = together.map(|all| (0..each.len()).map(|group| all.get(group)).collect());
+            let rows = |group: u32| Vec::from_iter((group..3 * ROWS as u32).step_by(each.len()));
+            let single: Result<Vec<Datum>, _> = (0..groups).map(|group| aggregate.apply(&values, &rows(group), 0)).collect();
+            prop_assert_eq!(show(together.map(Datum::vector)), show(single.map(Datum::vector)), "{}", name);
         }
     }
 }

@@ -4,6 +4,8 @@
 //! bound and whether its value comes from the same attribute, so that a node is priced once for all orders that are
 //! alike in this. Unit costs are nanoseconds measured on the executor; only their ratios matter.
 
+mod range_bounds;
+
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -12,22 +14,32 @@ use annals_edn::Error;
 use rustc_hash::FxHashMap;
 
 use super::JoinOrder;
-use crate::functions::{Comparison, Function};
+use crate::functions::Function;
 use crate::plan::logical::TableDelta;
-use crate::plan::logical::{AttributeTerm, Call, CallArg, DataPattern, Node, OrNode, TuplePattern};
+use crate::plan::logical::{AttributeTerm, Call, DataPattern, Node, OrNode, TuplePattern};
 use crate::plan::statistics::Statistics;
 use crate::plan::steps::LookupBy;
 use crate::syntax::ast::SourceId;
 use crate::values::variable::{VarId, VarSet};
+pub(crate) use range_bounds::{RangeBounds, bounds, value_bounds};
 
 const SEEK: f64 = 500.0;
 const SCAN_ROW: f64 = 10.0;
 const GALLOP: f64 = 60.0;
 /// Meeting one key on a pass over all rows.
 const MERGE: f64 = 20.0;
+/// The same in an attribute with one value an entity, where batches are full: in order they are copied as slices, in no
+/// order found in a table.
+const SINGLE: f64 = 5.0;
+/// What keeps that from being expected of few keys.
+const FULL_BATCHES: f64 = 300_000.0;
 const VALUE_PROBE: f64 = 150.0;
 /// What a look-up costs more that finds nothing in the caches of the processor.
 const MISS: f64 = 80.0;
+/// How many such misses a key costs: by value on the way to its leaf, its rows and their entities; in a table, where many
+/// are awaited at once.
+const VALUE_MISSES: f64 = 4.0;
+const TABLE_MISSES: f64 = 0.6;
 /// So many rows lie in these caches, and so many do not.
 const CACHED_ROWS: f64 = 65_536.0;
 const UNCACHED_ROWS: f64 = 2_097_152.0;
@@ -96,6 +108,12 @@ impl AccessPath {
     fn among(self, rows: f64, key: Option<VarId>) -> AccessPath {
         let astray = miss(rows);
         match self.choice {
+            AccessMethod::Lookup(LookupBy::Value) => {
+                AccessPath { lead: key, astray: astray * VALUE_MISSES, ..self }
+            }
+            AccessMethod::Lookup(_) if self.each <= SINGLE => {
+                AccessPath { lead: key, astray: astray * TABLE_MISSES, ..self }
+            }
             AccessMethod::Lookup(_) => AccessPath { lead: key, astray, ..self },
             // A table has no order.
             AccessMethod::Hash(_) => {
@@ -163,56 +181,6 @@ pub(crate) struct PathContext<'b> {
     pub skewed: bool,
 }
 
-/// Bounds that predicates put on variables, by variable.
-pub(crate) type RangeBounds = FxHashMap<VarId, (Bound<VarId>, Bound<VarId>)>;
-
-/// The bounds that comparisons with fixed variables put on the values of patterns, and prefixes: `ends` tells where
-/// those end.
-pub(crate) fn bounds(nodes: &[Node], fixed: &VarSet, ends: &FxHashMap<VarId, VarId>) -> RangeBounds {
-    let mut bounds = RangeBounds::default();
-    for node in nodes {
-        if let Node::Filter(call) = node
-            && let Some((text, prefix)) = call.prefix()
-            && let Some(end) = ends.get(&prefix)
-        {
-            bounds.insert(text, (Bound::Included(prefix), Bound::Excluded(*end)));
-        }
-        let Node::Filter(Call { function: Function::Compare(comparison), args, .. }) = node else { continue };
-        let [CallArg::Var(left), CallArg::Var(right)] = args.as_slice() else { continue };
-        let (var, limit, comparison) = match (fixed.has(*left), fixed.has(*right)) {
-            (false, true) => (*left, *right, *comparison),
-            (true, false) => (*right, *left, comparison.flipped()),
-            _ => continue,
-        };
-        let entry = bounds.entry(var).or_insert((Bound::Unbounded, Bound::Unbounded));
-        match comparison {
-            Comparison::Less => entry.1 = Bound::Excluded(limit),
-            Comparison::LessOrEqual => entry.1 = Bound::Included(limit),
-            Comparison::Greater => entry.0 = Bound::Excluded(limit),
-            Comparison::GreaterOrEqual => entry.0 = Bound::Included(limit),
-        }
-    }
-    let value = |node: &Node| if let Node::Data(pattern) = node { pattern.v } else { None };
-    let values: VarSet = nodes.iter().filter(|_| !bounds.is_empty()).filter_map(value).collect();
-    bounds.retain(|var, _| values.has(*var));
-    bounds
-}
-
-/// The bounds that predicates put on the pattern's value, if the index can use them.
-pub(crate) fn value_bounds(
-    statistics: &Statistics<'_>,
-    bounds: &RangeBounds,
-    pattern: &DataPattern,
-) -> (Bound<VarId>, Bound<VarId>) {
-    let open = (Bound::Unbounded, Bound::Unbounded);
-    let (AttributeTerm::Known(attribute), Some(v)) = (&pattern.a, pattern.v) else { return open };
-    let usable = |bound: Bound<VarId>| match bound {
-        Bound::Included(var) | Bound::Excluded(var) if statistics.bounds_values(attribute, var) => bound,
-        _ => Bound::Unbounded,
-    };
-    bounds.get(&v).map_or(open, |(start, end)| (usable(*start), usable(*end)))
-}
-
 /// Prices nodes.
 pub(crate) struct Pricing<'s, 'a> {
     /// counts
@@ -240,7 +208,7 @@ impl Pricing<'_, '_> {
             Node::Tuple(pattern) => vec![self.tuple(pattern, before, most)],
             Node::Rows(rows) => {
                 let size = self.statistics.input_rows(rows.input);
-                let joins = rows.slots.iter().flatten().any(|var| bound.has(*var));
+                let joins = rows.vars().any(|var| bound.has(var));
                 let (ratio, once) = if joins { (0.5, size * BUILD_ROW) } else { (size, 0.0) };
                 vec![AccessPath::each(AccessMethod::Plain, ratio, once, PROBE_ROW).priced(most)]
             }
@@ -398,6 +366,15 @@ impl Pricing<'_, '_> {
             };
             return Ok(match history {
                 true => vec![look_up(0.0, HISTORY_KEY), hash(ratio)],
+                false if attribute.cardinality == Cardinality::One && !shape.v => {
+                    let pass = datoms * SCAN_ROW;
+                    vec![
+                        look_up(0.0, GALLOP),
+                        look_up(pass, MERGE),
+                        look_up(pass + FULL_BATCHES, SINGLE),
+                        hash(ratio),
+                    ]
+                }
                 false => by_id(look_up, datoms, hash(ratio)),
             });
         }

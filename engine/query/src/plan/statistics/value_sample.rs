@@ -4,10 +4,13 @@
 use std::cmp::Ordering;
 use std::ops::Bound;
 
-use annals_db::Value;
+use annals_db::{AttrId, Db, Value};
 
 /// The part of an attribute between two bounds where nothing is known.
 const UNKNOWN_PART: f64 = 0.3;
+
+/// The least part that is expected between two bounds: values are not spread evenly, and newer ones lie beyond.
+const LEAST_PART: f64 = 0.002;
 
 /// Some values of an attribute, and how many datoms they stand for.
 #[derive(Debug)]
@@ -71,6 +74,23 @@ impl ValueSample {
             true => met as f64 * self.datoms / n,
             false => self.average().min(self.datoms / n.max(1.0)),
         }
+    }
+
+    /// As [`ValueSample::between`] where there is no sample, from the least and the greatest value in the index.
+    pub(crate) fn between_in_index(
+        &self,
+        db: &Db,
+        a: AttrId,
+        start: &Bound<Value>,
+        end: &Bound<Value>,
+    ) -> Option<f64> {
+        let [start, end] = [start, end].map(|bound| match bound {
+            Bound::Included(value) | Bound::Excluded(value) => Some(value),
+            Bound::Unbounded => None,
+        });
+        let part =
+            db.base().filter(|_| self.sample.is_empty())?.stats.attribute(a)?.part_between(start, end)?;
+        Some((self.datoms * part.max(LEAST_PART)).max(self.average()))
     }
 
     /// About how many datoms have a value between these.

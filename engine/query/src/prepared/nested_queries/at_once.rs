@@ -2,6 +2,8 @@
 //! `[:find ?g (max ?t) :in $ [[?g]] :where …]`. What differs from row to row is one more relation to join with, wherever
 //! the planner likes to; it comes back beside the result, which is taken apart by it.
 
+use std::sync::Arc;
+
 use annals_edn::{Code, Edn, Error};
 
 use super::value_places::join_alike;
@@ -14,6 +16,7 @@ use crate::result::group::is_random;
 use crate::result::rows::{RowBatch, Rows};
 use crate::result::shape::{Mode, ShapedPlan};
 use crate::run::budget::QueryCtx;
+use crate::run::resources::Resources;
 use crate::syntax::ast::{At, Binding, FindElem, FindShape, Input, Query, VarId};
 use crate::values::argument::Argument;
 use crate::values::datum::{Datum, DatumColumn};
@@ -36,11 +39,17 @@ pub(crate) struct AnswerPart {
 
 impl AtOnce {
     /// Of `query`; `args` are those of one row.
-    pub(super) fn new(query: &Edn, operands: &[Operand<'_>], args: &[Argument]) -> AtOnce {
+    pub(super) fn new(
+        query: &Edn,
+        operands: &[Operand<'_>],
+        args: &[Argument],
+        resources: Option<Arc<Resources>>,
+    ) -> AtOnce {
         let varying: Vec<usize> = varying(operands).collect();
         // What is wrong with it is said when it runs for one row.
         let prepared = Prepared::over_rows(query, &without(args, &varying), &varying);
         let (prepared, part) = prepared.ok().flatten().unzip();
+        let prepared = prepared.map(|prepared| Prepared { resources, ..prepared });
         AtOnce { prepared, varying, part: part.unwrap_or_default() }
     }
 

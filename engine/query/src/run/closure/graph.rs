@@ -62,10 +62,7 @@ impl NodeNumbers {
             ids.push(id);
         });
         if !fresh.is_empty() {
-            let data = match col {
-                FrameColumn::Data(data) => data.gather(&fresh),
-                other => frame::materialize(other, fresh.len()),
-            };
+            let data = col.gather(&fresh).into_data(fresh.len());
             if self.values.is_empty() {
                 self.values = data;
             } else {
@@ -179,7 +176,7 @@ impl Graph {
         run.budget.read(found.input.len());
         let rows = found.input.len();
         let data = found.fields.take(other)?;
-        let targets = self.nodes.intern(&FrameColumn::Data(data), rows);
+        let targets = self.nodes.intern(&data, rows);
         let sources = found.input.iter().map(|key| keys[*key as usize].1).collect();
         Ok((sources, targets))
     }
@@ -300,8 +297,8 @@ fn edges(run: Execution<'_, '_>, step: &ClosureStep) -> Result<(usize, FrameColu
                 run.budget.check()?;
                 all.append(fields);
             }
-            let mut take = |i: usize| all.take(i).map(FrameColumn::Data);
-            let (from, to) = (take(sources::E)?, take(sources::V)?);
+
+            let (from, to) = (all.take(sources::E)?, all.take(sources::V)?);
             Ok((all.rows, from, to))
         }
     }
@@ -327,5 +324,6 @@ fn edge_request(pattern: &DataPattern, wanted: &[usize]) -> ScanRequest {
         bounds,
         identity: false,
         start: None,
+        part: None,
     }
 }

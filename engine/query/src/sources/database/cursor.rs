@@ -1,12 +1,17 @@
 //! Rows of database scans, as the query engine takes them.
 
-use annals_db::range::Batch;
-use annals_db::{AttrId, Column, Columns, Db, EntityId, Scan, T, Value, ValueRef};
+use std::ops::Bound;
+
+use annals_db::PackedColumn::Plain;
+use annals_db::range::PackedBatch;
+use annals_db::{
+    AttrId, Column, Columns, Db, Decimal, EntityId, Index, PackedColumn, Scan, T, Value, ValueRef,
+};
 use annals_edn::Error;
 
 use super::ScanRange;
+use crate::batches::frame::{FrameColumn, selected};
 use crate::sources::{A, ByPosition, Cursor, E, Fields, OP, ScanRequest, TX, V};
-use crate::values::datum::DatumColumn;
 
 /// What rows must have beside lying in their range.
 #[derive(Clone, Debug, Default)]
@@ -20,10 +25,12 @@ pub(crate) struct Residual {
 pub(crate) struct DatabaseCursor<'a> {
     db: &'a Db,
     parts: smallvec::IntoIter<[ScanRange; 1]>,
-    open: Option<(Scan<'a>, Option<Value>, Batch)>,
+    open: Option<(Scan<'a>, Option<Value>, PackedBatch)>,
     residual: Residual,
     wanted: ByPosition<bool>,
     columns: Columns,
+    /// of the values that later steps keep, where the index does not have them together
+    bounds: (Bound<Value>, Bound<Value>),
 }
 
 /// Rows that were found at once.
@@ -45,7 +52,14 @@ impl<'a> DatabaseCursor<'a> {
     ) -> DatabaseCursor<'a> {
         let columns = columns(request, &residual, parts.iter().any(|part| part.value.is_some()));
         let wanted = request.wanted.clone();
-        DatabaseCursor { db, parts: parts.into_iter(), open: None, residual, wanted, columns }
+        let bounds = match (request.index, &parts[..]) {
+            (Index::Aevt, [ScanRange { value: Some(value), .. }]) => {
+                (Bound::Included(value.clone()), Bound::Included(value.clone()))
+            }
+            (Index::Aevt, _) => request.bounds.clone(),
+            _ => (Bound::Unbounded, Bound::Unbounded),
+        };
+        DatabaseCursor { db, parts: parts.into_iter(), bounds, open: None, residual, wanted, columns }
     }
 }
 
@@ -56,12 +70,12 @@ impl Cursor for DatabaseCursor<'_> {
                 Some((scan, value, batch)) => (scan, value, batch),
                 None => {
                     let Some(part) = self.parts.next() else { return Ok(None) };
-                    let scan = self.db.scan(&part.range, self.columns);
-                    self.open = Some((scan, part.value, Batch::new(part.ty)));
+                    let scan = self.db.scan(&part.range, self.columns).wanting(self.bounds.clone());
+                    self.open = Some((scan, part.value, PackedBatch::of_type(part.ty)));
                     continue;
                 }
             };
-            if !scan.next(batch)? {
+            if !scan.next_packed(batch)? {
                 self.open = None;
                 continue;
             }
@@ -77,13 +91,16 @@ impl Residual {
     }
 
     /// Takes the rows that fit out of a batch.
-    pub(crate) fn fields(&self, batch: &mut Batch, value: Option<&Value>, wanted: &[bool]) -> Fields {
+    pub(crate) fn fields(&self, batch: &mut PackedBatch, value: Option<&Value>, wanted: &[bool]) -> Fields {
         if self.is_open() && value.is_none() {
             let mut cols = vec![None; 5];
             cols[E] = wanted[E].then(|| Column::Ref(std::mem::take(&mut batch.e)).into());
             cols[A] = wanted[A].then(|| attributes(&batch.a));
             cols[V] = wanted[V].then(|| {
-                let empty = batch.v.fresh();
+                let empty = match &batch.v {
+                    PackedColumn::Plain(column) => column.fresh().into(),
+                    decimals => decimals.gather(&[]),
+                };
                 std::mem::replace(&mut batch.v, empty).into()
             });
             cols[TX] = wanted[TX].then(|| transactions(std::mem::take(&mut batch.t)));
@@ -115,29 +132,32 @@ impl Residual {
 }
 
 /// The rows of a column that are identical to `value`; all without one.
-pub(crate) fn equal_rows(column: &Column, value: Option<&Value>, rows: usize) -> Vec<u32> {
+pub(crate) fn equal_rows(column: &PackedColumn, value: Option<&Value>, rows: usize) -> Vec<u32> {
     let Some(value) = value else { return (0..rows as u32).collect() };
-    let all = 0..rows as u32;
+    let all = 0..rows;
     match (column, value.as_ref()) {
-        (Column::Keyword(texts), ValueRef::Keyword(text))
-        | (Column::String(texts), ValueRef::String(text)) => {
-            all.filter(|row| texts.bytes(*row as usize) == text.as_bytes()).collect()
+        (Plain(Column::Keyword(texts)), ValueRef::Keyword(text))
+        | (Plain(Column::String(texts)), ValueRef::String(text)) => {
+            selected(all.map(|row| texts.bytes(row) == text.as_bytes()))
         }
-        (Column::Long(x), ValueRef::Long(y)) | (Column::Instant(x), ValueRef::Instant(y)) => {
-            all.filter(|row| x[*row as usize] == y).collect()
+        (Plain(Column::Long(x)), ValueRef::Long(y)) | (Plain(Column::Instant(x)), ValueRef::Instant(y)) => {
+            selected(all.map(|row| x[row] == y))
         }
-        (Column::Ref(x), ValueRef::Ref(y)) => all.filter(|row| x[*row as usize] == y.0).collect(),
-        (column, value) => all.filter(|row| column.get(*row as usize).identical(&value)).collect(),
+        (Plain(Column::Ref(x)), ValueRef::Ref(y)) => selected(all.map(|row| x[row] == y.0)),
+        (PackedColumn::Decimals(x), value) if let Some(y) = Decimal::of(&value) => {
+            selected(all.map(|row| x.rows()[row].cmp_value(y).is_eq()))
+        }
+        (column, value) => selected(all.map(|row| column.get(row).identical(&value))),
     }
 }
 
 /// Transactions as entities.
-pub(crate) fn transactions(mut ts: Vec<u64>) -> DatumColumn {
+pub(crate) fn transactions(mut ts: Vec<u64>) -> FrameColumn {
     ts.iter_mut().for_each(|t| *t = EntityId::of_tx(T(*t)).0);
     Column::Ref(ts).into()
 }
 
-fn attributes(ids: &[u32]) -> DatumColumn {
+fn attributes(ids: &[u32]) -> FrameColumn {
     Column::Ref(ids.iter().map(|&a| AttrId(a).entity().0).collect()).into()
 }
 

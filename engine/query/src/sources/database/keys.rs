@@ -1,13 +1,15 @@
 //! Keys of a look-up, as the index has them.
 
+use std::borrow::Cow;
+
 use annals_db::{Column, EntityId, ValueRef, ValueType};
 
 use crate::values::datum::DatumColumn;
 
 /// Keys as entity ids, ascending, and their numbers where some were left out.
-pub(crate) fn entities(keys: &DatumColumn) -> (Vec<u64>, Option<Vec<u32>>) {
+pub(crate) fn entities(keys: &DatumColumn) -> (Cow<'_, [u64]>, Option<Vec<u32>>) {
     match keys {
-        DatumColumn::Stored(Column::Ref(ids)) => (ids.clone(), None),
+        DatumColumn::Stored(Column::Ref(ids)) => (ids.into(), None),
         _ => {
             let id = |i: usize| keys.get_ref(i).and_then(|v| v.as_integer()).filter(|id| *id >= 0);
             let found: Vec<(u64, u32)> =

@@ -1,0 +1,81 @@
+//! How many distinct values all groups have, counted batch by batch.
+
+use annals_db::Column;
+
+use crate::batches::frame::{FrameColumn, append_col};
+use crate::batches::key_table::{KeyTable, first_rows};
+
+/// Each value once, and the groups that have it.
+pub(super) struct GroupDistinct {
+    numbers: KeyTable,
+    /// by number
+    values: FrameColumn,
+    /// by number of value, a bit for each of the first groups: mostly there are no more
+    in_groups: Vec<u64>,
+    /// group and number of value in a word, for the later groups
+    pairs: Vec<u64>,
+    seen: KeyTable,
+}
+
+impl GroupDistinct {
+    pub(super) fn new() -> GroupDistinct {
+        let (values, in_groups, pairs) = Default::default();
+        GroupDistinct { numbers: KeyTable::new(1), values, in_groups, pairs, seen: KeyTable::new(1) }
+    }
+
+    /// Takes values and the group of each.
+    pub(super) fn add(&mut self, values: &FrameColumn, groups: &[u32]) {
+        let numbers = self.number(values, groups.len());
+        self.note(groups.iter().copied().zip(numbers));
+    }
+
+    /// Takes what another thread has, whose groups are `groups` here.
+    pub(super) fn merge(&mut self, other: &GroupDistinct, groups: &[u32]) {
+        let numbers = self.number(&other.values, other.numbers.len());
+        self.note(other.all().map(|(group, number)| (groups[group as usize], numbers[number as usize])));
+    }
+
+    pub(super) fn counts(&self, groups: usize) -> Column {
+        let mut counts = vec![0; groups];
+        self.all().for_each(|(group, _)| counts[group as usize] += 1);
+        Column::Long(counts)
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.numbers.bytes()
+            + self.values.bytes()
+            + self.seen.bytes()
+            + (self.in_groups.len() + self.pairs.len()) * size_of::<u64>()
+    }
+
+    fn number(&mut self, values: &FrameColumn, rows: usize) -> Vec<u32> {
+        let (known, mut numbers) = (self.numbers.len(), vec![0; rows]);
+        self.numbers.number(values, 0, &mut numbers);
+        let new = first_rows(&numbers, known..self.numbers.len());
+        append_col(&mut self.values, known, values.gather(&new), new.len());
+        self.in_groups.resize(self.numbers.len(), 0);
+        numbers
+    }
+
+    fn note(&mut self, pairs: impl Iterator<Item = (u32, u32)>) {
+        let mut later = Vec::new();
+        for (group, number) in pairs {
+            match 1_u64.checked_shl(group) {
+                Some(bit) => self.in_groups[number as usize] |= bit,
+                None => later.push(u64::from(group) << 32 | u64::from(number)),
+            }
+        }
+        let keys = Column::Ref(later.clone()).into();
+        self.seen
+            .insert(&[&keys], 0..later.len(), |row, _, new| self.pairs.extend(new.then_some(later[row])));
+    }
+
+    /// Every group with the number of each of its values.
+    fn all(&self) -> impl Iterator<Item = (u32, u32)> {
+        let first = self.in_groups.iter().zip(0..).flat_map(|(bits, number)| {
+            let left = std::iter::successors(Some(*bits), |bits| Some(bits & bits.wrapping_sub(1)));
+            left.take_while(|bits| *bits != 0).map(move |bits| (bits.trailing_zeros(), number))
+        });
+        first.chain(self.pairs.iter().map(|pair| ((pair >> 32) as u32, *pair as u32)))
+    }
+}

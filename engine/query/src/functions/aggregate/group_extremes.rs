@@ -1,0 +1,63 @@
+//! The least or greatest value of all groups, batch by batch. Of values that tie the least in index order stays.
+
+use std::cmp::Ordering;
+
+use annals_db::Column;
+
+use super::grouped::GroupedRows;
+use crate::batches::frame::FrameColumn::{self, Data, Decimals};
+use crate::values::compare::{compare, compare_doubles, compare_values};
+use crate::values::datum::DatumColumn::{Any, Stored};
+
+/// Puts those of `values` into `best`, which has a row for each group, that compare to it as `wanted`.
+pub(super) fn improve(best: &mut FrameColumn, values: &FrameColumn, rows: GroupedRows<'_>, wanted: Ordering) {
+    let directed = |order: Ordering| if wanted.is_lt() { order } else { order.reverse() };
+    match (&mut *best, values) {
+        (Data(Stored(Column::Long(best))), Data(Stored(Column::Long(x))))
+        | (Data(Stored(Column::Instant(best))), Data(Stored(Column::Instant(x)))) => {
+            improve_words(best, x, rows, |x, y| x.cmp(&y) == wanted);
+        }
+        (Data(Stored(Column::Ref(best))), Data(Stored(Column::Ref(x)))) => {
+            improve_words(best, x, rows, |x, y| x.cmp(&y) == wanted)
+        }
+        (Data(Stored(Column::Double(best))), Data(Stored(Column::Double(x)))) => {
+            improve_words(best, x, rows, |x, y| {
+                let is_worse = if wanted.is_lt() { x > y } else { x < y };
+                !is_worse && directed(compare_doubles(x, y)).then(x.total_cmp(&y)).is_lt()
+            })
+        }
+        (Decimals(best), Decimals(x)) => improve_words(best.rows_mut(), x.rows(), rows, |x, y| {
+            directed(x.cmp_value(y)).then(x.scale().cmp(&y.scale())).is_lt()
+        }),
+        (Data(Any(best)), _) => {
+            for (row, group) in rows.ids.iter().enumerate() {
+                let best = &mut best[*group as usize];
+                let order = match (values.get_ref(row), best.value().map(|best| best.as_ref())) {
+                    (Some(x), Some(y)) => directed(compare_values(&x, &y)).then_with(|| x.cmp_index(&y)),
+                    _ => directed(compare(&values.get(row), best)),
+                };
+                if order.is_lt() {
+                    *best = values.get(row);
+                }
+            }
+        }
+        _ => {
+            *best = Data(Any((0..rows.groups).map(|group| best.get(group)).collect()));
+            improve(best, values, rows, wanted);
+        }
+    }
+}
+
+fn improve_words<T: Copy>(
+    best: &mut [T],
+    values: &[T],
+    rows: GroupedRows<'_>,
+    is_better: impl Fn(T, T) -> bool,
+) {
+    for (x, group) in values.iter().zip(rows.ids) {
+        let best = &mut best[*group as usize];
+        if is_better(*x, *best) {
+            *best = *x;
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! The sums of all groups, added to batch by batch.
+//!
+//! Numbers of the kind that came first are added as integers of 128 bits. What is of another kind or does not fit goes
+//! into a general sum of its group. Both are exact, so it does not matter which took what, or in which order.
+
+use annals_db::{Column, Decimal};
+use annals_edn::Error;
+use bigdecimal::BigDecimal;
+use rustc_hash::FxHashMap;
+
+use super::exact::{self, Exact};
+use super::fixed::FixedPoint;
+use super::grouped::GroupedRows;
+use super::sums::Sums;
+use crate::batches::frame::FrameColumn;
+use crate::batches::pace::{Check, every_bulk};
+use crate::values::datum::DatumColumn::{self, Stored};
+use crate::values::number::Number;
+
+/// By group.
+#[derive(Default)]
+pub(super) struct GroupSums {
+    unit: Option<Unit>,
+    words: Vec<i128>,
+    /// of decimals: the greatest so far, which is that of the word
+    scales: Vec<u8>,
+    others: FxHashMap<u32, Sums>,
+    /// some of the others hold doubles, and are large for it
+    other_doubles: bool,
+}
+
+/// What the words count.
+#[derive(Clone, Copy, PartialEq)]
+enum Unit {
+    Long,
+    Decimal,
+    Double(FixedPoint),
+}
+
+impl GroupSums {
+    /// Adds a batch.
+    ///
+    /// # Errors
+    /// `FUNCTION_FAILED` for what is no number.
+    pub(super) fn add(&mut self, values: &FrameColumn, rows: GroupedRows<'_>) -> Result<(), Error> {
+        self.grow(rows.groups);
+        self.unit = self.unit.or_else(|| match values {
+            FrameColumn::Data(Stored(Column::Long(_))) => Some(Unit::Long),
+            FrameColumn::Data(Stored(Column::Double(x))) => Some(Unit::Double(FixedPoint::near(x))),
+            FrameColumn::Decimals(_) | FrameColumn::Data(Stored(Column::Mixed(_))) => Some(Unit::Decimal),
+            _ => None,
+        });
+        let left = match (self.unit, values) {
+            (Some(Unit::Long), FrameColumn::Data(Stored(Column::Long(x)))) => {
+                self.add_words(x, rows, |x| Some(x.into()))
+            }
+            (Some(Unit::Double(point)), FrameColumn::Data(Stored(Column::Double(x)))) => {
+                if let [only] = &mut self.words[..]
+                    && let Some(sum) = point.sum(x).and_then(|sum| sum.checked_add(*only))
+                {
+                    *only = sum;
+                    return Ok(());
+                }
+                self.add_words(x, rows, |x| point.number(x))
+            }
+            (Some(Unit::Decimal), FrameColumn::Decimals(x)) => match x.common_scale() {
+                Some(scale)
+                    if rows.groups <= rows.ids.len()
+                        && self.scales.iter().all(|known| *known == scale as u8) =>
+                {
+                    self.add_words(x.rows(), rows, |x| Some(x.digits().into()))
+                }
+                _ => self.add_decimals(x.rows().iter().copied().map(Some), rows),
+            },
+            (Some(Unit::Decimal), FrameColumn::Data(Stored(Column::Mixed(x)))) => {
+                self.add_decimals(x.iter().map(|x| Decimal::of(&x.as_ref())), rows)
+            }
+            _ => (0..rows.ids.len()).collect(),
+        };
+        for row in left {
+            let sums = self.others.entry(rows.ids[row]).or_default();
+            sums.add(Number::from_datum(&values.get(row))?);
+            sums.count += 1;
+            self.other_doubles |= sums.doubles.is_some();
+        }
+        Ok(())
+    }
+
+    /// Adds the sums of another thread, whose groups are `rows` here and have `counts` rows.
+    pub(super) fn merge(&mut self, mut other: GroupSums, counts: &[u64], rows: GroupedRows<'_>) {
+        self.grow(rows.groups);
+        self.unit = self.unit.or(other.unit);
+        for (theirs, &mine) in rows.ids.iter().enumerate() {
+            let is_word = self.unit == other.unit && !other.others.contains_key(&(theirs as u32));
+            if !(is_word && self.add_scaled(mine as usize, other.words[theirs], other.scales[theirs])) {
+                let sums = other.take(theirs, counts[theirs]);
+                self.other_doubles |= sums.doubles.is_some();
+                self.others.entry(mine).or_default().merge(sums);
+            }
+        }
+    }
+
+    /// The sums of groups of `counts` rows, or their `means`.
+    ///
+    /// # Errors
+    /// `INTEGER_OVERFLOW`, and those of `check`.
+    pub(super) fn finish(
+        mut self,
+        counts: &[u64],
+        means: bool,
+        check: Check<'_>,
+    ) -> Result<FrameColumn, Error> {
+        if let Some(column) = self.typed(counts, means) {
+            return Ok(column);
+        }
+        let answers = counts.iter().enumerate().map(|(group, count)| {
+            every_bulk(group + 1, check)?;
+            let sums = self.take(group, *count);
+            if means { Ok(Number::Double(sums.avg()).into_value().into()) } else { sums.sum() }
+        });
+        Ok(FrameColumn::Data(DatumColumn::from_data(answers.collect::<Result<_, _>>()?)))
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        let other = size_of::<Sums>() + if self.other_doubles { size_of::<Exact>() } else { 0 };
+        self.words.len() * (size_of::<i128>() + 1) + self.others.len() * other
+    }
+
+    fn grow(&mut self, groups: usize) {
+        self.words.resize(groups, 0);
+        self.scales.resize(groups, 0);
+    }
+
+    /// Answers the rows that it could not add.
+    fn add_words<T: Copy>(
+        &mut self,
+        values: &[T],
+        rows: GroupedRows<'_>,
+        word: impl Fn(T) -> Option<i128>,
+    ) -> Vec<usize> {
+        let (words, mut left) = (&mut self.words[..], Vec::new());
+        // One sum stays in registers.
+        if let [only] = words
+            && let Some(sum) = values.iter().try_fold(*only, |sum, x| sum.checked_add(word(*x)?))
+        {
+            *only = sum;
+            return left;
+        }
+        for (row, (x, group)) in values.iter().zip(rows.ids).enumerate() {
+            let sum = &mut words[*group as usize];
+            match word(*x).and_then(|x| sum.checked_add(x)) {
+                Some(more) => *sum = more,
+                None => left.push(row),
+            }
+        }
+        left
+    }
+
+    /// Answers the rows that it could not add.
+    fn add_decimals(
+        &mut self,
+        values: impl Iterator<Item = Option<Decimal>>,
+        rows: GroupedRows<'_>,
+    ) -> Vec<usize> {
+        let mut left = Vec::new();
+        for (row, (x, group)) in values.zip(rows.ids).enumerate() {
+            if !x.is_some_and(|x| self.add_scaled(*group as usize, x.digits().into(), x.scale() as u8)) {
+                left.push(row);
+            }
+        }
+        left
+    }
+
+    /// False where the sum would not fit.
+    #[inline]
+    fn add_scaled(&mut self, group: usize, digits: i128, scale: u8) -> bool {
+        #[inline(never)]
+        fn aligned(x: (i128, u8), y: (i128, u8)) -> Option<i128> {
+            let (coarse, fine) = if x.1 < y.1 { (x, y) } else { (y, x) };
+            coarse.0.checked_mul(10_i64.pow((fine.1 - coarse.1).into()).into())?.checked_add(fine.0)
+        }
+        let (word, known) = (self.words[group], self.scales[group]);
+        let greater = known.max(scale);
+        let is_aligned = (scale == greater) & ((known == greater) | (word == 0));
+        let sum = if is_aligned { word.checked_add(digits) } else { aligned((word, known), (digits, scale)) };
+        sum.inspect(|sum| (self.words[group], self.scales[group]) = (*sum, greater)).is_some()
+    }
+
+    /// The answers, where the words tell all and each fits a word itself.
+    fn typed(&self, counts: &[u64], means: bool) -> Option<FrameColumn> {
+        let groups = 0..counts.len();
+        let long = |group: usize| i64::try_from(self.words[group]).ok();
+        Some(match self.unit.filter(|_| self.others.is_empty())? {
+            Unit::Double(point) => {
+                let mean =
+                    |group: usize| point.mean(self.words[group], if means { counts[group] } else { 1 });
+                Column::Double(groups.map(mean).collect()).into()
+            }
+            _ if means => {
+                let divisor =
+                    |group: usize| i128::from(counts[group]) * 10_i128.pow(self.scales[group].into());
+                Column::Double(
+                    groups.map(|group| exact::quotient(self.words[group], divisor(group))).collect(),
+                )
+                .into()
+            }
+            Unit::Long => Column::Long(groups.map(long).collect::<Option<_>>()?).into(),
+            Unit::Decimal => FrameColumn::Decimals(
+                groups
+                    .map(|group| Decimal::new(long(group)?, self.scales[group].into()))
+                    .collect::<Option<_>>()?,
+            ),
+        })
+    }
+
+    /// All of a group of `count` rows as a general sum.
+    fn take(&mut self, group: usize, count: u64) -> Sums {
+        let (mut sums, word) = (self.others.remove(&(group as u32)).unwrap_or_default(), self.words[group]);
+        // A word that nothing was added to has no say in the type of the sum.
+        match self.unit.filter(|_| sums.count < count) {
+            None => {}
+            Some(Unit::Long) => sums.longs += word,
+            Some(Unit::Decimal) => {
+                sums.add(Number::BigDec(BigDecimal::new(word.into(), self.scales[group].into())))
+            }
+            Some(Unit::Double(point)) => point.add_to(word, sums.doubles.get_or_insert_default()),
+        }
+        sums.count = count;
+        sums
+    }
+}

@@ -1,0 +1,60 @@
+//! What comparisons with constants leave of the values of a pattern.
+
+use std::ops::Bound;
+
+use rustc_hash::FxHashMap;
+
+use crate::functions::{Comparison, Function};
+use crate::plan::logical::{AttributeTerm, Call, CallArg, DataPattern, Node};
+use crate::plan::statistics::Statistics;
+use crate::values::variable::{VarId, VarSet};
+
+/// Bounds that predicates put on variables, by variable.
+pub(crate) type RangeBounds = FxHashMap<VarId, (Bound<VarId>, Bound<VarId>)>;
+
+/// The bounds that comparisons with fixed variables put on the values of patterns, and prefixes: `ends` tells where
+/// those end.
+pub(crate) fn bounds(nodes: &[Node], fixed: &VarSet, ends: &FxHashMap<VarId, VarId>) -> RangeBounds {
+    let mut bounds = RangeBounds::default();
+    for node in nodes {
+        if let Node::Filter(call) = node
+            && let Some((text, prefix)) = call.prefix()
+            && let Some(end) = ends.get(&prefix)
+        {
+            bounds.insert(text, (Bound::Included(prefix), Bound::Excluded(*end)));
+        }
+        let Node::Filter(Call { function: Function::Compare(comparison), args, .. }) = node else { continue };
+        let [CallArg::Var(left), CallArg::Var(right)] = args.as_slice() else { continue };
+        let (var, limit, comparison) = match (fixed.has(*left), fixed.has(*right)) {
+            (false, true) => (*left, *right, *comparison),
+            (true, false) => (*right, *left, comparison.flipped()),
+            _ => continue,
+        };
+        let entry = bounds.entry(var).or_insert((Bound::Unbounded, Bound::Unbounded));
+        match comparison {
+            Comparison::Less => entry.1 = Bound::Excluded(limit),
+            Comparison::LessOrEqual => entry.1 = Bound::Included(limit),
+            Comparison::Greater => entry.0 = Bound::Excluded(limit),
+            Comparison::GreaterOrEqual => entry.0 = Bound::Included(limit),
+        }
+    }
+    let value = |node: &Node| if let Node::Data(pattern) = node { pattern.v } else { None };
+    let values: VarSet = nodes.iter().filter(|_| !bounds.is_empty()).filter_map(value).collect();
+    bounds.retain(|var, _| values.has(*var));
+    bounds
+}
+
+/// The bounds that predicates put on the pattern's value, if the index can use them.
+pub(crate) fn value_bounds(
+    statistics: &Statistics<'_>,
+    bounds: &RangeBounds,
+    pattern: &DataPattern,
+) -> (Bound<VarId>, Bound<VarId>) {
+    let open = (Bound::Unbounded, Bound::Unbounded);
+    let (AttributeTerm::Known(attribute), Some(v)) = (&pattern.a, pattern.v) else { return open };
+    let usable = |bound: Bound<VarId>| match bound {
+        Bound::Included(var) | Bound::Excluded(var) if statistics.bounds_values(attribute, var) => bound,
+        _ => Bound::Unbounded,
+    };
+    bounds.get(&v).map_or(open, |(start, end)| (usable(*start), usable(*end)))
+}

@@ -1,0 +1,126 @@
+//! Where the rows of a pipeline end when all must be seen before the first is given out. It holds as little as it can:
+//! groups instead of their rows, and under a limit only the rows that may be among the first.
+
+use annals_edn::{Code, Error};
+
+use crate::batches::frame::{DataFrame, SOUND};
+use crate::batches::sort;
+use crate::functions::kernels::TypedOperand;
+use crate::functions::{Comparison, Function};
+use crate::result::early_distinct::EarlyDistinct;
+use crate::result::group::{GroupTable, ignores_repeats};
+use crate::result::shape::ResultShape;
+use crate::run::budget::Budget;
+use crate::run::paced::GatheredRows;
+use crate::run::parallel::Sink;
+use crate::values::datum::Datum;
+
+/// Fewer rows are not looked through for the first ones.
+const PRUNED_ROWS: usize = 8192;
+/// Nor fewer than so many times those that are wanted.
+const PRUNED_SHARE: usize = 4;
+/// What sorting takes for a row beside the row: its code and number, twice, and its place in the end.
+pub(crate) const SORT_BYTES: usize = 36;
+
+/// The rows of one thread.
+pub(crate) struct Collector<'s> {
+    shape: &'s ResultShape,
+    /// rows of the result up to the last that is given out
+    wanted: usize,
+    /// rows of the basis, unless they are grouped as they come
+    pub rows: GatheredRows,
+    pub groups: Option<GroupTable<'s>>,
+    repeats: EarlyDistinct,
+    /// what the last wanted row so far is ordered by
+    last: Option<Datum>,
+    /// the least mark of all rows
+    pub mark: u32,
+    /// of an aggregate; it waits for the end, since a call that fails in a later row is told first
+    pub refusal: Option<Error>,
+    /// what is counted for a row beside its values
+    overhead: usize,
+}
+
+impl<'s> Collector<'s> {
+    /// Without rows. Where there is a disk to go on with, it gives up while there is room to sort what it holds.
+    pub(crate) fn new(shape: &'s ResultShape, wanted: usize, has_disk: bool) -> Collector<'s> {
+        let streams = shape.aggregates && (shape.distinct || shape.elements.iter().all(ignores_repeats));
+        Collector {
+            shape,
+            wanted,
+            rows: GatheredRows::default(),
+            groups: streams.then(|| GroupTable::new(shape, shape.distinct)),
+            repeats: EarlyDistinct::new(shape.distinct || streams),
+            mark: SOUND,
+            last: None,
+            refusal: None,
+            overhead: if has_disk { SORT_BYTES } else { 0 },
+        }
+    }
+
+    /// With the rows of another thread, in none of which something failed.
+    pub(crate) fn merge(&mut self, budget: &Budget<'_>, other: Collector<'_>) -> Result<(), Error> {
+        if let (Some(mine), Some(theirs)) = (&mut self.groups, other.groups) {
+            mine.merge(theirs, &budget.pace())?;
+        }
+        other.rows.into_pieces().try_for_each(|piece| self.rows.add(budget, piece))
+    }
+
+    /// The rows of `basis` that one comparison does not put after the wanted ones.
+    fn up_to_last(&self, basis: &DataFrame) -> Option<DataFrame> {
+        let (last, key) = (self.last.as_ref()?, self.shape.keys.first()?);
+        let after = Function::Compare(if key.descending { Comparison::Less } else { Comparison::Greater });
+        let sides = [TypedOperand::of_column(&basis.cols[key.column])?, TypedOperand::Const(last)];
+        let after = after.test_kernel(&sides, basis.rows)?;
+        Some(
+            basis.gather_all(&Vec::from_iter(
+                (0..).zip(after).filter(|(_, after)| !after).map(|(row, _)| row),
+            )),
+        )
+    }
+
+    /// Drops the rows that come after the wanted ones.
+    fn prune(&mut self, budget: &Budget<'_>) -> Result<(), Error> {
+        let Some(mut all) = std::mem::take(&mut self.rows).whole(budget)? else { return Ok(()) };
+        let (keys, distinct) = (&self.shape.keys, self.shape.distinct);
+        let first = |all: &DataFrame| sort::sorted(&all.cols, all.rows, keys, !distinct, &budget.pace());
+        let some = sort::candidates(&all.cols, all.rows, keys, self.wanted).map(|rows| all.gather_all(&rows));
+        let mut order = some.as_ref().map_or(Ok(Vec::new()), first)?;
+        match some {
+            Some(some) if order.len() >= self.wanted => all = some,
+            // They repeated one another.
+            _ => order = first(&all)?,
+        }
+        order.truncate(self.wanted);
+        let last = keys.first().filter(|key| key.compared).zip(order.get(self.wanted - 1));
+        self.last = last.map(|(key, row)| all.cols[key.column].get(*row as usize));
+        self.rows.add(budget, all.gather_all(&order))
+    }
+}
+
+impl Sink for Collector<'_> {
+    fn add(&mut self, budget: &Budget<'_>, frame: DataFrame) -> Result<(), Error> {
+        self.mark = frame.marks.iter().copied().fold(self.mark, u32::min);
+        let basis = self.shape.basis_of(self.repeats.leave_out(budget, &self.shape.basis, frame)?);
+        match &mut self.groups {
+            _ if basis.rows == 0 => {}
+            Some(_) if self.mark != SOUND || self.refusal.is_some() => {}
+            Some(groups) => match groups.add(&basis, &budget.pace()) {
+                Err(error) if error.code() == Code::FunctionFailed => self.refusal = Some(error),
+                other => other?,
+            },
+            None => self.rows.add(budget, self.up_to_last(&basis).unwrap_or(basis))?,
+        }
+        let is_many = self.rows.rows() >= PRUNED_ROWS.max(self.wanted.saturating_mul(PRUNED_SHARE));
+        if is_many && !self.shape.aggregates && self.mark == SOUND {
+            self.prune(budget)?;
+        }
+        budget.check_bytes(self.bytes())
+    }
+
+    fn bytes(&self) -> usize {
+        self.rows.bytes()
+            + self.rows.rows() * self.overhead
+            + self.groups.as_ref().map_or(0, GroupTable::bytes)
+    }
+}

@@ -1,0 +1,157 @@
+//! Rows in a temporary file. No other run reads it, so its form is promised to nobody.
+//!
+//! ```text
+//! block   its columns, one after the other, each as its rows
+//! row     1 kind; then a value as segments have it, or a long: how many rows follow as its parts, or its place in memory
+//! ```
+
+use std::io::{self, SeekFrom};
+
+use annals_db::{Column, Decimal, DecimalColumn, Value, ValueRef};
+use annals_edn::{Code, Error};
+
+use crate::batches::frame::{DataFrame, FrameColumn};
+use crate::run::resources::{SpillFile, SpillSpace};
+use crate::values::datum::{Datum, DatumColumn};
+
+const VALUE: u8 = 0;
+const NIL: u8 = 1;
+const VECTOR: u8 = 2;
+const SET: u8 = 3;
+const MAP: u8 = 4;
+const IN_MEMORY: u8 = 5;
+/// What a value on the heap takes, about.
+const BOXED_BYTES: usize = 64;
+
+/// Where some rows lie.
+pub(super) struct Block {
+    at: u64,
+    bytes: usize,
+    rows: usize,
+}
+
+/// Blocks are all written before the first is read.
+pub(super) struct BlockFile {
+    file: Box<dyn SpillFile>,
+    len: u64,
+    /// what has no bytes, as an entity with its database
+    in_memory: Vec<Datum>,
+}
+
+impl BlockFile {
+    pub(super) fn new(space: &dyn SpillSpace) -> Result<BlockFile, Error> {
+        Ok(BlockFile { file: space.create().map_err(refused)?, len: 0, in_memory: Vec::new() })
+    }
+
+    pub(super) fn write(&mut self, frame: &DataFrame) -> Result<Block, Error> {
+        let bytes = self.encode(frame);
+        self.file.write_all(&bytes).map_err(refused)?;
+        let block = Block { at: self.len, bytes: bytes.len(), rows: frame.rows };
+        self.len += bytes.len() as u64;
+        Ok(block)
+    }
+
+    pub(super) fn read(&mut self, block: &Block) -> Result<DataFrame, Error> {
+        let mut bytes = vec![0; block.bytes];
+        self.file
+            .seek(SeekFrom::Start(block.at))
+            .and_then(|_| self.file.read_exact(&mut bytes))
+            .map_err(refused)?;
+        self.decode(&bytes, block.rows)
+    }
+
+    /// The rows as they would be read, which keep no segment in memory for their texts.
+    pub(super) fn detached(&mut self, frame: &DataFrame) -> Result<DataFrame, Error> {
+        let bytes = self.encode(frame);
+        self.decode(&bytes, frame.rows)
+    }
+
+    /// About how many bytes it holds in memory.
+    pub(super) fn bytes(&self) -> usize {
+        self.in_memory.len() * BOXED_BYTES
+    }
+
+    fn encode(&mut self, frame: &DataFrame) -> Vec<u8> {
+        let mut out = Vec::new();
+        for col in &frame.cols {
+            (0..frame.rows).for_each(|row| self.put(&col.get(row), &mut out));
+        }
+        out
+    }
+
+    fn put(&mut self, datum: &Datum, out: &mut Vec<u8>) {
+        let parts = match datum {
+            Datum::Map(entries) => {
+                entries.iter().flat_map(|(key, value)| [key.clone(), value.clone()]).collect()
+            }
+            _ => datum.items().unwrap_or_default(),
+        };
+        let count = ValueRef::Long(parts.len() as i64);
+        let (kind, value) = match datum {
+            Datum::Value(Value::Tuple(_)) | Datum::Vector(_) => (VECTOR, count),
+            Datum::Value(value) => (VALUE, value.as_ref()),
+            Datum::Nil => (NIL, count),
+            Datum::Set(_) => (SET, count),
+            Datum::Map(_) => (MAP, count),
+            Datum::Char(_) | Datum::Regex(_) | Datum::Entity(_) | Datum::Failed => {
+                self.in_memory.push(datum.clone());
+                (IN_MEMORY, ValueRef::Long(self.in_memory.len() as i64 - 1))
+            }
+        };
+        out.push(kind);
+        value.encode(out);
+        parts.iter().for_each(|part| self.put(part, out));
+    }
+
+    fn decode(&self, mut bytes: &[u8], rows: usize) -> Result<DataFrame, Error> {
+        let mut cols = Vec::new();
+        while !bytes.is_empty() {
+            let data =
+                self.take_many(&mut bytes, rows).ok_or_else(|| refused(io::ErrorKind::InvalidData.into()))?;
+            let decimals: Option<DecimalColumn> =
+                data.iter().map(|datum| Decimal::of(&datum.value()?.as_ref())).collect();
+            cols.push(
+                decimals
+                    .map_or_else(|| FrameColumn::Data(DatumColumn::from_data(data)), FrameColumn::Decimals),
+            );
+        }
+        Ok(DataFrame { rows, cols, marks: Vec::new() })
+    }
+
+    fn take_many(&self, bytes: &mut &[u8], count: usize) -> Option<Vec<Datum>> {
+        (0..count).map(|_| self.take(bytes)).collect()
+    }
+
+    fn take(&self, bytes: &mut &[u8]) -> Option<Datum> {
+        let (kind, value) = (*bytes.split_off_first()?, Value::decode(bytes).ok()?);
+        if kind == VALUE {
+            return Some(value.into());
+        }
+        let number = usize::try_from(value.as_ref().as_integer()?).ok()?;
+        Some(match kind {
+            NIL => Datum::Nil,
+            VECTOR => Datum::vector(self.take_many(bytes, number)?),
+            SET => Datum::Set(self.take_many(bytes, number)?.into()),
+            MAP => Datum::Map(
+                (0..number / 2).map(|_| self.take(bytes).zip(self.take(bytes))).collect::<Option<_>>()?,
+            ),
+            _ => self.in_memory.get(number)?.clone(),
+        })
+    }
+}
+
+/// About how many bytes rows take when they are read again, each with texts of its own.
+pub(super) fn weight(frame: &DataFrame) -> usize {
+    let beside = |col: &FrameColumn| match col {
+        FrameColumn::Data(DatumColumn::Any(_) | DatumColumn::Stored(Column::Mixed(_)))
+        | FrameColumn::Const(_) => frame.rows * BOXED_BYTES,
+        FrameColumn::Data(DatumColumn::Stored(column)) => column.text_bytes(),
+        FrameColumn::Decimals(_) | FrameColumn::Absent => 0,
+    };
+    frame.bytes() + frame.cols.iter().map(beside).sum::<usize>()
+}
+
+fn refused(error: io::Error) -> Error {
+    Error::new(Code::MemoryBudgetExceeded, format!("the rows of the query fit neither its memory nor the disk: {error}"))
+        .hint("narrow the query, or give a peer server more of either: limits.bytes, queries.spill_dir, queries.spill")
+}

@@ -1,0 +1,116 @@
+//! Sorting more rows than the memory holds: sorted runs go into a file in blocks, and are merged from there.
+//!
+//! The first row of each block stays in memory. Blocks are read in the order of these, so all rows before the first of the
+//! next block have been read and can leave. What stays behind is at most a block of each run.
+
+use std::collections::VecDeque;
+
+use annals_edn::Error;
+
+use super::blocks::{Block, BlockFile, weight};
+use crate::batches::frame::DataFrame;
+use crate::batches::sort::{self, SortKey};
+use crate::result::collector::SORT_BYTES;
+use crate::run::budget::Budget;
+use crate::run::resources::SpillSpace;
+
+/// Blocks of a run: as many runs are merged in the memory that one took.
+const BLOCKS: usize = 256;
+/// Rows of a block at least.
+const BLOCK_ROWS: usize = 32;
+
+/// Takes rows.
+pub(crate) struct ExternalSort {
+    runs: MergedRuns,
+    /// of the rows that are held
+    bytes: usize,
+}
+
+/// Gives them out in order.
+pub(crate) struct MergedRuns {
+    keys: Vec<SortKey>,
+    /// identical rows leave once
+    distinct: bool,
+    file: BlockFile,
+    blocks: Vec<Block>,
+    /// the first row of each block
+    firsts: DataFrame,
+    /// numbers of blocks, by their first rows
+    unread: VecDeque<u32>,
+    /// rows in memory
+    held: DataFrame,
+}
+
+impl ExternalSort {
+    pub(crate) fn new(
+        space: &dyn SpillSpace,
+        keys: Vec<SortKey>,
+        distinct: bool,
+    ) -> Result<ExternalSort, Error> {
+        let (file, firsts, held) = (BlockFile::new(space)?, DataFrame::empty(0), DataFrame::empty(0));
+        let runs =
+            MergedRuns { keys, distinct, file, blocks: Vec::new(), firsts, unread: VecDeque::new(), held };
+        Ok(ExternalSort { runs, bytes: 0 })
+    }
+
+    pub(crate) fn add(&mut self, budget: &Budget<'_>, frame: DataFrame) -> Result<(), Error> {
+        self.bytes += weight(&frame) + frame.rows * SORT_BYTES;
+        self.runs.held.append(frame);
+        if self.bytes > budget.share() { self.write_run(budget) } else { Ok(()) }
+    }
+
+    pub(crate) fn finish(mut self, budget: &Budget<'_>) -> Result<MergedRuns, Error> {
+        self.write_run(budget)?;
+        let MergedRuns { firsts, keys, .. } = &self.runs;
+        self.runs.unread = sort::sorted(&firsts.cols, firsts.rows, keys, false, &budget.pace())?.into();
+        Ok(self.runs)
+    }
+
+    fn write_run(&mut self, budget: &Budget<'_>) -> Result<(), Error> {
+        let (all, order) = self.runs.take_sorted(budget)?;
+        self.bytes = 0;
+        for rows in order.chunks(BLOCK_ROWS.max(all.rows / BLOCKS)) {
+            budget.moved(rows.len())?;
+            self.runs.blocks.push(self.runs.file.write(&all.gather_all(rows))?);
+            self.runs.firsts.append(self.runs.file.detached(&all.gather_all(&rows[..1]))?);
+        }
+        budget.check_bytes(self.runs.firsts.bytes() + self.runs.file.bytes())
+    }
+}
+
+impl MergedRuns {
+    /// The next rows, at least one; `None` at the end.
+    pub(crate) fn next(&mut self, budget: &Budget<'_>) -> Result<Option<DataFrame>, Error> {
+        while !self.unread.is_empty() {
+            // What stayed behind is sorted again, so as much again is read.
+            let enough = 2 * self.held.rows;
+            while self.held.rows <= enough
+                && let Some(block) = self.unread.pop_front()
+            {
+                self.held.append(self.file.read(&self.blocks[block as usize])?);
+                budget.check()?;
+                budget.check_bytes(self.held.bytes())?;
+            }
+            let (mut all, order) = self.take_sorted(budget)?;
+            let mut ready = order.len();
+            if let Some(next) = self.unread.front() {
+                let border = all.rows as u32;
+                all.append(self.firsts.gather_all(&[*next]));
+                ready = order
+                    .partition_point(|row| sort::compare_rows(&all.cols, &self.keys, *row, border).is_lt());
+            }
+            self.held = all.gather_all(&order[ready..]);
+            if ready > 0 {
+                return Ok(Some(all.gather_all(&order[..ready])));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The rows that were held, and their order.
+    fn take_sorted(&mut self, budget: &Budget<'_>) -> Result<(DataFrame, Vec<u32>), Error> {
+        let all = std::mem::replace(&mut self.held, DataFrame::empty(0));
+        let order = sort::sorted(&all.cols, all.rows, &self.keys, self.distinct, &budget.pace())?;
+        Ok((all, order))
+    }
+}

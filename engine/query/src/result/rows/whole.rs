@@ -1,0 +1,104 @@
+//! A result that is made as a whole: on the free cores, or on one; and once more, on a disk, if memory did not suffice.
+
+use annals_edn::{Code, Error};
+
+use super::{ResultState, Rows};
+use crate::result::builder::SortedRows;
+use crate::result::collector::Collector;
+use crate::result::greatest_rows;
+use crate::run::budget::Counters;
+use crate::run::context::Execution;
+use crate::run::parallel::{self, Sink};
+use crate::run::pipeline::RunningPipeline;
+use crate::values::datum::Datum;
+
+impl<'a> Rows<'a> {
+    /// Everything that is wanted, in order.
+    pub(super) fn whole(&mut self) -> Result<ResultState, Error> {
+        let refusal = match self.in_memory() {
+            Err(error) if error.code() == Code::MemoryBudgetExceeded => error,
+            sorted => return Ok(ResultState::Sorted(sorted?, 0)),
+        };
+        let resources = self.context.resources.clone();
+        let Some(space) = resources.as_ref().and_then(|resources| resources.spill.as_deref()) else {
+            return Err(refusal);
+        };
+        self.context.tolerates_repeats = true;
+        self.count_anew();
+        self.on_disk = Some(Box::new(self.builder().on_disk(self.pipeline(None), space)?));
+        Ok(ResultState::Sorted(SortedRows::default(), 0))
+    }
+
+    /// What follows the sorted rows that were given out.
+    pub(super) fn after_sorted(&mut self) -> Result<ResultState, Error> {
+        let Some(runs) = &mut self.on_disk else { return Ok(ResultState::Done) };
+        let next = self.budget.measure(self.plan.steps, || runs.next(&self.budget))?;
+        Ok(next.map_or(ResultState::Done, |frame| {
+            ResultState::Sorted(SortedRows { order: (0..frame.rows as u32).collect(), cols: frame.cols }, 0)
+        }))
+    }
+
+    /// Of the greatest rows no more are read than it takes, if a scan can start there.
+    fn in_memory(&self) -> Result<SortedRows, Error> {
+        let wanted = self.skip.saturating_add(self.left);
+        let mut most = wanted;
+        while let Some(top) = &self.top
+            && let Some(start) = top.start(&self.context, most)?
+        {
+            let found = self.on_one_thread(Some(start))?;
+            if found.order.len() as u64 >= wanted {
+                return Ok(found);
+            }
+            most = most.saturating_mul(greatest_rows::GROWTH);
+        }
+        match self.on_free_cores() {
+            Ok(Some(sorted)) => return Ok(sorted),
+            Ok(None) => {}
+            // Which row an error names must not depend on threads, and one thread holds each group only once.
+            Err(error) if matches!(error.code(), Code::FunctionFailed | Code::MemoryBudgetExceeded) => {
+                self.count_anew()
+            }
+            Err(error) => return Err(error),
+        }
+        self.on_one_thread(None)
+    }
+
+    fn on_free_cores(&self) -> Result<Option<SortedRows>, Error> {
+        let Some(mut sinks) = parallel::run(self.execution(), &self.plan.root, &self.collectors())? else {
+            return Ok(None);
+        };
+        sinks.iter_mut().find_map(|sink| sink.refusal.take()).map_or(Ok(()), Err)?;
+        let mut all = sinks.pop().unwrap_or_else(self.collectors());
+        sinks.into_iter().try_for_each(|sink| all.merge(&self.budget, sink))?;
+        self.builder().whole(all, self.skip, self.left).map(Some)
+    }
+
+    fn on_one_thread(&self, start: Option<Datum>) -> Result<SortedRows, Error> {
+        let (mut pipe, mut all) = (self.pipeline(start), self.collectors()());
+        while let Some(frame) = pipe.next(self.execution())? {
+            self.budget.measure(self.plan.steps, || all.add(&self.budget, frame))?;
+        }
+        self.builder().whole(all, self.skip, self.left)
+    }
+
+    fn collectors<'s>(&'s self) -> impl Fn() -> Collector<'s> + Sync {
+        let wanted = usize::try_from(self.skip.saturating_add(self.left)).unwrap_or(usize::MAX);
+        let has_disk = self.context.resources.as_ref().is_some_and(|resources| resources.spill.is_some());
+        let shape = &*self.shape;
+        move || Collector::new(shape, wanted, has_disk)
+    }
+
+    fn pipeline(&self, start: Option<Datum>) -> RunningPipeline<'a> {
+        RunningPipeline::new(&self.plan.root, self.context.constants.clone(), start).patient()
+    }
+
+    fn execution(&self) -> Execution<'_, 'a> {
+        Execution { budget: &self.budget, context: &self.context, tables: None }
+    }
+
+    /// An attempt that was given up counts towards the limit of time only.
+    fn count_anew(&self) {
+        self.budget.counters.replace(Counters::of(self.plan.steps + 1));
+        self.context.errors.take();
+    }
+}

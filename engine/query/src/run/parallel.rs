@@ -1,0 +1,210 @@
+//! One pipeline on several threads.
+//!
+//! Its work is cut into *morsels*: ranges of its scan or, where it begins with few rows or with steps that must see all,
+//! slices of what those make. Each thread takes the next morsel through operators of its own into a sink of its own.
+//! The query's thread works until none is left. Between two morsels it calls helpers while cores are free, and these
+//! leave when other queries come.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::thread;
+
+use annals_db::Range;
+use annals_db::range::BATCH_ROWS;
+use annals_edn::{Code, Error};
+
+use crate::batches::frame::DataFrame;
+use crate::plan::steps::{Pipeline, Step, StepKind};
+use crate::run::budget::{Budget, Counters, QueryCtx};
+use crate::run::context::{Execution, RunContext};
+use crate::run::pipeline::{self, RunningPipeline, is_nested};
+use crate::run::resources::Resources;
+
+/// Steps that make fewer rows together than so many morsels have are over before a thread has started.
+const WORTH_MORSELS: usize = 12;
+/// A scan of fewer parts leaves threads idle.
+const FEWEST_PARTS: usize = 4;
+/// The most slices that are wanted of rows which were made beforehand, unless they would be longer than a batch.
+const SLICES: usize = 16;
+/// What the planner takes a row to cost that a scan reads and drops, and a little more; nanoseconds.
+const SCANNED_ROW: f64 = 30.0;
+const STACK_BYTES: usize = 8 << 20;
+
+/// Where the rows of one thread end.
+pub(crate) trait Sink: Send {
+    /// Takes rows, in no order.
+    fn add(&mut self, budget: &Budget<'_>, frame: DataFrame) -> Result<(), Error>;
+
+    /// About how many bytes it holds.
+    fn bytes(&self) -> usize;
+}
+
+/// What a thread takes at a time.
+enum Morsel {
+    /// a part of the scan
+    Range(Range),
+    /// rows that the steps before have made
+    Rows(DataFrame),
+}
+
+/// What the threads of a run share.
+struct SharedWork<S> {
+    morsels: VecDeque<Morsel>,
+    /// those that no thread fills at present
+    sinks: Vec<S>,
+    /// of all morsels that are done
+    counters: Counters,
+    /// of all sinks
+    bytes: usize,
+    failure: Option<Error>,
+}
+
+/// The threads of a run.
+struct Crew<'c, S> {
+    steps: Pipeline,
+    ctx: QueryCtx<'c>,
+    new_sink: &'c (dyn Fn() -> S + Sync),
+    shared: Mutex<SharedWork<S>>,
+}
+
+/// Runs `pipeline` to its end, into as many sinks as it had threads. `None` where one thread is as quick.
+///
+/// # Errors
+/// Of sources and budgets, and `CANCELLED`; `FUNCTION_FAILED`, which names no row, as soon as a call fails.
+pub(crate) fn run<S: Sink>(
+    run: Execution<'_, '_>,
+    pipeline: &Pipeline,
+    new_sink: &(dyn Fn() -> S + Sync),
+) -> Result<Option<Vec<S>>, Error> {
+    // Times of steps that overlap would not add up.
+    let may_share = |resources: &&Resources| resources.threads_per_query > 1 && run.budget.meter.is_none();
+    let Some(resources) = run.context.resources.as_deref().filter(may_share) else { return Ok(None) };
+    let Some((done, morsels)) = morsels(run, pipeline, resources.part_rows)? else { return Ok(None) };
+    let counters = run.budget.counters.borrow().clone();
+    let shared = Mutex::new(SharedWork { morsels, sinks: Vec::new(), counters, bytes: 0, failure: None });
+    let steps = Pipeline { steps: pipeline.steps[done..].to_vec(), ..*pipeline };
+    let crew = Crew { steps, ctx: run.budget.ctx, new_sink, shared };
+    crew.lead(run.context, resources);
+    let SharedWork { sinks, counters, failure, .. } =
+        crew.shared.into_inner().unwrap_or_else(PoisonError::into_inner);
+    run.budget.counters.replace(counters);
+    failure.map_or(Ok(Some(sinks)), Err)
+}
+
+/// How many steps were run for them, and the morsels; `None` where too little is left to share.
+fn morsels(
+    run: Execution<'_, '_>,
+    pipeline: &Pipeline,
+    part_rows: usize,
+) -> Result<Option<(usize, VecDeque<Morsel>)>, Error> {
+    let steps = &pipeline.steps;
+    let is_worth = |rows: f64| rows >= (WORTH_MORSELS * (part_rows - 1)) as f64;
+    let rows_from =
+        |from: usize| steps[from..].iter().map(|step| step.rows.max(step.cost / SCANNED_ROW)).sum();
+    if steps.is_empty() || !is_worth(rows_from(0)) {
+        return Ok(None);
+    }
+    let last_alone = steps.iter().rposition(|step| runs_alone(step)).unwrap_or(0);
+    if let (0, StepKind::Scan(scan)) = (last_alone, &steps[0].kind) {
+        let parts = pipeline::split(run.context, scan, part_rows)?;
+        if parts.len() >= FEWEST_PARTS {
+            return Ok(Some((0, parts.into_iter().map(Morsel::Range).collect())));
+        }
+    }
+    let last = (last_alone..steps.len() - 1).find(|at| steps[*at].rows >= part_rows.min(BATCH_ROWS) as f64);
+    let Some(done) = last.map(|last| last + 1).filter(|done| is_worth(rows_from(*done))) else {
+        return Ok(None);
+    };
+    let first = Pipeline { steps: steps[..done].to_vec(), ..*pipeline };
+    let made = pipeline::collect(run, &first, run.context.constants.clone())?;
+    let each = (made.rows / SLICES).clamp(1, BATCH_ROWS);
+    let slice = |from: usize| Morsel::Rows(made.slice(from..made.rows.min(from + each)));
+    Ok(Some((done, (0..made.rows).step_by(each).map(slice).collect())))
+}
+
+/// True for a step that must see all its rows, or that every thread would work out again.
+fn runs_alone(step: &Step) -> bool {
+    use StepKind::{Closure, Distinct, Extremum, Fixpoint, Scan};
+    matches!(step.kind, Scan(_) | Distinct(_) | Extremum(_) | Closure(_) | Fixpoint(_)) || is_nested(step)
+}
+
+impl<S: Sink> Crew<'_, S> {
+    /// Works until no morsel is left and every helper has ended.
+    fn lead(&self, context: &RunContext<'_>, resources: &Resources) {
+        thread::scope(|scope| {
+            let (mut helpers, mut traffic) =
+                (Vec::<thread::ScopedJoinHandle<'_, ()>>::new(), resources.traffic());
+            self.work(&context.fork(), || {
+                helpers.retain(|helper| !helper.is_finished());
+                let wanted = resources.threads_per_query.min(self.shared().morsels.len());
+                for core in traffic.take_cores(wanted.saturating_sub(helpers.len() + 1)) {
+                    let (context, mut traffic) = (context.fork(), resources.traffic());
+                    let help = move || core.run(|| self.work(&context, || !traffic.is_crowded()));
+                    let thread = thread::Builder::new().name("query-helper".into()).stack_size(STACK_BYTES);
+                    // Where the system has no thread to give, the query goes on without.
+                    helpers.extend(thread.spawn_scoped(scope, help));
+                }
+                true
+            });
+        });
+    }
+
+    /// Takes one morsel after another, while there are some and `goes_on` says so.
+    fn work(&self, context: &RunContext<'_>, mut goes_on: impl FnMut() -> bool) {
+        let mut sink = self.shared().sinks.pop().unwrap_or_else(self.new_sink);
+        let budget = Budget { ctx: self.ctx, counters: RefCell::default(), meter: None };
+        let run = Execution { budget: &budget, context, tables: None };
+        let mut pipe = RunningPipeline::new(&self.steps, context.constants.clone(), None).patient();
+        while goes_on() {
+            let Some(morsel) = self.shared().morsels.pop_front() else { break };
+            match morsel {
+                Morsel::Range(part) => pipe.again(context.constants.clone(), Some(part)),
+                Morsel::Rows(rows) => pipe.again(rows, None),
+            }
+            if let Err(error) = self.drain(run, &mut pipe, &mut sink) {
+                let mut shared = self.shared();
+                shared.morsels.clear();
+                shared.failure.get_or_insert(error);
+            }
+        }
+        let ((datoms, produced), mut shared) = (context.nested.spent(), self.shared());
+        shared.counters.add(&Counters { datoms, produced, ..budget.counters.take() });
+        shared.sinks.push(sink);
+    }
+
+    /// One morsel. Rows and bytes are held to the limits together with those of the other threads.
+    fn drain<'a>(
+        &self,
+        run: Execution<'_, 'a>,
+        pipe: &mut RunningPipeline<'a>,
+        sink: &mut S,
+    ) -> Result<(), Error> {
+        let totals = |counters: &Counters| (counters.datoms, counters.produced);
+        let before = totals(&self.shared().counters);
+        {
+            let mut own = run.budget.counters.borrow_mut();
+            (own.datoms, own.produced) = before;
+        }
+        while let Some(frame) = pipe.next(run)? {
+            if (0..frame.marks.len()).any(|row| frame.marked(row)) {
+                return Err(Error::new(Code::FunctionFailed, "a function failed on a row"));
+            }
+            let held = sink.bytes();
+            sink.add(run.budget, frame)?;
+            if sink.bytes() != held {
+                let mut shared = self.shared();
+                shared.bytes = (shared.bytes + sink.bytes()).saturating_sub(held);
+                run.budget.check_bytes(shared.bytes)?;
+            }
+        }
+        let ((datoms, produced), mut shared) = (totals(&run.budget.counters.borrow()), self.shared());
+        shared.counters.datoms += datoms - before.0;
+        shared.counters.produced += produced - before.1;
+        run.budget.check_rows(shared.counters.produced)
+    }
+
+    fn shared(&self) -> MutexGuard<'_, SharedWork<S>> {
+        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,44 @@
+//! What steps build once in a run, for all its threads.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use annals_edn::Error;
+use rustc_hash::FxHashMap;
+
+use crate::run::join::JoinTable;
+use crate::run::lookup::entity_table::EntityTable;
+
+/// The tables of one run.
+#[derive(Default)]
+pub(crate) struct SharedTables {
+    /// the other sides of hash joins
+    pub joins: BuiltOnce<JoinTable>,
+    /// attributes that are looked up in no order
+    pub entities: BuiltOnce<EntityTable>,
+}
+
+/// By number of step; `None` where the step must do without.
+pub(crate) struct BuiltOnce<T>(Mutex<FxHashMap<usize, Option<Arc<T>>>>);
+
+impl<T> Default for BuiltOnce<T> {
+    fn default() -> Self {
+        BuiltOnce(Mutex::default())
+    }
+}
+
+impl<T> BuiltOnce<T> {
+    /// The table of `step`. The first to ask builds it while others wait, so `build` must not ask for another.
+    pub(crate) fn get(
+        &self,
+        step: usize,
+        build: impl FnOnce() -> Result<Option<T>, Error>,
+    ) -> Result<Option<Arc<T>>, Error> {
+        let mut built = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(known) = built.get(&step) {
+            return Ok(known.clone());
+        }
+        let table = build()?.map(Arc::new);
+        built.insert(step, table.clone());
+        Ok(table)
+    }
+}
