@@ -1,9 +1,11 @@
 //! The configuration of a peer server: one TOML file.
 
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
 use annals_edn::{Code, Error};
-use annals_peer::query::QueryLimits;
+use annals_peer::query::{QueryLimits, Resources, SpillSpace};
+use annals_peer::spill::SpillFolder;
 use annals_peer::store::{CacheConfig, Caches};
 use annals_transport::{Settings, TlsFiles};
 use serde::Deserialize;
@@ -38,6 +40,9 @@ pub struct Config {
     /// what each query may take
     #[serde(default)]
     pub limits: Limits,
+    /// what all queries share
+    #[serde(default)]
+    pub queries: Queries,
     /// how much it keeps of the segments that it reads
     #[serde(default)]
     pub cache: CacheConfig,
@@ -69,6 +74,51 @@ impl Default for Limits {
 impl From<Limits> for QueryLimits {
     fn from(limits: Limits) -> QueryLimits {
         QueryLimits { rows: limits.rows, bytes: limits.bytes, ..QueryLimits::default() }
+    }
+}
+
+/// Cores and disk for large queries.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Queries {
+    /// queries take more threads while fewer than these are at work; those of the machine or container
+    pub cores: Option<NonZeroUsize>,
+    /// of one query at most; as many as cores
+    pub threads: Option<NonZeroUsize>,
+    /// bytes that all may hold on a disk; with 0 what does not fit the memory is refused
+    #[serde(deserialize_with = "annals_peer::store::config::bytes")]
+    pub spill: u64,
+    /// where; the system's folder of temporary files
+    pub spill_dir: Option<PathBuf>,
+}
+
+impl Default for Queries {
+    fn default() -> Queries {
+        Queries { cores: None, threads: None, spill: 8 << 30, spill_dir: None }
+    }
+}
+
+impl Queries {
+    /// As the engine takes them.
+    ///
+    /// # Errors
+    /// `CONFIG` for a folder that was named and cannot be written.
+    pub fn resources(&self) -> Result<Resources> {
+        let cores = self.cores.or_else(|| std::thread::available_parallelism().ok()).map_or(1, usize::from);
+        let resources = Resources::new(cores).with_threads_per_query(self.threads.map_or(cores, usize::from));
+        if self.spill == 0 {
+            return Ok(resources);
+        }
+        let folder = SpillFolder::new(self.spill_dir.clone().unwrap_or_else(std::env::temp_dir), self.spill);
+        if let Some(dir) = &self.spill_dir
+            && let Err(error) = folder.create()
+        {
+            let message = format!("no file can be made in {}: {}", dir.display(), error.kind());
+            return Err(Error::new(Code::Config, message)
+                .with("field", "queries.spill_dir")
+                .hint("name a folder that exists and that this user may write"));
+        }
+        Ok(resources.with_spill(folder))
     }
 }
 
@@ -107,6 +157,9 @@ impl Config {
         let tls = &mut config.tls;
         for (key, file) in [("tls.ca", &mut tls.ca), ("tls.cert", &mut tls.cert), ("tls.key", &mut tls.key)] {
             settings.place_beside_file(key, file);
+        }
+        if let Some(dir) = &mut config.queries.spill_dir {
+            settings.place_beside_file("queries.spill_dir", dir);
         }
         Ok(config)
     }

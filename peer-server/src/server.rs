@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
-use annals_peer::query::QueryLimits;
+use annals_peer::query::{QueryLimits, Resources};
 use annals_peer::{Peer, Selection};
 use annals_transport::{
     CancellationToken, Handle, Limits, Readiness, Server, State, Tasks, TlsFiles, TlsIdentity, machine_name,
@@ -14,10 +14,11 @@ use annals_transport::{
 use annals_wire::v1;
 
 use crate::Result;
-use crate::config::Config;
+use crate::config::{Config, Queries};
 use crate::cursor::parked::Parked;
 use crate::forward::Forward;
 use crate::metrics;
+use crate::plans::Plans;
 use crate::services::{Shared, routes};
 use crate::stream::Workers;
 
@@ -50,6 +51,7 @@ impl PeerServer {
     /// `CONFIG` when the address, a certificate or the store cannot be used.
     pub async fn start(config: Config) -> Result<PeerServer> {
         let identity = TlsIdentity::load(config.tls_files())?;
+        let resources = config.queries.resources()?;
         let mut server = Server::bind(&config.listen, identity.clone(), Limits::clients())?;
         if let Some(listen) = &config.health_listen {
             server = server.with_plain_health(listen)?.0;
@@ -73,7 +75,7 @@ impl PeerServer {
             roots,
         )?;
         let names = Names { id: config.id, cluster_id: config.cluster_id, endpoint };
-        Self::serve(server, peer, identity, names, config.limits.into())
+        Self::serve(server, peer, identity, names, config.limits.into(), resources)
     }
 
     /// Serves the databases that the store at `url` has, each at its newest root, on any free port of this machine. Nobody
@@ -87,7 +89,7 @@ impl PeerServer {
         let peer = Peer::of_store(url, identity.clone())?;
         let endpoint = server.local_addr().to_string();
         let names = Names { id: "store".to_owned(), cluster_id: "store".to_owned(), endpoint };
-        Self::serve(server, peer, identity, names, QueryLimits::default())
+        Self::serve(server, peer, identity, names, QueryLimits::default(), Queries::default().resources()?)
     }
 
     fn serve(
@@ -96,6 +98,7 @@ impl PeerServer {
         identity: TlsIdentity,
         names: Names,
         limits: QueryLimits,
+        resources: Resources,
     ) -> Result<PeerServer> {
         let shared = Arc::new(Shared {
             id: names.id,
@@ -104,7 +107,7 @@ impl PeerServer {
             forward: Forward::new(peer.clone(), identity.clone()),
             peer: peer.clone(),
             functions: Arc::default(),
-            plans: Arc::default(),
+            plans: Arc::new(Plans::using(resources)),
             limits,
             workers: Workers::new(WORKERS),
             parked: Parked::default(),

@@ -7,13 +7,14 @@
 //! transactor is down. [`Peer::stop`] ends the task.
 //!
 //! Layout: [`peer`] the handle, [`databases`] what is known, `database` one value and how it advances, [`feed`] the
-//! subscription, [`roots`] where published roots are read.
+//! subscription, [`roots`] where published roots are read, [`spill`] a disk for large queries.
 
 mod database;
 pub mod databases;
 pub mod feed;
 pub mod peer;
 pub mod roots;
+pub mod spill;
 
 pub use annals_db as db;
 pub use annals_query as query;

@@ -9,7 +9,7 @@ use annals_peer::db::Db;
 use annals_peer::query::ast::{Binding, FindElem, FindShape, Input, KeyKind, Query};
 use annals_peer::query::{
     self, Argument, Datum, Explanation, Pattern, Position, Prepared, PreparedCell, QueryCtx, QueryLimits,
-    RowBatch, Rows, Shaper,
+    Resources, RowBatch, Rows, Shaper,
 };
 use annals_wire::db::{incarnation_to_wire, value_from_wire, value_to_wire};
 use annals_wire::v1;
@@ -35,6 +35,7 @@ const PULLED_ROWS: usize = 256;
 pub struct Ask {
     texts: Texts,
     plans: Arc<PreparedCell>,
+    resources: Option<Arc<Resources>>,
     arguments: Vec<Argument>,
     window: Page,
     want_stats: bool,
@@ -69,7 +70,7 @@ pub async fn ask(
     let inputs = inputs(request)?;
     let field = if request.args.is_empty() { "inputs" } else { "args" };
     let texts = Texts::new("query", &request.query).and("argument", field, inputs.iter().map(text_of));
-    let plans = plans.of(&request.query);
+    let (resources, plans) = (plans.resources.clone(), plans.of(&request.query));
     let known = plans.newest();
     let parsed;
     let query = match &known {
@@ -104,7 +105,7 @@ pub async fn ask(
     let plans = if resolver.speculates() { Arc::default() } else { plans };
     let time = u64::try_from(options.timeout.as_nanos()).unwrap_or(u64::MAX);
     let budget = Budget { limits: QueryLimits { time, ..limits }, since: options.deadline - options.timeout };
-    Ok(Ask { texts, plans, arguments, window, want_stats: options.want_stats, budget })
+    Ok(Ask { texts, plans, resources, arguments, window, want_stats: options.want_stats, budget })
 }
 
 /// What a request gives for the inputs of its query, as text or as values.
@@ -180,7 +181,8 @@ impl Ask {
         let prepare = || {
             known = false;
             let prepared = read_one(self.texts.main()).and_then(|form| Prepared::new(&form, &self.arguments));
-            Ok((prepared.map_err(|error| self.texts.told(error))?, ()))
+            let prepared = prepared.map_err(|error| self.texts.told(error))?;
+            Ok((self.resources.iter().cloned().fold(prepared, Prepared::using), ()))
         };
         let found = self.plans.get(&self.arguments, |()| true, prepare)?;
         Ok((found.prepared.clone(), known))
