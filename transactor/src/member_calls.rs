@@ -9,7 +9,7 @@ use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1;
 use annals_wire::v1::segment_service_client::SegmentServiceClient;
 use bytes::Bytes;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use tonic::transport::Channel;
 
 use crate::job_progress::JobProgress;
@@ -20,6 +20,8 @@ use crate::raft::{Channels, NodeId, Purpose, RaftHandle};
 const MOST_ROOTS: usize = 1_024;
 /// A job that has written nothing for so long is given up: the disk may hang.
 const STALLED_AFTER: Duration = Duration::from_secs(120);
+/// For a member to fetch what it lacks. It keeps what it has got by then, so asking again goes on from there.
+const HOLD_WITHIN: Duration = Duration::from_secs(600);
 
 /// Calls to other members.
 #[tonic::async_trait]
@@ -63,7 +65,9 @@ impl MemberCalls for GrpcCalls {
         let mut client = self.client(id)?;
         for some in roots.chunks(MOST_ROOTS) {
             let roots = some.iter().map(|root| Bytes::copy_from_slice(root)).collect();
-            let answer = client.hold(v1::HoldRequest { roots, thorough }).await;
+            let answer = timeout(HOLD_WITHIN, client.hold(v1::HoldRequest { roots, thorough })).await;
+            let answer =
+                answer.map_err(|_| Error::new(Code::Unreachable, "it does not have the index yet"))?;
             answer.map_err(|status| annals_wire::from_status(&status))?;
         }
         Ok(())
