@@ -71,7 +71,7 @@
 (defn forms [name]
   (with-open [r (java.io.PushbackReader. (io/reader (file name)))]
     (doall (take-while #(not= ::end %)
-                       (repeatedly #(edn/read {:eof ::end :readers {'node (fn [n] {::node n})}} r))))))
+                       (repeatedly #(edn/read {:eof ::end :readers {'node (fn [n] {::node n}) 'regex re-pattern}} r))))))
 
 (def people
   (delay (mapv (fn [[n l s a m]] {:name n :last-name l :sex (keyword s) :age (parse-long a) :salary (parse-long m)})

@@ -73,6 +73,14 @@
     (run-cases "mbrainz" db {} (cases "mbrainz") q)
     (measure "mbrainz" "pull" releases #(count (:release/_artists (d/pull db pattern e))))))
 
+(when (wanted "analytics")
+  (let [c (connection [])
+        ;; It has no :order-by, no parts of instants, and prints them in another way.
+        asked (remove #(re-find #":order-by|\(year |\(str " (pr-str (:query %))) (cases "analytics"))]
+    (with-open [r (clojure.java.io/reader (file "business.edn"))]
+      (pipelined c 2 (map clojure.edn/read-string (line-seq r))))
+    (run-cases "analytics" (d/db c) {} asked #(let [found (q %1 %2)] (if (number? found) [found] found)))))
+
 (defn tree []
   (let [[c ids] (graph "wide-4x6" :follows)
         db (:db-after @(d/transact c (for [e (vals ids)] [:db/add e :name "Ivan"])))

@@ -133,7 +133,8 @@ impl Bench<'_> {
         Ok(())
     }
 
-    fn run_cold(&self, report: &mut Report, suite: &str, case: &Case, rows: Option<usize>) -> Result<()> {
+    /// Runs a case once with nothing cached, if there is such a place.
+    pub fn run_cold(&self, report: &mut Report, suite: &str, case: &Case, rows: Option<usize>) -> Result<()> {
         let cold = self.places.run_cold(|db| {
             let args = self.arguments(db, case)?;
             let found = count(&Prepared::new(&case.query, &args)?, &args)?;

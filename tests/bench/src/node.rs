@@ -191,8 +191,8 @@ fn annals() -> Result<PathBuf> {
     build.arg("--target-dir").arg(beside.parent().context("a profile's folder is in a target folder")?);
     // Warnings of a build that has been seen before are no news.
     build.stderr(Stdio::null());
-    if beside.file_name().is_some_and(|name| name == "release") {
-        build.arg("--release");
+    if let Some(profile) = beside.file_name().filter(|name| *name != "debug") {
+        build.arg("--profile").arg(profile);
     }
     ensure!(
         build.status().context("cannot run cargo")?.success(),

@@ -36,13 +36,15 @@ pub enum Place {
 
 /// One fact of so many is put into novelty anew.
 const MIXED: usize = 10;
+/// Transactions between two indexes of a database that is indexed while it is loaded.
+const INDEX_EVERY: usize = 250;
 
 /// The same facts in several places.
 pub struct Places {
     warm: Vec<(&'static str, Db)>,
-    cold: Option<Ground>,
+    cold: Option<Arc<Ground>>,
     // Segments that are not cached any more are read from the files of these.
-    grounds: Vec<Ground>,
+    grounds: Vec<Arc<Ground>>,
 }
 
 /// A store in files and the root of a database in it.
@@ -57,6 +59,11 @@ impl Ground {
     fn of(db: &Db) -> Result<(Ground, Db)> {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let scratch = Scratch::new(&format!("store-{}", NUMBER.fetch_add(1, Ordering::Relaxed)))?;
+        Ground::within(scratch, db)
+    }
+
+    /// The same into the store that holds its last index.
+    fn within(scratch: Scratch, db: &Db) -> Result<(Ground, Db)> {
         let store = open(&scratch)?;
         let job = Build { incarnation: db.incarnation(), raft_index: 1 };
         let root = build(db, job, Lineage::default(), &mut store.sink())?;
@@ -67,7 +74,8 @@ impl Ground {
 }
 
 fn open(scratch: &Scratch) -> Result<annals_store::Store> {
-    Ok(annals_store::Store::open(&format!("file://{}", scratch.path().display()))?)
+    let caches = annals_store::CacheConfig::default().caches(scratch.path());
+    Ok(annals_store::Store::open_with(&format!("file://{}", scratch.path().display()), None, &caches)?)
 }
 
 /// What one query read of a cold store.
@@ -96,9 +104,33 @@ impl Places {
             made.hold("-mixed", mixed(store)?)?;
         }
         if places.contains(&Place::Cold) {
-            made.cold = Some(Ground::of(&store.db)?.0);
+            made.cold = Some(match made.grounds.first() {
+                Some(indexed) if places.contains(&Place::Indexed) => indexed.clone(),
+                _ => Arc::new(Ground::of(&store.db)?.0),
+            });
         }
         Ok(made)
+    }
+
+    /// What `transactions` make of `store`, in segments only; cold too if that is among `places`.
+    ///
+    /// # Errors
+    /// Of the transactions and of the store's directory.
+    pub fn indexed_while_loading(
+        mut store: Store,
+        transactions: impl Iterator<Item = String>,
+        places: &[Place],
+    ) -> Result<Places> {
+        let (mut ground, mut transactions) = (Ground::of(&store.db)?.0, transactions.peekable());
+        while transactions.peek().is_some() {
+            for transaction in transactions.by_ref().take(INDEX_EVERY) {
+                store.transact(&read_one(&transaction)?)?;
+            }
+            (ground, store.db) = Ground::within(ground.scratch, &store.db)?;
+        }
+        let ground = Arc::new(ground);
+        let cold = places.contains(&Place::Cold).then(|| ground.clone());
+        Ok(Places { warm: vec![("-indexed", store.db)], cold, grounds: vec![ground] })
     }
 
     /// Novelty alone.
@@ -124,7 +156,7 @@ impl Places {
             while scan.next(&mut batch)? {}
         }
         self.warm.push((suffix, db));
-        self.grounds.push(ground);
+        self.grounds.push(Arc::new(ground));
         Ok(())
     }
 

@@ -122,6 +122,7 @@ pub fn line_of(line: &str) -> Result<Line> {
 /// A Markdown table of all systems; beside each other system's median how many times ours it is (for rates: ours by
 /// theirs), so that more than 1 always means that we are faster. The last column has the least of these; that of a row
 /// `…-worst-order` is taken from the others' row without it, for their order of clauses is the one that suits them.
+/// So is that of a row which names a place of our data.
 pub fn comparison(lines: &[Line]) -> String {
     let mut systems: Vec<&str> = Vec::new();
     let mut rows: Vec<(&str, &str)> = Vec::new();
@@ -145,7 +146,10 @@ pub fn comparison(lines: &[Line]) -> String {
             let cell = cells.get(&(suite, row, *system)).map_or_else(|| "–".to_string(), |it| cell(it, ours));
             table.push_str(&format!(" {cell} |"));
         }
-        let theirs = row.strip_suffix("-worst-order").unwrap_or(row);
+        let theirs = ["-worst-order", "-indexed", "-mixed"]
+            .iter()
+            .find_map(|ours| row.strip_suffix(ours))
+            .unwrap_or(row);
         let others = systems.iter().filter_map(|system| cells.get(&(suite, theirs, *system)));
         let least = others.filter_map(|other| ratio(other, ours?)).min_by(f64::total_cmp);
         table.push_str(

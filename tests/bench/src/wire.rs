@@ -34,7 +34,8 @@ async fn measure(report: &mut Report, node: &Node) -> Result<()> {
     points::queries(report, node, &client).await?;
     points::transactions(report, node, &client).await?;
     load::import(report, node, &client).await?;
-    load::rows(report, &client).await
+    load::rows(report, &client).await?;
+    points::beside_large(report, &client).await
 }
 
 /// The middle one of times in microseconds.

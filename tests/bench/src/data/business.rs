@@ -107,11 +107,17 @@ pub fn rows(datoms: u64) -> impl Iterator<Item = Row> {
         Kind::Customer => vec![customer(&mut random, number)],
         Kind::Product => vec![product(&mut random, number)],
         Kind::Order => order(&mut random, number, customers, products),
-Kind::Event => vec![event(&mut random, number * SECONDS / (2 * orders), customers, products)],
+        Kind::Event => vec![event(&mut random, number * SECONDS / (2 * orders), customers, products)],
     })
 }
 
-enum Kind { Place, Customer, Product, Order, Event }
+enum Kind {
+    Place,
+    Customer,
+    Product,
+    Order,
+    Event,
+}
 
 fn place(random: &mut Random, number: u64) -> Row {
     let country = COUNTRIES[random.skewed(12) as usize];
@@ -169,7 +175,7 @@ fn order(random: &mut Random, number: u64, customers: u64, products: u64) -> Vec
                 ("price", Cell::Double(price)),
                 ("discount", Cell::Double(5 * random.below(4))),
                 ("amount", Cell::Decimal(quantity * price)),
-("cost", Cell::Decimal(price * (50 + random.below(40)) / 100)),
+                ("cost", Cell::Decimal(price * (50 + random.below(40)) / 100)),
             ],
         });
     }

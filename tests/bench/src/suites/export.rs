@@ -22,7 +22,7 @@ use crate::store::{Store, batches};
 /// - `people.tsv`, a person a line;
 /// - `NAME.graph`, an edge a line;
 /// - `catalogue.txt`, the names of the catalogue's files in the order of import, and those files;
-/// - `customer.csv`, `product.csv`, `order.csv` and `line.csv`, a shop of about `datoms` facts, a row a line;
+/// - `order.csv` and the like, a shop of about `datoms` facts, a row a line; `business.edn`, a transaction a line;
 /// - `catalogue.attributes` and `catalogue.facts`, the same catalogue for systems without entity maps.
 ///
 /// # Errors
@@ -73,6 +73,9 @@ fn export_business(folder: &Path, datoms: u64) -> Result<()> {
     for row in business::rows(datoms) {
         writeln!(tables.entry(row.table).or_default(), "{}", row.csv())?;
     }
+    let transactions =
+        std::iter::once(business::SCHEMA.replace('\n', "")).chain(business::transactions(datoms));
+    write(folder, "business.edn", &transactions.map(|line| line + "\n").collect::<String>())?;
     tables.iter().try_for_each(|(table, lines)| write(folder, &format!("{table}.csv"), lines))
 }
 

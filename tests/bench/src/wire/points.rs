@@ -12,6 +12,9 @@ use anyhow::{Context, Result, ensure};
 
 use super::floor::Floor;
 use super::{DATABASE, SUITE, figure, load, p50};
+use crate::cases;
+use crate::data::business;
+use crate::measure::percentile;
 use crate::node::Node;
 use crate::report::Report;
 
@@ -27,6 +30,8 @@ const IN_FLIGHT: usize = 64;
 const RATE: Duration = Duration::from_secs(1);
 /// Bytes of one synced append.
 const PAGE: usize = 4096;
+/// Of the business that large questions are about.
+const SHOP_DATOMS: u64 = 3_000_000;
 
 const POINT: &str = "[:find ?n :in $ ?k :where [?e :item/key ?k] [?e :item/name ?n]]";
 
@@ -55,6 +60,39 @@ pub async fn queries(report: &mut Report, node: &Node, client: &Client) -> Resul
     report.figure(SUITE, "point-pull", pull, "us");
     let times = point.median / bare.median;
     report.note(SUITE, &format!("a point query takes {times:.2} times a bare call"));
+    Ok(())
+}
+
+/// Point queries by themselves, and while one large question after another is asked, in turns.
+pub async fn beside_large(report: &mut Report, client: &Client) -> Result<()> {
+    const SHOP: &str = "shop";
+    client.create_database(SHOP, Default::default(), false).await?;
+    for transaction in std::iter::once(business::SCHEMA.to_owned()).chain(business::transactions(SHOP_DATOMS))
+    {
+        client.transact(SHOP, &transaction).await?;
+    }
+    client.checkpoint(SHOP, Duration::from_secs(60)).await?;
+    let large = cases::read(cases::ANALYTICS)?.into_iter().find(|case| case.row == "a18-summary");
+    let large = large.context("it is a case")?.query.to_string();
+    let p99 = async || {
+        let mut times = Vec::new();
+        for n in 0..3 * CALLS as u64 {
+            times.push(timed(query(client, n * 7919 % load::ITEMS)).await?);
+        }
+        anyhow::Ok(percentile(times, 0.99))
+    };
+    let keep_busy = async || -> Result<f64> {
+        loop {
+            client.query(SHOP, &large, &[], &Read::default()).await?.answer().await?;
+        }
+    };
+    let (mut alone, mut beside) = (Vec::new(), Vec::new());
+    for _ in 0..TURNS {
+        alone.push(p99().await?);
+        beside.push(tokio::select! { time = p99() => time?, failure = keep_busy() => failure? });
+    }
+    report.figure(SUITE, "point-query-p99", figure(alone), "us");
+    report.figure(SUITE, "point-query-p99-beside-large", figure(beside), "us");
     Ok(())
 }
 
