@@ -101,19 +101,24 @@ impl EndedFacts {
     /// Takes out of what a source found what is ended; `keys` are the numbers of the keys of these ended facts.
     pub(crate) fn take_from(&self, keys: &[u32], probe: &mut PackedProbe) {
         let (by_entity, mut row, mut ended) = (probe.e.is_empty(), 0, Vec::new());
+        // The rows of one key, by what is not the key: a state may have millions, and thousands of them ended.
+        let mut of_key = Vec::new();
+        let cmp = |row: usize, e: &[u64], v: &PackedColumn, other: usize| match by_entity {
+            true => probe.v.cmp_rows(row, v, other),
+            false => probe.e[row].cmp(&e[other]),
+        };
         for (at, &key) in keys.iter().enumerate() {
-            // They ascend, but for a key that is given twice and lies in two leaves.
-            let from = if at > 0 && key < keys[at - 1] { 0 } else { row };
-            row = gallop(from..probe.input.len(), |row| probe.input[row] < key);
-            for same in (row..probe.input.len()).take_while(|&row| probe.input[row] == key) {
-                let is_it = match by_entity {
-                    true => probe.v.cmp_rows(same, &self.v, at).is_eq(),
-                    false => probe.e[same] == self.e[at],
-                };
-                if is_it && probe.t[same] < self.t[at] {
-                    ended.push(same as u32);
-                }
+            if at == 0 || key != keys[at - 1] {
+                // They ascend, but for a key that is given twice and lies in two leaves.
+                let from = if at > 0 && key < keys[at - 1] { 0 } else { row };
+                row = gallop(from..probe.input.len(), |row| probe.input[row] < key);
+                of_key.clear();
+                of_key.extend((row..probe.input.len()).take_while(|&row| probe.input[row] == key));
+                of_key.sort_unstable_by(|x, y| cmp(*x, &probe.e, &probe.v, *y));
             }
+            let first = of_key.partition_point(|row| cmp(*row, &self.e, &self.v, at).is_lt());
+            let same = of_key[first..].iter().take_while(|row| cmp(**row, &self.e, &self.v, at).is_eq());
+            ended.extend(same.filter(|row| probe.t[**row] < self.t[at]).map(|row| *row as u32));
         }
         ended.sort_unstable();
         ended.dedup();

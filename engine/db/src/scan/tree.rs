@@ -146,9 +146,8 @@ impl TreeCursor {
 
     fn read_leaf(&mut self) -> Result<()> {
         let Some(at) = self.leaves.next() else { return Ok(()) };
-        if let Some(wanted) = self.wanted.filter(|_| self.skips())
-            && self.tree.misses(at, &wanted)?
-        {
+        let wanted = self.wanted.filter(|_| self.skips());
+        if wanted.is_some_and(|wanted| self.tree.misses(at, &wanted)) {
             return Ok(());
         }
         if !self.leaves.is_empty() && at % PREFETCH_LEAVES == 0 {
@@ -159,6 +158,9 @@ impl TreeCursor {
             return Ok(());
         }
         let leaf = self.tree.leaf(at)?;
+        if wanted.is_some() {
+            self.tree.note_zone(at, &leaf);
+        }
         let mut rows = leaf.rows(&self.range);
         if let Some(asked) = &self.asked {
             let inside = |i: &usize| contains(asked, &leaf.row(*i));

@@ -260,14 +260,14 @@ impl Tree {
         dense
     }
 
-    /// True when leaf `at` has no value in `wanted`. Only the first to ask reads it.
-    pub(crate) fn misses(&self, at: usize, wanted: &Zone) -> Result<bool> {
-        let known = &self.leaves[at].zone;
-        if known.get().is_none() {
-            let leaf = self.leaf(at)?;
-            known.get_or_init(|| Zone::of(&leaf));
-        }
-        Ok(matches!(known.get(), Some(Some(zone)) if zone.misses(wanted)))
+    /// True when leaf `at` is known to have nothing that is `wanted`.
+    pub(crate) fn misses(&self, at: usize, wanted: &Zone) -> bool {
+        matches!(self.leaves[at].zone.get(), Some(Some(zone)) if zone.misses(wanted))
+    }
+
+    /// Learns that of `leaf`, which is number `at`.
+    pub(crate) fn note_zone(&self, at: usize, leaf: &Leaf) {
+        self.leaves[at].zone.get_or_init(|| Zone::of(leaf));
     }
 
     /// True when `window` shows every row of leaf `at` of a tree of the present.
