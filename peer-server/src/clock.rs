@@ -19,5 +19,5 @@ fn nanos_at(moment: Instant) -> u64 {
 /// Tells the time since `moment`.
 #[must_use]
 pub fn timer(moment: Instant) -> Timer<'static> {
-    Timer::since(&nanos, nanos_at(moment))
+    Timer::since(&nanos, nanos_at(moment)).giving_way(annals_transport::runtime::give_way)
 }

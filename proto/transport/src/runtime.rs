@@ -3,8 +3,9 @@
 //! Work that blocks takes a thread of its runtime's pool, and tokio panics when the pool is empty and no thread can be
 //! started. So one thread stays in every pool, and such work waits for it then.
 
+use std::cell::Cell;
 use std::io;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
 use tokio::runtime::{Builder, Runtime};
@@ -14,6 +15,28 @@ const KEPT: Duration = Duration::from_secs(60);
 
 /// Threads of a server beside those that there are one a core of: for Raft, its log, indexes, output and blocking work.
 const OF_A_SERVER: usize = 11;
+
+/// Lets threads go first that wait for this core; for long work to call often. The system would let one that has just
+/// woken wait for the end of a time slice, which is as long as ten small calls take.
+///
+/// Unlike a low priority this starves nobody: a thread gives away half of its time at most.
+pub fn give_way() {
+    /// Work between two offers, at least.
+    const TURN: Duration = Duration::from_micros(50);
+    /// What may be given away at once, before as much work is due.
+    const CREDIT: Duration = Duration::from_millis(10);
+    thread_local! {
+        /// When this thread got its core back, and how much more it has waited than worked.
+        static LAST: Cell<(Instant, Duration)> = Cell::new((Instant::now(), Duration::ZERO));
+    }
+    let (since, waited) = LAST.get();
+    let worked = since.elapsed();
+    if worked >= TURN && waited < CREDIT + worked {
+        std::thread::yield_now();
+        let now = Instant::now();
+        LAST.set((now, waited.saturating_sub(worked) + (now - since - worked)));
+    }
+}
 
 /// Makes sure that the system gives this process the threads that a server starts: libraries below us panic where it
 /// does not.

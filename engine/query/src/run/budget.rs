@@ -114,7 +114,7 @@ impl Budget<'_> {
             return Err(Error::new(Code::Cancelled, "the query was cancelled"));
         }
         if let Some(timer) = self.ctx.timer.filter(|_| self.ctx.limits.time < u64::MAX)
-            && timer.elapsed() > self.ctx.limits.time
+            && timer.tick() > self.ctx.limits.time
         {
             return Err(self.out_of_time());
         }

@@ -7,6 +7,9 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 /// Rows of a scan that a thread takes at a time: some hundred microseconds, after which it may make way.
 const PART_ROWS: usize = 16_384;
 
+/// A core is left to other queries until so many parts were done without one coming.
+const CALM_PARTS: usize = 32;
+
 /// Cores and disk, shared by the queries that are [`crate::Prepared::using`] them.
 pub struct Resources {
     cores: usize,
@@ -17,6 +20,8 @@ pub struct Resources {
     busy: AtomicUsize,
     /// how often a query has set to work
     arrivals: AtomicUsize,
+    /// parts for which a core is still left to others
+    reserved: AtomicUsize,
 }
 
 /// Where rows go that do not fit the memory of their query.
@@ -51,8 +56,16 @@ impl Resources {
     /// Queries take more threads than their own while fewer than `cores` are at work on any of them.
     #[must_use]
     pub fn new(cores: usize) -> Resources {
-        let (busy, arrivals) = Default::default();
-        Resources { cores, threads_per_query: cores, part_rows: PART_ROWS, spill: None, busy, arrivals }
+        let (busy, arrivals, reserved) = Default::default();
+        Resources {
+            cores,
+            threads_per_query: cores,
+            part_rows: PART_ROWS,
+            spill: None,
+            busy,
+            arrivals,
+            reserved,
+        }
     }
 
     /// The same, with at most so many threads for one query, its own included.
@@ -105,7 +118,12 @@ impl<'r> Traffic<'r> {
     /// Small queries spend most of their time on the way to the engine and back, so a core is left to them while they come.
     fn usable_cores(&mut self) -> usize {
         let before = std::mem::replace(&mut self.arrivals, self.resources.arrivals.load(Relaxed));
-        self.resources.cores.saturating_sub(usize::from(before != self.arrivals))
+        let Resources { cores, reserved, .. } = self.resources;
+        if before != self.arrivals {
+            reserved.store(CALM_PARTS, Relaxed);
+        }
+        let is_reserved = reserved.fetch_update(Relaxed, Relaxed, |parts| parts.checked_sub(1)).is_ok();
+        cores.saturating_sub(usize::from(is_reserved))
     }
 }
 
@@ -145,6 +163,7 @@ mod tests {
             std::thread::scope(|scope| drop(scope.spawn(|| resources.at_work(|| ()))));
             assert!(traffic.is_crowded());
             drop(helper);
+            assert!((1..CALM_PARTS).all(|_| traffic.take_cores(1).is_empty()));
             assert!(traffic.take_cores(1).pop().is_some());
         });
         assert_eq!(resources.busy.load(Relaxed), 0);
