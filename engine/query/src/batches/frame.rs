@@ -165,6 +165,20 @@ impl DataFrame {
         }
     }
 
+    /// The same with copies of its texts, which keep no segment in memory.
+    pub(crate) fn with_own_texts(mut self) -> DataFrame {
+        for col in &mut self.cols {
+            if let FrameColumn::Data(DatumColumn::Stored(texts @ (Column::String(_) | Column::Keyword(_)))) =
+                col
+            {
+                let mut own = texts.fresh();
+                (0..texts.len()).for_each(|row| own.push(texts.get(row)));
+                *texts = own;
+            }
+        }
+        self
+    }
+
     /// Makes room for `more` rows.
     pub(crate) fn reserve(&mut self, more: usize) {
         for col in &mut self.cols {
@@ -282,6 +296,15 @@ impl FrameColumn {
             }
             _ => true,
         }
+    }
+
+    /// True where rows that are equal may differ in scale.
+    pub(crate) fn may_have_decimals(&self) -> bool {
+        matches!(
+            self,
+            FrameColumn::Decimals(_)
+                | FrameColumn::Data(DatumColumn::Any(_) | DatumColumn::Stored(Column::Mixed(_)))
+        )
     }
 
     /// True for one bound to a value a row.

@@ -14,7 +14,7 @@ use std::collections::BinaryHeap;
 use annals_db::{Column, Decimal};
 use annals_edn::Error;
 
-use crate::batches::frame::FrameColumn;
+use crate::batches::frame::{DataFrame, FrameColumn};
 use crate::batches::pace::{BULK, Check, every_bulk};
 use crate::batches::{key_table, radix_sort};
 use crate::values::datum::DatumColumn;
@@ -57,6 +57,33 @@ pub(crate) fn sorted(
         return Ok(few(cols, rows, keys, distinct));
     }
     many(cols, rows, keys, distinct, check)
+}
+
+/// As [`sorted`], of rows that may have failed: the one that stays of identical rows gets the least of their marks.
+///
+/// # Errors
+/// Those of `check`.
+pub(crate) fn sorted_frame(
+    frame: &mut DataFrame,
+    keys: &[SortKey],
+    distinct: bool,
+    check: Check<'_>,
+) -> Result<Vec<u32>, Error> {
+    let DataFrame { cols, rows, marks } = frame;
+    if marks.is_empty() || !distinct {
+        return sorted(cols, *rows, keys, distinct, check);
+    }
+    let mut kept: Vec<u32> = Vec::with_capacity(*rows);
+    for (at, row) in sorted(cols, *rows, keys, false, check)?.into_iter().enumerate() {
+        every_bulk(at + 1, check)?;
+        match kept.last().map(|last| *last as usize) {
+            Some(last) if same_row(cols, last, row as usize) => {
+                marks[last] = marks[last].min(marks[row as usize])
+            }
+            _ => kept.push(row),
+        }
+    }
+    Ok(kept)
 }
 
 /// The rows that may be among the first `wanted` of distinct ones, ascending; `None` where the first key does not tell

@@ -47,8 +47,9 @@ pub(crate) struct SortedRows {
 impl ResultBuilder<'_, '_> {
     /// One or more whole lead values: sorted, distinct.
     pub(crate) fn part(&self, frame: DataFrame) -> Result<OrderedRows, Error> {
-        let DataFrame { cols, rows, marks } = self.shape.basis_of(frame);
+        let mut basis = self.shape.basis_of(frame);
         if matches!(self.shape.mode, Mode::Pass(_)) {
+            let DataFrame { cols, rows, marks } = basis;
             return Ok(OrderedRows {
                 cols: cols.into_iter().map(|col| col.into_data(rows)).collect(),
                 rows,
@@ -56,36 +57,17 @@ impl ResultBuilder<'_, '_> {
             });
         }
         self.budget.measure(self.step, || {
-            let (order, marks) = self.in_order(&cols, rows, &marks)?;
-            let cols = cols.iter().map(|col| pick(col, &order)).collect();
+            let (order, marks) = self.in_order(&mut basis)?;
+            let cols = basis.cols.iter().map(|col| pick(col, &order)).collect();
             Ok(OrderedRows { cols, rows: order.len(), marks })
         })
     }
 
     /// Distinct rows in order, and their marks if there are any: a row failed if one that is identical did.
-    fn in_order(
-        &self,
-        cols: &[FrameColumn],
-        rows: usize,
-        marks: &[u32],
-    ) -> Result<(Vec<u32>, Vec<u32>), Error> {
-        let (distinct, check) = (!self.shape.distinct, self.budget.pace());
-        let order = sort::sorted(cols, rows, &self.shape.keys, distinct && marks.is_empty(), &check)?;
-        if marks.is_empty() {
-            return Ok((order, Vec::new()));
-        }
-        let mut kept: Vec<(u32, u32)> = Vec::with_capacity(order.len());
-        for (at, row) in order.into_iter().enumerate() {
-            every_bulk(at + 1, &check)?;
-            let mark = marks[row as usize];
-            match kept.last_mut() {
-                Some((last, known)) if distinct && sort::same_row(cols, *last as usize, row as usize) => {
-                    *known = mark.min(*known);
-                }
-                _ => kept.push((row, mark)),
-            }
-        }
-        Ok(kept.into_iter().unzip())
+    fn in_order(&self, rows: &mut DataFrame) -> Result<(Vec<u32>, Vec<u32>), Error> {
+        let order = sort::sorted_frame(rows, &self.shape.keys, !self.shape.distinct, &self.budget.pace())?;
+        let marks = order.iter().map_while(|row| rows.marks.get(*row as usize).copied()).collect();
+        Ok((order, marks))
     }
 
     /// All rows in order, or their groups. Of those that are given out, `left` after `skip`, none may have failed.
@@ -97,13 +79,16 @@ impl ResultBuilder<'_, '_> {
         if self.shape.aggregates {
             return self.aggregate(all, usize::try_from(skip.saturating_add(left)).unwrap_or(usize::MAX));
         }
-        let all = all.rows.whole(self.budget)?.unwrap_or_else(|| DataFrame::empty(0));
-        let cols = all.cols;
-        let (order, marks) = self.in_order(&cols, all.rows, &all.marks)?;
-        let left = usize::try_from(left).unwrap_or(usize::MAX);
-        let given: Vec<u32> = marks.into_iter().skip(skip as usize).take(left).collect();
-        self.context.refuse_failed(&given)?;
-        Ok(SortedRows { cols, order })
+        let mut all = all.rows.whole(self.budget)?.unwrap_or_else(|| DataFrame::empty(0));
+        let (order, marks) = self.in_order(&mut all)?;
+        self.refuse_given(&marks, skip, left)?;
+        Ok(SortedRows { cols: all.cols, order })
+    }
+
+    /// Fails if one of the rows did that are given out, `left` after `skip`.
+    pub(crate) fn refuse_given(&self, marks: &[u32], skip: u64, left: u64) -> Result<(), Error> {
+        let within = |at: u64| at.min(marks.len() as u64) as usize;
+        self.context.refuse_failed(&marks[within(skip)..within(skip.saturating_add(left))])
     }
 
     /// What the query of a stored aggregate answers about the values of a group.

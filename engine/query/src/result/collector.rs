@@ -3,7 +3,7 @@
 
 use annals_edn::{Code, Error};
 
-use crate::batches::frame::{DataFrame, SOUND};
+use crate::batches::frame::{DataFrame, SOUND, selected};
 use crate::batches::sort;
 use crate::functions::kernels::TypedOperand;
 use crate::functions::{Comparison, Function};
@@ -37,8 +37,7 @@ pub(crate) struct Collector<'s> {
     pub mark: u32,
     /// of an aggregate; it waits for the end, since a call that fails in a later row is told first
     pub refusal: Option<Error>,
-    /// what is counted for a row beside its values
-    overhead: usize,
+    has_disk: bool,
 }
 
 impl<'s> Collector<'s> {
@@ -54,7 +53,7 @@ impl<'s> Collector<'s> {
             mark: SOUND,
             last: None,
             refusal: None,
-            overhead: if has_disk { SORT_BYTES } else { 0 },
+            has_disk,
         }
     }
 
@@ -72,29 +71,28 @@ impl<'s> Collector<'s> {
         let after = Function::Compare(if key.descending { Comparison::Less } else { Comparison::Greater });
         let sides = [TypedOperand::of_column(&basis.cols[key.column])?, TypedOperand::Const(last)];
         let after = after.test_kernel(&sides, basis.rows)?;
-        Some(
-            basis.gather_all(&Vec::from_iter(
-                (0..).zip(after).filter(|(_, after)| !after).map(|(row, _)| row),
-            )),
-        )
+        let before = basis.gather_all(&selected(after.into_iter().map(|after| !after)));
+        // Few rows of each batch would keep many segments until they are pruned.
+        Some(if before.rows * PRUNED_SHARE < basis.rows { before.with_own_texts() } else { before })
     }
 
     /// Drops the rows that come after the wanted ones.
     fn prune(&mut self, budget: &Budget<'_>) -> Result<(), Error> {
         let Some(mut all) = std::mem::take(&mut self.rows).whole(budget)? else { return Ok(()) };
         let (keys, distinct) = (&self.shape.keys, self.shape.distinct);
-        let first = |all: &DataFrame| sort::sorted(&all.cols, all.rows, keys, !distinct, &budget.pace());
-        let some = sort::candidates(&all.cols, all.rows, keys, self.wanted).map(|rows| all.gather_all(&rows));
-        let mut order = some.as_ref().map_or(Ok(Vec::new()), first)?;
+        let first = |all: &mut DataFrame| sort::sorted_frame(all, keys, !distinct, &budget.pace());
+        let mut some =
+            sort::candidates(&all.cols, all.rows, keys, self.wanted).map(|rows| all.gather_all(&rows));
+        let mut order = some.as_mut().map_or(Ok(Vec::new()), first)?;
         match some {
             Some(some) if order.len() >= self.wanted => all = some,
             // They repeated one another.
-            _ => order = first(&all)?,
+            _ => order = first(&mut all)?,
         }
         order.truncate(self.wanted);
         let last = keys.first().filter(|key| key.compared).zip(order.get(self.wanted - 1));
         self.last = last.map(|(key, row)| all.cols[key.column].get(*row as usize));
-        self.rows.add(budget, all.gather_all(&order))
+        self.rows.add(budget, all.gather_all(&order).with_own_texts())
     }
 }
 
@@ -112,15 +110,17 @@ impl Sink for Collector<'_> {
             None => self.rows.add(budget, self.up_to_last(&basis).unwrap_or(basis))?,
         }
         let is_many = self.rows.rows() >= PRUNED_ROWS.max(self.wanted.saturating_mul(PRUNED_SHARE));
-        if is_many && !self.shape.aggregates && self.mark == SOUND {
+        if is_many && !self.shape.aggregates {
             self.prune(budget)?;
         }
         budget.check_bytes(self.bytes())
     }
 
     fn bytes(&self) -> usize {
-        self.rows.bytes()
-            + self.rows.rows() * self.overhead
-            + self.groups.as_ref().map_or(0, GroupTable::bytes)
+        let groups = self.groups.as_ref();
+        match self.has_disk {
+            true => self.rows.bytes() + self.rows.rows() * SORT_BYTES + groups.map_or(0, GroupTable::bytes),
+            false => self.rows.bytes() + groups.map_or(0, GroupTable::least_bytes),
+        }
     }
 }

@@ -26,6 +26,8 @@ pub(crate) struct GroupTable<'s> {
     counts: Vec<u64>,
     /// by find element
     columns: Vec<Accumulator>,
+    /// of the rows that it was given
+    row_bytes: usize,
 }
 
 /// Numbers keys in the order in which they come.
@@ -57,7 +59,7 @@ impl<'s> GroupTable<'s> {
             (shape.elements.iter().zip(&shape.find).map(accumulator).collect(), shape.group_by.len());
         let tables = |count: usize| (0..count).map(|_| KeyTable::new(1)).collect();
         let numbers = GroupNumbers { columns: tables(keys), pairs: tables(keys.saturating_sub(1)) };
-        GroupTable { shape, numbers, counts: Vec::new(), columns }
+        GroupTable { shape, numbers, counts: Vec::new(), columns, row_bytes: 0 }
     }
 
     /// Takes rows of the basis.
@@ -65,6 +67,7 @@ impl<'s> GroupTable<'s> {
     /// # Errors
     /// What an aggregate refuses, and those of `check`.
     pub(crate) fn add(&mut self, basis: &DataFrame, check: Check<'_>) -> Result<(), Error> {
+        self.row_bytes += basis.bytes();
         let keys = self.shape.group_by.iter().map(|column| &basis.cols[*column]);
         let (ids, new) = self.numbers.of(keys, basis.rows, self.counts.len(), check)?;
         self.counts.resize(self.counts.len() + new.len(), 0);
@@ -114,6 +117,11 @@ impl<'s> GroupTable<'s> {
             cols: finished.collect::<Result<_, _>>()?,
             marks: Vec::new(),
         })
+    }
+
+    /// What counts where more would be refused: rows that fit the limit can always be grouped.
+    pub(crate) fn least_bytes(&self) -> usize {
+        self.bytes().min(self.row_bytes)
     }
 
     /// About how many bytes it holds.

@@ -20,7 +20,7 @@ impl<'a> ResultBuilder<'_, 'a> {
     /// All that `pipe` makes, in the order of the result. Its rows may repeat, whatever the plan says.
     ///
     /// # Errors
-    /// Of the run and of any call that failed; `MEMORY_BUDGET_EXCEEDED` where the disk does not take it either.
+    /// Of the run and of a failed call in a group; `MEMORY_BUDGET_EXCEEDED` where the disk does not take it either.
     pub(crate) fn on_disk(
         &self,
         mut pipe: RunningPipeline<'a>,
@@ -31,7 +31,9 @@ impl<'a> ResultBuilder<'_, 'a> {
         while let Some(frame) =
             pipe.next(Execution { budget: self.budget, context: self.context, tables: None })?
         {
-            self.context.refuse_failed(&frame.marks)?;
+            if self.shape.aggregates {
+                self.context.refuse_failed(&frame.marks)?;
+            }
             self.budget.measure(self.step, || rows.add(self.budget, self.shape.basis_of(frame)))?;
         }
         drop(pipe);
@@ -59,7 +61,7 @@ impl<'a> ResultBuilder<'_, 'a> {
                 open = GroupTable::new(self.shape, true);
             }
             open.add(&frame.slice(ended..frame.rows), &check)?;
-            self.budget.check_bytes(open.bytes())?;
+            self.budget.check_bytes(open.least_bytes())?;
         }
         answers.add(self.budget, self.finish(open)?)?;
         answers.finish(self.budget)

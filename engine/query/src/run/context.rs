@@ -1,6 +1,6 @@
 //! What every operator of one run works with beside its budget: sources, constants, what others have made.
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -58,6 +58,8 @@ pub(crate) struct RunContext<'a> {
     pub resources: Option<Arc<Resources>>,
     /// the result drops repeats whatever the plan says, so steps may let some pass
     pub tolerates_repeats: bool,
+    /// how often a join has scanned a side that it cannot hold
+    pub rescans: Cell<u32>,
     /// what decides comparisons with the greatest or least, by number of step
     pub farthest: RefCell<FxHashMap<usize, FarthestSolutions>>,
     /// runs nested queries
@@ -92,6 +94,7 @@ impl<'a> RunContext<'a> {
             tables,
             resources,
             tolerates_repeats: false,
+            rescans: Cell::new(0),
             farthest,
             nested,
         }

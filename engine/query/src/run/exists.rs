@@ -67,7 +67,8 @@ impl RememberedSolutions {
         asked: ExistsRequest<'_>,
         frame: &DataFrame,
     ) -> Result<Vec<SolutionFound>, Error> {
-        if self.found.len() > KEPT && self.found.len() > self.met / 2 {
+        let seldom_repeat = self.found.len() > KEPT && self.found.len() > self.met / 2;
+        if seldom_repeat || self.seeds.bytes() > run.budget.share() {
             (self.met, self.found) = (0, Vec::new());
             self.seeds.forget();
         }

@@ -7,8 +7,7 @@ use annals_edn::{Code, Error};
 use crate::batches::frame::{DataFrame, FrameColumn, SOUND, selected};
 use crate::batches::key_table::{KeyTable, NONE, RowGroups};
 use crate::batches::pace;
-use crate::plan::logical::InputPattern;
-use crate::plan::logical::TableDelta;
+use crate::plan::logical::{InputPattern, TableDelta};
 use crate::plan::steps::{HashStep, TableStep};
 use crate::run::context::Execution;
 use crate::run::paced::{self, GatheredRows, RowPairs};
@@ -125,8 +124,7 @@ impl HashJoin {
         let mut all = GatheredRows::default();
         let mut scan = RunningPipeline::new(&self.hash.build, run.context.constants.clone(), None);
         while let Some(frame) = scan.next(run)? {
-            // The table takes as much again as its rows.
-            if has_choice && all.bytes() + frame.bytes() > run.budget.ctx.limits.bytes / 2 {
+            if has_choice && all.bytes() + frame.bytes() > run.budget.ctx.limits.bytes {
                 return Ok(None);
             }
             all.add(run.budget, frame)?;
@@ -136,6 +134,7 @@ impl HashJoin {
 
     /// What the other side has of the keys of `frame`.
     fn matching(&self, run: Execution<'_, '_>, frame: &DataFrame) -> Result<JoinTable, Error> {
+        run.context.rescans.update(|rescans| rescans + 1);
         let keys = &self.hash.keys;
         let (mut wanted, mut all) = (KeyTable::new(keys.len()), GatheredRows::default());
         pace::insert(&run.budget.pace(), &mut wanted, &frame.all_bound(keys)?, frame.rows, |_, _, _| {})?;
@@ -167,10 +166,6 @@ impl BatchOperator for HashJoin {
             return Ok(DataFrame::empty(frame.cols.len()));
         }
         build.join(run, frame, &self.hash.outs, keep)
-    }
-
-    fn wants_many(&self) -> bool {
-        matches!(self.build, Some(None))
     }
 
     fn joins(&self) -> (Vec<VarId>, Vec<VarId>) {

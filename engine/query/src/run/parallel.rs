@@ -7,7 +7,7 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
 use annals_db::Range;
@@ -44,8 +44,8 @@ pub(crate) trait Sink: Send {
 enum Morsel {
     /// a part of the scan
     Range(Range),
-    /// rows that the steps before have made
-    Rows(DataFrame),
+    /// some of the rows that the steps before have made
+    Rows(Arc<DataFrame>, std::ops::Range<usize>),
 }
 
 /// What the threads of a run share.
@@ -55,7 +55,7 @@ struct SharedWork<S> {
     sinks: Vec<S>,
     /// of all morsels that are done
     counters: Counters,
-    /// of all sinks
+    /// of all sinks, and of rows that were made beforehand
     bytes: usize,
     failure: Option<Error>,
 }
@@ -82,7 +82,8 @@ pub(crate) fn run<S: Sink>(
     let Some(resources) = run.context.resources.as_deref().filter(may_share) else { return Ok(None) };
     let Some((done, morsels)) = morsels(run, pipeline, resources.part_rows)? else { return Ok(None) };
     let counters = run.budget.counters.borrow().clone();
-    let shared = Mutex::new(SharedWork { morsels, sinks: Vec::new(), counters, bytes: 0, failure: None });
+    let bytes = if let Some(Morsel::Rows(made, _)) = morsels.front() { made.bytes() } else { 0 };
+    let shared = Mutex::new(SharedWork { morsels, sinks: Vec::new(), counters, bytes, failure: None });
     let steps = Pipeline { steps: pipeline.steps[done..].to_vec(), ..*pipeline };
     let crew = Crew { steps, ctx: run.budget.ctx, new_sink, shared };
     crew.lead(run.context, resources);
@@ -117,9 +118,9 @@ fn morsels(
         return Ok(None);
     };
     let first = Pipeline { steps: steps[..done].to_vec(), ..*pipeline };
-    let made = pipeline::collect(run, &first, run.context.constants.clone())?;
+    let made = Arc::new(pipeline::collect(run, &first, run.context.constants.clone())?);
     let each = (made.rows / SLICES).clamp(1, BATCH_ROWS);
-    let slice = |from: usize| Morsel::Rows(made.slice(from..made.rows.min(from + each)));
+    let slice = |from: usize| Morsel::Rows(made.clone(), from..made.rows.min(from + each));
     Ok(Some((done, (0..made.rows).step_by(each).map(slice).collect())))
 }
 
@@ -160,7 +161,7 @@ impl<S: Sink> Crew<'_, S> {
             let Some(morsel) = self.shared().morsels.pop_front() else { break };
             match morsel {
                 Morsel::Range(part) => pipe.again(context.constants.clone(), Some(part)),
-                Morsel::Rows(rows) => pipe.again(rows, None),
+                Morsel::Rows(made, rows) => pipe.again(made.slice(rows), None),
             }
             if let Err(error) = self.drain(run, &mut pipe, &mut sink) {
                 let mut shared = self.shared();
@@ -197,6 +198,12 @@ impl<S: Sink> Crew<'_, S> {
                 shared.bytes = (shared.bytes + sink.bytes()).saturating_sub(held);
                 run.budget.check_bytes(shared.bytes)?;
             }
+        }
+        if run.context.rescans.get() > 0 {
+            return Err(Error::new(
+                Code::MemoryBudgetExceeded,
+                "a join would scan its other side for each morsel",
+            ));
         }
         let ((datoms, produced), mut shared) = (totals(&run.budget.counters.borrow()), self.shared());
         shared.counters.datoms += datoms - before.0;

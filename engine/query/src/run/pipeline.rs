@@ -40,11 +40,6 @@ pub(crate) trait BatchOperator: Send {
     fn joins(&self) -> (Vec<VarId>, Vec<VarId>) {
         (Vec::new(), Vec::new())
     }
-
-    /// True once it has found that a batch costs it much, however few rows that has.
-    fn wants_many(&self) -> bool {
-        false
-    }
 }
 
 /// A pipeline at work.
@@ -178,8 +173,10 @@ impl<'a> RunningPipeline<'a> {
                     break;
                 }
                 let (step, operator) = &mut self.after[at];
+                let rescans = run.context.rescans.get();
                 frame = pass(run, step, operator.as_mut(), frame)?;
-                if operator.wants_many()
+                // A batch costs this step much, however few rows it has.
+                if run.context.rescans.get() > rescans
                     && let Err(place) = self.waiting.binary_search_by_key(&at, |waiting| waiting.step)
                 {
                     self.waiting.insert(

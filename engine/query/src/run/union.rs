@@ -1,9 +1,11 @@
 //! Steps with pipelines inside that run on distinct values: their seeds, and or.
 
+use std::hash::BuildHasher;
 use std::sync::Arc;
 
-use annals_db::Column;
+use annals_db::{Column, Value};
 use annals_edn::{Code, Error};
+use rustc_hash::FxBuildHasher;
 
 use crate::batches::frame::{DataFrame, FrameColumn};
 use crate::batches::key_table::{self, IntegerColumn, KeyTable, RowGroups};
@@ -12,6 +14,7 @@ use crate::run::context::Execution;
 use crate::run::join::paired;
 use crate::run::paced::{self, RowPairs};
 use crate::run::pipeline::{BatchOperator, collect};
+use crate::values::datum::Datum;
 use crate::values::variable::{VarId, VarSet};
 
 /// The distinct values of some variables, numbered in the order in which they were met: what pipelines inside a step
@@ -20,6 +23,8 @@ pub(crate) struct CorrelationKeys {
     vars: Vec<VarId>,
     seed: VarId,
     known: KeyTable,
+    /// those numbers beside the scales of decimals, once there were any: a body may tell `1.0M` from `1.00M`
+    scaled: Option<KeyTable>,
     /// without variables there is one seed: whether it was given out
     given: bool,
 }
@@ -27,7 +32,13 @@ pub(crate) struct CorrelationKeys {
 impl CorrelationKeys {
     /// Of `vars`; their numbers go to `seed`.
     pub(crate) fn new(vars: &[VarId], seed: VarId) -> CorrelationKeys {
-        CorrelationKeys { vars: vars.to_vec(), seed, known: KeyTable::new(vars.len()), given: false }
+        CorrelationKeys {
+            vars: vars.to_vec(),
+            seed,
+            known: KeyTable::new(vars.len()),
+            scaled: None,
+            given: false,
+        }
     }
 
     /// The number of each row of `frame`, and the seeds that are new as rows, numbered from 0 among themselves.
@@ -40,11 +51,15 @@ impl CorrelationKeys {
         if self.vars.is_empty() {
             new.extend((!std::mem::replace(&mut self.given, true)).then_some(0));
         } else {
-            let cols = frame.all_bound(&self.vars)?;
-            self.known.insert(&cols, 0..frame.rows, |row, id, is_new| {
-                of_row[row] = id;
-                new.extend(is_new.then_some(row as u32));
-            });
+            let (cols, before) = (frame.all_bound(&self.vars)?, self.known.len());
+            new = numbered(&mut self.known, &cols, &mut of_row);
+            if self.scaled.is_some() || cols.iter().any(|col| col.may_have_decimals()) {
+                let scaled = self.scaled.get_or_insert_with(|| without_scales(before));
+                let ids = Column::Ref(of_row.iter().copied().map(u64::from).collect());
+                let of = |row| cols.iter().fold(0, |code, col| with_scales(code, &col.get(row)));
+                let scales = Column::Ref((0..frame.rows).map(of).collect());
+                new = numbered(scaled, &[&ids.into(), &scales.into()], &mut of_row);
+            }
         }
         if new.is_empty() {
             return Ok((of_row, None));
@@ -75,7 +90,33 @@ impl CorrelationKeys {
 
     /// About how many bytes they take.
     pub(crate) fn bytes(&self) -> usize {
-        self.known.bytes()
+        self.known.bytes() + self.scaled.as_ref().map_or(0, KeyTable::bytes)
+    }
+}
+
+/// Notes the number of each row's key; answers with the rows whose keys are new.
+fn numbered(table: &mut KeyTable, cols: &[&FrameColumn], of_row: &mut [u32]) -> Vec<u32> {
+    let mut new = Vec::new();
+    table.insert(cols, 0..of_row.len(), |row, id, is_new| {
+        of_row[row] = id;
+        new.extend(is_new.then_some(row as u32));
+    });
+    new
+}
+
+/// So many seeds without decimals, under the numbers that they have.
+fn without_scales(seeds: usize) -> KeyTable {
+    let (ids, scales) = (Column::Ref((0..seeds as u64).collect()), Column::Ref(vec![0; seeds]));
+    let mut table = KeyTable::new(2);
+    table.insert(&[&ids.into(), &scales.into()], 0..seeds, |_, _, _| {});
+    table
+}
+
+/// A hash of the scales of all decimals so far; 0 without any.
+fn with_scales(code: u64, datum: &Datum) -> u64 {
+    match datum {
+        Datum::Value(Value::BigDec(x)) => FxBuildHasher.hash_one((code, x.fractional_digit_count())),
+        _ => datum.items().unwrap_or_default().iter().fold(code, with_scales),
     }
 }
 

@@ -232,7 +232,8 @@ fn leaves_beyond_the_bounds_are_passed_over() {
     assert_eq!(ask(&SHOPS[1], query, cores(1), MUCH).unwrap(), "100");
     // The present of so short an attribute is read from a fold.
     let args = arguments(&SHOPS[1].since(annals_db::T(1)), "");
-    assert!(counted(&prepared(query, &args), &args).datoms < LINES as u64 * 2 / 3);
+    let [_, again] = [(); 2].map(|()| counted(&prepared(query, &args), &args).datoms);
+    assert!(again < LINES as u64 * 2 / 3);
 }
 
 #[test]
@@ -245,4 +246,52 @@ fn estimates_that_are_far_out_are_told() {
     };
     assert!(told("(zero? ?n)").contains("misestimated: #1 made 1 row, about 20000 were expected"));
     assert!(!told("(< ?n 300)").contains("misestimated"));
+}
+
+#[test]
+fn only_a_failed_row_that_is_given_out_fails_the_query() {
+    let found = "[:find ?n ?q :where [?l :l/number ?n] [(- ?n 25000) ?d] [(quot 10 ?d) ?q] :order-by ?n";
+    for (cut, fails) in
+        [(":limit 2", false), (":limit 25000", false), (":limit 25001", true), (":offset 25001", false)]
+    {
+        let [in_memory, on_disk] = [MUCH, LITTLE].map(|bytes| {
+            let resources = cores(2).with_spill(Disk::default());
+            ask(&SHOPS[1], &format!("{found} {cut}]"), resources, bytes).map_err(|error| error.code())
+        });
+        assert!(in_memory == on_disk && on_disk.is_err() == fails, "{cut}");
+    }
+}
+
+#[test]
+fn rows_that_fit_the_memory_can_be_grouped() {
+    for find in ["(count-distinct ?n) (count ?l)", "?n (sum ?l)"] {
+        let query = format!("[:find {find} :where [?l :l/number ?n] :limit 2]");
+        let expected = ask(&SHOPS[1], &query, cores(1), MUCH).unwrap();
+        for resources in [cores(2), cores(2).with_spill(Disk::default())] {
+            assert_eq!(ask(&SHOPS[1], &query, resources, LINES * 33).unwrap(), expected);
+        }
+    }
+}
+
+#[test]
+fn a_not_sees_each_decimal_as_it_is_written() {
+    let query = r#"[:find (count ?l) . :where [?l :l/amount ?a]
+                    (not-join [?a] [(str ?a) ?s] [(clojure.string/includes? ?s ".")])]"#;
+    let expected = (0..LINES).filter(|line| !amount(*line).contains('.')).count();
+    for count in [1, 4] {
+        assert_eq!(ask(&SHOPS[1], query, cores(count), MUCH).unwrap(), expected.to_string());
+    }
+}
+
+#[test]
+fn a_side_that_does_not_fit_is_scanned_a_few_times() {
+    let query = "[:find (count ?l) . :where [?l :l/number ?n] [(inc ?n) ?m] (not-join [?m ?l] [?k :l/number ?m] [(!= ?k ?l)])]";
+    let args = arguments(&SHOPS[1], "");
+    let limits = QueryLimits { bytes: LINES * 31, rows: LINES as u64 * 20, ..QueryLimits::default() };
+    let found = answer(
+        &prepared(query, &args).using(cores(2).into()),
+        &args,
+        QueryCtx { limits, ..QueryCtx::default() },
+    );
+    assert_eq!(found.unwrap().to_string(), "1");
 }

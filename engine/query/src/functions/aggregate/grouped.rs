@@ -90,9 +90,7 @@ impl Accumulator {
         match &mut self.0 {
             Kept::Key(least) => {
                 begin_groups(least);
-                if let FrameColumn::Decimals(_)
-                | FrameColumn::Data(DatumColumn::Any(_) | DatumColumn::Stored(Column::Mixed(_))) = values
-                {
+                if values.may_have_decimals() {
                     improve(least, values, rows, Ordering::Less);
                 }
             }

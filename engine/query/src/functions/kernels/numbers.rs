@@ -121,8 +121,8 @@ fn ordered<T: Copy, K: PartialOrd>(
     let (less, more) =
         if let Comparison::Less | Comparison::LessOrEqual = comparison { (x, y) } else { (y, x) };
     match comparison {
-        Comparison::Less | Comparison::Greater => less.zip(more, |less, more| Some(key(less) < key(more))),
-        _ => less.zip(more, |less, more| Some(key(less) <= key(more))),
+        Comparison::Less | Comparison::Greater => less.test(more, |less, more| key(less) < key(more)),
+        _ => less.test(more, |less, more| key(less) <= key(more)),
     }
 }
 
@@ -284,6 +284,15 @@ impl<T: Copy> Lane<'_, T> {
             (Lane::Rows(x), Lane::Rows(y)) => every(x.iter().zip(y.iter()).map(|(x, y)| call(*x, *y))),
             (x, &Lane::One(y)) => x.map(move |x| call(x, y)),
             (&Lane::One(x), y) => y.map(move |y| call(x, y)),
+        }
+    }
+
+    /// As [`Lane::zip`], of what cannot fail: beside a constant the loop has nothing else in it.
+    fn test(&self, other: &Lane<'_, T>, holds: impl Fn(T, T) -> bool) -> Option<Lane<'static, bool>> {
+        match (self, other) {
+            (Lane::Rows(x), &Lane::One(y)) => Some(Lane::Rows(x.iter().map(move |x| holds(*x, y)).collect())),
+            (&Lane::One(x), Lane::Rows(y)) => Some(Lane::Rows(y.iter().map(move |y| holds(x, *y)).collect())),
+            _ => self.zip(other, |x, y| Some(holds(x, y))),
         }
     }
 

@@ -15,8 +15,7 @@ use rustc_hash::FxHashMap;
 
 use super::JoinOrder;
 use crate::functions::Function;
-use crate::plan::logical::TableDelta;
-use crate::plan::logical::{AttributeTerm, Call, DataPattern, Node, OrNode, TuplePattern};
+use crate::plan::logical::{AttributeTerm, Call, DataPattern, Node, OrNode, TableDelta, TuplePattern};
 use crate::plan::statistics::Statistics;
 use crate::plan::steps::LookupBy;
 use crate::syntax::ast::SourceId;

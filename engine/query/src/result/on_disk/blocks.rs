@@ -1,7 +1,7 @@
 //! Rows in a temporary file. No other run reads it, so its form is promised to nobody.
 //!
 //! ```text
-//! block   its columns, one after the other, each as its rows
+//! block   its columns, one after the other, each as its rows; the marks of the rows, if one may have failed
 //! row     1 kind; then a value as segments have it, or a long: how many rows follow as its parts, or its place in memory
 //! ```
 
@@ -27,6 +27,8 @@ const BOXED_BYTES: usize = 64;
 pub(super) struct Block {
     at: u64,
     bytes: usize,
+    /// the bytes before the marks
+    values: usize,
     rows: usize,
 }
 
@@ -44,9 +46,11 @@ impl BlockFile {
     }
 
     pub(super) fn write(&mut self, frame: &DataFrame) -> Result<Block, Error> {
-        let bytes = self.encode(frame);
+        let mut bytes = self.encode(frame);
+        let values = bytes.len();
+        bytes.extend(frame.marks.iter().flat_map(|mark| mark.to_le_bytes()));
         self.file.write_all(&bytes).map_err(refused)?;
-        let block = Block { at: self.len, bytes: bytes.len(), rows: frame.rows };
+        let block = Block { at: self.len, bytes: bytes.len(), values, rows: frame.rows };
         self.len += bytes.len() as u64;
         Ok(block)
     }
@@ -57,7 +61,9 @@ impl BlockFile {
             .seek(SeekFrom::Start(block.at))
             .and_then(|_| self.file.read_exact(&mut bytes))
             .map_err(refused)?;
-        self.decode(&bytes, block.rows)
+        let (values, marks) = bytes.split_at(block.values);
+        let marks = marks.as_chunks().0.iter().copied().map(u32::from_le_bytes).collect();
+        Ok(DataFrame { marks, ..self.decode(values, block.rows)? })
     }
 
     /// The rows as they would be read, which keep no segment in memory for their texts.

@@ -109,8 +109,8 @@ impl MergedRuns {
 
     /// The rows that were held, and their order.
     fn take_sorted(&mut self, budget: &Budget<'_>) -> Result<(DataFrame, Vec<u32>), Error> {
-        let all = std::mem::replace(&mut self.held, DataFrame::empty(0));
-        let order = sort::sorted(&all.cols, all.rows, &self.keys, self.distinct, &budget.pace())?;
+        let mut all = std::mem::replace(&mut self.held, DataFrame::empty(0));
+        let order = sort::sorted_frame(&mut all, &self.keys, self.distinct, &budget.pace())?;
         Ok((all, order))
     }
 }

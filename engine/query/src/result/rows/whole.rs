@@ -33,9 +33,9 @@ impl<'a> Rows<'a> {
     pub(super) fn after_sorted(&mut self) -> Result<ResultState, Error> {
         let Some(runs) = &mut self.on_disk else { return Ok(ResultState::Done) };
         let next = self.budget.measure(self.plan.steps, || runs.next(&self.budget))?;
-        Ok(next.map_or(ResultState::Done, |frame| {
-            ResultState::Sorted(SortedRows { order: (0..frame.rows as u32).collect(), cols: frame.cols }, 0)
-        }))
+        let Some(frame) = next else { return Ok(ResultState::Done) };
+        self.builder().refuse_given(&frame.marks, self.skip, self.left)?;
+        Ok(ResultState::Sorted(SortedRows { order: (0..frame.rows as u32).collect(), cols: frame.cols }, 0))
     }
 
     /// Of the greatest rows no more are read than it takes, if a scan can start there.
