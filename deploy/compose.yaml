@@ -59,7 +59,7 @@ services:
     configs:
       - {source: peer-1, target: /etc/annals/peer.toml}
       - {source: profile, target: /etc/annals/profile.toml}
-    volumes: ["pki:/pki:ro"]
+    volumes: ["pki:/pki:ro", "spill-1:/data"]
     ports: ["7071:7071"]
   peer-2:
     <<: *peer
@@ -67,7 +67,7 @@ services:
     configs:
       - {source: peer-2, target: /etc/annals/peer.toml}
       - {source: profile, target: /etc/annals/profile.toml}
-    volumes: ["pki:/pki:ro"]
+    volumes: ["pki:/pki:ro", "spill-2:/data"]
     ports: ["7072:7071"]
 
 configs:
@@ -119,6 +119,7 @@ configs:
       listen = "0.0.0.0:7071"
       advertise = "{host}:7071"
       transactors = ["transactor-1:7101", "transactor-2:7101", "transactor-3:7101"]
+      queries = { spill_dir = "/data" }
       tls = { ca = "/pki/ca.pem", cert = "/pki/node-peer-1.pem", key = "/pki/node-peer-1.key" }
   peer-2:
     content: |
@@ -126,6 +127,7 @@ configs:
       listen = "0.0.0.0:7071"
       advertise = "{host}:7071"
       transactors = ["transactor-1:7101", "transactor-2:7101", "transactor-3:7101"]
+      queries = { spill_dir = "/data" }
       tls = { ca = "/pki/ca.pem", cert = "/pki/node-peer-2.pem", key = "/pki/node-peer-2.key" }
   profile:
     content: |
@@ -140,3 +142,5 @@ volumes:
   data-1:
   data-2:
   data-3:
+  spill-1:
+  spill-2:
