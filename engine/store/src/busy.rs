@@ -20,7 +20,7 @@ use annals_edn::{Code, Error};
 
 use crate::Result;
 use crate::collect::Collected;
-use crate::place;
+use crate::place::{self, Listed};
 use crate::store::Store;
 
 const FOLDER: &str = "busy";
@@ -95,6 +95,12 @@ impl Store {
             };
             let collected = self.sweep(&keep()?, &databases, quiet, Some(&go_on))?;
             self.place.remove(vec![CUT_OFF.to_owned()])?;
+            // What a copy has left that died between its root and the pieces before it.
+            for Listed { incarnation, .. } in databases {
+                if let (_, Some(newest)) = self.newest_state(incarnation)? {
+                    self.trim_tail(incarnation, newest.t)?;
+                }
+            }
             self.put_listing()?;
             Ok(collected)
         })

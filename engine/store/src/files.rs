@@ -200,8 +200,9 @@ impl Place for Files {
 
     fn text(&self, name: &str) -> Result<Option<String>> {
         let path = self.dir.join(name);
-        match fs::read_to_string(&path) {
-            Ok(text) => Ok(Some(text)),
+        match fs::read(&path) {
+            // Whoever reads it finds the damage.
+            Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(trouble(&path, &error)),
         }

@@ -10,8 +10,9 @@
 //! seg/<2 hex>/<64 hex>        a segment under its hash
 //! roots/<32 hex>/<n>          root number n of an incarnation, from 1, dense: the hash of the root segment
 //! databases/<32 hex>          what people call the database of that incarnation
+//! tails/<32 hex>/<t>-<t>      transactions behind the newest root, in a copy that follows
 //! format                      "annals store 1"
-//! listing                     the names below roots and databases, in a backup
+//! listing                     the names below roots, tails and databases, in a backup
 //! busy/…                      who copies to a backup or prunes it
 //! ```
 //! Everything but the last two is written once: to a temporary name, made durable, then given its own name, so that a
@@ -25,7 +26,7 @@
 //! port, `disk` what it keeps of segments from afar, [`config`] how much; [`sink`] where jobs write, [`others`] who
 //! else has segments, `fill` how a member gets what a root names, [`walk`] the way down from a root, `collect` how
 //! garbage goes, `busy` how copying and pruning keep out of each other's way, [`listing`] which databases there are,
-//! [`traffic`] what was read, [`store`] the whole.
+//! `tail` what follows their roots, [`traffic`] what was read, [`store`] the whole.
 
 mod bucket;
 mod busy;
@@ -40,6 +41,7 @@ pub mod others;
 mod place;
 pub mod sink;
 pub mod store;
+mod tail;
 pub mod traffic;
 pub mod walk;
 
@@ -56,6 +58,7 @@ pub use others::Others;
 pub use place::Listed;
 pub use sink::Sink;
 pub use store::{Store, directory, url_of};
+pub use tail::{End, Position};
 pub use walk::Walk;
 
 /// What every call answers.

@@ -78,7 +78,14 @@ impl Store {
             let name = listed.name.unwrap_or_else(|| incarnation.to_hex());
             found.push(Kept { incarnation, name, roots, unreadable });
         }
-        found.sort_by_cached_key(|kept| (kept.name.clone(), kept.last().map(|last| last.instant)));
+        found.sort_by(|x, y| x.name.cmp(&y.name));
+        for namesakes in found.chunk_by_mut(|x, y| x.name == y.name).filter(|namesakes| namesakes.len() > 1) {
+            namesakes.sort_by_cached_key(|kept| {
+                let root = kept.last()?;
+                let tail = self.last_in_tail(kept.incarnation, root.t, T(u64::MAX)).ok().flatten();
+                Some(tail.map_or(root.instant, |last| last.instant))
+            });
+        }
         Ok(found)
     }
 

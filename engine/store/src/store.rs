@@ -249,12 +249,19 @@ impl Store {
     /// # Errors
     /// Those of the place.
     pub fn put_listing(&self) -> Result<()> {
-        let mut names: Vec<String> = Vec::new();
-        for folder in ["databases", "roots"] {
-            names.extend(self.place.names(folder)?.iter().map(|name| format!("{folder}/{name}\n")));
+        let mut written = None;
+        // Until it is true once written: it may have replaced the newer one of another process.
+        loop {
+            let mut names: Vec<String> = Vec::new();
+            for folder in ["databases", "roots", crate::tail::FOLDER] {
+                names.extend(self.place.names(folder)?.iter().map(|name| format!("{folder}/{name}\n")));
+            }
+            names.sort_unstable();
+            if written.as_ref() == Some(&names) {
+                return Ok(());
+            }
+            self.place.replace_text(place::LISTING, &written.insert(names).concat())?;
         }
-        names.sort_unstable();
-        self.place.replace_text(place::LISTING, &names.concat())
     }
 
     /// Tries whether a store could be made where none is yet, and leaves nothing behind.
@@ -317,8 +324,9 @@ impl Store {
         number: u64,
         root: &Hash,
     ) -> Result<()> {
-        self.put_root(incarnation, number, root)?;
-        self.place.put_text(&place::name(incarnation), name)
+        // The name first: a root that is found is not named again.
+        self.place.put_text(&place::name(incarnation), name)?;
+        self.put_root(incarnation, number, root)
     }
 
     /// Takes the names from a database and all its roots. Segments go with the next collection that finds no need for

@@ -5,12 +5,16 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use annals_db::build::build;
 use annals_db::segment::{Build, Hash};
-use annals_db::{Batch, Columns, Range, Value, ValueType};
-use annals_db::{Context, Db, Incarnation, Limits, Lineage, NoFunctions, Options, T, transact};
+use annals_db::{
+    Batch, Columns, Context, Db, Incarnation, Limits, Lineage, NoFunctions, Options, Range, T, Value,
+    ValueType, transact,
+};
 use annals_edn::{Code, Symbol, read_one};
 
 use crate::others::Name;
-use crate::{Caches, Store};
+use crate::{Caches, Position, Store};
+
+mod deaths;
 
 pub(crate) const INCARNATION: Incarnation = Incarnation(7);
 pub(crate) const SCHEMA: &str = "[{:db/ident :n/text :db/valueType :db.type/string
@@ -38,6 +42,38 @@ pub(crate) fn indexed(store: &Store, db: &Db, number: u64) -> annals_db::segment
     let root = build(db, job, Lineage([3; 16]), &mut store.sink()).unwrap();
     store.put_root(INCARNATION, number, &root).unwrap();
     root
+}
+
+/// A database behind each of its transactions.
+pub(crate) struct History {
+    values: Vec<Db>,
+    pub(crate) bodies: Vec<bytes::Bytes>,
+}
+
+impl History {
+    /// The schema, and then `each` entities a transaction.
+    pub(crate) fn new(transactions: usize, each: usize) -> History {
+        let mut values = vec![with(&Db::empty(INCARNATION, Options::default()), SCHEMA)];
+        for n in 1..transactions {
+            values.push(with(&values[n - 1], &texts(n * each, (n + 1) * each)));
+        }
+        let log = values[transactions - 1].log(T(1), T(transactions as u64 + 1), transactions).unwrap();
+        History { values, bodies: log.iter().map(|body| body.encode().into()).collect() }
+    }
+
+    pub(crate) fn at(&self, t: usize) -> Position {
+        Position { t: T(0), lineage: Lineage::default() }.after(&self.bodies[..t])
+    }
+
+    /// Writes an index of all up to `t`, and does not name it.
+    pub(crate) fn try_index(&self, store: &Store, t: usize) -> crate::Result<Hash> {
+        let job = Build { incarnation: INCARNATION, raft_index: t as u64 };
+        build(&self.values[t - 1], job, self.at(t).lineage, &mut store.sink())
+    }
+
+    pub(crate) fn index(&self, store: &Store, t: usize) -> Hash {
+        self.try_index(store, t).unwrap()
+    }
 }
 
 #[test]

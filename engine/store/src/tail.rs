@@ -1,0 +1,275 @@
+//! The tail of a database in a copy: the transactions behind its newest root, so that a copy follows without an index
+//! job for every change.
+//!
+//! ```text
+//! tails/<32 hex>/<first t>-<last t>    lines of base64: the lineage before, each transaction, the lineage after
+//! ```
+//! A piece proves by its lineages that it is whole and that it goes on from the root. Pieces may arrive in any order, and
+//! overlap where two processes copy at once: a reader takes what leads on, up to the first gap. They go once a root
+//! covers them.
+
+use std::sync::Arc;
+
+use annals_db::segment::Hash;
+use annals_db::{Db, Incarnation, Lineage, T, TxBody, TxHead};
+use annals_edn::{Code, Error};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+
+use crate::Result;
+use crate::listing::Point;
+use crate::store::Store;
+
+pub(crate) const FOLDER: &str = "tails";
+
+/// A moment in the history of a database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Position {
+    /// the last transaction
+    pub t: T,
+    /// the chain up to it
+    pub lineage: Lineage,
+}
+
+impl Position {
+    /// Where the encoded transactions `bodies` lead from here.
+    #[must_use]
+    pub fn after(self, bodies: &[Bytes]) -> Position {
+        let lineage = bodies.iter().fold(self.lineage, |lineage, body| lineage.next(body));
+        Position { t: T(self.t.0 + bodies.len() as u64), lineage }
+    }
+}
+
+/// How far a store has a database.
+#[derive(Clone, Copy, Debug)]
+pub struct End {
+    /// its newest root
+    pub root: Point,
+    /// the pieces behind that
+    pub pieces: usize,
+    /// where they lead
+    pub position: Position,
+}
+
+/// A file of a tail, as its name tells.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Piece {
+    first: u64,
+    last: u64,
+}
+
+impl Piece {
+    fn named(name: &str) -> Option<Piece> {
+        let (first, last) = name.split_once('-')?;
+        let (first, last) = (first.parse().ok()?, last.parse().ok()?);
+        (1..=last).contains(&first).then_some(Piece { first, last })
+    }
+
+    fn file(self, incarnation: Incarnation) -> String {
+        format!("{FOLDER}/{}/{}-{}", incarnation.to_hex(), self.first, self.last)
+    }
+
+    /// Where its transactions begin, and those; none if `text` is not what was written.
+    fn decode(self, text: &str) -> Option<(Position, Vec<Bytes>)> {
+        let lines = text.split_terminator('\n').map(|line| STANDARD.decode(line).ok().map(Bytes::from));
+        let [before, bodies @ .., after] = &lines.collect::<Option<Vec<_>>>()?[..] else { return None };
+        let at = |t, line: &[u8]| Some(Position { t: T(t), lineage: Lineage(line.try_into().ok()?) });
+        let start = at(self.first - 1, before)?;
+        (start.after(bodies) == at(self.last, after)?).then(|| (start, bodies.to_vec()))
+    }
+}
+
+impl Store {
+    /// The newest value of a database, and the chain up to it: its newest root with the tail behind it. None if it has no
+    /// root here.
+    ///
+    /// # Errors
+    /// Those of [`Store::open_root`] and [`Store::tail`].
+    pub fn open_newest(&self, incarnation: Incarnation) -> Result<Option<(Db, Lineage)>> {
+        self.at_newest_root(incarnation, |root| {
+            let (base, lineage) = self.open_root(incarnation, root.root)?;
+            let start = Position { t: root.t, lineage };
+            let bodies = self.tail(incarnation, start)?;
+            let apply = |db: Db, body: &Bytes| db.apply(&Arc::new(TxBody::decode(body)?));
+            Ok((bodies.iter().try_fold(Db::open(base), apply)?, start.after(&bodies).lineage))
+        })
+    }
+
+    /// How far a database goes here. Reads one piece at most.
+    ///
+    /// # Errors
+    /// `DATA_LOSS` when that is damaged; those of [`Store::open_root`].
+    pub fn end(&self, incarnation: Incarnation) -> Result<Option<End>> {
+        self.at_newest_root(incarnation, |root| {
+            let pieces = self.pieces_after(incarnation, root.t)?;
+            let last = pieces.last().map(|last| self.read_piece(incarnation, *last)).transpose()?;
+            let position = match last {
+                Some((start, bodies)) => start.after(&bodies),
+                None => self.position(incarnation, &root)?,
+            };
+            Ok(End { root, pieces: pieces.len(), position })
+        })
+    }
+
+    /// The last t of the tail that goes on from `t`, by the names of its pieces.
+    ///
+    /// # Errors
+    /// Those of the place.
+    pub fn last_t(&self, incarnation: Incarnation, t: T) -> Result<T> {
+        Ok(self.pieces_after(incarnation, t)?.last().map_or(t, |piece| T(piece.last)))
+    }
+
+    /// Where a root stands.
+    fn position(&self, incarnation: Incarnation, root: &Point) -> Result<Position> {
+        Ok(Position { t: root.t, lineage: self.open_root(incarnation, root.root)?.1 })
+    }
+
+    /// The encoded transactions that follow `from`, as far as they are here without a gap.
+    ///
+    /// # Errors
+    /// `DATA_LOSS` when a piece is damaged, `DIVERGED` when it is of another history; those of the place.
+    pub fn tail(&self, incarnation: Incarnation, from: Position) -> Result<Vec<Bytes>> {
+        let (mut at, mut tail) = (from, Vec::new());
+        for piece in self.pieces_after(incarnation, from.t)? {
+            let (start, bodies) = self.read_piece(incarnation, piece)?;
+            let (known, new) = bodies.split_at((at.t.0 - start.t.0) as usize);
+            if start.after(known) != at {
+                let message = format!("{} is of another history than t {}", piece.file(incarnation), at.t.0);
+                return Err(Error::new(Code::Diverged, message));
+            }
+            at = at.after(new);
+            tail.extend_from_slice(new);
+        }
+        Ok(tail)
+    }
+
+    /// Adds the encoded transactions that follow `from`, durable when this returns. Answers with the bytes of the piece.
+    ///
+    /// # Errors
+    /// Those of the place.
+    pub fn append(&self, incarnation: Incarnation, from: Position, bodies: &[Bytes]) -> Result<u64> {
+        if bodies.is_empty() {
+            return Ok(0);
+        }
+        let (to, mut text) = (from.after(bodies), String::new());
+        let between = bodies.iter().map(Bytes::as_ref);
+        for line in [&from.lineage.0[..]].into_iter().chain(between).chain([&to.lineage.0[..]]) {
+            STANDARD.encode_string(line, &mut text);
+            text.push('\n');
+        }
+        self.place.put_text(&Piece { first: from.t.0 + 1, last: to.t.0 }.file(incarnation), &text)?;
+        self.put_listing()?;
+        Ok(text.len() as u64)
+    }
+
+    /// Names root number `number` of a copy, which takes the place of the tail up to `t`.
+    ///
+    /// # Errors
+    /// Those of [`Store::put_root`].
+    pub fn name_copied_root(
+        &self,
+        incarnation: Incarnation,
+        name: &str,
+        number: u64,
+        root: &Hash,
+        t: T,
+    ) -> Result<()> {
+        self.put_named_root(incarnation, name, number, root)?;
+        // Whoever misses a piece must find the root.
+        self.put_listing()?;
+        self.trim_tail(incarnation, t)
+    }
+
+    /// Removes the pieces that end by `t`.
+    pub(crate) fn trim_tail(&self, incarnation: Incarnation, t: T) -> Result<()> {
+        let covered = self.pieces(incarnation)?.into_iter().filter(|piece| piece.last <= t.0);
+        let covered: Vec<String> = covered.map(|piece| piece.file(incarnation)).collect();
+        if covered.is_empty() { Ok(()) } else { self.place.remove(covered) }
+    }
+
+    /// Reads the tail of a database, and answers with its last t.
+    ///
+    /// # Errors
+    /// Those of [`Store::tail`]; `DATA_LOSS`, too, when there are pieces beyond a gap.
+    pub fn verify_tail(&self, incarnation: Incarnation) -> Result<T> {
+        let verified = self.at_newest_root(incarnation, |root| {
+            // Before the tail is read: what is added meanwhile is no gap.
+            let last = self.pieces(incarnation)?.into_iter().max_by_key(|piece| piece.last);
+            let Some(last) = last.filter(|last| last.last > root.t.0) else { return Ok(root.t) };
+            let reached = root.t.0 + self.tail(incarnation, self.position(incarnation, &root)?)?.len() as u64;
+            if reached >= last.last {
+                return Ok(T(reached));
+            }
+            let message = format!("t {} is missing before {}", reached + 1, last.file(incarnation));
+            Err(Error::new(Code::DataLoss, message))
+        });
+        Ok(verified?.unwrap_or(T(0)))
+    }
+
+    /// The last transaction behind `after` and up to `until` that any undamaged piece has.
+    ///
+    /// # Errors
+    /// Those of the place.
+    pub fn last_in_tail(&self, incarnation: Incarnation, after: T, until: T) -> Result<Option<TxHead>> {
+        let mut pieces = self.pieces(incarnation)?;
+        pieces.retain(|piece| piece.first <= until.0 && piece.last.min(until.0) > after.0);
+        pieces.sort_unstable_by_key(|piece| piece.last);
+        for piece in pieces.into_iter().rev() {
+            match self.read_piece(incarnation, piece) {
+                Err(error) if error.code() == Code::DataLoss => {}
+                read => {
+                    return TxBody::head(&read?.1[(piece.last.min(until.0) - piece.first) as usize])
+                        .map(Some);
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Reads from the newest root on, and once more if a newer one came meanwhile, which takes pieces away.
+    fn at_newest_root<R>(
+        &self,
+        incarnation: Incarnation,
+        read: impl Fn(Point) -> Result<R>,
+    ) -> Result<Option<R>> {
+        loop {
+            let (number, Some(root)) = self.newest_state(incarnation)? else { return Ok(None) };
+            let found = read(root);
+            if self.numbers(incarnation)?.iter().all(|now| *now <= number) {
+                return found.map(Some);
+            }
+        }
+    }
+
+    fn pieces(&self, incarnation: Incarnation) -> Result<Vec<Piece>> {
+        let names = self.place.names(&format!("{FOLDER}/{}", incarnation.to_hex()))?;
+        Ok(names.iter().filter_map(|name| Piece::named(name)).collect())
+    }
+
+    /// Those that lead on from `t`, in order.
+    fn pieces_after(&self, incarnation: Incarnation, t: T) -> Result<Vec<Piece>> {
+        let (mut pieces, mut reached) = (self.pieces(incarnation)?, t.0);
+        pieces.sort_unstable();
+        pieces.retain(|piece| {
+            let leads_on = (piece.first - 1..piece.last).contains(&reached);
+            reached = if leads_on { piece.last } else { reached };
+            leads_on
+        });
+        Ok(pieces)
+    }
+
+    fn read_piece(&self, incarnation: Incarnation, piece: Piece) -> Result<(Position, Vec<Bytes>)> {
+        let file = piece.file(incarnation);
+        let lost = |how: &str| {
+            Error::new(Code::DataLoss, format!("{file} is {how}")).hint(
+                "'annals verify --mend' fetches what is lost; without that file the copy ends before it",
+            )
+        };
+        let text = self.place.text(&file)?.ok_or_else(|| lost("gone"))?;
+        piece.decode(&text).ok_or_else(|| lost("damaged"))
+    }
+}
+
+#[cfg(test)]
+mod tests;
