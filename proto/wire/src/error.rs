@@ -210,7 +210,16 @@ fn from_info(code: tonic::Code, message: &str, info: ErrorInfo) -> Error {
 /// the call.
 #[must_use]
 pub fn is_broken(status: &Status) -> bool {
-    status.code() == tonic::Code::Unknown || status.source().is_some()
+    status.code() == tonic::Code::Unknown || status.source().is_some() || is_of_a_balancer(status)
+}
+
+/// A balancer that has lost its server answers with a web page, or ends the answer within a message. tonic takes either
+/// for a malformed message, and tells which it was in words only.
+fn is_of_a_balancer(status: &Status) -> bool {
+    const SIGNS: [&str; 4] = ["with status: 502", "with status: 503", "with status: 504", "Unexpected EOF"];
+    status.code() == tonic::Code::Internal
+        && status.details().is_empty()
+        && SIGNS.iter().any(|sign| status.message().contains(sign))
 }
 
 /// True when the call may have done its work, though this is all that came of it: it was sent, and nobody said that it
@@ -293,6 +302,14 @@ mod tests {
     use annals_edn::Span;
 
     use super::*;
+
+    #[test]
+    fn the_page_of_a_balancer_is_no_answer() {
+        let said = "protocol error: invalid compression flag: 60 while receiving response with status: 503 Service Unavailable";
+        assert!(is_broken(&Status::internal(said)));
+        assert_eq!(from_status(&Status::internal(said)).code(), Code::Unreachable);
+        assert!(!is_broken(&to_status(&Error::new(Code::Internal, said))));
+    }
 
     #[test]
     fn every_code_comes_back_as_it_was() {
