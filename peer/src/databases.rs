@@ -14,6 +14,7 @@ use tokio::sync::watch;
 
 use crate::Result;
 pub use crate::database::Database;
+use crate::leases::Leases;
 pub use annals_wire::db::{incarnation_from_wire as incarnation_of, not_found};
 
 /// Opens published roots: what a peer needs of the store.
@@ -39,6 +40,7 @@ pub struct Databases {
     roots: Arc<dyn Roots>,
     known: RwLock<Known>,
     changed: watch::Sender<u64>,
+    pub(crate) leases: Leases,
 }
 
 #[derive(Default)]
@@ -55,7 +57,12 @@ impl Databases {
     /// No databases yet; roots are opened by `roots`.
     #[must_use]
     pub fn new(roots: Arc<dyn Roots>) -> Databases {
-        Databases { roots, known: RwLock::default(), changed: watch::Sender::new(0) }
+        Databases {
+            roots,
+            known: RwLock::default(),
+            changed: watch::Sender::new(0),
+            leases: Leases::default(),
+        }
     }
 
     /// The database of that name.
@@ -180,6 +187,12 @@ impl Databases {
     /// # Errors
     /// Of the store; nothing has changed then.
     pub(crate) fn read_root(&self, incarnation: Incarnation, hash: &[u8], name: Option<&str>) -> Result<()> {
+        // First: while the new root cannot be read, the old one is.
+        if let Some(database) = self.of(incarnation)
+            && let Some(old) = database.db().base().filter(|old| old.hash.0 != hash)
+        {
+            self.leases.replaced(old);
+        }
         let (base, lineage) = self.roots.open(incarnation, hash)?;
         // What was excised, now or while this peer was away, is in segments that no newer root needs.
         if self.of(incarnation).is_none_or(|database| database.db().has_excised()) {
@@ -201,7 +214,7 @@ impl Databases {
         self.write().closed.insert(name.to_string(), (incarnation, why));
     }
 
-    fn add(&self, database: Database) {
+    pub(crate) fn add(&self, database: Database) {
         let database = Arc::new(database);
         let mut known = self.write();
         known.closed.remove(&database.name);

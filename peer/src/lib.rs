@@ -12,6 +12,7 @@
 mod database;
 pub mod databases;
 pub mod feed;
+mod leases;
 pub mod peer;
 pub mod roots;
 pub mod spill;

@@ -5,6 +5,9 @@
 //! store, the leader alone does so. Nothing is removed by a process that does not run for that long, for it has not
 //! seen what counted.
 //!
+//! A peer that still reads a replaced root has a *lease* on it, and the root counts on. It names its leases to the member
+//! that it follows, which tells the others.
+//!
 //! What stays is checked: a member with segments of its own reads them all now and again.
 
 use std::collections::{HashMap, HashSet};
@@ -14,13 +17,15 @@ use annals_db::Incarnation;
 use annals_db::segment::{Hash, Segment};
 use annals_edn::{Code, Error};
 use annals_store::{Collected, Walk};
+use futures_util::future::join_all;
 use tokio::sync::Mutex;
-use tokio::time::{Instant, MissedTickBehavior, interval, interval_at, sleep};
+use tokio::time::{Instant, MissedTickBehavior, interval, interval_at, sleep, timeout};
 
 use crate::config::IndexConfig;
 use crate::engine::Engine;
-use crate::group::{GroupMember, blocking};
+use crate::group::{GroupMember, Parts, blocking};
 use crate::machine::{Command, RootHash};
+use crate::member_calls::GrpcCalls;
 
 /// How often roots are looked at, at most.
 const LOOK_EVERY: Duration = Duration::from_secs(30);
@@ -42,6 +47,8 @@ pub struct Collector {
     retain: Duration,
     began: Instant,
     seen: Mutex<HashMap<RootHash, Instant>>,
+    /// Those that came and went between two looks. They may never have been here; if they are, the store has claimed them.
+    missed: Mutex<HashMap<RootHash, Instant>>,
 }
 
 impl Collector {
@@ -50,6 +57,7 @@ impl Collector {
             retain: Duration::from_secs(config.retain_seconds),
             began: Instant::now(),
             seen: Mutex::default(),
+            missed: Mutex::default(),
         }
     }
 
@@ -74,17 +82,35 @@ impl Collector {
         collected.ok_or_else(|| not_yet("segments are on their way here".to_owned()))
     }
 
+    /// Lets roots count on that a reader has leased. One that has ceased to may be gone in part, and stays so.
+    pub(crate) async fn renew<E: Engine>(&self, group: &GroupMember<E>, roots: &[RootHash]) {
+        for &root in roots {
+            if let Some(last) = self.seen.lock().await.get_mut(&root) {
+                *last = Instant::now();
+                continue;
+            }
+            // It may have counted unseen: for a moment, or before this process began, which has removed nothing yet.
+            let is_spared =
+                self.began.elapsed() < self.retain || self.missed.lock().await.contains_key(&root);
+            let engine = group.parts().engine.clone();
+            if is_spared && matches!(blocking(group, move || engine.segment(&root)).await, Ok(Some(_))) {
+                self.seen.lock().await.insert(root, Instant::now());
+            }
+        }
+    }
+
     /// The roots that have counted of late, and whether one has begun or ceased to since the last look: a store holds
     /// on to what is new until a collection has seen that it counts.
     async fn look<E: Engine>(&self, group: &GroupMember<E>) -> (Vec<RootHash>, bool) {
         let (mut seen, now) = (self.seen.lock().await, Instant::now());
-        let known = seen.len();
+        let (known, published) = (seen.len(), group.parts().replica.take_published());
         seen.extend(group.parts().replica.roots().into_iter().map(|root| (root, now)));
         let begins = seen.len() > known;
-        let ceased: Vec<RootHash> = seen
-            .extract_if(|_, last| now.duration_since(*last) > self.retain)
-            .map(|(root, _)| root)
-            .collect();
+        let mut missed = self.missed.lock().await;
+        missed.extend(published.into_iter().filter(|root| !seen.contains_key(root)).map(|root| (root, now)));
+        let is_over = |_: &RootHash, last: &mut Instant| now.duration_since(*last) > self.retain;
+        let ceased: Vec<RootHash> =
+            seen.extract_if(is_over).chain(missed.extract_if(is_over)).map(|(root, _)| root).collect();
         group.parts().engine.release(&ceased);
         (seen.keys().copied().collect(), begins || !ceased.is_empty())
     }
@@ -95,7 +121,23 @@ pub(crate) async fn run<E: Engine>(group: GroupMember<E>) {
     if !group.parts().engine.indexes() {
         return std::future::pending().await;
     }
-    tokio::join!(collect(&group), check(&group));
+    tokio::join!(collect(&group), renew_leases(&group), check(&group));
+}
+
+/// Tells every member what the subscribers of this one still read, several times within the retention.
+async fn renew_leases<E: Engine>(group: &GroupMember<E>) {
+    let Parts { collector, subscribers, raft, channels, .. } = group.parts();
+    let calls = GrpcCalls { raft: raft.clone(), channels: channels.clone() };
+    let every = (collector.retain / 4).clamp(Duration::from_millis(250), LOOK_EVERY);
+    loop {
+        sleep(every).await;
+        let roots = subscribers.leases();
+        collector.renew(group, &roots).await;
+        let others: Vec<_> =
+            raft.status().borrow().members.keys().copied().filter(|id| *id != raft.node_id()).collect();
+        // Who does not hear it now does the next time.
+        join_all(others.into_iter().map(|id| timeout(every, calls.renew_leases(id, &roots)))).await;
+    }
 }
 
 async fn collect<E: Engine>(group: &GroupMember<E>) {

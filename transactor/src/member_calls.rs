@@ -57,6 +57,16 @@ impl GrpcCalls {
         let member = member.ok_or_else(|| Error::new(Code::MemberNotFound, "it is no member"))?;
         Ok(SegmentServiceClient::new(self.channels.get(id, &member, Purpose::Forward)))
     }
+
+    /// Tells a member which replaced roots are still read.
+    pub(crate) async fn renew_leases(&self, id: NodeId, roots: &[RootHash]) -> Result<(), Error> {
+        for some in roots.chunks(MOST_ROOTS) {
+            let roots = some.iter().map(|root| Bytes::copy_from_slice(root)).collect();
+            let answer = self.client(id)?.renew_leases(v1::RenewLeasesRequest { roots }).await;
+            answer.map_err(|status| annals_wire::from_status(&status))?;
+        }
+        Ok(())
+    }
 }
 
 #[tonic::async_trait]

@@ -51,6 +51,8 @@ struct Inner {
     adopted: BTreeMap<Incarnation, RootRef>,
     /// The roots that the two newest snapshots name: one of them may not be on disk yet.
     snapshots: [Vec<RootHash>; 2],
+    /// The roots that were published since the collector asked last.
+    published: Vec<RootHash>,
     actions: Vec<Action>,
 }
 
@@ -100,6 +102,11 @@ impl<E: Engine> Replica<E> {
         let published = inner.machine.state().databases.values().flat_map(|database| &database.roots);
         let read = published.chain(inner.adopted.values()).map(|root| root.hash);
         read.chain(inner.snapshots.iter().flatten().copied()).collect()
+    }
+
+    /// The roots that were published since the last call, those too that are retired already.
+    pub(crate) fn take_published(&self) -> Vec<RootHash> {
+        std::mem::take(&mut self.lock().published)
     }
 
     /// Whether something is kept of a database that is gone, because a snapshot may still have it. O(databases).
@@ -214,6 +221,7 @@ impl<E: Engine> Replica<E> {
                     }
                 }
                 Action::Published(incarnation, root) => {
+                    inner.published.push(root.hash);
                     if let Some(slot) = self.committed.get(incarnation) {
                         slot.set_tip(Tip { root: Some(root), ..slot.tip() });
                         self.committed.moved([incarnation]);

@@ -52,7 +52,7 @@ impl Outgoing {
             true => databases.all().iter().map(|database| database.position()).collect(),
             false => moved.into_iter().filter_map(position).collect(),
         };
-        let ack = v1::SubscribeAck { applied, leases: Vec::new(), term };
+        let ack = v1::SubscribeAck { applied, leases: databases.leases.held(), term };
         Some(v1::SubscribeRequest { request: Some(Request::Ack(ack)) })
     }
 }

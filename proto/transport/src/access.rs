@@ -36,7 +36,7 @@ pub fn required(path: &str) -> Access {
         ("annals.v1.AdminService", "Status") => Access::Needs(Role::Reader),
         ("annals.v1.AdminService", _) => Access::Needs(Role::Admin),
         // Backups read segments, and restoring brings them.
-        ("annals.v1.SegmentService", "Fetch" | "Keep") => Access::Needs(Role::Admin),
+        ("annals.v1.SegmentService", "Fetch" | "ReadTail" | "Keep") => Access::Needs(Role::Admin),
         ("annals.v1.RaftService" | "annals.v1.FeedService" | "annals.v1.SegmentService", _) => {
             Access::Needs(Role::Node)
         }

@@ -6,9 +6,9 @@
 
 use std::collections::HashSet;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::sync_channel;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
@@ -26,6 +26,11 @@ use crate::tls::TlsIdentity;
 
 /// The name of a segment.
 pub type Name = [u8; 32];
+
+/// In the metadata of a leader's answers. Its network is for transactions, so the next question goes to a follower.
+pub const LEADS: &str = "annals-leads";
+/// No more often: the followers may be out of reach, which takes long to find out.
+const SPARE_EVERY: Duration = Duration::from_secs(60);
 
 /// As the contract has it.
 const MOST_NAMES: usize = 1_024;
@@ -51,6 +56,8 @@ struct Asked {
     nodes: watch::Receiver<Vec<String>>,
     /// the node that could help last
     last: AtomicUsize,
+    /// when the leader was last left for another node
+    spared: Mutex<Option<Instant>>,
 }
 
 impl SegmentSource {
@@ -62,7 +69,8 @@ impl SegmentSource {
         let runtime =
             runtime::start(Builder::new_multi_thread().worker_threads(1).thread_name("annals-segments"))?;
         let connections = Connections::new(identity, ConnectOptions::node());
-        let asked = Arc::new(Asked { connections, nodes, last: AtomicUsize::new(0) });
+        let asked =
+            Arc::new(Asked { connections, nodes, last: AtomicUsize::new(0), spared: Mutex::default() });
         Ok(SegmentSource { asked, runtime: Some(runtime) })
     }
 
@@ -101,12 +109,12 @@ impl Asked {
             let (first, mut trouble) = (self.last.load(Ordering::Relaxed), None);
             for at in (first..first + nodes.len()).map(|at| at % nodes.len()) {
                 let before = found.len();
-                if let Err(error) = self.ask(&nodes[at], &mut wanted, &mut found).await {
-                    trouble = Some(error);
-                }
+                let leads = self.ask(&nodes[at], &mut wanted, &mut found).await;
                 if found.len() > before {
-                    self.last.store(at, Ordering::Relaxed);
+                    let moves_on = matches!(leads, Ok(true)) && self.spares_leader();
+                    self.last.store(at + usize::from(moves_on), Ordering::Relaxed);
                 }
+                trouble = leads.err().or(trouble);
                 if wanted.is_empty() {
                     return Ok(found);
                 }
@@ -123,12 +131,22 @@ impl Asked {
         }
     }
 
+    fn spares_leader(&self) -> bool {
+        let mut spared = self.spared.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_due = spared.is_none_or(|last| last.elapsed() >= SPARE_EVERY);
+        if is_due {
+            *spared = Some(Instant::now());
+        }
+        is_due
+    }
+
+    /// Answers whether that node leads its group.
     async fn ask(
         &self,
         node: &str,
         wanted: &mut HashSet<Name>,
         found: &mut Vec<(Name, Bytes)>,
-    ) -> Result<(), Error> {
+    ) -> Result<bool, Error> {
         let silent = |_| Error::new(Code::Unreachable, format!("{node} does not answer"));
         let failed = |status| annals_wire::from_status(&status);
         let mut client =
@@ -136,7 +154,7 @@ impl Asked {
         let hashes = wanted.iter().map(|name| Bytes::copy_from_slice(name)).collect();
         let answer =
             tokio::time::timeout(OPENING, client.fetch(v1::FetchRequest { hashes, names_only: false })).await;
-        let mut segments = answer.map_err(silent)?.map_err(failed)?.into_inner();
+        let (metadata, mut segments, _) = answer.map_err(silent)?.map_err(failed)?.into_parts();
         while let Some(segment) =
             tokio::time::timeout(SILENCE, segments.message()).await.map_err(silent)?.map_err(failed)?
         {
@@ -145,6 +163,6 @@ impl Asked {
                 found.push((name, segment.data));
             }
         }
-        Ok(())
+        Ok(metadata.contains_key(LEADS))
     }
 }

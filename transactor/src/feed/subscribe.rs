@@ -175,6 +175,7 @@ impl<E: Engine> Subscription<E> {
             Some(Ask::Ack(ack)) => {
                 let applied = ack.applied.iter().filter_map(position_of).map(|(id, (t, _))| (id, t));
                 self.entry.applied(ack.term, applied);
+                self.entry.leases(&ack.leases);
             }
             Some(Ask::Resume(v1::SubscribeResume { position: Some(position) })) => {
                 self.cursors.resume(&position);

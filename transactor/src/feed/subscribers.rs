@@ -1,6 +1,6 @@
 //! Who follows the feed of this process, and how far each has come: for status lists and leases.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use annals_db::Incarnation;
@@ -9,6 +9,7 @@ use annals_wire::v1;
 
 use crate::committed::Committed;
 use crate::engine::Engine;
+use crate::machine::RootHash;
 
 /// The subscribers of one process. Clones share them.
 #[derive(Clone, Default)]
@@ -27,6 +28,8 @@ struct Subscriber {
     status: v1::ProcessStatus,
     /// What it has applied of each database.
     applied: HashMap<Incarnation, u64>,
+    /// Replaced roots that it still reads.
+    leases: Vec<RootHash>,
 }
 
 impl Subscribers {
@@ -44,8 +47,15 @@ impl Subscribers {
             reachable: true,
             ..v1::ProcessStatus::default()
         };
-        known.subscribers.insert(key, Subscriber { status, applied: HashMap::new() });
+        known.subscribers.insert(key, Subscriber { status, ..Subscriber::default() });
         Entry { subscribers: self.clone(), key }
+    }
+
+    /// The replaced roots that any of them still reads.
+    pub(crate) fn leases(&self) -> Vec<RootHash> {
+        let all: BTreeSet<_> =
+            self.lock().subscribers.values().flat_map(|subscriber| &subscriber.leases).copied().collect();
+        all.into_iter().collect()
     }
 
     /// How many follow now.
@@ -81,6 +91,13 @@ pub(super) struct Entry {
 }
 
 impl Entry {
+    /// Notes its leases in the place of those before.
+    pub(super) fn leases(&self, leases: &[v1::RootLease]) {
+        if let Some(subscriber) = self.subscribers.lock().subscribers.get_mut(&self.key) {
+            subscriber.leases =
+                leases.iter().filter_map(|lease| lease.root_hash[..].try_into().ok()).collect();
+        }
+    }
     /// Notes what it has applied since the last time, and the newest term it has heard of.
     pub(super) fn applied(&self, term: u64, databases: impl Iterator<Item = (Incarnation, u64)>) {
         if let Some(subscriber) = self.subscribers.lock().subscribers.get_mut(&self.key) {

@@ -15,10 +15,11 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
 use crate::engine::Engine;
+use crate::feed::Read;
 use crate::group::{GroupMember, blocking};
 use crate::index_job::build_for_leader;
 use crate::job_progress::JobProgress;
-use crate::machine::{RootHash, RootRef};
+use crate::machine::{Lineage, RootHash, RootRef};
 
 use super::incarnation_of;
 
@@ -28,6 +29,8 @@ const MOST_HASHES: usize = 1_024;
 const BATCH_BYTES: usize = 16 << 20;
 /// Segments that are read ahead of a slow reader.
 const AHEAD: usize = 2;
+/// Transactions in one answer. A single one may be three times that, and is still a message that any client takes.
+const TAIL_BYTES: usize = 1 << 20;
 /// How often a leader hears how far its index job is.
 const TOLD_EVERY: Duration = Duration::from_secs(1);
 
@@ -40,6 +43,30 @@ pub(super) struct Service<E: Engine> {
 impl<E: Engine> Service<E> {
     pub(super) fn new(group: GroupMember<E>, draining: CancellationToken) -> Self {
         Self { group, draining }
+    }
+
+    fn tail(&self, request: &v1::ReadTailRequest) -> Result<v1::ReadTailResponse, Error> {
+        let lineage = request.lineage[..].try_into().map(Lineage);
+        let lineage = lineage.map_err(|_| Error::new(Code::InvalidArgument, "a lineage has 16 bytes"))?;
+        let slot = incarnation_of(&request.incarnation)?.and_then(|id| self.group.committed().get(id));
+        let slot = slot.ok_or_else(|| Error::new(Code::DbNotFound, "this member has no such database"))?;
+        let tip = slot.tip();
+        // The ring and the last root have what was excised, and no later copy may get it.
+        if self.group.parts().engine.has_excised(&tip.value) {
+            return Ok(v1::ReadTailResponse { needs_root: true, ..Default::default() });
+        }
+        let mut answer = v1::ReadTailResponse::default();
+        if let Some(root) = tip.root {
+            (answer.root_hash, answer.root_t) = (Bytes::copy_from_slice(&root.hash), root.covers_t);
+        }
+
+        match slot.ring().read(request.t, lineage, (tip.t, tip.lineage), TAIL_BYTES) {
+            Read::Frames(frames) if frames.iter().all(|frame| frame.body.len() <= 3 * TAIL_BYTES) => {
+                answer.bodies = frames.into_iter().map(|frame| frame.body).collect();
+            }
+            _ => answer.needs_root = true,
+        }
+        Ok(answer)
     }
 }
 
@@ -68,7 +95,11 @@ impl<E: Engine> SegmentService for Service<E> {
                 }
             }
         });
-        Ok(Response::new(ReceiverStream::new(receive)))
+        let mut response = Response::new(ReceiverStream::new(receive));
+        if self.group.parts().raft.leadership().borrow().is_some() {
+            response.metadata_mut().insert(annals_transport::segments::LEADS, 1_u32.into());
+        }
+        Ok(response)
     }
 
     async fn keep(
@@ -103,6 +134,22 @@ impl<E: Engine> SegmentService for Service<E> {
         let held =
             blocking(&self.group, move || roots.iter().try_for_each(|root| engine.hold(root, thorough)));
         held.await.map(|()| Response::new(v1::HoldResponse {})).map_err(|error| to_status(&error))
+    }
+
+    async fn renew_leases(
+        &self,
+        request: Request<v1::RenewLeasesRequest>,
+    ) -> Result<Response<v1::RenewLeasesResponse>, Status> {
+        let roots = names(&request.get_ref().roots).map_err(|error| to_status(&error))?;
+        self.group.parts().collector.renew(&self.group, &roots).await;
+        Ok(Response::new(v1::RenewLeasesResponse {}))
+    }
+
+    async fn read_tail(
+        &self,
+        request: Request<v1::ReadTailRequest>,
+    ) -> Result<Response<v1::ReadTailResponse>, Status> {
+        self.tail(request.get_ref()).map(Response::new).map_err(|error| to_status(&error))
     }
 
     async fn build_index(

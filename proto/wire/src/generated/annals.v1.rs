@@ -6275,6 +6275,41 @@ pub struct BuildIndexResponse {
     #[prost(uint64, tag = "5")]
     pub root_number: u64,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadTailRequest {
+    /// 16 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub incarnation: ::prost::bytes::Bytes,
+    /// The last transaction that the caller has.
+    #[prost(uint64, tag = "2")]
+    pub t: u64,
+    /// 16 bytes: the chain up to t.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub lineage: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadTailResponse {
+    /// The transactions from t + 1 on, encoded as in the log; about 1 MiB at a time.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub bodies: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// True if only a root leads on from there: the position is too old or not of this history, something is being
+    /// excised, or the next transaction is too large.
+    #[prost(bool, tag = "2")]
+    pub needs_root: bool,
+    /// Of the newest published root; empty and 0 before the first, and while something is being excised.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub root_hash: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "4")]
+    pub root_t: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RenewLeasesRequest {
+    /// Hashes of root segments; at most 1,024.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub roots: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RenewLeasesResponse {}
 /// Generated client implementations.
 pub mod segment_service_client {
     #![allow(
@@ -6450,6 +6485,56 @@ pub mod segment_service_client {
                 .insert(GrpcMethod::new("annals.v1.SegmentService", "BuildIndex"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// What this member has committed behind a position, for a copy that follows.
+        pub async fn read_tail(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadTailRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadTailResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/annals.v1.SegmentService/ReadTail",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("annals.v1.SegmentService", "ReadTail"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Tells this member of replaced roots that subscribers of another one still read, so that it collects none of them.
+        pub async fn renew_leases(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RenewLeasesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RenewLeasesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/annals.v1.SegmentService/RenewLeases",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("annals.v1.SegmentService", "RenewLeases"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -6498,6 +6583,22 @@ pub mod segment_service_server {
             &self,
             request: tonic::Request<super::BuildIndexRequest>,
         ) -> std::result::Result<tonic::Response<Self::BuildIndexStream>, tonic::Status>;
+        /// What this member has committed behind a position, for a copy that follows.
+        async fn read_tail(
+            &self,
+            request: tonic::Request<super::ReadTailRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadTailResponse>,
+            tonic::Status,
+        >;
+        /// Tells this member of replaced roots that subscribers of another one still read, so that it collects none of them.
+        async fn renew_leases(
+            &self,
+            request: tonic::Request<super::RenewLeasesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RenewLeasesResponse>,
+            tonic::Status,
+        >;
     }
     #[derive(Debug)]
     pub struct SegmentServiceServer<T> {
@@ -6752,6 +6853,96 @@ pub mod segment_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/annals.v1.SegmentService/ReadTail" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadTailSvc<T: SegmentService>(pub Arc<T>);
+                    impl<
+                        T: SegmentService,
+                    > tonic::server::UnaryService<super::ReadTailRequest>
+                    for ReadTailSvc<T> {
+                        type Response = super::ReadTailResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadTailRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SegmentService>::read_tail(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadTailSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/annals.v1.SegmentService/RenewLeases" => {
+                    #[allow(non_camel_case_types)]
+                    struct RenewLeasesSvc<T: SegmentService>(pub Arc<T>);
+                    impl<
+                        T: SegmentService,
+                    > tonic::server::UnaryService<super::RenewLeasesRequest>
+                    for RenewLeasesSvc<T> {
+                        type Response = super::RenewLeasesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RenewLeasesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SegmentService>::renew_leases(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RenewLeasesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

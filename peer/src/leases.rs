@@ -1,0 +1,29 @@
+//! The replaced roots that values of this process still stand on. The group collects nothing that they need.
+
+use std::sync::{Arc, Mutex, Weak};
+
+use annals_db::segment::{Base, Root};
+use annals_wire::db::incarnation_to_wire;
+use annals_wire::v1;
+
+/// A lease ends with the last value that shares the record of its root.
+#[derive(Default)]
+pub(crate) struct Leases(Mutex<Vec<(v1::RootLease, Weak<Root>)>>);
+
+impl Leases {
+    /// Notes a root that a newer one is about to replace.
+    pub(crate) fn replaced(&self, base: &Base) {
+        let (mut leases, root) = (self.0.lock().expect("no holder panics"), Arc::downgrade(&base.root));
+        if !leases.iter().any(|(_, known)| known.ptr_eq(&root)) {
+            let incarnation = incarnation_to_wire(base.build.incarnation);
+            leases.push((v1::RootLease { incarnation, root_hash: base.hash.0.to_vec().into() }, root));
+        }
+    }
+
+    /// Those that have not ended.
+    pub(crate) fn held(&self) -> Vec<v1::RootLease> {
+        let mut leases = self.0.lock().expect("no holder panics");
+        leases.retain(|(_, root)| root.strong_count() > 0);
+        leases.iter().map(|(lease, _)| lease.clone()).collect()
+    }
+}
