@@ -78,15 +78,23 @@ impl PeerServer {
         Self::serve(server, peer, identity, names, config.limits.into(), resources)
     }
 
-    /// Serves the databases that the store at `url` has, each at its newest root, on any free port of this machine. Nobody
+    /// Serves the databases that the store at `url` has, each as far as it goes, on any free port of this machine. Nobody
     /// writes them.
     ///
     /// # Errors
     /// Those of the store; `CONFIG` when a certificate cannot be used.
     pub async fn start_on_store(url: &str, tls: TlsFiles) -> Result<PeerServer> {
+        Self::start_on_stores(&[url], tls).await
+    }
+
+    /// The same of several stores, named as [`Peer::of_stores`] does.
+    ///
+    /// # Errors
+    /// As [`PeerServer::start_on_store`].
+    pub async fn start_on_stores(urls: &[impl AsRef<str>], tls: TlsFiles) -> Result<PeerServer> {
         let identity = TlsIdentity::load(tls)?;
         let server = Server::bind("127.0.0.1:0", identity.clone(), Limits::clients())?;
-        let peer = Peer::of_store(url, identity.clone())?;
+        let peer = Peer::of_stores(urls, identity.clone())?;
         let endpoint = server.local_addr().to_string();
         let names = Names { id: "store".to_owned(), cluster_id: "store".to_owned(), endpoint };
         Self::serve(server, peer, identity, names, QueryLimits::default(), Queries::default().resources()?)

@@ -1,5 +1,6 @@
 //! The handle of a running peer.
 
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -95,19 +96,37 @@ impl Peer {
         Ok(Peer { databases, group, transactors, connections, stop, tasks, task })
     }
 
-    /// A peer of the databases that the store at `url` has, each at its newest root. Nobody writes them, and no server is
+    /// A peer of the databases that the store at `url` has, each as far as it goes. Nobody writes them, and no server is
     /// asked.
     ///
     /// # Errors
     /// Those of [`Store::open`] and [`Store::list`].
     pub fn of_store(url: &str, identity: TlsIdentity) -> Result<Peer> {
-        let store = Store::open(url)?;
-        let all = store.list()?;
-        let databases = Arc::new(Databases::new(roots::of(store)));
-        for kept in &all {
-            let Some(newest) = kept.last() else { continue };
-            if let Err(error) = databases.read_root(kept.incarnation, &newest.root.0, Some(&kept.name)) {
-                databases.close(&kept.name, kept.incarnation, error);
+        Peer::of_stores(&[url], identity)
+    }
+
+    /// The same of several stores. A name that an earlier one has gets the number of its store: `shop`, `shop-2`.
+    ///
+    /// # Errors
+    /// As [`Peer::of_store`]; `CONFIG` without any.
+    pub fn of_stores(urls: &[impl AsRef<str>], identity: TlsIdentity) -> Result<Peer> {
+        let stores = urls.iter().map(|url| Store::open(url.as_ref())).collect::<Result<Vec<_>>>()?;
+        let first = stores.first().ok_or_else(|| Error::new(Code::Config, "no store is named"))?;
+        let (databases, mut taken) = (Arc::new(Databases::new(roots::of(first.clone()))), HashSet::new());
+        for (store, number) in stores.iter().zip(1..) {
+            // Of namesakes in one store the last is meant.
+            let readable = store.list()?.into_iter().filter(|kept| kept.last().is_some());
+            for (mut name, incarnation) in
+                BTreeMap::from_iter(readable.map(|kept| (kept.name, kept.incarnation)))
+            {
+                while !taken.insert(name.clone()) {
+                    name = format!("{name}-{number}");
+                }
+                match store.open_newest(incarnation) {
+                    Ok(Some((db, lineage))) => databases.add(Database::new(name, db, lineage)),
+                    Ok(None) => {}
+                    Err(error) => databases.close(&name, incarnation, error),
+                }
             }
         }
         databases.told();

@@ -70,6 +70,17 @@ impl Client {
         self.known(call.await?.database)
     }
 
+    /// What the transactor which answers has committed behind a position.
+    ///
+    /// # Errors
+    /// `DB_NOT_FOUND`; `UNREACHABLE`.
+    pub async fn read_tail(&self, request: &v1::ReadTailRequest) -> Result<v1::ReadTailResponse> {
+        let call = retry(&self.shared.transactors, TIMEOUT, request, |channel, request| async move {
+            SegmentServiceClient::new(channel).read_tail(request).await
+        });
+        call.await
+    }
+
     /// Those of `hashes` that the transactor which answers does not have.
     ///
     /// # Errors

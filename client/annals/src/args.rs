@@ -39,10 +39,10 @@ pub struct Arguments {
     /// ./.annals/profile.toml]
     #[arg(long, global = true, value_name = "FILE")]
     pub profile: Option<PathBuf>,
-    /// Read the databases of this folder or bucket, a backup or a store, without any server
+    /// Read the databases of this folder or bucket, a backup or a store, without any server; may be repeated
     #[cfg(feature = "dev")]
     #[arg(long, global = true, value_name = "PLACE", conflicts_with = "profile")]
-    pub store: Option<String>,
+    pub store: Vec<String>,
     /// How log lines look
     #[arg(long, global = true, value_enum, default_value = "text")]
     pub log_format: LogFormat,

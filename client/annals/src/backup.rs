@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use annals_client::{Client, Code, Error, Profile};
 use annals_db::build::build;
-use annals_db::segment::{Build, Hash};
+use annals_db::segment::{Base, Build, Hash};
 use annals_db::{Db, Incarnation, Lineage, T};
 use annals_store::{Collected, Kept, Others, Point, Store};
 use annals_transport::{SegmentSource, TlsFiles, TlsIdentity};
@@ -91,15 +91,17 @@ fn name_root(store: &Store, incarnation: Incarnation, name: &str, root: Hash, t:
             if newest.t >= t {
                 return Ok(newest.t);
             }
+            // The root takes the place of the tail, which may be all that is left of another history.
+            if let Some(last) = store.last_in_tail(incarnation, newest.t, t)?
+                && !has_gone_through(store.open_root(incarnation, root)?.0, last.t, last.instant)?
+            {
+                return Err(diverged(name, last.t));
+            }
         }
-        match store.put_named_root(incarnation, name, number + 1, &root) {
+        match store.name_copied_root(incarnation, name, number + 1, &root, t) {
             // Another copy has taken the number, perhaps with a newer state.
             Err(error) if error.code() == Code::Diverged => {}
-            named => {
-                named?;
-                store.put_listing()?;
-                return Ok(t);
-            }
+            named => return named.map(|()| t),
         }
     }
 }
@@ -113,8 +115,12 @@ fn goes_on(store: &Store, incarnation: Incarnation, root: Hash, earlier: &Point)
     if base.t() == earlier.t {
         return Ok(lineage == store.open_root(incarnation, earlier.root)?.1);
     }
-    // A root has no lineage but its own, and the log tells when each transaction was.
-    Ok(Db::open(base).transaction(earlier.t)?.is_some_and(|row| row.instant == earlier.instant))
+    has_gone_through(base, earlier.t, earlier.instant)
+}
+
+/// A root has no lineage but its own, and the log tells when each transaction was.
+fn has_gone_through(base: Base, t: T, instant: i64) -> Result<bool, Error> {
+    Ok(Db::open(base).transaction(t)?.is_some_and(|row| row.instant == instant))
 }
 
 /// What to tell where a place has a state at `t` that the database `name` has not gone through.
@@ -167,7 +173,12 @@ pub fn find(store: &Store, name: &str) -> Result<Kept, Error> {
     all.iter().rfind(|kept| kept.name == name).cloned().ok_or_else(none)
 }
 
-/// The newest state of `kept`.
+/// How far `kept` goes, with the tail behind its newest root.
+pub fn last_t(store: &Store, kept: &Kept) -> Result<T, Error> {
+    kept.last().map_or(Ok(T(0)), |newest| store.last_t(kept.incarnation, newest.t))
+}
+
+/// The newest root of `kept`.
 pub fn newest(kept: &Kept) -> Result<Hash, Error> {
     let last = kept.last();
     let newer = kept.unreadable.iter().rfind(|state| last.is_none_or(|last| state.number > last.number));
@@ -187,18 +198,22 @@ pub fn newest(kept: &Kept) -> Result<Hash, Error> {
 /// The root of `kept` as it was behind transaction `t`. One that was not copied is made, in `scratch`, of an older one
 /// and the log.
 pub fn root_at(store: &Store, scratch: &Store, kept: &Kept, t: T) -> Result<Hash, Error> {
-    let newest = kept.last().filter(|newest| t <= newest.t && t.0 > 0).ok_or_else(|| {
-        let last = kept.last().map_or(0, |newest| newest.t.0);
+    let older = kept.roots.iter().rfind(|root| root.t <= t);
+    if let Some(older) = older.filter(|older| older.t == t) {
+        return Ok(older.root);
+    }
+    let whole = match kept.last().filter(|newest| (1..=newest.t.0).contains(&t.0)) {
+        Some(newest) => Some(Db::open(store.open_root(kept.incarnation, newest.root)?.0)),
+        None => store.open_newest(kept.incarnation)?.map(|(db, _)| db),
+    };
+    let last = whole.as_ref().map_or(0, |db| db.basis().0);
+    let whole = whole.filter(|_| (1..=last).contains(&t.0)).ok_or_else(|| {
         Error::new(
             Code::InvalidArgument,
             format!("the backup of '{}' has t 1 to {last}, not {}", kept.name, t.0),
         )
     })?;
-    let older = kept.roots.iter().rfind(|root| root.t <= t);
-    if let Some(older) = older.filter(|older| older.t == t) {
-        return Ok(older.root);
-    }
-    let whole = Db::open(store.open_root(kept.incarnation, newest.root)?.0);
+
     // What was excised is in the log no more, which does not lead on from a state that has it.
     let excised = whole.last_excision()?;
     let older = older.filter(|older| older.t >= excised);
@@ -251,7 +266,7 @@ pub async fn give(client: &Client, store: &Store, root: Hash, told: impl Fn(u64)
 }
 
 fn reachable(store: &Store, root: Hash) -> Result<Vec<Hash>, Error> {
-    annals_db::segment::Base::open(root, store.port())?.reachable()
+    Base::open(root, store.port())?.reachable()
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ mod clone;
 mod cluster;
 #[cfg(feature = "dev")]
 mod config;
+mod copying;
 mod datoms;
 mod db;
 #[cfg(feature = "dev")]
@@ -80,9 +81,9 @@ fn internal(error: std::io::Error) -> Error {
 
 async fn dispatch(arguments: Arguments) -> Outcome {
     #[cfg(feature = "dev")]
-    let unserved = match &arguments.store {
-        Some(store) => Some(Unserved::start(store).await?),
-        None => None,
+    let unserved = match &arguments.store[..] {
+        [] => None,
+        stores => Some(Unserved::start(stores).await?),
     };
     #[cfg(feature = "dev")]
     let profile = unserved.as_ref().map(Unserved::profile).or(arguments.profile);

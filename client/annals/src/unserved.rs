@@ -19,15 +19,12 @@ pub struct Unserved {
 }
 
 impl Unserved {
-    /// Serves the store that a user names.
-    pub async fn start(store: &str) -> Result<Unserved, Error> {
+    /// Serves the stores that a user names.
+    pub async fn start(stores: &[String]) -> Result<Unserved, Error> {
         let failed = |error: std::io::Error| Error::new(Code::Storage, error.to_string());
-        let url = backup::url(store)?;
-        let (place, asked) = (store.to_owned(), url.clone());
-        let is_there = tokio::task::spawn_blocking(move || Store::open(&asked)?.is_there()).await;
-        if !is_there.map_err(|panic| Error::new(Code::Internal, panic.to_string()))?? {
-            return Err(Error::new(Code::FileNotFound, format!("there is no store in {place}"))
-                .hint("name a backup, or the folder 'store' of a member's data directory"));
+        let mut urls = Vec::new();
+        for store in stores {
+            urls.push(url_of(store).await?);
         }
         let folder = tempfile::tempdir().map_err(failed)?;
         let authority = Authority::create(folder.path(), CLUSTER)?;
@@ -35,7 +32,7 @@ impl Unserved {
         // With every role: what cannot be done to a folder is refused for what it is.
         let reader = Identity::client(CLUSTER, "reader", &[Role::Admin])?;
         let client = authority.issue(&reader, &[], folder.path(), "client")?;
-        let server = PeerServer::start_on_store(&url, server).await?;
+        let server = PeerServer::start_on_stores(&urls, server).await?;
         let profile = Profile {
             endpoints: vec![server.local_addr().to_string()],
             transactors: Vec::new(),
@@ -52,4 +49,16 @@ impl Unserved {
     pub fn profile(&self) -> PathBuf {
         self.folder.path().join("profile.toml")
     }
+}
+
+/// The URL of a store that is there.
+async fn url_of(store: &str) -> Result<String, Error> {
+    let url = backup::url(store)?;
+    let (place, asked) = (store.to_owned(), url.clone());
+    let is_there = tokio::task::spawn_blocking(move || Store::open(&asked)?.is_there()).await;
+    if !is_there.map_err(|panic| Error::new(Code::Internal, panic.to_string()))?? {
+        return Err(Error::new(Code::FileNotFound, format!("there is no store in {place}"))
+            .hint("name a backup, or the folder 'store' of a member's data directory"));
+    }
+    Ok(url)
 }

@@ -71,6 +71,9 @@ pub struct VerifyArguments {
     /// Fetch from the cluster what is missing or damaged
     #[arg(long)]
     pub mend: bool,
+    /// Read every byte, as is done without it, too
+    #[arg(long)]
+    pub read_all: bool,
 }
 
 #[derive(Args)]

@@ -91,3 +91,16 @@ fn a_prune_refuses_where_a_state_cannot_be_read() {
     assert_eq!(newest(&find(&open(), "docs").unwrap()).unwrap(), roots[3]);
     assert_eq!(ts(&open()), [4]);
 }
+
+#[test]
+fn a_root_of_another_history_leaves_the_tail_alone() {
+    let (_folders, store, roots) = folders(3);
+    copy(&store, INCARNATION, "docs", roots[0], T(1)).unwrap();
+    let whole = Db::open(store.open_root(INCARNATION, roots[2]).unwrap().0);
+    let mut lost = (*whole.log(T(2), T(3), 1).unwrap()[0]).clone();
+    lost.instant += 1;
+    let end = || store.end(INCARNATION).unwrap().unwrap().position;
+    store.append(INCARNATION, end(), &[lost.encode().into()]).unwrap();
+    assert_eq!(copy(&store, INCARNATION, "docs", roots[2], T(3)).unwrap_err().code(), Code::Diverged);
+    assert_eq!((ts(&store), end().t), (vec![1], T(2)));
+}

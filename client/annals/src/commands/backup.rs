@@ -7,25 +7,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_client::{Client, Code, Error, Profile};
-use annals_db::segment::Hash;
-use annals_db::{Incarnation, T};
-use annals_store::{Collected, Others, Store};
-use annals_wire::db::incarnation_from_wire;
-use annals_wire::v1;
+use annals_db::T;
+use annals_store::{Collected, Kept, Store};
 use comfy_table::Table;
 use comfy_table::presets::NOTHING;
 use indicatif::{HumanBytes, ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use super::connect;
+use super::copying::{Copied, copy_from_cluster};
 use crate::args::{BackupArguments, BackupCommand, ForkArguments, RestoreArguments, VerifyArguments};
 use crate::backup;
 use crate::commands::Outcome;
 use crate::output::{line, note};
 
 /// For an index job over all that is new.
-const PATIENCE: Duration = Duration::from_secs(3_600);
-/// Indexes that have replaced the one that is copied, before a copy gives up.
-const NEWER_ONES: u32 = 5;
+pub const PATIENCE: Duration = Duration::from_secs(3_600);
 
 pub async fn run(profile: Option<&Path>, arguments: BackupArguments) -> Outcome {
     match arguments.command {
@@ -45,99 +41,11 @@ pub async fn run(profile: Option<&Path>, arguments: BackupArguments) -> Outcome 
     copy(profile, &client, &database, &folder).await
 }
 
-/// What a copy has now, and how much of it is new.
-pub struct Copied {
-    pub t: T,
-    pub bytes: u64,
-}
-
 async fn copy(profile: Option<&Path>, client: &Client, database: &str, folder: &str) -> Outcome {
     let Copied { t, bytes } = copy_from_cluster(profile, client, database, folder).await?;
     let new = HumanBytes(bytes);
     line(format_args!("{database} up to t {} is in {folder}; {new} were new", t.0))?;
     Ok(ExitCode::SUCCESS)
-}
-
-/// Copies all that is committed of a database by now.
-pub async fn copy_from_cluster(
-    profile: Option<&Path>,
-    client: &Client,
-    database: &str,
-    folder: &str,
-) -> Result<Copied, Error> {
-    let mut info = client.checkpoint(database, PATIENCE).await?;
-    let bar = progress();
-    let told = bar.clone();
-    let store = backup::open_beside(&load(profile)?, folder, move |bytes| told.inc(bytes))?;
-    let mut newer_ones = 0;
-    let t = loop {
-        let (incarnation, root) = (incarnation(&info)?, root(&info)?);
-        let (store, name, t, beside) = (store.clone(), database.to_owned(), T(info.root_t), bar.clone());
-        match blocking(move || copy_beside(&beside, &store, incarnation, &name, root, t)).await {
-            // A newer index has replaced this one for so long that its segments went. Most are of the newer one, too.
-            Err(error) if error.code() == Code::SegmentUnavailable => {
-                let newer = client.checkpoint(database, PATIENCE).await?;
-                newer_ones += 1;
-                // What is missing in the same index is lost, and a newer one may lack it, too.
-                if newer.root_hash == info.root_hash || newer_ones > NEWER_ONES {
-                    return Err(error);
-                }
-                info = newer;
-            }
-            // Another copy was faster, or the cluster was put back to an older state.
-            Ok(reached) if reached > t => {
-                info = client.checkpoint(database, PATIENCE).await?;
-                if T(info.root_t) < reached {
-                    return Err(backup::diverged(database, reached));
-                }
-            }
-            copied => break copied?,
-        }
-    };
-    bar.finish_and_clear();
-    Ok(Copied { t, bytes: bar.position() })
-}
-
-/// Copies, and tells above the progress bar if that has to wait. Answers how far the place goes then.
-fn copy_beside(
-    bar: &ProgressBar,
-    store: &Store,
-    incarnation: Incarnation,
-    name: &str,
-    root: Hash,
-    t: T,
-) -> Result<T, Error> {
-    if store.is_pruned()? {
-        bar.suspend(|| note("older states are being pruned there; the copy begins afterwards"));
-    }
-    backup::copy(store, incarnation, name, root, t)
-}
-
-/// Copies the newest state of a database that another store has.
-pub async fn copy_from_store(from: &Store, incarnation: Incarnation, to: &str) -> Result<Copied, Error> {
-    let (bar, from, to) = (progress(), from.clone(), backup::url(to)?);
-    let (told, beside) = (bar.clone(), bar.clone());
-    let t = blocking(move || {
-        let listed = from.list()?;
-        let kept = listed.iter().find(|kept| kept.incarnation == incarnation);
-        let Some((kept, newest)) = kept.and_then(|kept| Some((kept, *kept.last()?))) else { return Ok(T(0)) };
-        let behind = from.clone();
-        let others: Arc<Others> = Arc::new(move |names| {
-            let found = behind.lend(names)?;
-            found.iter().for_each(|(_, stored)| told.inc(stored.len() as u64));
-            Ok(found)
-        });
-        let store = Store::own_at(&to, others)?;
-        let (name, t) = (&kept.name, newest.t);
-        let reached = copy_beside(&beside, &store, incarnation, name, newest.root, t)?;
-        if reached > t {
-            beside.suspend(|| note(format_args!("a newer state of {name} than t {} is there already", t.0)));
-        }
-        Ok(reached)
-    });
-    let t = t.await?;
-    bar.finish_and_clear();
-    Ok(Copied { t, bytes: bar.position() })
 }
 
 /// Lets the older states of each database go, and what only they needed.
@@ -158,10 +66,15 @@ fn list(store: &Store) -> Outcome {
         for state in &kept.unreadable {
             note(format_args!("{} of '{}' cannot be read: {}", state.file, kept.name, state.error.message()));
         }
-        for point in &kept.roots {
+        let mut states: Vec<(T, i64)> = kept.roots.iter().map(|point| (point.t, point.instant)).collect();
+        if let Some(newest) = kept.last() {
+            let last = store.last_in_tail(kept.incarnation, newest.t, backup::last_t(store, &kept)?)?;
+            states.extend(last.map(|last| (last.t, last.instant)));
+        }
+        for (t, committed) in states {
             let mut instant = String::new();
-            annals_edn::instant::write(&mut instant, point.instant).map_err(|_| malformed())?;
-            table.add_row([kept.name.clone(), point.t.0.to_string(), instant]);
+            annals_edn::instant::write(&mut instant, committed).map_err(|_| malformed())?;
+            table.add_row([kept.name.clone(), t.0.to_string(), instant]);
         }
     }
     line(table)?;
@@ -177,10 +90,15 @@ pub async fn restore(profile: Option<&Path>, arguments: RestoreArguments) -> Out
     // What is made anew lies in the scratch folder, and names what the backup has.
     let both = Store::own(scratch.path(), Arc::new(move |names: &[_]| behind.lend(names)))?;
     let made = both.clone();
-    let root = match arguments.t {
-        Some(t) => blocking(move || backup::root_at(&store, &made, &kept, T(t))).await?,
-        None => backup::newest(&kept)?,
-    };
+    let root = blocking(move || {
+        let t = match arguments.t {
+            Some(t) => T(t),
+            // What is lost at the end is not passed over in silence.
+            None => backup::newest(&kept).and_then(|_| store.verify_tail(kept.incarnation))?,
+        };
+        backup::root_at(&store, &made, &kept, t)
+    });
+    let root = root.await?;
     let bar = progress();
     backup::give(&client, &both, root, |bytes| bar.inc(bytes)).await?;
     bar.finish_and_clear();
@@ -200,13 +118,33 @@ pub async fn fork(profile: Option<&Path>, arguments: ForkArguments) -> Outcome {
 pub async fn verify(profile: Option<&Path>, arguments: VerifyArguments) -> Outcome {
     let folder = arguments.folder;
     let store = match arguments.mend {
-        true => backup::open(&folder).and_then(|_| backup::open_beside(&load(profile)?, &folder, |_| ()))?,
+        true => backup::open(&folder)
+            .and_then(|_| backup::open_beside(&Profile::find(profile)?, &folder, |_| ()))?,
         false => backup::open(&folder)?,
     };
     let mend = arguments.mend;
-    let (whole, flaws) = blocking(move || check(&store, mend)).await?;
+    let checked = store.clone();
+    let (whole, mut flaws) = blocking(move || check(&checked, mend)).await?;
+    for (name, error) in flawed_tails(&store).await? {
+        note(error.message());
+        // A root takes the place of the tail. What is not mended is counted below.
+        if mend && let Err(error) = copy_from_cluster(profile, &connect(profile)?, &name, &folder).await {
+            note(error.message());
+        }
+    }
+    flaws += flawed_tails(&store).await?.len();
     line(whole)?;
     Ok(if flaws == 0 { ExitCode::SUCCESS } else { ExitCode::from(annals_client::Kind::Fault.exit_code()) })
+}
+
+/// The databases whose transactions behind the newest root are not whole, and why.
+async fn flawed_tails(store: &Store) -> Result<Vec<(String, Error)>, Error> {
+    let store = store.clone();
+    blocking(move || {
+        let flawed = |kept: Kept| Some((kept.name, store.verify_tail(kept.incarnation).err()?));
+        Ok(store.list()?.into_iter().filter_map(flawed).collect())
+    })
+    .await
 }
 
 /// Reads every segment; answers with what it found and how much of it is still wrong.
@@ -247,19 +185,7 @@ fn check(store: &Store, mend: bool) -> Result<(String, usize), Error> {
     Ok((if found == 0 { right } else { format!("{right}; {found} were missing or damaged{mended}") }, left))
 }
 
-fn load(profile: Option<&Path>) -> Result<Profile, Error> {
-    Profile::find(profile)
-}
-
-pub fn incarnation(info: &v1::DatabaseInfo) -> Result<Incarnation, Error> {
-    incarnation_from_wire(&info.incarnation).ok_or_else(malformed)
-}
-
-fn root(info: &v1::DatabaseInfo) -> Result<Hash, Error> {
-    <[u8; 32]>::try_from(&info.root_hash[..]).map(Hash).map_err(|_| malformed())
-}
-
-fn malformed() -> Error {
+pub fn malformed() -> Error {
     Error::new(Code::Internal, "the answer names no root")
 }
 
@@ -270,7 +196,7 @@ pub async fn blocking<T: Send + 'static>(
     done.unwrap_or_else(|panic| Err(Error::new(Code::Internal, panic.to_string())))
 }
 
-fn progress() -> ProgressBar {
+pub fn progress() -> ProgressBar {
     let target = match std::io::stderr().is_terminal() {
         true => ProgressDrawTarget::stderr(),
         false => ProgressDrawTarget::hidden(),

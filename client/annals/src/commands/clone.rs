@@ -12,8 +12,9 @@ use annals_db::{Incarnation, T};
 use annals_store::Store;
 use indicatif::HumanBytes;
 
-use super::backup::{Copied, blocking, copy_from_cluster, copy_from_store, incarnation};
+use super::backup::blocking;
 use super::connect;
+use super::copying::{Copied, Found, copy_from_cluster, copy_from_store, follow_cluster, incarnation};
 use crate::args::{CloneArguments, FollowArguments, StoreCommand};
 use crate::backup;
 use crate::commands::Outcome;
@@ -33,17 +34,24 @@ enum Origin {
     Store(Store),
 }
 
-/// A database there, and how far it goes.
-struct Found {
-    name: String,
-    incarnation: Incarnation,
-    t: T,
+/// What a cluster is asked for.
+#[derive(Clone, Copy, PartialEq)]
+enum Copying {
+    /// an index of all that it has committed
+    Indexed,
+    /// what it has anyway
+    Following,
 }
 
 pub async fn clone(profile: Option<&Path>, arguments: CloneArguments) -> Outcome {
     let origin = Origin::open(profile, &arguments.from)?;
     let mut seen = HashMap::new();
-    let new = origin.copy_new(&arguments.to, &mut seen).await?;
+    let new = origin.copy_new(&arguments.to, &mut seen, Copying::Indexed).await?;
+    // A follower waits for what is missing there; a clone must not pass for whole.
+    if let Origin::Store(store) = origin {
+        blocking(move || seen.into_keys().try_for_each(|database| store.verify_tail(database).map(drop)))
+            .await?;
+    }
     if new.is_empty() {
         line(format_args!("{} has all that is in {}", arguments.to, arguments.from))?;
     }
@@ -57,7 +65,7 @@ pub async fn store(profile: Option<&Path>, command: StoreCommand) -> Outcome {
     let origin = Origin::open(profile, &from)?;
     let mut seen = HashMap::new();
     for _ in 0..ROUNDS {
-        let new = origin.copy_new(&to, &mut seen).await?;
+        let new = origin.copy_new(&to, &mut seen, Copying::Indexed).await?;
         if new.is_empty() {
             break;
         }
@@ -85,7 +93,7 @@ pub async fn follow(profile: Option<&Path>, arguments: FollowArguments) -> Outco
     let mut seen = HashMap::new();
     loop {
         let copied = async {
-            let new = origin.copy_new(&to, &mut seen).await?;
+            let new = origin.copy_new(&to, &mut seen, Copying::Following).await?;
             if !new.is_empty()
                 && let Err(error) = tidy(&to, keep).await
             {
@@ -121,17 +129,25 @@ impl Origin {
     }
 
     /// Copies each database that goes further than what was `seen`, and tells what was new.
-    async fn copy_new(&self, to: &str, seen: &mut HashMap<Incarnation, T>) -> Result<Vec<String>, Error> {
+    async fn copy_new(
+        &self,
+        to: &str,
+        seen: &mut HashMap<Incarnation, T>,
+        how: Copying,
+    ) -> Result<Vec<String>, Error> {
         let mut told = Vec::new();
         for found in self.databases().await? {
             if seen.get(&found.incarnation).is_some_and(|seen| *seen >= found.t) {
                 continue;
             }
             let done = match self {
+                Origin::Cluster { profile, client } if how == Copying::Following => {
+                    follow_cluster(profile.as_deref(), client, &found, to).await
+                }
                 Origin::Cluster { profile, client } => {
                     copy_from_cluster(profile.as_deref(), client, &found.name, to).await
                 }
-                Origin::Store(store) => copy_from_store(store, found.incarnation, to).await,
+                Origin::Store(store) => copy_from_store(store, &found, to).await,
             };
             let Copied { t, bytes } = match done {
                 // It was deleted since it was listed.
@@ -162,12 +178,18 @@ impl Origin {
             }
             Origin::Store(store) => {
                 let store = store.clone();
-                let kept = blocking(move || store.list()).await?;
-                let newest = kept.into_iter().filter_map(|kept| {
-                    let t = kept.last()?.t;
-                    Some(Found { name: kept.name, incarnation: kept.incarnation, t })
-                });
-                Ok(newest.collect())
+                blocking(move || {
+                    let readable = store.list()?.into_iter().filter(|kept| kept.last().is_some());
+                    let found = readable.map(|kept| {
+                        Ok(Found {
+                            t: backup::last_t(&store, &kept)?,
+                            incarnation: kept.incarnation,
+                            name: kept.name,
+                        })
+                    });
+                    found.collect()
+                })
+                .await
             }
         }
     }
