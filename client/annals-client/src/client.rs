@@ -85,6 +85,14 @@ impl Client {
         self
     }
 
+    /// Spreads calls over all peer servers of the profile, those of its clones too. Without it they go to one, whose
+    /// caches are warm, for as long as that answers. Either way they see what this client has written or read.
+    #[must_use]
+    pub fn balanced(self) -> Client {
+        self.shared.peers.balance();
+        self
+    }
+
     /// Runs a query. `args` are EDN texts in the order of `:in` without `$`.
     ///
     /// # Errors

@@ -23,6 +23,7 @@ pub mod storage;
 pub mod stream;
 pub mod survey;
 pub mod transact;
+mod turns;
 pub mod with;
 
 pub use annals_edn::{Code, Edn, Error, Keyword, Kind, Node};

@@ -1,10 +1,11 @@
 //! Connections to the endpoints of one kind of process, with failover.
 //!
 //! A [`Pool`] prefers the endpoint that answered last (its caches are warm and its cursors live) and moves on when
-//! that one fails. Connections are made on first use, once an endpoint, and shared by all calls.
+//! that one fails; one that balances takes them in turns. Connections are made on first use, once an endpoint, and
+//! shared by all calls.
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error, Kind};
@@ -14,6 +15,7 @@ use tonic::transport::Channel;
 use tonic::{Response, Status};
 
 use crate::Result;
+use crate::turns::Turns;
 
 /// Between rounds over the endpoints.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
@@ -27,6 +29,8 @@ pub struct Pool {
     connections: Connections,
     preferred: AtomicUsize,
     tell: OnceLock<fn(&Error)>,
+    /// where it balances
+    turns: OnceLock<Mutex<Turns>>,
 }
 
 /// One try of a call: which endpoint to use, how long is left, and how to go on when it fails.
@@ -45,15 +49,36 @@ impl Pool {
     #[must_use]
     pub fn new(kind: &'static str, endpoints: Vec<String>, identity: TlsIdentity) -> Pool {
         let connections = Connections::new(identity, ConnectOptions::client());
-        Pool { kind, endpoints, connections, preferred: AtomicUsize::new(0), tell: OnceLock::new() }
+        Pool {
+            kind,
+            endpoints,
+            connections,
+            preferred: AtomicUsize::new(0),
+            tell: OnceLock::new(),
+            turns: OnceLock::new(),
+        }
     }
 
     /// Tries for one call that may take until `deadline`.
     #[must_use]
     pub fn attempts(&self, deadline: Instant) -> Attempts<'_> {
-        let at = self.preferred.load(Ordering::Relaxed);
+        let turn = self.turns().and_then(|mut turns| turns.next(Instant::now()));
+        self.attempts_from(turn.unwrap_or_else(|| self.preferred.load(Ordering::Relaxed)), deadline)
+    }
+
+    /// The same, from where [`Attempts::at`] was.
+    pub(crate) fn attempts_from(&self, at: usize, deadline: Instant) -> Attempts<'_> {
         let tell_at = Some(Instant::now() + SILENT_WAIT);
         Attempts { pool: self, deadline, tell_at, at, failed: 0, backoff: BACKOFF }
+    }
+
+    /// Calls begin with one endpoint after another from now on.
+    pub(crate) fn balance(&self) {
+        self.turns.get_or_init(|| Mutex::new(Turns::new(self.endpoints.len())));
+    }
+
+    fn turns(&self) -> Option<MutexGuard<'_, Turns>> {
+        self.turns.get().map(|turns| turns.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Has `tell` told what a call waits for. The first to say so is heard.
@@ -61,9 +86,12 @@ impl Pool {
         self.tell.get_or_init(|| tell);
     }
 
-    /// The endpoint that calls begin with does not do for now: the next begin with the one behind it.
-    pub(crate) fn move_on(&self) {
-        self.preferred.fetch_add(1, Ordering::Relaxed);
+    /// Endpoint `at` does not do for now: the next calls begin with another, unless somebody has moved on already.
+    pub(crate) fn move_on(&self, at: usize) {
+        let _ = self.preferred.compare_exchange(at, at + 1, Ordering::Relaxed, Ordering::Relaxed);
+        if let Some(mut turns) = self.turns() {
+            turns.failed(at, Instant::now());
+        }
     }
 
     /// Asks every endpoint at once. Each with its answer, or none where it did not come within `limit`.
@@ -154,6 +182,14 @@ impl Attempts<'_> {
     /// The endpoint answered: the next call starts with it.
     pub fn succeeded(&self) {
         self.pool.preferred.store(self.at, Ordering::Relaxed);
+        if let Some(mut turns) = self.pool.turns() {
+            turns.answered(self.at);
+        }
+    }
+
+    /// Which endpoint is tried now.
+    pub(crate) fn at(&self) -> usize {
+        self.at
     }
 
     /// Moves on if `status` says that this endpoint cannot answer, see [`Attempts::elsewhere`].
@@ -172,12 +208,10 @@ impl Attempts<'_> {
     /// # Errors
     /// The error that `status` is, when waiting would not help or the deadline has passed.
     pub(crate) async fn elsewhere(&mut self, status: &Status) -> Result<()> {
+        // Also where this call gives up: the next shall not begin with one that does not answer.
+        self.pool.move_on(self.at);
         self.at += 1;
         self.failed += 1;
-        // Also where this call gives up: the next shall not begin with one that does not answer. Another may have moved
-        // on already.
-        let _ =
-            self.pool.preferred.compare_exchange(self.at - 1, self.at, Ordering::Relaxed, Ordering::Relaxed);
         let all_failed = self.failed.is_multiple_of(self.pool.endpoints.len().max(1));
         let pause = if all_failed { self.backoff.pause() } else { Duration::ZERO };
         // A certificate that is not trusted now will not be later; a basis that no endpoint has is not being waited

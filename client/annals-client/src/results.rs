@@ -61,6 +61,8 @@ pub struct Results {
     rows: VecDeque<Row>,
     trailer: Option<v1::ResultTrailer>,
     resumed: usize,
+    /// which peer server the events come from
+    endpoint: usize,
 }
 
 impl Results {
@@ -76,6 +78,7 @@ impl Results {
             rows: VecDeque::new(),
             trailer: None,
             resumed: 0,
+            endpoint: 0,
         };
         results.reopen(None).await?;
         Ok(results)
@@ -147,7 +150,10 @@ impl Results {
     /// Sends the request, with the token of the last chunk, to the next peer server that answers with a header.
     async fn reopen(&mut self, broken: Option<Status>) -> Result<()> {
         let client = self.client.clone();
-        let mut attempts = client.shared.peers.attempts(self.deadline);
+        let mut attempts = match broken {
+            Some(_) => client.shared.peers.attempts_from(self.endpoint, self.deadline),
+            None => client.shared.peers.attempts(self.deadline),
+        };
         if let Some(status) = broken {
             attempts.failed(status).await?;
             self.resumed += 1;
@@ -167,7 +173,7 @@ impl Results {
             match opened {
                 Ok((events, first)) => {
                     attempts.succeeded();
-                    self.events = events;
+                    (self.events, self.endpoint) = (events, attempts.at());
                     self.note(first);
                     if !self.source.speculates() {
                         let v1::ResultHeader { incarnation, basis_t, .. } = &self.header;

@@ -65,6 +65,8 @@ pub struct TransactStream {
     unanswered: VecDeque<Sent>,
     bytes: usize,
     call: Option<Call>,
+    /// Which peer server had the last call.
+    endpoint: usize,
     /// A call broke since the last answer.
     broken: Option<Backoff>,
     /// What is unanswered stands behind a refused transaction.
@@ -93,6 +95,7 @@ impl Client {
             unanswered: VecDeque::new(),
             bytes: 0,
             call: None,
+            endpoint: 0,
             broken: None,
             cut: false,
             deadline: Instant::now(),
@@ -186,7 +189,7 @@ impl TransactStream {
     async fn give_up_call(&mut self) {
         self.call = None;
         // This peer server may be without a way to the writer while the next has one.
-        self.client.shared.peers.move_on();
+        self.client.shared.peers.move_on(self.endpoint);
         match &mut self.broken {
             Some(backoff) => tokio::time::sleep(backoff.pause()).await,
             None => self.broken = Some(BACKOFF),
@@ -209,6 +212,7 @@ impl TransactStream {
             match tokio::time::timeout_at(self.deadline, opened).await {
                 Ok(Ok(responses)) => {
                     attempts.succeeded();
+                    self.endpoint = attempts.at();
                     self.call = Some(Call { requests, responses: responses.into_inner() });
                     return Ok(());
                 }

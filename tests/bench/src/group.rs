@@ -3,6 +3,7 @@
 //! Both get the same pairs of a key and a value, from the same loops, over gRPC with mutual TLS, and sync them to the same
 //! disk on a majority before they answer. They take turns, so that both see the same machine.
 
+mod balancing;
 mod etcd;
 mod failover;
 mod fill;
@@ -97,7 +98,8 @@ pub fn group(report: &mut Report, etcd: Option<&Path>) -> Result<()> {
     })
 }
 
-/// What an operator waits for: another leader, ten thousand databases, an index, a new member. `--only` takes these words.
+/// What an operator waits for: another leader, ten thousand databases, an index, peer servers behind a balancer, a new
+/// member. `--only` takes these words.
 pub fn operation(report: &mut Report, datoms: u64) -> Result<()> {
     if report.wants("failover") {
         on_a_group(async |node, client| failover::failover(report, node, client).await)?;
@@ -108,6 +110,13 @@ pub fn operation(report: &mut Report, datoms: u64) -> Result<()> {
     if report.wants("indexing") {
         on_a_group(async |_, client| indexing::indexing(report, client).await)?;
     }
+    if report.wants("balancing") {
+        for way in balancing::WAYS {
+            on_a_cluster(&["--nodes", "3", "--peers", "4"], async |node, client| {
+                balancing::balancing(report, node, client, way).await
+            })?;
+        }
+    }
     if report.wants("filling") {
         on_a_group(async |node, client| fill::fill(report, node, client, datoms).await)?;
     }
@@ -115,9 +124,13 @@ pub fn operation(report: &mut Report, datoms: u64) -> Result<()> {
 }
 
 fn on_a_group(measure: impl AsyncFnOnce(&Node, &Client) -> Result<()>) -> Result<()> {
+    on_a_cluster(&["--nodes", "3"], measure)
+}
+
+fn on_a_cluster(options: &[&str], measure: impl AsyncFnOnce(&Node, &Client) -> Result<()>) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     runtime.block_on(async {
-        let node = Node::start(&["--nodes", "3"])?;
+        let node = Node::start(options)?;
         let client = node.client()?;
         measure(&node, &client).await.with_context(|| format!("the group says:\n{}", node.last_words()))
     })

@@ -28,8 +28,10 @@ pub struct Node {
     folder: Scratch,
 }
 
-/// A transactor of a group.
-pub struct Transactor {
+/// A transactor of a group, or a peer server.
+pub struct Server {
+    /// the command that runs it
+    role: &'static str,
     name: String,
     process: u32,
     /// whether it is the writer
@@ -84,15 +86,26 @@ impl Node {
     }
 
     /// The transactors of its group.
-    pub async fn transactors(&self, client: &Client) -> Result<Vec<Transactor>> {
+    pub async fn transactors(&self, client: &Client) -> Result<Vec<Server>> {
         let status = client.status().await?;
         let leader = status.leader_id.to_string();
-        let members = status.members.into_iter().map(|member| Transactor {
+        let members = status.members.into_iter().map(|member| Server {
+            role: "transactor",
             name: format!("node-{}", member.id),
             process: member.pid,
             leads: member.id == leader,
         });
         Ok(members.collect())
+    }
+
+    /// Its peer servers, by name.
+    pub async fn peers(&self, client: &Client) -> Result<Vec<Server>> {
+        let mut peers = client.status().await?.peers;
+        peers.sort_by(|x, y| x.id.cmp(&y.id));
+        Ok(peers
+            .into_iter()
+            .map(|peer| Server { role: "peer-server", name: peer.id, process: peer.pid, leads: false })
+            .collect())
     }
 
     /// The ids of all processes of its group.
@@ -101,25 +114,25 @@ impl Node {
         Ok(status.members.iter().chain(&status.peers).map(|process| process.pid).collect())
     }
 
-    /// Sends a signal to a transactor and waits until its process is gone.
-    pub async fn end(&self, transactor: &Transactor, signal: &str) -> Result<()> {
-        let process = transactor.process.to_string();
+    /// Sends a signal to a server and waits until its process is gone.
+    pub async fn end(&self, server: &Server, signal: &str) -> Result<()> {
+        let process = server.process.to_string();
         let sent = Command::new("kill").args(["-s", signal, &process]).status()?;
-        ensure!(sent.success(), "{} does not run", transactor.name);
+        ensure!(sent.success(), "{} does not run", server.name);
         let deadline = Instant::now() + START;
         while Path::new("/proc").join(&process).exists() {
-            ensure!(Instant::now() < deadline, "{} does not end", transactor.name);
+            ensure!(Instant::now() < deadline, "{} does not end", server.name);
             tokio::time::sleep(LOOK).await;
         }
         Ok(())
     }
 
-    /// Starts a transactor that has ended, and waits until it is ready.
-    pub async fn run(&self, transactor: &Transactor) -> Result<()> {
+    /// Starts a server that has ended, and waits until it is ready.
+    pub async fn run(&self, server: &Server) -> Result<()> {
         let log = File::options().append(true).open(self.log())?;
         let mut child = Command::new(&self.annals)
-            .args(["transactor", "--stop-with-input", "--config"])
-            .arg(self.data_of(transactor).with_extension("toml"))
+            .args([server.role, "--stop-with-input", "--config"])
+            .arg(self.data_of(server).with_extension("toml"))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(log)
@@ -129,13 +142,13 @@ impl Node {
         // Whoever ends is waited for, else it would stay among the processes.
         std::thread::spawn(move || child.wait());
         let said = tokio::task::spawn_blocking(move || BufReader::new(output).lines().next()).await?;
-        ensure!(said.is_some(), "{} ended before it was ready", transactor.name);
+        ensure!(said.is_some(), "{} ended before it was ready", server.name);
         Ok(())
     }
 
     /// The data directory of a transactor.
-    pub fn data_of(&self, transactor: &Transactor) -> PathBuf {
-        self.folder.path().join("data").join(&transactor.name)
+    pub fn data_of(&self, server: &Server) -> PathBuf {
+        self.folder.path().join("data").join(&server.name)
     }
 
     /// The last lines that the node wrote.
@@ -154,7 +167,8 @@ impl Node {
         self.folder.path().join("node.log")
     }
 
-    fn profile(&self) -> PathBuf {
+    /// The file of its profile.
+    pub fn profile(&self) -> PathBuf {
         self.folder.path().join("data/profile.toml")
     }
 

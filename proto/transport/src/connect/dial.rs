@@ -4,6 +4,7 @@
 //! drops one family, or a machine that is gone, costs a moment and not the connection. There is no limit here; the caller
 //! has one for everything.
 
+use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,10 +17,17 @@ const HEAD_START: Duration = Duration::from_millis(250);
 
 /// Connects to whichever address answers first.
 pub(super) async fn dial(host: &str, port: u16) -> io::Result<TcpStream> {
-    race(by_turns(lookup_host((host, port)).await?.collect())).await
+    race(by_turns(shuffled(lookup_host((host, port)).await?.collect()))).await
 }
 
-/// The system's order, but with the families taking turns.
+/// The family that the system prefers first, and each at random: the clients of one name spread over its servers.
+fn shuffled(mut addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
+    let (first_is_ipv6, random) = (addresses.first().is_some_and(SocketAddr::is_ipv6), RandomState::new());
+    addresses.sort_by_key(|address| (address.is_ipv6() != first_is_ipv6, random.hash_one(address)));
+    addresses
+}
+
+/// The same order, but with the families taking turns.
 fn by_turns(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let first_is_ipv6 = addresses.first().is_some_and(SocketAddr::is_ipv6);
     let (first, second): (Vec<_>, Vec<_>) =
@@ -56,6 +64,14 @@ mod tests {
     use tokio::net::TcpSocket;
 
     use super::*;
+
+    #[test]
+    fn any_address_of_the_preferred_family_may_come_first() {
+        let all: Vec<SocketAddr> =
+            ["127.0.0.1:1", "127.0.0.2:1", "[::1]:1"].map(|text| text.parse().unwrap()).into();
+        let firsts: std::collections::BTreeSet<_> = (0..100).map(|_| shuffled(all.clone())[0]).collect();
+        assert_eq!(Vec::from_iter(firsts), all[..2]);
+    }
 
     #[test]
     fn the_families_take_turns() {
