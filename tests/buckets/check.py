@@ -8,13 +8,14 @@ import ssl
 import subprocess
 import sys
 import threading
+import time
 import urllib.request
 from contextlib import ExitStack
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-from server import faulty_s3
+from server import Faults, faulty_s3
 
 COUNT = "[:find (count ?e) . :where [?e :row/number]]"
 SCHEMA = "[{:db/ident :row/number :db/valueType :db.type/long :db/cardinality :db.cardinality/one}]"
@@ -105,6 +106,30 @@ def web_server(folder: Path) -> ThreadingHTTPServer:
     return server
 
 
+def write_while_credentials_are_expired(cluster: Cluster, faults: Faults) -> None:
+    """Commits go on, a reader is told why it cannot read, and an index job is tried again until they are renewed."""
+    faults.expired = True
+    cluster.run("transact", "rows", text="[{:row/number -1}]")
+    command = [cluster.annals, "backup", "list", "s3://annals/backups"]
+    refused = subprocess.run(command, env=cluster.environment, capture_output=True, text=True, timeout=300)
+    assert refused.returncode != 0 and "ExpiredToken" in refused.stderr, refused.stderr
+    before = faults.seen["expired"]
+    with subprocess.Popen([cluster.annals, "fork", "rows", "later"], env=cluster.environment) as fork:
+        while faults.seen["expired"] == before and fork.poll() is None:
+            time.sleep(0.05)
+        faults.expired = False
+        assert fork.wait(timeout=300) == 0
+
+
+def follow(cluster: Cluster, place: str) -> None:
+    """Until it has copied something of the database `rows`."""
+    command = [cluster.annals, "follow", "cluster", place]
+    with subprocess.Popen(command, env=cluster.environment, stdout=subprocess.PIPE, text=True) as follower:
+        assert follower.stdout
+        print(next(line for line in follower.stdout if line.startswith("rows ")), end="")
+        follower.kill()
+
+
 def main(annals: str, folder: Path) -> None:
     with ExitStack() as stack:
         url, faults = stack.enter_context(faulty_s3("annals"))
@@ -127,12 +152,14 @@ def main(annals: str, folder: Path) -> None:
         cluster.stop()
         cluster.start()
         assert cluster.run("query", "rows", COUNT) == str(ROWS)
-        cluster.run("transact", "rows", text="[{:row/number -1}]")
+        write_while_credentials_are_expired(cluster, faults)
         print(cluster.run("backup", "rows", "s3://annals/backups"))
         print(cluster.run("backup", "list", "s3://annals/backups"))
         print(cluster.run("restore", "s3://annals/backups", "rows", "--as", "earlier", "--t", "2"))
         print(cluster.run("backup", "rows", str(folder / "backup")))
         print(cluster.run("clone", "cluster", "s3://annals/copy"))
+        cluster.run("transact", "rows", text="[{:row/number -2}]")
+        follow(cluster, "s3://annals/copy")
         print(cluster.run("clone", "s3://annals/copy", str(folder / "copy")))
         print(cluster.run("gc"))
         samples = cluster.metrics()
@@ -146,11 +173,13 @@ def main(annals: str, folder: Path) -> None:
             assert samples[moved] > 0, moved
         cluster.stop()
 
-        served = web_server(folder / "backup")
+        served = web_server(folder)
         stack.callback(served.shutdown)
-        backup = f"http://127.0.0.1:{served.server_port}"
-        for place in (str(folder / "copy"), "s3://annals/backups", "s3://annals/store", backup):
-            assert cluster.run("--store", place, "query", "rows", COUNT) == str(ROWS + 1), place
+        web = f"http://127.0.0.1:{served.server_port}"
+        copies = (str(folder / "copy"), "s3://annals/copy", f"{web}/copy")
+        for place in (*copies, "s3://annals/backups", "s3://annals/store", f"{web}/backup"):
+            rows_there = ROWS + (2 if place in copies else 1)
+            assert cluster.run("--store", place, "query", "rows", COUNT) == str(rows_there), place
             print(place, cluster.run("verify", place))
         print(cluster.run("backup", "prune", "s3://annals/backups", "--keep", "1"))
         print("s3://annals/backups", cluster.run("verify", "s3://annals/backups"))

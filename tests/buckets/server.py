@@ -21,6 +21,7 @@ class Faults:
     def __init__(self) -> None:
         self.lock = threading.Lock()
         self.seen = Counter[str]()
+        self.expired = False
 
     def next(self) -> str | None:
         with self.lock:
@@ -38,11 +39,13 @@ def handler(port: int, faults: Faults) -> type[BaseHTTPRequestHandler]:
 
         def pass_on(self) -> None:
             body = self.rfile.read(int(self.headers.get("content-length", 0)))
+            if faults.expired:
+                faults.seen["expired"] += 1
+                self.refuse(400, b"<Error><Code>ExpiredToken</Code></Error>")
+                return
             fault = faults.next()
             if fault == "refused":
-                self.send_response(503)
-                self.send_header("content-length", "0")
-                self.end_headers()
+                self.refuse(503, b"")
                 return
             if fault == "slow":
                 time.sleep(0.3)
@@ -51,6 +54,12 @@ def handler(port: int, faults: Faults) -> type[BaseHTTPRequestHandler]:
             answer = server.getresponse()
             self.answer(answer, answer.read(), fault)
             server.close()
+
+        def refuse(self, status: int, body: bytes) -> None:
+            self.send_response(status)
+            self.send_header("content-length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(b"" if self.command == "HEAD" else body)
 
         def answer(self, answer: HTTPResponse, body: bytes, fault: str | None) -> None:
             if fault == "answer lost":

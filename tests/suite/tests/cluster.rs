@@ -42,6 +42,8 @@ mod outputs;
 mod server;
 #[path = "cluster/speculation.rs"]
 mod speculation;
+#[path = "cluster/storage.rs"]
+mod storage;
 #[path = "cluster/streams.rs"]
 mod streams;
 #[path = "cluster/values.rs"]

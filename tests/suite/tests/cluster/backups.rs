@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use crate::load::{self, DATABASE};
 use crate::server::{Folder, annals, errors};
 
-fn done(folder: &Folder, arguments: &[&str]) -> String {
+pub fn done(folder: &Folder, arguments: &[&str]) -> String {
     let output = folder.run(arguments, "");
     assert!(output.status.success(), "{arguments:?}: {}", errors(&output));
     String::from_utf8(output.stdout).expect("text")
@@ -116,7 +116,24 @@ async fn what_a_backup_has_lost_is_named_and_mended() {
 }
 
 /// Killed when dropped.
-struct Follower(Child);
+pub struct Follower(Child);
+
+impl Follower {
+    pub fn start(folder: &Folder, from: &str, to: &str) -> Follower {
+        let mut command = folder.command(&["follow", from, to, "--every", "50ms", "--keep", "2"]);
+        Follower(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("annals starts"))
+    }
+}
+
+/// Waits until `place` has the database up to `t`.
+pub async fn followed(folder: &Folder, place: &str, t: u64) {
+    let (deadline, t) = (Instant::now() + crate::server::PATIENCE, t.to_string());
+    let is_it = |line: &str| line.split_whitespace().take(2).eq([DATABASE, &t]);
+    while !done(folder, &["backup", "list", place]).lines().any(is_it) {
+        assert!(Instant::now() < deadline, "{place} does not reach t {t}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
 
 impl Drop for Follower {
     fn drop(&mut self) {
@@ -133,17 +150,7 @@ async fn a_copy_follows_its_cluster_and_another_one_the_copy() {
     load::create(&client).await;
     let places = ["first", "second"].map(|name| folder.path().join(name).to_string_lossy().into_owned());
     let [first, second] = &places;
-    let follow = |from: &str, to: &str| {
-        let arguments = ["follow", from, to, "--every", "50ms", "--keep", "2"];
-        Follower(
-            folder
-                .command(&arguments)
-                .stdout(Stdio::null())
-                .stderr(Stdio::null())
-                .spawn()
-                .expect("annals starts"),
-        )
-    };
+    let follow = |from: &str, to: &str| Follower::start(&folder, from, to);
     let read = |place: &str| {
         let arguments = ["--store", place, "datoms", DATABASE, "aevt", ":item/n"];
         Command::new(annals()).args(arguments).output().expect("annals starts").stdout
@@ -168,4 +175,47 @@ async fn a_copy_follows_its_cluster_and_another_one_the_copy() {
     let copied =
         Command::new(annals()).args(["--store", second, "datoms", DATABASE, "eavt", "--history"]).output();
     assert!(copied.expect("annals starts").stdout == there.as_bytes(), "history and all");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_datom_costs_a_copy_one_small_file_and_an_excision_a_root() {
+    let folder = Folder::new("tails");
+    let (_dev, client, copy) = (folder.dev(&[]), folder.client(), folder.path().join("copy"));
+    load::create(&client).await;
+    let place = &copy.to_string_lossy().into_owned();
+    let write = async |forms: &str| {
+        let _follower = Follower::start(&folder, "cluster", place);
+        let t = client.transact(DATABASE, forms).await.expect("it is committed").t;
+        followed(&folder, place, t).await;
+    };
+    done(&folder, &["clone", "cluster", place]);
+    let before = &folder.path().join("before").to_string_lossy().into_owned();
+    done(&folder, &["clone", place, before]);
+    let indexed = files(&folder.path().join("store"));
+    write("[{:item/n 1}]").await;
+    assert_eq!(files(&folder.path().join("store")), indexed, "the cluster has not indexed");
+    let [piece] = &files(&copy.join("tails"))[..] else { panic!("one piece") };
+    let mut bytes = std::fs::read(piece).expect("it is there");
+    assert!(bytes.len() < 1024);
+    let new = "[:find ?n . :in $ $then :where [?e :item/n ?n] (not [$then ?e :item/n])]";
+    let then = format!("#annals/db {{:name \"{DATABASE}-2\"}}");
+    let across = ["--store", place, "--store", before, "query", DATABASE, new, "--arg", &then];
+    let joined = Command::new(annals()).args(across).output().expect("annals starts");
+    assert_eq!(joined.stdout, b"1\n", "{}", errors(&joined));
+
+    bytes[40] ^= 1;
+    std::fs::write(piece, bytes).expect("it is ours");
+    for command in [&["verify", place, "--read-all"][..], &["restore", place, DATABASE, "--as", "part"]] {
+        let (code, said) = refused(&folder, command);
+        assert!(code != Some(0) && said.contains("/2-2 is damaged"), "{said}");
+    }
+    done(&folder, &["verify", place, "--mend"]);
+
+    write("[{:item/n 2}]").await;
+    let e = done(&folder, &["query", DATABASE, "[:find ?e . :where [?e :item/n 2]]", "--format", "edn"]);
+    write(&format!("[{{:db/excise {e}}}]")).await;
+    let excised = files(&copy.join("tails"));
+    assert!(excised.iter().all(|piece| piece.ends_with("3-3")), "{excised:?}");
+    done(&folder, &["restore", place, DATABASE, "--as", "whole"]);
+    assert_eq!(done(&folder, &["log", "whole"]), done(&folder, &["log", DATABASE]));
 }

@@ -5,13 +5,10 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use annals_peer::{Config, Selection as Databases};
 use annals_suite::embedded::Embedded;
 use annals_suite::remote::Remote;
 use annals_suite::system::System;
 use annals_suite::{Differences, Pending, Selection, run_files};
-use annals_transport::{TlsFiles, TlsIdentity};
-use annals_wire::v1;
 
 use crate::server::Folder;
 
@@ -48,14 +45,7 @@ fn the_thin_client_answers_every_case() {
 fn an_embedded_peer_answers_every_case() {
     let folder = Folder::new("peer-cases");
     let _dev = folder.dev(&["--nodes", "1"]);
-    let (profile, pki) = (folder.profile(), folder.path().join("pki"));
-    let files = TlsFiles { ca: profile.ca, cert: pki.join("peer-1.pem"), key: pki.join("peer-1.key") };
-    let config = Config {
-        transactors: profile.transactors,
-        selection: Databases::All,
-        subscriber: v1::SubscriberInfo { id: "embedded".to_owned(), ..v1::SubscriberInfo::default() },
-    };
-    let identity = TlsIdentity::load(files).expect("the certificates are there");
+    let (config, identity) = folder.embedded();
     let store = folder.path().join("store").canonicalize().expect("the store is there");
     let peer = Embedded::start(folder.client(), config, identity, &format!("file://{}", store.display()));
     answers_every_case(Arc::new(peer.expect("the peer follows the group")));

@@ -9,6 +9,9 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use annals_client::{Client, Profile};
+use annals_peer::{Config, Selection as Databases};
+use annals_transport::{TlsFiles, TlsIdentity};
+use annals_wire::v1;
 
 /// How long a server may take to be ready, or to end once told to.
 pub const PATIENCE: Duration = Duration::from_secs(60);
@@ -155,6 +158,19 @@ impl Folder {
 
     pub fn client(&self) -> Client {
         Client::new(&self.profile()).expect("the certificates are there")
+    }
+
+    /// What an embedded peer of all databases is started with.
+    pub fn embedded(&self) -> (Config, TlsIdentity) {
+        let (profile, pki) = (self.profile(), self.path().join("pki"));
+        let files = TlsFiles { ca: profile.ca, cert: pki.join("peer-1.pem"), key: pki.join("peer-1.key") };
+        let config = Config {
+            transactors: profile.transactors,
+            selection: Databases::All,
+            subscriber: v1::SubscriberInfo { id: "embedded".to_owned(), ..v1::SubscriberInfo::default() },
+        };
+        let identity = TlsIdentity::load(files).expect("the certificates are there");
+        (config, identity)
     }
 
     /// A client that knows one peer server only.

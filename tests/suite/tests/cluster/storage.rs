@@ -1,0 +1,218 @@
+//! What a query has answered at a t and in a view, it answers for ever and everywhere: all that storage does happens in a
+//! random order between the questions. `ANNALS_SEED` takes another order.
+
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use annals_client::Client;
+use annals_db::segment::Hash;
+use annals_peer::Peer;
+use fastrand::Rng;
+
+use crate::backups::{Follower, done, followed};
+use crate::load::{self, DATABASE};
+use crate::server::{Folder, PATIENCE, Process, annals, errors};
+
+const CLUSTER: [&str; 4] = ["--nodes", "3", "--peers", "2"];
+const SCHEMA: &str = "[{:db/ident :item/key :db/valueType :db.type/long :db/cardinality :db.cardinality/one
+                        :db/unique :db.unique/identity}
+                       {:db/ident :item/likes :db/valueType :db.type/ref :db/cardinality :db.cardinality/many}]";
+const QUERIES: [&str; 3] = [
+    "[:find ?e ?n ?tx ?added :where [?e :item/n ?n ?tx ?added]]",
+    "[:find ?key (sum ?n) :with ?f :where [?e :item/key ?key] [?f :item/likes ?e] [?f :item/n ?n]]",
+    "[:find ?a (count ?e) :where [?e :item/key ?key] [(< ?key 40)] [?e ?a]]",
+];
+
+#[derive(Clone, Copy, Debug)]
+enum Event {
+    Index,
+    Collect,
+    Restore,
+    Fork,
+    Clone,
+    Follow,
+    /// all are killed, and one member loses its segments
+    Crash,
+}
+
+struct Trial {
+    folder: Folder,
+    random: Rng,
+    t: u64,
+    /// arguments of `annals query` behind the database, and what it printed first
+    answered: Vec<(Vec<String>, String)>,
+}
+
+impl Trial {
+    /// Members with stores of their own that let go soon, and a peer server that caches nothing.
+    fn start(name: &str, seed: u64) -> (Trial, Process) {
+        let folder = Folder::new(name);
+        assert_eq!(folder.dev(&CLUSTER).terminate(), Some(0));
+        let members = ["node-1", "node-2", "node-3"].map(|name| (name, "[index]\nretain_seconds = 4"));
+        for (name, more) in members.into_iter().chain([("peer-1", "[cache]\nmemory = 1"), ("peer-2", "")]) {
+            let config = folder.path().join(format!("{name}.toml"));
+            let usual = std::fs::read_to_string(&config).expect("its configuration was written");
+            let own: Vec<&str> = usual.lines().filter(|line| !line.starts_with("store = ")).collect();
+            std::fs::write(&config, format!("{}\n{more}\n", own.join("\n"))).expect("it is ours");
+        }
+        let dev = folder.dev(&CLUSTER);
+        (Trial { folder, random: Rng::with_seed(seed), t: 0, answered: Vec::new() }, dev)
+    }
+
+    fn place(&self, name: &str) -> String {
+        self.folder.path().join(name).to_string_lossy().into_owned()
+    }
+
+    /// Adds, replaces and retracts, and notes an answer about what is then.
+    async fn write(&mut self, client: &Client) {
+        let first = self.random.u32(0..100);
+        let item = |key| {
+            let (n, liked) = (self.random.u32(0..9), self.random.u32(first..first + 30));
+            format!("{{:db/id \"{key}\" :item/key {key} :item/n {n} :item/likes \"{liked}\"}}")
+        };
+        for forms in
+            [(first..first + 30).map(item).collect(), format!("[:db/retractEntity [:item/key {first}]]")]
+        {
+            self.t = client.transact(DATABASE, &format!("[{forms}]")).await.expect("it is committed").t;
+        }
+        self.arrived(DATABASE).await;
+        let (t, earlier) = (self.t.to_string(), self.random.u64(1..self.t).to_string());
+        let views = [&[][..], &["--history"], &["--since", &earlier]];
+        let view = views[self.random.usize(0..views.len())];
+        let asked = [&[QUERIES[self.random.usize(0..QUERIES.len())], "--as-of", &t], view].concat();
+        let answer = done(&self.folder, &[&["query", DATABASE], &asked[..]].concat());
+        self.answered.push((asked.into_iter().map(str::to_owned).collect(), answer));
+    }
+
+    async fn arrived(&self, database: &str) {
+        for peer in 0..2 {
+            self.folder.client_of(peer).sync(database, None, PATIENCE).await.expect("it gets there");
+        }
+    }
+
+    /// Asks the last question again, and two of the others.
+    fn check(&mut self, command: impl Fn(&Folder) -> Command) {
+        let count = self.answered.len();
+        for number in [count - 1, self.random.usize(0..count), self.random.usize(0..count)] {
+            let ((asked, expected), mut command) = (&self.answered[number], command(&self.folder));
+            let output = command.args(asked).output().expect("annals starts");
+            assert!(output.stdout == expected.as_bytes(), "{command:?}: {}", errors(&output));
+        }
+    }
+
+    async fn check_peers(&mut self, database: &str) {
+        self.arrived(database).await;
+        for endpoint in self.folder.profile().endpoints {
+            self.check(|folder| {
+                let mut command = folder.command(&["query", database]);
+                command.env("ANNALS_ENDPOINTS", format!("[{endpoint:?}]"));
+                command
+            });
+        }
+    }
+
+    fn check_store(&mut self, place: &str) {
+        self.check(|_| {
+            let mut command = Command::new(annals());
+            command.args(["--store", place, "query", DATABASE]);
+            command
+        });
+    }
+
+    async fn undergo(&mut self, event: Event, mut dev: Process) -> Process {
+        let ([backup, copy, second], new) =
+            (["backup", "copy", "second"].map(|name| self.place(name)), format!("at-{}", self.t));
+        match event {
+            Event::Index => {
+                drop(self.folder.client().checkpoint(DATABASE, PATIENCE).await.expect("it is indexed"))
+            }
+            Event::Collect => drop(done(&self.folder, &["gc"])),
+            Event::Restore => {
+                done(&self.folder, &["backup", DATABASE, &backup]);
+                done(&self.folder, &["backup", "prune", &backup, "--keep", "1"]);
+                done(&self.folder, &["restore", &backup, DATABASE, "--as", &new]);
+            }
+            Event::Fork => drop(done(&self.folder, &["fork", DATABASE, &new])),
+            Event::Clone => {
+                done(&self.folder, &["clone", "cluster", &copy]);
+                self.check_store(&copy);
+            }
+            Event::Follow => {
+                let _follower = Follower::start(&self.folder, "cluster", &copy);
+                followed(&self.folder, &copy, self.t).await;
+                done(&self.folder, &["clone", &copy, &second]);
+                self.check_store(&second);
+                done(&self.folder, &["restore", &second, DATABASE, "--as", &new]);
+            }
+            Event::Crash => {
+                dev.kill();
+                std::fs::rename(self.place("node-2/store"), self.place(&new)).expect("it is ours");
+                dev = self.folder.dev(&CLUSTER);
+            }
+        }
+        if matches!(event, Event::Restore | Event::Fork | Event::Follow) {
+            self.check_peers(&new).await;
+        }
+        self.check_peers(DATABASE).await;
+        dev
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn answers_stay_whatever_storage_does() {
+    use Event::{Clone, Collect, Crash, Follow, Fork, Index, Restore};
+    let seed = std::env::var("ANNALS_SEED").map_or(1, |seed| seed.parse().expect("a number"));
+    let (mut trial, mut dev) = Trial::start("storage", seed);
+    let client = trial.folder.client();
+    load::create(&client).await;
+    client.transact(DATABASE, SCHEMA).await.expect("the schema");
+    let mut events = [Index, Collect, Restore, Fork, Clone, Follow, Follow, Crash].repeat(2);
+    trial.random.shuffle(&mut events);
+    for event in [Clone].into_iter().chain(events) {
+        trial.write(&trial.folder.client()).await;
+        println!("seed {seed}, t {}: {event:?}", trial.t);
+        dev = trial.undergo(event, dev).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_member_collects_what_a_value_of_a_peer_stands_on() {
+    let (Trial { folder, .. }, _dev) = Trial::start("leases", 0);
+    let (client, (config, identity)) = (folder.client(), folder.embedded());
+    let index = async || {
+        load::fill(&client, 10).await;
+        let root = client.checkpoint(DATABASE, PATIENCE).await.expect("it is indexed").root_hash;
+        Hash(root[..].try_into().expect("a hash")).to_hex()
+    };
+    let holders = |root: &str| {
+        let file = |node| folder.path().join(format!("node-{node}/store/seg/{}/{root}", &root[..2]));
+        (1..=3).filter(|node| file(*node).exists()).count()
+    };
+    let until_held_by = async |count, root: &str| {
+        let deadline = Instant::now() + PATIENCE;
+        while holders(root) != count {
+            assert!(Instant::now() < deadline, "{} members hold {root}, not {count}", holders(root));
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    load::create(&client).await;
+    let leased = index().await;
+    until_held_by(3, &leased).await;
+    let roots = annals_peer::roots::published(
+        None,
+        config.transactors.clone(),
+        identity.clone(),
+        &Default::default(),
+    );
+    let peer = Peer::start(config, identity, roots.expect("a source")).expect("it starts");
+    let value = peer.sync(DATABASE, PATIENCE).await.expect("it follows");
+    assert_eq!(value.base().expect("it is indexed").hash.to_hex(), leased);
+
+    let later = index().await;
+    until_held_by(3, &later).await;
+    index().await;
+    until_held_by(0, &later).await;
+    assert_eq!(holders(&leased), 3);
+    drop(value);
+    until_held_by(0, &leased).await;
+}
