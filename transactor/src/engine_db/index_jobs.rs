@@ -54,7 +54,6 @@ pub(super) struct Followed<'j> {
 impl SegmentSink for Followed<'_> {
     fn put(&mut self, hash: Hash, stored: &[u8]) -> Result<(), Error> {
         self.progress.add(stored.len())?;
-        annals_transport::runtime::give_way();
         self.sink.put(hash, stored)
     }
 
