@@ -19,22 +19,24 @@ const OF_A_SERVER: usize = 11;
 /// Lets threads go first that wait for this core; for long work to call often. The system would let one that has just
 /// woken wait for the end of a time slice, which is as long as ten small calls take.
 ///
-/// Unlike a low priority this starves nobody: a thread gives away half of its time at most.
+/// Unlike a low priority this starves nobody: a thread gives away four fifths of its time at most.
 pub fn give_way() {
     /// Work between two offers, at least.
-    const TURN: Duration = Duration::from_micros(50);
-    /// What may be given away at once, before as much work is due.
+    const TURN: Duration = Duration::from_micros(30);
+    /// How many times its work it may wait.
+    const PATIENCE: u32 = 4;
+    /// What may be given away at once, before work is due.
     const CREDIT: Duration = Duration::from_millis(10);
     thread_local! {
-        /// When this thread got its core back, and how much more it has waited than worked.
+        /// When this thread got its core back, and how much more it has waited than that.
         static LAST: Cell<(Instant, Duration)> = Cell::new((Instant::now(), Duration::ZERO));
     }
     let (since, waited) = LAST.get();
     let worked = since.elapsed();
-    if worked >= TURN && waited < CREDIT + worked {
+    if worked >= TURN && waited < CREDIT + worked * PATIENCE {
         std::thread::yield_now();
         let now = Instant::now();
-        LAST.set((now, waited.saturating_sub(worked) + (now - since - worked)));
+        LAST.set((now, waited.saturating_sub(worked * PATIENCE) + (now - since - worked)));
     }
 }
 

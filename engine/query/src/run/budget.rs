@@ -46,6 +46,8 @@ pub(crate) const STEP: &str = "step";
 /// What to do about a budget of rows or bytes.
 const NARROW: &str =
     "narrow the step named, or raise the limit of whoever runs the query ([limits] of a peer server)";
+/// A query that has made more gives way to others.
+const SMALL_ROWS: u64 = 1_000;
 
 static NEVER: AtomicBool = AtomicBool::new(false);
 
@@ -114,9 +116,14 @@ impl Budget<'_> {
             return Err(Error::new(Code::Cancelled, "the query was cancelled"));
         }
         if let Some(timer) = self.ctx.timer.filter(|_| self.ctx.limits.time < u64::MAX)
-            && timer.tick() > self.ctx.limits.time
+            && timer.elapsed() > self.ctx.limits.time
         {
             return Err(self.out_of_time());
+        }
+        if let Some(timer) = self.ctx.timer
+            && self.counters.borrow().produced > SMALL_ROWS
+        {
+            (timer.give_way)();
         }
         let limit = self.ctx.limits.datoms;
         if self.counters.borrow().datoms > limit {

@@ -16,7 +16,7 @@ pub type Clock<'a> = &'a (dyn Fn() -> u64 + Sync);
 pub struct Timer<'a> {
     clock: Clock<'a>,
     started: u64,
-    give_way: fn(),
+    pub(super) give_way: fn(),
 }
 
 impl<'a> Timer<'a> {
@@ -32,20 +32,10 @@ impl<'a> Timer<'a> {
         Timer { clock, started, give_way: || {} }
     }
 
-    /// The same; a query with a limit of time that has run for a millisecond calls `give_way` between its batches.
+    /// The same; a query that has made a thousand rows calls `give_way` between its batches.
     #[must_use]
     pub fn giving_way(self, give_way: fn()) -> Timer<'a> {
         Timer { give_way, ..self }
-    }
-
-    /// As [`Timer::elapsed`], between two batches.
-    pub(crate) fn tick(&self) -> u64 {
-        const LONG: u64 = 1_000_000;
-        let elapsed = self.elapsed();
-        if elapsed > LONG {
-            (self.give_way)();
-        }
-        elapsed
     }
 
     /// Nanoseconds since the start.
