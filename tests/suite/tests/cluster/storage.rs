@@ -192,7 +192,11 @@ async fn no_member_collects_what_a_value_of_a_peer_stands_on() {
         let deadline = Instant::now() + PATIENCE;
         while holders(root) != count {
             assert!(Instant::now() < deadline, "{} members hold {root}, not {count}", holders(root));
-            tokio::time::sleep(Duration::from_millis(50)).await;
+            // The last two snapshots of a member keep their roots, too.
+            if count == 0 {
+                index().await;
+            }
+            tokio::time::sleep(Duration::from_millis(700)).await;
         }
     };
     load::create(&client).await;
@@ -210,8 +214,14 @@ async fn no_member_collects_what_a_value_of_a_peer_stands_on() {
 
     let later = index().await;
     until_held_by(3, &later).await;
-    index().await;
-    until_held_by(0, &later).await;
+    // Some of these come and go before a follower's collector looks.
+    let mut brief = vec![later];
+    for _ in 0..8 {
+        brief.push(index().await);
+    }
+    for root in &brief {
+        until_held_by(0, root).await;
+    }
     assert_eq!(holders(&leased), 3);
     drop(value);
     until_held_by(0, &leased).await;
