@@ -107,18 +107,20 @@ def web_server(folder: Path) -> ThreadingHTTPServer:
 
 
 def write_while_credentials_are_expired(cluster: Cluster, faults: Faults) -> None:
-    """Commits go on, a reader is told why it cannot read, and an index job is tried again until they are renewed."""
+    """A reader is told why it cannot read; what the group needs the bucket for waits until they are renewed."""
     faults.expired = True
-    cluster.run("transact", "rows", text="[{:row/number -1}]")
     command = [cluster.annals, "backup", "list", "s3://annals/backups"]
     refused = subprocess.run(command, env=cluster.environment, capture_output=True, text=True, timeout=300)
     assert refused.returncode != 0 and "ExpiredToken" in refused.stderr, refused.stderr
-    before = faults.seen["expired"]
-    with subprocess.Popen([cluster.annals, "fork", "rows", "later"], env=cluster.environment) as fork:
-        while faults.seen["expired"] == before and fork.poll() is None:
-            time.sleep(0.05)
-        faults.expired = False
-        assert fork.wait(timeout=300) == 0
+    row = cluster.folder / "row.edn"
+    row.write_text("[{:row/number -1}]")
+    for arguments in (["transact", "rows", str(row)], ["fork", "rows", "later"]):
+        faults.expired, before = True, faults.seen["expired"]
+        with subprocess.Popen([cluster.annals, *arguments], env=cluster.environment) as waiting:
+            while faults.seen["expired"] < before + 3 and waiting.poll() is None:
+                time.sleep(0.05)
+            faults.expired = False
+            assert waiting.wait(timeout=300) == 0
 
 
 def follow(cluster: Cluster, place: str) -> None:
