@@ -32,13 +32,13 @@ const LEAST: [(&str, &str); 4] = [
         "DatabaseService/CreateDatabase DatabaseService/DeleteDatabase AdminService/TransferLeader \
          AdminService/AddMember AdminService/PromoteMember AdminService/RemoveMember AdminService/ReplaceMember \
          AdminService/Checkpoint AdminService/RestoreDatabase AdminService/CollectGarbage SegmentService/Fetch \
-         SegmentService/Keep",
+         SegmentService/Keep SegmentService/ReadTail",
     ),
     (
         "node",
         "RaftService/AppendEntries RaftService/Vote RaftService/InstallSnapshot RaftService/HandOver \
          RaftService/ReadIndex RaftService/Greet RaftService/Admit FeedService/Subscribe SegmentService/Hold \
-         SegmentService/BuildIndex",
+         SegmentService/BuildIndex SegmentService/RenewLeases",
     ),
 ];
 
