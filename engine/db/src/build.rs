@@ -10,7 +10,7 @@
 //!
 //! Layout: [`changes`] what became of each fact, [`excise`] what goes for good, [`levels`] where changes go,
 //! [`change_stream`] those of one tree in its order, [`merge`] a tree with changes, [`writer`] leaves, [`directory`]
-//! what stands above them, [`log`] the transactions.
+//! what stands above them, [`log`] the transactions, [`pace`] where it can be held up.
 
 mod change_stream;
 mod changes;
@@ -19,6 +19,7 @@ mod excise;
 pub(crate) mod levels;
 mod log;
 mod merge;
+mod pace;
 #[cfg(test)]
 pub(crate) mod tests;
 pub(crate) mod writer;
@@ -45,6 +46,7 @@ use changes::{FactChange, TreeChanges};
 use excise::ExcisedRows;
 use levels::LevelPolicy;
 use merge::DroppedRows;
+pub use pace::Pace;
 use writer::{NodeLimits, Writer};
 
 /// Where a job's segments go.
@@ -61,6 +63,11 @@ pub trait SegmentSink {
     /// Of the store.
     fn flush(&mut self) -> Result<()> {
         Ok(())
+    }
+
+    /// How the job makes way for other work.
+    fn pace(&self) -> Pace {
+        Pace::default()
     }
 }
 
@@ -85,13 +92,12 @@ pub(crate) fn build_within(
     if db.view() != crate::View::default() || db.is_filtered() {
         return Err(Error::new(Code::InvalidView, "only a whole value can be indexed"));
     }
-    let base = db.base();
-    // Chained and counted as it was committed.
-    let bodies = db.with_excised().log(T(db.base_t().0 + 1), T(db.basis().0 + 1), usize::MAX)?;
+    let (base, pace) = (db.base(), sink.pace());
+    let bodies = unindexed(db, &pace)?;
     let removal = ExcisedRows::of(db, base)?;
     let writer = Writer::new(build, limits, sink);
     let mut job = Job { db, base, writer, removal: removal.as_ref(), gone: FxHashMap::default() };
-    let mut changes = TreeChanges::of(db, base, &bodies)?;
+    let mut changes = TreeChanges::of(db, base, &bodies, &pace)?;
     if let Some(removal) = &removal {
         removal.settle(&mut changes);
     }
@@ -101,7 +107,20 @@ pub(crate) fn build_within(
     job.writer.flush()?;
     let root = job.writer.seal_root(&root)?.hash;
     job.writer.flush()?;
+    // Letting go of so many values is work too.
+    pace.each(changes.current.into_iter().chain(changes.ended)).for_each(drop);
+    bodies.into_iter().for_each(|_| pace.pause());
     Ok(root)
+}
+
+/// The transactions behind the root of `db`, as they were committed: so they are chained and counted.
+fn unindexed(db: &Db, pace: &Pace) -> Result<Vec<Arc<TxBody>>> {
+    let (whole, mut bodies) = (db.with_excised(), Vec::new());
+    for t in db.base_t().0 + 1..=db.basis().0 {
+        bodies.extend(whole.log(T(t), T(t + 1), usize::MAX)?);
+        pace.pause();
+    }
+    Ok(bodies)
 }
 
 /// The attributes of which AVET will hold every row. Client ids have a tree of their own.
@@ -158,10 +177,10 @@ impl<'j> Job<'j> {
         changes: &TreeChanges,
         avet: &FxHashSet<AttrId>,
     ) -> Result<LevelRef> {
-        let mut level = LevelRef::default();
+        let (mut level, pace) = (LevelRef::default(), self.writer.pace.clone());
         let younger = self.base.map_or(&[][..], |base| &base.levels[..into.unwrap_or(0)]);
         for index in Index::ALL {
-            let (mut current, mut history) = (changes.current.clone(), changes.ended.clone());
+            let (mut current, mut history) = (pace.copy(&changes.current), pace.copy(&changes.ended));
             let attributes = if index == Index::Avet {
                 self.settle_avet(avet, &mut current, &mut history)?
             } else {
@@ -170,7 +189,7 @@ impl<'j> Job<'j> {
             let mut dropped = DroppedRows { attributes, excised: None };
             let at = index as usize;
             dropped.excised = self.removal.map(|removal| (removal, removal.marks(index, false)));
-            let mut origins = vec![reordered(index, current)];
+            let mut origins = vec![reordered(index, current, &pace)];
             for (number, level) in younger.iter().enumerate() {
                 origins.push(rows_of(level.current(index)));
                 origins.push(endings_of(level.history(index), self.added_max(number + 1, index)));
@@ -184,7 +203,7 @@ impl<'j> Job<'j> {
                 self.gone = gone;
             }
             dropped.excised = self.removal.map(|removal| (removal, removal.marks(index, true)));
-            let mut origins = vec![sorted(index, history)];
+            let mut origins = vec![sorted(index, history, &pace)];
             origins.extend(younger.iter().map(|level| rows_of(level.history(index))));
             let trees = old.map(|(level, named)| (level.history(index), named.history[at].as_ref()));
             let stream = ChangeStream::new(index, true, origins)?;
@@ -208,7 +227,7 @@ impl<'j> Job<'j> {
             let gone: Vec<FactChange> = changes.forgotten.iter().filter(held).map(gone).collect();
             if !gone.is_empty() {
                 let trees = (old.current(index), named.current[index as usize].as_ref());
-                let stream = ChangeStream::of(index, false, gone)?;
+                let stream = ChangeStream::of(index, false, gone, &self.writer.pace)?;
                 level.current[index as usize] =
                     merge::merge(&mut self.writer, Some(trees), stream, &DroppedRows::default())?;
             }
@@ -238,6 +257,7 @@ impl<'j> Job<'j> {
         let empty = FxHashSet::default();
         let before = self.base.map_or(&empty, |base| &*base.avet);
         let continued = |change: &FactChange| {
+            self.writer.pace.step();
             avet.contains(&change.a) && (before.contains(&change.a) || self.base.is_none())
         };
         current.retain(continued);
@@ -264,7 +284,7 @@ impl<'j> Job<'j> {
         let mut batch = Batch::new(None);
         let mut scan = self.db.scan(&Range::attr(a), Columns::ALL);
         while scan.next(&mut batch)? {
-            current.extend((0..batch.rows).map(|row| FactChange {
+            current.extend(self.writer.pace.each(0..batch.rows).map(|row| FactChange {
                 e: batch.e[row],
                 a,
                 v: batch.v.get(row).to_value(),
@@ -276,7 +296,7 @@ impl<'j> Job<'j> {
         for level in base.levels.iter() {
             for found in level.history(Index::Aevt).leaves(&Range::attr(a)) {
                 let (leaf, rows) = found?;
-                history.extend(rows.map(|row| FactChange::row(&leaf, row)));
+                history.extend(self.writer.pace.each(rows).map(|row| FactChange::row(&leaf, row)));
             }
         }
         Ok(())
@@ -317,7 +337,7 @@ impl<'j> Job<'j> {
 
     fn stats(&self, changes: &TreeChanges) -> Result<Stats> {
         let mut stats = self.base.map_or_else(Stats::default, |base| (*base.stats).clone());
-        for change in &changes.current {
+        for change in self.writer.pace.each(&changes.current) {
             match change.live {
                 Some(_) if change.known => {}
                 Some(_) => stats.add(crate::EntityId(change.e), change.a, &change.v.as_ref()),
@@ -346,7 +366,7 @@ impl<'j> Job<'j> {
         };
         let changes = bodies.iter().filter_map(change).collect();
         let old = self.base.map(|base| (base.ids(), base.root.ids.as_ref()));
-        let stream = ChangeStream::of(Index::Avet, false, changes)?;
+        let stream = ChangeStream::of(Index::Avet, false, changes, &self.writer.pace)?;
         merge::merge(&mut self.writer, old, stream, &DroppedRows::default())
     }
 }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use annals_db::Incarnation;
-use annals_db::build::SegmentSink;
+use annals_db::build::{Pace, SegmentSink};
 use annals_db::segment::Hash;
 use annals_edn::{Code, Error};
 
@@ -59,6 +59,10 @@ impl SegmentSink for Followed<'_> {
 
     fn flush(&mut self) -> Result<(), Error> {
         self.sink.flush()
+    }
+
+    fn pace(&self) -> Pace {
+        Pace::new(annals_transport::runtime::give_way)
     }
 }
 

@@ -5,6 +5,7 @@ use std::ops::Range as Rows;
 use std::sync::Arc;
 
 use super::changes::FactChange;
+use super::pace::Pace;
 use crate::Result;
 use crate::datoms::order::Index;
 use crate::datoms::range::Range;
@@ -48,8 +49,13 @@ impl<'a> ChangeStream<'a> {
     }
 
     /// Of changes in any order.
-    pub(super) fn of(index: Index, history: bool, changes: Vec<FactChange>) -> Result<ChangeStream<'a>> {
-        ChangeStream::new(index, history, vec![sorted(index, changes)])
+    pub(super) fn of(
+        index: Index,
+        history: bool,
+        changes: Vec<FactChange>,
+        pace: &Pace,
+    ) -> Result<ChangeStream<'a>> {
+        ChangeStream::new(index, history, vec![sorted(index, changes, pace)])
     }
 
     /// The next change.
@@ -95,13 +101,13 @@ impl<'a> ChangeStream<'a> {
 
 /// Changes of facts, each once, put in the order of a tree of the present. Those of an attribute come in the order of
 /// entities, and stay so where their values are the same.
-pub(super) fn reordered<'a>(index: Index, mut changes: Vec<FactChange>) -> Origin<'a> {
+pub(super) fn reordered<'a>(index: Index, mut changes: Vec<FactChange>, pace: &Pace) -> Origin<'a> {
     if index != Index::Eavt {
-        changes.sort_by_key(|change| change.a);
+        pace.sort(&mut changes, |x, y| x.a.cmp(&y.a));
     }
     if index == Index::Avet {
         for attribute in changes.chunk_by_mut(|x, y| x.a == y.a) {
-            attribute.sort_by(|x, y| x.v.as_ref().cmp_index(&y.v.as_ref()));
+            pace.sort(attribute, |x, y| x.v.as_ref().cmp_index(&y.v.as_ref()));
         }
     }
     debug_assert!(changes.is_sorted_by(|x, y| index.cmp_eav(&x.fact(), &y.fact()).is_lt()));
@@ -109,8 +115,8 @@ pub(super) fn reordered<'a>(index: Index, mut changes: Vec<FactChange>) -> Origi
 }
 
 /// Changes in any order, put in that of a tree.
-pub(super) fn sorted<'a>(index: Index, mut changes: Vec<FactChange>) -> Origin<'a> {
-    changes.sort_by(|x, y| x.cmp(y, index));
+pub(super) fn sorted<'a>(index: Index, mut changes: Vec<FactChange>, pace: &Pace) -> Origin<'a> {
+    pace.sort(&mut changes, |x, y| x.cmp(y, index));
     Box::new(changes.into_iter().map(Ok))
 }
 

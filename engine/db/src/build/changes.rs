@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
+use super::pace::Pace;
 use crate::Result;
 use crate::database::Db;
 use crate::datoms::datom::{Datom, DatomRef};
@@ -78,17 +79,23 @@ fn is_new(e: EntityId, old: &Db) -> bool {
 
 impl TreeChanges {
     /// Settles the transactions `bodies`, which follow the root `base` and lead to `db`.
-    pub(crate) fn of(db: &Db, base: Option<&Base>, bodies: &[Arc<TxBody>]) -> Result<TreeChanges> {
+    pub(crate) fn of(
+        db: &Db,
+        base: Option<&Base>,
+        bodies: &[Arc<TxBody>],
+        pace: &Pace,
+    ) -> Result<TreeChanges> {
         let index = Index::Eavt;
-        let mut events: Vec<&Datom> = bodies.iter().flat_map(|body| &body.datoms).collect();
+        let mut events: Vec<&Datom> = pace.each(bodies.iter().flat_map(|body| &body.datoms)).collect();
         // Oldest first within a fact, a retraction before an assertion of the same transaction.
-        events.sort_by(|x, y| {
+        pace.sort(&mut events, |x, y| {
             let (x, y) = (x.as_ref(), y.as_ref());
             index.cmp_eav(&x, &y).then(x.t.cmp(&y.t)).then(x.added.cmp(&y.added))
         });
-        let mut changes = TreeChanges::default();
+        let mut changes = TreeChanges { current: Vec::with_capacity(events.len()), ..TreeChanges::default() };
         let old = base.map(|base| Db::open(base.clone()));
         for fact in events.chunk_by(|x, y| index.cmp_eav(&x.as_ref(), &y.as_ref()).is_eq()) {
+            pace.step();
             let first = fact[0];
             let before = match &old {
                 Some(old) if !is_new(first.e, old) => {

@@ -52,6 +52,7 @@ pub(super) fn append(
         }
     }
     for body in bodies {
+        writer.pace.pause();
         rows.push(without_excised(new_row(body), body, removal)?);
     }
     let mut rows = rows.as_slice();

@@ -2,6 +2,7 @@
 
 mod excisions;
 mod levels;
+mod pauses;
 mod symbols;
 
 use std::sync::Arc;

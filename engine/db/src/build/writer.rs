@@ -13,6 +13,7 @@ use crate::segment::{Build, Entry, Hash, Kind, MAX_LEAF_ROWS, Root, Span};
 
 use super::SegmentSink;
 use super::directory::DirectoryChild;
+use super::pace::Pace;
 
 /// How large the nodes of a tree become. Tests take small ones, so that few rows make many nodes.
 #[derive(Clone, Copy, Debug)]
@@ -35,6 +36,7 @@ impl NodeLimits {
 pub(crate) struct Writer<'a> {
     build: Build,
     pub(crate) limits: NodeLimits,
+    pub(super) pace: Pace,
     sink: &'a mut dyn SegmentSink,
     /// how many rows of each attribute were left out of the tree at hand because they were excised
     excised: FxHashMap<AttrId, u64>,
@@ -42,7 +44,7 @@ pub(crate) struct Writer<'a> {
 
 impl<'a> Writer<'a> {
     pub(crate) fn new(build: Build, limits: NodeLimits, sink: &'a mut dyn SegmentSink) -> Writer<'a> {
-        Writer { build, limits, sink, excised: FxHashMap::default() }
+        Writer { build, limits, pace: sink.pace(), sink, excised: FxHashMap::default() }
     }
 
     /// Counts a row that is left out.
@@ -61,6 +63,7 @@ impl<'a> Writer<'a> {
 
     /// Seals a payload and puts it; the entry has its name and size, the rest is the caller's.
     pub(crate) fn seal(&mut self, kind: Kind, payload: &[u8]) -> Result<Entry> {
+        self.pace.pause();
         let (hash, stored) = envelope::seal(kind, self.build, payload);
         self.put(hash, &stored)
     }
@@ -72,7 +75,9 @@ impl<'a> Writer<'a> {
     }
 
     fn put(&mut self, hash: Hash, stored: &[u8]) -> Result<Entry> {
+        self.pace.pause();
         self.sink.put(hash, stored)?;
+        self.pace.pause();
         let stored = stored.len() as u64;
         Ok(Entry { sep: Sep::default(), hash, count: 0, retractions: 0, span: Span::EMPTY, stored })
     }
@@ -115,6 +120,7 @@ impl LeafGatherer {
     }
 
     pub(crate) fn push(&mut self, writer: &mut Writer<'_>, row: OwnedRow) -> Result<()> {
+        writer.pace.step();
         self.weight += weight(&row.v.as_ref());
         self.rows.push(row);
         let limits = writer.limits;
@@ -153,7 +159,7 @@ impl LeafGatherer {
 
     /// Writes the first `count` gathered rows as a leaf.
     fn emit(&mut self, writer: &mut Writer<'_>, count: usize) -> Result<()> {
-        let rows: Vec<LeafRow<'_>> = self.rows[..count].iter().map(OwnedRow::row).collect();
+        let rows: Vec<LeafRow<'_>> = writer.pace.each(&self.rows[..count]).map(OwnedRow::row).collect();
         let mut entry = writer.seal(Kind::Leaf, &encode_leaf(self.index, self.history, &rows))?;
         entry.count = count as u64;
         entry.span = span(&rows, self.history);
@@ -162,7 +168,7 @@ impl LeafGatherer {
             self.sep = Sep::between(self.index, &self.rows[count - 1].datom(), &next.datom());
         }
         self.children.push(DirectoryChild { entry, origin: None });
-        self.rows.drain(..count);
+        writer.pace.each(self.rows.drain(..count)).for_each(drop);
         self.weight = self.rows.iter().map(|row| weight(&row.v.as_ref())).sum();
         Ok(())
     }

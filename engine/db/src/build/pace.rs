@@ -1,0 +1,55 @@
+//! Where an index job lets its caller hold it up: within its sorts, merges and copies.
+
+use std::cell::Cell;
+use std::cmp::Ordering;
+
+/// Rows or comparisons between two pauses.
+const STEPS: u32 = 256;
+
+/// Counts the steps of a job. The default never pauses.
+#[derive(Clone, Default)]
+pub struct Pace {
+    pause: Option<fn()>,
+    steps: Cell<u32>,
+}
+
+impl Pace {
+    /// `pause` is called on the job's thread, with no lock held; it may yield or sleep.
+    #[must_use]
+    pub fn new(pause: fn()) -> Pace {
+        Pace { pause: Some(pause), steps: Cell::new(0) }
+    }
+
+    /// After something that took as long as many steps.
+    pub(super) fn pause(&self) {
+        self.steps.set(0);
+        if let Some(pause) = self.pause {
+            pause();
+        }
+    }
+
+    #[inline]
+    pub(super) fn step(&self) {
+        self.steps.set(self.steps.get() + 1);
+        if self.steps.get() == STEPS {
+            self.pause();
+        }
+    }
+
+    /// The items, each as a step.
+    pub(super) fn each<I: IntoIterator>(&self, items: I) -> impl Iterator<Item = I::Item> {
+        items.into_iter().inspect(|_| self.step())
+    }
+
+    /// A stable sort, each comparison as a step.
+    pub(super) fn sort<T>(&self, items: &mut [T], order: impl Fn(&T, &T) -> Ordering) {
+        items.sort_by(|x, y| {
+            self.step();
+            order(x, y)
+        });
+    }
+
+    pub(super) fn copy<T: Clone>(&self, items: &[T]) -> Vec<T> {
+        self.each(items).cloned().collect()
+    }
+}
