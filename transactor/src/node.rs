@@ -53,7 +53,7 @@ impl<E: Engine> Node<E> {
     pub async fn start(config: &Config, engine: Arc<E>) -> Result<Self, Error> {
         config.check()?;
         let tls = TlsIdentity::load(config.tls_files())?;
-        let mut server = Server::bind(&config.listen, tls.clone(), Limits::nodes())?;
+        let mut server = Server::bind(&config.listen, tls.clone(), Limits::nodes())?.with_bulk_runtime()?;
         if let Some(listen) = &config.health_listen {
             server = server.with_plain_health(listen)?.0;
         }

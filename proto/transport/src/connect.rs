@@ -21,7 +21,7 @@ use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
 
-use crate::tls::TlsIdentity;
+use crate::tls::{BULK_PROTOCOL, TlsIdentity};
 use opening::Opening;
 
 /// How a channel behaves.
@@ -65,12 +65,29 @@ impl ConnectOptions {
     }
 }
 
+/// What a connection is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Traffic {
+    Calls,
+    /// Megabytes, which a server may encrypt and send apart from its calls.
+    Bulk,
+}
+
 /// A channel to `endpoint` (`host:port` or `https://host:port`). Connects at the first call; cheap to clone. Must be
 /// called inside a tokio runtime.
 ///
 /// # Errors
 /// [`Code::Config`] if the endpoint is not one. A server that cannot be reached shows at the first call.
 pub fn connect(endpoint: &str, identity: &TlsIdentity, options: &ConnectOptions) -> Result<Channel, Error> {
+    connect_for(Traffic::Calls, endpoint, identity, options)
+}
+
+pub(crate) fn connect_for(
+    traffic: Traffic,
+    endpoint: &str,
+    identity: &TlsIdentity,
+    options: &ConnectOptions,
+) -> Result<Channel, Error> {
     let (uri, address) = parse(endpoint)?;
     let settings = Endpoint::from(uri)
         .http2_keep_alive_interval(options.keepalive_interval)
@@ -84,7 +101,7 @@ pub fn connect(endpoint: &str, identity: &TlsIdentity, options: &ConnectOptions)
     Ok(settings.connect_with_connector_lazy(service_fn(move |_: Uri| {
         let (identity, address) = (identity.clone(), address.clone());
         async move {
-            tokio::time::timeout(timeout, open(&address, &identity))
+            tokio::time::timeout(timeout, open(&address, &identity, traffic))
                 .await
                 .unwrap_or_else(|_| Err(named(&address, io::ErrorKind::TimedOut, "no connection in time")))
                 .map(TokioIo::new)
@@ -116,11 +133,19 @@ fn parse(endpoint: &str) -> Result<(Uri, Address), Error> {
     Ok((uri, Address { host, port, name }))
 }
 
-async fn open(address: &Arc<Address>, identity: &TlsIdentity) -> io::Result<Opening<TlsStream<TcpStream>>> {
+async fn open(
+    address: &Arc<Address>,
+    identity: &TlsIdentity,
+    traffic: Traffic,
+) -> io::Result<Opening<TlsStream<TcpStream>>> {
     let stream =
         dial::dial(&address.host, address.port).await.map_err(|error| named(address, error.kind(), error))?;
     stream.set_nodelay(true)?;
-    let tls = TlsConnector::from(identity.client_config())
+    let mut config = identity.client_config();
+    if traffic == Traffic::Bulk {
+        Arc::make_mut(&mut config).alpn_protocols.push(BULK_PROTOCOL.to_vec());
+    }
+    let tls = TlsConnector::from(config)
         .connect(address.name.clone(), stream)
         .await
         .map_err(|error| named(address, error.kind(), error))?;

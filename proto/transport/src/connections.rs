@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use annals_edn::Error;
 use tonic::transport::Channel;
 
-use crate::connect::{ConnectOptions, connect};
+use crate::connect::{ConnectOptions, Traffic, connect_for};
 use crate::tls::TlsIdentity;
 use crate::transactions::Transactions;
 
@@ -14,6 +14,7 @@ use crate::transactions::Transactions;
 pub struct Connections {
     identity: TlsIdentity,
     options: ConnectOptions,
+    traffic: Traffic,
     open: Mutex<HashMap<String, Connection>>,
 }
 
@@ -27,7 +28,12 @@ impl Connections {
     /// None yet.
     #[must_use]
     pub fn new(identity: TlsIdentity, options: ConnectOptions) -> Self {
-        Self { identity, options, open: Mutex::default() }
+        Self { identity, options, traffic: Traffic::Calls, open: Mutex::default() }
+    }
+
+    /// The same for [`Traffic::Bulk`].
+    pub(crate) fn for_bulk(self) -> Self {
+        Self { traffic: Traffic::Bulk, ..self }
     }
 
     /// The channel to `endpoint`. Must be called inside a tokio runtime.
@@ -51,7 +57,7 @@ impl Connections {
         if let Some(connection) = open.get(endpoint) {
             return Ok(connection.clone());
         }
-        let channel = connect(endpoint, &self.identity, &self.options)?;
+        let channel = connect_for(self.traffic, endpoint, &self.identity, &self.options)?;
         let connection = Connection { transactions: Transactions::over(channel.clone()), channel };
         open.insert(endpoint.to_owned(), connection.clone());
         Ok(connection)

@@ -9,12 +9,13 @@ use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
 use tokio::runtime::{Builder, Runtime};
+use tokio::task::JoinHandle;
 
 /// A thread that has had nothing to do for so long ends.
 const KEPT: Duration = Duration::from_secs(60);
 
-/// Threads of a server beside those that there are one a core of: for Raft, its log, indexes, output and blocking work.
-const OF_A_SERVER: usize = 11;
+/// Threads of a server beside those that there are one a core of: for Raft, its log, indexes, segments, output, blocking.
+const OF_A_SERVER: usize = 13;
 
 /// Lets threads go first that wait for this core; for long work to call often. The system would let one that has just
 /// woken wait for the end of a time slice, which is as long as ten small calls take.
@@ -91,6 +92,28 @@ pub fn start(builder: &mut Builder) -> io::Result<Runtime> {
     let runtime = builder.enable_all().thread_keep_alive(KEPT).build()?;
     runtime.spawn(keep_one_thread());
     Ok(runtime)
+}
+
+/// One thread for work that is not to hold up that of the process's own runtime. It ends when dropped.
+pub(crate) struct SideRuntime(Option<Runtime>);
+
+impl SideRuntime {
+    pub(crate) fn start(name: &str) -> io::Result<Self> {
+        start(Builder::new_multi_thread().worker_threads(1).thread_name(name)).map(Some).map(Self)
+    }
+
+    pub(crate) fn spawn<F: Future<Output: Send> + Send + 'static>(&self, task: F) -> JoinHandle<F::Output> {
+        self.0.as_ref().expect("it is there until it is dropped").spawn(task)
+    }
+}
+
+impl Drop for SideRuntime {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.0.take() {
+            // It may be dropped by a task, which must not wait.
+            runtime.shutdown_background();
+        }
+    }
 }
 
 async fn keep_one_thread() {

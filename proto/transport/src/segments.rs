@@ -15,13 +15,12 @@ use annals_edn::{Code, Error};
 use annals_wire::v1;
 use annals_wire::v1::segment_service_client::SegmentServiceClient;
 use bytes::Bytes;
-use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 
 use crate::backoff::Backoff;
 use crate::connect::ConnectOptions;
 use crate::connections::Connections;
-use crate::runtime;
+use crate::runtime::SideRuntime;
 use crate::tls::TlsIdentity;
 
 /// The name of a segment.
@@ -47,8 +46,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_
 /// Other nodes, as places to fetch segments from.
 pub struct SegmentSource {
     asked: Arc<Asked>,
-    /// until it is dropped
-    runtime: Option<Runtime>,
+    runtime: SideRuntime,
 }
 
 struct Asked {
@@ -66,12 +64,11 @@ impl SegmentSource {
     /// # Errors
     /// The system gives no thread.
     pub fn new(identity: TlsIdentity, nodes: watch::Receiver<Vec<String>>) -> io::Result<SegmentSource> {
-        let runtime =
-            runtime::start(Builder::new_multi_thread().worker_threads(1).thread_name("annals-segments"))?;
-        let connections = Connections::new(identity, ConnectOptions::node());
+        let runtime = SideRuntime::start("annals-segments")?;
+        let connections = Connections::new(identity, ConnectOptions::node()).for_bulk();
         let asked =
             Arc::new(Asked { connections, nodes, last: AtomicUsize::new(0), spared: Mutex::default() });
-        Ok(SegmentSource { asked, runtime: Some(runtime) })
+        Ok(SegmentSource { asked, runtime })
     }
 
     /// The stored bytes of those of `names` that a node has, each with its name, in no order.
@@ -80,24 +77,14 @@ impl SegmentSource {
     /// `SEGMENT_UNAVAILABLE` when some are missing and not every node has answered.
     pub fn fetch(&self, names: &[Name]) -> Result<Vec<(Name, Bytes)>, Error> {
         let ended = || Error::new(Code::SegmentUnavailable, "this process is stopping");
-        let runtime = self.runtime.as_ref().ok_or_else(ended)?;
         let mut found = Vec::with_capacity(names.len());
         for some in names.chunks(MOST_NAMES) {
             let (asked, wanted, (send, receive)) =
                 (self.asked.clone(), some.iter().copied().collect(), sync_channel(1));
-            runtime.spawn(async move { send.send(asked.fetch(wanted).await) });
+            self.runtime.spawn(async move { send.send(asked.fetch(wanted).await) });
             found.extend(receive.recv().map_err(|_| ended())??);
         }
         Ok(found)
-    }
-}
-
-impl Drop for SegmentSource {
-    fn drop(&mut self) {
-        if let Some(runtime) = self.runtime.take() {
-            // It may be dropped by a task, which must not wait.
-            runtime.shutdown_background();
-        }
     }
 }
 

@@ -25,7 +25,7 @@ use tonic::service::Routes;
 use crate::health::{self, Readiness, State};
 use crate::metrics::definitions::{CONNECTIONS, READY};
 use crate::metrics::{self, Metrics};
-use crate::runtime;
+use crate::runtime::{self, SideRuntime};
 use crate::stack::count::Tally;
 use crate::stack::{self, Stack};
 use crate::tasks::Tasks;
@@ -45,6 +45,7 @@ pub struct Server {
     readiness: Readiness,
     metrics: Metrics,
     plain: Option<Plain>,
+    bulk: Option<SideRuntime>,
 }
 
 /// What the accept loop and all connections share.
@@ -54,6 +55,8 @@ struct Shared {
     connections: Arc<Semaphore>,
     handshakes: Semaphore,
     stack: Stack,
+    /// where connections for segments are served
+    bulk: Option<SideRuntime>,
     readiness: Readiness,
     metrics: Metrics,
     running: TaskTracker,
@@ -89,7 +92,7 @@ impl Server {
         open_all_files();
         let (listener, local_addr) = bind(listen)?;
         let (readiness, metrics) = (Readiness::new(), Metrics::default());
-        Ok(Self { listener, local_addr, identity, limits, readiness, metrics, plain: None })
+        Ok(Self { listener, local_addr, identity, limits, readiness, metrics, plain: None, bulk: None })
     }
 
     /// Binds a second port, which answers `/health`, `/livez`, `/readyz` and `/metrics` over plain HTTP to probes that
@@ -101,6 +104,15 @@ impl Server {
         let plain = Plain::bind(listen)?;
         let address = plain.local_addr;
         Ok((Self { plain: Some(plain), ..self }, address))
+    }
+
+    /// Serves the connections of a [`SegmentSource`](crate::SegmentSource) on a runtime of their own, so that filling a
+    /// member or a cache takes no thread from other calls.
+    ///
+    /// # Errors
+    /// [`Code::Internal`] if a thread cannot be had.
+    pub fn with_bulk_runtime(self) -> Result<Self, Error> {
+        Ok(Self { bulk: Some(SideRuntime::start("annals-bulk").map_err(internal)?), ..self })
     }
 
     /// Where it listens.
@@ -171,6 +183,7 @@ impl Server {
             connections,
             handshakes: Semaphore::new(self.limits.handshakes),
             stack: stack::build(router, self.readiness.clone(), self.limits.call_timeout_max, tally),
+            bulk: self.bulk,
             identity: self.identity,
             limits: self.limits,
             readiness: self.readiness.clone(),

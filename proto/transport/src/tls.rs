@@ -25,6 +25,10 @@ use crate::identity::Identity;
 use crate::metrics::definitions::{CERTIFICATE_END, RELOADS_FAILED};
 use crate::metrics::{Counter, Report};
 
+/// HTTP/2 under another name in ALPN, by which a node says that it comes for segments. It offers `h2` too, for servers and
+/// proxies that do not know it.
+pub(crate) const BULK_PROTOCOL: &[u8] = b"annals-bulk";
+
 /// Where the certificates of one process are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsFiles {
@@ -305,6 +309,6 @@ fn server_config(
         .with_client_cert_verifier(verifier)
         .with_single_cert(own.chain.clone(), own.key.clone_key())
         .map_err(|error| bad(&own.path, error))?;
-    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    config.alpn_protocols = vec![BULK_PROTOCOL.to_vec(), b"h2".to_vec(), b"http/1.1".to_vec()];
     Ok(config)
 }

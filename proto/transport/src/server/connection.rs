@@ -15,6 +15,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 use tower::Service as _;
 
 use super::Shared;
@@ -22,6 +23,7 @@ use crate::certificate::Facts;
 use crate::identity::Principal;
 use crate::stack::Stack;
 use crate::stack::watch::Watch;
+use crate::tls::BULK_PROTOCOL;
 
 /// Where a call comes from; in the extensions of every request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +65,14 @@ pub(super) async fn run(
 ) {
     let handshake = tokio::time::timeout(shared.limits.handshake_timeout, handshake(stream, &shared));
     match handshake.await {
-        Ok(Ok((tls, cluster))) => serve(tls, &cluster, peer, &shared).await,
+        Ok(Ok((tls, cluster))) => {
+            let is_bulk = tls.get_ref().1.alpn_protocol() == Some(BULK_PROTOCOL);
+            let served = serve(tls, cluster, peer, shared.clone());
+            match shared.bulk.as_ref().filter(|_| is_bulk) {
+                Some(runtime) => drop(AbortOnDropHandle::new(runtime.spawn(served)).await),
+                None => served.await,
+            }
+        }
         Ok(Err(error)) => tracing::debug!(%peer, %error, "handshake failed"),
         Err(_) => tracing::debug!(%peer, "handshake timed out"),
     }
@@ -81,22 +90,22 @@ async fn handshake(
     Ok((TlsAcceptor::from(config).accept(stream).await?, cluster))
 }
 
-async fn serve(tls: TlsStream<TcpStream>, cluster: &str, peer: SocketAddr, shared: &Shared) {
+async fn serve(tls: TlsStream<TcpStream>, cluster: String, peer: SocketAddr, shared: Arc<Shared>) {
     let (_, session) = tls.get_ref();
-    let is_http2 = session.alpn_protocol() == Some(b"h2");
+    let is_http2 = matches!(session.alpn_protocol(), Some(b"h2" | BULK_PROTOCOL));
     let principal = session
         .peer_certificates()
         .and_then(|chain| chain.first())
         .and_then(|certificate| Facts::read(certificate).ok())
-        .map(|facts| Arc::new(Principal::new(cluster, &facts.uris, &facts.hosts)));
+        .map(|facts| Arc::new(Principal::new(&cluster, &facts.uris, &facts.hosts)));
     let watch = Arc::new(Watch::new(shared.limits.stream_stall_timeout));
     let stack = shared.stack.clone();
     let calls = Calls { stack, principal, peer: RemoteAddr(peer), watch: watch.clone() };
     let io = TokioIo::new(tls);
     let connection = async {
         match is_http2 {
-            true => until_end!(http2(shared).serve_connection(io, calls), shared),
-            false => until_end!(http1(shared).serve_connection(io, calls), shared),
+            true => until_end!(http2(&shared).serve_connection(io, calls), shared),
+            false => until_end!(http1(&shared).serve_connection(io, calls), shared),
         }
     };
     let result = tokio::select! {

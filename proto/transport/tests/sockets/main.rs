@@ -8,6 +8,7 @@ mod drain;
 mod health;
 mod inlet;
 mod roles;
+mod segments;
 mod stand;
 mod tls;
 mod transactions;
