@@ -102,5 +102,29 @@
                               rate)))
           "datoms/s")))
 
+;; Compacted copies on the disk. The virtual machine runs already: its start is not counted.
+(when (wanted "storage")
+  (let [db (catalogue-database (catalogue-batches))
+        query '[:find (count ?r) . :where [?r :release/gid _]]
+        expected (d/q query db)
+        once (fn []
+               (let [copy (common/file (str (random-uuid)))
+                     files #(filter (memfn isFile) (file-seq copy))
+                     started (now)
+                     _ (d/copy db (str copy) true)
+                     _ (doseq [file (files)] (with-open [f (java.io.RandomAccessFile. file "rw")] (.sync (.getFD f))))
+                     copied (now)
+                     size (reduce + (map (memfn length) (files)))
+                     opened (d/get-conn (str copy))
+                     _ (assert (= expected (d/q query (d/db opened))))
+                     answered (now)]
+                 (d/close opened)
+                 (run! (memfn delete) (reverse (file-seq copy)))
+                 {:size size :copy (- copied started) :answer (- answered copied)}))
+        all (vec (repeatedly runs once))]
+    (line "storage" "at rest" [(/ (:size (first all)) (count (d/datoms db :eav)))] "bytes a datom")
+    (line "storage" "copy" (map :copy all) "ms")
+    (line "storage" "first answer" (map :answer all) "ms")))
+
 (shutdown-agents)
 (System/exit 0)

@@ -9,6 +9,8 @@ mod failover;
 mod fill;
 mod idle;
 mod indexing;
+mod load;
+mod rolling;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -99,8 +101,8 @@ pub fn group(report: &mut Report, etcd: Option<&Path>) -> Result<()> {
 }
 
 /// What an operator waits for: another leader, ten thousand databases, an index, peer servers behind a balancer, a new
-/// member. `--only` takes these words.
-pub fn operation(report: &mut Report, datoms: u64) -> Result<()> {
+/// member, a rolling restart, which is an upgrade from the program `before`. `--only` takes these words.
+pub fn operation(report: &mut Report, datoms: u64, before: Option<&Path>) -> Result<()> {
     if report.wants("failover") {
         on_a_group(async |node, client| failover::failover(report, node, client).await)?;
     }
@@ -112,10 +114,14 @@ pub fn operation(report: &mut Report, datoms: u64) -> Result<()> {
     }
     if report.wants("balancing") {
         for way in balancing::WAYS {
-            on_a_cluster(&["--nodes", "3", "--peers", "4"], async |node, client| {
+            on_a_cluster(&Node::start(&["--nodes", "3", "--peers", "4"])?, async |node, client| {
                 balancing::balancing(report, node, client, way).await
             })?;
         }
+    }
+    if report.wants("rolling") {
+        let node = Node::start_with(before, &["--nodes", "3", "--peers", "2"])?;
+        on_a_cluster(&node, async |node, client| rolling::rolling(report, node, client).await)?;
     }
     if report.wants("filling") {
         on_a_group(async |node, client| fill::fill(report, node, client, datoms).await)?;
@@ -124,15 +130,14 @@ pub fn operation(report: &mut Report, datoms: u64) -> Result<()> {
 }
 
 fn on_a_group(measure: impl AsyncFnOnce(&Node, &Client) -> Result<()>) -> Result<()> {
-    on_a_cluster(&["--nodes", "3"], measure)
+    on_a_cluster(&Node::start(&["--nodes", "3"])?, measure)
 }
 
-fn on_a_cluster(options: &[&str], measure: impl AsyncFnOnce(&Node, &Client) -> Result<()>) -> Result<()> {
+fn on_a_cluster(node: &Node, measure: impl AsyncFnOnce(&Node, &Client) -> Result<()>) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     runtime.block_on(async {
-        let node = Node::start(options)?;
         let client = node.client()?;
-        measure(&node, &client).await.with_context(|| format!("the group says:\n{}", node.last_words()))
+        measure(node, &client).await.with_context(|| format!("the group says:\n{}", node.last_words()))
     })
 }
 

@@ -16,6 +16,7 @@ mod orders;
 mod places;
 mod random;
 mod report;
+mod storage;
 mod store;
 mod suites;
 mod wire;
@@ -99,6 +100,9 @@ struct Run {
     /// The largest database of the suites analytics, growth and operation, datoms; 10,000,000 takes about 4 GiB
     #[arg(long, value_name = "N", default_value = "1000000")]
     largest: u64,
+    /// An older `annals`, from which the rolling restart of the suite operation upgrades
+    #[arg(long, value_name = "PROGRAM")]
+    before: Option<PathBuf>,
     /// Measure the queries on the same data in these places too; comma-separated
     #[arg(long, value_enum, value_delimiter = ',', value_name = "PLACE")]
     also: Vec<Place>,
@@ -136,6 +140,8 @@ enum Suite {
     Writes,
     /// one small transaction of each kind as the database grows
     Growth,
+    /// the catalogue at rest: its bytes, a first answer, a copy
+    Storage,
     /// one durable node, over gRPC and TLS
     Wire,
     /// three transactors that are written to, beside three members of etcd
@@ -185,11 +191,12 @@ fn run(run: &Run) -> Result<()> {
             Suite::Reads => suites::reads(&mut report, timing, &run.also)?,
             Suite::Writes => suites::writes(&mut report)?,
             Suite::Growth => suites::growth(&mut report, run.largest)?,
+            Suite::Storage => storage::storage(&mut report)?,
             Suite::Wire => wire::wire(&mut report)?,
             Suite::Group => {
                 group::group(&mut report, opponents.as_ref().and_then(Opponents::etcd).as_deref())?;
             }
-            Suite::Operation => group::operation(&mut report, run.largest)?,
+            Suite::Operation => group::operation(&mut report, run.largest, run.before.as_deref())?,
         }
         if let Some(opponents) = &opponents {
             let name = suite.to_possible_value().map(|value| value.get_name().to_string());

@@ -41,11 +41,17 @@ pub struct Server {
 impl Node {
     /// Builds the command `annals` if it is not there, and starts `annals dev` with further `options`.
     pub fn start(options: &[&str]) -> Result<Node> {
+        Node::start_with(None, options)
+    }
+
+    /// The same by another version of the program. Servers that are started again are of this one.
+    pub fn start_with(program: Option<&Path>, options: &[&str]) -> Result<Node> {
         let annals = annals()?;
+        let program = program.unwrap_or(&annals);
         let beside = annals.parent().context("an executable is in a folder")?;
         let folder = Scratch::new_in(beside, "node")?;
         let log = File::create(folder.path().join("node.log"))?;
-        let child = Command::new(&annals)
+        let child = Command::new(program)
             .args(["dev", "--listen", "127.0.0.1:0", "--data"])
             .arg(folder.path().join("data"))
             .args(options)
@@ -53,7 +59,7 @@ impl Node {
             .stdout(log.try_clone()?)
             .stderr(log)
             .spawn()
-            .with_context(|| format!("cannot start {}", annals.display()))?;
+            .with_context(|| format!("cannot start {}", program.display()))?;
         let mut node = Node { annals, child, inputs: Mutex::default(), folder };
         node.wait()?;
         Ok(node)
@@ -83,6 +89,15 @@ impl Node {
         let errors = String::from_utf8_lossy(&ran.stderr);
         ensure!(ran.status.success(), "annals {} failed: {errors}", arguments.join(" "));
         Ok(String::from_utf8(ran.stdout)?)
+    }
+
+    /// Imports by the command line; how many datoms that made.
+    pub fn import(&self, database: &str, files: &[PathBuf]) -> Result<f64> {
+        let summary = self.annals(&["import", database], files)?;
+        let words: Vec<&str> = summary.split_whitespace().collect();
+        let at =
+            words.iter().position(|word| word.starts_with("datoms")).context("the summary counts datoms")?;
+        words[at - 1].parse().with_context(|| format!("no number of datoms in: {summary}"))
     }
 
     /// The transactors of its group.

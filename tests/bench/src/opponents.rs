@@ -20,7 +20,8 @@ pub const SYSTEMS: [&str; 5] = ["datalevin", "datomic", "duckdb", "sqlite", ETCD
 /// Has no suite of its own: the suite group writes to it in turns with ours.
 const ETCD: &str = "etcd";
 /// The suites that they have.
-pub const SUITES: [&str; 7] = ["people20k", "rules", "debian", "mbrainz", "analytics", "reads", "writes"];
+pub const SUITES: [&str; 8] =
+    ["people20k", "rules", "debian", "mbrainz", "analytics", "reads", "writes", "storage"];
 
 /// The systems that are installed, and where.
 pub struct Opponents {
@@ -68,7 +69,7 @@ impl Opponents {
         if !SUITES.contains(&suite) {
             return Ok(());
         }
-        for system in self.systems.iter().filter(|system| *system != ETCD) {
+        for system in self.systems.iter().filter(|system| takes_part(system, suite)) {
             let mut child = self
                 .script("run")
                 .args([system, suite])
@@ -117,6 +118,11 @@ impl Opponents {
         script.env("BATCH_MS", self.timing.batch.as_millis().to_string());
         script
     }
+}
+
+/// Only Datalevin keeps datoms in files here: Datomic's library comes without a storage.
+fn takes_part(system: &str, suite: &str) -> bool {
+    system != ETCD && (suite != "storage" || system == "datalevin")
 }
 
 fn beside_executable() -> Result<PathBuf> {

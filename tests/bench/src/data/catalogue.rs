@@ -1,7 +1,7 @@
 //! A catalogue of releases as files of entity maps, in the order of import.
 
 use std::collections::HashSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use annals_edn::{Edn, Forms, Keyword, Node};
 use anyhow::{Context, Result};
@@ -44,6 +44,18 @@ pub struct Catalogue {
     pub artist: Option<String>,
     /// A label with releases, where the queries' own label is unknown.
     pub label: Option<String>,
+}
+
+impl Catalogue {
+    /// Writes its files into `folder`; answers with them in the order of an import.
+    pub fn write(&self, folder: &Path) -> Result<Vec<PathBuf>> {
+        let write = |(name, text): &(String, String)| {
+            let path = folder.join(format!("{name}.edn"));
+            std::fs::write(&path, text)?;
+            Ok(path)
+        };
+        self.files.iter().map(write).collect()
+    }
 }
 
 /// The catalogue.

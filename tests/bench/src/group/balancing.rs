@@ -1,17 +1,14 @@
 //! Reads spread over peer servers that are killed and added meanwhile: by the client, and by HAProxy as
-//! `deploy/haproxy.cfg` has it. A failed call, a wrong row or a write that its writer does not see fails the run.
+//! `deploy/haproxy.cfg` has it.
 
 use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use annals_client::{Client, Profile, Read};
-use annals_wire::v1::DatabaseOptions;
-use anyhow::{Context, Result, ensure};
+use annals_client::{Client, Profile};
+use anyhow::{Context, Result};
 
-use super::{DATABASE, Puts, SCHEMA};
-use crate::measure::{Figure, percentile};
+use super::load::Load;
 use crate::node::Node;
 use crate::report::Report;
 
@@ -20,18 +17,7 @@ const SUITE: &str = "operation";
 pub const WAYS: [(&str, Option<&str>); 3] =
     [("client", None), ("level 4", Some("bind :7071")), ("HTTP/2", Some("bind :7072"))];
 const HAPROXY: &str = include_str!("../../../../deploy/haproxy.cfg");
-/// Each with connections of its own, and one call at a time.
-const CLIENTS: usize = 16;
-/// A client writes before one of so many reads.
-const READS_A_WRITE: usize = 50;
-/// Of an answer, beside the row that its client wrote.
-const ROWS: usize = 20;
 const PHASE: Duration = Duration::from_secs(10);
-const QUERY: &str =
-    "[:find ?key :in $ [?key ...] [?value ...] :where [?e :pair/key ?key] [?e :pair/value ?value]]";
-
-/// Milliseconds of the reads of a phase.
-type Times = Arc<Mutex<Vec<f64>>>;
 
 /// Killed when dropped.
 struct Balancer(Child);
@@ -53,66 +39,22 @@ pub async fn balancing(
         report.note(SUITE, &format!("{way} is left out: haproxy is not installed"));
         return Ok(());
     }
-    client.create_database(DATABASE, DatabaseOptions::default(), false).await?;
-    client.transact(DATABASE, SCHEMA).await?;
-    for row in 0..ROWS {
-        client.put(format!("{row:02}"), "fixed".into()).await?;
-    }
     let mut profile = Profile::load(&node.profile())?;
     let _balancer = bind.map(|bind| haproxy(node, &mut profile, bind)).transpose()?;
-    let (peers, times, mut readers) =
-        (node.peers(client).await?, Times::default(), tokio::task::JoinSet::new());
-    for number in 0..CLIENTS {
-        readers.spawn(read(Client::new(&profile)?.balanced(), number, times.clone()));
-    }
-    let phases = async {
-        let mut running = peers.len();
-        for (phase, wanted) in [("4 peers", 4), ("2 left", 2), ("1 left", 1), ("4 again", 4)] {
-            let started = Instant::now();
-            for peer in peers.iter().take(running).skip(wanted) {
-                node.end(peer, "KILL").await?;
-            }
-            for peer in peers.iter().take(wanted).skip(running) {
-                node.run(peer).await?;
-            }
-            running = wanted;
-            tokio::time::sleep(PHASE).await;
-            let times = std::mem::take(&mut *times.lock().expect("no holder panics"));
-            let rate = times.len() as f64 / started.elapsed().as_secs_f64();
-            let (p99, longest) = (percentile(times.clone(), 0.99), percentile(times, 1.0));
-            for (what, figure, unit) in
-                [("rate", rate, "reads/s"), ("p99", p99, "ms"), ("longest", longest, "ms")]
-            {
-                report.figure(SUITE, &format!("{way}, {phase}, {what}"), Figure::of(vec![figure]), unit);
-            }
+    let (peers, mut load) = (node.peers(client).await?, Load::start(client, &profile).await?);
+    let mut running = peers.len();
+    for (phase, wanted) in [("4 peers", 4), ("2 left", 2), ("1 left", 1), ("4 again", 4)] {
+        for peer in peers.iter().take(running).skip(wanted) {
+            node.end(peer, "KILL").await?;
         }
-        anyhow::Ok(())
-    };
-    tokio::select! {
-        done = phases => done,
-        Some(ended) = readers.join_next() => ended?.context("a client's call failed"),
-    }
-}
-
-/// Reads for ever, and writes now and then.
-async fn read(client: Client, number: usize, times: Times) -> Result<()> {
-    let own = format!("client {number}");
-    let keys: Vec<String> =
-        (0..ROWS).map(|row| format!("\"{row:02}\"")).chain([format!("{own:?}")]).collect();
-    for written in 0_u64.. {
-        client.put(own.clone(), written.to_string()).await?;
-        let args = [format!("[{}]", keys.join(" ")), format!("[\"fixed\" \"{written}\"]")];
-        for _ in 0..READS_A_WRITE {
-            let (started, mut found) = (Instant::now(), Vec::new());
-            let mut rows = client.query(DATABASE, QUERY, &args, &Read::default()).await?;
-            while let Some(row) = rows.next().await? {
-                found.push(row[0].to_string());
-            }
-            times.lock().expect("no holder panics").push(started.elapsed().as_secs_f64() * 1e3);
-            ensure!(found == keys, "{own} has written {written}, and reads {found:?}");
+        for peer in peers.iter().take(wanted).skip(running) {
+            node.run(peer).await?;
         }
+        running = wanted;
+        tokio::time::sleep(PHASE).await;
+        load.tell(report, &format!("{way}, {phase}"))?;
     }
-    Ok(())
+    load.finish().await
 }
 
 /// Starts HAProxy before the endpoints of `profile`, with the section that has `bind`, and puts it in their place.

@@ -57,12 +57,7 @@ fn options() -> DatabaseOptions {
 pub async fn import(report: &mut Report, node: &Node, client: &Client) -> Result<()> {
     let data = catalogue()?;
     report.note(SUITE, &format!("import: {}", data.origin.note()));
-    let mut files = Vec::new();
-    for (name, text) in &data.set.files {
-        let path = node.folder().join(format!("{name}.edn"));
-        std::fs::write(&path, text)?;
-        files.push(path);
-    }
+    let files = data.set.write(node.folder())?;
     let (_, releases) = data.set.files.iter().find(|(name, _)| name == "releases").context("no releases")?;
     let expected = distinct(releases, "release/gid")? as u64;
     let mut rates = Vec::new();
@@ -80,12 +75,7 @@ pub async fn import(report: &mut Report, node: &Node, client: &Client) -> Result
 /// Datoms a second, the start of the command included.
 fn timed_import(node: &Node, database: &str, files: &[PathBuf]) -> Result<f64> {
     let started = Instant::now();
-    let summary = node.annals(&["import", database], files)?;
-    let seconds = started.elapsed().as_secs_f64();
-    let words: Vec<&str> = summary.split_whitespace().collect();
-    let at = words.iter().position(|word| word.starts_with("datoms")).context("the summary counts datoms")?;
-    let datoms: f64 = words[at - 1].parse().with_context(|| format!("no number of datoms in: {summary}"))?;
-    Ok(datoms / seconds)
+    Ok(node.import(database, files)? / started.elapsed().as_secs_f64())
 }
 
 async fn releases_of(client: &Client, database: &str) -> Result<u64> {

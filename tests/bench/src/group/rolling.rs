@@ -1,0 +1,31 @@
+//! Each process of a cluster is stopped and started again under load. That is an upgrade where another version has
+//! founded the cluster.
+
+use std::time::Duration;
+
+use annals_client::{Client, Profile};
+use anyhow::{Context, Result};
+
+use super::DATABASE;
+use super::load::Load;
+use crate::node::Node;
+use crate::report::Report;
+
+/// Of load before the first restart, and behind each.
+const PAUSE: Duration = Duration::from_secs(2);
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Transactors, then peer servers; in each mix of versions an index is written too.
+pub async fn rolling(report: &mut Report, node: &Node, client: &Client) -> Result<()> {
+    let mut load = Load::start(client, &Profile::load(&node.profile())?).await?;
+    tokio::time::sleep(PAUSE).await;
+    load.tell(report, "steady")?;
+    for server in node.transactors(client).await?.iter().chain(&node.peers(client).await?) {
+        node.end(server, "TERM").await?;
+        node.run(server).await?;
+        tokio::time::sleep(PAUSE).await;
+        client.checkpoint(DATABASE, PATIENCE).await.context("no index is written")?;
+    }
+    load.tell(report, "rolling")?;
+    load.finish().await
+}

@@ -1,0 +1,52 @@
+//! The suite `storage`: the catalogue at rest, through the command line. What it takes, how soon a process that starts
+//! on it answers, how long a copy takes.
+
+use std::path::Path;
+use std::time::Instant;
+
+use anyhow::{Result, ensure};
+
+use crate::data::catalogue::catalogue;
+use crate::measure::Figure;
+use crate::node::Node;
+use crate::report::Report;
+
+const SUITE: &str = "storage";
+const DATABASE: &str = "catalogue";
+const QUERY: &str = "[:find (count ?r) . :where [?r :release/gid _]]";
+const RUNS: usize = 5;
+
+pub fn storage(report: &mut Report) -> Result<()> {
+    let (node, data) = (Node::start(&[])?, catalogue()?);
+    report.note(SUITE, data.origin.note());
+    node.annals(&["db", "create", DATABASE], &[])?;
+    let datoms = node.import(DATABASE, &data.set.write(node.folder())?)?;
+    let store = node.folder().join("backup");
+    let url = annals_store::url_of(&store);
+    node.annals(&["backup", DATABASE, &url], &[])?;
+    report.figure(SUITE, "at rest", Figure::of(vec![bytes(&store)? as f64 / datoms]), "bytes a datom");
+
+    let expected = node.annals(&["query", DATABASE, QUERY], &[])?;
+    let (mut answers, mut copies) = (Vec::new(), Vec::new());
+    for run in 0..RUNS {
+        let (copy, started) =
+            (annals_store::url_of(&node.folder().join(format!("copy-{run}"))), Instant::now());
+        node.annals(&["clone", &url, &copy], &[])?;
+        copies.push(started.elapsed().as_secs_f64() * 1e3);
+        let started = Instant::now();
+        let answer = node.annals(&["query", "--store", &copy, DATABASE, QUERY], &[])?;
+        answers.push(started.elapsed().as_secs_f64() * 1e3);
+        ensure!(answer == expected, "the copy answers {answer}, the server {expected}");
+    }
+    report.figure(SUITE, "copy", Figure::of(copies), "ms");
+    report.figure(SUITE, "first answer", Figure::of(answers), "ms");
+    Ok(())
+}
+
+/// Of all files at or below `path`.
+fn bytes(path: &Path) -> Result<u64> {
+    if !path.is_dir() {
+        return Ok(path.metadata()?.len());
+    }
+    path.read_dir()?.map(|entry| bytes(&entry?.path())).sum()
+}
