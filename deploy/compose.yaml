@@ -1,141 +1,121 @@
 # Three transactors and two peer servers on one machine, each a container. Once, in this folder:
 #
-#   docker compose run --rm cert ca --dir /pki
-#   for n in 1 2 3; do docker compose run --rm cert node node-$n --host transactor-$n --dir /pki; done
-#   for n in 1 2; do docker compose run --rm cert node peer-$n --host peer-$n --dir /pki; done
-#   docker compose run --rm cert client admin --dir /pki
+#   docker compose build
+#   docker compose run --rm cert ca --cluster annals --dir .
+#   for n in 1 2 3; do docker compose run --rm cert node node-$n --host transactor-$n --days 365 --dir .; done
+#   for n in 1 2; do docker compose run --rm cert node peer-$n --host peer-$n --days 365 --dir .; done
+#   docker compose run --rm cert client admin --days 365 --dir .
 #
 # and then
 #
-#   docker compose up --detach
+#   docker compose up --detach --wait
 #   docker compose exec peer-1 annals status
+#
+# All containers share one volume of keys, the authority's among them. Configuration is in the environment, for Compose
+# cannot write files into a read-only container.
 name: annals
 
 x-service: &service
   image: annals
-  build: {context: .., dockerfile: deploy/Containerfile}
+  pull_policy: never
   restart: unless-stopped
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   tmpfs: [/tmp]
-
-x-transactor: &transactor
-  <<: *service
-  command: [transactor, --config, /etc/annals/transactor.toml]
   stop_grace_period: 30s
+
+x-member: &member
+  ANNALS_CLUSTER_ID: annals
+  ANNALS_LISTEN: 0.0.0.0:7101
+  ANNALS_DATA_DIR: /data
+  ANNALS_BOOTSTRAP: "true"
+  ANNALS_REJOIN: "true"
+  ANNALS_MEMBERS: >-
+    [{ id = 1, addr = "transactor-1:7101" },
+    { id = 2, addr = "transactor-2:7101" },
+    { id = 3, addr = "transactor-3:7101" }]
+  ANNALS_TLS__CA: /pki/ca.pem
 
 x-peer: &peer
-  <<: *service
-  command: [peer-server, --config, /etc/annals/peer.toml]
-  environment: {ANNALS_PROFILE: /etc/annals/profile.toml}
-  stop_grace_period: 30s
+  ANNALS_CLUSTER_ID: annals
+  ANNALS_LISTEN: 0.0.0.0:7071
+  ANNALS_ADVERTISE: "{host}:7071"
+  ANNALS_TRANSACTORS: transactor-1:7101,transactor-2:7101,transactor-3:7101
+  ANNALS_QUERIES__SPILL_DIR: /data
+  ANNALS_TLS__CA: /pki/ca.pem
+  # The profile of the command line in that container.
+  ANNALS_ENDPOINTS: localhost:7071
+  ANNALS_CA: /pki/ca.pem
+  ANNALS_CERT: /pki/client-admin.pem
+  ANNALS_KEY: /pki/client-admin.key
+
+x-healthcheck: &healthcheck
+  test: [CMD, annals, db, list]
+  interval: 5s
+  start_period: 60s
 
 services:
+  # The volume is mounted on /data here, whose owner it takes when it is new.
   cert:
     <<: *service
     profiles: [tools]
     restart: "no"
     entrypoint: [/usr/bin/annals, cert]
-    volumes: ["pki:/pki"]
+    volumes: ["pki:/data"]
   transactor-1:
-    <<: *transactor
+    <<: *service
+    build: {context: .., dockerfile: deploy/Containerfile}
     hostname: transactor-1
-    configs: [{source: transactor-1, target: /etc/annals/transactor.toml}]
+    command: [transactor]
+    environment:
+      <<: *member
+      ANNALS_NODE_ID: "1"
+      ANNALS_TLS__CERT: /pki/node-node-1.pem
+      ANNALS_TLS__KEY: /pki/node-node-1.key
     volumes: ["pki:/pki:ro", "data-1:/data"]
   transactor-2:
-    <<: *transactor
+    <<: *service
     hostname: transactor-2
-    configs: [{source: transactor-2, target: /etc/annals/transactor.toml}]
+    command: [transactor]
+    environment:
+      <<: *member
+      ANNALS_NODE_ID: "2"
+      ANNALS_TLS__CERT: /pki/node-node-2.pem
+      ANNALS_TLS__KEY: /pki/node-node-2.key
     volumes: ["pki:/pki:ro", "data-2:/data"]
   transactor-3:
-    <<: *transactor
+    <<: *service
     hostname: transactor-3
-    configs: [{source: transactor-3, target: /etc/annals/transactor.toml}]
+    command: [transactor]
+    environment:
+      <<: *member
+      ANNALS_NODE_ID: "3"
+      ANNALS_TLS__CERT: /pki/node-node-3.pem
+      ANNALS_TLS__KEY: /pki/node-node-3.key
     volumes: ["pki:/pki:ro", "data-3:/data"]
   peer-1:
-    <<: *peer
+    <<: *service
     hostname: peer-1
-    configs:
-      - {source: peer-1, target: /etc/annals/peer.toml}
-      - {source: profile, target: /etc/annals/profile.toml}
+    command: [peer-server]
+    environment:
+      <<: *peer
+      ANNALS_TLS__CERT: /pki/node-peer-1.pem
+      ANNALS_TLS__KEY: /pki/node-peer-1.key
+    healthcheck: *healthcheck
     volumes: ["pki:/pki:ro", "spill-1:/data"]
-    ports: ["7071:7071"]
+    ports: ["127.0.0.1:7071:7071"]
   peer-2:
-    <<: *peer
+    <<: *service
     hostname: peer-2
-    configs:
-      - {source: peer-2, target: /etc/annals/peer.toml}
-      - {source: profile, target: /etc/annals/profile.toml}
+    command: [peer-server]
+    environment:
+      <<: *peer
+      ANNALS_TLS__CERT: /pki/node-peer-2.pem
+      ANNALS_TLS__KEY: /pki/node-peer-2.key
+    healthcheck: *healthcheck
     volumes: ["pki:/pki:ro", "spill-2:/data"]
-    ports: ["7072:7071"]
-
-configs:
-  transactor-1:
-    content: |
-      cluster_id = "annals"
-      node_id = 1
-      listen = "0.0.0.0:7101"
-      data_dir = "/data"
-      bootstrap = true
-      rejoin = true
-      members = [
-          { id = 1, addr = "transactor-1:7101" },
-          { id = 2, addr = "transactor-2:7101" },
-          { id = 3, addr = "transactor-3:7101" },
-      ]
-      tls = { ca = "/pki/ca.pem", cert = "/pki/node-node-1.pem", key = "/pki/node-node-1.key" }
-  transactor-2:
-    content: |
-      cluster_id = "annals"
-      node_id = 2
-      listen = "0.0.0.0:7101"
-      data_dir = "/data"
-      bootstrap = true
-      rejoin = true
-      members = [
-          { id = 1, addr = "transactor-1:7101" },
-          { id = 2, addr = "transactor-2:7101" },
-          { id = 3, addr = "transactor-3:7101" },
-      ]
-      tls = { ca = "/pki/ca.pem", cert = "/pki/node-node-2.pem", key = "/pki/node-node-2.key" }
-  transactor-3:
-    content: |
-      cluster_id = "annals"
-      node_id = 3
-      listen = "0.0.0.0:7101"
-      data_dir = "/data"
-      bootstrap = true
-      rejoin = true
-      members = [
-          { id = 1, addr = "transactor-1:7101" },
-          { id = 2, addr = "transactor-2:7101" },
-          { id = 3, addr = "transactor-3:7101" },
-      ]
-      tls = { ca = "/pki/ca.pem", cert = "/pki/node-node-3.pem", key = "/pki/node-node-3.key" }
-  peer-1:
-    content: |
-      cluster_id = "annals"
-      listen = "0.0.0.0:7071"
-      advertise = "{host}:7071"
-      transactors = ["transactor-1:7101", "transactor-2:7101", "transactor-3:7101"]
-      queries = { spill_dir = "/data" }
-      tls = { ca = "/pki/ca.pem", cert = "/pki/node-peer-1.pem", key = "/pki/node-peer-1.key" }
-  peer-2:
-    content: |
-      cluster_id = "annals"
-      listen = "0.0.0.0:7071"
-      advertise = "{host}:7071"
-      transactors = ["transactor-1:7101", "transactor-2:7101", "transactor-3:7101"]
-      queries = { spill_dir = "/data" }
-      tls = { ca = "/pki/ca.pem", cert = "/pki/node-peer-2.pem", key = "/pki/node-peer-2.key" }
-  profile:
-    content: |
-      endpoints = ["peer-1:7071", "peer-2:7071"]
-      transactors = ["transactor-1:7101", "transactor-2:7101", "transactor-3:7101"]
-      ca = "/pki/ca.pem"
-      cert = "/pki/client-admin.pem"
-      key = "/pki/client-admin.key"
+    ports: ["127.0.0.1:7072:7071"]
 
 volumes:
   pki:

@@ -1,7 +1,9 @@
-"""The containers of compose.yaml run, with the certificates that its first lines make."""
+"""The containers of compose.yaml run, with the certificates that its first lines make; `clean-root` tries Docker."""
 
 import os
 import re
+import shutil
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -9,39 +11,16 @@ import pytest
 import yaml
 
 from chart import ROOT, Object
-from pods import Cluster, Pod, command
+from containers import annals, container
+from pods import Cluster, command, image
 
-pytestmark = pytest.mark.skipif("ANNALS_PODS" not in os.environ, reason="this machine gives no namespaces")
-
-TEXT = (ROOT / "deploy/compose.yaml").read_text()
-
-
-def pod(cluster: Cluster, service: str, name: str, arguments: list[str] | None = None) -> Pod:
-    """A service of the file as a pod of one container."""
-    compose: Object = yaml.safe_load(TEXT)
-    of = compose["services"][service]
-    volumes = dict(volume.split(":")[:2] for volume in of["volumes"])
-    mounts = [{"name": volume, "mountPath": path} for volume, path in volumes.items()]
-    container = {
-        "name": service,
-        "command": of.get("entrypoint", ["/usr/bin/annals"]),
-        "args": arguments or of["command"],
-        "env": [{"name": key, "value": value} for key, value in of.get("environment", {}).items()],
-        "securityContext": {"runAsUser": 65532, "runAsGroup": 65532, "readOnlyRootFilesystem": of["read_only"]},
-        "volumeMounts": [*mounts, {"name": "etc", "mountPath": "/etc/annals"}, {"name": "tmp", "mountPath": "/tmp"}],
-    }
-    folders: list[Object] = [{"name": name, "emptyDir": {}} for name in ("etc", "tmp")]
-    spec = {"containers": [container], "volumes": folders, "securityContext": {}, "terminationGracePeriodSeconds": 30}
-    made = Pod(cluster, name, {"spec": spec}, {volume: volume for volume in volumes})
-    for config in of.get("configs", []):
-        file = made.volumes["etc"] / Path(config["target"]).name
-        file.write_text(compose["configs"][config["source"]]["content"])
-    return made
+FILE = ROOT / "deploy/compose.yaml"
+SERVICES: dict[str, Object] = yaml.safe_load(FILE.read_text())["services"]
 
 
 def certificates() -> Iterator[list[str]]:
     """The commands for certificates at the head of the file, loops written out."""
-    for line in re.findall(r"^#   (.*run --rm cert.*)$", TEXT, re.MULTILINE):
+    for line in re.findall(r"^#   (.*run --rm cert.*)$", FILE.read_text(), re.MULTILINE):
         numbers = re.match(r"for n in ([\d ]+);", line)
         words = re.search(r"run --rm cert (.*?)(; done)?$", line)
         assert words
@@ -49,20 +28,37 @@ def certificates() -> Iterator[list[str]]:
             yield words[1].replace("$n", number).split()
 
 
+def test_compose_accepts_the_file() -> None:
+    program = ["docker-compose"] if shutil.which("docker-compose") else ["docker", "compose"]
+    if not shutil.which(program[0]) or subprocess.run([*program, "version"], capture_output=True).returncode:
+        pytest.skip("Docker Compose is missing")
+    names = command(*program, "--file", str(FILE), "--profile", "tools", "config", "--services")
+    assert sorted(names.split()) == sorted(SERVICES)
+
+
+def test_containers_are_read_only_and_ask_compose_to_write_no_file() -> None:
+    for name, service in SERVICES.items():
+        assert service["read_only"] and service["cap_drop"] == ["ALL"], name
+        # Compose accepts those, and fails when it comes to copy them in.
+        assert not service.keys() & {"configs", "secrets"}, name
+
+
+@pytest.mark.skipif("ANNALS_PODS" not in os.environ, reason="this machine gives no namespaces")
 def test_the_compose_file_starts_a_cluster(tmp_path: Path) -> None:
-    for above in [tmp_path, *tmp_path.parents][:3]:
-        above.chmod(0o755)
-    image = tmp_path / "image"
-    command(str(ROOT / "deploy/rootfs"), os.environ.get("ANNALS", str(ROOT / "target/debug/annals")), str(image))
-    cluster = Cluster(tmp_path, image)
-    for number, arguments in enumerate(certificates()):
-        pod(cluster, "cert", f"cert-{number}", arguments).run()
-    services = [name for name in yaml.safe_load(TEXT)["services"] if name != "cert"]
-    assert len(services) == 5
-    running = [pod(cluster, name, name) for name in services]
-    for each in running:
-        each.serve()
-    pod(cluster, "peer-1", "exec-1", ["db", "create", "notes"]).run()
-    assert "notes" in pod(cluster, "peer-2", "exec-2", ["db", "list"]).run()
-    for each in running:
-        each.stop()
+    cluster = Cluster(tmp_path, image(tmp_path))
+    cert = container(cluster, "cert", SERVICES["cert"])
+    for arguments in certificates():
+        # Pods work in the root, and containers in /data.
+        annals(cert, ["/data" if word == "." else word for word in arguments])
+    cert.stop()
+    running = {name: container(cluster, name, service) for name, service in SERVICES.items() if name != "cert"}
+    assert len(running) == 5
+    try:
+        for each in running.values():
+            each.serve()
+        annals(running["peer-1"], ["db", "create", "notes"])
+        assert "notes" in annals(running["peer-2"], SERVICES["peer-2"]["healthcheck"]["test"][2:])
+        assert ":db/ident" in annals(running["peer-2"], ["query", "notes", "[:find ?name :where [_ :db/ident ?name]]"])
+    finally:
+        for each in running.values():
+            each.stop()
