@@ -1,0 +1,136 @@
+"""The image: its root file system serves as its user, and the Containerfile gives the same digest twice."""
+
+import json
+import os
+import re
+import shutil
+import socket
+import struct
+import subprocess
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from chart import ROOT
+from containers import USER, annals, container, program_with_few_symbols
+from pods import Cluster, command, image, wait_for
+
+pytestmark = pytest.mark.skipif("ANNALS_PODS" not in os.environ, reason="this machine gives no namespaces")
+
+# What the Containerfile runs beside cargo. All are in Debian's base or come with gcc, as in the compiler's image.
+TOOLS = "sh bash chmod chown dirname find install ldd mkdir objcopy sed strip touch"
+RELEASES = ["query", "sample", "[:find (count ?r) . :where [?r :release/title]]"]
+
+
+@contextmanager
+def name_server(at: str, address: str) -> Iterator[None]:
+    """Answers every question for an address of IPv4 with this one."""
+    over = threading.Event()
+
+    def serve(port: socket.socket) -> None:
+        while not over.is_set():
+            try:
+                request, asker = port.recvfrom(512)
+            except TimeoutError:
+                continue
+            question = request[12 : request.index(0, 12) + 5]
+            wanted = question.endswith(b"\0\1\0\1")
+            answer = struct.pack(">HHHIH", 0xC00C, 1, 1, 0, 4) + socket.inet_aton(address) if wanted else b""
+            port.sendto(request[:2] + struct.pack(">5H", 0x8180, 1, wanted, 0, 0) + question + answer, asker)
+
+    with socket.socket(type=socket.SOCK_DGRAM) as port:
+        port.bind((at, 53))
+        port.settimeout(0.1)
+        thread = threading.Thread(target=serve, args=[port])
+        thread.start()
+        try:
+            yield
+        finally:
+            over.set()
+            thread.join()
+
+
+def test_the_user_of_the_image_serves_from_a_new_volume_and_finds_names_in_dns(tmp_path: Path) -> None:
+    cluster = Cluster(tmp_path, image(tmp_path))
+    assert [path.name for path in (cluster.image / "usr/bin").iterdir()] == ["annals"]
+    words = ["dev", "--sample", "--data", "/data/dev", "--listen", "127.0.0.1:7071"]
+    dev = container(cluster, "dev", {"command": words, "volumes": ["dev:/data"]})
+    dev.serve()
+    try:
+        wait_for("annals dev is ready", lambda: "is ready" in dev.log("main") or bool(dev.processes[0].poll()))
+        assert dev.processes[0].poll() is None, dev.log("main")
+        # Its certificate is for the pod's name, which from now on only a name server knows.
+        (cluster.folder / "hosts").write_text("")
+        (cluster.image / "etc/resolv.conf").write_text("nameserver 10.96.0.1\n")
+        profile = dev.volumes["dev"] / "dev/profile.toml"
+        named, count = re.subn(r'"[^"]*:7071"', '"dev:7071"', profile.read_text())
+        assert count
+        profile.write_text(named)
+        with name_server("10.96.0.1", "127.0.0.1"):
+            assert int(annals(dev, ["--profile", "/data/dev/profile.toml", *RELEASES])) > 10
+    finally:
+        dev.stop()
+
+
+def compiler(folder: Path) -> None:
+    """A root that stands in for the compiler's image: tools of this machine, and a cargo that copies the program."""
+    (folder / "usr/bin").mkdir(parents=True)
+    (folder / "bin").symlink_to("usr/bin")
+    program = program_with_few_symbols(folder)
+    tools = [Path(shutil.copy(shutil.which(tool) or tool, folder / "usr/bin")) for tool in TOOLS.split()]
+    loaded = subprocess.run(["ldd", program, *tools], capture_output=True, text=True).stdout
+    for library in set(re.findall(r"(/\S+) \(0x", loaded)):
+        command("install", "-D", library, f"{folder}{library}")
+    (folder / "usr/bin/cargo").write_text(f"#!/bin/sh\ninstall -D /{program.name} target/dist/annals\n")
+    (folder / "usr/bin/cargo").chmod(0o755)
+
+
+@pytest.mark.skipif(not shutil.which("buildah"), reason="buildah is missing")
+def test_two_builds_give_one_digest(tmp_path: Path) -> None:
+    if len(Path("/proc/self/uid_map").read_text().split()[2]) <= 5:
+        pytest.skip("only root can give files to the image's user")
+
+    def buildah(*words: str) -> str:
+        storage = ["--root", str(tmp_path / "storage"), "--runroot", str(tmp_path / "run"), "--storage-driver", "vfs"]
+        done = subprocess.run(["buildah", *storage, *words], capture_output=True, text=True)
+        assert done.returncode == 0, done.stderr
+        return done.stdout.strip()
+
+    def build(name: str, umask: int) -> Path:
+        """From a new checkout, of what is read without a compiler."""
+        tree = tmp_path / name
+        shutil.copytree(ROOT / "deploy", tree / "deploy", copy_function=shutil.copy)
+        shutil.copy(ROOT / "LICENSE", tree)
+        (tree / "LICENSE").chmod(0o666 & ~umask)
+        options = [
+            "--isolation",
+            "chroot",
+            "--pull-never",
+            "--build-arg",
+            "RUST=localhost/compiler",
+            "--timestamp",
+            "0",
+        ]
+        buildah(
+            "build", "--no-cache", *options, "--tag", "annals", "--file", str(tree / "deploy/Containerfile"), str(tree)
+        )
+        return Path(buildah("mount", buildah("from", "--pull-never", "annals")))
+
+    def built() -> tuple[str, dict[str, object]]:
+        facts = json.loads(buildah("inspect", "--type", "image", "annals"))
+        return facts["FromImageDigest"], facts["OCIv1"]["config"]
+
+    base = buildah("from", "scratch")
+    compiler(Path(buildah("mount", base)))
+    buildah("commit", "--rm", base, "compiler")
+    root = build("first", 0o022)
+    digest, config = built()
+    assert (config["User"], config["WorkingDir"]) == (f"{USER}:{USER}", "/data")
+    assert (root / "data").stat().st_uid == USER
+    assert command("chroot", f"--userspec={USER}", str(root), "/usr/bin/annals", "--version").startswith("annals ")
+    build("second", 0o077)
+    assert built()[0] == digest
+    shutil.rmtree(tmp_path / "storage")
