@@ -1,37 +1,78 @@
-"""The Debian package, unpacked into a root that has nothing else: its program does the main job there."""
+"""What `deploy/package` makes. Here it is only unpacked: `clean-root` installs it, and starts the units."""
 
 import os
+import re
+import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
 
 from chart import ROOT
+from containers import program_with_few_symbols
 from pods import command
 
-pytestmark = pytest.mark.skipif("ANNALS_PODS" not in os.environ, reason="this machine gives no namespaces")
+pytestmark = pytest.mark.skipif(not shutil.which("dpkg-deb"), reason="dpkg-deb is missing")
 
 
-def test_a_package_works_on_a_clean_root(tmp_path: Path) -> None:
-    binary = os.environ.get("ANNALS", str(ROOT / "target/debug/annals"))
+@pytest.fixture(scope="module")
+def dist(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    folder = tmp_path_factory.mktemp("dist")
+    # Quickly, and for someone who keeps files private.
     quick = os.environ | {"DPKG_DEB_COMPRESSOR_TYPE": "none"}
-    subprocess.run([ROOT / "deploy/package", tmp_path / "dist", binary], check=True, env=quick)
-    (package,) = (tmp_path / "dist").glob("*.deb")
-    root = tmp_path / "root"
-    command(str(ROOT / "deploy/rootfs"), binary, str(root))  # for the libraries that it depends on
-    (root / "usr/bin/annals").unlink()
-    command("dpkg-deb", "--extract", str(package), str(root))
-    for part in ("usr/share/man/man1/annals-query.1.gz", "usr/share/bash-completion/completions/annals"):
-        assert (root / part).stat().st_size > 500
-    for unit in ("annals-transactor.service", "annals-peer.service"):
-        assert "ExecStart=/usr/bin/annals " in (root / "usr/lib/systemd/system" / unit).read_text()
+    program = program_with_few_symbols(folder)
+    subprocess.run([ROOT / "deploy/package", folder, program], check=True, env=quick, umask=0o077)
+    return folder
 
+
+def only(folder: Path, pattern: str) -> str:
+    (file,) = folder.glob(pattern)
+    return str(file)
+
+
+@pytest.fixture(scope="module")
+def unpacked(dist: Path) -> Path:
+    command("dpkg-deb", "--extract", only(dist, "*.deb"), str(dist / "root"))
+    return dist / "root"
+
+
+def test_the_package_has_manual_pages_completions_and_units_that_all_may_read(unpacked: Path) -> None:
+    for part in ("usr/share/man/man1/annals-query.1.gz", "usr/share/bash-completion/completions/annals"):
+        assert (unpacked / part).stat().st_size > 500
+    for unit in ("annals-transactor.service", "annals-peer.service"):
+        text = (unpacked / "usr/lib/systemd/system" / unit).read_text()
+        assert "ExecStart=/usr/bin/annals " in text
+        (page,) = re.findall(r"Documentation=man:(.*)\(1\)", text)
+        assert (unpacked / f"usr/share/man/man1/{page}.1.gz").exists()
+    assert {path.stat().st_mode & 0o777 for path in unpacked.rglob("*")} == {0o644, 0o755}
+
+
+def test_the_symbols_are_apart_and_belong_to_the_program(dist: Path, unpacked: Path) -> None:
+    program, symbols = str(unpacked / "usr/bin/annals"), only(dist, "*.debug")
+    assert ".symtab" not in command("readelf", "--sections", program)
+    assert ".symtab" in command("readelf", "--sections", symbols)
+    ours, theirs = (re.findall(r"Build ID: (\w+)", command("readelf", "--notes", file)) for file in (program, symbols))
+    assert ours and ours == theirs
+
+
+def test_the_archive_is_for_usr_local(dist: Path, tmp_path: Path) -> None:
+    command("tar", "-xf", only(dist, "*.tar.gz"), "-C", str(tmp_path), "--strip-components", "1")
+    assert command(str(tmp_path / "bin/annals"), "--version").startswith("annals ")
+    assert "ExecStart=/usr/local/bin/annals " in (tmp_path / "lib/systemd/system/annals-peer.service").read_text()
+
+
+@pytest.mark.skipif("ANNALS_PODS" not in os.environ, reason="this machine gives no namespaces")
+def test_a_package_works_on_a_clean_root(unpacked: Path, tmp_path: Path) -> None:
+    root = tmp_path / "root"
+    command(str(ROOT / "deploy/rootfs"), str(unpacked / "usr/bin/annals"), str(root))
     inside = ["chroot", str(root), "/usr/bin/annals"]
     command("ip", "link", "set", "lo", "up")
-    server = subprocess.Popen([*inside, "dev", "--sample", "--data", "/data/dev"], stdout=subprocess.PIPE, text=True)
-    assert server.stdout and "ready" in server.stdout.readline()
-    query = "[:find (count ?r) . :where [?r :release/title]]"
-    answer = command(*inside, "--profile", "/data/dev/profile.toml", "query", "sample", query)
-    assert answer.strip("[] \n").isdigit(), answer
-    server.terminate()
-    assert server.wait(20) == 0
+    words = [*inside, "dev", "--sample", "--data", "/data/dev"]
+    with subprocess.Popen(words, stdout=subprocess.PIPE, text=True) as server:
+        try:
+            assert server.stdout and "ready" in server.stdout.readline()
+            query = "[:find (count ?r) . :where [?r :release/title]]"
+            assert int(command(*inside, "--profile", "/data/dev/profile.toml", "query", "sample", query)) > 10
+        finally:
+            server.terminate()
+        assert server.wait(20) == 0
