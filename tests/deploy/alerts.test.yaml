@@ -109,6 +109,12 @@ tests:
       - {series: 'kube_cronjob_status_last_successful_time{namespace="db", cronjob="annals-backup"}', values: 0x3000}
     alert_rule_test:
       - {alertname: AnnalsBackupOld, eval_time: 37h, exp_alerts: [{exp_labels: {namespace: db, cronjob: annals-backup, severity: critical}}]}
+  - name: backups that never succeeded
+    interval: 1m
+    input_series:
+      - {series: 'kube_cronjob_created{namespace="db", cronjob="annals-backup"}', values: 0x3000}
+    alert_rule_test:
+      - {alertname: AnnalsBackupOld, eval_time: 37h, exp_alerts: [{exp_labels: {namespace: db, cronjob: annals-backup, severity: critical}}]}
   - interval: 1m
     input_series:
       - {series: 'annals_raft_is_leader{namespace="db", annals="annals", pod="a"}', values: 1x400}
@@ -131,6 +137,7 @@ tests:
       - {series: 'annals_build_info{namespace="db", annals="annals", pod="a"}', values: 1x400}
       - {series: 'annals_errors_total{namespace="db", annals="annals", pod="a", code="CONFIG"}', values: 0+1x400}
       - {series: 'kube_cronjob_status_last_successful_time{cronjob="annals-backup"}', values: 0+60x400}
+      - {series: 'kube_cronjob_created{cronjob="annals-backup"}', values: -1000000x400}
     alert_rule_test:
       - {alertname: AnnalsNoLeader, eval_time: 6h, exp_alerts: []}
       - {alertname: AnnalsMemberMissing, eval_time: 6h, exp_alerts: []}

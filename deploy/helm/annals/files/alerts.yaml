@@ -22,7 +22,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.pod }}{{ $labels.instance }} is not ready; /readyz says why'
+          summary: '{{ or $labels.pod $labels.instance }} is not ready; /readyz says why'
       - alert: AnnalsLeaderChanges
         expr: max by (namespace, annals) (increase(annals_raft_leader_changes_total[1h])) > 6
         labels: {severity: warning}
@@ -39,13 +39,13 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: Peer server {{ $labels.pod }}{{ $labels.instance }} answers with old data
+          summary: Peer server {{ or $labels.pod $labels.instance }} answers with old data
       - alert: AnnalsPeerAlone
         expr: annals_peer_follows == 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: Peer server {{ $labels.pod }}{{ $labels.instance }} reaches no transactor
+          summary: Peer server {{ or $labels.pod $labels.instance }} reaches no transactor
       - alert: AnnalsIndexFails
         expr: increase(annals_index_jobs_failed_total[30m]) > 2
         labels: {severity: warning}
@@ -62,46 +62,46 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Less than 30 % of the disk of {{ $labels.pod }}{{ $labels.instance }} is free
+          summary: Less than 30 % of the disk of {{ or $labels.pod $labels.instance }} is free
       - alert: AnnalsDiskFull
         expr: annals_disk_free_bytes < 0.1 * annals_disk_size_bytes
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Less than 10 % of the disk of {{ $labels.pod }}{{ $labels.instance }} is free
+          summary: Less than 10 % of the disk of {{ or $labels.pod $labels.instance }} is free
       - alert: AnnalsOpenFiles
         expr: annals_open_files > 0.8 * annals_open_files_max
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.pod }}{{ $labels.instance }} may soon open no more files and connections'
+          summary: '{{ or $labels.pod $labels.instance }} may soon open no more files and connections'
       - alert: AnnalsCertificateEnds
         expr: annals_certificate_end_seconds - time() < 14 * 86400
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: A certificate of {{ $labels.pod }}{{ $labels.instance }} ends within two weeks
+          summary: A certificate of {{ or $labels.pod $labels.instance }} ends within two weeks
       - alert: AnnalsCertificateEndsSoon
         expr: annals_certificate_end_seconds - time() < 3 * 86400
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: A certificate of {{ $labels.pod }}{{ $labels.instance }} ends within three days
+          summary: A certificate of {{ or $labels.pod $labels.instance }} ends within three days
       - alert: AnnalsCertificateRefused
         expr: increase(annals_certificate_reloads_failed_total[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: New certificate files of {{ $labels.pod }}{{ $labels.instance }} do not fit; the old ones stay in use
+          summary: New certificate files of {{ or $labels.pod $labels.instance }} do not fit; the old ones stay in use
       - alert: AnnalsDataLoss
         expr: annals_errors_total{code="DATA_LOSS"} > 0
         labels: {severity: critical}
         annotations:
-          summary: '{{ $labels.pod }}{{ $labels.instance }} has met segments that are damaged or missing'
+          summary: '{{ or $labels.pod $labels.instance }} has met segments that are damaged or missing'
       - alert: AnnalsRestarts
         expr: changes(annals_start_time_seconds[30m]) > 2
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.pod }}{{ $labels.instance }} ends and is started again and again'
+          summary: '{{ or $labels.pod $labels.instance }} ends and is started again and again'
       - alert: AnnalsVersionsDiffer
         expr: count by (namespace, annals) (count by (namespace, annals, version) (annals_build_info)) > 1
         for: 4h
@@ -109,8 +109,10 @@ groups:
         annotations:
           summary: An upgrade of {{ $labels.annals }} was not finished
       - alert: AnnalsBackupOld
-        # Of kube-state-metrics.
-        expr: time() - kube_cronjob_status_last_successful_time{cronjob=~".*annals.*-backup"} > 36 * 3600
+        # Of kube-state-metrics. A job that has never succeeded has only the time at which it was made.
+        expr: >-
+          time() - (kube_cronjob_status_last_successful_time{cronjob=~".*annals.*-backup"}
+          or kube_cronjob_created{cronjob=~".*annals.*-backup"}) > 36 * 3600
         for: 5m
         labels: {severity: critical}
         annotations:
