@@ -34,7 +34,7 @@ transactor:
   # -- Further keys of the transactors' file (docs/configuration.md): `{raft: {heartbeat_ms: 400}}`
   config: {}
   persistence:
-    # -- Size of each member's volume
+    # -- Size of each member's volume. Kubernetes refuses to change it later: enlarge the claims (docs/runbooks.md)
     size: 20Gi
     # -- Storage class; empty: the cluster's default
     storageClass: ""
@@ -92,6 +92,15 @@ peer:
   resources:
     requests: {cpu: 500m, memory: 1Gi}
     limits: {memory: 2Gi}
+  cache:
+    # -- Size of a disk on which each peer server keeps the segments that it has read, as `20Gi`; empty: memory only
+    # @schema {"pattern": "^([1-9][0-9]*(Mi|Gi|Ti))?$"}
+    size: ""
+    # -- `emptyDir`: on the disk of the node; `ephemeral`: on a volume that comes and goes with the pod
+    # @schema {"enum": ["emptyDir", "ephemeral"]}
+    volume: emptyDir
+    # -- Storage class of that volume; empty: the cluster's default
+    storageClass: ""
   # -- Further host names by which clients reach the peer servers: they are put into the certificate
   hostNames: []
   service:
@@ -103,6 +112,11 @@ peer:
     # -- `PreferClose` sends clients to peer servers in their zone
     # @schema {"enum": ["", "PreferClose"]}
     trafficDistribution: ""
+  route:
+    # -- Listeners of the Gateway API, with `tls.mode: Passthrough`, that lead `peer.hostNames` to the peer servers by a
+    # TLSRoute: `[{name: edge, namespace: gateways, sectionName: annals}]`
+    # @schema {"items": {"type": "object", "required": ["name"]}}
+    parentRefs: []
   # -- `soft`: peer servers are spread over zones and machines if that is possible; `hard`: never two on a machine
   # @schema {"enum": ["soft", "hard"]}
   spread: soft
@@ -152,8 +166,9 @@ tls:
     admin: ""
 
 # -- Programs that use the database. Each gets a certificate, in the secret `RELEASE-client-NAME`, with the role `reader`
-# (the default), `writer` or `admin`: `[{name: shop, role: writer}]`
-# @schema {"items": {"type": "object", "required": ["name"], "additionalProperties": false, "properties": {"name": {"type": "string", "pattern": "^[a-z0-9]([a-z0-9-]{0,40}[a-z0-9])?$"}, "role": {"enum": ["reader", "writer", "admin"]}}}}
+# (the default), `writer` or `admin`: `[{name: shop, role: writer}]`. With `tls.mode: certManager`, `databases: [shop]`
+# limits it to those
+# @schema {"items": {"type": "object", "required": ["name"], "additionalProperties": false, "properties": {"name": {"type": "string", "pattern": "^[a-z0-9]([a-z0-9-]{0,40}[a-z0-9])?$"}, "role": {"enum": ["reader", "writer", "admin"]}, "databases": {"type": "array", "minItems": 1, "items": {"type": "string", "pattern": "^[A-Za-z0-9-]{1,128}$"}}}}}
 clients: []
 
 store:
@@ -161,6 +176,15 @@ store:
   url: ""
   # -- Secret whose keys become environment variables: `AWS_ACCESS_KEY_ID` and the like
   credentialsSecret: ""
+  # -- Secret with `key.json`, the key of a service account of Google's
+  googleKeySecret: ""
+  # -- Region of `s3://` buckets, those of backups too
+  region: ""
+  # -- Where those are, if not at Amazon: `https://minio.example:9000`
+  # @schema {"pattern": "^(https?://.+)?$"}
+  endpoint: ""
+  # -- ConfigMap with `ca.crt`, the authority of that endpoint's certificate
+  caConfigMap: ""
 
 backup:
   # -- Copy all databases by schedule
@@ -178,6 +202,9 @@ backup:
     storageClass: ""
   # -- Read every copied segment afterwards, and compare it with its hash
   verify: true
+  # -- States of each database that stay after a run that succeeded; 0: all
+  # @schema {"minimum": 0}
+  keep: 0
   # -- Seconds after which a run is given up
   # @schema {"minimum": 60}
   activeDeadlineSeconds: 14400
@@ -187,11 +214,26 @@ backup:
     requests: {cpu: 100m, memory: 256Mi}
     limits: {memory: 1Gi}
 
+job:
+  # -- Arguments of `annals` for a job that runs once, as administrator and with the backups at `/backups`: for restoring.
+  # Give it to `helm template -s templates/job.yaml` only (docs/runbooks.md)
+  # @schema {"items": {"type": "string"}}
+  args: []
+  # -- Pod of a transactor: that job runs beside it, and reads its volume at `/member`
+  member: ""
+
 monitoring:
   serviceMonitor:
     # -- Make a ServiceMonitor, for the Prometheus operator
     enabled: false
     # -- Its labels, by which your Prometheus finds it
+    labels: {}
+    # -- How often metrics are read
+    interval: 30s
+  podMonitor:
+    # -- Make a PodMonitor instead
+    enabled: false
+    # -- Its labels
     labels: {}
     # -- How often metrics are read
     interval: 30s
@@ -216,7 +258,8 @@ networkPolicy:
   # -- Who may read metrics and probes
   monitoring:
     - namespaceSelector: {}
-  # -- What pods may reach beside each other and DNS. Where this is empty and there is a bucket, anything
+  # -- What pods may reach beside each other and DNS. Where this is empty and a value of `store` or
+  # `backup.destination` is set, anything
   egress: []
 
 serviceAccount:
@@ -245,7 +288,7 @@ containerSecurityContext:
 
 # -- What the processes log: error, warn, info, debug, trace, or a filter
 logLevel: info
-# -- Where they listen; `[::]` in clusters with IPv6
+# -- Where they listen; `[::]` in clusters with IPv6, alone or beside IPv4
 listenHost: 0.0.0.0
 # -- Domain of the cluster's names
 clusterDomain: cluster.local

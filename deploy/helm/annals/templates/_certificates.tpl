@@ -40,11 +40,18 @@ which cert-manager writes, and as names of annals.internal, which Helm can write
 {{- end }}
 {{- $clients := list (dict "identity" "admin" "name" "admin" "role" "admin") }}
 {{- range .Values.clients }}
-{{- $clients = append $clients (dict "identity" (printf "client-%s" .name) "name" .name "role" (.role | default "reader")) }}
+{{- $clients = append $clients (dict "identity" (printf "client-%s" .name) "name" .name "role" (.role | default "reader") "databases" .databases) }}
 {{- end }}
 {{- range $clients }}
+{{- $limit := "" }}
+{{- if .databases }}
+{{- if eq $.Values.tls.mode "generated" }}
+{{- fail (printf "clients: the databases of %s need tls.mode=certManager, for Helm cannot write them into a certificate" .name) }}
+{{- end }}
+{{- $limit = printf "&databases=%s" (join "," .databases) }}
+{{- end }}
 {{- $all = append $all (dict "identity" .identity "hosts" list
-  "uris" (list (printf "annals://%s/client/%s?roles=%s" $cluster .name .role))
+  "uris" (list (printf "annals://%s/client/%s?roles=%s%s" $cluster .name .role $limit))
   "names" (list (printf "%s.%s.%s.annals.internal" .name .role $cluster))) }}
 {{- end }}
 {{- toJson $all }}

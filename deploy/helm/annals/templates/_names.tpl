@@ -60,6 +60,15 @@ annotations:
 {{- .Values.serviceAccount.name | default (include "annals.fullname" .) }}
 {{- end }}
 
+{{/* The claim that backups are on; nothing if there is none. */}}
+{{- define "annals.backupClaim" -}}
+{{- with .Values.backup }}
+{{- if not .destination }}
+{{- .persistence.existingClaim | default (ternary (printf "%s-backup" (include "annals.fullname" $)) "" .enabled) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{/* The domain of a service of this release: root and name. */}}
 {{- define "annals.domain" -}}
 {{ include "annals.fullname" .root }}-{{ .name }}.{{ include "annals.namespace" .root }}.svc.{{ .root.Values.clusterDomain }}

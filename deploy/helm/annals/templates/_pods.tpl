@@ -64,6 +64,17 @@ securityContext:
 env:
   - name: ANNALS_PROFILE
     value: /etc/annals/profile.toml
+  {{- with .root.Values.store }}
+  {{- $variables := dict "AWS_REGION" .region "AWS_ENDPOINT_URL" .endpoint
+    "AWS_CA_BUNDLE" (and .caConfigMap "/etc/annals/store-ca.crt")
+    "GOOGLE_APPLICATION_CREDENTIALS" (and .googleKeySecret "/etc/annals/google-key.json") }}
+  {{- range $name, $value := $variables }}
+  {{- if $value }}
+  - name: {{ $name }}
+    value: {{ quote $value }}
+  {{- end }}
+  {{- end }}
+  {{- end }}
   {{- with .root.Values.extraEnv }}
   {{- toYaml . | nindent 2 }}
   {{- end }}
@@ -84,6 +95,22 @@ volumeMounts:
   {{- with .root.Values.extraVolumeMounts }}
   {{- toYaml . | nindent 2 }}
   {{- end }}
+{{- end }}
+
+{{/* Containers that run one after another, each only if those before it succeeded: root, steps, mounts. */}}
+{{- define "annals.steps" -}}
+{{- $containers := list }}
+{{- range .steps }}
+{{- $container := include "annals.container" (merge (dict "root" $.root "mounts" $.mounts) .) | fromYaml }}
+{{- $containers = append $containers (set $container "resources" $.root.Values.backup.resources) }}
+{{- end -}}
+restartPolicy: Never
+{{- with initial $containers }}
+initContainers:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+containers:
+  {{- toYaml (list (last $containers)) | nindent 2 }}
 {{- end }}
 
 {{/* The probes of a server. Whether it lives depends on nothing but itself. */}}
@@ -121,6 +148,16 @@ readinessProbe:
       {{- with .file }}
       - configMap:
           name: {{ include "annals.fullname" $.root }}-{{ . }}
+      {{- end }}
+      {{- with .root.Values.store.caConfigMap }}
+      - configMap:
+          name: {{ . }}
+          items: [{key: ca.crt, path: store-ca.crt}]
+      {{- end }}
+      {{- with .root.Values.store.googleKeySecret }}
+      - secret:
+          name: {{ . }}
+          items: [{key: key.json, path: google-key.json}]
       {{- end }}
 - name: tmp
   emptyDir: {}

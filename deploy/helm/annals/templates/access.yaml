@@ -62,7 +62,7 @@ spec:
         - {{- toYaml $own | nindent 10 }}
     {{- if .egress }}
     {{- toYaml .egress | nindent 4 }}
-    {{- else if or $.Values.store.url $.Values.backup.destination }}
+    {{- else if or (compact (values $.Values.store)) $.Values.backup.destination }}
     - {}
     {{- end }}
 {{- end }}

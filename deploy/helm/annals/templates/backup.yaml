@@ -1,11 +1,17 @@
 {{- with .Values.backup }}
 {{- if .enabled }}
 {{- $me := dict "root" $ "name" "backup" "component" "backup" }}
-{{- $claim := .persistence.existingClaim | default (printf "%s-backup" (include "annals.fullname" $)) }}
+{{- $claim := include "annals.backupClaim" $ }}
 {{- $to := .destination | default "/backups" }}
-{{- $mounts := ternary list (list (dict "name" "backups" "mountPath" "/backups")) (ne .destination "") }}
-{{- $copy := dict "root" $ "name" "copy" "arguments" (list "backup" "--all" $to) "mounts" $mounts }}
-{{- $verify := dict "root" $ "name" "verify" "arguments" (list "verify" $to) "mounts" $mounts }}
+{{- $mounts := and $claim (list (dict "name" "backups" "mountPath" "/backups")) }}
+{{- $steps := list (dict "name" "copy" "arguments" (list "backup" "--all" $to)) }}
+{{- if .verify }}
+{{- $steps = append $steps (dict "name" "verify" "arguments" (list "verify" $to)) }}
+{{- end }}
+{{- /* Last, so that nothing old goes unless the new is sound. */}}
+{{- if .keep }}
+{{- $steps = append $steps (dict "name" "prune" "arguments" (list "backup" "prune" $to "--keep" (toString (int .keep)))) }}
+{{- end }}
 {{- if not (or .destination .persistence.existingClaim) }}
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -41,20 +47,10 @@ spec:
             {{- include "annals.labels" $me | nindent 12 }}
         spec:
           {{- include "annals.pod" $me | nindent 10 }}
-          restartPolicy: Never
-          {{- if .verify }}
-          initContainers:
-            - {{- include "annals.container" $copy | nindent 14 }}
-              resources:
-                {{- toYaml .resources | nindent 16 }}
-          {{- end }}
-          containers:
-            - {{- include "annals.container" (ternary $verify $copy .verify) | nindent 14 }}
-              resources:
-                {{- toYaml .resources | nindent 16 }}
+          {{- include "annals.steps" (dict "root" $ "steps" $steps "mounts" $mounts) | nindent 10 }}
           volumes:
             {{- include "annals.volumes" (dict "root" $ "identity" "admin") | nindent 12 }}
-            {{- if not .destination }}
+            {{- if $claim }}
             - name: backups
               persistentVolumeClaim:
                 claimName: {{ $claim }}

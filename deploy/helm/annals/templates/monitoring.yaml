@@ -19,6 +19,28 @@ spec:
       relabelings:
         - {targetLabel: annals, replacement: {{ include "annals.fullname" $ }}}
 {{- end }}
+{{- if (.podMonitor).enabled }}
+{{- if .serviceMonitor.enabled }}
+{{- fail "monitoring: enable serviceMonitor or podMonitor, for with both every pod is counted twice" }}
+{{- end }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  {{- include "annals.metadata" (dict "root" $ "labels" .podMonitor.labels) | nindent 2 }}
+spec:
+  selector:
+    matchLabels:
+      {{- include "annals.selector" (dict "root" $) | nindent 6 }}
+  namespaceSelector:
+    matchNames: [{{ include "annals.namespace" $ }}]
+  podMetricsEndpoints:
+    - port: health
+      path: /metrics
+      interval: {{ .podMonitor.interval | default "30s" }}
+      relabelings:
+        - {targetLabel: annals, replacement: {{ include "annals.fullname" $ }}}
+{{- end }}
 {{- if .rules.enabled }}
 ---
 apiVersion: monitoring.coreos.com/v1

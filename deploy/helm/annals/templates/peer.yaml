@@ -1,5 +1,6 @@
 {{- $part := .Values.peer }}
 {{- $me := dict "root" . "name" "peer" "component" "peer" "part" $part }}
+{{- $cache := $part.cache | default dict }}
 {{- $modern := semverCompare ">=1.30-0" (include "annals.kubeVersion" .) }}
 apiVersion: v1
 kind: Service
@@ -68,7 +69,8 @@ spec:
       terminationGracePeriodSeconds: {{ $part.terminationGracePeriodSeconds }}
       containers:
         - {{- include "annals.container" (dict "root" . "name" "peer"
-            "arguments" (list "peer-server" "--config" "/etc/annals/peer.toml" "--log-format" "json" "--log-level" .Values.logLevel)) | nindent 10 }}
+            "arguments" (list "peer-server" "--config" "/etc/annals/peer.toml" "--log-format" "json" "--log-level" .Values.logLevel)
+            "mounts" (and $cache.size (list (dict "name" "cache" "mountPath" "/cache")))) | nindent 10 }}
           ports:
             - {name: grpc, containerPort: 7071}
             - {name: health, containerPort: 7080}
@@ -82,6 +84,23 @@ spec:
           {{- end }}
       volumes:
         {{- include "annals.volumes" (dict "root" . "identity" "peer" "file" "peer") | nindent 8 }}
+        {{- if $cache.size }}
+        - name: cache
+          {{- if eq ($cache.volume | default "") "ephemeral" }}
+          ephemeral:
+            volumeClaimTemplate:
+              spec:
+                accessModes: [ReadWriteOnce]
+                {{- with $cache.storageClass }}
+                storageClassName: {{ . }}
+                {{- end }}
+                resources:
+                  requests:
+                    storage: {{ $cache.size }}
+          {{- else }}
+          emptyDir: {sizeLimit: {{ $cache.size }}}
+          {{- end }}
+        {{- end }}
 {{- with $part.autoscaling }}
 {{- if .enabled }}
 ---

@@ -5,6 +5,7 @@
 {{- $me := dict "root" . "name" "shrink" "component" "operation" "annotations" (dict
   "helm.sh/hook" "pre-upgrade"
   "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded") }}
+{{- $step := dict "name" "shrink" "arguments" (list "cluster" "shrink" (toString $part.replicas)) }}
 # Takes the members that are about to go out of the group, before their pods stop. It may run any number of times.
 apiVersion: batch/v1
 kind: Job
@@ -19,12 +20,7 @@ spec:
         {{- include "annals.labels" $me | nindent 8 }}
     spec:
       {{- include "annals.pod" $me | nindent 6 }}
-      restartPolicy: Never
-      containers:
-        - {{- include "annals.container" (dict "root" . "name" "shrink"
-            "arguments" (list "cluster" "shrink" (toString $part.replicas))) | nindent 10 }}
-          resources:
-            {{- toYaml .Values.backup.resources | nindent 12 }}
+      {{- include "annals.steps" (dict "root" . "steps" (list $step)) | nindent 6 }}
       volumes:
         {{- include "annals.volumes" (dict "root" . "identity" "admin") | nindent 8 }}
 {{- end }}

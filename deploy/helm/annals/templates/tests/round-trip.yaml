@@ -26,17 +26,7 @@ metadata:
   {{- include "annals.metadata" $me | nindent 2 }}
 spec:
   {{- include "annals.pod" $me | nindent 2 }}
-  restartPolicy: Never
-  initContainers:
-    {{- range initial $steps }}
-    - {{- include "annals.container" (merge . (dict "root" $ "mounts" $mounts)) | nindent 6 }}
-      resources:
-        {{- toYaml $.Values.backup.resources | nindent 8 }}
-    {{- end }}
-  containers:
-    - {{- include "annals.container" (merge (last $steps) (dict "root" $ "mounts" $mounts)) | nindent 6 }}
-      resources:
-        {{- toYaml .Values.backup.resources | nindent 8 }}
+  {{- include "annals.steps" (dict "root" . "steps" $steps "mounts" $mounts) | nindent 2 }}
   volumes:
     {{- include "annals.volumes" (dict "root" . "identity" "admin") | nindent 4 }}
     - name: facts

@@ -1,0 +1,44 @@
+{{- with (.Values.job).args }}
+{{- $me := dict "root" $ "name" "job" "component" "operation" "part" (and $.Values.job.member $.Values.transactor) }}
+{{- $member := $.Values.job.member }}
+{{- $claims := dict "backups" (include "annals.backupClaim" $) "member" (and $member (printf "data-%s" $member)) }}
+{{- $mounts := list }}
+{{- range $name, $claim := $claims }}
+{{- if $claim }}
+{{- $mounts = append $mounts (dict "name" $name "mountPath" (printf "/%s" $name) "readOnly" (eq $name "member")) }}
+{{- end }}
+{{- end }}
+{{- $step := dict "name" "annals" "arguments" . }}
+# One command where the backups are: the image has no shell, and the servers do not have that volume.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  {{- include "annals.metadata" $me | nindent 2 }}
+spec:
+  backoffLimit: 0
+  template:
+    metadata:
+      labels:
+        {{- include "annals.labels" $me | nindent 8 }}
+    spec:
+      {{- include "annals.pod" $me | nindent 6 }}
+      {{- include "annals.steps" (dict "root" $ "steps" (list $step) "mounts" $mounts) | nindent 6 }}
+      {{- with $member }}
+      # A volume is attached to one node at a time.
+      affinity:
+        podAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {statefulset.kubernetes.io/pod-name: {{ . }}}
+      {{- end }}
+      volumes:
+        {{- include "annals.volumes" (dict "root" $ "identity" "admin") | nindent 8 }}
+        {{- range $name, $claim := $claims }}
+        {{- if $claim }}
+        - name: {{ $name }}
+          persistentVolumeClaim:
+            claimName: {{ $claim }}
+        {{- end }}
+        {{- end }}
+{{- end }}
