@@ -8,6 +8,8 @@ import yaml
 
 ROOT = Path(__file__).parents[2]
 CHART = ROOT / "deploy/helm/annals"
+# Charts that people may have installed, as `helm package` made them. Nobody edits these.
+RELEASED = sorted(Path(__file__).with_name("released").glob("annals-*.tgz"))
 
 Object = dict[str, Any]
 
@@ -30,10 +32,15 @@ class Objects(list[Object]):
         return found + self.of("Pod")
 
 
-def render(values: Object | None = None, *, upgrade: bool = False) -> Objects:
+def texts(values: Object | None = None, *, upgrade: bool = False, chart: Path = CHART) -> dict[str, str]:
+    """What each template becomes."""
+    with helm.Chart.load(chart) as loaded:
+        return loaded.render(values, name="annals", namespace="db", is_upgrade=upgrade, is_install=not upgrade)
+
+
+def render(values: Object | None = None, *, upgrade: bool = False, chart: Path = CHART) -> Objects:
     """The objects of release `annals` in the namespace `db`."""
-    with helm.Chart.load(CHART) as chart:
-        files = chart.render(values, name="annals", namespace="db", is_upgrade=upgrade, is_install=not upgrade)
+    files = texts(values, upgrade=upgrade, chart=chart)
     manifests = [text for name, text in sorted(files.items()) if name.endswith(".yaml")]
     return Objects(item for text in manifests for item in yaml.safe_load_all(text) if item)
 

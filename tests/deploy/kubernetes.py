@@ -1,34 +1,36 @@
-"""An API server of Kubernetes with its etcd, Helm before it, and behind it `pods.Cluster` for controllers and kubelets.
+"""The control plane of Kubernetes: etcd, the API server and the controllers, with Helm and kubectl before them.
 
-`install-kubernetes` builds the programs.
+`install-kubernetes` gets the programs; `kubelet.py` runs the pods.
 """
 
+import http.client
 import json
 import os
 import ssl
 import subprocess
-import threading
-import time
-import urllib.error
-import urllib.request
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 from chart import ROOT, Object, Objects
-from pods import Cluster, command, wait_for
+from pods import command, wait_for
 
-PROGRAMS = ROOT / "target/deploy/kubernetes"
+PROGRAMS = ROOT / "target/deploy/kubernetes/bin"
 NAMESPACE = "db"
 TOKEN = "administrator"
-# What pods need of a release, and their API groups.
-KINDS = {
-    "configmaps": "api/v1",
-    "secrets": "api/v1",
-    "services": "api/v1",
-    "statefulsets": "apis/apps/v1",
-    "deployments": "apis/apps/v1",
-    "cronjobs": "apis/batch/v1",
-}
+HOST, PORT = "127.0.0.1", 6443
+# Those for nodes and volumes would undo what the stand-in for the kubelet says.
+CONTROLLERS = "statefulset,deployment,replicaset,job,disruption,serviceaccount,garbagecollector,pvc-protection"
+# Seconds that a step of Helm's or of a controller may take on a slow machine.
+PATIENCE = 180
+
+
+class Refused(AssertionError):
+    """An answer of the API server that is no success."""
+
+    def __init__(self, status: int, text: str) -> None:
+        super().__init__(f"{status} {text}")
+        self.status = status
 
 
 class ApiServer:
@@ -40,7 +42,7 @@ class ApiServer:
         command("openssl", "genrsa", "-out", str(keys), "2048")
         (folder / "tokens").write_text(f"{TOKEN},administrator,1,system:masters\n")
         self.processes = [
-            self.start("etcd", "--data-dir", str(folder / "etcd"), "--log-level=error"),
+            self.start("etcd", "--data-dir", str(folder / "etcd"), "--logger=zap", "--log-level=error"),
             self.start(
                 "kube-apiserver",
                 "--etcd-servers=http://127.0.0.1:2379",
@@ -53,20 +55,22 @@ class ApiServer:
                 f"--service-account-key-file={keys}",
                 f"--service-account-signing-key-file={keys}",
                 "--service-cluster-ip-range=10.97.0.0/24",
-                # A controller that is not there would make the accounts.
-                "--disable-admission-plugins=ServiceAccount",
+                "--endpoint-reconciler-type=none",
             ),
         ]
-        wait_for("the API server is ready", self.is_ready)
+        wait_for("the API server is ready", self.is_ready, PATIENCE)
+        server = {"server": f"https://{HOST}:{PORT}", "certificate-authority": self.authority()}
         configuration = {
             "apiVersion": "v1",
             "kind": "Config",
-            "clusters": [{"name": "test", "cluster": {"server": URL, "certificate-authority": self.authority()}}],
+            "clusters": [{"name": "test", "cluster": server}],
             "users": [{"name": "test", "user": {"token": TOKEN}}],
             "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test", "namespace": NAMESPACE}}],
             "current-context": "test",
         }
         (folder / "kubeconfig").write_text(json.dumps(configuration))
+        options = ["--kubeconfig=kubeconfig", "--leader-elect=false", "--secure-port=0", f"--controllers={CONTROLLERS}"]
+        self.processes.append(self.start("kube-controller-manager", *options))
         labels = {"pod-security.kubernetes.io/enforce": "restricted"}
         self.ask("POST", "api/v1/namespaces", {"metadata": {"name": NAMESPACE, "labels": labels}})
 
@@ -76,7 +80,7 @@ class ApiServer:
 
     def stop(self) -> None:
         for process in reversed(self.processes):
-            process.terminate()
+            process.kill()
             process.wait()
 
     def authority(self) -> str:
@@ -85,88 +89,32 @@ class ApiServer:
     def is_ready(self) -> bool:
         try:
             return bool(self.ask("GET", "readyz", plain=True))
-        except (OSError, AssertionError):
+        except (OSError, Refused):
             return False
 
     def ask(self, method: str, path: str, body: Object | None = None, *, plain: bool = False) -> Any:
         kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
-        request = urllib.request.Request(
-            f"{URL}/{path}",
-            None if body is None else json.dumps(body).encode(),
-            {"Authorization": f"Bearer {TOKEN}", "Content-Type": kind},
-            method=method,
-        )
+        headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": kind}
         context = ssl.create_default_context(cafile=self.authority())
-        try:
-            with urllib.request.urlopen(request, timeout=30, context=context) as answer:
-                text = answer.read()
-        except urllib.error.HTTPError as error:
-            raise AssertionError(f"{method} {path}: {error.code} {error.read().decode()}") from None
+        with closing(http.client.HTTPSConnection(HOST, PORT, timeout=PATIENCE, context=context)) as connection:
+            connection.request(method, f"/{path}", None if body is None else json.dumps(body), headers)
+            answer = connection.getresponse()
+            text = answer.read()
+        if answer.status >= 300:
+            raise Refused(answer.status, f"{method} {path}: {text.decode()}")
         return text if plain else json.loads(text)
 
-    def listed(self, group: str, plural: str) -> list[Object]:
-        found = self.ask("GET", f"{group}/namespaces/{NAMESPACE}/{plural}")
+    def listed(self, plural: str, group: str = "api/v1") -> Objects:
+        # Without Helm's own records, which are large.
+        found = self.ask("GET", f"{group}/namespaces/{NAMESPACE}/{plural}?labelSelector=owner!=helm")
         kind = found["kind"].removesuffix("List")
-        return [{"kind": kind, **item} for item in found["items"]]
+        return Objects({"kind": kind, **item} for item in found["items"])
 
-    def objects(self) -> Objects:
-        """What the server has made of a release."""
-        return Objects(item for plural, group in KINDS.items() for item in self.listed(group, plural))
-
-    def helm(self, *arguments: str) -> str:
-        environment = os.environ | {"KUBECONFIG": str(self.folder / "kubeconfig"), "HELM_CACHE_HOME": str(self.folder)}
-        done = subprocess.run([PROGRAMS / "helm", *arguments], env=environment, text=True, capture_output=True)
-        assert done.returncode == 0, f"helm {' '.join(arguments)}\n{done.stdout}{done.stderr}"
+    def shell(self, line: str) -> str:
+        """What a person with Helm and kubectl gets for a line, typed in the root of the tree."""
+        own = {"KUBECONFIG": str(self.folder / "kubeconfig"), "HOME": str(self.folder)}
+        environment = own | {"PATH": f"{PROGRAMS}:{os.environ['PATH']}"}
+        words = ["bash", "-o", "pipefail", "-ec", line]
+        done = subprocess.run(words, cwd=ROOT, env=environment, text=True, capture_output=True, timeout=PATIENCE)
+        assert done.returncode == 0, f"{line}\n{done.stdout}{done.stderr}"
         return done.stdout
-
-
-URL = "https://127.0.0.1:6443"
-
-
-class Operator:
-    """Runs the pods and jobs that Helm waits for, and tells the server how they ended."""
-
-    def __init__(self, server: ApiServer, cluster: Cluster) -> None:
-        self.server, self.cluster = server, cluster
-        self.done = threading.Event()
-        self.ran: set[str] = set()
-        self.thread = threading.Thread(target=self.run)
-        self.thread.start()
-
-    def run(self) -> None:
-        while not self.done.wait(0.2):
-            for pod in self.server.listed("api/v1", "pods"):
-                self.carry_out("api/v1", "pods", pod, pod, {"phase": "Succeeded"}, {"phase": "Failed"})
-            for job in self.server.listed("apis/batch/v1", "jobs"):
-                now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-                ends = {"startTime": now, "completionTime": now, "succeeded": 1}
-                complete = [{"type": kind, "status": "True"} for kind in ("SuccessCriteriaMet", "Complete")]
-                failed = [{"type": kind, "status": "True"} for kind in ("FailureTarget", "Failed")]
-                self.carry_out(
-                    "apis/batch/v1",
-                    "jobs",
-                    job,
-                    job["spec"]["template"],
-                    ends | {"conditions": complete},
-                    {"startTime": now, "conditions": failed},
-                )
-
-    def carry_out(
-        self, group: str, plural: str, item: Object, template: Object, succeeded: Object, failed: Object
-    ) -> None:
-        name, uid = item["metadata"]["name"], item["metadata"]["uid"]
-        if uid in self.ran:
-            return
-        self.ran.add(uid)
-        try:
-            self.cluster.objects = self.server.objects()
-            self.cluster.run(template, f"{name}-{len(self.ran)}")
-            status = succeeded
-        except (AssertionError, OSError, subprocess.SubprocessError) as error:
-            print(error)
-            status = failed
-        self.server.ask("PATCH", f"{group}/namespaces/{NAMESPACE}/{plural}/{name}/status", {"status": status})
-
-    def stop(self) -> None:
-        self.done.set()
-        self.thread.join()

@@ -10,6 +10,7 @@ import json
 import os
 import shutil
 import subprocess
+import threading
 import time
 from base64 import b64decode
 from collections.abc import Callable
@@ -20,6 +21,9 @@ from chart import ROOT, Object, Objects
 
 ANY_PROCESS = "usr/bin:/usr/sbin:/bin:/sbin"
 DEADLINE = 60.0
+# Where pods reach the test itself.
+GATEWAY = "10.96.0.1"
+HOSTS_BYTES = 4000
 
 # Arguments: the pod's host name, the new root, the user, then `SOURCE TARGET MODE` for each mount, `--`, the command.
 START = """
@@ -61,11 +65,18 @@ def image(folder: Path, program: str | None = None) -> Path:
     return root
 
 
+def chosen(data: dict[str, bytes], source: Object) -> dict[str, bytes]:
+    return {item["path"]: data[item["key"]] for item in source["items"]} if "items" in source else data
+
+
 class Pod:
     """One pod: its address, its folders, its processes."""
 
-    def __init__(self, cluster: "Cluster", name: str, template: Object, claims: dict[str, str]) -> None:
+    def __init__(
+        self, cluster: "Cluster", name: str, template: Object, claims: dict[str, str], image: Path | None = None
+    ) -> None:
         self.cluster, self.name, self.template = cluster, name, template
+        self.image = image or cluster.image
         self.spec = template["spec"]
         self.folder = cluster.folder / "pods" / name
         self.address = cluster.connect(name)
@@ -83,11 +94,16 @@ class Pod:
         folder: Path = self.folder / "volumes" / volume["name"]
         folder.mkdir(parents=True)
         self.cluster.own(folder)
-        sources = volume["projected"]["sources"] if "projected" in volume else [volume]
-        for source in sources:
-            for name, content in self.cluster.files(source).items():
-                (folder / name).write_bytes(content)
+        self.project(volume, folder)
         return folder
+
+    def project(self, volume: Object, folder: Path) -> None:
+        """Writes the files of secrets and ConfigMaps that are new or have changed."""
+        for source in volume["projected"]["sources"] if "projected" in volume else [volume]:
+            for name, content in self.cluster.files(source).items():
+                if not (folder / name).exists() or (folder / name).read_bytes() != content:
+                    (folder / ".new").write_bytes(content)
+                    (folder / ".new").rename(folder / name)
 
     def start(self, container: Object) -> subprocess.Popen[str]:
         root = self.folder / container["name"]
@@ -96,10 +112,14 @@ class Pod:
         for mount in container["volumeMounts"]:
             mode = "ro" if mount.get("readOnly") else "rw"
             mounts.append((self.volumes[mount["name"]], mount["mountPath"], mode))
-            (self.cluster.image / mount["mountPath"].lstrip("/")).mkdir(parents=True, exist_ok=True)
+            (self.image / mount["mountPath"].lstrip("/")).mkdir(parents=True, exist_ok=True)
         context = self.spec["securityContext"] | container["securityContext"]
         user = f"{context['runAsUser']}:{context['runAsGroup']}" if self.cluster.may_change_user else "0:0"
-        environment = {item["name"]: item["value"] for item in container["env"]}
+        environment = {
+            name: b64decode(text).decode()
+            for source in container.get("envFrom", [])
+            for name, text in self.cluster.objects.one("Secret", source["secretRef"]["name"])["data"].items()
+        } | {item["name"]: item["value"] for item in container["env"]}
         arguments = [str(part) for mount in mounts for part in mount]
         program = [*container["command"], *container["args"]]
         log = (self.folder / f"{container['name']}.log").open("a")
@@ -107,7 +127,7 @@ class Pod:
         return subprocess.Popen(
             [*inside, "sh", "-ec", START, "sh", self.name, str(root), user, *arguments, "--", *program],
             env=environment
-            | {"PATH": os.environ["PATH"], "HOSTNAME": self.name, "IMAGE": str(self.cluster.image)}
+            | {"PATH": os.environ["PATH"], "HOSTNAME": self.name, "IMAGE": str(self.image)}
             | {"ROOT_MODE": "ro" if context["readOnlyRootFilesystem"] else "rw"},
             stdin=subprocess.DEVNULL,
             stdout=log,
@@ -121,6 +141,18 @@ class Pod:
             code = self.start(container).wait(DEADLINE)
             said = self.log(container["name"])
             assert code == 0, f"{self.name}/{container['name']} ended with {code}:\n{said}"
+        return said
+
+    def execute(self, *arguments: str, seconds: float = DEADLINE) -> str:
+        """What `kubectl exec POD -- annals …` prints."""
+        name = f"exec-{time.monotonic_ns()}"
+        process = self.start(self.spec["containers"][0] | {"name": name, "args": list(arguments)})
+        try:
+            code = process.wait(seconds)
+        finally:
+            process.kill()
+        said = self.log(name)
+        assert code == 0, f"annals {' '.join(arguments)} ended with {code}:\n{said}"
         return said
 
     def serve(self) -> None:
@@ -169,6 +201,7 @@ class Cluster:
     """Applies objects as the controllers of Kubernetes do, as far as the chart needs them."""
 
     count = 1
+    network = threading.RLock()
 
     def __init__(self, folder: Path, image: Path) -> None:
         self.folder, self.image = folder, image
@@ -176,21 +209,25 @@ class Cluster:
         self.members: dict[str, Pod] = {}
         self.peers: dict[str, Pod] = {}
         self.addresses: dict[str, str] = {}
+        # Peer servers that their service leaves out.
+        self.unready: set[str] = set()
         self.may_change_user = len(Path("/proc/self/uid_map").read_text().split()[2]) > 5
         (folder / "hosts").touch()
         if Cluster.count > 1:
             return  # another one has made the network
         command("mount", "-t", "tmpfs", "tmpfs", "/run")
         command("ip", "link", "set", "lo", "up")
-        command("ip", "link", "add", "pods", "type", "bridge")
-        command("ip", "address", "add", "10.96.0.1/16", "dev", "pods")
+        # Without an address of its own a bridge changes it as pods come and go, and is not reached for a while.
+        command("ip", "link", "add", "pods", "address", "02:00:00:00:00:01", "type", "bridge")
+        command("ip", "address", "add", f"{GATEWAY}/16", "dev", "pods")
         command("ip", "link", "set", "pods", "up")
 
     def connect(self, pod: str) -> str:
         """Gives a pod a network of its own, and an address."""
-        Cluster.count += 1
-        link, address = f"pod{self.count}", f"10.96.0.{self.count}"
-        command("ip", "netns", "add", pod)
+        with self.network:
+            Cluster.count += 1
+            link, address = f"pod{self.count}", f"10.96.{self.count // 256}.{self.count % 256}"
+            command("ip", "netns", "add", pod)
         command("ip", "link", "add", link, "type", "veth", "peer", "name", "eth0", "netns", pod)
         command("ip", "link", "set", link, "master", "pods", "up")
         for words in ("link set lo up", f"address add {address}/16 dev eth0", "link set eth0 up"):
@@ -206,23 +243,26 @@ class Cluster:
 
     def publish(self) -> None:
         """Writes the names of pods and services, into the same file, for it is mounted in all pods."""
-        lines = []
-        for pod, address in self.addresses.items():
-            part = next((part for part in ("transactor", "peer") if f"-{part}-" in pod), None)
-            domain = f"annals-{part}.db.svc.cluster.local"
-            lines.append(f"{address} {pod}" + (f" {pod}.{domain} {domain}" if part else ""))
-        (self.folder / "hosts").write_text("127.0.0.1 localhost\n" + "\n".join(lines) + "\n")
+        with self.network, (self.folder / "hosts").open("r+b", buffering=0) as hosts:
+            lines = ["127.0.0.1 localhost"]
+            for pod, address in list(self.addresses.items()):
+                part = next((part for part in ("transactor", "peer") if f"-{part}-" in pod), None)
+                domain = f"annals-{part}.db.svc.cluster.local"
+                served = part and pod not in self.unready
+                lines.append(f"{address} {pod}" + (f" {pod}.{domain} {domain}" if served else ""))
+            # One write over all of the old text: no pod finds the file empty.
+            hosts.write("\n".join(lines).ljust(HOSTS_BYTES, "\n").encode())
 
     def files(self, source: Object) -> dict[str, bytes]:
         """The files of a ConfigMap or a secret."""
         if "secret" in source:
             secret = self.objects.one("Secret", source["secret"].get("name") or source["secret"]["secretName"])
             data = {name: b64decode(text) for name, text in secret["data"].items()}
-            return {item["path"]: data[item["key"]] for item in source["secret"]["items"]}
+            return chosen(data, source["secret"])
         if "configMap" in source:
-            data = self.objects.one("ConfigMap", source["configMap"]["name"])["data"]
-            return {name: text.encode() for name, text in data.items()}
-        assert "emptyDir" in source, f"a volume of an unknown kind: {source}"
+            texts = self.objects.one("ConfigMap", source["configMap"]["name"])["data"]
+            return chosen({name: text.encode() for name, text in texts.items()}, source["configMap"])
+        assert {"emptyDir", "ephemeral"} & source.keys(), f"a volume of an unknown kind: {source}"
         return {}
 
     def own(self, folder: Path) -> None:
@@ -252,7 +292,8 @@ class Cluster:
         for name in sorted(set(self.members) - set(wanted), reverse=True):
             self.members.pop(name).stop()
         for name in wanted:
-            self.members.setdefault(name, self.member(name)) if name not in self.members else None
+            if name not in self.members:
+                self.members[name] = self.member(name)
         servers = self.objects.one("Deployment", "annals-peer")
         while len(self.peers) < servers["spec"]["replicas"]:
             self.add_peer(servers["spec"]["template"])
@@ -293,15 +334,19 @@ class Cluster:
     def run(self, template: Object, name: str) -> str:
         """Runs the pod of a job to its end."""
         pod = Pod(self, name, template, {})
-        said = pod.run()
-        pod.stop()
-        return said
+        try:
+            return pod.run()
+        finally:
+            pod.stop()
+
+    def stop(self) -> None:
+        for pods in (self.peers, self.members):
+            while pods:
+                pods.popitem()[1].stop()
 
     def annals(self, *arguments: str) -> str:
         """What `kubectl exec deploy/annals-peer -- annals …` prints."""
-        pod = next(iter(self.peers.values()))
-        template = {"spec": pod.spec | {"containers": [pod.spec["containers"][0] | {"args": list(arguments)}]}}
-        return self.run(template, f"exec-{self.count}")
+        return next(pod for name, pod in list(self.peers.items()) if name not in self.unready).execute(*arguments)
 
     def voters(self) -> list[str]:
         status: dict[str, Any] = json.loads(self.annals("cluster", "status", "--format", "json"))

@@ -4,6 +4,7 @@ The tests share one cluster and build on each other, in the order of the file.
 """
 
 import os
+import subprocess
 import threading
 from collections.abc import Iterator
 
@@ -11,6 +12,7 @@ import pytest
 
 from chart import Object, Objects, render
 from pods import Cluster, image
+from shop import transact
 
 pytestmark = pytest.mark.skipif("ANNALS_PODS" not in os.environ, reason="this machine gives no namespaces")
 
@@ -18,7 +20,9 @@ pytestmark = pytest.mark.skipif("ANNALS_PODS" not in os.environ, reason="this ma
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     folder = tmp_path_factory.mktemp("cluster")
-    yield Cluster(folder, image(folder))
+    cluster = Cluster(folder, image(folder))
+    yield cluster
+    cluster.stop()
 
 
 def members(*numbers: int) -> list[str]:
@@ -62,6 +66,16 @@ def test_the_group_grows_and_shrinks_without_a_person(cluster: Cluster) -> None:
     assert cluster.voters() == members(1, 2, 3, 4, 5)
     shrink(cluster, 3)
     assert cluster.members == founders, "nobody is restarted because others come and go"
+
+
+@pytest.mark.xfail(strict=True, raises=subprocess.TimeoutExpired, reason="peer servers ask only their `transactors`")
+def test_writes_go_on_while_a_member_leads_that_came_later(cluster: Cluster) -> None:
+    cluster.apply(scaled(5))
+    try:
+        cluster.annals("cluster", "transfer", "5")
+        transact(next(iter(cluster.peers.values())), "annals-test", '[{:check/name "under the fifth"}]', seconds=10)
+    finally:
+        shrink(cluster, 3)
 
 
 def test_a_member_that_loses_its_volume_is_filled_again(cluster: Cluster) -> None:

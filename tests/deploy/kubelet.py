@@ -1,0 +1,147 @@
+"""Stands in for the scheduler, the volumes and the kubelet: the pods that the controllers make run as `pods.Pod`.
+
+Probes are asked more often than their periods say, and a pod that is ready counts as having been so for long: updates
+go faster than in earnest. Limits of resources and network policies are not enforced.
+"""
+
+import subprocess
+import threading
+import traceback
+from contextlib import suppress
+from pathlib import Path
+
+from chart import Object, Objects
+from kubernetes import NAMESPACE, ApiServer, Refused
+from pods import Cluster, Pod
+
+PAUSE = 0.25
+LONG_AGO = "2000-01-01T00:00:00Z"
+OWN = f"api/v1/namespaces/{NAMESPACE}"
+
+
+class Kubelet:
+    """One node with `images`, by their tags. Each pod has a thread."""
+
+    def __init__(self, server: ApiServer, cluster: Cluster, images: dict[str, Path]) -> None:
+        self.server, self.cluster, self.images = server, cluster, images
+        self.done = threading.Event()
+        self.claims: dict[str, str] = {}
+        self.lives: dict[str, tuple[threading.Thread, threading.Event]] = {}
+        # What the last pod of a name said that has ended.
+        self.logs: dict[str, str] = {}
+        self.failures: list[str] = []
+        self.thread = threading.Thread(target=self.watch)
+        self.thread.start()
+
+    def watch(self) -> None:
+        while not self.done.wait(PAUSE):
+            # Pods first, so that what they refer to is no older than they are.
+            pods = self.server.listed("pods")
+            self.cluster.objects = Objects(self.server.listed("secrets") + self.server.listed("configmaps"))
+            self.provide_volumes()
+            for pod in pods:
+                self.admit(pod)
+            wanted = {pod["metadata"]["uid"] for pod in pods if "deletionTimestamp" not in pod["metadata"]}
+            for uid in self.lives.keys() - wanted:
+                self.lives[uid][1].set()
+
+    def provide_volumes(self) -> None:
+        """A claim that is made anew gets an empty volume."""
+        claims = self.server.listed("persistentvolumeclaims")
+        claims = Objects(claim for claim in claims if "deletionTimestamp" not in claim["metadata"])
+        for claim in claims:
+            if claim["status"]["phase"] != "Bound":
+                status = {"phase": "Bound", "capacity": claim["spec"]["resources"]["requests"]}
+                self.tell("PATCH", f"persistentvolumeclaims/{claim['metadata']['name']}/status", {"status": status})
+        self.claims = {claim["metadata"]["name"]: claim["metadata"]["uid"] for claim in claims}
+
+    def admit(self, pod: Object) -> None:
+        """Starts a pod that is new, once its claims are there."""
+        name, uid = pod["metadata"]["name"], pod["metadata"]["uid"]
+        claims = [part["persistentVolumeClaim"] for part in pod["spec"]["volumes"] if "persistentVolumeClaim" in part]
+        if uid in self.lives or name in self.cluster.addresses:
+            return
+        if any(claim["claimName"] not in self.claims for claim in claims):
+            return
+        for claim in claims:
+            claim["claimName"] = self.claims[claim["claimName"]]
+        if self.tell("POST", f"pods/{name}/binding", {"metadata": {"name": name}, "target": {"name": "node"}}):
+            deleted = threading.Event()
+            self.lives[uid] = threading.Thread(target=self.live, args=(pod, deleted)), deleted
+            self.lives[uid][0].start()
+
+    def live(self, item: Object, deleted: threading.Event) -> None:
+        name, uid = item["metadata"]["name"], item["metadata"]["uid"]
+        try:
+            self.cluster.unready |= {name} if "-peer-" in name else set()
+            pod = Pod(self.cluster, name, item, {}, self.images[item["spec"]["containers"][0]["image"].split(":")[-1]])
+            if item["spec"]["restartPolicy"] == "Never":
+                self.run(pod)
+            else:
+                self.serve(pod, deleted)
+            deleted.wait()
+            self.tell("DELETE", f"pods/{name}", {"gracePeriodSeconds": 0, "preconditions": {"uid": uid}})
+        except Exception:
+            self.failures.append(f"{name}: {traceback.format_exc()}")
+
+    def run(self, pod: Pod) -> None:
+        try:
+            self.logs[pod.name], phase = pod.run(), "Succeeded"
+        except (AssertionError, subprocess.TimeoutExpired) as error:
+            self.logs[pod.name], phase = str(error), "Failed"
+            print(error)
+        pod.stop()
+        self.report(pod, phase, ready=False)
+
+    def serve(self, pod: Pod, deleted: threading.Event) -> None:
+        pods = self.cluster.peers if "-peer-" in pod.name else self.cluster.members
+        pods[pod.name] = pod
+        was = None
+        while not deleted.is_set():
+            for volume in pod.spec["volumes"]:
+                if "projected" in volume:
+                    with suppress(AssertionError):  # files stay while their secret is gone
+                        pod.project(volume, pod.volumes[volume["name"]])
+            ready = pod.ready() and pod.probe("livenessProbe")
+            if ready != was:
+                self.route(pod, ready=ready)
+                self.report(pod, "Running", ready=ready)
+                was = ready
+            deleted.wait(1 if ready else PAUSE)
+        self.route(pod, ready=False)
+        del pods[pod.name]
+        before = pod.spec["containers"][0].get("lifecycle", {}).get("preStop", {})
+        self.done.wait(before.get("sleep", {}).get("seconds", 0))
+        pod.stop()
+        self.report(pod, "Succeeded", ready=False)
+
+    def route(self, pod: Pod, *, ready: bool) -> None:
+        """Only peer servers that are ready are behind their service."""
+        if "-peer-" in pod.name:
+            (self.cluster.unready.discard if ready else self.cluster.unready.add)(pod.name)
+            self.cluster.publish()
+
+    def report(self, pod: Pod, phase: str, *, ready: bool) -> None:
+        conditions = [{"type": "Ready", "status": str(ready), "lastTransitionTime": LONG_AGO}]
+        status = {"phase": phase, "conditions": conditions}
+        own = {"uid": pod.template["metadata"]["uid"]}
+        self.tell("PATCH", f"pods/{pod.name}/status", {"metadata": own, "status": status})
+
+    def tell(self, method: str, path: str, body: Object) -> bool:
+        """False if the object has gone meanwhile."""
+        try:
+            self.server.ask(method, f"{OWN}/{path}", body)
+        except Refused as refused:
+            if refused.status not in (404, 409):
+                raise
+            return False
+        return True
+
+    def stop(self) -> None:
+        self.done.set()
+        self.thread.join()
+        for _, deleted in self.lives.values():
+            deleted.set()
+        for thread, _ in self.lives.values():
+            thread.join()
+        assert not self.failures, "\n".join(self.failures)

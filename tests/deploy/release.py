@@ -1,0 +1,101 @@
+"""The release `annals` in a real control plane, as a person with Helm and kubectl has it."""
+
+import os
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from chart import ROOT, Object
+from kubelet import Kubelet
+from kubernetes import PATIENCE, PROGRAMS, ApiServer
+from pods import Cluster, image, wait_for
+
+needs_kubernetes = [
+    pytest.mark.skipif("ANNALS_PODS" not in os.environ, reason="this machine gives no namespaces"),
+    pytest.mark.skipif(
+        not (PROGRAMS / "kube-apiserver").exists(), reason="no micromamba, and install-kubernetes was not run"
+    ),
+]
+
+CHANGE = "helm upgrade annals deploy/helm/annals --reuse-values"
+JOB = "helm get values annals -o yaml | helm template annals deploy/helm/annals -f - -s templates/job.yaml"
+
+
+@dataclass
+class Release:
+    server: ApiServer
+    cluster: Cluster
+    kubelet: Kubelet
+
+    def shell(self, line: str) -> str:
+        return self.server.shell(line)
+
+    def typed(self, line: str, **instead: str) -> str:
+        """A line of the runbooks, with words of it replaced; `annals` runs in a peer server's pod, as they say."""
+        page = " ".join((ROOT / "docs/runbooks.md").read_text().replace("\\\n", "").split())
+        assert line in page, f"docs/runbooks.md does not say: {line}"
+        for word, other in instead.items():
+            line = line.replace(word, other)
+        said = self.cluster.annals(*line.split()[1:]) if line.startswith("annals ") else self.shell(line)
+        print(f"$ {line}\n{said.split('NOTES')[0][:900]}")
+        return said
+
+    def settle(self) -> None:
+        """Waits until the controllers have what they want, and no other server runs."""
+        wait_for("all pods are updated and ready", self.is_settled, PATIENCE)
+
+    def is_settled(self) -> bool:
+        time.sleep(0.25)
+        assert not self.kubelet.failures, self.kubelet.failures[0]
+        wanted = 0
+        for plural in ("statefulsets", "deployments"):
+            (item,) = self.server.listed(plural, "apis/apps/v1")
+            status, replicas = item["status"], item["spec"]["replicas"]
+            counts = {status.get(count, 0) for count in ("replicas", "readyReplicas", "updatedReplicas")}
+            if status.get("observedGeneration") != item["metadata"]["generation"] or counts != {replicas}:
+                return False
+            wanted += replicas
+        pods = [pod for pod in self.server.listed("pods") if pod["spec"]["restartPolicy"] == "Always"]
+        running = [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]
+        ready = [pod for pod in running if pod["status"].get("conditions", [{}])[0].get("status") == "True"]
+        return len(pods) == len(ready) == wanted and all(pod["status"]["phase"] == "Running" for pod in pods)
+
+    def expect_voters(self, count: int) -> None:
+        numbers = [str(number) for number in range(1, count + 1)]
+        wait_for(f"{count} members vote", lambda: self.cluster.voters() == numbers)
+
+    def job(self, name: str) -> str:
+        """Waits for a job to end; what it said. Then it is deleted."""
+
+        def status() -> Object:
+            found: Object = self.server.listed("jobs", "apis/batch/v1").one("Job", name)["status"]
+            return found
+
+        wait_for(f"job {name} ends", lambda: bool(status().get("succeeded") or status().get("failed")), PATIENCE)
+        said = [log for pod, log in self.kubelet.logs.items() if pod.startswith(f"{name}-")][-1]
+        assert status().get("succeeded"), said
+        self.shell(f"kubectl delete job {name}")
+        print(said)
+        return said
+
+    def certificates(self) -> dict[str, str]:
+        return {item["metadata"]["name"]: str(item["data"]) for item in self.server.listed("secrets")}
+
+
+@contextmanager
+def control_plane(folder: Path) -> Iterator[Release]:
+    """Nothing is installed yet. The image with the tag `before` has $ANNALS_BEFORE if that is set; others $ANNALS."""
+    current = image(folder)
+    before = image(folder, os.environ["ANNALS_BEFORE"]) if "ANNALS_BEFORE" in os.environ else current
+    cluster = Cluster(folder, current)
+    (folder / "server").mkdir()
+    with ExitStack() as stack:
+        server = ApiServer(folder / "server")
+        stack.callback(server.stop)
+        kubelet = Kubelet(server, cluster, {"before": before, "0.0.1": current, "next": current})
+        stack.callback(kubelet.stop)
+        yield Release(server, cluster, kubelet)
