@@ -1,17 +1,25 @@
 """What the chart makes of many kinds of values: whole, valid for each Kubernetes that it is for, and secure."""
 
+import os
 import re
 import subprocess
 import sys
+import tarfile
+import tomllib
+from pathlib import Path
 from typing import Any
+from urllib.request import urlopen
+from xml.etree import ElementTree
 
 import helm_python as helm
 import kubernetes_validate
 import pytest
+import yaml
 
-from chart import CHART, ROOT, Object, Objects, containers, render
+from chart import CHART, RELEASED, ROOT, Object, Objects, containers, render
 
 OLDEST, NEWEST = "1.28", "1.37"
+CUSTOM = {"cert-manager.io", "monitoring.coreos.com", "gateway.networking.k8s.io"}
 DIGEST = "sha256:" + 64 * "0"
 
 CASES: dict[str, Object] = {
@@ -25,6 +33,18 @@ CASES: dict[str, Object] = {
         "store": {"url": "s3://annals/db", "credentialsSecret": "bucket"},
         "backup": {"enabled": True, "destination": "s3://annals/backups"},
     },
+    "own-bucket": {"store": {"url": "s3://annals/db", "endpoint": "https://minio:9000", "caConfigMap": "minio"}},
+    "google": {"store": {"url": "gs://annals/db", "googleKeySecret": "google"}},
+    "azure": {"store": {"url": "az://annals/db", "credentialsSecret": "azure"}},
+    "shared-folder": {
+        "store": {"url": "file:///shared"},
+        "extraVolumes": [{"name": "shared", "persistentVolumeClaim": {"claimName": "shared"}}],
+        "extraVolumeMounts": [{"name": "shared", "mountPath": "/shared"}],
+    },
+    "cache-volume": {"peer": {"cache": {"size": "5Gi", "volume": "ephemeral", "storageClass": "fast"}}},
+    "pod-monitor": {"monitoring": {"podMonitor": {"enabled": True}}},
+    "gateway": {"peer": {"hostNames": ["db.example.com"], "route": {"parentRefs": [{"name": "edge"}]}}},
+    "restore": {"backup": {"enabled": True}, "job": {"args": ["restore", "/backups", "shop"], "member": "a-0"}},
     "workload-identity": {
         "store": {"url": "gs://annals/db"},
         "serviceAccount": {"automount": True, "annotations": {"iam.gke.io/gcp-service-account": "a@b"}},
@@ -35,7 +55,7 @@ CASES: dict[str, Object] = {
         "monitoring": {part: {"enabled": True} for part in ("serviceMonitor", "rules", "dashboard")},
     },
     "openshift": {"podSecurityContext": {"runAsUser": None, "runAsGroup": None, "fsGroup": None}},
-    "ipv6": {"listenHost": "[::]", "peer": {"service": {"trafficDistribution": "PreferClose"}}},
+    "dual-stack": {"listenHost": "[::]", "peer": {"service": {"trafficDistribution": "PreferClose"}}},
     "air-gapped": {
         "image": {"registry": "registry.local:5000", "digest": DIGEST},
         "imagePullSecrets": [{"name": "registry"}],
@@ -52,8 +72,12 @@ CASES: dict[str, Object] = {
             "podAnnotations": {"team": "data"},
             "persistence": {"storageClass": "fast", "annotations": {"team": "data"}},
         },
-        "peer": {"hostNames": ["db.example.com"], "service": {"type": "LoadBalancer", "annotations": {"a": "b"}}},
-        "backup": {"enabled": True},
+        "peer": {
+            "hostNames": ["db.example.com"],
+            "service": {"type": "LoadBalancer", "annotations": {"a": "b"}, "trafficDistribution": "PreferClose"},
+            "cache": {"size": "5Gi"},
+        },
+        "backup": {"enabled": True, "keep": 30},
         "networkPolicy": {"clients": [{"podSelector": {}}], "egress": [{"ports": [{"port": 443}]}]},
         "commonLabels": {"team": "data"},
         "commonAnnotations": {"team": "data"},
@@ -75,9 +99,8 @@ def rendered() -> dict[str, Objects]:
 
 def validate(objects: Objects, version: str) -> None:
     for item in objects:
-        if "." in item["apiVersion"].split("/")[0] and not item["apiVersion"].split("/")[0].endswith(".k8s.io"):
-            continue  # a custom resource
-        kubernetes_validate.validate(item, version, strict=True)
+        if item["apiVersion"].split("/")[0] not in CUSTOM:
+            kubernetes_validate.validate(item, version, strict=True)
 
 
 @pytest.mark.parametrize("name", CASES)
@@ -105,11 +128,45 @@ def test_everything_is_valid_for_each_kubernetes_since_the_oldest() -> None:
         {"clusterId": "Über"},
         {"clients": [{"name": "shop", "role": "root"}]},
         {"image": {"digest": "sha256:1"}},
+        {"peer": {"cache": {"size": "5 GB"}}},
+        {"backup": {"keep": -1}},
+        {"tls": {"mode": "certManager"}, "clients": [{"name": "shop", "databases": []}]},
+        {"tls": {"mode": "certManager"}, "clients": [{"name": "shop", "databases": ["shop&roles=admin"]}]},
     ],
 )
 def test_mistakes_in_values_are_refused(values: Object) -> None:
     with pytest.raises(helm.HelmError):
         render(values)
+
+
+@pytest.mark.parametrize(
+    ("values", "why"),
+    [
+        ({"clients": [{"name": "shop", "databases": ["shop"]}]}, "need tls.mode=certManager"),
+        ({"peer": {"route": {"parentRefs": [{"name": "edge"}]}}}, "needs peer.hostNames"),
+        ({"monitoring": {"podMonitor": {"enabled": True}, "serviceMonitor": {"enabled": True}}}, "counted twice"),
+        ({"tls": {"mode": "existing"}}, "must name a secret"),
+    ],
+)
+def test_values_that_do_not_go_together_are_refused_with_the_reason(values: Object, why: str) -> None:
+    with pytest.raises(helm.HelmError, match=why):
+        render(values)
+
+
+def test_the_chart_says_what_it_is_and_what_it_needs() -> None:
+    about = yaml.safe_load((CHART / "Chart.yaml").read_text())
+    assert about["apiVersion"] == "v2" and about["kubeVersion"] == f">={OLDEST}.0-0"
+    assert about["maintainers"] and ElementTree.fromstring(urlopen(about["icon"]).read()).tag.endswith("svg")
+    assert about["appVersion"] == tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+
+
+def test_the_objects_are_those_of_the_snapshot() -> None:
+    """Shows in a commit what a change of templates does. ANNALS_REGENERATE=1 writes it anew."""
+    snapshot = Path(__file__).with_name("snapshot.yaml")
+    objects = render(CASES["cert-manager"] | {"backup": {"enabled": True}})
+    if "ANNALS_REGENERATE" in os.environ:
+        snapshot.write_text(yaml.safe_dump_all(objects, default_flow_style=None, width=120))
+    assert objects == list(yaml.safe_load_all(snapshot.read_text()))
 
 
 def test_the_readme_and_the_schema_are_those_of_the_values() -> None:
@@ -120,11 +177,17 @@ def test_members_found_themselves_on_volumes_of_their_own() -> None:
     for replicas in (1, 3, 5, 7):
         group = render({"transactor": {"replicas": replicas}}).one("StatefulSet", "annals-transactor")["spec"]
         assert group["replicas"] == replicas
-        assert group["podManagementPolicy"] == "Parallel"
+        assert group["podManagementPolicy"] == "Parallel" and group["minReadySeconds"] == 10
         assert group["persistentVolumeClaimRetentionPolicy"] == {"whenDeleted": "Retain", "whenScaled": "Retain"}
         assert group["volumeClaimTemplates"][0]["spec"]["accessModes"] == ["ReadWriteOnce"]
     service = render().one("Service", "annals-transactor")["spec"]
     assert service["clusterIP"] == "None" and service["publishNotReadyAddresses"]
+
+
+def test_an_installation_needs_no_job() -> None:
+    objects = render()
+    assert not objects.of("Job")
+    assert tomllib.loads(objects.one("ConfigMap", "annals-transactor")["data"]["transactor.toml"])["bootstrap"]
 
 
 def test_growing_changes_no_pod() -> None:
@@ -133,22 +196,31 @@ def test_growing_changes_no_pod() -> None:
         assert three.one(kind, name)["spec"]["template"] == seven.one(kind, name)["spec"]["template"]
 
 
-def test_what_kubernetes_never_changes_stays() -> None:
-    """An upgrade from any earlier chart would fail on a difference."""
-    selector = {"app.kubernetes.io/name": "annals", "app.kubernetes.io/instance": "annals"}
-    objects = render(CASES["everything"])
-    group = objects.one("StatefulSet", "annals-transactor")["spec"]
-    assert group["selector"]["matchLabels"] == selector | {"app.kubernetes.io/component": "transactor"}
-    assert group["serviceName"] == "annals-transactor"
-    claim = render().one("StatefulSet", "annals-transactor")["spec"]["volumeClaimTemplates"][0]
-    assert claim == {
-        "apiVersion": "v1",
-        "kind": "PersistentVolumeClaim",
-        "metadata": {"name": "data", "labels": group["selector"]["matchLabels"]},
-        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "20Gi"}}},
+IMMUTABLE = {
+    "StatefulSet": ("selector", "serviceName", "volumeClaimTemplates", "podManagementPolicy"),
+    "Deployment": ("selector",),
+    "Service": ("clusterIP",),
+    "PersistentVolumeClaim": ("accessModes", "storageClassName"),
+}
+
+
+def immutable(objects: Objects) -> dict[tuple[str, str, str], Any]:
+    return {
+        (kind, item["metadata"]["name"], field): item["spec"].get(field)
+        for kind, fields in IMMUTABLE.items()
+        for item in objects.of(kind)
+        for field in fields
     }
-    peers = objects.one("Deployment", "annals-peer")["spec"]["selector"]["matchLabels"]
-    assert peers == selector | {"app.kubernetes.io/component": "peer"}
+
+
+@pytest.mark.parametrize("released", RELEASED, ids=lambda path: path.stem)
+def test_values_of_a_released_chart_work_and_change_nothing_that_kubernetes_keeps(released: Path) -> None:
+    changed = {"transactor": CASES["everything"]["transactor"], "backup": {"enabled": True}, "commonLabels": {"a": "b"}}
+    for values in ({}, changed):
+        assert immutable(render(values, chart=released)).items() <= immutable(render(values)).items()
+    with tarfile.open(released) as archive:
+        text = archive.extractfile("annals/values.yaml")
+        assert text and immutable(render(yaml.safe_load(text))) == immutable(render())
 
 
 def test_pods_are_confined(rendered: dict[str, Objects]) -> None:
@@ -211,7 +283,8 @@ def test_budgets_are_for_those_that_are_several() -> None:
     names = [item["metadata"]["name"] for item in render().of("PodDisruptionBudget")]
     assert names == ["annals-peer", "annals-transactor"]
     assert not render(CASES["single"]).of("PodDisruptionBudget")
-    assert all(item["spec"]["maxUnavailable"] == 1 for item in render().of("PodDisruptionBudget"))
+    for budget in render().of("PodDisruptionBudget"):
+        assert (budget["spec"]["maxUnavailable"], budget["spec"]["unhealthyPodEvictionPolicy"]) == (1, "AlwaysAllow")
 
 
 def test_an_autoscaler_and_the_deployment_do_not_fight() -> None:

@@ -1,0 +1,45 @@
+"""A Prometheus on loopback that reads the pods of a cluster, with the labels that the chart's monitors give."""
+
+import json
+import subprocess
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from urllib.parse import urlencode
+from urllib.request import ProxyHandler, build_opener
+
+from chart import Object
+from pods import Cluster
+
+ADDRESS = "127.0.0.1:9090"
+VARIABLES = {"$namespace": "db", "$annals": "annals", "$__rate_interval": "5s"}
+
+
+@contextmanager
+def scraping(cluster: Cluster) -> Iterator[None]:
+    targets = [
+        {"targets": [f"{pod.address}:7080"], "labels": {"namespace": "db", "annals": "annals", "pod": name}}
+        for name, pod in (cluster.members | cluster.peers).items()
+    ]
+    job = {"job_name": "annals", "scrape_interval": "1s", "static_configs": targets}
+    (cluster.folder / "prometheus.yml").write_text(json.dumps({"scrape_configs": [job]}))
+    words = ["prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=series", "--log.level=error"]
+    process = subprocess.Popen([*words, f"--web.listen-address={ADDRESS}"], cwd=cluster.folder)
+    try:
+        yield
+    finally:
+        process.kill()
+        process.wait()
+
+
+def series(expression: str, since: float) -> list[Object]:
+    """What a panel would show, a point a second; nothing while Prometheus starts."""
+    for variable, value in VARIABLES.items():
+        expression = expression.replace(variable, value)
+    asked = urlencode({"query": expression, "start": since, "end": time.time(), "step": 1})
+    try:
+        with build_opener(ProxyHandler({})).open(f"http://{ADDRESS}/api/v1/query_range?{asked}", timeout=30) as answer:
+            found: list[Object] = json.load(answer)["data"]["result"]
+    except OSError:
+        return []
+    return found

@@ -1,0 +1,766 @@
+apiVersion: v1
+automountServiceAccountToken: false
+kind: ServiceAccount
+metadata:
+  labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
+    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+  name: annals
+  namespace: db
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  labels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+  name: annals-transactor
+  namespace: db
+spec:
+  ingress:
+  - from:
+    - podSelector:
+        matchLabels: {app.kubernetes.io/instance: annals, app.kubernetes.io/name: annals}
+    ports:
+    - {port: grpc}
+  - from:
+    - namespaceSelector: {}
+    ports:
+    - {port: health}
+  podSelector:
+    matchLabels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/name: annals}
+  policyTypes: [Ingress]
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  labels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+  name: annals-peer
+  namespace: db
+spec:
+  ingress:
+  - ports:
+    - {port: grpc}
+  - from:
+    - namespaceSelector: {}
+    ports:
+    - {port: health}
+  podSelector:
+    matchLabels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/name: annals}
+  policyTypes: [Ingress]
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
+    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+  name: annals-egress
+  namespace: db
+spec:
+  egress:
+  - ports:
+    - {port: 53, protocol: UDP}
+    - {port: 53, protocol: TCP}
+  - ports:
+    - {port: 7101}
+    - {port: 7071}
+    to:
+    - podSelector:
+        matchLabels: {app.kubernetes.io/instance: annals, app.kubernetes.io/name: annals}
+  podSelector:
+    matchLabels: {app.kubernetes.io/instance: annals, app.kubernetes.io/name: annals}
+  policyTypes: [Egress]
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  annotations: {helm.sh/resource-policy: keep}
+  labels: {app.kubernetes.io/component: backup, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+  name: annals-backup
+  namespace: db
+spec:
+  accessModes: [ReadWriteOnce]
+  resources:
+    requests: {storage: 50Gi}
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  labels: {app.kubernetes.io/component: backup, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+  name: annals-backup
+  namespace: db
+spec:
+  concurrencyPolicy: Forbid
+  failedJobsHistoryLimit: 3
+  jobTemplate:
+    spec:
+      activeDeadlineSeconds: 14400
+      backoffLimit: 2
+      template:
+        metadata:
+          labels: {app.kubernetes.io/component: backup, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
+            app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+        spec:
+          automountServiceAccountToken: false
+          containers:
+          - args: [verify, /backups]
+            command: [/usr/bin/annals]
+            env:
+            - {name: ANNALS_PROFILE, value: /etc/annals/profile.toml}
+            image: annals:0.0.1
+            imagePullPolicy: IfNotPresent
+            name: verify
+            resources:
+              limits: {memory: 1Gi}
+              requests: {cpu: 100m, memory: 256Mi}
+            securityContext:
+              allowPrivilegeEscalation: false
+              capabilities:
+                drop: [ALL]
+              readOnlyRootFilesystem: true
+            volumeMounts:
+            - {mountPath: /etc/annals, name: files, readOnly: true}
+            - {mountPath: /tmp, name: tmp}
+            - {mountPath: /backups, name: backups}
+          enableServiceLinks: false
+          initContainers:
+          - args: [backup, --all, /backups]
+            command: [/usr/bin/annals]
+            env:
+            - {name: ANNALS_PROFILE, value: /etc/annals/profile.toml}
+            image: annals:0.0.1
+            imagePullPolicy: IfNotPresent
+            name: copy
+            resources:
+              limits: {memory: 1Gi}
+              requests: {cpu: 100m, memory: 256Mi}
+            securityContext:
+              allowPrivilegeEscalation: false
+              capabilities:
+                drop: [ALL]
+              readOnlyRootFilesystem: true
+            volumeMounts:
+            - {mountPath: /etc/annals, name: files, readOnly: true}
+            - {mountPath: /tmp, name: tmp}
+            - {mountPath: /backups, name: backups}
+          restartPolicy: Never
+          securityContext:
+            fsGroup: 65532
+            fsGroupChangePolicy: OnRootMismatch
+            runAsGroup: 65532
+            runAsNonRoot: true
+            runAsUser: 65532
+            seccompProfile: {type: RuntimeDefault}
+          serviceAccountName: annals
+          volumes:
+          - name: files
+            projected:
+              sources:
+              - secret:
+                  items:
+                  - {key: ca.crt, path: ca.crt}
+                  - {key: tls.crt, path: tls.crt}
+                  - {key: tls.key, path: tls.key}
+                  name: annals-admin-tls
+              - configMap: {name: annals-profile}
+          - emptyDir: {}
+            name: tmp
+          - name: backups
+            persistentVolumeClaim: {claimName: annals-backup}
+  schedule: 17 2 * * *
+  startingDeadlineSeconds: 3600
+  successfulJobsHistoryLimit: 3
+---
+apiVersion: cert-manager.io/v1
+kind: Issuer
+metadata:
+  labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
+    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+  name: annals-self-signed
+  namespace: db
+spec:
+  selfSigned: {}
+---
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata:
+  labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
+    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+  name: annals-ca
+  namespace: db
+spec:
+  commonName: annals authority of annals
+  duration: 87600h
+  isCA: true
+  issuerRef: {kind: Issuer, name: annals-self-signed}
+  privateKey: {algorithm: ECDSA, rotationPolicy: Never, size: 256}
+  secretName: annals-ca
+---
+apiVersion: cert-manager.io/v1
+kind: Issuer
+metadata:
+  labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
+    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+  name: annals-ca
+  namespace: db
+spec:
+  ca: {secretName: annals-ca}
+---
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata:
+  labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
+    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+  name: annals-transactor
+  namespace: db
+spec:
+  commonName: annals transactor
+  dnsNames: [localhost, annals-transactor.db.svc.cluster.local, '*.annals-transactor.db.svc.cluster.local', annals-transactor.db.svc,
+    '*.annals-transactor.db.svc']
+  duration: 2160h
+  issuerRef: {kind: Issuer, name: annals-ca}
+  privateKey: {algorithm: ECDSA, rotationPolicy: Always, size: 256}
+  renewBefore: 720h
+  secretName: annals-transactor-tls
+  uris: ['annals://annals/node/node-1', 'annals://annals/node/node-2', 'annals://annals/node/node-3', 'annals://annals/node/node-4',
+    'annals://annals/node/node-5', 'annals://annals/node/node-6', 'annals://annals/node/node-7']
+  usages: [digital signature, client auth, server auth]
+---
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata:
+  labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
+    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+  name: annals-peer
+  namespace: db
+spec:
+  commonName: annals peer
+  dnsNames: [localhost, annals-peer.db.svc.cluster.local, '*.annals-peer.db.svc.cluster.local', annals-peer.db.svc, '*.annals-peer.db.svc',
+    annals-peer-headless.db.svc.cluster.local, '*.annals-peer-headless.db.svc.cluster.local', annals-peer-headless.db.svc,
+    '*.annals-peer-headless.db.svc', annals-peer, annals-peer.db]
+  duration: 2160h
+  issuerRef: {kind: Issuer, name: annals-ca}
+  privateKey: {algorithm: ECDSA, rotationPolicy: Always, size: 256}
+  renewBefore: 720h
+  secretName: annals-peer-tls
+  uris: ['annals://annals/node/peer']
+  usages: [digital signature, client auth, server auth]
+---
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata:
+  labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
+    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+  name: annals-admin
+  namespace: db
+spec:
+  commonName: annals admin
+  duration: 2160h
+  issuerRef: {kind: Issuer, name: annals-ca}
+  privateKey: {algorithm: ECDSA, rotationPolicy: Always, size: 256}
+  renewBefore: 720h
+  secretName: annals-admin-tls
+  uris: ['annals://annals/client/admin?roles=admin']
+  usages: [digital signature, client auth]
+---
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata:
+  labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
+    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+  name: annals-client-shop
+  namespace: db
+spec:
+  commonName: annals client-shop
+  duration: 2160h
+  issuerRef: {kind: Issuer, name: annals-ca}
+  privateKey: {algorithm: ECDSA, rotationPolicy: Always, size: 256}
+  renewBefore: 720h
+  secretName: annals-client-shop
+  uris: ['annals://annals/client/shop?roles=writer']
+  usages: [digital signature, client auth]
+---
+apiVersion: v1
+data: {transactor.toml: '
+
+    advertise = "{host}.annals-transactor.db.svc.cluster.local:7101"
+
+    bootstrap = true
+
+    cluster_id = "annals"
+
+    data_dir = "/data"
+
+    enroll = true
+
+    health_listen = "0.0.0.0:7080"
+
+    listen = "0.0.0.0:7101"
+
+    members = [{ addr = "annals-transactor-0.annals-transactor.db.svc.cluster.local:7101", id = 1 }, { addr = "annals-transactor-1.annals-transactor.db.svc.cluster.local:7101",
+    id = 2 }, { addr = "annals-transactor-2.annals-transactor.db.svc.cluster.local:7101", id = 3 }]
+
+    rejoin = true
+
+    tls = { ca = "ca.crt", cert = "tls.crt", key = "tls.key" }
+
+    '}
+kind: ConfigMap
+metadata:
+  labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
+    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+  name: annals-transactor
+  namespace: db
+---
+apiVersion: v1
+data: {peer.toml: '
+
+    advertise = "{host}:7071"
+
+    cluster_id = "annals"
+
+    health_listen = "0.0.0.0:7080"
+
+    listen = "0.0.0.0:7071"
+
+    tls = { ca = "ca.crt", cert = "tls.crt", key = "tls.key" }
+
+    transactors = ["annals-transactor-0.annals-transactor.db.svc.cluster.local:7101", "annals-transactor-1.annals-transactor.db.svc.cluster.local:7101",
+    "annals-transactor-2.annals-transactor.db.svc.cluster.local:7101"]
+
+    '}
+kind: ConfigMap
+metadata:
+  labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
+    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+  name: annals-peer
+  namespace: db
+---
+apiVersion: v1
+data: {profile.toml: '
+
+    ca = "ca.crt"
+
+    cert = "tls.crt"
+
+    endpoints = ["annals-peer.db.svc.cluster.local:7071"]
+
+    key = "tls.key"
+
+    transactors = ["annals-transactor-0.annals-transactor.db.svc.cluster.local:7101", "annals-transactor-1.annals-transactor.db.svc.cluster.local:7101",
+    "annals-transactor-2.annals-transactor.db.svc.cluster.local:7101"]
+
+    '}
+kind: ConfigMap
+metadata:
+  labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
+    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+  name: annals-profile
+  namespace: db
+---
+apiVersion: v1
+kind: Service
+metadata:
+  labels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+  name: annals-peer
+  namespace: db
+spec:
+  ipFamilyPolicy: PreferDualStack
+  ports:
+  - {appProtocol: https, name: grpc, port: 7071, targetPort: grpc}
+  selector: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/name: annals}
+  type: ClusterIP
+---
+apiVersion: v1
+kind: Service
+metadata:
+  labels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+  name: annals-peer-headless
+  namespace: db
+spec:
+  clusterIP: None
+  ipFamilyPolicy: PreferDualStack
+  ports:
+  - {appProtocol: https, name: grpc, port: 7071, targetPort: grpc}
+  - {appProtocol: http, name: health, port: 7080, targetPort: health}
+  selector: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/name: annals}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  labels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+  name: annals-peer
+  namespace: db
+spec:
+  minReadySeconds: 5
+  replicas: 2
+  selector:
+    matchLabels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/name: annals}
+  strategy:
+    rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
+    type: RollingUpdate
+  template:
+    metadata:
+      annotations: {annals.internal/configuration: 006e876aab0a8de416e09fec3730ee74bb2524d78d091ed02c681fad3c46e2ea}
+      labels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
+        app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+    spec:
+      automountServiceAccountToken: false
+      containers:
+      - args: [peer-server, --config, /etc/annals/peer.toml, --log-format, json, --log-level, info]
+        command: [/usr/bin/annals]
+        env:
+        - {name: ANNALS_PROFILE, value: /etc/annals/profile.toml}
+        image: annals:0.0.1
+        imagePullPolicy: IfNotPresent
+        lifecycle:
+          preStop:
+            sleep: {seconds: 5}
+        livenessProbe:
+          failureThreshold: 3
+          httpGet: {path: /livez, port: health}
+          periodSeconds: 10
+          timeoutSeconds: 5
+        name: peer
+        ports:
+        - {containerPort: 7071, name: grpc}
+        - {containerPort: 7080, name: health}
+        readinessProbe:
+          failureThreshold: 2
+          httpGet: {path: /readyz, port: health}
+          periodSeconds: 2
+          timeoutSeconds: 2
+        resources:
+          limits: {memory: 2Gi}
+          requests: {cpu: 500m, memory: 1Gi}
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop: [ALL]
+          readOnlyRootFilesystem: true
+        startupProbe:
+          failureThreshold: 60
+          httpGet: {path: /livez, port: health}
+          periodSeconds: 5
+          timeoutSeconds: 3
+        volumeMounts:
+        - {mountPath: /etc/annals, name: files, readOnly: true}
+        - {mountPath: /tmp, name: tmp}
+      enableServiceLinks: false
+      securityContext:
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile: {type: RuntimeDefault}
+      serviceAccountName: annals
+      terminationGracePeriodSeconds: 60
+      topologySpreadConstraints:
+      - labelSelector:
+          matchLabels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/name: annals}
+        maxSkew: 1
+        topologyKey: topology.kubernetes.io/zone
+        whenUnsatisfiable: ScheduleAnyway
+      - labelSelector:
+          matchLabels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/name: annals}
+        maxSkew: 1
+        topologyKey: kubernetes.io/hostname
+        whenUnsatisfiable: ScheduleAnyway
+      volumes:
+      - name: files
+        projected:
+          sources:
+          - secret:
+              items:
+              - {key: ca.crt, path: ca.crt}
+              - {key: tls.crt, path: tls.crt}
+              - {key: tls.key, path: tls.key}
+              name: annals-peer-tls
+          - configMap: {name: annals-profile}
+          - configMap: {name: annals-peer}
+      - emptyDir: {}
+        name: tmp
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  labels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+  name: annals-peer
+  namespace: db
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/name: annals}
+  unhealthyPodEvictionPolicy: AlwaysAllow
+---
+apiVersion: v1
+data: {update.edn: '[[:db/add [:check/name "helm test"] :check/note "found"]]
+
+    ', write.edn: "[{:db/ident :check/name :db/valueType :db.type/string\n  :db/cardinality :db.cardinality/one :db/unique\
+    \ :db.unique/identity}\n {:db/ident :check/note :db/valueType :db.type/string :db/cardinality :db.cardinality/one}]\n\
+    [{:check/name \"helm test\"}]\n"}
+kind: ConfigMap
+metadata:
+  annotations: {helm.sh/hook: test, helm.sh/hook-delete-policy: before-hook-creation}
+  labels: {app.kubernetes.io/component: operation, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+  name: annals-test
+  namespace: db
+---
+apiVersion: v1
+kind: Pod
+metadata:
+  annotations: {helm.sh/hook: test, helm.sh/hook-delete-policy: before-hook-creation}
+  labels: {app.kubernetes.io/component: operation, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+  name: annals-test
+  namespace: db
+spec:
+  automountServiceAccountToken: false
+  containers:
+  - args: [transact, annals-test, /facts/update.edn]
+    command: [/usr/bin/annals]
+    env:
+    - {name: ANNALS_PROFILE, value: /etc/annals/profile.toml}
+    image: annals:0.0.1
+    imagePullPolicy: IfNotPresent
+    name: update
+    resources:
+      limits: {memory: 1Gi}
+      requests: {cpu: 100m, memory: 256Mi}
+    securityContext:
+      allowPrivilegeEscalation: false
+      capabilities:
+        drop: [ALL]
+      readOnlyRootFilesystem: true
+    volumeMounts:
+    - {mountPath: /etc/annals, name: files, readOnly: true}
+    - {mountPath: /tmp, name: tmp}
+    - {mountPath: /facts, name: facts, readOnly: true}
+  enableServiceLinks: false
+  initContainers:
+  - args: [db, create, annals-test, --if-not-exists]
+    command: [/usr/bin/annals]
+    env:
+    - {name: ANNALS_PROFILE, value: /etc/annals/profile.toml}
+    image: annals:0.0.1
+    imagePullPolicy: IfNotPresent
+    name: create
+    resources:
+      limits: {memory: 1Gi}
+      requests: {cpu: 100m, memory: 256Mi}
+    securityContext:
+      allowPrivilegeEscalation: false
+      capabilities:
+        drop: [ALL]
+      readOnlyRootFilesystem: true
+    volumeMounts:
+    - {mountPath: /etc/annals, name: files, readOnly: true}
+    - {mountPath: /tmp, name: tmp}
+    - {mountPath: /facts, name: facts, readOnly: true}
+  - args: [transact, annals-test, /facts/write.edn]
+    command: [/usr/bin/annals]
+    env:
+    - {name: ANNALS_PROFILE, value: /etc/annals/profile.toml}
+    image: annals:0.0.1
+    imagePullPolicy: IfNotPresent
+    name: write
+    resources:
+      limits: {memory: 1Gi}
+      requests: {cpu: 100m, memory: 256Mi}
+    securityContext:
+      allowPrivilegeEscalation: false
+      capabilities:
+        drop: [ALL]
+      readOnlyRootFilesystem: true
+    volumeMounts:
+    - {mountPath: /etc/annals, name: files, readOnly: true}
+    - {mountPath: /tmp, name: tmp}
+    - {mountPath: /facts, name: facts, readOnly: true}
+  - args: [query, annals-test, '[:find ?name :where [_ :check/name ?name]]']
+    command: [/usr/bin/annals]
+    env:
+    - {name: ANNALS_PROFILE, value: /etc/annals/profile.toml}
+    image: annals:0.0.1
+    imagePullPolicy: IfNotPresent
+    name: read
+    resources:
+      limits: {memory: 1Gi}
+      requests: {cpu: 100m, memory: 256Mi}
+    securityContext:
+      allowPrivilegeEscalation: false
+      capabilities:
+        drop: [ALL]
+      readOnlyRootFilesystem: true
+    volumeMounts:
+    - {mountPath: /etc/annals, name: files, readOnly: true}
+    - {mountPath: /tmp, name: tmp}
+    - {mountPath: /facts, name: facts, readOnly: true}
+  restartPolicy: Never
+  securityContext:
+    fsGroup: 65532
+    fsGroupChangePolicy: OnRootMismatch
+    runAsGroup: 65532
+    runAsNonRoot: true
+    runAsUser: 65532
+    seccompProfile: {type: RuntimeDefault}
+  serviceAccountName: annals
+  volumes:
+  - name: files
+    projected:
+      sources:
+      - secret:
+          items:
+          - {key: ca.crt, path: ca.crt}
+          - {key: tls.crt, path: tls.crt}
+          - {key: tls.key, path: tls.key}
+          name: annals-admin-tls
+      - configMap: {name: annals-profile}
+  - emptyDir: {}
+    name: tmp
+  - configMap: {name: annals-test}
+    name: facts
+---
+apiVersion: v1
+kind: Service
+metadata:
+  labels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+  name: annals-transactor
+  namespace: db
+spec:
+  clusterIP: None
+  ipFamilyPolicy: PreferDualStack
+  ports:
+  - {appProtocol: https, name: grpc, port: 7101, targetPort: grpc}
+  - {appProtocol: http, name: health, port: 7080, targetPort: health}
+  publishNotReadyAddresses: true
+  selector: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/name: annals}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  labels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+  name: annals-transactor
+  namespace: db
+spec:
+  minReadySeconds: 10
+  persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
+  podManagementPolicy: Parallel
+  replicas: 3
+  selector:
+    matchLabels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/name: annals}
+  serviceName: annals-transactor
+  template:
+    metadata:
+      annotations: {annals.internal/configuration: 715b2242ff6c0955b20e703df937b82dc45f5a84f2073d7c05c7f548e12812c9}
+      labels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
+        app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+    spec:
+      automountServiceAccountToken: false
+      containers:
+      - args: [transactor, --config, /etc/annals/transactor.toml, --log-format, json, --log-level, info]
+        command: [/usr/bin/annals]
+        env:
+        - {name: ANNALS_PROFILE, value: /etc/annals/profile.toml}
+        image: annals:0.0.1
+        imagePullPolicy: IfNotPresent
+        livenessProbe:
+          failureThreshold: 3
+          httpGet: {path: /livez, port: health}
+          periodSeconds: 10
+          timeoutSeconds: 5
+        name: transactor
+        ports:
+        - {containerPort: 7101, name: grpc}
+        - {containerPort: 7080, name: health}
+        readinessProbe:
+          failureThreshold: 2
+          httpGet: {path: /readyz, port: health}
+          periodSeconds: 2
+          timeoutSeconds: 2
+        resources:
+          limits: {memory: 2Gi}
+          requests: {cpu: 500m, memory: 1Gi}
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop: [ALL]
+          readOnlyRootFilesystem: true
+        startupProbe:
+          failureThreshold: 60
+          httpGet: {path: /livez, port: health}
+          periodSeconds: 5
+          timeoutSeconds: 3
+        volumeMounts:
+        - {mountPath: /etc/annals, name: files, readOnly: true}
+        - {mountPath: /tmp, name: tmp}
+        - {mountPath: /data, name: data}
+      enableServiceLinks: false
+      securityContext:
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile: {type: RuntimeDefault}
+      serviceAccountName: annals
+      terminationGracePeriodSeconds: 120
+      topologySpreadConstraints:
+      - labelSelector:
+          matchLabels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/name: annals}
+        maxSkew: 1
+        topologyKey: topology.kubernetes.io/zone
+        whenUnsatisfiable: ScheduleAnyway
+      - labelSelector:
+          matchLabels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/name: annals}
+        maxSkew: 1
+        topologyKey: kubernetes.io/hostname
+        whenUnsatisfiable: ScheduleAnyway
+      volumes:
+      - name: files
+        projected:
+          sources:
+          - secret:
+              items:
+              - {key: ca.crt, path: ca.crt}
+              - {key: tls.crt, path: tls.crt}
+              - {key: tls.key, path: tls.key}
+              name: annals-transactor-tls
+          - configMap: {name: annals-profile}
+          - configMap: {name: annals-transactor}
+      - emptyDir: {}
+        name: tmp
+  updateStrategy:
+    rollingUpdate: {partition: 0}
+    type: RollingUpdate
+  volumeClaimTemplates:
+  - apiVersion: v1
+    kind: PersistentVolumeClaim
+    metadata:
+      labels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/name: annals}
+      name: data
+    spec:
+      accessModes: [ReadWriteOnce]
+      resources:
+        requests: {storage: 20Gi}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  labels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+  name: annals-transactor
+  namespace: db
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/name: annals}
+  unhealthyPodEvictionPolicy: AlwaysAllow

@@ -1,0 +1,101 @@
+"""A cluster with what the defaults leave out: cert-manager, programs, a disk cache, IPv6 sockets, Prometheus."""
+
+import json
+import math
+import os
+import shutil
+import socket
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+
+import pytest
+
+from chart import CHART, Object, render
+from issuer import Issuer
+from pods import DEADLINE, Cluster, image, wait_for
+from prometheus import scraping, series
+from shop import NUMBERS, Shop, client, transact
+
+pytestmark = pytest.mark.skipif("ANNALS_PODS" not in os.environ, reason="this machine gives no namespaces")
+
+VALUES: Object = {
+    "tls": {"mode": "certManager"},
+    "clients": [{"name": "shop", "role": "writer", "databases": ["shop"]}, {"name": "report"}],
+    "listenHost": "[::]" if socket.has_dualstack_ipv6() else "0.0.0.0",
+    "transactor": {"config": {"index": {"threshold_bytes": 1 << 16}}},
+    "peer": {"cache": {"size": "100Mi"}},
+}
+# What stays as it is, or is there too briefly to be seen, while all is well.
+STILL = {
+    ("Index jobs", "failed"),
+    ("Followers behind the leader", "{{node}}"),
+    ("Peer servers behind the group", "{{pod}}"),
+    ("Results that are being made", "{{pod}}"),
+    ("Who leads", "{{pod}}"),
+}
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    folder = tmp_path_factory.mktemp("options")
+    cluster = Cluster(folder, image(folder))
+    cluster.apply(Issuer().issue(render(VALUES)))
+    yield cluster
+    cluster.stop()
+
+
+@pytest.fixture(scope="module")
+def shop(cluster: Cluster) -> Iterator[Shop]:
+    shop = Shop(cluster)
+    yield shop
+    shop.pod.stop()
+
+
+def work(shop: Shop) -> None:
+    """Enough for an index job, a query that reads it, and a mistake."""
+    transact(shop.pod, "shop", "[" + " ".join(f"{{:order/number {number}}}" for number in range(2000)) + "]")
+    shop.read()
+    with suppress(AssertionError):
+        transact(shop.pod, "shop", '[{:order/number "none"}]')
+
+
+def test_a_program_may_do_what_its_entry_says_and_no_more(cluster: Cluster, shop: Shop) -> None:
+    cluster.annals("db", "create", "stock")
+    shop.expect_all()
+    with pytest.raises(AssertionError, match="ROLE_MISSING"):
+        shop.read("stock")
+    report = client(cluster, "report")
+    wait_for("it reads the order", lambda: str(shop.written[0]) in report.execute("query", "shop", NUMBERS))
+    with pytest.raises(AssertionError, match="ROLE_MISSING"):
+        transact(report, "shop", "[{:order/number 1}]")
+    report.stop()
+
+
+def test_a_peer_keeps_segments_on_its_disk(cluster: Cluster, shop: Shop) -> None:
+    def is_cached() -> bool:
+        work(shop)
+        files = [file for pod in cluster.peers.values() for file in pod.volumes["cache"].rglob("*")]
+        return any(file.is_file() and file.stat().st_size > 500 for file in files)
+
+    wait_for("a segment is in the cache", is_cached)
+
+
+def is_shown(panel: Object, target: Object, since: float) -> bool:
+    lines = [{float(value) for _, value in line["values"]} for line in series(target["expr"], since)]
+    counts = [len([value for value in line if math.isfinite(value)]) for line in lines]
+    moves = panel["type"] == "timeseries" and (panel["title"], target["legendFormat"]) not in STILL
+    return max(counts, default=0) > moves
+
+
+@pytest.mark.skipif(not shutil.which("prometheus"), reason="Prometheus is missing")
+def test_every_panel_has_data(cluster: Cluster, shop: Shop) -> None:
+    panels = json.loads((CHART / "files/dashboard.json").read_text())["panels"]
+    empty = [(panel, target) for panel in panels for target in panel["targets"]]
+    began = time.time()
+    with scraping(cluster):
+        while empty and time.time() < began + DEADLINE:
+            work(shop)
+            time.sleep(0.5)
+            empty = [(panel, target) for panel, target in empty if not is_shown(panel, target, began)]
+    assert not [f"{panel['title']}: {target['expr']}" for panel, target in empty]
