@@ -90,7 +90,10 @@ class Load:
             between = time.monotonic()
             said = self.read(pod, own, t)
             self.seconds += [between - began, time.monotonic() - between]
-            assert sorted(int(row.split(",")[0]) for row in said.splitlines()[1:]) == list(range(1, written + 1))
+            # Standard error is in it too, where a slow call says that it waits.
+            header, *rows = (line for line in said.splitlines() if not line.startswith("waiting: "))
+            assert header == "?n,?e", said
+            assert sorted(int(row.split(",")[0]) for row in rows) == list(range(1, written + 1)), said
 
     def read(self, pod: Pod, own: int, t: str) -> str:
         """A new process has seen nothing, so it names its write, and asks again if the peer server is not there yet."""
