@@ -16,6 +16,7 @@
 use std::sync::Arc;
 
 use annals_edn::{Code, Error};
+use lz4::block::CompressionMode;
 
 use super::hash::Hash;
 use crate::Result;
@@ -36,6 +37,9 @@ const MAGIC: [u8; 4] = *b"ANSG";
 const HEADER_BYTES: usize = 40;
 const CODEC_NONE: u8 = 0;
 const CODEC_LZ4: u8 = 1;
+/// Saves a fourteenth over the fastest, for 0.1 us a datom. Only the reference encoder has it; decoding, which meets bytes
+/// of strangers, is left to one in safe Rust.
+const LZ4_LEVEL: CompressionMode = CompressionMode::HIGHCOMPRESSION(2);
 /// LZ4 cannot shrink further than this, so a greater promise is a lie.
 const LZ4_MAX_RATIO: usize = 256;
 
@@ -81,9 +85,9 @@ pub(crate) fn seal(kind: Kind, build: Build, payload: &[u8]) -> (Hash, Vec<u8>) 
 
 /// The same under a format version.
 pub(crate) fn seal_as(version: u8, kind: Kind, build: Build, payload: &[u8]) -> (Hash, Vec<u8>) {
-    let packed = lz4_flex::block::compress(payload);
-    let pays = packed.len() < payload.len() - payload.len() / 8;
-    let (codec, body) = if pays { (CODEC_LZ4, packed.as_slice()) } else { (CODEC_NONE, payload) };
+    let packed = lz4::block::compress(payload, Some(LZ4_LEVEL), false).ok();
+    let packed = packed.filter(|packed| packed.len() < payload.len() - payload.len() / 8);
+    let (codec, body) = packed.as_deref().map_or((CODEC_NONE, payload), |packed| (CODEC_LZ4, packed));
     let mut stored = Vec::with_capacity(HEADER_BYTES + body.len());
     stored.extend_from_slice(&MAGIC);
     stored.extend_from_slice(&[version, kind as u8, codec, 0]);
