@@ -69,12 +69,7 @@ def test_a_version_is_tried_on_one_member(release: Release, shop: Shop) -> None:
 def test_a_group_shrinks_to_one_and_grows_again(release: Release, shop: Shop) -> None:
     release.shell(f"{CHANGE} --set transactor.replicas=1")
     release.settle()
-    release.typed("kubectl delete pvc data-annals-transactor-1 data-annals-transactor-2")
     release.shell(f"{CHANGE} --set transactor.replicas=3")
-    members = release.cluster.members
-    wait_for("the new pods run", lambda: sum(pod.probe("livenessProbe") for pod in list(members.values())) == 3)
-    second = "annals-transactor-1.annals-transactor.NAMESPACE.svc.cluster.local:7101"
-    release.typed(f"annals cluster add 2 {second}", NAMESPACE="db")
     release.settle()
     release.expect_voters(3)
     shop.write()

@@ -93,9 +93,9 @@ impl RaftHandle {
     pub(super) fn judge(&self, caller: &v1::GreetRequest) -> (MemberStanding, String) {
         let id = caller.envelope.as_ref().map_or(0, |envelope| envelope.from_node_id);
         let lease = Duration::from_millis(self.config().election_max_ms);
+        let leads = self.majority_silence().is_some_and(|silence| silence < lease);
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
-        let leads = metrics.last_quorum_acked.is_some_and(|at| at.elapsed() < lease);
         let (true, Some(heard), Some(confirmed)) = (leads, &metrics.heartbeat, &metrics.replication) else {
             return (MemberStanding::Unspecified, String::new());
         };

@@ -170,6 +170,23 @@ async fn a_member_that_enrolls_needs_nobody_to_add_it_and_lets_itself_be_removed
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_group_of_one_takes_in_who_enrolls() {
+    let cluster = Cluster::new(2);
+    let both = std::fs::read_to_string(cluster.path(1)).unwrap();
+    cluster.reconfigure(1, |text| text.replace(&cluster.entry(2), ""));
+    let alone = cluster.start(1).await;
+    alone.ready().await;
+    alone.stop().await;
+    cluster.reconfigure(1, |_| both.clone());
+    cluster.reconfigure(2, |text| format!("enroll = true\n{text}"));
+    let nodes = [cluster.start(1).await, cluster.start(2).await];
+    tokio::time::timeout(DEADLINE, nodes[1].ready()).await.expect("it is added, filled and given a vote");
+    for node in nodes {
+        node.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copied_folder_is_refused_beside_the_living_member() {
     let cluster = Cluster::new(3);
     let nodes = [cluster.start(1).await, cluster.start(2).await, cluster.start(3).await];
