@@ -98,7 +98,7 @@ impl Forward {
         let mut last = to_status(&Error::new(Code::Unreachable, "no transactor answered"));
         loop {
             let waits = patience.pause();
-            for endpoint in self.peer.by_likelihood() {
+            for endpoint in self.peer.with_leader() {
                 let left = deadline.saturating_duration_since(Instant::now());
                 if left.is_zero() {
                     return Err(last);

@@ -297,6 +297,17 @@ impl Peer {
         endpoints
     }
 
+    /// The same, and then a leader that is none of them: it may have joined later. It comes last, for it may also be one
+    /// of them, under an address that leads nowhere from here.
+    #[must_use]
+    pub fn with_leader(&self) -> Vec<String> {
+        let (mut endpoints, leader) = (self.by_likelihood(), self.group.borrow().leader_endpoint.clone());
+        if !leader.is_empty() && !endpoints.contains(&leader) {
+            endpoints.push(leader);
+        }
+        endpoints
+    }
+
     /// Ends the feed and waits for it.
     pub async fn stop(&self) {
         self.tasks.stop();

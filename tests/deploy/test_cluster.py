@@ -4,7 +4,6 @@ The tests share one cluster and build on each other, in the order of the file.
 """
 
 import os
-import subprocess
 import threading
 from collections.abc import Iterator
 
@@ -68,7 +67,6 @@ def test_the_group_grows_and_shrinks_without_a_person(cluster: Cluster) -> None:
     assert cluster.members == founders, "nobody is restarted because others come and go"
 
 
-@pytest.mark.xfail(strict=True, raises=subprocess.TimeoutExpired, reason="peer servers ask only their `transactors`")
 def test_writes_go_on_while_a_member_leads_that_came_later(cluster: Cluster) -> None:
     cluster.apply(scaled(5))
     try:
