@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use annals_db::segment::Base;
 use annals_db::{Db, Incarnation, Lineage, Options};
-use annals_edn::{Code, Error};
+use annals_edn::{Code, Error, Kind};
 use annals_wire::v1;
 use tokio::sync::watch;
 
@@ -49,6 +49,8 @@ struct Known {
     by_incarnation: HashMap<Incarnation, Arc<Database>>,
     /// In the catalog, and not readable yet.
     closed: BTreeMap<String, (Incarnation, Error)>,
+    /// In a store that is read once, and not readable.
+    unreadable: BTreeMap<String, Error>,
     /// A transactor has told the catalog.
     heard: bool,
 }
@@ -74,6 +76,9 @@ impl Databases {
         let known = self.read();
         if let Some(database) = known.by_name.get(name) {
             return Ok(database.clone());
+        }
+        if let Some(why) = known.unreadable.get(name) {
+            return Err(why.clone().with("database", name));
         }
         if let Some((_, why)) = known.closed.get(name) {
             let message = format!("the database '{name}' cannot be read here yet: {why}");
@@ -212,6 +217,16 @@ impl Databases {
     /// Notes why a database of the catalog cannot be read yet.
     pub(crate) fn close(&self, name: &str, incarnation: Incarnation, why: Error) {
         self.write().closed.insert(name.to_string(), (incarnation, why));
+    }
+
+    /// Notes why a database cannot be read that is not tried again. Asking again is of no use, so the error does not say so.
+    pub(crate) fn give_up(&self, name: String, why: Error) {
+        let why = match why.kind() {
+            Kind::Unavailable => Error::new(Code::Storage, why.message())
+                .hint("'annals verify' tells whether the store has all of it"),
+            _ => why,
+        };
+        self.write().unreadable.insert(name, why);
     }
 
     pub(crate) fn add(&self, database: Database) {

@@ -7,7 +7,8 @@
 //! transactor is down. [`Peer::stop`] ends the task.
 //!
 //! Layout: [`peer`] the handle, [`databases`] what is known, `database` one value and how it advances, [`feed`] the
-//! subscription, [`roots`] where published roots are read, [`spill`] a disk for large queries.
+//! subscription, [`roots`] where published roots are read, [`spill`] a disk for large queries, [`open`] a
+//! database without any server.
 
 mod database;
 pub mod databases;
@@ -16,12 +17,14 @@ mod leases;
 pub mod peer;
 pub mod roots;
 pub mod spill;
+mod unserved;
 
 pub use annals_db as db;
 pub use annals_query as query;
 pub use annals_store as store;
 pub use databases::{Database, Databases, Roots};
 pub use peer::{Config, Peer, Selection};
+pub use unserved::open;
 
 /// What every call answers.
 pub type Result<T, E = annals_edn::Error> = std::result::Result<T, E>;

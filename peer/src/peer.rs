@@ -115,17 +115,15 @@ impl Peer {
         let (databases, mut taken) = (Arc::new(Databases::new(roots::of(first.clone()))), HashSet::new());
         for (store, number) in stores.iter().zip(1..) {
             // Of namesakes in one store the last is meant.
-            let readable = store.list()?.into_iter().filter(|kept| kept.last().is_some());
-            for (mut name, incarnation) in
-                BTreeMap::from_iter(readable.map(|kept| (kept.name, kept.incarnation)))
-            {
+            let kept = store.list()?.into_iter().map(|kept| (kept.name, kept.incarnation));
+            for (mut name, incarnation) in BTreeMap::from_iter(kept) {
                 while !taken.insert(name.clone()) {
                     name = format!("{name}-{number}");
                 }
                 match store.open_newest(incarnation) {
                     Ok(Some((db, lineage))) => databases.add(Database::new(name, db, lineage)),
                     Ok(None) => {}
-                    Err(error) => databases.close(&name, incarnation, error),
+                    Err(error) => databases.give_up(name, error),
                 }
             }
         }

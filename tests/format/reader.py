@@ -33,8 +33,9 @@ class Store:
             newest = max(roots.iterdir(), key=lambda root: int(root.name))
             root = segments.read_root(self.segment(bytes.fromhex(newest.read_text()), segments.ROOT))
             name = self.folder / "databases" / roots.name
-            found.append((name.read_text() if name.exists() else roots.name, root))
-        return dict(sorted(found, key=lambda named: (named[0], named[1].instant)))
+            created = int(roots.name[:12], 16) if roots.name[12] == "7" else root.instant
+            found.append((name.read_text() if name.exists() else roots.name, max(root.instant, created), root))
+        return {name: root for name, _, root in sorted(found, key=lambda named: named[:2])}
 
     def segment(self, name: bytes, kind: int) -> Bytes:
         """The payload of a segment, once its hash is right."""

@@ -28,6 +28,14 @@ pub(crate) async fn adopt_published<E: Engine>(group: &GroupMember<E>) -> bool {
             }
         }
     }
+    let engine = group.parts().engine.clone();
+    if !all || engine.lacks_store() {
+        let look = move || {
+            engine.look_for_store(!all);
+            Ok(())
+        };
+        drop(blocking(group, look).await);
+    }
     if excised {
         group.parts().raft.begin_sweep().await;
     }

@@ -248,6 +248,16 @@ pub trait Engine: Send + Sync + 'static {
         false
     }
 
+    /// Looks whether the store is there at all, if a published root `is_missed`. Blocks then.
+    fn look_for_store(&self, is_missed: bool) {
+        let _ = is_missed;
+    }
+
+    /// Whether it was not: it is not mounted, or another one is meant.
+    fn lacks_store(&self) -> bool {
+        false
+    }
+
     /// Notes that the store has all of it. Blocks for a moment.
     fn settle(&self) {}
 

@@ -5,6 +5,7 @@ mod store_place;
 
 use std::collections::HashMap;
 use std::path::Path;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -95,6 +96,12 @@ impl DbEngine {
                 match dir.as_ref().is_some_and(|dir| dir.join("snapshot").exists()) {
                     true => store.expect(url)?,
                     false => store.try_place()?,
+                }
+                if !engine.place.is_in_use() {
+                    store.refuse_copy(url)?;
+                } else if store.is_there()? {
+                    // An earlier version has not; else the next root does it.
+                    drop(store.take_for_cluster());
                 }
                 Some(store)
             }
@@ -240,11 +247,23 @@ impl Engine for DbEngine {
 
     /// Only published roots get a number that readers of the store go by; every member names it alike.
     fn name(&self, incarnation: Incarnation, root: &RootRef, name: &str) -> Result<(), Error> {
+        self.store()?.take_for_cluster()?;
         self.store()?.put_named_root(incarnation, name, root.number, &Hash(root.hash))
     }
 
     fn is_moving(&self) -> bool {
         self.place.is_moving()
+    }
+
+    fn look_for_store(&self, is_missed: bool) {
+        let is_absent = |store: &Store| !store.is_own() && matches!(store.is_there(), Ok(false));
+        self.place
+            .is_absent
+            .store(is_missed && self.store.as_ref().is_some_and(is_absent), Ordering::Relaxed);
+    }
+
+    fn lacks_store(&self) -> bool {
+        self.place.is_absent.load(Ordering::Relaxed)
     }
 
     fn settle(&self) {

@@ -65,6 +65,9 @@ impl<E: Engine> Watcher<E> {
         if let Some(what) = self.waits.borrow().clone() {
             return Some(what);
         }
+        if self.group.parts().engine.lacks_store() {
+            return Some("there is no store where its configuration says: is it mounted?".to_owned());
+        }
         if self.group.parts().engine.is_moving() {
             return Some("it brings its indexes to another store".to_owned());
         }

@@ -61,7 +61,7 @@ impl Client {
             name: name.to_string(),
             root_hash,
             // A second attempt finds what the first one has made.
-            incarnation: Bytes::copy_from_slice(uuid::Uuid::new_v4().as_bytes()),
+            incarnation: Bytes::copy_from_slice(uuid::Uuid::now_v7().as_bytes()),
             timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
         };
         let call = retry(&self.shared.transactors, timeout, &request, |channel, request| async move {

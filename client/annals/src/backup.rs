@@ -3,6 +3,7 @@
 //! A backup is copied as a member fills its own store: what the folder has already is not fetched again, and a copy
 //! that is cut off goes on where it was. A database is made of it again by giving the group what it lacks, and a root.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -13,6 +14,8 @@ use annals_db::{Db, Incarnation, Lineage, T};
 use annals_store::{Collected, Kept, Others, Point, Store};
 use annals_transport::{SegmentSource, TlsFiles, TlsIdentity};
 use tokio::sync::watch;
+
+use crate::output::note;
 
 /// What one call gives to the group.
 const GIFT_BYTES: usize = 8 << 20;
@@ -42,24 +45,50 @@ pub fn open(place: &str) -> Result<Store, Error> {
         .hint("'annals backup DATABASE FOLDER' makes one"))
 }
 
-/// Opens a backup, or begins one, that takes what it lacks from the transactors of `profile`. `told` hears of each
-/// segment's size.
+/// Makes a place ready to be copied to.
+pub fn begin(place: &str) -> Result<(), Error> {
+    let store = Store::open(&url(place)?)?;
+    store.refuse_cluster()?;
+    if !store.is_there()? {
+        // It may be a folder that should have been mounted.
+        note(format_args!("there is no backup in {place} yet; a new one begins"));
+        store.put_listing()?;
+    }
+    Ok(())
+}
+
+/// Opens a place that is there, and takes what it lacks from `others`. `told` hears of each segment's size.
 pub fn open_beside(
-    profile: &Profile,
     place: &str,
+    others: Arc<Others>,
     told: impl Fn(u64) + Send + Sync + 'static,
 ) -> Result<Store, Error> {
-    let Profile { ca, cert, key, transactors, .. } = profile.clone();
+    let url = url(place)?;
+    if !Store::open(&url)?.is_there()? {
+        return Err(Error::new(Code::Storage, format!("the copy in {place} has gone")).hint("mount it again"));
+    }
+    let counted = move |names: &[_]| {
+        let found = others(names)?;
+        found.iter().for_each(|(_, stored)| told(stored.len() as u64));
+        Ok(found)
+    };
+    Store::own_at(&url, Arc::new(counted))
+}
+
+/// The segments that the transactors of a profile have.
+pub fn of_cluster(profile: Option<&Path>) -> Result<Arc<Others>, Error> {
+    let Profile { ca, cert, key, transactors, .. } = Profile::find(profile)?;
     let identity = TlsIdentity::load(TlsFiles { ca, cert, key })?;
     let (_, nodes) = watch::channel(transactors);
     let source =
         SegmentSource::new(identity, nodes).map_err(|error| Error::new(Code::Internal, error.to_string()))?;
-    let others: Arc<Others> = Arc::new(move |names| {
-        let found = source.fetch(names)?;
-        found.iter().for_each(|(_, stored)| told(stored.len() as u64));
-        Ok(found)
-    });
-    Store::own_at(&url(place)?, others)
+    Ok(Arc::new(move |names| source.fetch(names)))
+}
+
+/// The segments that a store has.
+pub fn of_store(store: &Store) -> Arc<Others> {
+    let store = store.clone();
+    Arc::new(move |names| store.lend(names))
 }
 
 /// Copies all below `root` that is not there yet, and names it if its `t` is beyond what is there. Answers how far that
@@ -164,13 +193,13 @@ pub fn staying(store: &Store, keep: usize, quiet: Duration) -> Result<(Vec<Hash>
     Ok((roots, others))
 }
 
-/// The newest database called `name`.
+/// The newest database called `name`, or the one whose incarnation that is.
 pub fn find(store: &Store, name: &str) -> Result<Kept, Error> {
     let all = store.list()?;
     let names: Vec<&str> = all.iter().map(|kept| kept.name.as_str()).collect();
     let message = format!("the backup has no database '{name}'");
     let none = || Error::new(Code::DbNotFound, message).hint(format!("it has: {}", names.join(", ")));
-    all.iter().rfind(|kept| kept.name == name).cloned().ok_or_else(none)
+    all.iter().rfind(|kept| kept.name == name || kept.incarnation.to_hex() == name).cloned().ok_or_else(none)
 }
 
 /// How far `kept` goes, with the tail behind its newest root.

@@ -8,6 +8,7 @@ mod clone;
 mod cluster;
 #[cfg(feature = "dev")]
 mod config;
+#[cfg(feature = "dev")]
 mod copying;
 mod datoms;
 mod db;
@@ -23,6 +24,8 @@ mod import;
 mod index;
 mod log;
 mod manual;
+#[cfg(feature = "dev")]
+mod origin;
 mod pull;
 mod query;
 #[cfg(feature = "dev")]
@@ -30,6 +33,8 @@ mod serve;
 mod status;
 mod transact;
 mod tx;
+#[cfg(feature = "dev")]
+mod verify;
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -108,7 +113,7 @@ async fn dispatch(arguments: Arguments) -> Outcome {
         #[cfg(feature = "dev")]
         Command::Fork(command) => backup::fork(profile, command).await,
         #[cfg(feature = "dev")]
-        Command::Verify(command) => backup::verify(profile, command).await,
+        Command::Verify(command) => verify::run(profile, command).await,
         #[cfg(feature = "dev")]
         Command::Clone(command) => clone::clone(profile, command).await,
         #[cfg(feature = "dev")]

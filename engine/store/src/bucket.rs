@@ -25,7 +25,8 @@ use object_store::{Error as Trouble, ObjectMeta, ObjectStore, ObjectStoreExt, Pu
 use tokio::runtime::{Builder, Runtime};
 
 use crate::Result;
-use crate::place::{self, FORMAT, Found, LISTING, Place};
+use crate::inventory::{LISTING, listed};
+use crate::place::{self, FORMAT, Found, Place};
 
 /// How long a request is repeated that fails.
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
@@ -252,7 +253,7 @@ impl Place for Bucket {
         let name = |path: &str| path.strip_prefix(folder)?.strip_prefix('/').map(str::to_owned);
         if self.is_web_server() {
             let listing = self.text(LISTING)?.ok_or_else(|| unlisted(&self.url))?;
-            return Ok(listing.lines().filter_map(name).collect());
+            return Ok(listed(&listing)?.filter_map(name).collect());
         }
         Ok(self.list(folder)?.iter().filter_map(|object| name(object.location.as_ref())).collect())
     }

@@ -7,6 +7,7 @@
 //! ```text
 //! busy/copy-<16 hex>, busy/prune-<16 hex>    when it was renewed last, in milliseconds
 //! busy/cut-off                               a prune has begun to remove, and has not come to its end
+//! spare                                      room for the mark of a prune on a disk that is full
 //! ```
 //! A mark is renewed while its process lives; whoever finds one that is not removes it. The process may have slept, or
 //! been out of reach: when it finds its mark gone, a prune stops, and a copy begins again.
@@ -28,6 +29,9 @@ const COPY: &str = "busy/copy";
 const PRUNE: &str = "busy/prune";
 /// While it is there, a directory may lack what it names.
 const CUT_OFF: &str = "busy/cut-off";
+const SPARE: &str = "spare";
+/// Some blocks: for the folder of the marks, and for one of them.
+const SPARE_BYTES: usize = 16 << 10;
 
 const RENEWED_EVERY: Duration = Duration::from_secs(60);
 /// Whoever has not renewed its mark for so long is taken for dead. By then it has given up what it asked a bucket for
@@ -43,9 +47,12 @@ impl Store {
     /// # Errors
     /// Those of [`Store::fill`], of `name` and of the place.
     pub fn bring(&self, root: Hash, mut name: impl FnMut() -> Result<()>) -> Result<()> {
+        if !self.place.is_afar() {
+            self.place.put_text(SPARE, &" ".repeat(SPARE_BYTES))?;
+        }
         let mut thorough = false;
         loop {
-            let is_named = self.marked(COPY, |mark| {
+            let is_named = self.marked(self.mark(COPY)?, |mark| {
                 thorough |= self.await_prunes()?;
                 self.fill(root, thorough)?;
                 if !self.is_marked(mark)? {
@@ -74,17 +81,27 @@ impl Store {
     /// in a dry run.
     ///
     /// # Errors
-    /// `OVERLOADED` while others copy or prune here; those of `keep`, and of [`Store::collect`].
+    /// `OVERLOADED` while others copy or prune here, `CONFIG` in the store of a cluster, `DATA_LOSS` where names are gone;
+    /// those of `keep`, and of [`Store::collect`].
     pub fn prune(
         &self,
         keep: impl FnOnce() -> Result<Vec<Hash>>,
         quiet: Duration,
         dry_run: bool,
     ) -> Result<Collected> {
+        self.refuse_cluster()?;
+        self.refuse_losses()?;
         if dry_run {
             return self.sweep(&keep()?, &[], quiet, None);
         }
-        self.marked(PRUNE, |mark| {
+        let mark = match self.mark(PRUNE) {
+            Err(error) if error.code() == Code::DiskFull => {
+                self.place.remove(vec![SPARE.to_owned()])?;
+                self.mark(PRUNE)?
+            }
+            mark => mark?,
+        };
+        self.marked(mark, |mark| {
             if let Some(other) = self.at_work(&[COPY, PRUNE])?.iter().find(|other| *other != mark) {
                 return Err(occupied(other));
             }
@@ -94,7 +111,6 @@ impl Store {
                 if self.is_marked(mark)? { Ok(()) } else { Err(taken_for_dead()) }
             };
             let collected = self.sweep(&keep()?, &databases, quiet, Some(&go_on))?;
-            self.place.remove(vec![CUT_OFF.to_owned()])?;
             // What a copy has left that died between its root and the pieces before it.
             for Listed { incarnation, .. } in databases {
                 if let (_, Some(newest)) = self.newest_state(incarnation)? {
@@ -102,8 +118,14 @@ impl Store {
                 }
             }
             self.put_listing()?;
+            self.place.remove(vec![CUT_OFF.to_owned()])?;
             Ok(collected)
         })
+    }
+
+    /// Whether a prune has begun to remove, and has not come to its end.
+    pub(crate) fn is_cut_off(&self) -> Result<bool> {
+        self.is_marked(CUT_OFF)
     }
 
     /// Waits until nobody prunes. True if one who did was cut off.
@@ -111,7 +133,7 @@ impl Store {
         while self.is_pruned()? {
             thread::sleep(PAUSE);
         }
-        self.is_marked(CUT_OFF)
+        self.is_cut_off()
     }
 
     /// The marks of those who do such work. Marks of the dead go, where this process may remove anything.
@@ -131,10 +153,14 @@ impl Store {
         Ok(living)
     }
 
-    /// Does `work`, which is told the name of its mark, while that is renewed.
-    fn marked<T>(&self, kind: &str, work: impl FnOnce(&str) -> Result<T>) -> Result<T> {
+    /// Leaves a new mark, and answers with its name.
+    fn mark(&self, kind: &str) -> Result<String> {
         let mark = format!("{kind}-{:016x}", fastrand::u64(..));
-        self.place.put_text(&mark, &now_ms().to_string())?;
+        self.place.put_text(&mark, &now_ms().to_string()).map(|()| mark)
+    }
+
+    /// Does `work` while `mark` is renewed, and takes that away.
+    fn marked<T>(&self, mark: String, work: impl FnOnce(&str) -> Result<T>) -> Result<T> {
         let (working, ended) = channel();
         let done = thread::scope(|scope| {
             let mark = mark.as_str();

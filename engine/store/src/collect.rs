@@ -13,6 +13,7 @@ use annals_db::segment::{Base, Hash, Segment};
 use annals_edn::Code;
 
 use crate::Result;
+use crate::inventory;
 use crate::place::{self, Listed};
 use crate::store::Store;
 use crate::walk::{AT_A_TIME, Walk};
@@ -188,14 +189,14 @@ impl Store {
             go_on()?;
             self.place.remove(some.iter().map(place::segment).collect())?;
         }
-        self.place.remove(self.place.leftovers(SystemTime::now() - CLAIM)?)?;
+        self.place.remove(self.place.leftovers(written_before - SKEW)?)?;
         Ok(collected)
     }
 
     /// The names of roots that are not needed, and of databases that have no other; and those roots.
     fn idle(&self, databases: &[Listed], needed: &HashSet<Hash>) -> Result<(Vec<String>, Vec<Hash>)> {
         let (mut names, mut roots) = (Vec::new(), Vec::new());
-        for Listed { incarnation, numbers, .. } in databases {
+        for Listed { incarnation, numbers, name } in databases {
             let mut left = numbers.len();
             for number in numbers {
                 let root = match place::root_hash(&*self.place, *incarnation, *number) {
@@ -210,7 +211,7 @@ impl Store {
                 }
             }
             if left == 0 {
-                names.push(place::name(*incarnation));
+                names.extend(inventory::name_files(*incarnation, name.as_deref()));
             }
         }
         Ok((names, roots))

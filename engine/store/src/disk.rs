@@ -19,6 +19,9 @@ use crate::Result;
 use crate::files::trouble;
 use crate::traffic::{Origin, came};
 
+/// With a number, a file that is being written.
+const DRAFT: &str = "draft-";
+
 /// Where such a cache lies, and how much it may take.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskCache {
@@ -59,10 +62,11 @@ impl CachedFiles {
             .build();
         for entry in fs::read_dir(&config.folder).map_err(failed)? {
             let entry = entry.map_err(failed)?;
-            match (Hash::from_hex(&entry.file_name().to_string_lossy()), entry.metadata()) {
-                (Some(hash), Ok(about)) => sizes.insert(hash, size(about.len())),
-                // A file that was being written.
-                _ => fs::remove_file(entry.path()).unwrap_or_default(),
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if let (Some(hash), Ok(about)) = (Hash::from_hex(&name), entry.metadata()) {
+                sizes.insert(hash, size(about.len()));
+            } else if name.strip_prefix(DRAFT).is_some_and(|number| number.parse::<u64>().is_ok()) {
+                fs::remove_file(entry.path()).unwrap_or_default();
             }
         }
         Ok(CachedFiles { folder: config.folder.clone(), sizes, next: AtomicU64::new(0) })
@@ -98,7 +102,7 @@ impl CachedFiles {
 
     /// Keeps a segment if there is room: nothing depends on it.
     pub(crate) fn put(&self, hash: Hash, stored: &Bytes) {
-        let draft = self.folder.join(format!("draft-{}", self.next.fetch_add(1, Ordering::Relaxed)));
+        let draft = self.folder.join(format!("{DRAFT}{}", self.next.fetch_add(1, Ordering::Relaxed)));
         let written = fs::write(&draft, stored).and_then(|()| fs::rename(&draft, path(&self.folder, &hash)));
         match written {
             Ok(()) => self.sizes.insert(hash, size(stored.len() as u64)),
@@ -152,6 +156,15 @@ mod tests {
         let kept = CachedFiles::open(&config).unwrap();
         kept.sizes.run_pending_tasks();
         assert_eq!((kept.sizes.entry_count(), files()), (left as u64, left));
+    }
+
+    #[test]
+    fn files_of_others_in_its_folder_stay() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = ["peer.toml", "draft-of-a-thesis.txt"].map(|name| dir.path().join(name));
+        files.iter().for_each(|file| fs::write(file, "not ours").unwrap());
+        CachedFiles::open(&DiskCache { folder: dir.path().into(), bytes: 1 << 20 }).unwrap();
+        assert!(files.iter().all(|file| file.exists()));
     }
 
     #[test]

@@ -25,8 +25,18 @@ pub struct Files {
     next: AtomicU64,
     /// it was seen, or something names what is in it: if it is not there now, it is out of reach, and must not be made anew
     expected: AtomicBool,
-    /// of one member, beside its log: made when it is not there, for others hold the same
-    own: bool,
+    owner: Owner,
+}
+
+/// Who may put right what is wrong in a folder.
+#[derive(Clone, Copy, PartialEq)]
+enum Owner {
+    /// several share it, or it is only read
+    Nobody,
+    /// whoever copies to it
+    Copier,
+    /// one member, beside its log: it is made when it is not there, for others hold the same
+    Member,
 }
 
 impl Files {
@@ -39,7 +49,7 @@ impl Files {
             dir: dir.to_path_buf(),
             next: AtomicU64::new(0),
             expected: AtomicBool::new(false),
-            own: false,
+            owner: Owner::Nobody,
         };
         files.is_there()?;
         Ok(files)
@@ -50,16 +60,21 @@ impl Files {
     /// # Errors
     /// Those of [`Files::open`], and of making it.
     pub fn open_own(dir: &Path) -> Result<Files> {
-        let files = Files { own: true, ..Files::open(dir)? };
+        let files = Files { owner: Owner::Member, ..Files::open(dir)? };
         files.make_there()?;
         Ok(files)
+    }
+
+    /// Opens a directory to copy to. One that goes away afterwards is not made anew.
+    pub(crate) fn open_copy(dir: &Path) -> Result<Files> {
+        Ok(Files { owner: Owner::Copier, ..Files::open(dir)? })
     }
 
     fn make_there(&self) -> Result<()> {
         if self.is_there()? {
             return Ok(());
         }
-        if self.expected.load(Ordering::Relaxed) && !self.own {
+        if self.expected.load(Ordering::Relaxed) && self.owner != Owner::Member {
             return Err(self.out_of_reach());
         }
         self.create(&self.dir.join("format"), place::FORMAT.as_bytes())?;
@@ -103,7 +118,7 @@ impl Files {
         };
         self.expected.store(true, Ordering::Relaxed);
         match error.kind() {
-            ErrorKind::NotFound if self.own || self.is_there()? => Err(missing(hash)),
+            ErrorKind::NotFound if self.owner == Owner::Member || self.is_there()? => Err(missing(hash)),
             ErrorKind::NotFound => Err(self.out_of_reach()),
             _ => Err(trouble(&path, &error)),
         }
@@ -174,7 +189,7 @@ impl Place for Files {
     }
 
     fn is_emptied(&self) -> bool {
-        self.own && !self.dir.join("format").exists()
+        self.owner == Owner::Member && !self.dir.join("format").exists()
     }
 
     fn read(&self, hashes: &[Hash]) -> Vec<Result<Bytes>> {
@@ -187,7 +202,7 @@ impl Place for Files {
 
     /// Its bytes stay for whoever wants to see what became of them.
     fn set_aside(&self, hash: &Hash) -> Result<()> {
-        if !self.own {
+        if self.owner == Owner::Nobody {
             return Ok(());
         }
         let path = self.segment(hash);

@@ -15,9 +15,9 @@
 //! listing                     the names below roots, tails and databases, in a backup
 //! busy/…                      who copies to a backup or prunes it
 //! ```
-//! Everything but the last two is written once: to a temporary name, made durable, then given its own name, so that a
-//! reader sees a whole file or none. The store is made with its first file, unless something names what should be in it
-//! already: then it is not mounted.
+//! docs/format.md has the rest. Everything but the last two is written once: to a temporary name, made durable, then given
+//! its own name, so that a reader sees a whole file or none. The store is made with its first file, unless something names
+//! what should be in it already: then it is not mounted.
 //!
 //! A store is shared by all processes of a cluster, or each member has its own, and fetches what it lacks from the
 //! others.
@@ -26,7 +26,8 @@
 //! port, `disk` what it keeps of segments from afar, [`config`] how much; [`sink`] where jobs write, [`others`] who
 //! else has segments, `fill` how a member gets what a root names, [`walk`] the way down from a root, `collect` how
 //! garbage goes, `busy` how copying and pruning keep out of each other's way, [`listing`] which databases there are,
-//! `tail` what follows their roots, [`traffic`] what was read, [`store`] the whole.
+//! `inventory` how damage to their names is found, `purpose` whether a cluster writes there or a copy, `tail` what
+//! follows their roots, [`traffic`] what was read, [`store`] the whole.
 
 mod bucket;
 mod busy;
@@ -36,9 +37,11 @@ pub mod config;
 mod disk;
 pub mod files;
 mod fill;
+mod inventory;
 pub mod listing;
 pub mod others;
 mod place;
+mod purpose;
 pub mod sink;
 pub mod store;
 mod tail;

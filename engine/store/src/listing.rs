@@ -55,8 +55,8 @@ impl Kept {
 }
 
 impl Store {
-    /// Every database, by name, and of several with one name the one that was written to last behind the others. Reads
-    /// each root.
+    /// Every database, by name, and of several with one name the one that was created or written to last behind the
+    /// others. Reads each root.
     ///
     /// # Errors
     /// Those of the directory, but for a root.
@@ -80,13 +80,42 @@ impl Store {
         }
         found.sort_by(|x, y| x.name.cmp(&y.name));
         for namesakes in found.chunk_by_mut(|x, y| x.name == y.name).filter(|namesakes| namesakes.len() > 1) {
-            namesakes.sort_by_cached_key(|kept| {
-                let root = kept.last()?;
-                let tail = self.last_in_tail(kept.incarnation, root.t, T(u64::MAX)).ok().flatten();
-                Some(tail.map_or(root.instant, |last| last.instant))
-            });
+            namesakes.sort_by_cached_key(|kept| self.last_instant(kept).max(kept.incarnation.created()));
         }
         Ok(found)
+    }
+
+    fn last_instant(&self, kept: &Kept) -> Option<i64> {
+        let root = kept.last()?;
+        let tail = self.last_in_tail(kept.incarnation, root.t, T(u64::MAX)).ok().flatten();
+        Some(tail.map_or(root.instant, |last| last.instant))
+    }
+
+    /// Refuses a database whose newest state is lost, so that an older one does not pass for it.
+    ///
+    /// # Errors
+    /// `DATA_LOSS`; those of the directory.
+    pub fn expect_newest(&self, incarnation: Incarnation) -> Result<()> {
+        let greatest = || Ok(self.numbers(incarnation)?.into_iter().max());
+        while let Some(number) = greatest()? {
+            let why = match self.state(incarnation, number) {
+                Ok(None) => "it is gone".to_owned(),
+                Err(error) if is_lost(&error) => error.message().to_owned(),
+                state => return state.map(drop),
+            };
+            // Else a newer one has replaced it.
+            if greatest()? == Some(number) {
+                let file = place::root(incarnation, number);
+                return Err(Error::new(
+                    Code::DataLoss,
+                    format!("the newest state, {file}, cannot be read: {why}"),
+                )
+                .hint(
+                    "'annals verify --mend' fetches what is lost; without that file the state before is read",
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// The greatest number that a root of that database has here, 0 before the first; and the state that was named

@@ -11,10 +11,9 @@ use annals_edn::{Code, Error};
 use bytes::Bytes;
 
 use crate::Result;
+use crate::inventory::Witnesses;
 
 pub(crate) const FORMAT: &str = "annals store 1\n";
-/// Names of files, one a line.
-pub(crate) const LISTING: &str = "listing";
 
 /// Write-once files under names of our own. All calls may block.
 pub(crate) trait Place: Send + Sync {
@@ -167,7 +166,7 @@ pub(crate) fn put_root(place: &dyn Place, incarnation: Incarnation, number: u64,
 pub(crate) fn root_hash(place: &dyn Place, incarnation: Incarnation, number: u64) -> Result<Option<Hash>> {
     let name = root(incarnation, number);
     let Some(text) = place.text(&name)? else { return Ok(None) };
-    let hash = Hash::from_hex(text.trim());
+    let hash = Hash::from_hex(text.trim()).filter(|hash| hash.to_hex() == text.trim());
     hash.map(Some).ok_or_else(|| Error::new(Code::DataLoss, format!("{name} holds no hash")))
 }
 
@@ -180,9 +179,10 @@ pub(crate) fn databases(place: &dyn Place) -> Result<Vec<Listed>> {
             found.entry(incarnation).or_default().insert(number);
         }
     }
+    let witnesses = Witnesses::read(place)?;
     let listed = found.into_iter().map(|(incarnation, numbers)| {
         let incarnation = Incarnation(incarnation);
-        let name = place.text(&name(incarnation))?;
+        let name = witnesses.name(incarnation, place.text(&name(incarnation))?);
         Ok(Listed { incarnation, name, numbers: numbers.into_iter().collect() })
     });
     listed.collect()

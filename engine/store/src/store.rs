@@ -21,6 +21,7 @@ use crate::cache::{self, CachedPort, Caches};
 use crate::collect::Claims;
 use crate::files::Files;
 use crate::fill::fill;
+use crate::inventory;
 use crate::others::{self, Name, Others};
 use crate::place::{self, Listed, Place};
 use crate::sink::Sink;
@@ -107,9 +108,6 @@ impl Store {
     /// # Errors
     /// Those of [`Store::open`].
     pub fn own_at(url: &str, others: Arc<Others>) -> Result<Store> {
-        if let Some(dir) = directory(url) {
-            return Store::own(&dir, others);
-        }
         let place = place_of(url, true)?;
         place.make()?;
         let port = CachedPort::with(Some(place.clone()), Some(others.clone()), &Caches::default())?;
@@ -244,26 +242,6 @@ impl Store {
         if let Ok(false) = self.is_there() { Err(place::out_of_reach(url)) } else { Ok(()) }
     }
 
-    /// Notes which names there are, for readers of a web server that lists none.
-    ///
-    /// # Errors
-    /// Those of the place.
-    pub fn put_listing(&self) -> Result<()> {
-        let mut written = None;
-        // Until it is true once written: it may have replaced the newer one of another process.
-        loop {
-            let mut names: Vec<String> = Vec::new();
-            for folder in ["databases", "roots", crate::tail::FOLDER] {
-                names.extend(self.place.names(folder)?.iter().map(|name| format!("{folder}/{name}\n")));
-            }
-            names.sort_unstable();
-            if written.as_ref() == Some(&names) {
-                return Ok(());
-            }
-            self.place.replace_text(place::LISTING, &written.insert(names).concat())?;
-        }
-    }
-
     /// Tries whether a store could be made where none is yet, and leaves nothing behind.
     ///
     /// # Errors
@@ -325,7 +303,7 @@ impl Store {
         root: &Hash,
     ) -> Result<()> {
         // The name first: a root that is found is not named again.
-        self.place.put_text(&place::name(incarnation), name)?;
+        inventory::put_name(&*self.place, incarnation, name)?;
         self.put_root(incarnation, number, root)
     }
 
@@ -336,7 +314,8 @@ impl Store {
     /// Those of the place.
     pub fn unname(&self, incarnation: Incarnation) -> Result<()> {
         let roots = self.numbers(incarnation)?.into_iter().map(|number| place::root(incarnation, number));
-        self.place.remove(roots.chain([place::name(incarnation)]).collect())
+        let name = self.place.text(&place::name(incarnation))?;
+        self.place.remove(roots.chain(inventory::name_files(incarnation, name.as_deref())).collect())
     }
 
     fn know(&self, incarnation: Incarnation) {
@@ -397,7 +376,20 @@ impl Store {
     ///
     /// # Errors
     /// Those of the directory, but for a segment.
-    pub fn verify(&self, roots: &[Hash], mut flawed: impl FnMut(&Hash, &Error)) -> Result<(u64, u64)> {
+    pub fn verify(&self, roots: &[Hash], flawed: impl FnMut(&Hash, &Error)) -> Result<(u64, u64)> {
+        self.verify_telling(roots, |_| (), flawed)
+    }
+
+    /// The same; `told` hears of the size of each segment that is right.
+    ///
+    /// # Errors
+    /// As [`Store::verify`].
+    pub fn verify_telling(
+        &self,
+        roots: &[Hash],
+        told: impl Fn(u64),
+        mut flawed: impl FnMut(&Hash, &Error),
+    ) -> Result<(u64, u64)> {
         let (mut walk, mut segments, mut bytes) = (Walk::new(roots.iter().copied()), 0, 0);
         loop {
             let some = walk.step(AT_A_TIME);
@@ -409,6 +401,7 @@ impl Store {
                 match read.and_then(|stored| Ok((Segment::decode(&hash, &stored)?, stored.len()))) {
                     Ok((segment, size)) => {
                         (segments, bytes) = (segments + 1, bytes + size as u64);
+                        told(size as u64);
                         walk.descend(&segment, height);
                     }
                     Err(error) => flawed(&hash, &error),
@@ -444,6 +437,7 @@ impl Store {
 
 fn place_of(url: &str, own: bool) -> Result<Arc<dyn Place>> {
     match directory(url) {
+        Some(dir) if own => Ok(Arc::new(Files::open_copy(&dir)?)),
         Some(dir) => Ok(Arc::new(Files::open(&dir)?)),
         None => Ok(Arc::new(Bucket::open(url, own)?)),
     }

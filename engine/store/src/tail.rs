@@ -66,6 +66,11 @@ impl Piece {
         (1..=last).contains(&first).then_some(Piece { first, last })
     }
 
+    fn of_file(file: &str) -> Option<(Incarnation, Piece)> {
+        let (incarnation, name) = file.strip_prefix(FOLDER)?.strip_prefix('/')?.split_once('/')?;
+        Some((Incarnation(u128::from_str_radix(incarnation, 16).ok()?), Piece::named(name)?))
+    }
+
     fn file(self, incarnation: Incarnation) -> String {
         format!("{FOLDER}/{}/{}-{}", incarnation.to_hex(), self.first, self.last)
     }
@@ -85,8 +90,9 @@ impl Store {
     /// root here.
     ///
     /// # Errors
-    /// Those of [`Store::open_root`] and [`Store::tail`].
+    /// Those of [`Store::expect_newest`], [`Store::open_root`] and [`Store::tail`].
     pub fn open_newest(&self, incarnation: Incarnation) -> Result<Option<(Db, Lineage)>> {
+        self.expect_newest(incarnation)?;
         self.at_newest_root(incarnation, |root| {
             let (base, lineage) = self.open_root(incarnation, root.root)?;
             let start = Position { t: root.t, lineage };
@@ -205,6 +211,29 @@ impl Store {
             Err(Error::new(Code::DataLoss, message))
         });
         Ok(verified?.unwrap_or(T(0)))
+    }
+
+    /// Replaces the pieces that are damaged or missing by what `other` has behind the newest root here.
+    ///
+    /// # Errors
+    /// Those of [`Store::tail`] there, and of the place.
+    pub fn mend_tail(&self, incarnation: Incarnation, other: &Store) -> Result<()> {
+        let (_, Some(root)) = self.newest_state(incarnation)? else { return Ok(()) };
+        let start = self.position(incarnation, &root)?;
+        let bodies = other.tail(incarnation, start)?;
+        let is_damaged =
+            |piece| self.read_piece(incarnation, piece).is_err_and(|why| why.code() == Code::DataLoss);
+        let mut pieces = self.pieces(incarnation)?;
+        pieces.retain(|piece| piece.last <= start.t.0 + bodies.len() as u64 && is_damaged(*piece));
+        self.place.remove(pieces.into_iter().map(|piece| piece.file(incarnation)).collect())?;
+        self.append(incarnation, start, &bodies).map(drop)
+    }
+
+    /// Whether `file`, which is gone, was a piece that went further than its database does now.
+    pub(crate) fn is_missed(&self, file: &str) -> Result<bool> {
+        let Some((incarnation, piece)) = Piece::of_file(file) else { return Ok(false) };
+        let (_, root) = self.newest_state(incarnation)?;
+        root.map_or(Ok(false), |root| Ok(self.last_t(incarnation, root.t)?.0 < piece.last))
     }
 
     /// The last transaction behind `after` and up to `until` that any undamaged piece has.

@@ -470,4 +470,16 @@ fn a_state_that_cannot_be_read_is_told_and_takes_no_other_with_it() {
     assert_eq!(unreadable, [(2, Code::DataLoss), (4, Code::SegmentUnavailable)]);
     let (greatest, newest) = store.newest_state(INCARNATION).unwrap();
     assert_eq!((greatest, newest.unwrap().root), (4, roots[2]));
+    let refused = store.open_newest(INCARNATION).err().expect("an older state does not pass for the newest");
+    assert_eq!(refused.code(), Code::DataLoss);
+}
+
+#[test]
+fn a_copy_whose_folder_has_gone_is_not_made_anew() {
+    let dir = tempfile::tempdir().unwrap();
+    let folder = dir.path().join("copy");
+    let copy = Store::own_at(&crate::url_of(&folder), Arc::new(|_| Ok(Vec::new()))).unwrap();
+    std::fs::remove_dir_all(&folder).unwrap();
+    assert_eq!(copy.keep([b"x"]).unwrap_err().code(), Code::SegmentUnavailable);
+    assert!(!folder.exists());
 }

@@ -12,6 +12,8 @@ mod compatibility;
 mod conformance;
 #[path = "cluster/contract.rs"]
 mod contract;
+#[path = "cluster/copies.rs"]
+mod copies;
 #[path = "cluster/durability.rs"]
 mod durability;
 #[path = "cluster/excisions.rs"]

@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Mutex, PoisonError};
 
 /// The file in a data directory that names the store.
@@ -17,6 +18,8 @@ pub(super) struct StorePlace {
     url: String,
     /// what the file says; none before all was there for the first time
     noted: Mutex<Option<String>>,
+    /// the group has published something, and there is no store where it should be
+    pub(super) is_absent: AtomicBool,
 }
 
 impl StorePlace {
@@ -24,7 +27,11 @@ impl StorePlace {
     pub(super) fn of(dir: &Path, url: Option<&str>) -> StorePlace {
         let file = dir.join(FILE);
         let noted = Mutex::new(fs::read_to_string(&file).ok());
-        StorePlace { file, url: url.unwrap_or(OWN).to_owned(), noted }
+        StorePlace { file, url: url.unwrap_or(OWN).to_owned(), noted, is_absent: false.into() }
+    }
+
+    pub(super) fn is_in_use(&self) -> bool {
+        self.noted.lock().unwrap_or_else(PoisonError::into_inner).as_ref() == Some(&self.url)
     }
 
     pub(super) fn is_moving(&self) -> bool {

@@ -261,7 +261,7 @@ impl<E: Engine> AdminService for Service<E> {
         let root = RootHash::try_from(&call.root_hash[..]).map_err(malformed)?;
         let incarnation = incarnation_of(&call.incarnation).map_err(|error| to_status(&error))?;
         // Drawn once a call, so that a second attempt knows its own database.
-        let incarnation = incarnation.unwrap_or_else(|| Incarnation(uuid::Uuid::new_v4().as_u128()));
+        let incarnation = incarnation.unwrap_or_else(|| Incarnation(uuid::Uuid::now_v7().as_u128()));
         call.incarnation = incarnation_to_wire(incarnation);
         let local = || async {
             let slot = self.group.restore(&call.name, root, incarnation).await?;

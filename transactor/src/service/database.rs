@@ -72,7 +72,7 @@ impl<E: Engine> DatabaseService for Service<E> {
         let options = options_of(call.options.as_ref());
         check_name(&call.name).map_err(|error| to_status(&error))?;
         // Drawn once a call, so that a second attempt knows its own database.
-        let incarnation = Incarnation(uuid::Uuid::new_v4().as_u128());
+        let incarnation = Incarnation(uuid::Uuid::now_v7().as_u128());
         let answer = led(
             &self.group,
             deadline,

@@ -46,7 +46,7 @@ pub enum BackupCommand {
 pub struct RestoreArguments {
     /// The folder or bucket of the backup
     pub folder: String,
-    /// The database, as it is called there
+    /// The database, as it is called there, or by the id that 'annals backup list' shows of an earlier one of that name
     pub database: String,
     /// What the restored one is to be called [default: the same]
     #[arg(long = "as", value_name = "NAME")]
@@ -71,6 +71,9 @@ pub struct VerifyArguments {
     /// Fetch from the cluster what is missing or damaged
     #[arg(long)]
     pub mend: bool,
+    /// Fetch it from this other copy instead
+    #[arg(long, value_name = "FOLDER", requires = "mend")]
+    pub from: Option<String>,
     /// Read every byte, as is done without it, too
     #[arg(long)]
     pub read_all: bool,

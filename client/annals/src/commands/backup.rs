@@ -1,23 +1,22 @@
-//! `annals backup`, `restore`, `fork` and `verify`.
+//! `annals backup`, `restore` and `fork`.
 
-use std::io::IsTerminal;
 use std::path::Path;
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::time::Duration;
 
-use annals_client::{Client, Code, Error, Profile};
+use annals_client::{Client, Code, Error};
 use annals_db::T;
-use annals_store::{Collected, Kept, Store};
+use annals_store::{Collected, Store};
 use comfy_table::Table;
 use comfy_table::presets::NOTHING;
-use indicatif::{HumanBytes, ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::HumanBytes;
 
 use super::connect;
-use super::copying::{Copied, copy_from_cluster};
-use crate::args::{BackupArguments, BackupCommand, ForkArguments, RestoreArguments, VerifyArguments};
+use super::copying::{Copied, copy_from_cluster, has_nothing};
+use crate::args::{BackupArguments, BackupCommand, ForkArguments, RestoreArguments};
 use crate::backup;
 use crate::commands::Outcome;
+use crate::output::progress::Progress;
 use crate::output::{line, note};
 
 /// For an index job over all that is new.
@@ -31,20 +30,30 @@ pub async fn run(profile: Option<&Path>, arguments: BackupArguments) -> Outcome 
     }
     let client = connect(profile)?;
     if let Some(folder) = arguments.all {
-        for database in client.list_databases().await? {
-            copy(profile, &client, &database.name, &folder).await?;
-        }
-        return Ok(ExitCode::SUCCESS);
+        return copy_all(profile, &client, &folder).await;
     }
     // clap asks for both.
     let (database, folder) = (arguments.database.unwrap_or_default(), arguments.folder.unwrap_or_default());
-    copy(profile, &client, &database, &folder).await
+    backup::begin(&folder)?;
+    tell(&database, &folder, copy_from_cluster(profile, &client, &database, &folder).await?)
 }
 
-async fn copy(profile: Option<&Path>, client: &Client, database: &str, folder: &str) -> Outcome {
-    let Copied { t, bytes } = copy_from_cluster(profile, client, database, folder).await?;
-    let new = HumanBytes(bytes);
-    line(format_args!("{database} up to t {} is in {folder}; {new} were new", t.0))?;
+async fn copy_all(profile: Option<&Path>, client: &Client, folder: &str) -> Outcome {
+    let databases = client.list_databases().await?;
+    backup::begin(folder)?;
+    for name in databases.iter().map(|database| &database.name) {
+        match copy_from_cluster(profile, client, name, folder).await {
+            Err(error) if has_nothing(&error) => {
+                note(format_args!("{name} is left out: {}", error.message()))
+            }
+            copied => drop(tell(name, folder, copied?)?),
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn tell(database: &str, folder: &str, Copied { t, bytes }: Copied) -> Outcome {
+    line(format_args!("{database} up to t {} is in {folder}; {} were new", t.0, HumanBytes(bytes)))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -62,19 +71,22 @@ async fn prune(folder: &str, keep: usize, dry_run: bool) -> Outcome {
 fn list(store: &Store) -> Outcome {
     let mut table = Table::new();
     table.load_style(NOTHING).set_header(["database", "t", "committed"]);
-    for kept in store.list()? {
+    let all = store.list()?;
+    for (at, kept) in all.iter().enumerate() {
+        let is_earlier = all.get(at + 1).is_some_and(|next| next.name == kept.name);
+        let id = is_earlier.then(|| format!("an earlier one: {}", kept.incarnation.to_hex()));
         for state in &kept.unreadable {
             note(format_args!("{} of '{}' cannot be read: {}", state.file, kept.name, state.error.message()));
         }
         let mut states: Vec<(T, i64)> = kept.roots.iter().map(|point| (point.t, point.instant)).collect();
         if let Some(newest) = kept.last() {
-            let last = store.last_in_tail(kept.incarnation, newest.t, backup::last_t(store, &kept)?)?;
+            let last = store.last_in_tail(kept.incarnation, newest.t, backup::last_t(store, kept)?)?;
             states.extend(last.map(|last| (last.t, last.instant)));
         }
         for (t, committed) in states {
             let mut instant = String::new();
             annals_edn::instant::write(&mut instant, committed).map_err(|_| malformed())?;
-            table.add_row([kept.name.clone(), t.0.to_string(), instant]);
+            table.add_row([kept.name.clone(), t.0.to_string(), instant].into_iter().chain(id.clone()));
         }
     }
     line(table)?;
@@ -84,11 +96,10 @@ fn list(store: &Store) -> Outcome {
 pub async fn restore(profile: Option<&Path>, arguments: RestoreArguments) -> Outcome {
     let (client, store) = (connect(profile)?, backup::open(&arguments.folder)?);
     let kept = backup::find(&store, &arguments.database)?;
-    let name = arguments.name.unwrap_or(arguments.database);
+    let name = arguments.name.unwrap_or_else(|| kept.name.clone());
     let scratch = tempfile::tempdir().map_err(|error| Error::new(Code::Storage, error.to_string()))?;
-    let behind = store.clone();
     // What is made anew lies in the scratch folder, and names what the backup has.
-    let both = Store::own(scratch.path(), Arc::new(move |names: &[_]| behind.lend(names)))?;
+    let both = Store::own(scratch.path(), backup::of_store(&store))?;
     let made = both.clone();
     let root = blocking(move || {
         let t = match arguments.t {
@@ -115,76 +126,6 @@ pub async fn fork(profile: Option<&Path>, arguments: ForkArguments) -> Outcome {
     Ok(ExitCode::SUCCESS)
 }
 
-pub async fn verify(profile: Option<&Path>, arguments: VerifyArguments) -> Outcome {
-    let folder = arguments.folder;
-    let store = match arguments.mend {
-        true => backup::open(&folder)
-            .and_then(|_| backup::open_beside(&Profile::find(profile)?, &folder, |_| ()))?,
-        false => backup::open(&folder)?,
-    };
-    let mend = arguments.mend;
-    let checked = store.clone();
-    let (whole, mut flaws) = blocking(move || check(&checked, mend)).await?;
-    for (name, error) in flawed_tails(&store).await? {
-        note(error.message());
-        // A root takes the place of the tail. What is not mended is counted below.
-        if mend && let Err(error) = copy_from_cluster(profile, &connect(profile)?, &name, &folder).await {
-            note(error.message());
-        }
-    }
-    flaws += flawed_tails(&store).await?.len();
-    line(whole)?;
-    Ok(if flaws == 0 { ExitCode::SUCCESS } else { ExitCode::from(annals_client::Kind::Fault.exit_code()) })
-}
-
-/// The databases whose transactions behind the newest root are not whole, and why.
-async fn flawed_tails(store: &Store) -> Result<Vec<(String, Error)>, Error> {
-    let store = store.clone();
-    blocking(move || {
-        let flawed = |kept: Kept| Some((kept.name, store.verify_tail(kept.incarnation).err()?));
-        Ok(store.list()?.into_iter().filter_map(flawed).collect())
-    })
-    .await
-}
-
-/// Reads every segment; answers with what it found and how much of it is still wrong.
-fn check(store: &Store, mend: bool) -> Result<(String, usize), Error> {
-    let (mut roots, mut nameless) = (Vec::new(), 0);
-    for listed in store.databases()? {
-        for number in listed.numbers {
-            match store.root(listed.incarnation, number) {
-                // Which root it was nobody knows any more.
-                Err(error) if error.code() == Code::DataLoss => {
-                    note(error.message());
-                    nameless += 1;
-                }
-                root => roots.extend(root?),
-            }
-        }
-    }
-    let (mut damaged, mut found) = (Vec::new(), nameless);
-    store.verify(&roots, |hash, error| {
-        note(format_args!("{hash}: {}", error.message()));
-        found += 1;
-        damaged.extend((error.code() == Code::DataLoss).then_some(*hash));
-    })?;
-    if mend && found > 0 {
-        damaged.iter().try_for_each(|hash| store.set_aside(hash))?;
-        for root in &roots {
-            // What nobody has any more is told below.
-            match store.fill(*root, true) {
-                Err(error) if error.code() != Code::SegmentUnavailable => return Err(error),
-                _ => {}
-            }
-        }
-    }
-    let mut left = nameless;
-    let (segments, bytes) = store.verify(&roots, |_, _| left += 1)?;
-    let mended = if found > left { format!(", {} of them mended", found - left) } else { String::new() };
-    let right = format!("{segments} segments, {} are right", HumanBytes(bytes));
-    Ok((if found == 0 { right } else { format!("{right}; {found} were missing or damaged{mended}") }, left))
-}
-
 pub fn malformed() -> Error {
     Error::new(Code::Internal, "the answer names no root")
 }
@@ -196,14 +137,7 @@ pub async fn blocking<T: Send + 'static>(
     done.unwrap_or_else(|panic| Err(Error::new(Code::Internal, panic.to_string())))
 }
 
-pub fn progress() -> ProgressBar {
-    let target = match std::io::stderr().is_terminal() {
-        true => ProgressDrawTarget::stderr(),
-        false => ProgressDrawTarget::hidden(),
-    };
-    let style = ProgressStyle::with_template("{spinner} {bytes}, {bytes_per_sec}")
-        .expect("the template is well formed");
-    let bar = ProgressBar::with_draw_target(None, target).with_style(style);
-    bar.enable_steady_tick(Duration::from_millis(200));
-    bar
+/// Counts bytes.
+pub fn progress() -> Progress {
+    Progress::start(None, "{spinner} {bytes}, {bytes_per_sec}", String::new())
 }

@@ -1,12 +1,11 @@
 //! One database, from a cluster or a store to another place: what `backup`, `clone` and `follow` do for each.
 
 use std::path::Path;
-use std::sync::Arc;
 
-use annals_client::{Client, Code, Error, Profile};
+use annals_client::{Client, Code, Error};
 use annals_db::segment::Hash;
 use annals_db::{Incarnation, T};
-use annals_store::{End, Others, Point, Store};
+use annals_store::{End, Point, Store};
 use annals_wire::db::{incarnation_from_wire, incarnation_to_wire};
 use annals_wire::v1;
 use indicatif::ProgressBar;
@@ -44,12 +43,12 @@ pub async fn copy_from_cluster(
     let mut info = client.checkpoint(database, PATIENCE).await?;
     let bar = progress();
     let told = bar.clone();
-    let store = backup::open_beside(&Profile::find(profile)?, folder, move |bytes| told.inc(bytes))?;
+    let store = backup::open_beside(folder, backup::of_cluster(profile)?, move |bytes| told.inc(bytes))?;
     let mut newer_ones = 0;
     let t = loop {
         let (incarnation, root) = (incarnation(&info)?, root(&info.root_hash)?);
-        let (store, name, t, beside) = (store.clone(), database.to_owned(), T(info.root_t), bar.clone());
-        match blocking(move || copy_beside(&beside, &store, incarnation, &name, root, t)).await {
+        let (store, name, t) = (store.clone(), database.to_owned(), T(info.root_t));
+        match blocking(move || copy_beside(&store, incarnation, &name, root, t)).await {
             // A newer index has replaced this one for so long that its segments went. Most are of the newer one, too.
             Err(error) if error.code() == Code::SegmentUnavailable => {
                 let newer = client.checkpoint(database, PATIENCE).await?;
@@ -90,7 +89,7 @@ pub async fn follow_cluster(
 ) -> Result<Copied, Error> {
     let bar = progress();
     let (told, incarnation) = (bar.clone(), goal.incarnation);
-    let store = backup::open_beside(&Profile::find(profile)?, folder, move |bytes| told.inc(bytes))?;
+    let store = backup::open_beside(folder, backup::of_cluster(profile)?, move |bytes| told.inc(bytes))?;
     let mut reached = T(0);
     let followed = loop {
         let here = store.clone();
@@ -155,7 +154,7 @@ async fn follow_once(
     }
     if T(answer.root_t) > end.root.t {
         let (name, root, t) = (goal.name.clone(), root(&answer.root_hash)?, T(answer.root_t));
-        blocking(move || copy_beside(&bar, &store, incarnation, &name, root, t)).await?;
+        blocking(move || copy_beside(&store, incarnation, &name, root, t)).await?;
     } else if answer.needs_root || end.pieces >= MOST_PIECES {
         return Ok(Followed::Nowhere);
     } else {
@@ -164,40 +163,26 @@ async fn follow_once(
     Ok(Followed::Further)
 }
 
-/// Copies, and tells above the progress bar if that has to wait. Answers how far the place goes then.
-fn copy_beside(
-    bar: &ProgressBar,
-    store: &Store,
-    incarnation: Incarnation,
-    name: &str,
-    root: Hash,
-    t: T,
-) -> Result<T, Error> {
+/// Copies, and tells if that has to wait. Answers how far the place goes then.
+fn copy_beside(store: &Store, incarnation: Incarnation, name: &str, root: Hash, t: T) -> Result<T, Error> {
     if store.is_pruned()? {
-        bar.suspend(|| note("older states are being pruned there; the copy begins afterwards"));
+        note("older states are being pruned there; the copy begins afterwards");
     }
     backup::copy(store, incarnation, name, root, t)
 }
 
 /// Copies the newest state of a database that another store has.
 pub async fn copy_from_store(from: &Store, found: &Found, to: &str) -> Result<Copied, Error> {
-    let (bar, from, to) = (progress(), from.clone(), backup::url(to)?);
-    let (told, beside, behind) = (bar.clone(), bar.clone(), from.clone());
-    let others: Arc<Others> = Arc::new(move |names| {
-        let found = behind.lend(names)?;
-        found.iter().for_each(|(_, stored)| told.inc(stored.len() as u64));
-        Ok(found)
-    });
+    let (bar, from, to) = (progress(), from.clone(), to.to_owned());
+    let (told, beside) = (bar.clone(), bar.clone());
     let Found { name, incarnation, t: goal } = found.clone();
     let t = blocking(move || {
-        let store = Store::own_at(&to, others)?;
+        let store = backup::open_beside(&to, backup::of_store(&from), move |bytes| told.inc(bytes))?;
         let mut root = from.newest_state(incarnation)?.1;
         while let Some(Point { number, root: hash, t, .. }) = root {
-            let reached = copy_beside(&beside, &store, incarnation, &name, hash, t)?;
+            let reached = copy_beside(&store, incarnation, &name, hash, t)?;
             if reached > t {
-                beside.suspend(|| {
-                    note(format_args!("a newer state of {name} than t {} is there already", t.0))
-                });
+                note(format_args!("a newer state of {name} than t {} is there already", t.0));
             }
             let reached = copy_tail(&beside, &from, &store, incarnation, &name);
             // A newer root there takes the tail away.
@@ -234,6 +219,12 @@ fn copy_tail(
     let bodies = from.tail(incarnation, ours)?;
     bar.inc(to.append(incarnation, ours, &bodies)?);
     Ok(ours.after(&bodies).t)
+}
+
+/// Whether a copy has failed because nothing was ever written to its database, or that was deleted since it was listed.
+pub fn has_nothing(error: &Error) -> bool {
+    let is_of_database = error.details().iter().any(|(name, _)| name == "database");
+    error.code() == Code::DbNotFound || (error.code() == Code::InvalidArgument && is_of_database)
 }
 
 pub fn incarnation(info: &v1::DatabaseInfo) -> Result<Incarnation, Error> {

@@ -2,7 +2,7 @@
 
 use super::id::T;
 
-/// 128 random bits that name a database inside the system; its name is only for people.
+/// 128 bits that name a database inside the system, a UUID; its name is only for people.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Incarnation(pub u128);
 
@@ -17,6 +17,13 @@ impl Incarnation {
     #[must_use]
     pub fn from_bytes(bytes: [u8; 16]) -> Incarnation {
         Incarnation(u128::from_be_bytes(bytes))
+    }
+
+    /// When the database was created, in milliseconds since 1970: a UUID of version 7 says so, those of version 4 that
+    /// earlier versions drew do not.
+    #[must_use]
+    pub fn created(self) -> Option<i64> {
+        (self.0 >> 76 & 0xf == 7).then_some((self.0 >> 80) as i64)
     }
 
     /// As names of files have it: 32 digits.

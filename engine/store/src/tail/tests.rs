@@ -65,3 +65,18 @@ fn a_piece_of_another_history_is_refused() {
     store.append(INCARNATION, other.at(2), &other.bodies[2..]).unwrap();
     assert_eq!(store.open_newest(INCARNATION).err().unwrap().code(), Code::Diverged);
 }
+
+#[test]
+fn another_copy_mends_what_is_damaged_or_gone_before_the_last_piece() {
+    let (copies, history) = ([store(), store()], History::new(4, 1));
+    for (_, store) in &copies {
+        store.put_root(INCARNATION, 1, &history.index(store, 1)).unwrap();
+        (1..4).for_each(|t| drop(store.append(INCARNATION, history.at(t), &history.bodies[t..=t])));
+    }
+    let [(dir, store), (_, other)] = &copies;
+    let file = |t| dir.path().join(Piece { first: t, last: t }.file(INCARNATION));
+    std::fs::write(file(2), "damaged").unwrap();
+    std::fs::remove_file(file(3)).unwrap();
+    store.mend_tail(INCARNATION, other).unwrap();
+    assert_eq!((store.verify_tail(INCARNATION).unwrap(), newest(store)), (T(4), history.at(4)));
+}

@@ -15,13 +15,13 @@ pub fn done(folder: &Folder, arguments: &[&str]) -> String {
     String::from_utf8(output.stdout).expect("text")
 }
 
-fn refused(folder: &Folder, arguments: &[&str]) -> (Option<i32>, String) {
+pub fn refused(folder: &Folder, arguments: &[&str]) -> (Option<i32>, String) {
     let output: Output = folder.run(arguments, "");
     (output.status.code(), errors(&output))
 }
 
 /// Every file below `folder`.
-fn files(folder: &Path) -> Vec<PathBuf> {
+pub fn files(folder: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(folder).expect("a folder").flatten().map(|entry| entry.path());
     entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
 }

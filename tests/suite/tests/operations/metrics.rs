@@ -152,7 +152,7 @@ fn files(folder: &Path, found: &mut Vec<PathBuf>) {
 fn every_metric_that_is_named_is_defined() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     // Crates and programs are called so too.
-    let crates = ["annals_client", "annals_db", "annals_query"];
+    let crates = ["annals_client", "annals_db", "annals_peer", "annals_query"];
     let mut found = Vec::new();
     ["docs", "deploy"].iter().for_each(|folder| files(&root.join(folder), &mut found));
     for file in found {

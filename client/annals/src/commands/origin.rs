@@ -1,0 +1,159 @@
+//! Where `clone`, `follow`, `store move` and `verify --mend` take databases from: a cluster, or a store.
+
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use annals_client::{Client, Error};
+use annals_db::{Incarnation, T};
+use annals_store::{Kept, Others, Store};
+use indicatif::HumanBytes;
+
+use super::backup::blocking;
+use super::connect;
+use super::copying::{
+    Copied, Found, copy_from_cluster, copy_from_store, follow_cluster, has_nothing, incarnation,
+};
+use crate::backup;
+use crate::failure::Failure;
+use crate::output::note;
+
+/// What stands for the cluster of the profile.
+pub const CLUSTER: &str = "cluster";
+
+/// Where databases are copied from.
+pub enum Origin {
+    Cluster { profile: Option<PathBuf>, client: Client },
+    Store(Store),
+}
+
+/// What a cluster is asked for.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Copying {
+    /// an index of all that it has committed
+    Indexed,
+    /// what it has anyway
+    Following,
+}
+
+impl Origin {
+    pub fn open(profile: Option<&Path>, from: &str) -> Result<Origin, Failure> {
+        match from {
+            CLUSTER => {
+                Ok(Origin::Cluster { profile: profile.map(Path::to_path_buf), client: connect(profile)? })
+            }
+            place => Ok(Origin::Store(backup::open(place)?)),
+        }
+    }
+
+    /// Copies each database that goes further than what was `seen`, and tells what was new.
+    pub async fn copy_new(
+        &self,
+        to: &str,
+        seen: &mut HashMap<Incarnation, T>,
+        how: Copying,
+    ) -> Result<Vec<String>, Error> {
+        let mut told = Vec::new();
+        for found in self.databases().await? {
+            if seen.get(&found.incarnation).is_some_and(|seen| *seen >= found.t) {
+                continue;
+            }
+            let done = match self {
+                Origin::Cluster { profile, client } if how == Copying::Following => {
+                    follow_cluster(profile.as_deref(), client, &found, to).await
+                }
+                Origin::Cluster { profile, client } => {
+                    copy_from_cluster(profile.as_deref(), client, &found.name, to).await
+                }
+                Origin::Store(store) => copy_from_store(store, &found, to).await,
+            };
+            let Copied { t, bytes } = match done {
+                Err(error) if has_nothing(&error) => Copied { t: T(0), bytes: 0 },
+                done => done?,
+            };
+            seen.insert(found.incarnation, t);
+            if bytes > 0 {
+                told.push(format!(
+                    "{} up to t {} is in {to}; {} were new",
+                    found.name,
+                    t.0,
+                    HumanBytes(bytes)
+                ));
+            }
+        }
+        Ok(told)
+    }
+
+    /// The segments that it has.
+    pub fn segments(&self) -> Result<Arc<Others>, Error> {
+        match self {
+            Origin::Cluster { profile, .. } => backup::of_cluster(profile.as_deref()),
+            Origin::Store(store) => Ok(backup::of_store(store)),
+        }
+    }
+
+    /// Replaces what is damaged or missing behind the newest roots of `place`. What cannot be had is told, and stays so.
+    pub async fn mend_tails(&self, place: &str) -> Result<(), Error> {
+        let store = backup::open(place)?;
+        for (kept, flaw) in flawed_tails(&store).await? {
+            note(flaw.message());
+            if let Err(error) = self.mend_tail(&store, place, kept).await {
+                note(error.message());
+            }
+        }
+        Ok(())
+    }
+
+    async fn mend_tail(&self, store: &Store, place: &str, kept: Kept) -> Result<(), Error> {
+        let Kept { name, incarnation, .. } = kept;
+        match self {
+            // A root takes the place of the tail.
+            Origin::Cluster { profile, client } => {
+                copy_from_cluster(profile.as_deref(), client, &name, place).await.map(drop)
+            }
+            Origin::Store(other) => {
+                // For a newer root; what it says of the tail is known.
+                drop(copy_from_store(other, &Found { name, incarnation, t: T(0) }, place).await);
+                let (store, other) = (store.clone(), other.clone());
+                blocking(move || store.mend_tail(incarnation, &other)).await
+            }
+        }
+    }
+
+    async fn databases(&self) -> Result<Vec<Found>, Error> {
+        match self {
+            Origin::Cluster { client, .. } => {
+                let databases = client.list_databases().await?.into_iter();
+                let found = databases.map(|info| {
+                    Ok(Found { incarnation: incarnation(&info)?, t: T(info.t), name: info.name })
+                });
+                found.collect()
+            }
+            Origin::Store(store) => {
+                let store = store.clone();
+                blocking(move || {
+                    let readable = store.list()?.into_iter().filter(|kept| kept.last().is_some());
+                    let found = readable.map(|kept| {
+                        Ok(Found {
+                            t: backup::last_t(&store, &kept)?,
+                            incarnation: kept.incarnation,
+                            name: kept.name,
+                        })
+                    });
+                    found.collect()
+                })
+                .await
+            }
+        }
+    }
+}
+
+/// The databases whose transactions behind the newest root are not whole, and why.
+pub async fn flawed_tails(store: &Store) -> Result<Vec<(Kept, Error)>, Error> {
+    let store = store.clone();
+    blocking(move || {
+        let flawed = |kept: Kept| store.verify_tail(kept.incarnation).err().map(|flaw| (kept, flaw));
+        Ok(store.list()?.into_iter().filter_map(flawed).collect())
+    })
+    .await
+}

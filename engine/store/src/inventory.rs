@@ -1,0 +1,194 @@
+//! The small files that say what a store has. They are not named by their hashes, so each has something else that tells
+//! when it is damaged.
+//!
+//! ```text
+//! listing                    its first line has the hash of the others
+//! databases/<32 hex>         an empty file beside it, <32 hex>.<name>, has the name in its own
+//! roots/<32 hex>/<n>         the segment that it names is there, and the listing names the file
+//! ```
+
+use std::collections::{BTreeSet, HashMap};
+
+use annals_db::Incarnation;
+use annals_db::segment::Hash;
+use annals_edn::{Code, Error};
+
+use crate::Result;
+use crate::place::{self, Listed, Place};
+use crate::store::Store;
+use crate::tail;
+
+/// Names of files, one a line.
+pub(crate) const LISTING: &str = "listing";
+const DATABASES: &str = "databases";
+const ROOTS: &str = "roots";
+const LISTED: [&str; 3] = [DATABASES, ROOTS, tail::FOLDER];
+const HASH_LINE: &str = "blake3 ";
+/// A damaged name of a segment with more wrong digits than this is not recognised.
+const WRONG_DIGITS: usize = 8;
+
+impl Store {
+    /// Notes which names a copy has, for readers of a web server that lists none.
+    ///
+    /// # Errors
+    /// Those of the place.
+    pub fn put_listing(&self) -> Result<()> {
+        if self.is_of_cluster()? {
+            return Ok(());
+        }
+        self.place.make()?;
+        let mut written = None;
+        // Until it is true once written: it may have replaced the newer one of another process.
+        loop {
+            let names: String = self.listable()?.iter().map(|name| format!("{name}\n")).collect();
+            if written.as_ref() == Some(&names) {
+                return Ok(());
+            }
+            self.place
+                .replace_text(LISTING, &format!("{HASH_LINE}{}\n{names}", Hash::of(names.as_bytes())))?;
+            written = Some(names);
+        }
+    }
+
+    /// What is wrong with the listing and with the names of databases.
+    ///
+    /// # Errors
+    /// Those of the place.
+    pub fn verify_names(&self) -> Result<Vec<Error>> {
+        let mut flaws = Vec::new();
+        match self.refuse_losses() {
+            Err(error) if error.code() == Code::DataLoss => flaws.push(error),
+            checked => checked?,
+        }
+        for (incarnation, name) in self.misnamed()? {
+            flaws.push(damaged(&format!("{}, the name of '{name}',", place::name(incarnation))));
+        }
+        Ok(flaws)
+    }
+
+    /// Writes anew the listing and the names of databases and of roots where they are damaged, as far as they can be
+    /// told. Answers with the files of those names.
+    ///
+    /// # Errors
+    /// Those of the place.
+    pub fn mend_names(&self) -> Result<Vec<String>> {
+        if self.place.text(LISTING)?.is_some_and(|text| listed(&text).is_err()) {
+            self.put_listing()?;
+        }
+        let mut mended: Vec<(String, String)> = self
+            .misnamed()?
+            .into_iter()
+            .map(|(incarnation, name)| (place::name(incarnation), name))
+            .collect();
+        let segments: BTreeSet<String> =
+            self.place.segments()?.iter().map(|found| found.hash.to_hex()).collect();
+        for file in self.place.names(ROOTS)?.iter().map(|name| format!("{ROOTS}/{name}")) {
+            let Some(said) = self.place.text(&file)?.filter(|said| !segments.contains(said)) else {
+                continue;
+            };
+            let right = |hex: &str| hex.chars().zip(said.chars()).filter(|(x, y)| x == y).count();
+            let meant = segments.iter().find(|hex| right(hex) + WRONG_DIGITS >= hex.len());
+            mended.extend(meant.map(|hex| (file, hex.clone())));
+        }
+        mended.into_iter().map(|(file, text)| self.place.replace_text(&file, &text).map(|()| file)).collect()
+    }
+
+    /// Refuses a copy whose listing is damaged, or names a state or a transaction that is gone.
+    pub(crate) fn refuse_losses(&self) -> Result<()> {
+        loop {
+            let Some(text) = self.place.text(LISTING)? else { return Ok(()) };
+            let (here, mut lost) = (self.listable()?, Vec::new());
+            for name in listed(&text)?.filter(|name| !here.contains(*name)) {
+                if name.starts_with(ROOTS) || self.is_missed(name)? {
+                    lost.push(name);
+                }
+            }
+            // A prune takes names away before it writes the listing.
+            if lost.is_empty() || self.is_cut_off()? || self.is_of_cluster()? {
+                return Ok(());
+            }
+            if self.place.text(LISTING)?.as_ref() == Some(&text) {
+                return Err(Error::new(Code::DataLoss, format!("these files are gone: {}", lost.join(", ")))
+                    .hint("put them back, or copy the database again; to do without them, delete the file 'listing'"));
+            }
+        }
+    }
+
+    fn listable(&self) -> Result<BTreeSet<String>> {
+        let mut names = BTreeSet::new();
+        for folder in LISTED {
+            names.extend(self.place.names(folder)?.iter().map(|name| format!("{folder}/{name}")));
+        }
+        Ok(names)
+    }
+
+    /// The databases whose file does not have their name, each with that.
+    fn misnamed(&self) -> Result<Vec<(Incarnation, String)>> {
+        let mut found = Vec::new();
+        for Listed { incarnation, name, .. } in self.databases()? {
+            if self.place.text(&place::name(incarnation))? != name {
+                found.extend(name.map(|name| (incarnation, name)));
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// The names in a listing. One of an earlier version has no hash.
+///
+/// # Errors
+/// `DATA_LOSS`.
+pub(crate) fn listed(text: &str) -> Result<impl Iterator<Item = &str>> {
+    let (names, is_whole) = match text.strip_prefix(HASH_LINE).and_then(|rest| rest.split_once('\n')) {
+        Some((hash, names)) => (names, hash == Hash::of(names.as_bytes()).to_hex()),
+        None => (text, text.lines().all(|name| LISTED.iter().any(|folder| name.starts_with(folder)))),
+    };
+    if is_whole { Ok(names.lines()) } else { Err(damaged(LISTING)) }
+}
+
+fn damaged(file: &str) -> Error {
+    Error::new(Code::DataLoss, format!("{file} is damaged")).hint("'annals verify --mend' writes it anew")
+}
+
+/// The names of databases, as the files that have them in their own tell.
+pub(crate) struct Witnesses(HashMap<String, Vec<String>>);
+
+impl Witnesses {
+    pub(crate) fn read(place: &dyn Place) -> Result<Witnesses> {
+        let mut names: HashMap<String, Vec<String>> = HashMap::new();
+        for (incarnation, name) in place.names(DATABASES)?.iter().filter_map(|file| file.split_once('.')) {
+            names.entry(incarnation.to_owned()).or_default().push(name.to_owned());
+        }
+        Ok(Witnesses(names))
+    }
+
+    /// The name of a database whose file says `said`.
+    pub(crate) fn name(&self, incarnation: Incarnation, said: Option<String>) -> Option<String> {
+        match self.0.get(&incarnation.to_hex()) {
+            Some(names) if !said.as_ref().is_some_and(|said| names.contains(said)) => {
+                names.iter().min().cloned()
+            }
+            _ => said,
+        }
+    }
+}
+
+/// Notes what people call a database; the first name stays.
+pub(crate) fn put_name(place: &dyn Place, incarnation: Incarnation, name: &str) -> Result<()> {
+    place.put_text(&place::name(incarnation), name)?;
+    witness(incarnation, name).map_or(Ok(()), |file| place.put_text(&file, ""))
+}
+
+/// The files of that name, in the order in which they go.
+pub(crate) fn name_files(incarnation: Incarnation, name: Option<&str>) -> impl Iterator<Item = String> {
+    name.and_then(|name| witness(incarnation, name)).into_iter().chain([place::name(incarnation)])
+}
+
+/// None for what no database is called: it comes from a damaged file, and must not become a path.
+fn witness(incarnation: Incarnation, name: &str) -> Option<String> {
+    let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    is_name.then(|| format!("{}.{name}", place::name(incarnation)))
+}
+
+#[cfg(test)]
+mod tests;

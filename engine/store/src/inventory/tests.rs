@@ -1,0 +1,81 @@
+//! Copies whose small files are damaged or gone.
+
+use std::fs;
+use std::time::Duration;
+
+use annals_db::T;
+
+use super::*;
+use crate::tests::{History, INCARNATION, store};
+
+/// Two states of a database, and a transaction behind them.
+fn copy() -> (tempfile::TempDir, Store) {
+    let ((dir, store), history) = (store(), History::new(3, 1));
+    for t in [1, 2] {
+        store.name_copied_root(INCARNATION, "texts", t, &history.index(&store, t as usize), T(t)).unwrap();
+    }
+    store.append(INCARNATION, history.at(2), &history.bodies[2..]).unwrap();
+    (dir, store)
+}
+
+fn is_whole(store: &Store) -> bool {
+    store.verify_names().unwrap().is_empty()
+        && store.list().unwrap().iter().all(|kept| kept.unreadable.is_empty())
+}
+
+#[test]
+fn every_flipped_bit_of_a_name_is_found_and_mended() {
+    let (dir, store) = copy();
+    assert!(is_whole(&store));
+    for name in [place::name(INCARNATION), place::root(INCARNATION, 2)] {
+        let file = dir.path().join(&name);
+        let whole = fs::read(&file).unwrap();
+        for bit in 0..whole.len().min(16) * 8 {
+            let mut bytes = whole.clone();
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            fs::write(&file, bytes).unwrap();
+            assert!(!is_whole(&store), "{name}, bit {bit}");
+            assert_eq!(store.list().unwrap()[0].name, "texts");
+            assert_eq!(store.mend_names().unwrap(), [&*name]);
+            assert_eq!(fs::read(&file).unwrap(), whole);
+        }
+    }
+}
+
+#[test]
+fn every_flipped_bit_and_every_cut_of_a_listing_is_found() {
+    let (_dir, store) = copy();
+    let whole = store.place.text(LISTING).unwrap().unwrap().into_bytes();
+    let flipped = (0..whole.len() * 8).map(|bit| {
+        let mut bytes = whole.clone();
+        bytes[bit / 8] ^= 1 << (bit % 8);
+        bytes
+    });
+    for damaged in flipped.chain((1..whole.len()).map(|length| whole[..length].to_vec())) {
+        assert!(listed(&String::from_utf8_lossy(&damaged)).is_err());
+    }
+    assert_eq!(listed("databases/07\nroots/07/1\n").unwrap().count(), 2, "as earlier versions wrote it");
+}
+
+#[test]
+fn what_is_gone_at_the_end_is_missed_and_nothing_is_pruned_then() {
+    for name in [place::root(INCARNATION, 2), format!("tails/{}/3-3", INCARNATION.to_hex())] {
+        let (dir, store) = copy();
+        fs::remove_file(dir.path().join(&name)).unwrap();
+        assert!(store.verify_names().unwrap()[0].message().contains(&name));
+        let refused = store.prune(|| Ok(Vec::new()), Duration::ZERO, false).unwrap_err();
+        assert_eq!(refused.code(), Code::DataLoss);
+    }
+}
+
+#[test]
+fn a_place_is_a_copy_or_the_store_of_a_cluster() {
+    let (_dir, store) = copy();
+    store.refuse_cluster().unwrap();
+    assert_eq!(store.refuse_copy("here").unwrap_err().code(), Code::Config);
+    store.take_for_cluster().unwrap();
+    store.refuse_copy("here").unwrap();
+    assert_eq!(store.prune(|| Ok(Vec::new()), Duration::ZERO, false).unwrap_err().code(), Code::Config);
+    store.put_listing().unwrap();
+    assert_eq!(store.place.text(LISTING).unwrap(), None);
+}

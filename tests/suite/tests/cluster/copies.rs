@@ -1,0 +1,136 @@
+//! Backups and copies in the hands of people: databases that are empty or have had the same name, places that are taken
+//! for what they are not, damage to any file.
+
+use std::path::Path;
+use std::process::{Command, Output};
+
+use annals_wire::v1::DatabaseOptions;
+
+use crate::backups::{Follower, done, files, followed, refused};
+use crate::load::{self, DATABASE};
+use crate::server::{Folder, annals, errors};
+
+const NUMBERS: &str = "[:find [?n ...] :where [_ :item/n ?n]]";
+
+fn place(folder: &Folder, name: &str) -> String {
+    folder.path().join(name).to_string_lossy().into_owned()
+}
+
+fn read(place: &str) -> Output {
+    let arguments = ["--store", place, "query", DATABASE, NUMBERS, "--format", "edn"];
+    Command::new(annals()).args(arguments).output().expect("annals starts")
+}
+
+fn numbers(place: &str) -> String {
+    let output = read(place);
+    assert!(output.status.success(), "{}", errors(&output));
+    String::from_utf8_lossy(&output.stdout).split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+async fn write(folder: &Folder, n: u64) -> u64 {
+    folder.client().transact(DATABASE, &format!("[{{:item/n {n}}}]")).await.expect("it is committed").t
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_empty_database_keeps_no_other_from_being_copied() {
+    let folder = Folder::new("empty-database");
+    let (_dev, client) = (folder.dev(&[]), folder.client());
+    client.create_database("a-new-one", DatabaseOptions::default(), false).await.expect("a new name");
+    load::create(&client).await;
+    write(&folder, 1).await;
+    let commands = [&["backup", "--all"][..], &["clone", "cluster"], &["store", "move", "cluster"]];
+    for command in commands {
+        let place = place(&folder, &format!("by-{}", command[0]));
+        done(&folder, &[command, &[&place]].concat());
+        assert_eq!(numbers(&place), "[1]");
+    }
+    let copy = place(&folder, "by-clone");
+    let _follower = Follower::start(&folder, "cluster", &copy);
+    followed(&folder, &copy, write(&folder, 2).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_name_means_the_database_that_had_it_last_and_earlier_ones_have_ids() {
+    let folder = Folder::new("namesakes");
+    let (_dev, client, backup) = (folder.dev(&[]), folder.client(), &place(&folder, "backup"));
+    load::create(&client).await;
+    let good = write(&folder, 1).await.to_string();
+    write(&folder, 666).await;
+    done(&folder, &["backup", DATABASE, backup]);
+    client.delete_database(DATABASE).await.expect("it was there");
+    done(&folder, &["restore", backup, DATABASE, "--t", &good]);
+    done(&folder, &["backup", DATABASE, backup]);
+    assert_eq!(numbers(backup), "[1]");
+    let listed = done(&folder, &["backup", "list", backup]);
+    let earlier = listed.lines().find_map(|line| line.split_once("an earlier one: ")).expect("its id").1;
+    done(&folder, &["restore", backup, earlier.trim(), "--as", "earlier"]);
+    assert!(done(&folder, &["query", "earlier", NUMBERS]).contains("666"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_and_a_copy_never_write_into_one_place() {
+    let folder = Folder::new("one-writer");
+    let (dev, backup, store) = (folder.dev(&[]), &place(&folder, "backup"), &place(&folder, "store"));
+    load::create(&folder.client()).await;
+    done(&folder, &["backup", DATABASE, backup]);
+    for command in [
+        &["backup", "prune", store, "--keep", "1"][..],
+        &["backup", DATABASE, store],
+        &["clone", backup, store],
+        &["follow", backup, store],
+        &["store", "move", "cluster", backup],
+    ] {
+        let (_, said) = refused(&folder, command);
+        assert!(said.contains("CONFIG"), "{command:?}: {said}");
+    }
+    dev.kill();
+    let mut member = Command::new(annals());
+    member.args(["transactor", "--config", &place(&folder, "node-1.toml")]);
+    member.args(["--set", &format!("store=file://{backup}"), "--set", "data_dir=new"]);
+    let said = errors(&member.current_dir(folder.path()).output().expect("annals starts"));
+    assert!(said.contains("is a backup or a copy"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_flipped_bit_in_any_file_is_found_changes_no_answer_and_is_mended_from_another_copy() {
+    let folder = Folder::new("any-file");
+    let (dev, copy, other) = (folder.dev(&[]), &place(&folder, "copy"), &place(&folder, "other"));
+    load::create(&folder.client()).await;
+    for n in 1..=4 {
+        let t = write(&folder, n).await;
+        if n <= 2 {
+            done(&folder, &["backup", DATABASE, copy]);
+        } else {
+            let _follower = Follower::start(&folder, "cluster", copy);
+            followed(&folder, copy, t).await;
+        }
+    }
+    dev.kill();
+    done(&folder, &["clone", copy, other]);
+    // The older state is in one of them only.
+    for file in files(&Path::new(copy).join("seg")) {
+        let there = Path::new(other).join(file.strip_prefix(copy).expect("it is below"));
+        std::fs::create_dir_all(there.parent().expect("a folder")).expect("it is ours");
+        std::fs::copy(file, there).expect("it is ours");
+    }
+    let right = read(copy).stdout;
+    let says_something = |file: &Path| {
+        let name = file.strip_prefix(copy).expect("it is below");
+        ["seg", "roots", "databases", "tails", "listing"].iter().any(|part| name.starts_with(part))
+    };
+    for file in files(Path::new(copy)).into_iter().filter(|file| says_something(file)) {
+        let Some(mut bytes) = std::fs::read(&file).ok().filter(|bytes| !bytes.is_empty()) else { continue };
+        let middle = bytes.len() / 2;
+        bytes[middle] ^= 1;
+        std::fs::write(&file, bytes).expect("it is ours");
+        assert_ne!(refused(&folder, &["verify", copy]).0, Some(0), "{file:?}");
+        let answer = read(copy);
+        assert!(
+            answer.stdout == right || errors(&answer).contains("DATA_LOSS"),
+            "{file:?}: {}",
+            errors(&answer)
+        );
+        done(&folder, &["verify", copy, "--mend", "--from", other]);
+    }
+    assert_eq!(numbers(copy), "[1 2 3 4]");
+}
