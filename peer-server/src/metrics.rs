@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use annals_peer::store::traffic;
+use annals_peer::store::{cache, traffic};
 use annals_transport::Metrics;
 use annals_transport::metrics::definitions as metric;
-use annals_transport::metrics::{DATABASES, Report, tell_storage};
+use annals_transport::metrics::{DATABASES, Report, tell_storage, tell_upkeep};
 
 use crate::services::Shared;
 
@@ -16,6 +16,7 @@ pub(crate) fn add(metrics: &Metrics, shared: Arc<Shared>) {
         tell_databases(report, &shared);
         tell_results(report, &shared);
         tell_storage(report, &traffic::segments(), &traffic::requests());
+        tell_upkeep(report, &traffic::events(), &cache::sizes(), traffic::seconds(), traffic::retries());
     });
 }
 

@@ -171,6 +171,7 @@ def main(annals: str, folder: Path) -> None:
             'annals_bucket_requests_total{request="get",outcome="done"}',
             'annals_bucket_requests_total{request="put",outcome="done"}',
             'annals_bucket_bytes_total{request="get"}',
+            "annals_bucket_seconds_total",
         ):
             assert samples[moved] > 0, moved
         cluster.stop()

@@ -206,7 +206,9 @@ impl<E: Engine> Intake<E> {
     /// Ask once a request.
     #[must_use]
     pub fn pause(&self) -> Option<Duration> {
-        self.shared.toll.take(self.shared.committed.novelty_bytes(), self.shared.max_novelty_bytes?)
+        let pause =
+            self.shared.toll.take(self.shared.committed.novelty_bytes(), self.shared.max_novelty_bytes?);
+        pause.inspect(|pause| self.tally().slowed_us.add(pause.as_micros() as u64))
     }
 
     /// Whether this member writes now, and if not, who does.

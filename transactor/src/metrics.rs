@@ -3,26 +3,44 @@
 //! Most numbers are there anyway and are read when somebody asks; the writer and the indexer count the rest.
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
-use annals_store::traffic;
+use annals_store::{cache, traffic};
 use annals_transport::Metrics;
 use annals_transport::metrics::definitions as metric;
-use annals_transport::metrics::{Counter, DATABASES, Report, tell_disk, tell_storage};
+use annals_transport::metrics::{
+    Counter, DATABASES, Durations, Report, tell_disk, tell_storage, tell_upkeep,
+};
 
 use crate::config::Config;
 use crate::engine::Engine;
 use crate::group::GroupMember;
 use crate::raft::{RaftHandle, Role, number_of};
 
-/// Adds the numbers of a member. Answers what counts the leaders that it sees.
-pub(crate) fn add<E: Engine>(metrics: &Metrics, group: &GroupMember<E>, config: &Config) -> Arc<Counter> {
+/// What the disk of this process has taken.
+#[derive(Default)]
+pub(crate) struct DiskTimes {
+    pub(crate) log_syncs: Durations,
+    pub(crate) snapshots: Durations,
+}
+
+pub(crate) static DISK_TIMES: LazyLock<DiskTimes> = LazyLock::new(DiskTimes::default);
+
+/// Adds the numbers of a member, whose log took `replay` at its start. Answers what counts the leaders that it sees.
+pub(crate) fn add<E: Engine>(
+    metrics: &Metrics,
+    group: &GroupMember<E>,
+    config: &Config,
+    replay: Duration,
+) -> Arc<Counter> {
     let leaders = Arc::new(Counter::default());
     let (group, index, data_dir, seen) =
         (group.clone(), config.index, config.data_dir.clone(), leaders.clone());
     metrics.add(move |report| {
         report.tell(&metric::BUILD_INFO, &[group.parts().process.version, "transactor"], 1);
         report.tell(&metric::LEADER_CHANGES, &[], seen.get());
+        report.tell(&metric::REPLAY_SECONDS, &[], replay.as_secs_f64());
         tell_raft(report, &group.parts().raft);
         tell_writer(report, &group);
         tell_databases(report, &group);
@@ -31,6 +49,7 @@ pub(crate) fn add<E: Engine>(metrics: &Metrics, group: &GroupMember<E>, config: 
             report.tell(&metric::NOVELTY_MAX, &[], index.max_bytes);
         }
         tell_storage(report, &traffic::segments(), &traffic::requests());
+        tell_upkeep(report, &traffic::events(), &cache::sizes(), traffic::seconds(), traffic::retries());
         tell_disk(report, data_dir.as_deref().unwrap_or(Path::new("")));
     });
     leaders
@@ -67,8 +86,14 @@ fn tell_raft(report: &mut Report, raft: &RaftHandle) {
     report.tell(&metric::COMMITTED, &[], committed);
     report.tell(&metric::APPLIED, &[], applied);
     for (id, follower) in raft.followers() {
-        report.tell(&metric::FOLLOWER_LAG, &[&number_of(id).to_string()], follower.lag);
+        let node = number_of(id).to_string();
+        report.tell(&metric::FOLLOWER_LAG, &[&node], follower.lag);
+        if let Some(silence) = follower.silence {
+            report.tell(&metric::FOLLOWER_SILENCE, &[&node], silence.as_secs_f64());
+        }
     }
+    report.tell_durations(&metric::LOG_SYNC_SECONDS, &[], &DISK_TIMES.log_syncs);
+    report.tell_durations(&metric::SNAPSHOT_SECONDS, &[], &DISK_TIMES.snapshots);
 }
 
 fn tell_writer<E: Engine>(report: &mut Report, group: &GroupMember<E>) {
@@ -78,6 +103,7 @@ fn tell_writer<E: Engine>(report: &mut Report, group: &GroupMember<E>) {
     report.tell(&metric::TRANSACTION_DATOMS, &[], done.datoms.get());
     report.tell(&metric::TRANSACTION_BYTES, &[], done.bytes.get());
     report.tell(&metric::TRANSACTIONS_REFUSED, &[], done.refused.get());
+    report.tell(&metric::SLOWED_SECONDS, &[], done.slowed_us.get() as f64 / 1e6);
     report.tell(&metric::QUEUED_BYTES, &[], intake.queued_bytes());
     report.tell(&metric::NOVELTY, &[], group.committed().novelty_bytes());
     report.tell_durations(&metric::INDEX_JOB_SECONDS, &[], &jobs.published);

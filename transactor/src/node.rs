@@ -5,7 +5,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
 use annals_transport::{
@@ -63,12 +63,15 @@ impl<E: Engine> Node<E> {
         let source = SegmentSource::new(tls.clone(), nodes);
         engine
             .meet(source.map_err(|error| Error::new(Code::Storage, format!("no thread to spare: {error}")))?);
+        let begun = Instant::now();
         let group = build(config, engine, &tls, &endpoint).await?;
+        let replay = begun.elapsed();
         let raft = &group.parts().raft;
         if raft.has_begun() {
             raft.check_standing().await?;
         }
-        let (readiness, leaders) = (server.readiness(), metrics::add(&server.metrics(), &group, config));
+        let (readiness, leaders) =
+            (server.readiness(), metrics::add(&server.metrics(), &group, config, replay));
         let server = server.serve(routes(&group, readiness.draining()))?;
         if !config.of_several() {
             let alone = member(config.node_id, &endpoint);

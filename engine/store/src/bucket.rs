@@ -289,7 +289,7 @@ where
     let mut pause = PAUSE;
     for _ in 1..ATTEMPTS {
         match attempt().await {
-            Err(Trouble::Generic { .. }) => {}
+            Err(Trouble::Generic { .. }) => crate::traffic::retried(),
             done => return done,
         }
         tokio::time::sleep(pause.mul_f64(0.5 + fastrand::f64() / 2.0)).await;

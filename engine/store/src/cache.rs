@@ -13,11 +13,11 @@ use bytes::Bytes;
 use moka::sync::Cache;
 
 use crate::Result;
-use crate::disk::CachedFiles;
 pub use crate::disk::DiskCache;
+use crate::disk::{CachedFiles, weights};
 use crate::others::{self, Others};
 use crate::place::Place;
-use crate::traffic::{Origin, came};
+use crate::traffic::{Event, Origin, Wait, came, happened};
 
 /// What the cache may hold unless told otherwise.
 pub const DEFAULT_CACHE_BYTES: u64 = 512 << 20;
@@ -58,6 +58,20 @@ struct CacheTiers {
     lacking: AtomicBool,
 }
 
+/// The caches of this process, for its metrics.
+static ALL: Mutex<Vec<Weak<CacheTiers>>> = Mutex::new(Vec::new());
+
+/// The bytes that the caches of this process hold and may hold, in memory and on disk.
+#[must_use]
+pub fn sizes() -> [(&'static str, [u64; 2]); 2] {
+    let all: Vec<_> =
+        ALL.lock().unwrap_or_else(PoisonError::into_inner).iter().filter_map(Weak::upgrade).collect();
+    let add = |[x, y]: [u64; 2], [held, most]: [u64; 2]| [x + held, y + most];
+    let memory = all.iter().map(|shelf| weights(&shelf.cache));
+    let disk = all.iter().filter_map(|shelf| shelf.disk.as_ref().map(CachedFiles::bytes));
+    [("memory", memory.fold([0; 2], add)), ("disk", disk.fold([0; 2], add))]
+}
+
 impl CachedPort {
     /// Fetches what is read from others.
     ///
@@ -78,6 +92,9 @@ impl CachedPort {
         let is_near = place.as_ref().is_some_and(|place| !place.is_afar());
         let disk = caches.disk.as_ref().filter(|_| !is_near).map(CachedFiles::open).transpose()?;
         let shelf = Arc::new(CacheTiers { place, disk, others, cache, lacking: AtomicBool::new(false) });
+        let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|shelf| shelf.strong_count() > 0);
+        all.push(Arc::downgrade(&shelf));
         let ahead = (shelf.others.is_some() || !is_near).then(|| fetch_ahead(&shelf));
         Ok(CachedPort { shelf, ahead })
     }
@@ -103,8 +120,7 @@ impl CachedPort {
     /// Bytes of what is held, as it was weighed last.
     #[cfg(test)]
     pub(crate) fn weight(&self) -> u64 {
-        self.shelf.cache.run_pending_tasks();
-        self.shelf.cache.weighted_size()
+        weights(&self.shelf.cache)[0]
     }
 }
 
@@ -136,6 +152,7 @@ impl CacheTiers {
     }
 
     fn fetch(&self, hash: &Hash) -> Result<Arc<Segment>> {
+        let _waiting = Wait::Fetch.begin();
         if let Some(kept) = self.disk.as_ref().and_then(|disk| disk.get(hash)) {
             return Ok(Arc::new(kept));
         }
@@ -159,7 +176,7 @@ impl CacheTiers {
 
     /// Decodes what has come, and keeps it on the disk if that saves another journey.
     fn take(&self, hash: &Hash, stored: &Bytes, origin: Origin) -> Result<Segment> {
-        let segment = Segment::decode(hash, stored)?;
+        let segment = Segment::decode(hash, stored).inspect_err(|_| happened(Event::Damaged, 1))?;
         came(origin, stored.len());
         if let Some(disk) = &self.disk {
             disk.put(*hash, stored);
@@ -173,7 +190,7 @@ impl CacheTiers {
             self.cache.contains_key(hash) || self.disk.as_ref().is_some_and(|disk| disk.has(hash))
         };
         let mut wanted: Vec<Hash> = hashes.iter().filter(|hash| !is_at_hand(hash)).copied().collect();
-        let mut stored = Vec::new();
+        let (mut stored, _waiting) = (Vec::new(), (wanted.len() > 1).then(|| Wait::Fetch.begin()));
         if wanted.len() > 1
             && let Some(place) = &self.place
         {

@@ -16,6 +16,7 @@ use crate::Result;
 use crate::inventory;
 use crate::place::{self, Listed};
 use crate::store::Store;
+use crate::traffic::{Event, happened};
 use crate::walk::{AT_A_TIME, Walk};
 
 /// Whoever has not come to an end by then is taken to have given up.
@@ -188,6 +189,7 @@ impl Store {
         for some in garbage.chunks(BATCH) {
             go_on()?;
             self.place.remove(some.iter().map(place::segment).collect())?;
+            happened(Event::Collected, some.len());
         }
         self.place.remove(self.place.leftovers(written_before - SKEW)?)?;
         Ok(collected)

@@ -72,6 +72,11 @@ impl CachedFiles {
         Ok(CachedFiles { folder: config.folder.clone(), sizes, next: AtomicU64::new(0) })
     }
 
+    /// What it holds, and may hold.
+    pub(crate) fn bytes(&self) -> [u64; 2] {
+        weights(&self.sizes).map(|kib| kib << 10)
+    }
+
     pub(crate) fn has(&self, hash: &Hash) -> bool {
         self.sizes.contains_key(hash)
     }
@@ -109,6 +114,12 @@ impl CachedFiles {
             Err(_) => fs::remove_file(&draft).unwrap_or_default(),
         }
     }
+}
+
+/// What a cache holds, and may hold.
+pub(crate) fn weights<V: Clone + Send + Sync + 'static>(cache: &Cache<Hash, V>) -> [u64; 2] {
+    cache.run_pending_tasks();
+    [cache.weighted_size(), cache.policy().max_capacity().unwrap_or(0)]
 }
 
 /// The database that a segment's header names, see docs/format.md.

@@ -16,6 +16,7 @@ use crate::Result;
 use crate::collect::Writing;
 use crate::files::{Files, is_out_of_files, make_folder, sync_folders, trouble};
 use crate::place::Place;
+use crate::traffic::{Event, happened};
 
 /// Drafts that wait before they are made durable unasked; bounds the files that a job has open.
 const MAX_DRAFTS: usize = 128;
@@ -35,7 +36,7 @@ impl<'a> Sink<'a> {
 
 impl SegmentSink for Sink<'_> {
     fn put(&mut self, hash: Hash, stored: &[u8]) -> Result<()> {
-        self.into.put(hash, stored)
+        self.into.put(hash, stored).inspect(|()| happened(Event::Written, 1))
     }
 
     fn flush(&mut self) -> Result<()> {

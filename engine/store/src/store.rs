@@ -25,6 +25,7 @@ use crate::inventory;
 use crate::others::{self, Name, Others};
 use crate::place::{self, Listed, Place};
 use crate::sink::Sink;
+use crate::traffic::{Event, happened};
 use crate::walk::{AT_A_TIME, Walk};
 
 /// A place of segments and roots. Clones share it.
@@ -218,6 +219,7 @@ impl Store {
         if stored.as_ref().is_none_or(|stored| Hash::of(stored) == *hash) {
             return Ok(stored);
         }
+        happened(Event::Damaged, 1);
         if self.is_own() {
             self.place.set_aside(hash)?;
             self.port.lacking().store(true, Ordering::Relaxed);

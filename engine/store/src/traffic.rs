@@ -1,6 +1,7 @@
 //! What this process has read of segments and asked of buckets, for its metrics.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 
 /// Where a segment that was read came from.
 #[derive(Clone, Copy)]
@@ -20,6 +21,36 @@ pub(crate) enum Request {
     Delete,
 }
 
+/// What became of a segment.
+#[derive(Clone, Copy)]
+pub(crate) enum Event {
+    Written,
+    Collected,
+    Damaged,
+}
+
+/// What time is spent on.
+#[derive(Clone, Copy)]
+pub(crate) enum Wait {
+    Fetch,
+    Bucket,
+}
+
+/// Counts the time until it is dropped.
+pub(crate) struct Waiting(Wait, Instant);
+
+impl Wait {
+    pub(crate) fn begin(self) -> Waiting {
+        Waiting(self, Instant::now())
+    }
+}
+
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        WAITED_NS[self.0 as usize].fetch_add(self.1.elapsed().as_nanos() as u64, Ordering::Relaxed);
+    }
+}
+
 struct Count {
     times: AtomicU64,
     bytes: AtomicU64,
@@ -34,6 +65,17 @@ impl Count {
 
 static SEGMENTS: [Count; 4] = [const { Count::new() }; 4];
 static REQUESTS: [Count; 4] = [const { Count::new() }; 4];
+static EVENTS: [AtomicU64; 3] = [const { AtomicU64::new(0) }; 3];
+static WAITED_NS: [AtomicU64; 2] = [const { AtomicU64::new(0) }; 2];
+static RETRIES: AtomicU64 = AtomicU64::new(0);
+
+pub(crate) fn happened(event: Event, segments: usize) {
+    EVENTS[event as usize].fetch_add(segments as u64, Ordering::Relaxed);
+}
+
+pub(crate) fn retried() {
+    RETRIES.fetch_add(1, Ordering::Relaxed);
+}
 
 /// Counts a segment of so many bytes that has come.
 pub(crate) fn came(origin: Origin, bytes: usize) {
@@ -78,4 +120,23 @@ pub fn requests() -> [(&'static str, [u64; 3]); 4] {
         of(Request::List, "list"),
         of(Request::Delete, "delete"),
     ]
+}
+
+/// Segments by what became of them.
+#[must_use]
+pub fn events() -> [(&'static str, u64); 3] {
+    [("written", Event::Written), ("collected", Event::Collected), ("damaged", Event::Damaged)]
+        .map(|(name, event)| (name, EVENTS[event as usize].load(Ordering::Relaxed)))
+}
+
+/// What readers have waited for segments that were not in memory, and what buckets took to answer.
+#[must_use]
+pub fn seconds() -> [f64; 2] {
+    [Wait::Fetch, Wait::Bucket].map(|wait| WAITED_NS[wait as usize].load(Ordering::Relaxed) as f64 / 1e9)
+}
+
+/// Requests to buckets that were begun anew.
+#[must_use]
+pub fn retries() -> u64 {
+    RETRIES.load(Ordering::Relaxed)
 }

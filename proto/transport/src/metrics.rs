@@ -63,6 +63,27 @@ pub fn tell_storage(
     }
 }
 
+/// Tells what became of segments, by event; what caches hold and may hold, by tier; the seconds that were spent on fetching
+/// segments and on buckets; and how often a bucket was asked anew.
+pub fn tell_upkeep(
+    report: &mut Report,
+    events: &[(&'static str, u64)],
+    caches: &[(&'static str, [u64; 2])],
+    [fetching, buckets]: [f64; 2],
+    retries: u64,
+) {
+    for (event, count) in events {
+        report.tell(&definitions::SEGMENTS_CHANGED, &[event], count);
+    }
+    for (tier, [held, most]) in caches {
+        report.tell(&definitions::CACHE_BYTES, &[tier], held);
+        report.tell(&definitions::CACHE_MAX, &[tier], most);
+    }
+    report.tell(&definitions::FETCH_SECONDS, &[], fetching);
+    report.tell(&definitions::BUCKET_SECONDS, &[], buckets);
+    report.tell(&definitions::BUCKET_RETRIES, &[], retries);
+}
+
 /// What is told at one moment.
 #[derive(Default)]
 pub struct Report {

@@ -15,6 +15,8 @@ pub struct Tally {
     pub bytes: Counter,
     /// Transactions that were refused, by what they ask or for want of room.
     pub refused: Counter,
+    /// Pauses that writers were given, in microseconds.
+    pub(crate) slowed_us: Counter,
 }
 
 impl Tally {

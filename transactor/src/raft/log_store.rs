@@ -12,7 +12,7 @@ use std::ops::{Bound, RangeBounds};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use openraft::storage::RaftLogStorage;
 use openraft::{LogState, RaftLogReader};
@@ -84,7 +84,7 @@ impl DiskLog {
 
     /// Who hears when everything up to `upto` is on disk.
     fn once_on_disk(&self, upto: u64, caller: Caller) -> Option<Flushed> {
-        Some(Flushed { upto, settled: Arc::clone(&self.settled), caller })
+        Some(Flushed { upto, settled: Arc::clone(&self.settled), caller, begun: Instant::now() })
     }
 
     fn read(&self) -> RwLockReadGuard<'_, RaftLog<LogTypes>> {

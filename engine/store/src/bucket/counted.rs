@@ -11,7 +11,7 @@ use object_store::{
 };
 
 use super::Objects;
-use crate::traffic::{Request, asked};
+use crate::traffic::{Request, Wait, asked};
 
 /// Passes everything on.
 #[derive(Debug)]
@@ -40,7 +40,7 @@ fn is_done<T>(outcome: &Result<T>) -> bool {
 #[async_trait::async_trait]
 impl ObjectStore for Counted {
     async fn put_opts(&self, location: &Path, payload: PutPayload, opts: PutOptions) -> Result<PutResult> {
-        let bytes = payload.content_length() as u64;
+        let (bytes, _waiting) = (payload.content_length() as u64, Wait::Bucket.begin());
         let outcome = self.0.put_opts(location, payload, opts).await;
         asked(Request::Put, bytes, is_done(&outcome));
         outcome
@@ -55,6 +55,7 @@ impl ObjectStore for Counted {
     }
 
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
+        let _waiting = Wait::Bucket.begin();
         let (outcome, head) = (self.0.get_opts(location, options.clone()).await, options.head);
         let bytes =
             outcome.as_ref().map_or(0, |found| if head { 0 } else { found.range.end - found.range.start });

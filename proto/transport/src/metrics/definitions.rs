@@ -70,6 +70,7 @@ metrics! {
         RELOADS_FAILED = Counter "annals_certificate_reloads_failed_total" []
             "changed certificate files that were not taken into use, because they do not fit";
         CONNECTIONS = Gauge "annals_connections" [] "open connections";
+        TASKS = Gauge "annals_tasks" [] "tasks of the runtime that answers here; they are connections and calls, mostly";
         CALLS = Counter "annals_calls_total" ["method", "status"] "calls that have ended, by gRPC status";
         CALL_SECONDS = Durations "annals_call_seconds" ["method"]
             "from the head of a call to the end of its answer; for a stream that includes the client's own pace";
@@ -86,12 +87,20 @@ metrics! {
         APPLIED = Gauge "annals_raft_applied_entries" [] "end of the log that this member has applied";
         FOLLOWER_LAG = Gauge "annals_raft_follower_lag_entries" ["node"]
             "on the leader: entries that a member has not confirmed yet";
+        FOLLOWER_SILENCE = Gauge "annals_raft_follower_silence_seconds" ["node"]
+            "on the leader: since a member has answered last; more than a few heartbeats say that it is away";
+        LOG_SYNC_SECONDS = Durations "annals_raft_log_sync_seconds" []
+            "from a write to the log until it is on this member's disk; each commit waits for one";
+        SNAPSHOT_SECONDS = Durations "annals_raft_snapshot_seconds" [] "writing a snapshot to the disk";
+        REPLAY_SECONDS = Gauge "annals_raft_replay_seconds" [] "what it took at the start to read the log and apply it";
         TRANSACTION_SECONDS = Durations "annals_transaction_seconds" []
             "from a transaction's arrival at the writer to its commit on a majority";
         TRANSACTION_DATOMS = Counter "annals_transaction_datoms_total" [] "datoms of committed transactions";
         TRANSACTION_BYTES = Counter "annals_transaction_bytes_total" [] "encoded bytes of committed transactions";
         TRANSACTIONS_REFUSED = Counter "annals_transactions_refused_total" []
             "transactions that the writer has refused, for what they ask or for want of room";
+        SLOWED_SECONDS = Counter "annals_transactions_slowed_seconds_total" []
+            "pauses that writers were given because index jobs are behind";
         QUEUED_BYTES = Gauge "annals_transaction_queue_bytes" [] "text of transactions that wait for the writer";
         NOVELTY = Gauge "annals_novelty_bytes" [] "facts in memory that no index covers yet, over all databases";
         NOVELTY_THRESHOLD = Gauge "annals_novelty_threshold_bytes" [] "novelty at which an index job starts";
@@ -112,9 +121,18 @@ metrics! {
         SEGMENTS_READ = Counter "annals_segments_read_total" ["from"]
             "segments that were read: from memory, disk (the cache there), the store, or others who have them";
         SEGMENT_BYTES = Counter "annals_segment_read_bytes_total" ["from"] "bytes that were moved for that";
+        FETCH_SECONDS = Counter "annals_segment_fetch_seconds_total" []
+            "what it took to get segments that were not in memory";
+        SEGMENTS_CHANGED = Counter "annals_segments_total" ["event"]
+            "segments that index jobs and restores have written, that were collected as garbage, or found damaged";
+        CACHE_BYTES = Gauge "annals_cache_bytes" ["tier"] "what the cache of segments holds, in memory or on disk";
+        CACHE_MAX = Gauge "annals_cache_max_bytes" ["tier"] "what it may hold";
         BUCKET_REQUESTS = Counter "annals_bucket_requests_total" ["request", "outcome"]
             "requests to object stores: get, put, list or delete, each done or failed";
         BUCKET_BYTES = Counter "annals_bucket_bytes_total" ["request"] "bytes that they carried";
+        BUCKET_SECONDS = Counter "annals_bucket_seconds_total" []
+            "what gets and puts took until their answers began, with the repetitions of refused ones";
+        BUCKET_RETRIES = Counter "annals_bucket_retries_total" [] "requests that were begun anew after they had failed";
     }
     "Peer servers" {
         FOLLOWS = Gauge "annals_peer_follows" [] "1 while a transactor tells this peer what is committed";

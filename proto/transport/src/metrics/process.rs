@@ -8,7 +8,9 @@ use rustix::fs::statvfs;
 use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
 
-use super::definitions::{CPU_SECONDS, DISK_FREE, DISK_SIZE, MAX_FILES, MEMORY, OPEN_FILES, START_TIME};
+use super::definitions::{
+    CPU_SECONDS, DISK_FREE, DISK_SIZE, MAX_FILES, MEMORY, OPEN_FILES, START_TIME, TASKS,
+};
 use super::{Metrics, Report};
 
 /// Adds the numbers of this process.
@@ -30,6 +32,9 @@ fn tell(report: &mut Report) {
     if let Ok(files) = fs::read_dir("/proc/self/fd") {
         // The folder itself is open while it is read.
         report.tell(&OPEN_FILES, &[], files.count().saturating_sub(1));
+    }
+    if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+        report.tell(&TASKS, &[], runtime.metrics().num_alive_tasks());
     }
     if let Some(most) = getrlimit(Resource::Nofile).current {
         report.tell(&MAX_FILES, &[], most);

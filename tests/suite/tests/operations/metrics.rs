@@ -16,14 +16,17 @@ use crate::plant::{Cluster, PATIENCE};
 
 const MEMBERS: usize = 3;
 /// What stays at 0 while nothing goes wrong, nobody waits, and the store is no bucket (tests/buckets asks for those).
-const QUIET: [&str; 7] = [
+const QUIET: [&str; 10] = [
     "annals_bucket_bytes_total",
     "annals_bucket_requests_total",
+    "annals_bucket_retries_total",
+    "annals_bucket_seconds_total",
     "annals_certificate_reloads_failed_total",
     "annals_index_jobs_failed_total",
     "annals_peer_lag_transactions",
     "annals_raft_follower_lag_entries",
     "annals_transaction_queue_bytes",
+    "annals_transactions_slowed_seconds_total",
 ];
 
 /// Takes in every sample of every process, by name without labels: the greatest value.

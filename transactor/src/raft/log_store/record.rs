@@ -12,6 +12,7 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 
 use bytes::Bytes;
 use raft_log::Callback;
@@ -20,6 +21,7 @@ use tokio::sync::oneshot;
 
 use super::super::codec;
 use super::super::types::{IoFlushed, Vote};
+use crate::metrics::DISK_TIMES;
 
 /// (term, index)
 pub(super) type LogKey = (u64, u64);
@@ -147,6 +149,7 @@ pub(super) struct Flushed {
     pub(super) upto: u64,
     pub(super) settled: Arc<AtomicU64>,
     pub(super) caller: Caller,
+    pub(super) begun: Instant,
 }
 
 /// Who waits for it.
@@ -159,6 +162,7 @@ impl Callback for Flushed {
     fn send(self, result: io::Result<()>) {
         if result.is_ok() {
             self.settled.fetch_max(self.upto, Ordering::AcqRel);
+            DISK_TIMES.log_syncs.add(self.begun.elapsed());
         }
         match self.caller {
             Caller::Append(callback) => callback.io_completed(result),
