@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use annals_client::{Client, Profile};
+use annals_client::{Client, Code, Profile};
 use anyhow::{Context, Result};
 
 use super::DATABASE;
@@ -24,7 +24,11 @@ pub async fn rolling(report: &mut Report, node: &Node, client: &Client) -> Resul
         node.end(server, "TERM").await?;
         node.run(server).await?;
         tokio::time::sleep(PAUSE).await;
-        client.checkpoint(DATABASE, PATIENCE).await.context("no index is written")?;
+        match client.checkpoint(DATABASE, PATIENCE).await {
+            // The first version cannot be asked for one.
+            Err(error) if error.code() == Code::Unsupported => {}
+            written => drop(written.context("no index is written")?),
+        }
     }
     load.tell(report, "rolling")?;
     load.finish().await
