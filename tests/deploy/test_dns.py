@@ -51,12 +51,9 @@ def client(cluster: Cluster, name: str) -> Pod:
     return container(cluster, name, {"environment": environment, "volumes": ["pki:/pki:ro"]})
 
 
-def transact(pod: Pod, data: str) -> str:
-    """Answers with the t of the transaction."""
+def transact(pod: Pod, data: str) -> None:
     (pod.volumes["tmp"] / "data.edn").write_text(data)
-    report = re.search(r"^\{:t (\d+)", annals(pod, ["transact", "rows", "/tmp/data.edn"]), re.MULTILINE)
-    assert report
-    return report[1]
+    annals(pod, ["transact", "rows", "/tmp/data.edn"])
 
 
 def queries(peer: Pod) -> int:
@@ -78,7 +75,6 @@ class Load:
     def __init__(self, pool: ThreadPoolExecutor, pods: list[Pod]) -> None:
         self.over = threading.Event()
         self.seconds: list[float] = []
-        self.too_early = 0
         self.clients: list[Future[None]] = [pool.submit(self.run, pod, at) for at, pod in enumerate(pods)]
 
     def run(self, pod: Pod, own: int) -> None:
@@ -86,25 +82,14 @@ class Load:
         while not self.over.is_set():
             written += 1
             began = time.monotonic()
-            t = transact(pod, f"[{{:row/client {own} :row/number {written}}}]")
+            transact(pod, f"[{{:row/client {own} :row/number {written}}}]")
             between = time.monotonic()
-            said = self.read(pod, own, t)
+            said = annals(pod, ["query", "rows", ROWS, "--arg", str(own), "--format", "csv"])
             self.seconds += [between - began, time.monotonic() - between]
             # Standard error is in it too, where a slow call says that it waits.
-            header, *rows = (line for line in said.splitlines() if not line.startswith("waiting: "))
+            header, *rows = (line for line in said.splitlines() if not line.startswith(("waiting: ", "the group ")))
             assert header == "?n,?e", said
             assert sorted(int(row.split(",")[0]) for row in rows) == list(range(1, written + 1)), said
-
-    def read(self, pod: Pod, own: int, t: str) -> str:
-        """A new process has seen nothing, so it names its write, and asks again if the peer server is not there yet."""
-        until = time.monotonic() + 10
-        while True:
-            try:
-                return annals(pod, ["query", "rows", ROWS, "--arg", str(own), "--as-of", t, "--format", "csv"])
-            except AssertionError as error:
-                if "BASIS_NOT_REACHED" not in str(error) or time.monotonic() > until:
-                    raise
-                self.too_early += 1
 
     def spreads_over(self, peers: list[Pod], phase: str) -> None:
         """Goes on until each of the peer servers has answered its share, or half of it."""
@@ -190,7 +175,7 @@ def test_calls_spread_over_the_addresses_of_a_name_and_none_fails(tmp_path: Path
                 load.over.set()
         for each in load.clients:
             each.result()
-        print(f"{len(load.seconds)} calls; {load.too_early} reads came before their write, and were asked again")
+        print(f"{len(load.seconds)} calls")
     finally:
         for pod in [cert, *clients, *peers.dead, *peers.alive, member]:
             pod.stop()

@@ -56,6 +56,8 @@ use crate::unserved::Unserved;
 
 /// How long the transactors may take to answer before the peer servers are asked; an election is shorter.
 const GROUP_PATIENCE: Duration = Duration::from_secs(3);
+/// The same before a read, which is kept waiting for so long whenever the group cannot answer.
+const CATCH_UP: Duration = Duration::from_secs(1);
 
 /// What a command ends with.
 pub type Outcome = Result<ExitCode, Failure>;
@@ -187,12 +189,29 @@ fn connect(profile: Option<&Path>) -> Result<Client, Failure> {
     Ok(Client::new(&profile)?.telling(|error| note(format_args!("waiting: {}", error.message()))))
 }
 
+/// A process has seen nothing, so it asks the group how far `database` is: it reads then what the commands before it have
+/// written, at any peer server. Reads go on without the group too.
+async fn catch_up(client: &Client, database: &str) {
+    // Whatever else is wrong, the read tells.
+    if let Err(error) = client.sync(database, None, CATCH_UP).await
+        && matches!(error.kind(), Kind::Unavailable | Kind::Interrupted)
+    {
+        note("the group has not said what is newest: an answer may be older");
+    }
+}
+
 /// How the arguments of a reading command say to read.
-fn read(view: &ViewArguments, page: Option<&PageArguments>) -> Result<Read, Failure> {
+async fn read(
+    client: &Client,
+    database: &str,
+    view: &ViewArguments,
+    page: Option<&PageArguments>,
+) -> Result<Read, Failure> {
     let mut with = With::new();
     for file in &view.with {
         with = transact::transactions(&transact::text_of(file)?)?.into_iter().fold(with, With::and);
     }
+    catch_up(client, database).await;
     Ok(Read {
         with,
         filters: view.filter.clone(),

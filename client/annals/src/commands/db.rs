@@ -27,7 +27,7 @@ pub async fn run(client: &Client, command: DbCommand) -> Outcome {
             print(databases.iter().map(|database| format!("{}\n", database.name)).collect::<String>())?;
         }
         DbCommand::Stats { name, view, format } => {
-            let found = client.db_stats(&name, &read(&view, None)?).await?;
+            let found = client.db_stats(&name, &read(client, &name, &view, None).await?).await?;
             entity::print(&stats(&found), format)?;
         }
         DbCommand::Delete { name } => client.delete_database(&name).await?,

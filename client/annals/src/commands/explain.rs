@@ -12,7 +12,7 @@ use crate::output::{json, line, print};
 
 pub async fn run(client: &Client, arguments: &ExplainArguments) -> Outcome {
     let asked = &arguments.asked;
-    let read = read(&asked.view, Some(&asked.page))?;
+    let read = read(client, &asked.database, &asked.view, Some(&asked.page)).await?;
     let args = inputs_of(asked)?;
     let explained = client.explain(&asked.database, &asked.query, &args, &read, arguments.analyze).await;
     let explained = explained.map_err(|error| Failure::in_query(error, &asked.query, &args))?;

@@ -12,7 +12,7 @@ use crate::failure::Failure;
 use crate::output::json;
 
 pub async fn range(client: &Client, arguments: &IndexRangeArguments) -> Outcome {
-    let read = read(&arguments.view, Some(&arguments.page))?;
+    let read = read(client, &arguments.database, &arguments.view, Some(&arguments.page)).await?;
     let components = [arguments.attribute.clone(), arguments.start.clone(), arguments.end.clone()];
     let found =
         client.datoms(&arguments.database, IndexKind::Avet, DatomsMode::Range, &components, &read).await;
@@ -20,7 +20,7 @@ pub async fn range(client: &Client, arguments: &IndexRangeArguments) -> Outcome 
 }
 
 pub async fn pull(client: &Client, arguments: &IndexPullArguments) -> Outcome {
-    let read = read(&arguments.view, Some(&arguments.page))?;
+    let read = read(client, &arguments.database, &arguments.view, Some(&arguments.page)).await?;
     let walk = Walk {
         index: match arguments.index {
             WalkedIndex::Aevt => IndexKind::Aevt,

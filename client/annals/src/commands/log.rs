@@ -10,7 +10,7 @@ use crate::args::LogArguments;
 use crate::commands::{Outcome, read};
 
 pub async fn run(client: &Client, arguments: &LogArguments) -> Outcome {
-    let read = read(&arguments.view, None)?;
+    let read = read(client, &arguments.database, &arguments.view, None).await?;
     let mut results = client.log(&arguments.database, arguments.from, arguments.to, &read).await?;
     let mut lines = Lines {
         out: BufWriter::new(std::io::stdout().lock()),

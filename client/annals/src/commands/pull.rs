@@ -11,7 +11,7 @@ use crate::failure::Failure;
 use crate::inputs;
 
 pub async fn run(client: &Client, arguments: &PullArguments) -> Outcome {
-    let read = read(&arguments.view, None)?;
+    let read = read(client, &arguments.database, &arguments.view, None).await?;
     inputs::check_entity(&arguments.entity)?;
     let entities = [arguments.entity.clone()];
     let values =

@@ -16,7 +16,7 @@ use crate::{inputs, output};
 pub async fn run(client: &Client, arguments: &QueryArguments) -> Outcome {
     let asked = &arguments.asked;
     let args = inputs_of(asked)?;
-    let mut read = read(&asked.view, Some(&asked.page))?;
+    let mut read = read(client, &asked.database, &asked.view, Some(&asked.page)).await?;
     read.options.want_stats = arguments.stats;
     let in_query = |error| Failure::in_query(error, &asked.query, &args);
     let mut results = client.query(&asked.database, &asked.query, &args, &read).await.map_err(in_query)?;
