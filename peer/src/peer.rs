@@ -114,13 +114,14 @@ impl Peer {
         let first = stores.first().ok_or_else(|| Error::new(Code::Config, "no store is named"))?;
         let (databases, mut taken) = (Arc::new(Databases::new(roots::of(first.clone()))), HashSet::new());
         for (store, number) in stores.iter().zip(1..) {
+            let mut cut_short = store.cut_short()?;
             // Of namesakes in one store the last is meant.
             let kept = store.list()?.into_iter().map(|kept| (kept.name, kept.incarnation));
             for (mut name, incarnation) in BTreeMap::from_iter(kept) {
                 while !taken.insert(name.clone()) {
                     name = format!("{name}-{number}");
                 }
-                match store.open_newest(incarnation) {
+                match cut_short.remove(&incarnation).map_or_else(|| store.open_newest(incarnation), Err) {
                     Ok(Some((db, lineage))) => databases.add(Database::new(name, db, lineage)),
                     Ok(None) => {}
                     Err(error) => databases.give_up(name, error),

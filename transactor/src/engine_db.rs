@@ -97,10 +97,9 @@ impl DbEngine {
                     true => store.expect(url)?,
                     false => store.try_place()?,
                 }
-                if !engine.place.is_in_use() {
-                    store.refuse_copy(url)?;
-                } else if store.is_there()? {
-                    // An earlier version has not; else the next root does it.
+                store.refuse_copy().map_err(|error| error.with("store", url))?;
+                if store.is_there()? {
+                    // Else the next root does it.
                     drop(store.take_for_cluster());
                 }
                 Some(store)

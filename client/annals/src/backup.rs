@@ -178,7 +178,7 @@ pub fn staying(store: &Store, keep: usize, quiet: Duration) -> Result<(Vec<Hash>
         let told = told.collect::<Vec<_>>().join(", ");
         let message = format!("nobody can say what these states need: {told}");
         return Err(Error::new(first.error.code(), message).hint(
-            "'annals verify --mend' fetches what is lost; delete the file of a state that nobody has any more",
+            "'annals verify --mend' fetches what is lost; of a state that nobody has any more delete the file, and 'listing'",
         ));
     }
     let now = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |now| now.as_millis() as i64);

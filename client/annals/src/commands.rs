@@ -184,7 +184,7 @@ async fn from_group_or_peers<T>(
     Ok(answer)
 }
 
-fn connect(profile: Option<&Path>) -> Result<Client, Failure> {
+fn connect(profile: Option<&Path>) -> Result<Client, Error> {
     let profile = Profile::find(profile)?;
     Ok(Client::new(&profile)?.telling(|error| note(format_args!("waiting: {}", error.message()))))
 }

@@ -21,6 +21,7 @@ use annals_edn::{Code, Error};
 
 use crate::Result;
 use crate::collect::Collected;
+use crate::losses::LOST;
 use crate::place::{self, Listed};
 use crate::store::Store;
 
@@ -118,7 +119,7 @@ impl Store {
                 }
             }
             self.put_listing()?;
-            self.place.remove(vec![CUT_OFF.to_owned()])?;
+            self.place.remove(vec![LOST.to_owned(), CUT_OFF.to_owned()])?;
             Ok(collected)
         })
     }

@@ -132,6 +132,7 @@ impl Store {
     /// place.
     pub fn collect(&self, roots: &[Hash], quiet: Duration, dry_run: bool) -> Result<Option<Collected>> {
         let Ok(_alone) = self.claims.bringing.try_write() else { return Ok(None) };
+        self.refuse_copy()?;
         let listed = place::databases(&*self.place)?;
         let (ours, others): (Vec<_>, Vec<_>) =
             listed.into_iter().partition(|database| self.is_ours(database.incarnation));

@@ -21,7 +21,7 @@ use crate::tail;
 /// Names of files, one a line.
 pub(crate) const LISTING: &str = "listing";
 const DATABASES: &str = "databases";
-const ROOTS: &str = "roots";
+pub(crate) const ROOTS: &str = "roots";
 const LISTED: [&str; 3] = [DATABASES, ROOTS, tail::FOLDER];
 const HASH_LINE: &str = "blake3 ";
 /// A damaged name of a segment with more wrong digits than this is not recognised.
@@ -37,6 +37,7 @@ impl Store {
             return Ok(());
         }
         self.place.make()?;
+        self.note_losses()?;
         let mut written = None;
         // Until it is true once written: it may have replaced the newer one of another process.
         loop {
@@ -55,7 +56,7 @@ impl Store {
     /// # Errors
     /// Those of the place.
     pub fn verify_names(&self) -> Result<Vec<Error>> {
-        let mut flaws = Vec::new();
+        let mut flaws = Vec::from_iter(self.place.text(LISTING)?.and_then(|text| listed(&text).err()));
         match self.refuse_losses() {
             Err(error) if error.code() == Code::DataLoss => flaws.push(error),
             checked => checked?,
@@ -93,28 +94,7 @@ impl Store {
         mended.into_iter().map(|(file, text)| self.place.replace_text(&file, &text).map(|()| file)).collect()
     }
 
-    /// Refuses a copy whose listing is damaged, or names a state or a transaction that is gone.
-    pub(crate) fn refuse_losses(&self) -> Result<()> {
-        loop {
-            let Some(text) = self.place.text(LISTING)? else { return Ok(()) };
-            let (here, mut lost) = (self.listable()?, Vec::new());
-            for name in listed(&text)?.filter(|name| !here.contains(*name)) {
-                if name.starts_with(ROOTS) || self.is_missed(name)? {
-                    lost.push(name);
-                }
-            }
-            // A prune takes names away before it writes the listing.
-            if lost.is_empty() || self.is_cut_off()? || self.is_of_cluster()? {
-                return Ok(());
-            }
-            if self.place.text(LISTING)?.as_ref() == Some(&text) {
-                return Err(Error::new(Code::DataLoss, format!("these files are gone: {}", lost.join(", ")))
-                    .hint("put them back, or copy the database again; to do without them, delete the file 'listing'"));
-            }
-        }
-    }
-
-    fn listable(&self) -> Result<BTreeSet<String>> {
+    pub(crate) fn listable(&self) -> Result<BTreeSet<String>> {
         let mut names = BTreeSet::new();
         for folder in LISTED {
             names.extend(self.place.names(folder)?.iter().map(|name| format!("{folder}/{name}")));
@@ -144,6 +124,11 @@ pub(crate) fn listed(text: &str) -> Result<impl Iterator<Item = &str>> {
         None => (text, text.lines().all(|name| LISTED.iter().any(|folder| name.starts_with(folder)))),
     };
     if is_whole { Ok(names.lines()) } else { Err(damaged(LISTING)) }
+}
+
+/// Whether a listing is that of a copy. One without a hash may be left over from an earlier version's move of a cluster.
+pub(crate) fn is_of_copy(listing: &str) -> bool {
+    listing.starts_with(HASH_LINE)
 }
 
 fn damaged(file: &str) -> Error {

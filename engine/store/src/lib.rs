@@ -26,8 +26,8 @@
 //! port, `disk` what it keeps of segments from afar, [`config`] how much; [`sink`] where jobs write, [`others`] who
 //! else has segments, `fill` how a member gets what a root names, [`walk`] the way down from a root, `collect` how
 //! garbage goes, `busy` how copying and pruning keep out of each other's way, [`listing`] which databases there are,
-//! `inventory` how damage to their names is found, `purpose` whether a cluster writes there or a copy, `tail` what
-//! follows their roots, [`traffic`] what was read, [`store`] the whole.
+//! `inventory` how damage to their names is found, `losses` and what is gone, `purpose` whether a cluster writes there or
+//! a copy, `tail` what follows their roots, [`traffic`] what was read, [`store`] the whole.
 
 mod bucket;
 mod busy;
@@ -39,6 +39,7 @@ pub mod files;
 mod fill;
 mod inventory;
 pub mod listing;
+mod losses;
 pub mod others;
 mod place;
 mod purpose;

@@ -6,7 +6,7 @@
 use annals_edn::{Code, Error};
 
 use crate::Result;
-use crate::inventory::LISTING;
+use crate::inventory::{LISTING, is_of_copy};
 use crate::store::Store;
 
 const CLUSTER: &str = "cluster";
@@ -15,26 +15,28 @@ impl Store {
     /// Notes that a cluster writes here.
     ///
     /// # Errors
-    /// Those of the place.
+    /// Those of [`Store::refuse_copy`].
     pub fn take_for_cluster(&self) -> Result<()> {
         if self.is_of_cluster()? {
             return Ok(());
         }
-        self.place.put_text(CLUSTER, "")?;
-        // An earlier version left one where it moved a cluster, and nobody keeps that true.
-        self.place.remove(vec![LISTING.to_owned()])
+        self.refuse_copy()?;
+        // Nobody keeps it true from now on.
+        self.place.remove(vec![LISTING.to_owned()])?;
+        self.place.put_text(CLUSTER, "")
     }
 
-    /// Refuses a backup, or a copy that follows, as the store of a cluster.
+    /// Refuses a backup, or a copy that follows, as the store that a cluster shares.
     ///
     /// # Errors
     /// `CONFIG`; those of the place.
-    pub fn refuse_copy(&self, place: &str) -> Result<()> {
-        if self.is_of_cluster()? || self.place.text(LISTING)?.is_none() {
+    pub fn refuse_copy(&self) -> Result<()> {
+        let names_something = |listing: String| is_of_copy(&listing) && listing.lines().count() > 1;
+        if self.is_own() || self.is_of_cluster()? || !self.place.text(LISTING)?.is_some_and(names_something) {
             return Ok(());
         }
-        Err(Error::new(Code::Config, format!("{place} is a backup or a copy, and no cluster writes there"))
-            .hint("name another store; 'annals restore' makes a database of what is there"))
+        Err(Error::new(Code::Config, "that store is a backup or a copy, and no cluster writes there")
+            .hint("name or mount another one; 'annals restore' makes a database of what is there"))
     }
 
     /// Refuses the store of a cluster as a place to copy to, or to prune.

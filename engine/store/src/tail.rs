@@ -66,11 +66,6 @@ impl Piece {
         (1..=last).contains(&first).then_some(Piece { first, last })
     }
 
-    fn of_file(file: &str) -> Option<(Incarnation, Piece)> {
-        let (incarnation, name) = file.strip_prefix(FOLDER)?.strip_prefix('/')?.split_once('/')?;
-        Some((Incarnation(u128::from_str_radix(incarnation, 16).ok()?), Piece::named(name)?))
-    }
-
     fn file(self, incarnation: Incarnation) -> String {
         format!("{FOLDER}/{}/{}-{}", incarnation.to_hex(), self.first, self.last)
     }
@@ -231,7 +226,8 @@ impl Store {
 
     /// Whether `file`, which is gone, was a piece that went further than its database does now.
     pub(crate) fn is_missed(&self, file: &str) -> Result<bool> {
-        let Some((incarnation, piece)) = Piece::of_file(file) else { return Ok(false) };
+        let piece = crate::losses::parts(file).and_then(|(of, name)| Some((of, Piece::named(name)?)));
+        let Some((incarnation, piece)) = piece else { return Ok(false) };
         let (_, root) = self.newest_state(incarnation)?;
         root.map_or(Ok(false), |root| Ok(self.last_t(incarnation, root.t)?.0 < piece.last))
     }

@@ -30,10 +30,6 @@ impl StorePlace {
         StorePlace { file, url: url.unwrap_or(OWN).to_owned(), noted, is_absent: false.into() }
     }
 
-    pub(super) fn is_in_use(&self) -> bool {
-        self.noted.lock().unwrap_or_else(PoisonError::into_inner).as_ref() == Some(&self.url)
-    }
-
     pub(super) fn is_moving(&self) -> bool {
         let noted = self.noted.lock().unwrap_or_else(PoisonError::into_inner);
         noted.as_ref().is_some_and(|noted| *noted != self.url)

@@ -34,6 +34,10 @@ pub async fn run(profile: Option<&Path>, arguments: BackupArguments) -> Outcome 
     }
     // clap asks for both.
     let (database, folder) = (arguments.database.unwrap_or_default(), arguments.folder.unwrap_or_default());
+    // A mistyped name leaves no empty backup behind.
+    if client.list_databases().await?.iter().all(|info| info.name != database) {
+        client.checkpoint(&database, PATIENCE).await?;
+    }
     backup::begin(&folder)?;
     tell(&database, &folder, copy_from_cluster(profile, &client, &database, &folder).await?)
 }
@@ -53,6 +57,8 @@ async fn copy_all(profile: Option<&Path>, client: &Client, folder: &str) -> Outc
 }
 
 fn tell(database: &str, folder: &str, Copied { t, bytes }: Copied) -> Outcome {
+    // A cluster makes its store with its first index, which this copy may have asked for.
+    backup::open(folder)?.refuse_cluster()?;
     line(format_args!("{database} up to t {} is in {folder}; {} were new", t.0, HumanBytes(bytes)))?;
     Ok(ExitCode::SUCCESS)
 }
@@ -105,7 +111,10 @@ pub async fn restore(profile: Option<&Path>, arguments: RestoreArguments) -> Out
         let t = match arguments.t {
             Some(t) => T(t),
             // What is lost at the end is not passed over in silence.
-            None => backup::newest(&kept).and_then(|_| store.verify_tail(kept.incarnation))?,
+            None => {
+                store.cut_short()?.remove(&kept.incarnation).map_or(Ok(()), Err)?;
+                backup::newest(&kept).and_then(|_| store.verify_tail(kept.incarnation))?
+            }
         };
         backup::root_at(&store, &made, &kept, t)
     });

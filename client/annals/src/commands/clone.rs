@@ -24,12 +24,9 @@ const QUIET: Duration = Duration::from_secs(600);
 pub async fn clone(profile: Option<&Path>, arguments: CloneArguments) -> Outcome {
     let origin = Origin::open(profile, &arguments.from)?;
     backup::begin(&arguments.to)?;
-    origin.mend_tails(&arguments.to).await?;
+    origin.mend_ends(&arguments.to).await?;
     let new = origin.copy_new(&arguments.to, &mut HashMap::new(), Copying::Indexed).await?;
-    // A follower waits for what is missing there; a clone must not pass for whole.
-    if let Origin::Store(store) = origin {
-        blocking(move || expect_whole(&store)).await?;
-    }
+    expect_whole(origin).await?;
     if new.is_empty() {
         line(format_args!("{} has all that is in {}", arguments.to, arguments.from))?;
     }
@@ -37,12 +34,17 @@ pub async fn clone(profile: Option<&Path>, arguments: CloneArguments) -> Outcome
     Ok(ExitCode::SUCCESS)
 }
 
-fn expect_whole(store: &Store) -> Result<(), Error> {
-    for database in store.databases()? {
-        store.expect_newest(database.incarnation)?;
-        store.verify_tail(database.incarnation)?;
-    }
-    store.verify_names()?.into_iter().next().map_or(Ok(()), Err)
+/// A follower waits for what its source lacks; what is copied once must not pass for whole.
+async fn expect_whole(origin: Origin) -> Result<(), Error> {
+    let Origin::Store(store) = origin else { return Ok(()) };
+    blocking(move || {
+        for database in store.databases()? {
+            store.expect_newest(database.incarnation)?;
+            store.verify_tail(database.incarnation)?;
+        }
+        store.cut_short()?.into_values().next().map_or(Ok(()), Err)
+    })
+    .await
 }
 
 /// Copies until there is nothing new: what is written while the members move they bring along themselves.
@@ -51,7 +53,6 @@ pub async fn store(profile: Option<&Path>, command: StoreCommand) -> Outcome {
     let origin = Origin::open(profile, &from)?;
     let place = backup::url(&to)?;
     let store = Store::open(&place)?;
-    store.refuse_copy(&to)?;
     store.try_place()?;
     store.take_for_cluster()?;
     let mut seen = HashMap::new();
@@ -62,6 +63,7 @@ pub async fn store(profile: Option<&Path>, command: StoreCommand) -> Outcome {
         }
         new.iter().try_for_each(line)?;
     }
+    expect_whole(origin).await?;
     let old = if from == CLUSTER { "the folder 'store' in each data_dir" } else { &from };
     line(format_args!(
         "{to} is prepared. Now, while the cluster goes on:\n\
@@ -82,7 +84,7 @@ pub async fn follow(profile: Option<&Path>, arguments: FollowArguments) -> Outco
         let copied = async {
             if !has_begun {
                 backup::begin(&to)?;
-                origin.mend_tails(&to).await?;
+                origin.mend_ends(&to).await?;
                 has_begun = true;
             }
             let new = origin.copy_new(&to, &mut seen, Copying::Following).await?;

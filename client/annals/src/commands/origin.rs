@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use annals_client::{Client, Error};
 use annals_db::{Incarnation, T};
-use annals_store::{Kept, Others, Store};
+use annals_store::{Listed, Others, Store};
 use indicatif::HumanBytes;
 
 use super::backup::blocking;
@@ -15,7 +15,6 @@ use super::copying::{
     Copied, Found, copy_from_cluster, copy_from_store, follow_cluster, has_nothing, incarnation,
 };
 use crate::backup;
-use crate::failure::Failure;
 use crate::output::note;
 
 /// What stands for the cluster of the profile.
@@ -37,7 +36,7 @@ pub enum Copying {
 }
 
 impl Origin {
-    pub fn open(profile: Option<&Path>, from: &str) -> Result<Origin, Failure> {
+    pub fn open(profile: Option<&Path>, from: &str) -> Result<Origin, Error> {
         match from {
             CLUSTER => {
                 Ok(Origin::Cluster { profile: profile.map(Path::to_path_buf), client: connect(profile)? })
@@ -92,30 +91,41 @@ impl Origin {
         }
     }
 
-    /// Replaces what is damaged or missing behind the newest roots of `place`. What cannot be had is told, and stays so.
-    pub async fn mend_tails(&self, place: &str) -> Result<(), Error> {
+    /// Replaces what is damaged or missing at the ends of the databases of `place`. What cannot be had is told, and stays
+    /// so.
+    pub async fn mend_ends(&self, place: &str) -> Result<(), Error> {
         let store = backup::open(place)?;
-        for (kept, flaw) in flawed_tails(&store).await? {
-            note(flaw.message());
-            if let Err(error) = self.mend_tail(&store, place, kept).await {
+        let examined = store.clone();
+        let flawed = blocking(move || {
+            let mut flawed = examined.cut_short()?;
+            flawed.extend(flawed_tails(&examined)?);
+            Ok(flawed)
+        });
+        let flawed = flawed.await?;
+        if flawed.is_empty() {
+            return Ok(());
+        }
+        for found in self.databases().await? {
+            let Some(flaw) = flawed.get(&found.incarnation) else { continue };
+            note(format_args!("{} is copied again: {}", found.name, flaw.message()));
+            if let Err(error) = self.mend_end(&store, place, found).await {
                 note(error.message());
             }
         }
         Ok(())
     }
 
-    async fn mend_tail(&self, store: &Store, place: &str, kept: Kept) -> Result<(), Error> {
-        let Kept { name, incarnation, .. } = kept;
+    async fn mend_end(&self, store: &Store, place: &str, found: Found) -> Result<(), Error> {
         match self {
             // A root takes the place of the tail.
             Origin::Cluster { profile, client } => {
-                copy_from_cluster(profile.as_deref(), client, &name, place).await.map(drop)
+                copy_from_cluster(profile.as_deref(), client, &found.name, place).await.map(drop)
             }
             Origin::Store(other) => {
                 // For a newer root; what it says of the tail is known.
-                drop(copy_from_store(other, &Found { name, incarnation, t: T(0) }, place).await);
+                drop(copy_from_store(other, &found, place).await);
                 let (store, other) = (store.clone(), other.clone());
-                blocking(move || store.mend_tail(incarnation, &other)).await
+                blocking(move || store.mend_tail(found.incarnation, &other)).await
             }
         }
     }
@@ -149,11 +159,7 @@ impl Origin {
 }
 
 /// The databases whose transactions behind the newest root are not whole, and why.
-pub async fn flawed_tails(store: &Store) -> Result<Vec<(Kept, Error)>, Error> {
-    let store = store.clone();
-    blocking(move || {
-        let flawed = |kept: Kept| store.verify_tail(kept.incarnation).err().map(|flaw| (kept, flaw));
-        Ok(store.list()?.into_iter().filter_map(flawed).collect())
-    })
-    .await
+pub fn flawed_tails(store: &Store) -> Result<Vec<(Incarnation, Error)>, Error> {
+    let flawed = |Listed { incarnation, .. }| Some((incarnation, store.verify_tail(incarnation).err()?));
+    Ok(store.databases()?.into_iter().filter_map(flawed).collect())
 }

@@ -32,8 +32,13 @@ pub async fn run(profile: Option<&Path>, arguments: VerifyArguments) -> Outcome 
     let found = findings.flaws.len();
     findings.flaws.iter().for_each(note);
     if arguments.mend && found > 0 {
-        let origin = Origin::open(profile, arguments.from.as_deref().unwrap_or(CLUSTER))?;
-        mend(&origin, &folder, findings).await?;
+        let store = backup::open(&folder)?;
+        blocking(move || store.mend_names()).await?;
+        match Origin::open(profile, arguments.from.as_deref().unwrap_or(CLUSTER)) {
+            Ok(origin) => mend(&origin, &folder, findings).await?,
+            // Names are mended without one.
+            Err(error) => note(format_args!("nothing is fetched: {}", error.message())),
+        }
         findings = examine(&folder).await?;
         findings.flaws.iter().for_each(|flaw| note(format_args!("not mended: {flaw}")));
     }
@@ -46,10 +51,10 @@ pub async fn run(profile: Option<&Path>, arguments: VerifyArguments) -> Outcome 
 
 async fn examine(place: &str) -> Result<Findings, Error> {
     let store = backup::open(place)?;
-    let tails = flawed_tails(&store).await?;
     blocking(move || {
         let mut findings = Findings::default();
-        let named = store.verify_names()?.into_iter().chain(tails.into_iter().map(|(_, flaw)| flaw));
+        let named =
+            store.verify_names()?.into_iter().chain(flawed_tails(&store)?.into_iter().map(|(_, flaw)| flaw));
         findings.flaws.extend(named.map(|flaw| flaw.message().to_owned()));
         findings.read_roots(&store)?;
         let bar = progress();
@@ -85,7 +90,6 @@ async fn mend(origin: &Origin, place: &str, Findings { damaged, roots, .. }: Fin
     let told = bar.clone();
     let store = backup::open_beside(place, origin.segments()?, move |bytes| told.inc(bytes))?;
     blocking(move || {
-        store.mend_names()?;
         damaged.iter().try_for_each(|hash| store.set_aside(hash))?;
         roots.into_iter().try_for_each(|root| match store.fill(root, true) {
             // What nobody has any more is told afterwards.
@@ -95,5 +99,5 @@ async fn mend(origin: &Origin, place: &str, Findings { damaged, roots, .. }: Fin
     })
     .await?;
     drop(bar);
-    origin.mend_tails(place).await
+    origin.mend_ends(place).await
 }

@@ -58,23 +58,40 @@ fn every_flipped_bit_and_every_cut_of_a_listing_is_found() {
 }
 
 #[test]
-fn what_is_gone_at_the_end_is_missed_and_nothing_is_pruned_then() {
+fn what_is_gone_at_the_end_is_missed_after_later_writes_too_and_nothing_is_pruned_then() {
     for name in [place::root(INCARNATION, 2), format!("tails/{}/3-3", INCARNATION.to_hex())] {
         let (dir, store) = copy();
+        let bytes = fs::read(dir.path().join(&name)).unwrap();
         fs::remove_file(dir.path().join(&name)).unwrap();
-        assert!(store.verify_names().unwrap()[0].message().contains(&name));
-        let refused = store.prune(|| Ok(Vec::new()), Duration::ZERO, false).unwrap_err();
-        assert_eq!(refused.code(), Code::DataLoss);
+        for _ in 0..2 {
+            assert!(store.verify_names().unwrap()[0].message().contains(&name));
+            assert!(store.cut_short().unwrap().contains_key(&INCARNATION));
+            let refused = store.prune(|| Ok(Vec::new()), Duration::ZERO, false).unwrap_err();
+            assert_eq!(refused.code(), Code::DataLoss);
+            store.put_listing().unwrap();
+        }
+        fs::write(dir.path().join(&name), bytes).unwrap();
+        assert!(is_whole(&store));
     }
+}
+
+#[test]
+fn an_older_state_that_is_gone_keeps_nobody_from_the_newest() {
+    let (dir, store) = copy();
+    fs::remove_file(dir.path().join(place::root(INCARNATION, 1))).unwrap();
+    assert!(!is_whole(&store) && store.cut_short().unwrap().is_empty());
 }
 
 #[test]
 fn a_place_is_a_copy_or_the_store_of_a_cluster() {
     let (_dir, store) = copy();
     store.refuse_cluster().unwrap();
-    assert_eq!(store.refuse_copy("here").unwrap_err().code(), Code::Config);
+    assert_eq!(store.take_for_cluster().unwrap_err().code(), Code::Config);
+    assert_eq!(store.collect(&[], Duration::ZERO, false).unwrap_err().code(), Code::Config);
+    // As an earlier version left it where it moved a cluster, which has collected since.
+    store.place.replace_text(LISTING, "roots/07/1\n").unwrap();
+    assert!(is_whole(&store));
     store.take_for_cluster().unwrap();
-    store.refuse_copy("here").unwrap();
     assert_eq!(store.prune(|| Ok(Vec::new()), Duration::ZERO, false).unwrap_err().code(), Code::Config);
     store.put_listing().unwrap();
     assert_eq!(store.place.text(LISTING).unwrap(), None);

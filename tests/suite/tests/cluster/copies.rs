@@ -132,5 +132,35 @@ async fn a_flipped_bit_in_any_file_is_found_changes_no_answer_and_is_mended_from
         );
         done(&folder, &["verify", copy, "--mend", "--from", other]);
     }
+    for end in ["tails", "roots"] {
+        let last = files(&Path::new(copy).join(end)).into_iter().max().expect("there is one");
+        std::fs::remove_file(last).expect("it is ours");
+        done(&folder, &["verify", copy, "--mend", "--from", other]);
+    }
     assert_eq!(numbers(copy), "[1 2 3 4]");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_without_its_newest_state_does_not_pass_for_an_older_one() {
+    let folder = Folder::new("cut-short");
+    let (_dev, backup) = (folder.dev(&[]), &place(&folder, "backup"));
+    load::create(&folder.client()).await;
+    for n in 1..=2 {
+        write(&folder, n).await;
+        done(&folder, &["backup", DATABASE, backup]);
+    }
+    let newest = files(&Path::new(backup).join("roots")).into_iter().max().expect("there is one");
+    std::fs::remove_file(newest).expect("it is ours");
+    assert!(errors(&read(backup)).contains("DATA_LOSS"));
+    for command in [
+        &["restore", backup, DATABASE, "--as", "older"][..],
+        &["clone", backup, &place(&folder, "clone")],
+        &["store", "move", backup, &place(&folder, "moved")],
+        &["backup", "prune", backup, "--keep", "1"],
+    ] {
+        let (_, said) = refused(&folder, command);
+        assert!(said.contains("DATA_LOSS"), "{command:?}: {said}");
+    }
+    done(&folder, &["verify", backup, "--mend"]);
+    assert_eq!(numbers(backup), "[1 2]");
 }

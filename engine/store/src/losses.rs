@@ -1,0 +1,81 @@
+//! Files that a copy had, and has no more. Without its newest root or the last piece of a tail it looks whole, only older;
+//! without any root of a database, a prune would take that for garbage.
+//!
+//! The listing tells. Whoever writes it anew notes first in the file `lost` what it names in vain.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use annals_db::Incarnation;
+use annals_edn::{Code, Error};
+
+use crate::Result;
+use crate::inventory::{LISTING, ROOTS, is_of_copy, listed};
+use crate::store::Store;
+
+pub(crate) const LOST: &str = "lost";
+
+impl Store {
+    /// The databases of a copy that went further than they do now, each with its error.
+    ///
+    /// # Errors
+    /// Those of the place.
+    pub fn cut_short(&self) -> Result<BTreeMap<Incarnation, Error>> {
+        let mut found = BTreeMap::new();
+        for file in self.losses()? {
+            let Some((incarnation, last)) = parts(&file) else { continue };
+            let is_older_root =
+                |number: u64| Ok(self.numbers(incarnation)?.iter().any(|here| *here > number));
+            if !last.parse().map_or(Ok(false), is_older_root)? {
+                found.insert(incarnation, gone([file]));
+            }
+        }
+        Ok(found)
+    }
+
+    /// Refuses a copy that has lost any.
+    pub(crate) fn refuse_losses(&self) -> Result<()> {
+        let lost = self.losses()?;
+        if lost.is_empty() { Ok(()) } else { Err(gone(lost)) }
+    }
+
+    pub(crate) fn note_losses(&self) -> Result<()> {
+        let lost: String = self.losses()?.iter().map(|file| format!("{file}\n")).collect();
+        if lost.is_empty() { Ok(()) } else { self.place.replace_text(LOST, &lost) }
+    }
+
+    fn losses(&self) -> Result<BTreeSet<String>> {
+        loop {
+            let Some(listing) = self.place.text(LISTING)?.filter(|text| is_of_copy(text)) else {
+                return Ok(BTreeSet::new());
+            };
+            let noted = self.place.text(LOST)?.unwrap_or_default();
+            let (here, mut lost) = (self.listable()?, BTreeSet::new());
+            // A damaged listing says nothing.
+            for file in listed(&listing).into_iter().flatten().chain(noted.lines()) {
+                if !here.contains(file) && (file.starts_with(ROOTS) || self.is_missed(file)?) {
+                    lost.insert(file.to_owned());
+                }
+            }
+            // A prune takes names away before it writes the listing.
+            if lost.is_empty() || self.is_cut_off()? {
+                return Ok(BTreeSet::new());
+            }
+            if self.place.text(LISTING)? == Some(listing) {
+                return Ok(lost);
+            }
+        }
+    }
+}
+
+/// Whose root or piece a file is, and the rest of its name.
+pub(crate) fn parts(file: &str) -> Option<(Incarnation, &str)> {
+    let (incarnation, last) = file.split_once('/')?.1.split_once('/')?;
+    Some((Incarnation(u128::from_str_radix(incarnation, 16).ok()?), last))
+}
+
+fn gone(files: impl IntoIterator<Item = String>) -> Error {
+    let files = files.into_iter().collect::<Vec<_>>().join(", ");
+    Error::new(Code::DataLoss, format!("these files are gone: {files}")).hint(
+        "put them back, or try 'annals verify --mend'; to do without them, delete the files 'listing' and 'lost'",
+    )
+}
