@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 use std::net::TcpListener;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use annals_client::{Client, Profile};
@@ -46,11 +47,13 @@ pub(crate) struct Cluster {
     pub(crate) folder: Folder,
 }
 
-/// Ports that nobody has now.
+/// Ports that nobody has now, each given out once, and below those that the system gives to connections meanwhile.
 fn free_ports(count: usize) -> Vec<u16> {
-    let free = |_| TcpListener::bind("127.0.0.1:0").expect("a port");
-    let listeners: Vec<TcpListener> = (0..count).map(free).collect();
-    listeners.iter().map(|listener| listener.local_addr().expect("an address").port()).collect()
+    static GIVEN: AtomicU32 = AtomicU32::new(0);
+    let first = std::process::id() % 100 * 100;
+    let next = || (20_000 + first + GIVEN.fetch_add(1, Ordering::Relaxed)) as u16;
+    let is_free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
+    std::iter::repeat_with(next).filter(is_free).take(count).collect()
 }
 
 fn tls(files: &TlsFiles) -> String {
