@@ -39,7 +39,7 @@ done
 shift
 mount -o remount,bind,"$ROOT_MODE" "$root"
 unset IMAGE ROOT_MODE
-exec setpriv --no-new-privs chroot --userspec="$user" "$root" "$@"
+exec setpriv --no-new-privs chroot ${user:+--userspec="$user"} "$root" "$@"
 """
 
 
@@ -114,7 +114,7 @@ class Pod:
             mounts.append((self.volumes[mount["name"]], mount["mountPath"], mode))
             (self.image / mount["mountPath"].lstrip("/")).mkdir(parents=True, exist_ok=True)
         context = self.spec["securityContext"] | container["securityContext"]
-        user = f"{context['runAsUser']}:{context['runAsGroup']}" if self.cluster.may_change_user else "0:0"
+        user = f"{context['runAsUser']}:{context['runAsGroup']}" if self.cluster.may_change_user else ""
         environment = {
             name: b64decode(text).decode()
             for source in container.get("envFrom", [])
