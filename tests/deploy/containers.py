@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from chart import ROOT, Object
-from pods import DEADLINE, Cluster, Pod, command
+from pods import DEADLINE, Cluster, Pod, answer, command
 
 USER = 65532
 
@@ -59,4 +59,4 @@ def annals(pod: Pod, arguments: Sequence[str]) -> str:
     said = pod.log("exec")
     (pod.folder / "exec.log").unlink()
     assert code == 0, f"annals {' '.join(arguments)} ended with {code}:\n{said}"
-    return said
+    return answer(said)

@@ -47,6 +47,11 @@ def command(*words: str) -> str:
     return subprocess.run(words, check=True, text=True, capture_output=True).stdout
 
 
+def answer(log: str) -> str:
+    """The log of a command has its standard error too, where a slow one says what it waits for."""
+    return "".join(line for line in log.splitlines(True) if not line.startswith(("waiting: ", "the group has not ")))
+
+
 def wait_for(what: str, condition: Callable[[], bool], seconds: float = DEADLINE) -> None:
     until = time.monotonic() + seconds
     while not condition():
@@ -153,7 +158,7 @@ class Pod:
             process.kill()
         said = self.log(name)
         assert code == 0, f"annals {' '.join(arguments)} ended with {code}:\n{said}"
-        return said
+        return answer(said)
 
     def serve(self) -> None:
         """Starts the containers; one that has ended is started again, as the kubelet does."""

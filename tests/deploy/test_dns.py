@@ -86,8 +86,7 @@ class Load:
             between = time.monotonic()
             said = annals(pod, ["query", "rows", ROWS, "--arg", str(own), "--format", "csv"])
             self.seconds += [between - began, time.monotonic() - between]
-            # Standard error is in it too, where a slow call says that it waits.
-            header, *rows = (line for line in said.splitlines() if not line.startswith(("waiting: ", "the group ")))
+            header, *rows = said.splitlines()
             assert header == "?n,?e", said
             assert sorted(int(row.split(",")[0]) for row in rows) == list(range(1, written + 1)), said
 
