@@ -146,10 +146,11 @@ async fn dispatch(arguments: Arguments) -> Outcome {
 
 /// Whether the command runs until it is stopped.
 fn serves(command: &Command) -> bool {
-    #[cfg(feature = "dev")]
-    return matches!(command, Command::Dev(_) | Command::Transactor(_) | Command::PeerServer(_));
-    #[cfg(not(feature = "dev"))]
-    return false;
+    match command {
+        #[cfg(feature = "dev")]
+        Command::Dev(_) | Command::Transactor(_) | Command::PeerServer(_) => true,
+        _ => false,
+    }
 }
 
 /// Servers log from info on, commands only errors, unless told otherwise.
