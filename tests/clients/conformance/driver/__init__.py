@@ -1,0 +1,1 @@
+"""The part of the client conformance suite that all languages share."""

@@ -1,0 +1,111 @@
+"""What the driver does for a step with `:do`. Each function receives the other keys of the step as arguments."""
+
+import json
+import re
+import shutil
+import time
+
+from . import edn, faulty
+from .edn import Form
+from .servers import free_address, tls
+from .session import TIMEOUT_MS, Mismatch, Session, Step, plain
+
+PATIENCE_S = 120
+
+
+def execute(session: Session, step: Step) -> None:
+    """Executes a request or an action."""
+    if "do" not in step:
+        return session.call(step)
+    arguments = dict(step)
+    ACTIONS[plain(arguments.pop("do"))](session, **arguments)
+
+
+def step_of(form: Form) -> Step:
+    """Returns the fields of a step, named as in JSON."""
+    return {name.replace("-", "_"): value for name, value in edn.fields(form).items()}
+
+
+def connect(session: Session, role: Form = None, to: Form = None, timeout_ms: Form = TIMEOUT_MS) -> None:
+    """Connects with a certificate of another `:role`, or `:to :nobody`, or `:to :faulty-server`."""
+    servers = session.servers
+    endpoints = re.findall(r"endpoints = \[[^]]*\]", servers.profile.read_text())[0]
+    if plain(to) == "nobody":
+        endpoints = f"endpoints = {json.dumps([free_address()])}"
+    elif plain(to) == "faulty-server":
+        servers.cli("cert", "node", "faulty")
+        endpoints = f"endpoints = {json.dumps([faulty.start(servers.directory / 'pki/node-faulty.pem')])}"
+    renew(session, role or "admin")
+    profile = servers.directory / "case.toml"
+    profile.write_text(f"{endpoints}\n{tls('case')}")
+    session.connect(profile, plain(timeout_ms))
+
+
+def renew(session: Session, role: Form) -> None:
+    """Replaces the certificate files of the last `:connect` by those of `:role`."""
+    pki = session.servers.directory / "pki"
+    session.servers.cli("cert", "client", "renewed", "--role", plain(role))
+    for suffix in ("pem", "key"):
+        shutil.move(pki / f"client-renewed.{suffix}", pki / f"case.{suffix}")
+
+
+def kill(session: Session, process: Form) -> None:
+    """Kills `:peer-1`, `:peer-2` or the `:leader`."""
+    session.servers.kill(plain(process))
+
+
+def restart(session: Session) -> None:
+    """Starts what was killed."""
+    session.servers.restart()
+
+
+def repeat(session: Session, times: Form, steps: Form, kill: Form = None) -> None:
+    """Sends `:steps` so many `:times` with `#var n` counting from 0, and kills a process a quarter of the way in."""
+    for n in range(plain(times)):
+        session.variables["n"] = {"long": str(n)}
+        for form in steps:
+            session.send(step_of(form))
+    quarter = len(session.outstanding) * 3 // 4
+    while session.outstanding:
+        session.check_next()
+        if kill and len(session.outstanding) == quarter:
+            session.servers.kill(plain(kill))
+
+
+def pipeline(session: Session, times: Form, data: Form, kill: Form, when: Form) -> None:
+    """Pipelines `:data` so many `:times` after one earlier transaction. Kills once the query `:when` has a result."""
+    numbers = [{"long": str(n)} for n in range(plain(times))]
+    variable = {"tagged": ["var", {"symbol": "n"}]}
+    transactions = [edn.walk(data, lambda form, n=n: n if form == variable else form) for n in numbers]  # type: ignore[misc]
+    expected = [{"long": str(n + 2)} for n in range(len(numbers))]
+    session.send({"op": "pipeline", "transactions": transactions, "expect": expected})
+    deadline = time.monotonic() + PATIENCE_S
+    while session.servers.cli("query", session.database, edn.write(when)).strip() == "#{}":
+        if time.monotonic() > deadline:
+            break
+    session.servers.kill(plain(kill))
+    session.check_next()
+
+
+def eventually(session: Session, step: Form) -> None:
+    """Repeats `:step` until it passes."""
+    deadline = time.monotonic() + PATIENCE_S
+    while True:
+        try:
+            return session.call(step_of(step))
+        except Mismatch:
+            if time.monotonic() > deadline:
+                raise
+        time.sleep(0.2)
+
+
+def memory(session: Session, grown_mib_max: Form = None) -> None:
+    """Records the runner's peak memory, or checks how much it has grown since."""
+    before, session.memory_mib = session.memory_mib, session.runner.peak_memory_mib()
+    if grown_mib_max and session.memory_mib - before > plain(grown_mib_max):
+        raise Mismatch(f"peak memory grew from {before} MiB to {session.memory_mib} MiB")
+
+
+ACTIONS = {
+    action.__name__: action for action in (connect, renew, kill, restart, repeat, pipeline, eventually, memory)
+}

@@ -1,0 +1,158 @@
+"""Loads the cases of `suite/`, and translates the query cases of tests/conformance into the same steps."""
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from . import compare, edn
+from .actions import step_of
+from .edn import Form
+from .servers import ROOT
+from .session import Step, plain
+
+SUITE = Path(__file__).resolve().parents[1] / "suite"
+NATIVE_ARGUMENTS = {"keyword", "long", "instant", "uuid", "bigdec"}
+
+
+@dataclass
+class Case:
+    """Steps to run against a new database, which is created with `options`."""
+
+    id: str
+    steps: list[Step]
+    options: Step = field(default_factory=dict)
+
+
+def scripted(name: str) -> Iterator[Case]:
+    """Yields the cases of a file of `suite/`."""
+    for case in map(edn.fields, edn.read((SUITE / f"{name}.edn").read_text())):
+        yield Case(f"{name}/{case['id']}", [step_of(step) for step in case["steps"]])
+
+
+def types() -> Iterator[Case]:
+    """Yields a case per type. EDN literals are the reference, so an error made in both directions does not cancel."""
+    for entry in map(edn.fields, edn.read((SUITE / "types.edn").read_text())):
+        schema = f"""[{{:db/ident :t/v :db/cardinality :db.cardinality/one {edn.write(entry["schema"])[1:-1]}}}
+                      {{:db/ident :t/n :db/valueType :db.type/long :db/cardinality :db.cardinality/one
+                        :db/unique :db.unique/identity}}]"""
+        text = f"{{:op :transact :data {schema}}}"
+        values = [edn.write(value) for value in entry["values"]]
+        for n, v in enumerate(values):
+            text += f"""
+                {{:op :transact :data [{{:t/n {n} :t/v {v}}}]}}
+                {{:op :query :query [:find ?n :where [?e :t/v {v}] [?e :t/n ?n]] :expect [[{n}]]}}
+                {{:op :query :query [:find ?n :in $ ?v :where [?e :t/v ?v] [?e :t/n ?n]] :args [{v}] :expect [[{n}]]}}
+                {{:op :transact :data #edn [[:db/retractEntity [:t/n {n}]]]}}"""
+        entities = " ".join(f"{{:t/n {n} :t/v {v}}}" for n, v in enumerate(values))
+        rows = " ".join(f"[{n} {v}]" for n, v in enumerate(values))
+        pulled = " ".join(f"[{{:t/n {n} :t/v {v}}}]" for n, v in enumerate(values))
+        repeated = " ".join(f"[{k} {values[0]}]" for k in range(64))
+        text += f"""
+            {{:op :transact :data #edn [{entities}]}}
+            {{:op :query :query [:find ?n ?v :where [?e :t/v ?v] [?e :t/n ?n]] :expect [{rows}]}}
+            {{:op :query :query [:find (pull ?e [:t/n :t/v]) :where [?e :t/v]] :expect [{pulled}]}}
+            {{:op :query :query [:find ?k ?v :where [?e :t/n 0] [?e :t/v ?v] [(range 64) [?k ...]]]
+              :expect [{repeated}]}}"""
+        for n, v in enumerate(values):
+            text += f"{{:op :pull :pattern [:t/v] :entity [:t/n {n}] :expect {{:t/v {v}}}}}"
+        yield Case(f"types/{entry['id']}", [step_of(step) for step in edn.read(f"[{text}]")])
+
+
+def queries() -> Iterator[Case]:
+    """Yields the cases of tests/conformance that have a query or a pull."""
+    directory = ROOT / "tests/conformance"
+    different = {key for key, _ in edn.read((directory / "differences.edn").read_text())["map"]}
+    for file in sorted([*directory.glob("oracle/*.edn"), *directory.glob("annals/*.edn")]):
+        for case in map(edn.fields, edn.read(file.read_text())):
+            if case["id"] in different or case.keys() & {"datomic-only", "database", "unindexed"}:
+                continue
+            replaced = {plain(number): result for number, result in case.get("annals", {"map": []})["map"]}
+            expected = [replaced.get(number, result) for number, result in enumerate(case["expect"], 1)]
+            steps = [step for step in map(_translate, map(edn.fields, case["steps"]), expected) if step]
+            options = plain(case.get("options", {"map": []}))
+            if any(step["op"] != "transact" for step in steps):
+                schema_on_read = options.get("schema-flexibility") == "read"
+                created = {"schema_on_read": schema_on_read, "keep_history": options.get("keep-history", True)}
+                yield Case(f"queries/{case['id']}", steps, created)
+
+
+def _translate(step: dict[str, Form], expected: Form) -> Step | None:
+    outcome = {} if expected == compare.ANY else edn.fields(expected)
+    checks: Step = {"or_error": not outcome, "ordered": step.get("ordered", False)}
+    if "error" in outcome:
+        code = outcome["error"]
+        checks["error"] = {"map": [[{"keyword": "code"}, code]] if isinstance(code, str) else []}
+    if "tx" in step:
+        return {"op": "transact", "data": _as_text(step["tx"]), **checks}
+    view = edn.fields(step["view"]) if step.get("view") else {}
+    text = edn.write([*step.values(), expected])
+    if "filter" in view or "#annals/db" in text or ("with" in step and "#annals/" in edn.write(expected)):
+        return None
+    for name in ("as-of", "since"):
+        if point := view.get(name):
+            checks[name.replace("-", "_")] = {"tagged": ["annals/t", point]} if "long" in point else point
+    if view.get("history"):
+        checks["history"] = True
+    if "with" in step:
+        checks["with"] = [_as_text(step["with"])]
+    if "q" in step:
+        if "result" in outcome:
+            checks["expect"] = _rows(step["q"], outcome["result"])
+        return {"op": "query", "query": step["q"], "args": [_argument(x) for x in step.get("args", [])], **checks}
+    if "pull" in step and "eid" in step:
+        if "result" in outcome:
+            checks["expect"] = outcome["result"]
+        return {"op": "pull", "pattern": step["pull"], "entity": _as_text(step["eid"]), **checks}
+    return None
+
+
+def _as_text(form: Form) -> Form:
+    return {"tagged": ["edn", form]}
+
+
+def _argument(form: Form) -> Form:
+    native = isinstance(form, str | bool) or (isinstance(form, dict) and form.keys() <= NATIVE_ARGUMENTS)
+    return form if native else _as_text(form)
+
+
+def _items(form: Form) -> list[Form]:
+    return list(form if isinstance(form, list) else form.get("list", form.get("set")))
+
+
+def _sections(query: Form) -> dict[str, list[Form]]:
+    if isinstance(query, str):
+        query = edn.read(re.sub(r"\^\S+", "", query))  # without metadata
+    if isinstance(query, dict) and "map" in query:
+        return edn.fields(query)
+    sections: dict[str, list[Form]] = {}
+    current: list[Form] = []
+    for item in _items(query):
+        if isinstance(item, dict) and "keyword" in item:
+            current = sections.setdefault(item["keyword"], [])
+        else:
+            current.append(item)
+    return sections
+
+
+def _rows(query: Form, result: Form) -> list[Form]:
+    """Returns a recorded result as rows of cells, whatever the shape of its `:find`."""
+    if result is None:
+        return []
+    sections = _sections(query)
+    keys = next((_items(sections[name]) for name in ("keys", "strs", "syms") if sections.get(name)), [])
+
+    def cells(row: Form) -> Form:
+        if not keys:
+            return row
+        named = {key if isinstance(key, str) else next(iter(key.values())): value for key, value in row["map"]}
+        return [named[key["symbol"]] for key in keys]
+
+    match _items(sections["find"]):
+        case [_, {"symbol": "."}]:
+            return [[result]]
+        case [[_, {"symbol": "..."}]]:
+            return [[value] for value in _items(result)]
+        case [list()]:
+            return [cells(result)]
+    return [cells(row) for row in _items(result)]

@@ -1,0 +1,101 @@
+"""The servers that cases run against: one development process, or a cluster whose processes can be killed."""
+
+import json
+import os
+import socket
+import subprocess
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[4]
+ANNALS = os.environ.get("ANNALS") or str(ROOT / "target/debug/annals")
+NODES = ("node-1", "node-2", "node-3")
+PEERS = ("peer-1", "peer-2")
+
+
+def free_address() -> str:
+    """Returns a loopback address at which nothing listens."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return f"127.0.0.1:{listener.getsockname()[1]}"
+
+
+class Servers:
+    """Processes that keep their files in `directory`, with the CA in `pki`."""
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self.profile = directory / "profile.toml"
+        self._processes: dict[str, subprocess.Popen[str]] = {}
+        self._environment = {name: value for name, value in os.environ.items() if not name.startswith("ANNALS_")}
+
+    def start_dev(self) -> None:
+        """Starts `annals dev --memory`."""
+        self._spawn("dev", "dev", "--memory", "--listen", "127.0.0.1:0", "--data", ".")
+        self._await_ready("dev")
+
+    def start_cluster(self) -> None:
+        """Starts three transactors and two peer servers."""
+        addresses = {name: free_address() for name in NODES + PEERS}
+        transactors = json.dumps([addresses[name] for name in NODES])
+        members = ", ".join(f'{{ id = {name[-1]}, addr = "{addresses[name]}" }}' for name in NODES)
+        self.cli("cert", "ca", "--cluster", "clients")
+        self.cli("cert", "client", "admin")
+        for name, address in addresses.items():
+            self.cli("cert", "node", name)
+            own = f'id = "{name}"\ntransactors = {transactors}'
+            if name in NODES:
+                own = f'node_id = {name[-1]}\ndata_dir = "{name}"\nbootstrap = true\nmembers = [{members}]'
+            config = f'cluster_id = "clients"\nlisten = "{address}"\n{own}\n[tls]\n{tls(f"node-{name}")}'
+            (self.directory / f"{name}.toml").write_text(config)
+        endpoints = json.dumps([addresses[name] for name in PEERS])
+        self.profile.write_text(f"endpoints = {endpoints}\ntransactors = {transactors}\n{tls('client-admin')}")
+        self.restart()
+
+    def restart(self) -> None:
+        """Starts the members of the cluster that are not running, and waits until they are ready."""
+        stopped = [name for name in NODES + PEERS if name not in self._processes and "dev" not in self._processes]
+        for name in stopped:
+            command = "transactor" if name in NODES else "peer-server"
+            self._spawn(name, command, "--config", f"{name}.toml", "--stop-with-input")
+        for name in stopped:
+            self._await_ready(name)
+
+    def kill(self, name: str) -> None:
+        """Kills the process of that name, or the `leader`, with SIGKILL."""
+        if name == "leader":
+            name = f"node-{json.loads(self.cli('status', '--format', 'json'))['leader_id']}"
+        with self._processes.pop(name) as process:
+            process.kill()
+
+    def stop(self) -> None:
+        """Kills every process."""
+        for name in list(self._processes):
+            self.kill(name)
+
+    def cli(self, *arguments: str) -> str:
+        """Runs an `annals` command against these servers and returns its output."""
+        environment = {**self._environment, "ANNALS_PROFILE": str(self.profile)}
+        done = subprocess.run([ANNALS, *arguments], cwd=self.directory, env=environment, capture_output=True, text=True)
+        if done.returncode:
+            raise RuntimeError(f"annals {' '.join(arguments)} failed: {done.stderr}")
+        return done.stdout
+
+    def _spawn(self, name: str, *arguments: str) -> None:
+        with (self.directory / f"{name}.log").open("a") as log:
+            self._processes[name] = subprocess.Popen(
+                [ANNALS, *arguments],
+                cwd=self.directory,
+                env=self._environment,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=log,
+                text=True,
+            )
+
+    def _await_ready(self, name: str) -> None:
+        if not any("ready" in line for line in self._processes[name].stdout or ()):
+            raise RuntimeError(f"{name} did not start: {(self.directory / f'{name}.log').read_text()}")
+
+
+def tls(name: str) -> str:
+    """Returns the TOML lines that select the certificate `name`."""
+    return f'ca = "pki/ca.pem"\ncert = "pki/{name}.pem"\nkey = "pki/{name}.key"\n'

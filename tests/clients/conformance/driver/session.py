@@ -1,0 +1,131 @@
+"""The state of one case: turns its steps into requests and checks the responses."""
+
+import json
+from collections import deque
+from typing import Any
+
+from . import compare, edn
+from .edn import Form
+from .runner import Runner
+from .servers import Servers
+
+Step = dict[str, Form]
+
+TIMEOUT_MS = 120_000
+CHECKS = ("expect", "error", "ordered", "or_error")
+ROW_OPERATIONS = ("query", "datoms", "index_range", "log")
+VALUE_FIELDS = ("data", "transactions", "with", "args", "entity", "components", "as_of", "since", "start", "end")
+
+
+class Mismatch(Exception):
+    """A response is not the expected one."""
+
+
+class Session:
+    """A runner, the database of a case, and the names that its transactions have defined."""
+
+    def __init__(self, runner: Runner, servers: Servers, database: str) -> None:
+        self.runner, self.servers, self.database = runner, servers, database
+        self.variables: dict[str, Form] = {}
+        self.memory_mib = 0
+        self.outstanding: deque[Step] = deque()
+        self._tempids: dict[str, str] = {}
+        self._reports: list[dict[str, Any] | None] = []
+
+    def call(self, step: Step) -> None:
+        """Executes a step and checks its response."""
+        self.send(step)
+        self.check_next()
+
+    def send(self, step: Step) -> None:
+        """Sends a step, leaving its response to `check_next`."""
+        step = {name: edn.walk(form, self._resolve) for name, form in step.items()}
+        request: dict[str, Any] = {"db": self.database}
+        for name, form in step.items():
+            if name in ("query", "pattern"):
+                request[name] = form if isinstance(form, str) else edn.write(form)
+            elif name in VALUE_FIELDS and plain(step["op"]) != "log":
+                request[name] = edn.walk(form, _with_string_keys)
+            elif name not in CHECKS:
+                request[name] = plain(form)
+        defaults = {"if_not_exists": False, "schema_on_read": False, "keep_history": True}
+        self.runner.send({**defaults, "args": [], "components": [], "start": None, "end": None, **request})
+        self.outstanding.append(step)
+
+    def check_next(self) -> None:
+        """Checks the response to the oldest outstanding step."""
+        step, response = self.outstanding.popleft(), self.runner.receive()
+        if plain(step["op"]) == "transact":
+            self._reports.append(response.get("ok"))
+            self._tempids |= response.get("ok", {}).get("tempids", {})
+        if not (_error_matches(step, response["error"]) if "error" in response else _matches(step, response["ok"])):
+            shown = " ".join(f":{name} {edn.write(form)[:600]}" for name, form in step.items())
+            raise Mismatch(f"{{{shown}}}\n    got {json.dumps(response, ensure_ascii=False)[:1200]}")
+
+    def connect(self, profile: object, timeout_ms: int = TIMEOUT_MS) -> None:
+        """Gives the runner a new client."""
+        self.call({"op": "connect", "profile": str(profile), "timeout_ms": {"long": str(timeout_ms)}})
+
+    def _resolve(self, form: Form) -> Form:
+        match form:
+            case {"tagged": ["var", {"symbol": name}]}:
+                return self.variables[name]
+            case {"tagged": ["edn", inner]}:
+                return {"edn": edn.write(inner)}
+            case {"tagged": ["annals/id", {"keyword": ident}]}:
+                query = f"[:find ?e :where [?e :db/ident :{ident}]]"
+                self.runner.send({"op": "query", "db": self.database, "query": query, "args": []})
+                ((found,),) = self.runner.receive()["ok"]
+                return {"long": next(iter(found.values()))}
+            case {"tagged": ["annals/id", str(name)]}:
+                return {"long": self._tempids[name]} if name in self._tempids else compare.ANY_ENTITY
+            case {"tagged": ["annals/t" | "annals/tx" | "annals/now" as tag, {"long": number}]}:
+                report = self._reports[int(number) - 1]
+                if report is None:
+                    raise Mismatch(f"transaction {number} did not commit")
+                if tag == "annals/now":
+                    return {"instant": report["instant"]}
+                return {"long": str(report[tag.removeprefix("annals/")])}
+        return form
+
+
+def plain(form: Form) -> Any:
+    """Returns numbers and keywords as JSON numbers and strings."""
+    match form:
+        case {"long": digits}:
+            return int(digits)
+        case {"keyword": name}:
+            return name
+        case {"map": entries}:
+            return {plain(key): plain(value) for key, value in entries}
+        case list():
+            return [plain(item) for item in form]
+    return form
+
+
+def _with_string_keys(form: Form) -> Form:
+    if isinstance(form, dict) and "map" in form:
+        return {"map": [[plain(key), value] for key, value in form["map"]]}
+    return form
+
+
+def _error_matches(step: Step, error: dict[str, Any]) -> bool:
+    if "error" not in step:
+        return bool(step.get("or_error")) and error["kind"] != "fault"
+    expected = plain(step["error"])
+    exact = all(error.get(name) == expected[name] for name in ("kind", "code") if name in expected)
+    partial = all(error.get(name) and expected[name] in error[name] for name in ("hint", "where") if name in expected)
+    return exact and partial and (error["kind"] != "fault" or expected.get("kind") == "fault")
+
+
+def _matches(step: Step, got: Any) -> bool:
+    if "error" in step or "expect" not in step:
+        return "error" not in step
+    operation, expected = plain(step["op"]), step["expect"]
+    if operation in ROW_OPERATIONS:
+        return (compare.ordered if step.get("ordered") else compare.unordered)(expected, got)
+    if operation in ("pull", "entity"):
+        return compare.matches(expected, got)
+    if operation in ("list", "explain"):
+        return expected in got
+    return bool(plain(expected) == got)
