@@ -13,6 +13,30 @@ tests:
       - {series: 'other', values: 1x10}
     alert_rule_test:
       - {alertname: AnnalsNoLeader, eval_time: 2m, exp_alerts: [{exp_labels: {severity: critical}}]}
+  - name: one of two clusters is down, and its targets fail
+    interval: 1m
+    input_series:
+      - {series: 'annals_raft_is_leader{namespace="db", annals="staging", pod="a"}', values: 1x200}
+      - {series: 'up{namespace="db", annals="staging", pod="a"}', values: 1x200}
+      - {series: 'up{namespace="db", annals="annals", pod="b"}', values: 0x200}
+      - {series: 'up{namespace="db", job="other"}', values: 0x200}
+    alert_rule_test:
+      - {alertname: AnnalsNoLeader, eval_time: 3h, exp_alerts: [{exp_labels: {namespace: db, annals: annals, severity: critical}}]}
+  - name: one of two clusters is down, and its targets have disappeared
+    interval: 1m
+    input_series:
+      - {series: 'annals_raft_is_leader{namespace="staging", annals="annals", pod="a"}', values: 1x200}
+      - {series: 'annals_raft_is_leader{namespace="db", annals="annals", pod="a"}', values: 1x5 stale}
+    alert_rule_test:
+      - {alertname: AnnalsNoLeader, eval_time: 4m, exp_alerts: []}
+      - {alertname: AnnalsNoLeader, eval_time: 8m, exp_alerts: [{exp_labels: {namespace: db, annals: annals, severity: critical}}]}
+      - {alertname: AnnalsNoLeader, eval_time: 2h, exp_alerts: []}
+  - name: the only cluster is down, which is one alert
+    interval: 1m
+    input_series:
+      - {series: 'up{namespace="db", annals="annals", pod="a"}', values: 0x10}
+    alert_rule_test:
+      - {alertname: AnnalsNoLeader, eval_time: 2m, exp_alerts: [{exp_labels: {namespace: db, annals: annals, severity: critical}}]}
   - interval: 1m
     input_series:
       - {series: 'annals_raft_is_leader{namespace="db", annals="annals", pod="a"}', values: 1x20}

@@ -25,11 +25,24 @@ class Objects(list[Object]):
         assert len(found) == 1, f"{len(found)} objects {kind}/{name}"
         return found[0]
 
+    def has(self, kind: str, name: str) -> bool:
+        return any(item["metadata"]["name"] == name for item in self.of(kind))
+
+    def hooks(self, event: str) -> "Objects":
+        """The Helm hooks of an event, in the order in which they run."""
+        found = [item for item in self if annotations(item).get("helm.sh/hook") == event]
+        return Objects(sorted(found, key=lambda item: int(annotations(item).get("helm.sh/hook-weight", 0))))
+
     def pods(self) -> list[Object]:
         """The template, with metadata and spec, of everything that starts pods."""
         found = [item["spec"]["template"] for kind in ("StatefulSet", "Deployment", "Job") for item in self.of(kind)]
         found += [item["spec"]["jobTemplate"]["spec"]["template"] for item in self.of("CronJob")]
         return found + self.of("Pod")
+
+
+def annotations(item: Object) -> dict[str, str]:
+    found: dict[str, str] = item["metadata"].get("annotations", {})
+    return found
 
 
 def texts(values: Object | None = None, *, upgrade: bool = False, chart: Path = CHART) -> dict[str, str]:

@@ -19,6 +19,10 @@ LONG_AGO = "2000-01-01T00:00:00Z"
 OWN = f"api/v1/namespaces/{NAMESPACE}"
 
 
+def claims_of(pod: Object) -> list[Object]:
+    return [part["persistentVolumeClaim"] for part in pod["spec"]["volumes"] if "persistentVolumeClaim" in part]
+
+
 class Kubelet:
     """One node with `images`, by their tags. Each pod has a thread."""
 
@@ -30,6 +34,8 @@ class Kubelet:
         # What the last pod of a name said that has ended.
         self.logs: dict[str, str] = {}
         self.failures: list[str] = []
+        # Names of pods that stay pending.
+        self.unschedulable: set[str] = set()
         self.thread = threading.Thread(target=self.watch)
         self.thread.start()
 
@@ -38,19 +44,20 @@ class Kubelet:
             # Pods first, so that what they refer to is no older than they are.
             pods = self.server.listed("pods")
             self.cluster.objects = Objects(self.server.listed("secrets") + self.server.listed("configmaps"))
-            self.provide_volumes()
+            self.provide_volumes(pods)
             for pod in pods:
                 self.admit(pod)
             wanted = {pod["metadata"]["uid"] for pod in pods if "deletionTimestamp" not in pod["metadata"]}
             for uid in self.lives.keys() - wanted:
                 self.lives[uid][1].set()
 
-    def provide_volumes(self) -> None:
-        """A claim that is made anew gets an empty volume."""
+    def provide_volumes(self, pods: Objects) -> None:
+        """Binds a new claim to an empty volume when a pod first uses it, as `WaitForFirstConsumer` does."""
+        used = {claim["claimName"] for pod in pods for claim in claims_of(pod)}
         claims = self.server.listed("persistentvolumeclaims")
         claims = Objects(claim for claim in claims if "deletionTimestamp" not in claim["metadata"])
         for claim in claims:
-            if claim["status"]["phase"] != "Bound":
+            if claim["status"]["phase"] != "Bound" and claim["metadata"]["name"] in used:
                 status = {"phase": "Bound", "capacity": claim["spec"]["resources"]["requests"]}
                 self.tell("PATCH", f"persistentvolumeclaims/{claim['metadata']['name']}/status", {"status": status})
         self.claims = {claim["metadata"]["name"]: claim["metadata"]["uid"] for claim in claims}
@@ -58,8 +65,8 @@ class Kubelet:
     def admit(self, pod: Object) -> None:
         """Starts a pod that is new, once its claims are there."""
         name, uid = pod["metadata"]["name"], pod["metadata"]["uid"]
-        claims = [part["persistentVolumeClaim"] for part in pod["spec"]["volumes"] if "persistentVolumeClaim" in part]
-        if uid in self.lives or name in self.cluster.addresses:
+        claims = claims_of(pod)
+        if uid in self.lives or name in self.cluster.addresses or name in self.unschedulable:
             return
         if any(claim["claimName"] not in self.claims for claim in claims):
             return

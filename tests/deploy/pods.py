@@ -8,6 +8,7 @@ file that all share. It must run in namespaces of its own, as `tests/deploy/run`
 import http.client
 import json
 import os
+import re
 import shutil
 import subprocess
 import threading
@@ -74,6 +75,11 @@ def chosen(data: dict[str, bytes], source: Object) -> dict[str, bytes]:
     return {item["path"]: data[item["key"]] for item in source["items"]} if "items" in source else data
 
 
+def expand(word: str, environment: dict[str, str]) -> str:
+    """Replaces `$(NAME)` as the kubelet does. A reference to an undefined variable is left unchanged."""
+    return re.sub(r"\$\((\w+)\)", lambda found: environment.get(found[1], found[0]), word)
+
+
 class Pod:
     """One pod: its address, its folders, its processes."""
 
@@ -121,12 +127,12 @@ class Pod:
         context = self.spec["securityContext"] | container["securityContext"]
         user = f"{context['runAsUser']}:{context['runAsGroup']}" if self.cluster.may_change_user else ""
         environment = {
-            name: b64decode(text).decode()
+            name: text.decode()
             for source in container.get("envFrom", [])
-            for name, text in self.cluster.objects.one("Secret", source["secretRef"]["name"])["data"].items()
+            for name, text in self.cluster.files({key.removesuffix("Ref"): ref for key, ref in source.items()}).items()
         } | {item["name"]: item["value"] for item in container["env"]}
         arguments = [str(part) for mount in mounts for part in mount]
-        program = [*container["command"], *container["args"]]
+        program = [*container["command"], *(expand(word, environment) for word in container["args"])]
         log = (self.folder / f"{container['name']}.log").open("a")
         inside = ["ip", "netns", "exec", self.name, "unshare", "--mount", "--uts"]
         return subprocess.Popen(
@@ -260,6 +266,9 @@ class Cluster:
 
     def files(self, source: Object) -> dict[str, bytes]:
         """The files of a ConfigMap or a secret."""
+        for key, kind in (("secret", "Secret"), ("configMap", "ConfigMap")):
+            if source.get(key, {}).get("optional") and not self.objects.has(kind, source[key]["name"]):
+                return {}
         if "secret" in source:
             secret = self.objects.one("Secret", source["secret"].get("name") or source["secret"]["secretName"])
             data = {name: b64decode(text) for name, text in secret["data"].items()}
@@ -343,6 +352,17 @@ class Cluster:
             return pod.run()
         finally:
             pod.stop()
+
+    def run_hooks(self, objects: Objects) -> None:
+        """Runs the pre-upgrade hooks of `objects` against what is installed, as Argo CD does before every sync."""
+        previous = self.objects.hooks("pre-upgrade")
+        self.objects = Objects(item for item in self.objects if item not in previous)
+        for hook in objects.hooks("pre-upgrade"):
+            self.objects.append(hook)
+            if hook["kind"] == "Job":
+                account = hook["spec"]["template"]["spec"]["serviceAccountName"]
+                assert account == "default" or self.objects.has("ServiceAccount", account), f"no account {account}"
+                self.run(hook["spec"]["template"], f"{hook['metadata']['name']}-{self.count}")
 
     def stop(self) -> None:
         for pods in (self.peers, self.members):

@@ -64,6 +64,23 @@ class Release:
         ready = [pod for pod in running if pod["status"].get("conditions", [{}])[0].get("status") == "True"]
         return len(pods) == len(ready) == wanted and all(pod["status"]["phase"] == "Running" for pod in pods)
 
+    @contextmanager
+    def without(self, pod: str) -> Iterator[None]:
+        """Deletes a transactor pod and keeps its replacement pending."""
+
+        def is_down() -> bool:
+            (group,) = self.server.listed("statefulsets", "apis/apps/v1")
+            return bool(group["status"]["readyReplicas"] < group["spec"]["replicas"])
+
+        self.kubelet.unschedulable.add(pod)
+        try:
+            self.shell(f"kubectl delete pod {pod}")
+            wait_for(f"{pod} is down", is_down)
+            yield
+        finally:
+            self.kubelet.unschedulable.remove(pod)
+        self.settle()
+
     def expect_voters(self, count: int) -> None:
         numbers = [str(number) for number in range(1, count + 1)]
         wait_for(f"{count} members vote", lambda: self.cluster.voters() == numbers)

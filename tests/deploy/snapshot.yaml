@@ -3,7 +3,7 @@ automountServiceAccountToken: false
 kind: ServiceAccount
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
   name: annals
   namespace: db
 ---
@@ -11,7 +11,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
   name: annals-transactor
   namespace: db
 spec:
@@ -33,7 +33,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
-    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
   name: annals-peer
   namespace: db
 spec:
@@ -52,7 +52,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
   name: annals-egress
   namespace: db
 spec:
@@ -60,6 +60,8 @@ spec:
   - ports:
     - {port: 53, protocol: UDP}
     - {port: 53, protocol: TCP}
+    - {port: 5353, protocol: UDP}
+    - {port: 5353, protocol: TCP}
   - ports:
     - {port: 7101}
     - {port: 7071}
@@ -75,7 +77,7 @@ kind: PersistentVolumeClaim
 metadata:
   annotations: {helm.sh/resource-policy: keep}
   labels: {app.kubernetes.io/component: backup, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
-    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
   name: annals-backup
   namespace: db
 spec:
@@ -84,10 +86,70 @@ spec:
     requests: {storage: 50Gi}
 ---
 apiVersion: batch/v1
+kind: Job
+metadata:
+  labels: {app.kubernetes.io/component: backup, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
+  name: annals-bind-backup-71328dcf
+  namespace: db
+spec:
+  template:
+    metadata:
+      labels: {app.kubernetes.io/component: backup, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
+        app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
+    spec:
+      automountServiceAccountToken: false
+      containers:
+      - args: [--version]
+        command: [/usr/bin/annals]
+        env:
+        - {name: ANNALS_PROFILE, value: /etc/annals/profile.toml}
+        image: annals:0.0.1
+        imagePullPolicy: IfNotPresent
+        name: bind
+        resources:
+          limits: {memory: 1Gi}
+          requests: {cpu: 100m, memory: 256Mi}
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop: [ALL]
+          readOnlyRootFilesystem: true
+        volumeMounts:
+        - {mountPath: /etc/annals, name: files, readOnly: true}
+        - {mountPath: /tmp, name: tmp}
+        - {mountPath: /backups, name: backups}
+      enableServiceLinks: false
+      restartPolicy: Never
+      securityContext:
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile: {type: RuntimeDefault}
+      serviceAccountName: annals
+      volumes:
+      - name: files
+        projected:
+          sources:
+          - secret:
+              items:
+              - {key: ca.crt, path: ca.crt}
+              - {key: tls.crt, path: tls.crt}
+              - {key: tls.key, path: tls.key}
+              name: annals-admin-tls
+          - configMap: {name: annals-profile}
+      - emptyDir: {}
+        name: tmp
+      - name: backups
+        persistentVolumeClaim: {claimName: annals-backup}
+---
+apiVersion: batch/v1
 kind: CronJob
 metadata:
   labels: {app.kubernetes.io/component: backup, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
-    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
   name: annals-backup
   namespace: db
 spec:
@@ -100,7 +162,7 @@ spec:
       template:
         metadata:
           labels: {app.kubernetes.io/component: backup, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-            app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+            app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
         spec:
           automountServiceAccountToken: false
           containers:
@@ -176,7 +238,7 @@ apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
   name: annals-self-signed
   namespace: db
 spec:
@@ -186,7 +248,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
   name: annals-ca
   namespace: db
 spec:
@@ -201,7 +263,7 @@ apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
   name: annals-ca
   namespace: db
 spec:
@@ -211,7 +273,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
   name: annals-transactor
   namespace: db
 spec:
@@ -231,7 +293,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
   name: annals-peer
   namespace: db
 spec:
@@ -251,7 +313,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
   name: annals-admin
   namespace: db
 spec:
@@ -268,7 +330,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
   name: annals-client-shop
   namespace: db
 spec:
@@ -309,7 +371,7 @@ data: {transactor.toml: '
 kind: ConfigMap
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
   name: annals-transactor
   namespace: db
 ---
@@ -324,6 +386,8 @@ data: {peer.toml: '
 
     listen = "0.0.0.0:7071"
 
+    queries = { spill = 8589934592 }
+
     tls = { ca = "ca.crt", cert = "tls.crt", key = "tls.key" }
 
     transactors = ["annals-transactor-0.annals-transactor.db.svc.cluster.local:7101", "annals-transactor-1.annals-transactor.db.svc.cluster.local:7101",
@@ -333,7 +397,7 @@ data: {peer.toml: '
 kind: ConfigMap
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
   name: annals-peer
   namespace: db
 ---
@@ -355,7 +419,7 @@ data: {profile.toml: '
 kind: ConfigMap
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
   name: annals-profile
   namespace: db
 ---
@@ -363,13 +427,13 @@ apiVersion: v1
 kind: Service
 metadata:
   labels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
-    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
   name: annals-peer
   namespace: db
 spec:
   ipFamilyPolicy: PreferDualStack
   ports:
-  - {appProtocol: https, name: grpc, port: 7071, targetPort: grpc}
+  - {appProtocol: tcp, name: grpc, port: 7071, targetPort: grpc}
   selector: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/name: annals}
   type: ClusterIP
 ---
@@ -377,7 +441,7 @@ apiVersion: v1
 kind: Service
 metadata:
   labels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
-    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
   name: annals-peer-headless
   namespace: db
 spec:
@@ -392,7 +456,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   labels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
-    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
   name: annals-peer
   namespace: db
 spec:
@@ -405,9 +469,9 @@ spec:
     type: RollingUpdate
   template:
     metadata:
-      annotations: {annals.internal/configuration: 006e876aab0a8de416e09fec3730ee74bb2524d78d091ed02c681fad3c46e2ea}
+      annotations: {annals.internal/configuration: 66e82d7e1ec16bc343485986711cb6a29d2ff8ffaaca570d8731f9460fc1357f}
       labels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-        app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+        app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
     spec:
       automountServiceAccountToken: false
       containers:
@@ -436,7 +500,7 @@ spec:
           timeoutSeconds: 2
         resources:
           limits: {memory: 2Gi}
-          requests: {cpu: 500m, memory: 1Gi}
+          requests: {cpu: 500m, ephemeral-storage: 8448Mi, memory: 1Gi}
         securityContext:
           allowPrivilegeEscalation: false
           capabilities:
@@ -490,7 +554,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   labels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
-    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
   name: annals-peer
   namespace: db
 spec:
@@ -509,7 +573,7 @@ kind: ConfigMap
 metadata:
   annotations: {helm.sh/hook: test, helm.sh/hook-delete-policy: before-hook-creation}
   labels: {app.kubernetes.io/component: operation, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
   name: annals-test
   namespace: db
 ---
@@ -518,7 +582,7 @@ kind: Pod
 metadata:
   annotations: {helm.sh/hook: test, helm.sh/hook-delete-policy: before-hook-creation}
   labels: {app.kubernetes.io/component: operation, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
   name: annals-test
   namespace: db
 spec:
@@ -631,7 +695,7 @@ apiVersion: v1
 kind: Service
 metadata:
   labels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
   name: annals-transactor
   namespace: db
 spec:
@@ -647,7 +711,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   labels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
   name: annals-transactor
   namespace: db
 spec:
@@ -662,7 +726,7 @@ spec:
     metadata:
       annotations: {annals.internal/configuration: 715b2242ff6c0955b20e703df937b82dc45f5a84f2073d7c05c7f548e12812c9}
       labels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-        app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+        app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
     spec:
       automountServiceAccountToken: false
       containers:
@@ -756,7 +820,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   labels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.2.0}
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
   name: annals-transactor
   namespace: db
 spec:
@@ -764,3 +828,206 @@ spec:
   selector:
     matchLabels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/name: annals}
   unhealthyPodEvictionPolicy: AlwaysAllow
+---
+apiVersion: v1
+data: {MEMBER_1: --log-format=text, MEMBER_2: --log-format=text, MEMBER_3: --log-format=text}
+kind: ConfigMap
+metadata:
+  labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
+    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
+  name: annals-members
+  namespace: db
+---
+apiVersion: v1
+data: {MEMBER_1: --version, MEMBER_2: --version, MEMBER_3: --version, MEMBER_4: --version, MEMBER_5: --version, MEMBER_6: --version,
+  MEMBER_7: --version, MEMBER_8: --version}
+kind: ConfigMap
+metadata:
+  annotations: {helm.sh/hook: pre-upgrade, helm.sh/hook-delete-policy: before-hook-creation, helm.sh/hook-weight: '-2'}
+  labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
+    app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
+  name: annals-hook-defaults
+  namespace: db
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  annotations: {helm.sh/hook: pre-upgrade, helm.sh/hook-delete-policy: 'before-hook-creation,hook-succeeded', helm.sh/hook-weight: '-1'}
+  labels: {app.kubernetes.io/component: operation, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
+  name: annals-upgrade-check
+  namespace: db
+spec:
+  activeDeadlineSeconds: 600
+  backoffLimit: 0
+  template:
+    metadata:
+      labels: {app.kubernetes.io/component: operation, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
+        app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
+    spec:
+      automountServiceAccountToken: false
+      containers:
+      - args: [$(MEMBER_7), cluster, status]
+        command: [/usr/bin/annals]
+        env:
+        - {name: ANNALS_PROFILE, value: /etc/annals/profile.toml}
+        - {name: ANNALS_TRANSACTORS, value: 'annals-transactor-6.annals-transactor.db.svc.cluster.local:7101'}
+        envFrom:
+        - configMapRef: {name: annals-hook-defaults}
+        - configMapRef: {name: annals-members, optional: true}
+        image: annals:0.0.1
+        imagePullPolicy: IfNotPresent
+        name: transactor-6
+        resources:
+          limits: {memory: 1Gi}
+          requests: {cpu: 100m, memory: 256Mi}
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop: [ALL]
+          readOnlyRootFilesystem: true
+        volumeMounts:
+        - {mountPath: /etc/annals, name: files, readOnly: true}
+      enableServiceLinks: false
+      initContainers:
+      - args: [$(MEMBER_1), cluster, status]
+        command: [/usr/bin/annals]
+        env:
+        - {name: ANNALS_PROFILE, value: /etc/annals/profile.toml}
+        - {name: ANNALS_TRANSACTORS, value: 'annals-transactor-0.annals-transactor.db.svc.cluster.local:7101'}
+        envFrom:
+        - configMapRef: {name: annals-hook-defaults}
+        - configMapRef: {name: annals-members, optional: true}
+        image: annals:0.0.1
+        imagePullPolicy: IfNotPresent
+        name: transactor-0
+        resources:
+          limits: {memory: 1Gi}
+          requests: {cpu: 100m, memory: 256Mi}
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop: [ALL]
+          readOnlyRootFilesystem: true
+        volumeMounts:
+        - {mountPath: /etc/annals, name: files, readOnly: true}
+      - args: [$(MEMBER_2), cluster, status]
+        command: [/usr/bin/annals]
+        env:
+        - {name: ANNALS_PROFILE, value: /etc/annals/profile.toml}
+        - {name: ANNALS_TRANSACTORS, value: 'annals-transactor-1.annals-transactor.db.svc.cluster.local:7101'}
+        envFrom:
+        - configMapRef: {name: annals-hook-defaults}
+        - configMapRef: {name: annals-members, optional: true}
+        image: annals:0.0.1
+        imagePullPolicy: IfNotPresent
+        name: transactor-1
+        resources:
+          limits: {memory: 1Gi}
+          requests: {cpu: 100m, memory: 256Mi}
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop: [ALL]
+          readOnlyRootFilesystem: true
+        volumeMounts:
+        - {mountPath: /etc/annals, name: files, readOnly: true}
+      - args: [$(MEMBER_3), cluster, status]
+        command: [/usr/bin/annals]
+        env:
+        - {name: ANNALS_PROFILE, value: /etc/annals/profile.toml}
+        - {name: ANNALS_TRANSACTORS, value: 'annals-transactor-2.annals-transactor.db.svc.cluster.local:7101'}
+        envFrom:
+        - configMapRef: {name: annals-hook-defaults}
+        - configMapRef: {name: annals-members, optional: true}
+        image: annals:0.0.1
+        imagePullPolicy: IfNotPresent
+        name: transactor-2
+        resources:
+          limits: {memory: 1Gi}
+          requests: {cpu: 100m, memory: 256Mi}
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop: [ALL]
+          readOnlyRootFilesystem: true
+        volumeMounts:
+        - {mountPath: /etc/annals, name: files, readOnly: true}
+      - args: [$(MEMBER_4), cluster, status]
+        command: [/usr/bin/annals]
+        env:
+        - {name: ANNALS_PROFILE, value: /etc/annals/profile.toml}
+        - {name: ANNALS_TRANSACTORS, value: 'annals-transactor-3.annals-transactor.db.svc.cluster.local:7101'}
+        envFrom:
+        - configMapRef: {name: annals-hook-defaults}
+        - configMapRef: {name: annals-members, optional: true}
+        image: annals:0.0.1
+        imagePullPolicy: IfNotPresent
+        name: transactor-3
+        resources:
+          limits: {memory: 1Gi}
+          requests: {cpu: 100m, memory: 256Mi}
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop: [ALL]
+          readOnlyRootFilesystem: true
+        volumeMounts:
+        - {mountPath: /etc/annals, name: files, readOnly: true}
+      - args: [$(MEMBER_5), cluster, status]
+        command: [/usr/bin/annals]
+        env:
+        - {name: ANNALS_PROFILE, value: /etc/annals/profile.toml}
+        - {name: ANNALS_TRANSACTORS, value: 'annals-transactor-4.annals-transactor.db.svc.cluster.local:7101'}
+        envFrom:
+        - configMapRef: {name: annals-hook-defaults}
+        - configMapRef: {name: annals-members, optional: true}
+        image: annals:0.0.1
+        imagePullPolicy: IfNotPresent
+        name: transactor-4
+        resources:
+          limits: {memory: 1Gi}
+          requests: {cpu: 100m, memory: 256Mi}
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop: [ALL]
+          readOnlyRootFilesystem: true
+        volumeMounts:
+        - {mountPath: /etc/annals, name: files, readOnly: true}
+      - args: [$(MEMBER_6), cluster, status]
+        command: [/usr/bin/annals]
+        env:
+        - {name: ANNALS_PROFILE, value: /etc/annals/profile.toml}
+        - {name: ANNALS_TRANSACTORS, value: 'annals-transactor-5.annals-transactor.db.svc.cluster.local:7101'}
+        envFrom:
+        - configMapRef: {name: annals-hook-defaults}
+        - configMapRef: {name: annals-members, optional: true}
+        image: annals:0.0.1
+        imagePullPolicy: IfNotPresent
+        name: transactor-5
+        resources:
+          limits: {memory: 1Gi}
+          requests: {cpu: 100m, memory: 256Mi}
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop: [ALL]
+          readOnlyRootFilesystem: true
+        volumeMounts:
+        - {mountPath: /etc/annals, name: files, readOnly: true}
+      restartPolicy: Never
+      securityContext:
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile: {type: RuntimeDefault}
+      serviceAccountName: default
+      volumes:
+      - name: files
+        projected:
+          sources:
+          - secret: {name: annals-admin-tls, optional: true}
+          - configMap: {name: annals-profile, optional: true}

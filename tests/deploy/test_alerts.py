@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import yaml
 
-from chart import CHART, ROOT
+from chart import CHART, ROOT, render
 
 ALERTS = CHART / "files/alerts.yaml"
 DASHBOARD = CHART / "files/dashboard.json"
@@ -58,16 +58,39 @@ def promtool(*arguments: str) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+def run_cases(directory: Path, rules: dict[str, Any], cases: str) -> None:
+    # promtool would also compare the annotations, whose wording may change.
+    for rule in rules["groups"][0]["rules"]:
+        del rule["annotations"]
+    (directory / "alerts.yaml").write_text(yaml.safe_dump(rules))
+    (directory / "cases.yaml").write_text(cases)
+    promtool("test", "rules", str(directory / "cases.yaml"))
+
+
 @needs_promtool
 def test_alerts_are_raised_when_they_should_and_only_then(tmp_path: Path) -> None:
     promtool("check", "rules", str(ALERTS))
-    # promtool compares the texts too, which may change.
-    groups = yaml.safe_load(ALERTS.read_text())
-    for rule in groups["groups"][0]["rules"]:
-        del rule["annotations"]
-    (tmp_path / "alerts.yaml").write_text(yaml.safe_dump(groups))
-    shutil.copy(CASES, tmp_path)
-    promtool("test", "rules", str(tmp_path / CASES.name))
+    run_cases(tmp_path, yaml.safe_load(ALERTS.read_text()), CASES.read_text())
+
+
+@needs_promtool
+@pytest.mark.parametrize("monitor", ["serviceMonitor", "podMonitor"])
+def test_a_release_without_any_target_has_no_leader(tmp_path: Path, monitor: str) -> None:
+    objects = render({"monitoring": {"rules": {"enabled": True}, monitor: {"enabled": True}}})
+    fired = [{"exp_labels": {"namespace": "db", "annals": "annals", "severity": "critical"}}]
+    tests = [
+        {
+            "interval": "1m",
+            "input_series": [{"series": f'annals_raft_is_leader{{namespace="db", annals="{name}"}}', "values": "1x9"}],
+            "alert_rule_test": [{"alertname": "AnnalsNoLeader", "eval_time": "5m", "exp_alerts": expected}],
+        }
+        for name, expected in (("staging", fired), ("annals", []))
+    ]
+    run_cases(
+        tmp_path,
+        objects.one("PrometheusRule", "annals")["spec"],
+        yaml.safe_dump({"rule_files": ["alerts.yaml"], "tests": tests}),
+    )
 
 
 @needs_promtool

@@ -186,7 +186,7 @@ def test_members_found_themselves_on_volumes_of_their_own() -> None:
 
 def test_an_installation_needs_no_job() -> None:
     objects = render()
-    assert not objects.of("Job")
+    assert objects.of("Job") == objects.hooks("pre-upgrade").of("Job")
     assert tomllib.loads(objects.one("ConfigMap", "annals-transactor")["data"]["transactor.toml"])["bootstrap"]
 
 
@@ -311,10 +311,28 @@ def test_every_object_is_labelled_and_named_for_its_release(rendered: dict[str, 
 
 
 def test_members_leave_before_their_pods_only_where_a_group_shrinks() -> None:
-    assert not render(upgrade=True).of("Job"), "the cluster knows of no more members"
+    assert not render(upgrade=True).has("Job", "annals-shrink"), "the cluster knows of no more members"
     job = render({"transactor": {"replicas": 3, "removeMembers": "always"}}).one("Job", "annals-shrink")
     assert job["metadata"]["annotations"]["helm.sh/hook"] == "pre-upgrade"
-    assert containers(job["spec"]["template"])[0]["args"] == ["cluster", "shrink", "3"]
+    assert containers(job["spec"]["template"])[0]["args"] == ["$(MEMBER_4)", "cluster", "shrink", "3"]
+
+
+def test_hooks_require_no_object_of_the_release(rendered: dict[str, Objects]) -> None:
+    """Argo CD runs them before the first sync."""
+    for objects in rendered.values():
+        hooks = objects.hooks("pre-upgrade")
+        assert hooks[0]["metadata"]["name"] == "annals-hook-defaults" and hooks.pods()
+        for pod in hooks.pods():
+            assert pod["spec"]["serviceAccountName"] == "default" and "priorityClassName" not in pod["spec"]
+            (volume,) = pod["spec"]["volumes"]
+            sources = volume["projected"]["sources"] + [item for each in containers(pod) for item in each["envFrom"]]
+            required = {ref["name"] for source in sources for ref in source.values() if not ref.get("optional")}
+            assert required == {"annals-hook-defaults"}
+
+
+def test_the_upgrade_check_is_on_unless_it_is_disabled() -> None:
+    assert render({"transactor": {"upgradeCheck": None}}).has("Job", "annals-upgrade-check")
+    assert not render({"transactor": {"upgradeCheck": False}}).hooks("pre-upgrade")
 
 
 def test_cert_manager_gives_each_its_identity() -> None:

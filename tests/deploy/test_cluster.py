@@ -35,10 +35,15 @@ def scaled(replicas: int) -> Objects:
 def shrink(cluster: Cluster, replicas: int) -> None:
     """An upgrade to fewer members: its hook first, then the StatefulSet."""
     objects = scaled(replicas)
-    job = objects.one("Job", "annals-shrink")
-    for attempt in ("first", "again"):
-        cluster.run(job["spec"]["template"], f"annals-shrink-{attempt}-{cluster.count}")
+    for _ in range(2):
+        cluster.run_hooks(objects)
     cluster.apply(objects)
+
+
+def test_hooks_pass_before_anything_is_installed(cluster: Cluster) -> None:
+    objects = scaled(3)
+    assert len(objects.hooks("pre-upgrade").of("Job")) == 2
+    cluster.run_hooks(objects)
 
 
 def test_three_members_found_a_group_and_two_peers_follow(cluster: Cluster) -> None:
@@ -65,6 +70,28 @@ def test_the_group_grows_and_shrinks_without_a_person(cluster: Cluster) -> None:
     assert cluster.voters() == members(1, 2, 3, 4, 5)
     shrink(cluster, 3)
     assert cluster.members == founders, "nobody is restarted because others come and go"
+
+
+def test_a_sync_does_not_start_while_a_voter_is_down(cluster: Cluster) -> None:
+    cluster.apply(scaled(5))
+    cluster.run_hooks(scaled(7))  # members that the sync would add are not checked
+    cluster.members.pop("annals-transactor-4").stop()
+    try:
+        with pytest.raises(AssertionError, match=r"(?s)/transactor-4 ended with .*UNREACHABLE"):
+            cluster.run_hooks(scaled(3))
+    finally:
+        cluster.apply(scaled(5))
+    assert cluster.voters() == members(1, 2, 3, 4, 5), "nothing was removed"
+    shrink(cluster, 3)
+
+
+def test_a_sync_can_repair_a_cluster_that_is_entirely_down(cluster: Cluster) -> None:
+    while cluster.members:
+        cluster.members.popitem()[1].stop()
+    repair = render({"transactor": {"upgradeCheck": False, "removeMembers": "always"}})
+    cluster.run_hooks(repair)
+    cluster.apply(repair)
+    assert cluster.voters() == members(1, 2, 3)
 
 
 def test_writes_go_on_while_a_member_leads_that_came_later(cluster: Cluster) -> None:

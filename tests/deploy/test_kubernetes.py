@@ -49,6 +49,16 @@ def test_the_namespace_admits_only_restricted_pods(release: Release) -> None:
         release.server.ask("POST", "api/v1/namespaces/db/pods?dryRun=All", pod)
 
 
+def test_an_upgrade_does_not_start_while_a_voter_is_down(release: Release) -> None:
+    with release.without("annals-transactor-0"):
+        for reuse in ("--reuse-values", "--reset-then-reuse-values"):
+            with pytest.raises(AssertionError, match=r"only 2 of 3 pods .* transactor.upgradeCheck=false"):
+                release.shell(f"helm upgrade annals deploy/helm/annals {reuse} --set image.tag=next")
+        assert tags(release) == 4 * ["before"]
+        repair = f"{CHANGE} --set transactor.upgradeCheck=false"
+        assert "upgrade check is disabled" in release.typed(repair, false="false --dry-run=server")
+
+
 def test_an_upgrade_keeps_certificates_and_fails_no_call(release: Release, shop: Shop) -> None:
     certificates = release.certificates()
     with shop.at_work():
@@ -97,7 +107,11 @@ def test_a_lost_volume_is_replaced(release: Release, shop: Shop) -> None:
 
 
 def test_backups_are_pruned_and_restored(release: Release, shop: Shop) -> None:
-    release.shell(f"{CHANGE} --set backup.enabled=true,backup.keep=1")
+    release.shell(f"{CHANGE} --wait --timeout 150s --set backup.enabled=true,backup.keep=1")
+    assert (
+        release.server.listed("persistentvolumeclaims").one("PersistentVolumeClaim", "annals-backup")["status"]["phase"]
+        == "Bound"
+    )
     for _ in range(2):
         shop.write()
         release.typed("kubectl create job --from=cronjob/annals-backup now")

@@ -3,15 +3,26 @@
 import re
 import tomllib
 
+import pytest
+
 from chart import Object, Objects, containers, render, texts
 
 WORKLOADS = {"transactor": "StatefulSet", "peer": "Deployment"}
 OWN = {"podSelector": {"matchLabels": {"app.kubernetes.io/name": "annals", "app.kubernetes.io/instance": "annals"}}}
 
+# OpenShift's DNS pods listen on 5353.
+DNS = [{"port": port, "protocol": protocol} for port in (53, 5353) for protocol in ("UDP", "TCP")]
+
 
 def template(objects: Objects, part: str) -> Object:
     found: Object = objects.one(WORKLOADS[part], f"annals-{part}")["spec"]["template"]
     return found
+
+
+def without_hooks(objects: Objects) -> Objects:
+    """Pre-upgrade hooks only connect to the transactors, and mount nothing that may not exist yet."""
+    hooks = objects.hooks("pre-upgrade")
+    return Objects(item for item in objects if item not in hooks)
 
 
 def named(items: list[Object]) -> dict[str, Object]:
@@ -43,6 +54,45 @@ def test_the_cache_of_a_peer_is_smaller_than_its_volume() -> None:
     assert (claim["resources"]["requests"]["storage"], claim["storageClassName"]) == ("500Mi", "fast")
 
 
+@pytest.mark.parametrize(
+    ("peer", "spill", "requested"),
+    [
+        ({}, 8 << 30, "8448Mi"),
+        ({"cache": {"size": "1Gi"}}, 8 << 30, "9472Mi"),
+        ({"cache": {"size": "1Gi", "volume": "ephemeral"}}, 8 << 30, "8448Mi"),
+        ({"config": {"queries": {"spill": 0}}}, 0, "256Mi"),
+        ({"config": {"queries": {"spill": 20 << 30}}}, 20 << 30, "20736Mi"),
+        ({"config": {"queries": {"spill": "1.5 GiB"}}}, "1.5 GiB", "1792Mi"),
+        ({"config": {"queries": {"spill": "1GB"}}}, "1GB", "1210Mi"),
+        ({"config": {"queries": {"spill_dir": "/scratch"}}}, 8 << 30, "256Mi"),
+        ({"resources": {"requests": {"ephemeral-storage": "1Gi"}}}, 8 << 30, "1Gi"),
+        ({"resources": {"limits": {"ephemeral-storage": "2Gi"}}, "cache": {"size": "1Gi"}}, 768 << 20, None),
+        ({"resources": {"limits": {"ephemeral-storage": "100M"}}}, 0, None),
+        ({"resources": {"limits": {"ephemeral-storage": "1Ti"}}}, 8 << 30, None),
+    ],
+)
+def test_spill_files_fit_in_the_ephemeral_storage(peer: Object, spill: int | str, requested: str | None) -> None:
+    objects = render({"peer": peer})
+    assert tomllib.loads(objects.one("ConfigMap", "annals-peer")["data"]["peer.toml"])["queries"]["spill"] == spill
+    requests = containers(template(objects, "peer"))[0]["resources"]["requests"]
+    assert requests.get("ephemeral-storage") == requested and requests["memory"] == "1Gi"
+
+
+def test_a_job_binds_the_backup_claim_and_is_replaced_when_it_changes() -> None:
+    def jobs(values: Object) -> Objects:
+        return without_hooks(render(values)).of("Job")
+
+    backup = {"enabled": True}
+    (job,) = jobs({"backup": backup})
+    volumes = named(job["spec"]["template"]["spec"]["volumes"])
+    assert volumes["backups"]["persistentVolumeClaim"] == {"claimName": "annals-backup"}
+    assert jobs({"backup": backup}) == [job]
+    assert jobs({"backup": backup, "image": {"tag": "next"}})[0]["metadata"]["name"] != job["metadata"]["name"]
+    assert len(jobs({"backup": backup, "fullnameOverride": 50 * "a"})[0]["metadata"]["name"]) <= 63
+    for elsewhere in ({"destination": "s3://a/b"}, {"persistence": {"existingClaim": "own"}}):
+        assert not jobs({"backup": backup | elsewhere})
+
+
 def test_services_lead_to_named_ports_in_both_families() -> None:
     service = {"type": "LoadBalancer", "trafficDistribution": "PreferClose"}
     objects = render({"peer": {"service": service}, "kubeVersion": "1.31"})
@@ -55,7 +105,8 @@ def test_services_lead_to_named_ports_in_both_families() -> None:
         assert spec["ipFamilyPolicy"] == "PreferDualStack"
         assert spec["selector"].items() <= pod["metadata"]["labels"].items()
         for port in spec["ports"]:
-            assert port["appProtocol"]
+            # An Azure load balancer takes `http` and `https` as the protocol of its health probe.
+            assert port["appProtocol"] in (("http", "https") if name in headless else ("tcp",))
             assert named(containers(pod)[0]["ports"])[port["targetPort"]]["containerPort"] == port["port"]
 
 
@@ -92,10 +143,18 @@ def test_clients_and_readers_of_metrics_can_be_named() -> None:
         assert {rule["ports"][0]["port"]: rule["from"] for rule in rules} == {"grpc": callers, "health": [watch]}
 
 
+def test_an_empty_monitoring_list_admits_no_source() -> None:
+    """A rule with an empty `from` would admit every source."""
+    objects = render({"networkPolicy": {"monitoring": []}})
+    for part in WORKLOADS:
+        rules = objects.one("NetworkPolicy", f"annals-{part}")["spec"]["ingress"]
+        assert [rule["ports"] for rule in rules] == [[{"port": "grpc"}]]
+
+
 def test_pods_reach_beyond_the_release_only_for_a_bucket() -> None:
     def beyond(values: Object) -> list[Object]:
         names, own, *others = render(values).one("NetworkPolicy", "annals-egress")["spec"]["egress"]
-        assert {port["port"] for port in names["ports"]} == {53} and own["to"] == [OWN]
+        assert names == {"ports": DNS} and own["to"] == [OWN]
         return list(others)
 
     assert beyond({}) == []
@@ -120,7 +179,7 @@ def test_keys_outlive_the_release_and_those_of_others_are_only_mounted() -> None
     objects = render({"tls": {"mode": "existing", "existing": {"transactor": "t", "peer": "p", "admin": "a"}}})
     assert not objects.of("Secret")
     mounted = [pod["spec"]["volumes"][0]["projected"]["sources"][0]["secret"]["name"] for pod in objects.pods()]
-    assert mounted == ["t", "p", "a"]
+    assert mounted == ["t", "p", "a", "a"]
 
 
 def test_every_pod_has_the_identity_for_a_bucket() -> None:
@@ -128,7 +187,7 @@ def test_every_pod_has_the_identity_for_a_bucket() -> None:
     values = {"serviceAccount": {"annotations": role}, "store": {"googleKeySecret": "g"}, "backup": {"enabled": True}}
     objects = render(values)
     assert objects.one("ServiceAccount", "annals")["metadata"]["annotations"] == role
-    for pod in objects.pods():
+    for pod in without_hooks(objects).pods():
         assert pod["spec"]["serviceAccountName"] == "annals"
         (key,) = pod["spec"]["volumes"][0]["projected"]["sources"][-1]["secret"]["items"]
         for container in containers(pod):
@@ -190,11 +249,13 @@ def test_names_labels_and_registry_can_be_overridden_everywhere() -> None:
         assert about["name"].startswith("ledger") and about["namespace"] == "books"
         assert team.items() <= about["labels"].items() and team.items() <= about["annotations"].items()
     assert not re.findall(r"annals-(?:transactor|peer|profile|admin|backup|ca)\b|\.db\.svc", str(objects))
-    assert len(objects.pods()) == 6
+    assert len(objects.pods()) == 8
     for pod in objects.pods():
-        assert pod["spec"]["imagePullSecrets"] == [{"name": "mirror"}] and "more" in named(pod["spec"]["volumes"])
+        assert pod["spec"]["imagePullSecrets"] == [{"name": "mirror"}]
+        assert {container["image"] for container in containers(pod)} == {f"mirror.example/annals@{digest}"}
+    for pod in without_hooks(objects).pods():
+        assert "more" in named(pod["spec"]["volumes"])
         for container in containers(pod):
-            assert container["image"] == f"mirror.example/annals@{digest}"
             assert "TZ" in named(container["env"]) and "more" in named(container["volumeMounts"])
 
 

@@ -31,6 +31,9 @@ transactor:
   # it does, which tools that only render the chart cannot: `always` is for those
   # @schema {"enum": ["auto", "always", "never"]}
   removeMembers: auto
+  # -- Reject an upgrade while a transactor is down, because the rolling update could lose quorum. Set to `false` for an
+  # upgrade that repairs the cluster
+  upgradeCheck: true
   # -- Further keys of the transactors' file (docs/configuration.md): `{raft: {heartbeat_ms: 400}}`
   config: {}
   persistence:

@@ -4,7 +4,12 @@ groups:
   - name: annals
     rules:
       - alert: AnnalsNoLeader
-        expr: sum by (namespace, annals) (annals_raft_is_leader) == 0 or absent(annals_raft_is_leader)
+        # A transactor that is down exports nothing. A cluster therefore counts as 0 leaders if it has scrape targets or
+        # had transactors in the last hour. The last line applies when Prometheus knows of no cluster at all.
+        expr: >-
+          (sum by (namespace, annals) (annals_raft_is_leader)
+          or 0 * group by (namespace, annals) (up{annals!=""} or max_over_time(annals_raft_is_leader[1h]))) == 0
+          or on () absent(annals_raft_is_leader)
         for: 30s
         labels: {severity: critical}
         annotations:

@@ -43,11 +43,11 @@
 {{- $own := dict
   "listen" (printf "%s:7071" .Values.listenHost)
   "advertise" "{host}:7071"
+  "queries" (pick (include "annals.peer.storage" . | fromJson) "spill")
   "transactors" (include "annals.addresses" . | fromJsonArray) }}
 {{- with (.Values.peer.cache).size }}
-{{- $unit := get (dict "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776) (regexFind "[A-Z]i$" .) }}
 {{- /* A fifth is left to the file system: a pod that outgrows its emptyDir is evicted. */}}
-{{- $_ := set $own "cache" (dict "folder" "/cache/segments" "disk" (div (mul (regexFind "^[0-9]+" .) $unit 4) 5)) }}
+{{- $_ := set $own "cache" (dict "folder" "/cache/segments" "disk" (div (mul (include "annals.bytes" .) 4) 5)) }}
 {{- end }}
 {{- include "annals.toml" (mergeOverwrite (include "annals.server" . | fromJson) $own (deepCopy .Values.peer.config)) }}
 {{- end }}

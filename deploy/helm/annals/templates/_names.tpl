@@ -74,12 +74,16 @@ annotations:
 {{ include "annals.fullname" .root }}-{{ .name }}.{{ include "annals.namespace" .root }}.svc.{{ .root.Values.clusterDomain }}
 {{- end }}
 
+{{/* The address of a transactor pod. Parameters: root, ordinal. */}}
+{{- define "annals.memberAddress" -}}
+{{ include "annals.fullname" .root }}-transactor-{{ .ordinal }}.{{ include "annals.domain" (dict "root" .root "name" "transactor") }}:7101
+{{- end }}
+
 {{/* The members that found the group, as JSON. Those that come later join them, and so change nobody's configuration. */}}
 {{- define "annals.members" -}}
-{{- $domain := include "annals.domain" (dict "root" . "name" "transactor") }}
 {{- $members := list }}
 {{- range $ordinal := until (min 3 (int .Values.transactor.replicas) | int) }}
-{{- $addr := printf "%s-transactor-%d.%s:7101" (include "annals.fullname" $) $ordinal $domain }}
+{{- $addr := include "annals.memberAddress" (dict "root" $ "ordinal" $ordinal) }}
 {{- $members = append $members (dict "id" (add1 $ordinal) "addr" $addr) }}
 {{- end }}
 {{- toJson $members }}

@@ -2,7 +2,7 @@
 
 {{/* The pod's own settings: root, the part of the values, component. */}}
 {{- define "annals.pod" -}}
-serviceAccountName: {{ include "annals.serviceAccount" .root }}
+serviceAccountName: {{ .serviceAccount | default (include "annals.serviceAccount" .root) }}
 automountServiceAccountToken: {{ .root.Values.serviceAccount.automount }}
 # Its variables begin with ANNALS_, as those of the configuration do.
 enableServiceLinks: false
@@ -52,8 +52,8 @@ podAntiAffinity:
 {{- end }}
 {{- end }}
 
-{{/* A container that runs `annals` with these arguments: root, name, arguments, mounts. */}}
-{{- define "annals.container" -}}
+{{/* The fields that make a container run `annals`. Parameters: root, name, arguments. */}}
+{{- define "annals.command" -}}
 name: {{ .name }}
 image: {{ include "annals.image" .root }}
 imagePullPolicy: {{ .root.Values.image.pullPolicy }}
@@ -61,6 +61,11 @@ command: [/usr/bin/annals]
 args: {{ toJson .arguments }}
 securityContext:
   {{- toYaml .root.Values.containerSecurityContext | nindent 2 }}
+{{- end }}
+
+{{/* A container with the environment and volumes of the release. Parameters: root, name, arguments, mounts. */}}
+{{- define "annals.container" -}}
+{{ include "annals.command" . }}
 env:
   - name: ANNALS_PROFILE
     value: /etc/annals/profile.toml
@@ -97,20 +102,25 @@ volumeMounts:
   {{- end }}
 {{- end }}
 
-{{/* Containers that run one after another, each only if those before it succeeded: root, steps, mounts. */}}
+{{/* A sequence of `annals` commands. Parameters: root, steps, mounts. */}}
 {{- define "annals.steps" -}}
 {{- $containers := list }}
 {{- range .steps }}
 {{- $container := include "annals.container" (merge (dict "root" $.root "mounts" $.mounts) .) | fromYaml }}
 {{- $containers = append $containers (set $container "resources" $.root.Values.backup.resources) }}
-{{- end -}}
+{{- end }}
+{{- include "annals.sequence" $containers }}
+{{- end }}
+
+{{/* Runs a list of containers in order and stops at the first failure. */}}
+{{- define "annals.sequence" -}}
 restartPolicy: Never
-{{- with initial $containers }}
+{{- with initial . }}
 initContainers:
   {{- toYaml . | nindent 2 }}
 {{- end }}
 containers:
-  {{- toYaml (list (last $containers)) | nindent 2 }}
+  {{- toYaml (list (last .)) | nindent 2 }}
 {{- end }}
 
 {{/* The probes of a server. Whether it lives depends on nothing but itself. */}}

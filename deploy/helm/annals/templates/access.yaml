@@ -23,9 +23,11 @@ spec:
     - ports: [{port: grpc}]
       from:
         {{- toYaml (concat (list $own) .operators) | nindent 8 }}
+    {{- with .monitoring }}
     - ports: [{port: health}]
       from:
-        {{- toYaml .monitoring | nindent 8 }}
+        {{- toYaml . | nindent 8 }}
+    {{- end }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -42,9 +44,11 @@ spec:
       from:
         {{- toYaml (concat (list $own) .) | nindent 8 }}
       {{- end }}
+    {{- with .monitoring }}
     - ports: [{port: health}]
       from:
-        {{- toYaml .monitoring | nindent 8 }}
+        {{- toYaml . | nindent 8 }}
+    {{- end }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -56,7 +60,12 @@ spec:
       {{- include "annals.selector" $all | nindent 6 }}
   policyTypes: [Egress]
   egress:
-    - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
+    # DNS. On OpenShift the policy applies to the port of the DNS pods, which is 5353.
+    - ports:
+        - {port: 53, protocol: UDP}
+        - {port: 53, protocol: TCP}
+        - {port: 5353, protocol: UDP}
+        - {port: 5353, protocol: TCP}
     - ports: [{port: 7101}, {port: 7071}]
       to:
         - {{- toYaml $own | nindent 10 }}

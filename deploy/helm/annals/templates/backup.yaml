@@ -1,3 +1,19 @@
+{{- define "annals.backup.bindPod" -}}
+{{- $me := dict "root" .root "component" "backup" }}
+{{- $steps := list (dict "name" "bind" "arguments" (list "--version")) -}}
+metadata:
+  labels:
+    {{- include "annals.labels" $me | nindent 4 }}
+spec:
+  {{- include "annals.pod" $me | nindent 2 }}
+  {{- include "annals.steps" (dict "root" .root "steps" $steps "mounts" (list (dict "name" "backups" "mountPath" "/backups"))) | nindent 2 }}
+  volumes:
+    {{- include "annals.volumes" (dict "root" .root "identity" "admin") | nindent 4 }}
+    - name: backups
+      persistentVolumeClaim:
+        claimName: {{ .claim }}
+{{- end }}
+
 {{- with .Values.backup }}
 {{- if .enabled }}
 {{- $me := dict "root" $ "name" "backup" "component" "backup" }}
@@ -26,6 +42,19 @@ spec:
     requests:
       storage: {{ .persistence.size }}
 ---
+{{- if ne (dig "status" "phase" "" (lookup "v1" "PersistentVolumeClaim" (include "annals.namespace" $) $claim)) "Bound" }}
+{{- $template := include "annals.backup.bindPod" (dict "root" $ "claim" $claim) }}
+# Mounts the claim once. A WaitForFirstConsumer storage class binds a claim only when a pod uses it, and `helm --wait`
+# and Argo CD wait until it is bound. The pod template of a Job is immutable, so the name contains its hash.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  {{- include "annals.metadata" (merge (dict "name" (printf "bind-backup-%s" (sha256sum $template | trunc 8))) $me) | nindent 2 }}
+spec:
+  template:
+    {{- $template | nindent 4 }}
+---
+{{- end }}
 {{- end }}
 apiVersion: batch/v1
 kind: CronJob

@@ -48,7 +48,13 @@ kind: PrometheusRule
 metadata:
   {{- include "annals.metadata" (dict "root" $ "labels" .rules.labels) | nindent 2 }}
 spec:
-  {{- $.Files.Get "files/alerts.yaml" | nindent 2 }}
+  {{- $rules := $.Files.Get "files/alerts.yaml" }}
+  {{- /* The chart's monitors set known labels, so the alert can fire for this release even if it has no targets. */}}
+  {{- if or .serviceMonitor.enabled (.podMonitor).enabled }}
+  {{- $own := printf "absent(annals_raft_is_leader{namespace=%q, annals=%q})" (include "annals.namespace" $) (include "annals.fullname" $) }}
+  {{- $rules = replace "on () absent(annals_raft_is_leader)" $own $rules }}
+  {{- end }}
+  {{- $rules | nindent 2 }}
 {{- end }}
 {{- if .dashboard.enabled }}
 ---

@@ -15,7 +15,8 @@ spec:
   selector:
     {{- include "annals.selector" $me | nindent 4 }}
   ports:
-    - {name: grpc, port: 7071, targetPort: grpc, appProtocol: https}
+    # Not `https`: an Azure load balancer would send HTTPS health probes, and Annals accepts only TLS 1.3.
+    - {name: grpc, port: 7071, targetPort: grpc, appProtocol: tcp}
 ---
 # For clients that balance by themselves, and for what reads metrics.
 apiVersion: v1
@@ -75,7 +76,7 @@ spec:
             - {name: grpc, containerPort: 7071}
             - {name: health, containerPort: 7080}
           resources:
-            {{- toYaml $part.resources | nindent 12 }}
+            {{- toYaml (include "annals.peer.storage" . | fromJson).resources | nindent 12 }}
           {{- include "annals.probes" . | nindent 10 }}
           {{- if and $modern $part.drainDelaySeconds }}
           lifecycle:

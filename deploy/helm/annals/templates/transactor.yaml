@@ -22,7 +22,8 @@ metadata:
 spec:
   serviceName: {{ include "annals.fullname" . }}-transactor
   replicas: {{ $part.replicas }}
-  # All at once: a group is founded when all its members are there. Updates go one by one all the same.
+  # Bootstrap needs all members to run at the same time. With this policy, a rolling update does not wait for pods that
+  # are already down, so upgrade.yaml checks them first.
   podManagementPolicy: Parallel
   minReadySeconds: 10
   updateStrategy:
