@@ -13,7 +13,9 @@ use crate::server::{Folder, annals};
 #[test]
 fn the_guides_show_what_is_printed() {
     let mut wrong = String::new();
-    for guide in ["query.md", "output.md", "import-export.md", "transactions.md", "functions.md"] {
+    let guides =
+        ["tutorial.md", "query.md", "output.md", "import-export.md", "transactions.md", "functions.md"];
+    for guide in guides {
         let file = docs().join(guide);
         // Not every guide has examples, or is there.
         let Ok(text) = std::fs::read_to_string(&file) else { continue };
