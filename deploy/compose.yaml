@@ -1,4 +1,4 @@
-# Three transactors and two peer servers on one machine, each a container. Once, in this folder:
+# Three transactors and two peer servers on one host, each in its own container. Run once, in this directory:
 #
 #   docker compose build
 #   docker compose run --rm cert ca --cluster annals --dir .
@@ -6,13 +6,13 @@
 #   for n in 1 2; do docker compose run --rm cert node peer-$n --host peer-$n --days 365 --dir .; done
 #   docker compose run --rm cert client admin --days 365 --dir .
 #
-# and then
+# Then start the cluster:
 #
 #   docker compose up --detach --wait
 #   docker compose exec peer-1 annals status
 #
-# All containers share one volume of keys, the authority's among them. Configuration is in the environment, for Compose
-# cannot write files into a read-only container.
+# All containers share one volume of keys, including the CA's key. They are configured through environment variables,
+# because Compose cannot write files into a read-only container.
 name: annals
 
 x-service: &service
@@ -44,7 +44,7 @@ x-peer: &peer
   ANNALS_TRANSACTORS: transactor-1:7101,transactor-2:7101,transactor-3:7101
   ANNALS_QUERIES__SPILL_DIR: /data
   ANNALS_TLS__CA: /pki/ca.pem
-  # The profile of the command line in that container.
+  # The profile for `annals` commands run in this container.
   ANNALS_ENDPOINTS: localhost:7071
   ANNALS_CA: /pki/ca.pem
   ANNALS_CERT: /pki/client-admin.pem
@@ -56,7 +56,7 @@ x-healthcheck: &healthcheck
   start_period: 60s
 
 services:
-  # The volume is mounted on /data here, whose owner it takes when it is new.
+  # The volume is mounted on /data so that it inherits that directory's owner when it is created.
   cert:
     <<: *service
     profiles: [tools]

@@ -90,7 +90,7 @@ kind: Job
 metadata:
   labels: {app.kubernetes.io/component: backup, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
     app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
-  name: annals-bind-backup-71328dcf
+  name: annals-bind-backup-4bcb90cf
   namespace: db
 spec:
   template:

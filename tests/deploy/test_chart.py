@@ -142,10 +142,10 @@ def test_mistakes_in_values_are_refused(values: Object) -> None:
 @pytest.mark.parametrize(
     ("values", "why"),
     [
-        ({"clients": [{"name": "shop", "databases": ["shop"]}]}, "need tls.mode=certManager"),
-        ({"peer": {"route": {"parentRefs": [{"name": "edge"}]}}}, "needs peer.hostNames"),
+        ({"clients": [{"name": "shop", "databases": ["shop"]}]}, "requires tls.mode=certManager"),
+        ({"peer": {"route": {"parentRefs": [{"name": "edge"}]}}}, "requires peer.hostNames"),
         ({"monitoring": {"podMonitor": {"enabled": True}, "serviceMonitor": {"enabled": True}}}, "counted twice"),
-        ({"tls": {"mode": "existing"}}, "must name a secret"),
+        ({"tls": {"mode": "existing"}}, "must name a Secret"),
     ],
 )
 def test_values_that_do_not_go_together_are_refused_with_the_reason(values: Object, why: str) -> None:

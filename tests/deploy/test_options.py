@@ -29,10 +29,10 @@ VALUES: Object = {
 # What stays as it is, or is there too briefly to be seen, while all is well.
 STILL = {
     ("Index jobs", "failed"),
-    ("Followers behind the leader", "{{node}}"),
-    ("Peer servers behind the group", "{{pod}}"),
-    ("Results that are being made", "{{pod}}"),
-    ("Who leads", "{{pod}}"),
+    ("Follower lag", "{{node}}"),
+    ("Peer server lag", "{{pod}}"),
+    ("Reads in flight", "{{pod}}"),
+    ("Current leader", "{{pod}}"),
 }
 
 

@@ -1,279 +1,287 @@
-# Every value with its default. `# --` says what it means; README.md and values.schema.json are made of this file by
-# `deploy/helm/document`, and `# @schema` adds to the latter.
+# Default values. `deploy/helm/document` generates README.md and values.schema.json from this file: `# --` starts a
+# description, and `# @schema` adds constraints to the schema.
 
-# -- Name of the cluster, as its certificates and volumes have it: it cannot be changed later
+# -- Cluster name. It is recorded in the certificates and volumes and cannot be changed later
 # @schema {"pattern": "^[a-z0-9]([a-z0-9-]{0,40}[a-z0-9])?$"}
 clusterId: annals
 
 image:
-  # -- Registry, with its port; empty: that of the container runtime
+  # -- Registry host and port. If empty, the container runtime's default is used
   registry: ""
-  # -- Name of the image
+  # -- Image repository
   # @schema {"minLength": 1}
   repository: annals
-  # -- Tag; empty: the version of Annals that the chart is for
+  # -- Image tag. Defaults to the chart's `appVersion`
   tag: ""
-  # -- Digest, `sha256:…`; it goes before the tag
+  # -- Image digest (`sha256:…`). Takes precedence over the tag
   # @schema {"pattern": "^(sha256:[0-9a-f]{64})?$"}
   digest: ""
-  # -- When the image is pulled
+  # -- Image pull policy
   # @schema {"enum": ["Always", "IfNotPresent", "Never"]}
   pullPolicy: IfNotPresent
 
-# -- Secrets for the registry: `[{name: …}]`
+# -- Image pull Secrets, as `[{name: …}]`
 imagePullSecrets: []
 
 transactor:
-  # -- Members of the group that writes. Change it by an upgrade only: members leave the group before their pods do
+  # -- Number of transactors (Raft members). Change it only with an upgrade, which removes members from the cluster
+  # before their pods stop
   # @schema {"enum": [1, 3, 5, 7]}
   replicas: 3
-  # -- Whether an upgrade takes members out of the group before the StatefulSet shrinks. `auto` asks the cluster whether
-  # it does, which tools that only render the chart cannot: `always` is for those
+  # -- Whether an upgrade removes surplus members before the StatefulSet scales down. `auto` looks up the current size
+  # in Kubernetes. Use `always` with tools that only render the chart, such as Argo CD
   # @schema {"enum": ["auto", "always", "never"]}
   removeMembers: auto
   # -- Reject an upgrade while a transactor is down, because the rolling update could lose quorum. Set to `false` for an
   # upgrade that repairs the cluster
   upgradeCheck: true
-  # -- Further keys of the transactors' file (docs/configuration.md): `{raft: {heartbeat_ms: 400}}`
+  # -- Additional transactor settings (docs/configuration.md), such as `{raft: {heartbeat_ms: 400}}`
   config: {}
   persistence:
-    # -- Size of each member's volume. Kubernetes refuses to change it later: enlarge the claims (docs/runbooks.md)
+    # -- Size of each member's volume. Kubernetes rejects later changes to this value, so expand the claims instead
+    # (docs/runbooks.md)
     size: 20Gi
-    # -- Storage class; empty: the cluster's default
+    # -- Storage class. If empty, the cluster's default is used
     storageClass: ""
-    # -- Annotations of the volume claims
+    # -- Annotations for the volume claims
     annotations: {}
-  # -- Requests and limits
+  # -- Resource requests and limits
   # @schema {"free": true}
   resources:
     requests: {cpu: 500m, memory: 1Gi}
     limits: {memory: 2Gi}
-  # -- Pods from this number on are updated, those below it are not: for trying a version on one member
+  # -- Update only pods with this ordinal or higher. Use it to try a new version on one member
   # @schema {"minimum": 0}
   updatePartition: 0
-  # -- `soft`: members are spread over zones and machines if that is possible; `hard`: never two on a machine
+  # -- `soft` spreads the pods across zones and nodes where possible. `hard` never schedules two on the same node
   # @schema {"enum": ["soft", "hard"]}
   spread: soft
-  # -- Which nodes
+  # -- Node selector
   nodeSelector: {}
-  # -- Which taints are borne
+  # -- Tolerations
   tolerations: []
-  # -- Affinity, in place of what `spread` makes
+  # -- Affinity rules. They replace the rule that `spread` generates
   affinity: {}
-  # -- Priority class
+  # -- Priority class name
   priorityClassName: ""
-  # -- Further labels of the pods
+  # -- Additional pod labels
   podLabels: {}
-  # -- Further annotations of the pods
+  # -- Additional pod annotations
   podAnnotations: {}
-  # -- Seconds that a member has for handing over and ending
+  # -- Seconds allowed for a member to transfer leadership and shut down
   # @schema {"minimum": 10}
   terminationGracePeriodSeconds: 120
 
 peer:
-  # -- Peer servers, unless `peer.autoscaling.enabled`
+  # -- Number of peer servers. Ignored if `peer.autoscaling.enabled` is set
   # @schema {"minimum": 1}
   replicas: 2
   autoscaling:
-    # -- Let the cluster choose how many there are; it needs a metrics server
+    # -- Create a HorizontalPodAutoscaler. Requires a metrics server
     enabled: false
-    # -- The fewest
+    # -- Minimum number of peer servers
     # @schema {"minimum": 1}
     minReplicas: 2
-    # -- The most
+    # -- Maximum number of peer servers
     # @schema {"minimum": 1}
     maxReplicas: 8
-    # -- Use of the requested processor time that is aimed at, in percent
+    # -- Target CPU utilization, as a percentage of the CPU request
     # @schema {"minimum": 1}
     targetCPUUtilizationPercentage: 70
-    # -- Further metrics, as autoscaling/v2 has them
+    # -- Additional metrics, in `autoscaling/v2` format
     metrics: []
-  # -- Further keys of the peer servers' file (docs/configuration.md): `{databases: [shop]}`
+  # -- Additional peer server settings (docs/configuration.md), such as `{databases: [shop]}`
   config: {}
-  # -- Requests and limits
+  # -- Resource requests and limits. Unless `ephemeral-storage` is set here, the chart requests enough for query spill
+  # files (8 GiB by default), an `emptyDir` cache and logs
   # @schema {"free": true}
   resources:
     requests: {cpu: 500m, memory: 1Gi}
     limits: {memory: 2Gi}
   cache:
-    # -- Size of a disk on which each peer server keeps the segments that it has read, as `20Gi`; empty: memory only
+    # -- Size of each peer server's on-disk segment cache, such as `20Gi`. If empty, segments are cached only in memory
     # @schema {"pattern": "^([1-9][0-9]*(Mi|Gi|Ti))?$"}
     size: ""
-    # -- `emptyDir`: on the disk of the node; `ephemeral`: on a volume that comes and goes with the pod
+    # -- Volume type of the cache. `emptyDir` uses the node's disk. `ephemeral` uses a volume that is created and
+    # deleted with the pod
     # @schema {"enum": ["emptyDir", "ephemeral"]}
     volume: emptyDir
-    # -- Storage class of that volume; empty: the cluster's default
+    # -- Storage class. If empty, the cluster's default is used
     storageClass: ""
-  # -- Further host names by which clients reach the peer servers: they are put into the certificate
+  # -- Additional host names that clients use for the peer servers. They are added to the certificate
   hostNames: []
   service:
-    # -- Kind of the balanced service
+    # -- Type of the load-balanced Service
     # @schema {"enum": ["ClusterIP", "LoadBalancer", "NodePort"]}
     type: ClusterIP
-    # -- Its annotations
+    # -- Annotations for the Service
     annotations: {}
-    # -- `PreferClose` sends clients to peer servers in their zone
+    # -- Set to `PreferClose` to route clients to peer servers in their own zone
     # @schema {"enum": ["", "PreferClose"]}
     trafficDistribution: ""
   route:
-    # -- Listeners of the Gateway API, with `tls.mode: Passthrough`, that lead `peer.hostNames` to the peer servers by a
-    # TLSRoute: `[{name: edge, namespace: gateways, sectionName: annals}]`
+    # -- Gateway API listeners with `tls.mode: Passthrough`, such as `[{name: edge, namespace: gateways, sectionName:
+    # annals}]`. If set, a TLSRoute routes `peer.hostNames` to the peer servers
     # @schema {"items": {"type": "object", "required": ["name"]}}
     parentRefs: []
-  # -- `soft`: peer servers are spread over zones and machines if that is possible; `hard`: never two on a machine
+  # -- `soft` spreads the pods across zones and nodes where possible. `hard` never schedules two on the same node
   # @schema {"enum": ["soft", "hard"]}
   spread: soft
-  # -- Which nodes
+  # -- Node selector
   nodeSelector: {}
-  # -- Which taints are borne
+  # -- Tolerations
   tolerations: []
-  # -- Affinity, in place of what `spread` makes
+  # -- Affinity rules. They replace the rule that `spread` generates
   affinity: {}
-  # -- Priority class
+  # -- Priority class name
   priorityClassName: ""
-  # -- Further labels of the pods
+  # -- Additional pod labels
   podLabels: {}
-  # -- Further annotations of the pods
+  # -- Additional pod annotations
   podAnnotations: {}
-  # -- Seconds between the order to end and the first refusal, for balancers to notice; from Kubernetes 1.30 on
+  # -- Seconds that a terminating peer server keeps accepting requests, so that load balancers can remove it. Requires
+  # Kubernetes 1.30 or later
   # @schema {"minimum": 0}
   drainDelaySeconds: 5
-  # -- Seconds that a peer server has for running results to end, `peer.drainDelaySeconds` included
+  # -- Seconds allowed for a peer server to finish running requests, including `peer.drainDelaySeconds`
   # @schema {"minimum": 20}
   terminationGracePeriodSeconds: 60
 
 tls:
-  # -- Who makes the certificates. `generated`: the chart, once, kept over upgrades; it needs `helm install`, for tools that
-  # only render charts would make new ones each time. `certManager`: cert-manager, which renews them. `existing`: you
+  # -- Source of the certificates. `generated`: the chart creates them once and preserves them across upgrades; this
+  # requires `helm install`, because tools that only render the chart would regenerate them every time. `certManager`:
+  # cert-manager issues and renews them. `existing`: you provide them
   # @schema {"enum": ["generated", "certManager", "existing"]}
   mode: generated
   generated:
-    # -- Days that certificates of the chart are good for; an upgrade in the second half makes new ones
+    # -- Validity of generated certificates, in days. An upgrade in the second half of this period renews them
     # @schema {"minimum": 2}
     days: 3650
   certManager:
-    # -- The issuer, `{name: …, kind: ClusterIssuer}`; it must be a CA issuer of this cluster's own. Without it the chart
-    # makes an authority and an issuer
+    # -- Issuer, as `{name: …, kind: ClusterIssuer}`. It must be a CA issuer dedicated to this Annals cluster. If empty,
+    # the chart creates a CA and an issuer
     # @schema {"properties": {"name": {"type": "string"}, "kind": {"enum": ["Issuer", "ClusterIssuer"]}, "group": {"type": "string"}}, "additionalProperties": false}
     issuerRef: {}
-    # -- How long a certificate is good
+    # -- Validity period of the certificates
     duration: 2160h
-    # -- How long before its end it is renewed
+    # -- How long before expiry a certificate is renewed
     renewBefore: 720h
   existing:
-    # -- Secret with `tls.crt`, `tls.key` and `ca.crt` of the transactors
+    # -- Secret with `tls.crt`, `tls.key` and `ca.crt` for the transactors
     transactor: ""
-    # -- … of the peer servers
+    # -- Secret with the same keys for the peer servers
     peer: ""
-    # -- … of the administrator that backups, tests and upgrades are done as
+    # -- Secret with the same keys for the administrator identity, which backups, tests and upgrade hooks use
     admin: ""
 
-# -- Programs that use the database. Each gets a certificate, in the secret `RELEASE-client-NAME`, with the role `reader`
-# (the default), `writer` or `admin`: `[{name: shop, role: writer}]`. With `tls.mode: certManager`, `databases: [shop]`
-# limits it to those
+# -- Client applications, such as `[{name: shop, role: writer}]`. Each gets a certificate in the Secret
+# `RELEASE-client-NAME`. The role is `reader` (default), `writer` or `admin`. With `tls.mode: certManager`, `databases:
+# [shop]` restricts a client to the listed databases
 # @schema {"items": {"type": "object", "required": ["name"], "additionalProperties": false, "properties": {"name": {"type": "string", "pattern": "^[a-z0-9]([a-z0-9-]{0,40}[a-z0-9])?$"}, "role": {"enum": ["reader", "writer", "admin"]}, "databases": {"type": "array", "minItems": 1, "items": {"type": "string", "pattern": "^[A-Za-z0-9-]{1,128}$"}}}}}
 clients: []
 
 store:
-  # -- URL of a store of segments that all processes share, as `s3://bucket/prefix`. Empty: each member keeps its own
+  # -- URL of a segment store shared by all processes, such as `s3://bucket/prefix`. If empty, each member stores its
+  # own copy
   url: ""
-  # -- Secret whose keys become environment variables: `AWS_ACCESS_KEY_ID` and the like
+  # -- Secret whose keys become environment variables, such as `AWS_ACCESS_KEY_ID`
   credentialsSecret: ""
-  # -- Secret with `key.json`, the key of a service account of Google's
+  # -- Secret with a Google service account key in `key.json`
   googleKeySecret: ""
-  # -- Region of `s3://` buckets, those of backups too
+  # -- Region of `s3://` buckets, including the backup destination
   region: ""
-  # -- Where those are, if not at Amazon: `https://minio.example:9000`
+  # -- Endpoint of an S3-compatible provider other than Amazon, such as `https://minio.example:9000`
   # @schema {"pattern": "^(https?://.+)?$"}
   endpoint: ""
-  # -- ConfigMap with `ca.crt`, the authority of that endpoint's certificate
+  # -- ConfigMap with the endpoint's CA certificate in `ca.crt`
   caConfigMap: ""
 
 backup:
-  # -- Copy all databases by schedule
+  # -- Back up all databases on a schedule
   enabled: false
-  # -- When
+  # -- Backup schedule, in cron format
   schedule: "17 2 * * *"
-  # -- Where to: a URL as `s3://bucket/backups`; empty: a volume
+  # -- Backup URL, such as `s3://bucket/backups`. If empty, backups are written to a volume
   destination: ""
   persistence:
-    # -- Claim of a volume that is there; empty: the chart makes one
+    # -- Existing claim for the backup volume. If empty, the chart creates one
     existingClaim: ""
-    # -- Size of the chart's volume
+    # -- Size of the backup volume that the chart creates
     size: 50Gi
-    # -- Its storage class; empty: the cluster's default
+    # -- Storage class. If empty, the cluster's default is used
     storageClass: ""
-  # -- Read every copied segment afterwards, and compare it with its hash
+  # -- After each backup, read every segment and verify its hash
   verify: true
-  # -- States of each database that stay after a run that succeeded; 0: all
+  # -- Number of restore points to keep per database after a successful backup. 0 keeps all
   # @schema {"minimum": 0}
   keep: 0
-  # -- Seconds after which a run is given up
+  # -- Time limit for a backup Job, in seconds
   # @schema {"minimum": 60}
   activeDeadlineSeconds: 14400
-  # -- Requests and limits
+  # -- Resource requests and limits
   # @schema {"free": true}
   resources:
     requests: {cpu: 100m, memory: 256Mi}
     limits: {memory: 1Gi}
 
 job:
-  # -- Arguments of `annals` for a job that runs once, as administrator and with the backups at `/backups`: for restoring.
-  # Give it to `helm template -s templates/job.yaml` only (docs/runbooks.md)
+  # -- Arguments for a one-off `annals` Job, such as a restore. It runs as the administrator, with the backup volume at
+  # `/backups`. Set this only with `helm template -s templates/job.yaml` (docs/runbooks.md)
   # @schema {"items": {"type": "string"}}
   args: []
-  # -- Pod of a transactor: that job runs beside it, and reads its volume at `/member`
+  # -- Name of a transactor pod. The Job runs on the same node and mounts that pod's volume read-only at `/member`
   member: ""
 
 monitoring:
   serviceMonitor:
-    # -- Make a ServiceMonitor, for the Prometheus operator
+    # -- Create a ServiceMonitor for the Prometheus Operator
     enabled: false
-    # -- Its labels, by which your Prometheus finds it
+    # -- Labels by which Prometheus selects the ServiceMonitor
     labels: {}
-    # -- How often metrics are read
+    # -- Scrape interval
     interval: 30s
   podMonitor:
-    # -- Make a PodMonitor instead
+    # -- Create a PodMonitor instead of a ServiceMonitor
     enabled: false
-    # -- Its labels
+    # -- Labels for the PodMonitor
     labels: {}
-    # -- How often metrics are read
+    # -- Scrape interval
     interval: 30s
   rules:
-    # -- Make a PrometheusRule of files/alerts.yaml
+    # -- Create a PrometheusRule from files/alerts.yaml
     enabled: false
-    # -- Its labels
+    # -- Labels for the PrometheusRule
     labels: {}
   dashboard:
-    # -- Make a ConfigMap of files/dashboard.json, for Grafana's sidecar
+    # -- Create a ConfigMap from files/dashboard.json for the Grafana sidecar
     enabled: false
-    # -- Its labels
+    # -- Labels for the dashboard ConfigMap
     labels: {grafana_dashboard: "1"}
 
 networkPolicy:
-  # -- Allow only the connections that are needed
+  # -- Create NetworkPolicies that allow only the required connections
   enabled: true
-  # -- Who may call the peer servers, as `from` of a NetworkPolicy; empty: everybody who has a certificate
+  # -- Sources that can connect to the peer servers, in the `from` format of a NetworkPolicy. If empty, any source can
+  # connect, but it still needs a certificate
   clients: []
-  # -- Who may call the transactors beside the pods of this release, for `annals cluster` from elsewhere
+  # -- Sources outside this release that can connect to the transactors, for example to run `annals cluster`
   operators: []
-  # -- Who may read metrics and probes
+  # -- Sources that can connect to the metrics and probe port. If empty, the policy allows none
   monitoring:
     - namespaceSelector: {}
-  # -- What pods may reach beside each other and DNS. Where this is empty and a value of `store` or
-  # `backup.destination` is set, anything
+  # -- Egress rules in addition to DNS and traffic within the release. If empty while `backup.destination` or any
+  # `store` value is set, all egress is allowed
   egress: []
 
 serviceAccount:
-  # -- Name of a service account that is there; empty: the chart makes one
+  # -- Name of an existing service account. If empty, the chart creates one
   name: ""
-  # -- Annotations, by which clouds give a pod an identity for their buckets
+  # -- Annotations for the service account, such as a cloud workload identity for bucket access
   annotations: {}
-  # -- Whether pods see its token; some of those identities need it
+  # -- Mount the service account token in the pods. Some workload identity providers require it
   automount: false
 
-# -- Security context of the pods. On OpenShift: `{runAsUser: null, runAsGroup: null, fsGroup: null}`
+# -- Pod security context. On OpenShift, set `{runAsUser: null, runAsGroup: null, fsGroup: null}`
 # @schema {"free": true}
 podSecurityContext:
   runAsNonRoot: true
@@ -282,40 +290,40 @@ podSecurityContext:
   fsGroup: 65532
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
-# -- Security context of the containers
+# -- Container security context
 # @schema {"free": true}
 containerSecurityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 
-# -- What the processes log: error, warn, info, debug, trace, or a filter
+# -- Log level (error, warn, info, debug or trace) or a log filter
 logLevel: info
-# -- Where they listen; `[::]` in clusters with IPv6, alone or beside IPv4
+# -- Listen address. Use `[::]` in IPv6 and dual-stack clusters
 listenHost: 0.0.0.0
-# -- Domain of the cluster's names
+# -- DNS domain of the Kubernetes cluster
 clusterDomain: cluster.local
-# -- Further environment variables of every container
+# -- Additional environment variables for all containers except pre-upgrade hooks
 extraEnv: []
-# -- Further volumes of every pod
+# -- Additional volumes for all pods except pre-upgrade hooks
 extraVolumes: []
-# -- Where containers have them
+# -- Mounts for `extraVolumes`
 extraVolumeMounts: []
-# -- Further objects, as maps or as templates in a text
+# -- Additional Kubernetes objects, as maps or template strings
 extraObjects: []
 
-# -- In place of the chart's name
+# -- Overrides the chart name
 nameOverride: ""
-# -- In place of the names that begin all objects
+# -- Overrides the prefix of all object names
 fullnameOverride: ""
-# -- In place of the release's namespace
+# -- Overrides the release namespace
 namespaceOverride: ""
-# -- Labels of every object
+# -- Labels for all objects
 commonLabels: {}
-# -- Annotations of every object
+# -- Annotations for all objects
 commonAnnotations: {}
-# -- Version of Kubernetes, for tools that only render the chart: `1.34`
+# -- Kubernetes version, such as `1.34`, for tools that only render the chart
 kubeVersion: ""
-# -- Values that charts share
+# -- Global values shared between charts
 # @schema {"properties": {"imageRegistry": {"type": "string"}}}
 global: {}

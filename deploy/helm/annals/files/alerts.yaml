@@ -1,5 +1,5 @@
-# Alerts for Prometheus. The label `annals` names the cluster that a process belongs to: the chart's ServiceMonitor sets
-# it, other configurations of Prometheus should too. docs/runbooks.md has a section for each.
+# Prometheus alerting rules. The `annals` label identifies the cluster that a process belongs to. The chart's monitors
+# set it, and other scrape configurations should too. docs/runbooks.md has a section for each alert.
 groups:
   - name: annals
     rules:
@@ -13,7 +13,7 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: Nobody leads the transactors of {{ $labels.annals }}, so nothing can be written
+          summary: Cluster {{ $labels.annals }} has no leader and cannot accept writes
       - alert: AnnalsMemberMissing
         expr: >-
           max by (namespace, annals) (annals_raft_voters)
@@ -21,104 +21,104 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: A transactor of {{ $labels.annals }} has a vote and does not answer
+          summary: A voting member of cluster {{ $labels.annals }} is not responding
       - alert: AnnalsNotReady
         expr: annals_ready == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: '{{ or $labels.pod $labels.instance }} is not ready; /readyz says why'
+          summary: '{{ or $labels.pod $labels.instance }} is not ready; see /readyz for the reason'
       - alert: AnnalsLeaderChanges
         expr: max by (namespace, annals) (increase(annals_raft_leader_changes_total[1h])) > 6
         labels: {severity: warning}
         annotations:
-          summary: The transactors of {{ $labels.annals }} elect a leader again and again
+          summary: Cluster {{ $labels.annals }} has frequent leader elections
       - alert: AnnalsFollowerBehind
         expr: annals_raft_follower_lag_entries > 10000
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Transactor {{ $labels.node }} of {{ $labels.annals }} does not keep up
+          summary: Transactor {{ $labels.node }} of cluster {{ $labels.annals }} is lagging behind the leader
       - alert: AnnalsPeerBehind
         expr: max by (namespace, annals, pod, instance) (annals_peer_lag_transactions) > 1000
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: Peer server {{ or $labels.pod $labels.instance }} answers with old data
+          summary: Peer server {{ or $labels.pod $labels.instance }} is serving stale data
       - alert: AnnalsPeerAlone
         expr: annals_peer_follows == 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: Peer server {{ or $labels.pod $labels.instance }} reaches no transactor
+          summary: Peer server {{ or $labels.pod $labels.instance }} cannot reach any transactor
       - alert: AnnalsIndexFails
         expr: increase(annals_index_jobs_failed_total[30m]) > 2
         labels: {severity: warning}
         annotations:
-          summary: Index jobs of {{ $labels.annals }} fail; writers are refused once novelty is full
+          summary: Index jobs in cluster {{ $labels.annals }} are failing; writes will be rejected when novelty reaches its limit
       - alert: AnnalsNoveltyFull
         expr: annals_novelty_bytes > 0.8 * annals_novelty_max_bytes
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: Writers of {{ $labels.annals }} are slowed down, and soon refused
+          summary: Writes to cluster {{ $labels.annals }} are throttled and will soon be rejected
       - alert: AnnalsDiskFilling
         expr: annals_disk_free_bytes < 0.3 * annals_disk_size_bytes
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Less than 30 % of the disk of {{ or $labels.pod $labels.instance }} is free
+          summary: '{{ or $labels.pod $labels.instance }} has less than 30% free disk space'
       - alert: AnnalsDiskFull
         expr: annals_disk_free_bytes < 0.1 * annals_disk_size_bytes
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Less than 10 % of the disk of {{ or $labels.pod $labels.instance }} is free
+          summary: '{{ or $labels.pod $labels.instance }} has less than 10% free disk space'
       - alert: AnnalsOpenFiles
         expr: annals_open_files > 0.8 * annals_open_files_max
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: '{{ or $labels.pod $labels.instance }} may soon open no more files and connections'
+          summary: '{{ or $labels.pod $labels.instance }} is close to its file descriptor limit'
       - alert: AnnalsCertificateEnds
         expr: annals_certificate_end_seconds - time() < 14 * 86400
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: A certificate of {{ or $labels.pod $labels.instance }} ends within two weeks
+          summary: A certificate of {{ or $labels.pod $labels.instance }} expires within 14 days
       - alert: AnnalsCertificateEndsSoon
         expr: annals_certificate_end_seconds - time() < 3 * 86400
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: A certificate of {{ or $labels.pod $labels.instance }} ends within three days
+          summary: A certificate of {{ or $labels.pod $labels.instance }} expires within 3 days
       - alert: AnnalsCertificateRefused
         expr: increase(annals_certificate_reloads_failed_total[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: New certificate files of {{ or $labels.pod $labels.instance }} do not fit; the old ones stay in use
+          summary: '{{ or $labels.pod $labels.instance }} rejected its new certificate files and is still using the previous ones'
       - alert: AnnalsDataLoss
         expr: annals_errors_total{code="DATA_LOSS"} > 0
         labels: {severity: critical}
         annotations:
-          summary: '{{ or $labels.pod $labels.instance }} has met segments that are damaged or missing'
+          summary: '{{ or $labels.pod $labels.instance }} detected corrupt or missing segments'
       - alert: AnnalsRestarts
         expr: changes(annals_start_time_seconds[30m]) > 2
         labels: {severity: warning}
         annotations:
-          summary: '{{ or $labels.pod $labels.instance }} ends and is started again and again'
+          summary: '{{ or $labels.pod $labels.instance }} is restarting repeatedly'
       - alert: AnnalsVersionsDiffer
         expr: count by (namespace, annals) (count by (namespace, annals, version) (annals_build_info)) > 1
         for: 4h
         labels: {severity: warning}
         annotations:
-          summary: An upgrade of {{ $labels.annals }} was not finished
+          summary: Cluster {{ $labels.annals }} is running mixed versions after an incomplete upgrade
       - alert: AnnalsBackupOld
-        # Of kube-state-metrics. A job that has never succeeded has only the time at which it was made.
+        # Requires kube-state-metrics. For a CronJob that has never succeeded, the creation time is used.
         expr: >-
           time() - (kube_cronjob_status_last_successful_time{cronjob=~".*annals.*-backup"}
           or kube_cronjob_created{cronjob=~".*annals.*-backup"}) > 36 * 3600
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: '{{ $labels.cronjob }} has not succeeded for a day and a half'
+          summary: '{{ $labels.cronjob }} has not succeeded for 36 hours'

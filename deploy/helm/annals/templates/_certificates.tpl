@@ -1,9 +1,9 @@
-{{/* Who has a certificate, and what it says. */}}
+{{/* Certificate identities and their contents. */}}
 
-{{/* The secret of an identity: transactor, peer, admin, or client-NAME. */}}
+{{/* The name of the Secret for an identity: transactor, peer, admin or client-NAME. */}}
 {{- define "annals.secret" -}}
 {{- if eq .root.Values.tls.mode "existing" }}
-{{- required (printf "tls.existing.%s must name a secret" .identity) (get .root.Values.tls.existing .identity) }}
+{{- required (printf "tls.existing.%s must name a Secret when tls.mode is existing" .identity) (get .root.Values.tls.existing .identity) }}
 {{- else if hasPrefix "client-" .identity }}
 {{- include "annals.fullname" .root }}-{{ .identity }}
 {{- else }}
@@ -12,8 +12,8 @@
 {{- end }}
 
 {{/*
-All certificates as JSON: identity, secret, and the host names that it is for. What its holder is stands in it as URIs,
-which cert-manager writes, and as names of annals.internal, which Helm can write too.
+All certificates as JSON, each with its identity and host names. The identity is encoded in two forms: as URIs, for
+cert-manager, and as DNS names under annals.internal, for Helm, which cannot write URIs.
 */}}
 {{- define "annals.certificates" -}}
 {{- $cluster := .Values.clusterId }}
@@ -46,7 +46,7 @@ which cert-manager writes, and as names of annals.internal, which Helm can write
 {{- $limit := "" }}
 {{- if .databases }}
 {{- if eq $.Values.tls.mode "generated" }}
-{{- fail (printf "clients: the databases of %s need tls.mode=certManager, for Helm cannot write them into a certificate" .name) }}
+{{- fail (printf "clients: restricting %s to databases requires tls.mode=certManager, because Helm cannot encode the restriction in a certificate" .name) }}
 {{- end }}
 {{- $limit = printf "&databases=%s" (join "," .databases) }}
 {{- end }}

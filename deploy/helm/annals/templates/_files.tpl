@@ -1,6 +1,6 @@
 {{/* Configuration files. */}}
 
-{{/* A value as TOML. Numbers of values.yaml come as floats. */}}
+{{/* Renders a value as TOML. Helm parses the numbers in values.yaml as floats. */}}
 {{- define "annals.toml.value" -}}
 {{- if kindIs "string" . }}{{ toJson . }}
 {{- else if kindIs "float64" . }}{{ if eq (floor .) . }}{{ int64 . }}{{ else }}{{ . }}{{ end }}
@@ -18,7 +18,7 @@
 {{- end }}
 {{- end }}
 
-{{/* What the files of all servers have. */}}
+{{/* Settings shared by transactors and peer servers. */}}
 {{- define "annals.server" -}}
 {{- $server := dict "cluster_id" .Values.clusterId
   "health_listen" (printf "%s:7080" .Values.listenHost)
@@ -46,13 +46,13 @@
   "queries" (pick (include "annals.peer.storage" . | fromJson) "spill")
   "transactors" (include "annals.addresses" . | fromJsonArray) }}
 {{- with (.Values.peer.cache).size }}
-{{- /* A fifth is left to the file system: a pod that outgrows its emptyDir is evicted. */}}
+{{- /* Reserve 20% for file system overhead, because a pod that exceeds its emptyDir limit is evicted. */}}
 {{- $_ := set $own "cache" (dict "folder" "/cache/segments" "disk" (div (mul (include "annals.bytes" .) 4) 5)) }}
 {{- end }}
 {{- include "annals.toml" (mergeOverwrite (include "annals.server" . | fromJson) $own (deepCopy .Values.peer.config)) }}
 {{- end }}
 
-{{/* Where clients find the cluster. */}}
+{{/* The client profile. */}}
 {{- define "annals.profile.toml" -}}
 {{- $peers := printf "%s:7071" (include "annals.domain" (dict "root" . "name" "peer")) }}
 {{- include "annals.toml" (dict "endpoints" (list $peers) "transactors" (include "annals.addresses" . | fromJsonArray)

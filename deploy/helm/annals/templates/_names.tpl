@@ -1,10 +1,10 @@
-{{/* What objects are called, and where things are reached. */}}
+{{/* Object names, labels and addresses. */}}
 
 {{- define "annals.name" -}}
 {{- .Values.nameOverride | default .Chart.Name | trunc 40 | trimSuffix "-" }}
 {{- end }}
 
-{{/* Begins the name of every object. */}}
+{{/* The prefix of every object name. */}}
 {{- define "annals.fullname" -}}
 {{- $name := include "annals.name" . }}
 {{- $both := ternary .Release.Name (printf "%s-%s" .Release.Name $name) (contains $name .Release.Name) }}
@@ -34,7 +34,7 @@ helm.sh/chart: {{ printf "%s-%s" .root.Chart.Name .root.Chart.Version | replace 
 {{- end }}
 {{- end }}
 
-{{/* The metadata of an object: root, name behind the fullname, component, further labels and annotations. */}}
+{{/* Object metadata. Parameters: root, name (appended to the fullname), component, extra labels and annotations. */}}
 {{- define "annals.metadata" -}}
 name: {{ include "annals.fullname" .root }}{{ with .name }}-{{ . }}{{ end }}
 namespace: {{ include "annals.namespace" .root }}
@@ -60,7 +60,7 @@ annotations:
 {{- .Values.serviceAccount.name | default (include "annals.fullname" .) }}
 {{- end }}
 
-{{/* The claim that backups are on; nothing if there is none. */}}
+{{/* The name of the backup volume claim, or an empty string if there is none. */}}
 {{- define "annals.backupClaim" -}}
 {{- with .Values.backup }}
 {{- if not .destination }}
@@ -69,7 +69,7 @@ annotations:
 {{- end }}
 {{- end }}
 
-{{/* The domain of a service of this release: root and name. */}}
+{{/* The fully qualified name of a Service in this release. Parameters: root, name. */}}
 {{- define "annals.domain" -}}
 {{ include "annals.fullname" .root }}-{{ .name }}.{{ include "annals.namespace" .root }}.svc.{{ .root.Values.clusterDomain }}
 {{- end }}
@@ -79,7 +79,7 @@ annotations:
 {{ include "annals.fullname" .root }}-transactor-{{ .ordinal }}.{{ include "annals.domain" (dict "root" .root "name" "transactor") }}:7101
 {{- end }}
 
-{{/* The members that found the group, as JSON. Those that come later join them, and so change nobody's configuration. */}}
+{{/* The bootstrap members, as JSON. Additional members join them, so scaling up does not change the configuration. */}}
 {{- define "annals.members" -}}
 {{- $members := list }}
 {{- range $ordinal := until (min 3 (int .Values.transactor.replicas) | int) }}

@@ -1,10 +1,10 @@
-{{/* What all pods have. */}}
+{{/* Settings shared by all pods. */}}
 
-{{/* The pod's own settings: root, the part of the values, component. */}}
+{{/* Pod-level settings. Parameters: root, and optionally part (the component's values) and serviceAccount. */}}
 {{- define "annals.pod" -}}
 serviceAccountName: {{ .serviceAccount | default (include "annals.serviceAccount" .root) }}
 automountServiceAccountToken: {{ .root.Values.serviceAccount.automount }}
-# Its variables begin with ANNALS_, as those of the configuration do.
+# Service link variables would start with ANNALS_ and collide with configuration variables.
 enableServiceLinks: false
 securityContext:
   {{- toYaml .root.Values.podSecurityContext | nindent 2 }}
@@ -27,7 +27,7 @@ tolerations:
 {{- end }}
 {{- end }}
 
-{{/* Where the pods of a component may run beside each other. */}}
+{{/* Topology spread constraints for the pods of a component. */}}
 {{- define "annals.spread" -}}
 {{- range $key := list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
 - maxSkew: 1
@@ -123,7 +123,7 @@ containers:
   {{- toYaml (list (last .)) | nindent 2 }}
 {{- end }}
 
-{{/* The probes of a server. Whether it lives depends on nothing but itself. */}}
+{{/* Server probes. Liveness does not depend on any other process. */}}
 {{- define "annals.probes" -}}
 startupProbe:
   httpGet: {path: /livez, port: health}
@@ -142,7 +142,7 @@ readinessProbe:
   failureThreshold: 2
 {{- end }}
 
-{{/* Certificate, configuration and profile in one folder: root, identity, and the component whose file it has. */}}
+{{/* Volumes; one holds the certificate, profile and configuration. Parameters: root, identity, file (a component). */}}
 {{- define "annals.volumes" -}}
 - name: files
   projected:

@@ -24,7 +24,7 @@ spec:
 {{- if .verify }}
 {{- $steps = append $steps (dict "name" "verify" "arguments" (list "verify" $to)) }}
 {{- end }}
-{{- /* Last, so that nothing old goes unless the new is sound. */}}
+{{- /* Prune last, so that old restore points are deleted only after the new backup has succeeded. */}}
 {{- if .keep }}
 {{- $steps = append $steps (dict "name" "prune" "arguments" (list "backup" "prune" $to "--keep" (toString (int .keep)))) }}
 {{- end }}

@@ -56,5 +56,5 @@ spec:
 {{- end }}
 {{- end }}
 {{- if and (eq .Values.tls.mode "existing") .Values.clients }}
-{{- fail "clients: with tls.mode existing you make their certificates too, as docs/kubernetes.md says" }}
+{{- fail "clients: not supported with tls.mode=existing; issue client certificates from your own CA (see docs/kubernetes.md)" }}
 {{- end }}

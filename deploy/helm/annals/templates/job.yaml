@@ -9,7 +9,7 @@
 {{- end }}
 {{- end }}
 {{- $step := dict "name" "annals" "arguments" . }}
-# One command where the backups are: the image has no shell, and the servers do not have that volume.
+# Runs one command with the backup volume mounted. The servers do not mount it, and the image has no shell.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -24,7 +24,7 @@ spec:
       {{- include "annals.pod" $me | nindent 6 }}
       {{- include "annals.steps" (dict "root" $ "steps" (list $step) "mounts" $mounts) | nindent 6 }}
       {{- with $member }}
-      # A volume is attached to one node at a time.
+      # The member's volume can be attached to only one node at a time.
       affinity:
         podAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:

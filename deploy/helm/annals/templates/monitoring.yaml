@@ -12,7 +12,7 @@ spec:
   namespaceSelector:
     matchNames: [{{ include "annals.namespace" $ }}]
   endpoints:
-    # Only the headless services have this port, so that every pod is read once.
+    # Only the headless Services expose this port, so each pod is scraped once.
     - port: health
       path: /metrics
       interval: {{ .serviceMonitor.interval }}
@@ -21,7 +21,7 @@ spec:
 {{- end }}
 {{- if (.podMonitor).enabled }}
 {{- if .serviceMonitor.enabled }}
-{{- fail "monitoring: enable serviceMonitor or podMonitor, for with both every pod is counted twice" }}
+{{- fail "monitoring: enable either serviceMonitor or podMonitor; with both, every pod would be counted twice" }}
 {{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1

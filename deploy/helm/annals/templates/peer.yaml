@@ -18,7 +18,7 @@ spec:
     # Not `https`: an Azure load balancer would send HTTPS health probes, and Annals accepts only TLS 1.3.
     - {name: grpc, port: 7071, targetPort: grpc, appProtocol: tcp}
 ---
-# For clients that balance by themselves, and for what reads metrics.
+# For client-side load balancing and metrics scraping.
 apiVersion: v1
 kind: Service
 metadata:

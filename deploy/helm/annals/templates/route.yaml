@@ -1,13 +1,13 @@
 {{- with (.Values.peer.route).parentRefs }}
-{{- /* The newest version that the cluster has. */}}
+{{- /* Use the newest API version that the cluster supports. */}}
 {{- $version := "v1" }}
 {{- range list "v1alpha2" "v1alpha3" "v1" }}
 {{- if $.Capabilities.APIVersions.Has (printf "gateway.networking.k8s.io/%s/TLSRoute" .) }}{{ $version = . }}{{ end }}
 {{- end }}
 {{- if not $.Values.peer.hostNames }}
-{{- fail "peer.route needs peer.hostNames: a gateway tells connections apart by the name that they ask for" }}
+{{- fail "peer.route requires peer.hostNames, because a gateway routes TLS connections by server name (SNI)" }}
 {{- end }}
-# Not a GRPCRoute: a gateway that ended TLS would give all its callers the role of its own certificate.
+# Not a GRPCRoute: a gateway that terminates TLS would give every client the role of its own certificate.
 apiVersion: gateway.networking.k8s.io/{{ $version }}
 kind: TLSRoute
 metadata:

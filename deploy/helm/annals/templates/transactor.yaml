@@ -7,7 +7,7 @@ metadata:
 spec:
   clusterIP: None
   ipFamilyPolicy: PreferDualStack
-  # Members find each other before they are ready: only together they become so.
+  # Members must resolve each other before they are ready, because readiness requires a quorum.
   publishNotReadyAddresses: true
   selector:
     {{- include "annals.selector" $me | nindent 4 }}
@@ -42,7 +42,7 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
       annotations:
-        # Certificates are read again while the process runs, configuration is not.
+        # Restarts the pods when the configuration changes. Certificates are reloaded without a restart.
         annals.internal/configuration: {{ include "annals.transactor.toml" . | sha256sum }}
         {{- with $part.podAnnotations }}
         {{- toYaml . | nindent 8 }}

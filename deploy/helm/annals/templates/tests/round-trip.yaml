@@ -16,7 +16,7 @@ data:
       :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}
      {:db/ident :check/note :db/valueType :db.type/string :db/cardinality :db.cardinality/one}]
     [{:check/name "helm test"}]
-  # Fails unless that entity is there.
+  # Fails unless the entity written above exists.
   update.edn: |
     [[:db/add [:check/name "helm test"] :check/note "found"]]
 ---
