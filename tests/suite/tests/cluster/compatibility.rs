@@ -147,6 +147,8 @@ async fn freeze(to: &Path) {
         for part in ["node-1", "store"] {
             copy(&folder.path().join(part), &to.join(end).join(part)).expect("the data can be kept");
         }
+        // It holds the absolute path of the store, which differs wherever the data is opened.
+        fs::remove_file(to.join(end).join("node-1/store-in-use")).unwrap_or_default();
     };
     fs::create_dir_all(to.join("answers")).expect("the folder can be made");
     for (name, text) in answers(&folder) {
@@ -167,6 +169,29 @@ async fn what_earlier_versions_stored_opens_whole() {
     assert!(!versions.is_empty(), "there is frozen data");
     for version in versions {
         opens_whole(&version).await;
+    }
+}
+
+#[test]
+fn backups_of_earlier_releases_are_restored_extended_and_pruned() {
+    let frozen = home().join("format-4");
+    for (kind, expected) in [("backup", "answers"), ("copy", "copy-answers")] {
+        let folder = Folder::new(&format!("frozen-{kind}"));
+        let backup = folder.path().join("backup");
+        copy(&frozen.join(kind), &backup).expect("the frozen backup is there");
+        let backup = backup.to_str().expect("the temporary directory is named in UTF-8");
+        let _dev = folder.dev(&[]);
+        run(&folder, &["verify", backup]);
+        for (name, ..) in DATABASES {
+            run(&folder, &["restore", backup, name]);
+        }
+        for (name, text) in answers(&folder) {
+            let then = fs::read_to_string(frozen.join(expected).join(&name)).expect("the frozen answer");
+            assert_eq!(text, then, "{name} of {kind}");
+        }
+        run(&folder, &["backup", "--all", backup]);
+        run(&folder, &["backup", "prune", backup, "--keep", "1"]);
+        run(&folder, &["verify", backup]);
     }
 }
 
