@@ -72,10 +72,17 @@ impl PeerServer {
                 },
             },
             identity.clone(),
-            roots,
+            roots.clone(),
         )?;
         let names = Names { id: config.id, cluster_id: config.cluster_id, endpoint };
-        Self::serve(server, peer, identity, names, config.limits.into(), resources)
+        let server = Self::serve(server, peer, identity, names, config.limits.into(), resources)?;
+        if store.is_some() {
+            let (readiness, interval) = (server.handle.readiness(), annals_peer::roots::CHECK_INTERVAL);
+            server
+                .tasks
+                .spawn("store check", readiness.monitor("store", interval, move || roots.check_store()));
+        }
+        Ok(server)
     }
 
     /// Serves the databases that the store at `url` has, each as far as it goes, on any free port of this machine. Nobody

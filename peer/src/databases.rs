@@ -33,6 +33,14 @@ pub trait Roots: Send + Sync {
         let _ = base;
         Ok(())
     }
+
+    /// Checks that the store, if there is one, can be read. Blocks.
+    ///
+    /// # Errors
+    /// Why it cannot.
+    fn check_store(&self) -> Result<()> {
+        Ok(())
+    }
 }
 
 /// The databases by name and by incarnation.

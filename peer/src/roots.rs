@@ -1,16 +1,20 @@
 //! Published roots, read from the store that a URL names, from the transactors, or both.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use annals_db::segment::{Base, Hash};
 use annals_db::{Incarnation, Lineage};
 use annals_edn::{Code, Error};
-use annals_store::{CachedPort, Caches, Others, Store};
+use annals_store::{CachedPort, Caches, Others, Probe, Store};
 use annals_transport::{SegmentSource, TlsIdentity};
 use tokio::sync::watch;
 
 use crate::Result;
 use crate::databases::Roots;
+
+/// The time between two calls of [`Roots::check_store`].
+pub const CHECK_INTERVAL: Duration = Probe::INTERVAL;
 
 /// The roots of the store at `url`.
 ///
@@ -23,7 +27,7 @@ pub fn stored(url: &str) -> Result<Arc<dyn Roots>> {
 /// The roots of an open store.
 #[must_use]
 pub fn of(store: Store) -> Arc<dyn Roots> {
-    Arc::new(Stored(store))
+    Arc::new(Stored::new(store, "the store"))
 }
 
 /// The roots that `transactors` publish. Segments are read from the store at `url` where there is one, and fetched from
@@ -42,7 +46,7 @@ pub fn published(
     let source = source.map_err(|error| Error::new(Code::Storage, format!("no thread to spare: {error}")))?;
     let others: Arc<Others> = Arc::new(move |names| source.fetch(names));
     Ok(match url {
-        Some(url) => Arc::new(Stored(Store::open_with(url, Some(others), caches)?)),
+        Some(url) => Arc::new(Stored::new(Store::open_with(url, Some(others), caches)?, url)),
         None => Arc::new(Fetched(Arc::new(CachedPort::fetched(others, caches)?))),
     })
 }
@@ -61,15 +65,28 @@ impl Roots for Fetched {
 }
 
 /// In a store.
-struct Stored(Store);
+struct Stored {
+    store: Store,
+    probe: Probe,
+}
+
+impl Stored {
+    fn new(store: Store, location: &str) -> Stored {
+        Stored { probe: Probe::reading(store.clone(), location), store }
+    }
+}
 
 impl Roots for Stored {
     fn open(&self, incarnation: Incarnation, root: &[u8]) -> Result<(Base, Lineage)> {
-        self.0.open_root(incarnation, hash_of(root)?)
+        self.store.open_root(incarnation, hash_of(root)?)
     }
 
     fn tidy(&self, base: &Base) -> Result<()> {
-        self.0.tidy(base)
+        self.store.tidy(base)
+    }
+
+    fn check_store(&self) -> Result<()> {
+        self.probe.check()
     }
 }
 

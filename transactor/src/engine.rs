@@ -258,6 +258,14 @@ pub trait Engine: Send + Sync + 'static {
         false
     }
 
+    /// Checks that the store can be read and written. Blocks.
+    ///
+    /// # Errors
+    /// Why it cannot.
+    fn check_store(&self) -> Result<(), Error> {
+        Ok(())
+    }
+
     /// Notes that the store has all of it. Blocks for a moment.
     fn settle(&self) {}
 

@@ -16,7 +16,7 @@ use annals_db::{
     transact,
 };
 use annals_edn::{Code, Edn, Error};
-use annals_store::{Collected, Others, Store};
+use annals_store::{Collected, Others, Probe, Store};
 use annals_transport::SegmentSource;
 use annals_wire::db::{datoms_of, incarnation_to_wire};
 use annals_wire::place::in_field;
@@ -56,6 +56,7 @@ pub struct DbEngine {
     /// The other nodes, for a member with a store of its own.
     others: Arc<OnceLock<SegmentSource>>,
     place: StorePlace,
+    probe: Option<Probe>,
     rate_limiter: RateLimiter,
     index_jobs: IndexJobs,
 }
@@ -68,6 +69,7 @@ impl Default for DbEngine {
             store: None,
             others: Arc::default(),
             place: StorePlace::default(),
+            probe: None,
             rate_limiter: RateLimiter::default(),
             index_jobs: IndexJobs::default(),
         }
@@ -107,7 +109,17 @@ impl DbEngine {
             (None, Some(dir)) => Some(Store::own_with(&dir.join("store"), engine.lenders(), &caches)?),
             (None, None) => None,
         };
+        let location = config.store.as_deref().unwrap_or("the data directory");
+        engine.probe = engine.store.clone().map(|store| Probe::writing(store, location));
         Ok(engine)
+    }
+
+    /// Passes on the error of a write to the store, and has the next check of the store test a write.
+    fn write_failed(&self, error: Error) -> Error {
+        if let Some(probe) = &self.probe {
+            probe.retest_writes();
+        }
+        error
     }
 
     /// Asks the other nodes, once they are known.
@@ -217,7 +229,8 @@ impl Engine for DbEngine {
         let build = Build { incarnation: job.incarnation, raft_index: job.build };
         let mut sink = store.sink();
         let mut followed = Followed { sink: &mut sink, progress: &job.progress };
-        let hash = annals_db::build::build(value, build, job.lineage, &mut followed)?;
+        let built = annals_db::build::build(value, build, job.lineage, &mut followed);
+        let hash = built.map_err(|error| self.write_failed(error))?;
         store.claim(hash);
         Ok(RootRef { number: job.number, hash: hash.0, covers_t: value.basis().0, lineage: job.lineage })
     }
@@ -265,6 +278,10 @@ impl Engine for DbEngine {
         self.place.is_absent.load(Ordering::Relaxed)
     }
 
+    fn check_store(&self) -> Result<(), Error> {
+        self.probe.as_ref().map_or(Ok(()), Probe::check)
+    }
+
     fn settle(&self) {
         self.place.settle();
     }
@@ -307,7 +324,7 @@ impl Engine for DbEngine {
     }
 
     fn keep(&self, segments: Vec<Bytes>) -> Result<(), Error> {
-        self.store()?.keep(segments)
+        self.store()?.keep(segments).map_err(|error| self.write_failed(error))
     }
 
     fn restore(&self, incarnation: Incarnation, root: &RootHash) -> Result<Restored, Error> {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
+use annals_store::Probe;
 use annals_transport::{
     ConnectOptions, Handle, Limits, Readiness, SegmentSource, Server, Tasks, TlsIdentity, connect,
 };
@@ -189,6 +190,11 @@ fn begin<E: Engine>(
     tasks.spawn("care for the members", membership::look_after(group.clone()));
     let watcher = Watcher { group: group.clone(), waits: waits_rx, goal: None };
     tasks.spawn("contact with the group", contact::keep(group.clone()));
+    let engine = group.parts().engine.clone();
+    tasks.spawn(
+        "store check",
+        readiness.clone().monitor("store", Probe::INTERVAL, move || engine.check_store()),
+    );
     tasks.spawn("readiness", watcher.run(readiness, ready));
     tasks.spawn("indexer", indexer::run(group.clone(), config.index));
     tasks.spawn("collector of garbage", collector::run(group.clone()));

@@ -180,11 +180,9 @@ impl Place for Files {
     }
 
     fn try_place(&self) -> Result<()> {
-        if self.is_there()? {
-            return Ok(());
-        }
         let nearest = self.dir.ancestors().find(|folder| folder.is_dir()).unwrap_or(&self.dir);
-        let tried = self.draft_in(nearest).and_then(|(draft, _)| fs::remove_file(draft));
+        // Without a name, so that nothing is left behind. One byte is enough to need free space.
+        let tried = tempfile::tempfile_in(nearest).and_then(|mut file| file.write_all(&[0]));
         tried.map_err(|error| trouble(&self.dir, &error))
     }
 
@@ -294,13 +292,9 @@ impl Files {
     /// A new file under a temporary name. Processes in containers that share a directory can have the same id, so a
     /// name that is taken, by another process or one that died, is passed over.
     pub(crate) fn draft(&self) -> io::Result<(PathBuf, File)> {
-        self.draft_in(&self.dir)
-    }
-
-    fn draft_in(&self, folder: &Path) -> io::Result<(PathBuf, File)> {
         loop {
             let number = self.next.fetch_add(1, Ordering::Relaxed);
-            let draft = folder.join(format!("draft-{}-{number}", std::process::id()));
+            let draft = self.dir.join(format!("draft-{}-{number}", std::process::id()));
             match File::options().write(true).create_new(true).open(&draft) {
                 Ok(file) => return Ok((draft, file)),
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => {}

@@ -23,7 +23,7 @@ pub(crate) trait Place: Send + Sync {
     /// `SEGMENT_UNAVAILABLE` when it was there before; `STORAGE`, `DISK_FULL`.
     fn make(&self) -> Result<()>;
 
-    /// Tries whether the store could be made, if it is not there, and leaves nothing behind.
+    /// Tests whether the store, which need not exist yet, can be written. Leaves nothing behind.
     ///
     /// # Errors
     /// `STORAGE`, `DISK_FULL`; `CONFIG` for a place that does not keep what a store asks of it.

@@ -212,6 +212,10 @@ impl Store {
     /// `DATA_LOSS` when they are damaged: a store of one's own lacks them from then on, and a thorough [`Store::fill`]
     /// brings them back; those of the directory.
     pub fn stored(&self, hash: &Hash) -> Result<Option<Bytes>> {
+        // A failed read marks a directory that has no store yet as unmounted. A request from outside must not do that.
+        if !self.place.is_afar() && self.place.have(&[*hash])? == [false] {
+            return Ok(None);
+        }
         let stored = match self.place.read(&[*hash]).pop() {
             Some(Err(error)) if error.code() != Code::SegmentUnavailable => return Err(error),
             read => read.and_then(Result::ok),
@@ -244,7 +248,7 @@ impl Store {
         if let Ok(false) = self.is_there() { Err(place::out_of_reach(url)) } else { Ok(()) }
     }
 
-    /// Tries whether a store could be made where none is yet, and leaves nothing behind.
+    /// Tests whether the store, which need not exist yet, can be written. Leaves nothing behind.
     ///
     /// # Errors
     /// Those of the directory.

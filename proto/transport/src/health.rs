@@ -9,7 +9,9 @@ pub(crate) mod probes;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
+use annals_edn::{Code, Error};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -94,6 +96,31 @@ impl Readiness {
         self.change(|ailments| {
             ailments.parts.insert(what, why);
         });
+    }
+
+    /// Runs `check`, which may block, every `interval` until dropped. The process is not ready while it fails.
+    pub async fn monitor(
+        self,
+        what: &'static str,
+        interval: Duration,
+        check: impl Fn() -> Result<(), Error> + Clone + Send + 'static,
+    ) {
+        let mut failing = false;
+        loop {
+            let outcome = tokio::task::spawn_blocking(check.clone()).await;
+            let error =
+                outcome.unwrap_or_else(|panic| Err(Error::new(Code::Internal, panic.to_string()))).err();
+            match &error {
+                Some(error) if !failing => {
+                    tracing::warn!(%error, hint = error.hint_text(), "the {what} is unusable")
+                }
+                None if failing => tracing::info!("the {what} is usable again"),
+                _ => {}
+            }
+            failing = error.is_some();
+            self.lacks(what, error.map(|error| format!("the {what} is unusable: {}", error.message()))).await;
+            tokio::time::sleep(interval).await;
+        }
     }
 
     /// Says something of the part `what` that does not keep the process from work: probes that want every check are told.

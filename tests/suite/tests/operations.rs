@@ -7,6 +7,8 @@ mod commands;
 mod metrics;
 #[path = "operations/plant.rs"]
 mod plant;
+#[path = "operations/recovery.rs"]
+mod recovery;
 #[path = "operations/rights.rs"]
 mod rights;
 #[path = "operations/stores.rs"]

@@ -35,6 +35,15 @@ impl Drop for Folder {
     }
 }
 
+/// Where a cluster keeps its segments.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum StoreKind {
+    /// In the data directory of each member.
+    Own,
+    /// In the directory `shared`, which does not exist at first.
+    Shared,
+}
+
 /// Three transactors and a peer server in this process, with a probe port each.
 pub(crate) struct Cluster {
     pub(crate) members: Vec<Node<DbEngine>>,
@@ -61,8 +70,13 @@ fn tls(files: &TlsFiles) -> String {
 }
 
 impl Cluster {
-    /// Starts `count` transactors and a peer server that follows them.
+    /// Starts `count` transactors with stores of their own, and a peer server that follows them.
     pub(crate) async fn start(test: &str, count: usize) -> Cluster {
+        Cluster::start_on(test, count, StoreKind::Own).await
+    }
+
+    /// The same with either kind of store.
+    pub(crate) async fn start_on(test: &str, count: usize, store: StoreKind) -> Cluster {
         let folder = Folder(std::env::temp_dir().join(format!("annals-{test}-{}", std::process::id())));
         let authority = Authority::create(&folder.0, CLUSTER).expect("a new folder");
         let (ports, probes) = (free_ports(count), free_ports(count + 1));
@@ -75,12 +89,16 @@ impl Cluster {
             let identity = Identity::node(CLUSTER, id).expect("a name");
             tls(&authority.issue(&identity, &[], &folder.0, id).expect("a certificate"))
         };
+        let store = match store {
+            StoreKind::Own => String::new(),
+            StoreKind::Shared => format!("store = 'file://{}/shared'\n", folder.0.display()),
+        };
         let mut members = Vec::new();
         for (at, address) in addresses.iter().enumerate() {
             let (id, probe, tls) = (at + 1, probes[at], certified(&(at + 1).to_string()));
             let text = format!(
                 "cluster_id = '{CLUSTER}'\nnode_id = {id}\nlisten = '{address}'\nbootstrap = true\n\
-                 health_listen = '127.0.0.1:{probe}'\ndata_dir = 'data-{id}'\nmembers = [{list}]\n{tls}"
+                 health_listen = '127.0.0.1:{probe}'\ndata_dir = 'data-{id}'\nmembers = [{list}]\n{store}{tls}"
             );
             let config = Config::read(&folder.write(&format!("{id}.toml"), &text)).expect("a configuration");
             members.push(process::start(&config).await.expect("a member"));
@@ -88,7 +106,7 @@ impl Cluster {
         let (probe, tls) = (probes[count], certified("peer"));
         let text = format!(
             "cluster_id = '{CLUSTER}'\nid = 'peer'\nlisten = '127.0.0.1:0'\ntransactors = {addresses:?}\n\
-             health_listen = '127.0.0.1:{probe}'\n{tls}"
+             health_listen = '127.0.0.1:{probe}'\n{store}{tls}"
         );
         let config = annals_peer_server::Config::load(&folder.write("peer.toml", &text));
         let peer = PeerServer::start(config.expect("a configuration")).await.expect("a peer server");
@@ -114,6 +132,18 @@ impl Cluster {
     /// An administrator's client.
     pub(crate) fn client(&self) -> Client {
         Client::new(&self.profile()).expect("the certificates are there")
+    }
+
+    /// Runs `annals` as an administrator in the cluster's directory, and returns its output.
+    pub(crate) fn run(&self, arguments: &[&str]) -> String {
+        let profile = self.folder.0.join("profile.toml");
+        self.profile().save(&profile).expect("the directory is writable");
+        let mut command = std::process::Command::new(crate::server::annals());
+        let output =
+            command.current_dir(&self.folder.0).env("ANNALS_PROFILE", profile).args(arguments).output();
+        let output = output.expect("annals runs");
+        assert!(output.status.success(), "{arguments:?}: {}", crate::server::errors(&output));
+        String::from_utf8(output.stdout).expect("text")
     }
 
     /// A connection with a certificate of this cluster.

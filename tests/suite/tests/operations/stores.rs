@@ -1,6 +1,5 @@
 //! A cluster that goes from one store to another while programs write and read.
 
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -8,14 +7,6 @@ use annals_client::Client;
 use annals_wire::v1;
 
 use crate::plant::{Cluster, PATIENCE};
-use crate::server::annals;
-
-fn run(cluster: &Cluster, arguments: &[&str]) -> String {
-    let output = Command::new(annals()).current_dir(&cluster.folder.0).args(arguments).output();
-    let output = output.expect("annals runs");
-    assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).expect("text")
-}
 
 /// Writes until it is told to stop; answers how many transactions were committed.
 async fn write(client: Client, first: u64, stop: Arc<AtomicBool>) -> u64 {
@@ -42,7 +33,6 @@ async fn lead(client: &Client, number: u64) {
 async fn a_cluster_changes_its_store_while_it_works() {
     let mut cluster = Cluster::start("stores", 3).await;
     let folder = cluster.folder.0.clone();
-    cluster.profile().save(&folder.join("profile.toml")).expect("the folder is writable");
     let writer = cluster.client();
     writer.create_database("shop", v1::DatabaseOptions::default(), false).await.expect("a new name");
     let schema = "[{:db/ident :order/n :db/valueType :db.type/long :db/cardinality :db.cardinality/one
@@ -54,7 +44,7 @@ async fn a_cluster_changes_its_store_while_it_works() {
         let to = folder.join(place).to_string_lossy().into_owned();
         let stop = Arc::new(AtomicBool::new(false));
         let writing = tokio::spawn(write(writer.clone(), written, stop.clone()));
-        let told = run(&cluster, &["--profile", "profile.toml", "store", "move", &from, &to]);
+        let told = cluster.run(&["store", "move", &from, &to]);
         let url = format!("file://{to}");
         assert!(told.contains(&url), "{told}");
         for at in 0..3 {
@@ -77,7 +67,7 @@ async fn a_cluster_changes_its_store_while_it_works() {
     let count = "[:find (count ?e) . :where [?e :order/n]]";
     let client = cluster.client();
     client.checkpoint("shop", PATIENCE).await.expect("an index");
-    assert_eq!(run(&cluster, &["--store", &from, "query", "shop", count]).trim(), written.to_string());
+    assert_eq!(cluster.run(&["--store", &from, "query", "shop", count]).trim(), written.to_string());
     // And back to stores of their own, which the members fill from one another.
     for at in 0..3 {
         cluster.move_member(at, "").await;
@@ -86,7 +76,7 @@ async fn a_cluster_changes_its_store_while_it_works() {
     std::fs::remove_dir_all(&from).expect("it was there");
     for id in 1..=3 {
         let own = format!("data-{id}/store");
-        assert_eq!(run(&cluster, &["--store", &own, "query", "shop", count]).trim(), written.to_string());
+        assert_eq!(cluster.run(&["--store", &own, "query", "shop", count]).trim(), written.to_string());
     }
     cluster.stop().await;
 }
