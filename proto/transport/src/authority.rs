@@ -84,9 +84,10 @@ impl Authority {
     /// [`Code::FileNotFound`], [`Code::Config`] if the files are damaged, [`Code::Storage`] if it cannot be renewed.
     pub fn open(folder: &Path) -> Result<Self, Error> {
         let pem = read(&folder.join(CA_CERT))?;
-        let key = KeyPair::from_pem(&read(&folder.join(CA_KEY))?).map_err(|error| {
-            Error::new(Code::Config, format!("{}: {error}", folder.join(CA_KEY).display()))
-        })?;
+        let key_file = folder.join(CA_KEY);
+        let key = crate::private_key::parse(&key_file, read(&key_file)?.as_bytes())?;
+        let key = KeyPair::try_from(&key)
+            .map_err(|error| Error::new(Code::Config, format!("{}: {error}", key_file.display())))?;
         let facts = facts(&folder.join(CA_CERT), &pem)?;
         let identity = facts.uris.iter().find_map(|uri| Identity::parse(uri));
         let Some(Identity { cluster, subject: Subject::Authority }) = identity else {

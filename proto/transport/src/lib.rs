@@ -21,6 +21,7 @@ pub mod identity;
 pub mod inlet;
 pub mod metrics;
 pub mod outlet;
+mod private_key;
 pub mod process;
 pub mod runtime;
 mod scope;

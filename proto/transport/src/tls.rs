@@ -141,7 +141,13 @@ impl TlsIdentity {
         report.tell(&RELOADS_FAILED, &[], self.0.failed_reloads.get());
     }
 
+    /// The settings for a new connection, from the files as they are now: an application has no task that watches them.
     pub(crate) fn client_config(&self) -> Arc<ClientConfig> {
+        match self.try_reload() {
+            Ok(true) => tracing::info!("certificates reloaded"),
+            Ok(false) => {}
+            Err(error) => tracing::debug!(%error, "certificates not reloaded, the old ones stay in use"),
+        }
         self.0.current.load().client.clone()
     }
 
@@ -261,7 +267,7 @@ struct OwnCertificate {
 impl OwnCertificate {
     fn read(cert: &Text, key: &Text) -> Result<Self, Error> {
         let chain = certificates(cert)?;
-        let private = PrivateKeyDer::from_pem_slice(&key.bytes).map_err(|error| bad(&key.path, error))?;
+        let private = crate::private_key::parse(&key.path, &key.bytes)?;
         let facts = Facts::read(&chain[0]).map_err(|error| bad(&cert.path, error.message()))?;
         let identity = Identity::all(&facts.uris, &facts.hosts).next();
         Ok(Self { path: cert.path.clone(), chain, key: private, facts, identity })

@@ -100,6 +100,23 @@ async fn certificates_change_under_a_running_server() {
 }
 
 #[tokio::test]
+async fn a_client_uses_renewed_files_for_its_next_connection() {
+    let stand = Stand::start().await;
+    let other = other_authority(&stand.folder.0);
+    let client = Identity::client(CLUSTER, "app", &[Role::Reader]).unwrap();
+    let files = other.issue(&client, &[], &stand.folder.0, "app").unwrap();
+    let channel = stand.channel(&TlsIdentity::load(files.clone()).unwrap());
+    pull(channel.clone(), "x").await.expect_err("the server does not accept these files");
+
+    let renewed = stand.client_files("renewed", &[Role::Reader]);
+    for (from, to) in [(renewed.ca, files.ca), (renewed.cert, files.cert), (renewed.key, files.key)] {
+        std::fs::copy(from, to).unwrap();
+    }
+    let answer = pull(channel, "x").await.expect("the same channel, without a call to reload");
+    assert_eq!(text(answer.values[0].clone()), "annals://test/client/renewed?roles=reader");
+}
+
+#[tokio::test]
 async fn a_broken_replacement_is_not_taken_into_use() {
     let stand = Stand::start().await;
     std::fs::write(stand.folder.0.join("node.pem"), "not a certificate").unwrap();
