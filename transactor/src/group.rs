@@ -167,7 +167,8 @@ impl<E: Engine> GroupMember<E> {
     pub fn sound(&self) -> Result<(), Error> {
         let status = self.inner.raft.status();
         let Some(fault) = status.borrow().fault.clone() else { return Ok(()) };
-        let full = fault.contains("os error 28");
+        // ENOSPC or EDQUOT: openraft passes on only the text of an error.
+        let full = fault.contains("(os error 28)") || fault.contains("(os error 122)");
         let code = if full { Code::DiskFull } else { Code::Storage };
         let hint =
             if full { "make room and start it again" } else { "look at its disk, then start it again" };

@@ -95,6 +95,13 @@ impl DiskLog {
         self.log.write().expect("no holder of the log lock panics")
     }
 
+    /// Changes the log. After its writer thread has failed, the log only reports a closed channel; this returns the
+    /// error that stopped the thread instead.
+    fn change<T>(&self, change: impl FnOnce(&mut RaftLog<LogTypes>) -> io::Result<T>) -> io::Result<T> {
+        let mut log = self.write();
+        change(&mut log).map_err(|error| log.wait_worker_idle().err().unwrap_or(error))
+    }
+
     /// Entries of `[start, end)`, at most `max_bytes` of them but never none if there is one.
     fn entries(&self, start: u64, end: u64, max_bytes: usize) -> io::Result<Vec<Entry>> {
         let log = self.read();
@@ -149,23 +156,22 @@ impl RaftLogStorage<Types> for DiskLog {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let (tx, rx) = oneshot::channel();
-        {
-            let mut log = self.write();
+        self.change(|log| {
             let vote = VoteRecord(codec::vote_to_bytes(vote));
             let written = log.save_vote(vote.clone());
-            let end = end_of(&log, written, |log| log.log_state().vote() == Some(&vote))?;
-            log.flush(true, self.once_on_disk(end, Caller::Vote(tx)))?;
-        }
-        rx.await.map_err(io::Error::other)?
+            let end = end_of(log, written, |log| log.log_state().vote() == Some(&vote))?;
+            log.flush(true, self.once_on_disk(end, Caller::Vote(tx)))
+        })?;
+        rx.await.unwrap_or_else(|dropped| self.change(|_| Err(io::Error::other(dropped))))
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
-        let Some(committed) = committed else { return Ok(()) };
-        let mut log = self.write();
-        let committed = id_to_key(&committed);
-        let written = log.commit(committed);
-        end_of(&log, written, |log| log.log_state().committed() == Some(&committed))?;
-        log.flush(false, None)
+        let Some(committed) = committed.as_ref().map(id_to_key) else { return Ok(()) };
+        self.change(|log| {
+            let written = log.commit(committed);
+            end_of(log, written, |log| log.log_state().committed() == Some(&committed))?;
+            log.flush(false, None)
+        })
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
@@ -182,36 +188,37 @@ impl RaftLogStorage<Types> for DiskLog {
             let payload = codec::payload_to_bytes(&entry.payload);
             (id_to_key(&entry.log_id), PayloadRecord { payload, settled })
         });
-        let mut log = self.write();
-        let mut end = 0;
-        for (key, record) in records {
-            let written = log.append([(key, record)]);
-            end = end_of(&log, written, |log| log.log_state().last() == Some(&key))?;
-        }
-        log.flush(true, self.once_on_disk(end, Caller::Append(callback)))
+        self.change(|log| {
+            let mut end = 0;
+            for (key, record) in records {
+                let written = log.append([(key, record)]);
+                end = end_of(log, written, |log| log.log_state().last() == Some(&key))?;
+            }
+            log.flush(true, self.once_on_disk(end, Caller::Append(callback)))
+        })
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
-        let mut log = self.write();
         let keep = last.map_or(0, |id| id.index() + 1);
-        if log.log_state().last().is_some_and(|end| keep <= end.1) {
-            let written = log.truncate(keep);
-            end_of(&log, written, |log| log.log_state().last().is_none_or(|end| end.1 < keep))?;
-        }
-        log.flush(false, None)
+        self.change(|log| {
+            if log.log_state().last().is_some_and(|end| keep <= end.1) {
+                let written = log.truncate(keep);
+                end_of(log, written, |log| log.log_state().last().is_none_or(|end| end.1 < keep))?;
+            }
+            log.flush(false, None)
+        })
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         let upto = id_to_key(&upto);
-        let is_replaced = {
-            let mut log = self.write();
+        let is_replaced = self.change(|log| {
             let is_replaced = log.log_state().committed().is_some_and(|committed| *committed < upto);
             let written = log.purge(upto);
-            end_of(&log, written, |log| log.log_state().purged() == Some(&upto))?;
+            end_of(log, written, |log| log.log_state().purged() == Some(&upto))?;
             // Synced, because the log removes purged files only behind a synced mark.
             log.flush(true, None)?;
-            is_replaced
-        };
+            Ok(is_replaced)
+        })?;
         if is_replaced {
             // A snapshot came in the place of entries, and one of them may have excised what lies in this log.
             aside(|| self.begin_sweep())?;
