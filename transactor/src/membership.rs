@@ -14,6 +14,8 @@ use crate::engine::Engine;
 use crate::group::GroupMember;
 use crate::raft::{Change, Member, NodeId, RaftHandle, no_member, not_leader, number_of};
 
+/// The detail of an error about the member that is being added, rather than about the group. Its value is the address.
+pub(crate) const NEW_MEMBER: &str = "new_member";
 /// How often the leader looks whether something is left to do.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// How often it measures the way to the others.
@@ -165,7 +167,11 @@ impl<E: Engine> GroupMember<E> {
         let (raft, member) = (self.raft(), member(number, addr));
         let greeted = raft.greet_one(NodeId::MAX, &member).await;
         let answer = greeted.map_err(|error| {
-            error.hint(format!("start node {number} there first, with an empty data directory"))
+            Error::new(error.code(), format!("the leader cannot reach node {number}: {}", error.message()))
+                .hint(format!(
+                    "start node {number} at {addr} with an empty data directory, or correct the address"
+                ))
+                .with(NEW_MEMBER, addr)
         })?;
         if number_of(answer.node_id) != number {
             let message = format!("at {addr} is node {}, not {number}", number_of(answer.node_id));

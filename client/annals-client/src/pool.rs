@@ -41,6 +41,8 @@ pub struct Attempts<'a> {
     tell_at: Option<Instant>,
     at: usize,
     failed: usize,
+    /// The last error that a server returned in this round. It explains more than an endpoint that is down.
+    response: Option<Status>,
     backoff: Backoff,
 }
 
@@ -69,7 +71,7 @@ impl Pool {
     /// The same, from where [`Attempts::at`] was.
     pub(crate) fn attempts_from(&self, at: usize, deadline: Instant) -> Attempts<'_> {
         let tell_at = Some(Instant::now() + SILENT_WAIT);
-        Attempts { pool: self, deadline, tell_at, at, failed: 0, backoff: BACKOFF }
+        Attempts { pool: self, deadline, tell_at, at, failed: 0, response: None, backoff: BACKOFF }
     }
 
     /// Calls begin with one endpoint after another from now on.
@@ -138,7 +140,7 @@ impl Pool {
 
     fn gave_up(&self, status: &Status) -> Error {
         let last = from_status(status);
-        if last.code() != Code::Unreachable {
+        if last.code() != Code::Unreachable || is_response(status) {
             return last;
         }
         let endpoints = self.endpoints.join(", ");
@@ -218,11 +220,18 @@ impl Attempts<'_> {
         // for.
         let code = from_status(status).code();
         let hopeless = all_failed && matches!(code, Code::Unauthenticated | Code::BasisNotReached);
-        if hopeless || self.left() <= pause {
+        if hopeless {
             return Err(self.pool.gave_up(status));
         }
+        if is_response(status) {
+            self.response = Some(status.clone());
+        }
+        if self.left() <= pause {
+            return Err(self.pool.gave_up(self.response.as_ref().unwrap_or(status)));
+        }
         if all_failed {
-            self.tell(status);
+            let response = self.response.take();
+            self.tell(response.as_ref().unwrap_or(status));
             tokio::time::sleep(pause).await;
         }
         Ok(())
@@ -236,6 +245,11 @@ impl Attempts<'_> {
             tell(&self.pool.gave_up(status));
         }
     }
+}
+
+/// Whether an Annals server returned this status, rather than the network or a proxy.
+fn is_response(status: &Status) -> bool {
+    !status.details().is_empty()
 }
 
 /// True when another endpoint, or the same one later, may answer the very same call.

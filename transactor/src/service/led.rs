@@ -12,6 +12,7 @@ use tonic::{Request, Response, Status};
 use crate::engine::Engine;
 use crate::group::GroupMember;
 use crate::intake::Phase;
+use crate::membership::NEW_MEMBER;
 use crate::raft::Purpose;
 
 /// Between attempts while nobody leads.
@@ -85,7 +86,9 @@ where
 fn undecided(error: &Error) -> bool {
     // Waiting longer than whoever fetched it brings back no lost segment.
     let tried = matches!(error.code(), Code::BasisNotReached | Code::SegmentUnavailable);
-    error.kind() == Kind::Unavailable && !tried
+    // The client retries this one itself, and can show what it is waiting for.
+    let of_new_member = error.details().iter().any(|(name, _)| name == NEW_MEMBER);
+    error.kind() == Kind::Unavailable && !tried && !of_new_member
 }
 
 /// Of a member that waits to be let in, and knows nothing of the group's: clients go on to another.

@@ -13,6 +13,7 @@ use super::status::{as_json, role};
 use crate::args::{ClusterCommand, StatusFormat};
 use crate::commands::Outcome;
 use crate::output::line;
+use crate::output::progress::Progress;
 
 /// While another change of the members is under way.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -21,11 +22,12 @@ pub async fn run(client: &Client, command: ClusterCommand) -> Outcome {
     match command {
         ClusterCommand::Status { format } => status(client, format).await?,
         ClusterCommand::Add { node, address } => {
-            client.add_member(node, &address).await?;
+            waiting(format!("adding node {node} at {address}"), client.add_member(node, &address)).await?;
             line(format_args!("node {node} is being filled; then: annals cluster promote {node}"))?;
         }
         ClusterCommand::Promote { node, patience } => {
-            client.promote_member(node, patience.timeout).await?;
+            waiting(format!("node {node} is catching up"), client.promote_member(node, patience.timeout))
+                .await?;
             line(format_args!("node {node} votes"))?;
         }
         ClusterCommand::Remove { node } => {
@@ -34,7 +36,8 @@ pub async fn run(client: &Client, command: ClusterCommand) -> Outcome {
         }
         ClusterCommand::Shrink { last } => shrink(client, last).await?,
         ClusterCommand::Replace { node, address, patience } => {
-            client.replace_member(node, address.as_deref(), patience.timeout).await?;
+            let replaced = client.replace_member(node, address.as_deref(), patience.timeout);
+            waiting(format!("replacing node {node}"), replaced).await?;
             line(format_args!("node {node} is filled and in its place"))?;
         }
         ClusterCommand::Transfer { node } => {
@@ -43,6 +46,12 @@ pub async fn run(client: &Client, command: ClusterCommand) -> Outcome {
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Shows `what` and the elapsed time on a terminal until `call` ends.
+async fn waiting<T>(what: String, call: impl Future<Output = T>) -> T {
+    let _progress = Progress::start(None, "{spinner} {msg} ({elapsed})", what);
+    call.await
 }
 
 /// Takes the highest out first, so that whoever is interrupted leaves a group without gaps.
