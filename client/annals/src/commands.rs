@@ -210,7 +210,7 @@ async fn read(
 ) -> Result<Read, Failure> {
     let mut with = With::new();
     for file in &view.with {
-        with = transact::transactions(&transact::text_of(file)?)?.into_iter().fold(with, With::and);
+        with = transact::input::Input::open(file)?.texts()?.into_iter().fold(with, With::and);
     }
     catch_up(client, database).await;
     Ok(Read {

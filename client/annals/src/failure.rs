@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use annals_edn::render::render;
+use annals_edn::render::{Origin, render_from};
 use annals_edn::{Code, Error};
 
 use crate::output::note;
@@ -11,6 +11,7 @@ use crate::output::note;
 pub struct Failure {
     error: Error,
     source: String,
+    origin: Origin,
     /// standard output was closed by a reader that has seen enough, as `head` does
     closed: bool,
 }
@@ -18,7 +19,12 @@ pub struct Failure {
 impl Failure {
     /// An error about `source`, whose span is shown with a caret.
     pub fn in_source(error: Error, source: &str) -> Failure {
-        Failure { error, source: source.to_string(), closed: false }
+        Failure { source: source.to_string(), ..error.into() }
+    }
+
+    /// The same failure, whose source starts at `origin` in the user's input.
+    pub fn starting_at(self, origin: Origin) -> Failure {
+        Failure { origin, ..self }
     }
 
     /// An error about one of the arguments is shown in that argument's text, any other in the query.
@@ -44,19 +50,24 @@ impl Failure {
         (!self.closed).then_some(self.error)
     }
 
+    /// The error as it is printed.
+    pub fn rendered(&self) -> String {
+        render_from(self.origin, &self.error, &self.source)
+    }
+
     /// Prints the error and answers with the exit code of its kind.
     pub fn report(&self) -> ExitCode {
         if self.closed {
             return ExitCode::SUCCESS;
         }
-        note(render(&self.error, &self.source));
+        note(self.rendered());
         ExitCode::from(self.error.kind().exit_code())
     }
 }
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
-        Failure { error, source: String::new(), closed: false }
+        Failure { error, source: String::new(), origin: Origin::default(), closed: false }
     }
 }
 

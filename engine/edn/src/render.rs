@@ -13,8 +13,35 @@ const LEAD: usize = 40;
 /// run of carets under the span's part of it; then the hint. Ends without a newline. Linear in the source's length.
 #[must_use]
 pub fn render(error: &Error, source: &str) -> String {
+    render_from(Origin::default(), error, source)
+}
+
+/// Where a part of a longer text starts.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Origin {
+    /// The number of complete lines before it.
+    pub lines: usize,
+    /// The number of characters before it on its first line.
+    pub columns: usize,
+}
+
+impl Origin {
+    /// The position that follows `text`, which starts here.
+    #[must_use]
+    pub fn after(self, text: &str) -> Origin {
+        let lines = self.lines + text.bytes().filter(|&byte| byte == b'\n').count();
+        match text.rsplit_once('\n') {
+            Some((_, last)) => Origin { lines, columns: last.chars().count() },
+            None => Origin { lines, columns: self.columns + text.chars().count() },
+        }
+    }
+}
+
+/// Like [`render`], for a `source` that starts at `origin` in a longer text.
+#[must_use]
+pub fn render_from(origin: Origin, error: &Error, source: &str) -> String {
     let mut out = format!("error {}: {}", error.code().as_str(), error.message());
-    if let Some(excerpt) = error.span().and_then(|span| Excerpt::of(span, source)) {
+    if let Some(excerpt) = error.span().and_then(|span| Excerpt::of(span, source, origin)) {
         excerpt.write(&mut out);
     }
     if let Some(hint) = error.hint_text() {
@@ -36,7 +63,7 @@ struct Excerpt {
 }
 
 impl Excerpt {
-    fn of(span: Span, source: &str) -> Option<Self> {
+    fn of(span: Span, source: &str, origin: Origin) -> Option<Self> {
         let start = floor_boundary(source, span.start as usize);
         let end = floor_boundary(source, span.end as usize).max(start);
         if span.start as usize > source.len() {
@@ -52,9 +79,10 @@ impl Excerpt {
         let to = shown.len().min(from + WIDTH);
         let (left, right) = (if from > 0 { "…" } else { "" }, if to < shown.len() { "…" } else { "" });
         let window: String = shown[from..to].iter().collect();
+        let position = origin.after(&source[..start]);
         Some(Self {
-            line: source[..line_start].bytes().filter(|&byte| byte == b'\n').count() + 1,
-            column: before + 1,
+            line: position.lines + 1,
+            column: position.columns + 1,
             text: format!("{left}{window}{right}"),
             pad: before - from + usize::from(from > 0),
             carets: under.min(to.saturating_sub(before)).max(1),

@@ -5,10 +5,9 @@ use std::process::ExitCode;
 
 use annals_client::Client;
 use annals_client::answer::Shape;
-use annals_edn::reader::Forms;
 
 use crate::args::{AskArguments, Format, QueryArguments};
-use crate::commands::transact::text_of;
+use crate::commands::transact::input::Input;
 use crate::commands::{Outcome, read};
 use crate::failure::Failure;
 use crate::{inputs, output};
@@ -46,16 +45,7 @@ pub fn inputs_of(asked: &AskArguments) -> Result<Vec<String>, Failure> {
     inputs::check(&asked.args)?;
     let mut args = asked.args.clone();
     if let Some(file) = &asked.args_file {
-        args.extend(forms_of(&text_of(file)?)?);
+        args.extend(Input::open(file)?.texts()?);
     }
     Ok(args)
-}
-
-fn forms_of(text: &str) -> Result<Vec<String>, Failure> {
-    let mut forms = Vec::new();
-    for form in Forms::new(text) {
-        let span = form.map_err(|error| Failure::in_source(error, text))?.span;
-        forms.push(text[span.start as usize..span.end as usize].to_string());
-    }
-    Ok(forms)
 }

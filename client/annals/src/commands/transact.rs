@@ -1,47 +1,47 @@
-//! `annals transact`: each top-level vector of the input is one transaction, committed in order; stops at the first
-//! refusal. They travel in one stream, in which nothing behind a refused one is applied. `--dry-run` commits none. With
-//! `--id` the input is one transaction, and sending it again answers the report of the first time.
+//! `annals transact`: commits each top-level vector of the input as one transaction, in order, and stops at the first
+//! error. The transactions share one stream, so none is applied after a rejected one. `--dry-run` commits nothing. With
+//! `--id` the input is one transaction, and sending it again returns the original report.
+
+pub mod input;
 
 use std::collections::VecDeque;
-use std::io::Read;
-use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use annals_client::{Client, Outcome, Read as Reading, StreamOptions, TransactStream, TxId, With};
-use annals_edn::reader::Forms;
+use annals_client::{Client, Outcome, Read, StreamOptions, TransactStream, TxId, With};
 use annals_edn::{Code, Error, Span};
 
 use crate::args::TransactArguments;
 use crate::commands::Outcome as Ended;
 use crate::failure::Failure;
 use crate::output::{line, note};
+use input::{Form, Input};
 
 /// How long a peer may take to have what was committed.
 const CATCHING_UP: Duration = Duration::from_secs(2);
 
 pub async fn run(client: &Client, arguments: &TransactArguments) -> Ended {
-    let source = text_of(&arguments.file)?;
+    let mut input = Input::open(&arguments.file)?;
     let id = arguments.id.as_deref().map(TxId::parse).transpose()?;
-    if id.is_some() && Forms::new(&source).count() > 1 {
+    if arguments.dry_run {
+        return speculate(client, &arguments.database, input).await;
+    }
+    let first = input.next();
+    if id.is_some() && input.next().is_some() {
         let message = "one id is for one transaction, and the input has several";
         return Err(Error::new(Code::InvalidArgument, message).into());
     }
-    if arguments.dry_run {
-        return speculate(client, &arguments.database, &source).await;
-    }
     let stream = client.transact_stream(&arguments.database, StreamOptions::default());
-    let mut sender = Sender { stream, source: &source, starts: VecDeque::new(), last: None, printed: Ok(()) };
-    for form in Forms::new(&source) {
-        let span = match form {
-            Ok(form) => form.span,
-            Err(error) => {
-                // What stands before the malformed form is committed and told first.
+    let mut sender = Sender { stream, sent: VecDeque::new(), last: None, printed: Ok(()) };
+    for form in first.into_iter().chain(input) {
+        match form {
+            Ok(form) => sender.send(id.unwrap_or_else(TxId::random), form).await?,
+            Err(failure) => {
+                // The transactions before the malformed one are committed and reported first.
                 sender.finish().await?;
-                return Err(Failure::in_source(error, &source));
+                return Err(failure);
             }
-        };
-        sender.send(id.unwrap_or_else(TxId::random), span).await?;
+        }
     }
     sender.finish().await?;
     if let Some(t) = sender.last {
@@ -55,29 +55,29 @@ pub async fn run(client: &Client, arguments: &TransactArguments) -> Ended {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Transactions under way, and where each begins in the source.
-struct Sender<'a> {
+/// Sends transactions and prints their reports.
+struct Sender {
     stream: TransactStream,
-    source: &'a str,
-    starts: VecDeque<u32>,
+    /// the transactions in flight, oldest first
+    sent: VecDeque<Form>,
     /// the t of the last that is committed
     last: Option<u64>,
     /// how printing the reports went: whoever reads them may leave before all is committed
     printed: std::io::Result<()>,
 }
 
-impl Sender<'_> {
-    async fn send(&mut self, id: TxId, span: Span) -> Result<(), Failure> {
+impl Sender {
+    async fn send(&mut self, id: TxId, form: Form) -> Result<(), Failure> {
         while self.stream.is_full() {
             self.outcome().await?;
         }
-        self.starts.push_back(span.start);
-        let text = &self.source[span.start as usize..span.end as usize];
-        Ok(self.stream.send(id, text).await?)
+        self.stream.send(id, form.text()).await?;
+        self.sent.push_back(form);
+        Ok(())
     }
 
     async fn finish(&mut self) -> Result<(), Failure> {
-        while !self.starts.is_empty() {
+        while !self.sent.is_empty() {
             self.outcome().await?;
         }
         Ok(())
@@ -86,7 +86,7 @@ impl Sender<'_> {
     /// Prints the oldest report.
     async fn outcome(&mut self) -> Result<(), Failure> {
         let Some((_, outcome)) = self.stream.next().await? else { return Ok(()) };
-        let start = self.starts.pop_front().unwrap_or_default();
+        let form = self.sent.pop_front().expect("every outcome belongs to a transaction that was sent");
         match outcome {
             Outcome::Committed(report) => {
                 self.last = Some(report.t);
@@ -95,44 +95,21 @@ impl Sender<'_> {
                 }
                 Ok(())
             }
-            Outcome::Refused(error) => Err(Failure::in_source(moved(error, start), self.source)),
+            Outcome::Refused(error) => Err(form.window.failure(moved(error, form.span.start))),
             // Behind a refusal, which ended the command.
             Outcome::NotApplied => Ok(()),
         }
     }
 }
 
-/// Reports what every transaction of `source` would do after those before it.
-async fn speculate(client: &Client, database: &str, source: &str) -> Ended {
-    let with = transactions(source)?.into_iter().fold(With::new(), With::and);
-    let (_, reports) = client.with(database, &Reading { with, ..Reading::default() }).await?;
+/// Reports what every transaction of `input` would do after those before it.
+async fn speculate(client: &Client, database: &str, input: Input) -> Ended {
+    let with = input.texts()?.into_iter().fold(With::new(), With::and);
+    let (_, reports) = client.with(database, &Read { with, ..Read::default() }).await?;
     for report in reports {
         line(report.to_edn())?;
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// The top-level forms of a text, each one transaction.
-pub fn transactions(source: &str) -> Result<Vec<String>, Failure> {
-    let form = |form: Result<annals_edn::Edn, Error>| {
-        let span = form.map_err(|error| Failure::in_source(error, source))?.span;
-        Ok(source[span.start as usize..span.end as usize].to_string())
-    };
-    Forms::new(source).map(form).collect()
-}
-
-/// The text of a file, or of standard input for `-`.
-pub fn text_of(file: &Path) -> Result<String, Failure> {
-    let mut text = String::new();
-    let read = if file == Path::new("-") {
-        std::io::stdin().read_to_string(&mut text)
-    } else {
-        std::fs::File::open(file).and_then(|mut open| open.read_to_string(&mut text))
-    };
-    read.map_err(|error| {
-        Error::new(Code::FileNotFound, format!("{} cannot be read: {error}", file.display()))
-    })?;
-    Ok(text)
 }
 
 /// An error about a part of a text, as one about the whole.
