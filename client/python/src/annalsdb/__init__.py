@@ -1,0 +1,33 @@
+"""Client for Annals, an immutable, time-aware Datalog database.
+
+Start with `connect` or `connect_async`. A `Client` opens a `Database`, which commits transactions and is a `View` of
+the present; `View.as_of`, `View.since` and `View.history` derive other views. Reads return `Rows`. Failures raise a
+subclass of `AnnalsError`.
+"""
+
+from annalsdb._async import AsyncClient, AsyncDatabase, AsyncRows, AsyncView, connect_async
+from annalsdb._errors import (
+    AnnalsError,
+    Busy,
+    Conflict,
+    Fault,
+    Forbidden,
+    Incorrect,
+    Interrupted,
+    NotFound,
+    Position,
+    Unavailable,
+    Unsupported,
+)
+from annalsdb._forms import add, attribute, cas, lookup, retract, retract_entity
+from annalsdb._results import Datom, LogEntry, Report
+from annalsdb._sync import Client, Database, Rows, View, connect
+from annalsdb._values import BigInt, Char, Edn, Entity, Entries, Keyword, Symbol, Tagged, TxData, Uri, kw
+
+__all__ = [
+    "AnnalsError", "AsyncClient", "AsyncDatabase", "AsyncRows", "AsyncView", "BigInt", "Busy", "Char", "Client",
+    "Conflict", "Database", "Datom", "Edn", "Entity", "Entries", "Fault", "Forbidden", "Incorrect", "Interrupted",
+    "Keyword", "LogEntry", "NotFound", "Position", "Report", "Rows", "Symbol", "Tagged", "TxData", "Unavailable",
+    "Unsupported", "Uri", "View", "add", "attribute", "cas", "connect", "connect_async", "kw", "lookup", "retract",
+    "retract_entity",
+]  # fmt: skip

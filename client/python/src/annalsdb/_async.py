@@ -1,0 +1,291 @@
+"""The asyncio client. `_sync.py` is its twin."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Callable, Iterable, Sequence
+from contextlib import aclosing
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from uuid import UUID
+
+import grpc
+
+from annalsdb import _encode, _profile, _requests, _results
+from annalsdb._calls import Call
+from annalsdb._pool import Attempts, Pool
+from annalsdb._profile import FilePath
+from annalsdb._requests import Handle, Index, Point, Reader, Seen, Source
+from annalsdb._results import Datom, LogEntry, Report, Shape
+from annalsdb._values import Entity, TxData
+
+if TYPE_CHECKING:
+    import pandas
+    import polars
+    import pyarrow
+
+T = TypeVar("T")
+U = TypeVar("U")
+
+_END_OF_STREAM = grpc.aio.EOF
+
+
+def connect_async(
+    profile: FilePath | None = None,
+    *,
+    endpoints: Sequence[str] | str | None = None,
+    ca: FilePath | None = None,
+    cert: FilePath | None = None,
+    key: FilePath | None = None,
+    timeout: float = 60,
+) -> AsyncClient:
+    """Returns a client for asyncio. The arguments are those of `connect`. Cancelling a task cancels its call."""
+    found = _profile.find(profile, endpoints=endpoints, ca=ca, cert=cert, key=key)
+    return AsyncClient(Pool(found, timeout, grpc.aio.secure_channel))
+
+
+class AsyncClient:
+    """Connections to a cluster. Create one with `connect_async` and share it between the tasks of one event loop.
+
+    Calls are spread over the peer servers and retried when one fails. Reads see everything that this client has
+    written or read before.
+    """
+
+    def __init__(self, pool: Pool) -> None:
+        self._pool, self._seen = pool, Seen()
+
+    async def __aenter__(self) -> AsyncClient:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    async def close(self) -> None:
+        """Closes the connections and cancels the calls in flight."""
+        for channel in self._pool.close():
+            await channel.close()
+
+    def database(self, name: str) -> AsyncDatabase:
+        """Returns a handle to a database, without checking that it exists."""
+        return AsyncDatabase(self._pool, Source(name, self._seen))
+
+    async def create_database(
+        self, name: str, *, exist_ok: bool = False, schema_on_read: bool = False, keep_history: bool = True
+    ) -> AsyncDatabase:
+        """Creates a database. With `schema_on_read`, the first use of an attribute declares it."""
+        await _run(self._pool, Source(name, self._seen).create(exist_ok, schema_on_read, keep_history))
+        return self.database(name)
+
+    async def delete_database(self, name: str) -> None:
+        """Deletes a database and its history."""
+        await _collect(self._pool, Source(name, self._seen).delete())
+
+    async def list_databases(self) -> list[str]:
+        """Returns the names of the databases, in order."""
+        return await _run(self._pool, _requests.list_databases())
+
+
+class AsyncView(Handle):
+    """A read-only view of a database. It can also be an argument of a query, for a source such as `$old`."""
+
+    def __init__(self, pool: Pool, source: Source) -> None:
+        self._pool, self._source = pool, source
+
+    def as_of(self, point: Point) -> AsyncView:
+        """Returns the database as of a `t`, a transaction id or an instant, inclusive."""
+        return AsyncView(self._pool, self._source.narrowed(as_of=_encode.time_point(point)))
+
+    def since(self, point: Point) -> AsyncView:
+        """Returns only what was asserted after a `t`, a transaction id or an instant."""
+        return AsyncView(self._pool, self._source.narrowed(since=_encode.time_point(point)))
+
+    def history(self) -> AsyncView:
+        """Returns every assertion and retraction."""
+        return AsyncView(self._pool, self._source.narrowed(history=True))
+
+    async def speculate(self, data: TxData, *, timeout: float | None = None) -> tuple[AsyncView, Report]:
+        """Returns the database as a transaction would leave it, and the report. Nothing is written."""
+        source, report = await _run(self._pool, self._source.speculate(data, timeout))
+        return AsyncView(self._pool, source), report
+
+    def query(self, query: str, *args: Any, limit: int | None = None, timeout: float | None = None) -> AsyncRows[Any]:
+        """Returns the rows of a query. `args` are its `:in` inputs, except `$`.
+
+        A row is a tuple, a dictionary if the query has `:keys`, or a plain value for `[?x ...]` and `?x .`.
+        """
+        return AsyncRows(self._pool, self._source.query(query, args, limit, timeout), _results.as_written)
+
+    async def explain(self, query: str, *args: Any, analyze: bool = False, timeout: float | None = None) -> str:
+        """Returns the plan of a query. With `analyze`, runs it and reports the rows and time of each step."""
+        return await _run(self._pool, self._source.explain(query, args, analyze, timeout))
+
+    async def pull(self, pattern: str, entity: Entity, *, timeout: float | None = None) -> dict[str, Any] | None:
+        """Returns the attributes of an entity that `pattern` selects, or `None` if it has none of them."""
+        return (await self.pull_many(pattern, [entity], timeout=timeout))[0]
+
+    async def pull_many(
+        self, pattern: str, entities: Iterable[Entity], *, timeout: float | None = None
+    ) -> list[dict[str, Any] | None]:
+        """Pulls several entities in one call."""
+        return await _run(self._pool, self._source.pull(pattern, entities, timeout))
+
+    async def entity(self, entity: Entity, *, timeout: float | None = None) -> dict[str, Any] | None:
+        """Returns every attribute of an entity, or `None` if it does not exist."""
+        return (await _run(self._pool, self._source.entity(entity, timeout)))[0]
+
+    def datoms(
+        self, index: Index, *components: Any, limit: int | None = None, timeout: float | None = None
+    ) -> AsyncRows[Datom]:
+        """Returns the datoms of an index that start with `components`, in index order."""
+        return AsyncRows(
+            self._pool, self._source.datoms(index, components, limit, timeout), _results.named(Datom._make)
+        )
+
+    def index_range(
+        self,
+        attribute: str,
+        start: Any = None,
+        end: Any = None,
+        *,
+        limit: int | None = None,
+        timeout: float | None = None,
+    ) -> AsyncRows[Datom]:
+        """Returns the datoms of an indexed attribute with `start <= value < end`, in order. `None` is unbounded."""
+        read = self._source.index_range(attribute, start, end, limit, timeout)
+        return AsyncRows(self._pool, read, _results.named(Datom._make))
+
+    def log(
+        self, start: Point | None = None, end: Point | None = None, *, timeout: float | None = None
+    ) -> AsyncRows[LogEntry]:
+        """Returns the datoms of the transactions from `start` up to but excluding `end`, oldest first."""
+        return AsyncRows(self._pool, self._source.log(start, end, timeout), _results.named(LogEntry._make))
+
+
+class AsyncDatabase(AsyncView):
+    """A database: a view of its present state that also commits transactions."""
+
+    async def transact(self, data: TxData, *, tx_id: UUID | None = None, timeout: float | None = None) -> Report:
+        """Commits a transaction once, however often it has to be retried.
+
+        Pass your own `tx_id` to extend that guarantee across calls or restarts of your program.
+        """
+        return await _run(self._pool, self._source.transact(data, tx_id, timeout))
+
+    async def pipeline(
+        self, transactions: Iterable[TxData] | AsyncIterable[TxData], *, timeout: float | None = None
+    ) -> list[Report]:
+        """Commits transactions in order, sending up to 1,024 at a time without waiting for each.
+
+        It stops at the first failure. Earlier transactions stay committed; `AnnalsError.committed` is their number.
+        """
+        window, reports = self._source.pipeline(timeout), list[Report]()
+        try:
+            async for data in transactions if isinstance(transactions, AsyncIterable) else _lifted(transactions):
+                if window.add(data):
+                    reports += await _collect(self._pool, window)
+        except Exception:
+            await _collect(self._pool, window)
+            raise
+        return [*reports, *await _collect(self._pool, window)]
+
+    async def sync(self, t: int | None = None, *, timeout: float | None = None) -> int:
+        """Makes later reads see `t`, or everything that any client has committed so far. Returns the `t` reached."""
+        return await _run(self._pool, self._source.sync(t, timeout))
+
+
+class AsyncRows(Generic[T]):
+    """A result that is fetched in chunks as it is iterated. Each iteration runs the read again."""
+
+    def __init__(self, pool: Pool, read: Reader, shape: Shape[T]) -> None:
+        self._pool, self._read, self._shape = pool, read, shape
+
+    async def __aiter__(self) -> AsyncIterator[T]:
+        async with aclosing(_drive(self._pool, self._read())) as batches:
+            async for batch in batches:
+                for row in self._shape(batch):
+                    yield row
+
+    async def all(self) -> list[T]:
+        """Returns every row."""
+        return await self._take(None)
+
+    async def first(self) -> T | None:
+        """Returns the first row, or `None` if there is none."""
+        return next(iter(await self._take(1)), None)
+
+    async def one(self) -> T:
+        """Returns the only row. Raises `LookupError` if there is none or more than one."""
+        return _results.only(await self._take(2))
+
+    def tuples(self) -> AsyncRows[tuple[Any, ...]]:
+        """Returns the rows as tuples, whatever the shape of the query."""
+        return AsyncRows(self._pool, self._read, _results.tuples)
+
+    def dicts(self) -> AsyncRows[dict[str, Any]]:
+        """Returns the rows as dictionaries, keyed by `:keys` or by the variables of `:find` without their `?`."""
+        return AsyncRows(self._pool, self._read, _results.dicts)
+
+    def into(self, factory: Callable[..., U]) -> AsyncRows[U]:
+        """Returns the rows as instances of a class, such as a dataclass. It receives `dicts` with `_` for `-`."""
+        return AsyncRows(self._pool, self._read, _results.objects(factory))
+
+    async def to_arrow(self) -> pyarrow.Table:
+        """Returns the result as an Arrow table. Needs the extra `arrow`."""
+        from annalsdb import _arrow
+
+        return _arrow.table(await _collect(self._pool, self._read()))
+
+    async def to_pandas(self) -> pandas.DataFrame:
+        """Returns the result as a data frame with Arrow-backed columns. Needs the extra `pandas`."""
+        from annalsdb import _arrow
+
+        return _arrow.to_pandas(await self.to_arrow())
+
+    async def to_polars(self) -> polars.DataFrame:
+        """Returns the result as a data frame. Needs the extra `polars`."""
+        from annalsdb import _arrow
+
+        return _arrow.to_polars(await self.to_arrow())
+
+    async def _take(self, count: int | None) -> list[T]:
+        rows: list[T] = []
+        async with aclosing(_drive(self._pool, self._read())) as batches:
+            async for batch in batches:
+                rows += self._shape(batch)
+                if count and len(rows) >= count:
+                    return rows[:count]
+        return rows
+
+
+async def _lifted(items: Iterable[T]) -> AsyncIterator[T]:
+    for item in items:
+        yield item
+
+
+async def _run(pool: Pool, call: Call[T]) -> T:
+    (result,) = await _collect(pool, call)
+    return result
+
+
+async def _collect(pool: Pool, call: Call[T]) -> list[T]:
+    return [result async for result in _drive(pool, call)]
+
+
+async def _drive(pool: Pool, call: Call[T]) -> AsyncGenerator[T, None]:
+    """Yields the results of a call, retrying as `Attempts` decides."""
+    attempts = Attempts(pool, call)
+    while not call.done:
+        streams, sent = call.method.streams, attempts.send()
+        try:
+            while (response := await (sent.read() if streams else sent)) is not _END_OF_STREAM:
+                for result in call.accept(response):
+                    yield result
+                    attempts.progressed()
+                if call.done or not streams:
+                    break
+            pause = attempts.failed(None) if streams and not call.done else 0
+        except grpc.RpcError as failure:
+            pause = attempts.failed(failure)
+        finally:
+            sent.cancel()
+        if pause:
+            await asyncio.sleep(pause)

@@ -1,0 +1,208 @@
+"""Calls as state machines without I/O: what to send next, and what a response means. Both clients drive them."""
+
+import os
+import time
+from abc import ABC, abstractmethod
+from collections import deque
+from collections.abc import Callable
+from typing import Any, Generic, NamedTuple, TypeVar
+from uuid import UUID
+
+from annalsdb import _encode, _results
+from annalsdb._errors import AnnalsError, Interrupted, Unavailable
+from annalsdb._proto import database_pb2, query_pb2, transact_pb2
+from annalsdb._proto.common_pb2 import ResultHeader
+from annalsdb._results import Batch, Report
+from annalsdb._values import TxData
+
+T = TypeVar("T")
+Note = Callable[[bytes, int], None]
+"""Records an incarnation and a `t` that the client has seen."""
+
+MESSAGE_BYTES = 64 << 20
+_WINDOW_TRANSACTIONS, _WINDOW_BYTES = 1024, 8 << 20
+
+
+class Method(NamedTuple):
+    """A method of the contract."""
+
+    path: str
+    parse: Callable[[bytes], Any]
+    style: str
+    streams: bool
+
+
+def _method(module: Any, service: str, name: str, style: str = "unary_unary") -> Method:
+    parse = getattr(module, f"{name}Response").FromString
+    return Method(f"/annals.v1.{service}Service/{name}", parse, style, style != "unary_unary")
+
+
+CREATE = _method(database_pb2, "Database", "CreateDatabase")
+DELETE = _method(database_pb2, "Database", "DeleteDatabase")
+LIST = _method(database_pb2, "Database", "ListDatabases")
+SYNC = _method(database_pb2, "Database", "Sync")
+PULL = _method(query_pb2, "Query", "Pull")
+ENTITY = _method(query_pb2, "Query", "Entity")
+EXPLAIN = _method(query_pb2, "Query", "Explain")
+SPECULATE = _method(query_pb2, "Query", "Speculate")
+READ_CHUNK = _method(query_pb2, "Query", "ReadChunk")
+READ = _method(query_pb2, "Query", "Read", "unary_stream")
+TRANSACT = _method(transact_pb2, "Transact", "Transact")
+TRANSACT_STREAM = _method(transact_pb2, "Transact", "TransactStream", "stream_stream")
+
+
+class Call(ABC, Generic[T]):
+    """An operation that produces results of type `T` until it is `done`. Its request is always safe to send again."""
+
+    method: Method
+    timeout: float | None
+    done = False
+    in_doubt = False
+    """Whether a failed attempt may have taken effect."""
+
+    @abstractmethod
+    def request(self) -> Any:
+        """Returns what the next attempt sends."""
+
+    @abstractmethod
+    def accept(self, response: Any) -> list[T]:
+        """Returns the results in a response."""
+
+    def source(self) -> Any:
+        """Returns the message that the position of an error refers to."""
+        return self.request()
+
+    def recover(self, error: AnnalsError) -> bool:
+        """Returns true if the error does not count as a failure."""
+        return False
+
+    def final(self, error: AnnalsError) -> AnnalsError:
+        """Returns the error that the caller sees."""
+        return error
+
+
+class Unary(Call[T]):
+    """One request and one result."""
+
+    def __init__(self, method: Method, request: Any, timeout: float | None, finish: Callable[[Any], T]) -> None:
+        self.method, self._request, self.timeout, self._finish = method, request, timeout, finish
+
+    def request(self) -> Any:
+        return self._request
+
+    def accept(self, response: Any) -> list[T]:
+        self.done = True
+        return [self._finish(response)]
+
+    def source(self) -> Any:
+        return self._request.query if self.method is EXPLAIN else self._request
+
+
+class CatalogChange(Unary[None]):
+    """Creates or deletes a database. A retry may find that an attempt whose response was lost has done so."""
+
+    def recover(self, error: AnnalsError) -> bool:
+        if self.in_doubt and error.code == "DB_EXISTS" and not self._request.if_not_exists:
+            self._request.if_not_exists = True
+            return True
+        self.done = self.in_doubt and self.method is DELETE and error.code == "DB_NOT_FOUND"
+        return self.done
+
+
+class Transact(Unary[Report]):
+    """One transaction. The server commits it once however often it is sent, because its id stays the same."""
+
+    def final(self, error: AnnalsError) -> AnnalsError:
+        tx_id = UUID(bytes=self._request.tx_id)
+        hint = f"to learn the outcome, send the same data again with tx_id=UUID('{tx_id}')"
+        return _unknown_outcome(self, error, hint, {"tx-id": str(tx_id)})
+
+
+class Read(Call[Batch]):
+    """A result of any size, resumed after its last chunk whenever an attempt fails.
+
+    Chunks are fetched by unary calls, which are the fastest way to get a small result; the server keeps the query
+    running between them. A second header means that it had to start the query again, because of a failover or a load
+    balancer that spreads calls. The rest is then read as a stream, which stays with one server.
+    """
+
+    def __init__(self, request: Any, inner: Any, timeout: float | None, note: Note) -> None:
+        """`request` is a ReadChunkRequest, whose encoding is also a ReadRequest, and `inner` is its one field."""
+        self.method, self.timeout = READ_CHUNK, timeout
+        self._request, self._inner, self._note = request, inner, note
+        self._header: ResultHeader | None = None
+
+    def request(self) -> Any:
+        return self._request
+
+    def source(self) -> Any:
+        return self._inner
+
+    def accept(self, response: Any) -> list[Batch]:
+        if self._header is None:
+            self._header = response.header
+            self._note(response.header.incarnation, response.header.basis_t)
+        elif response.HasField("header"):
+            self.method = READ
+        self.done = response.HasField("trailer")
+        if response.HasField("chunk"):
+            self._inner.options.resume_token = response.chunk.resume_token
+        elif not self.done:
+            return []
+        return [Batch(self._header, response.chunk)]
+
+
+class Pipeline(Call[Report]):
+    """A window of transactions that are sent in order without waiting. Fill it, drive it until `done`, and repeat."""
+
+    method = TRANSACT_STREAM
+
+    def __init__(self, database: str, timeout: float | None, note: Note) -> None:
+        self.timeout, self._note, self.done = timeout, note, True
+        start = transact_pb2.TransactStreamStart(database=database, omit_datoms=True, answer_bytes=MESSAGE_BYTES)
+        self._start = transact_pb2.TransactStreamRequest(start=start)
+        self._pending: deque[transact_pb2.TransactStreamRequest] = deque()
+        self._bytes = self._committed = 0
+
+    def add(self, data: TxData) -> bool:
+        """Queues a transaction. Returns true if the window is full."""
+        transaction = transact_pb2.StreamedTransaction(tx_id=new_tx_id(), data=_encode.transaction(data))
+        self._pending.append(transact_pb2.TransactStreamRequest(transaction=transaction))
+        self._bytes += transaction.ByteSize()
+        self.done = False
+        return len(self._pending) >= _WINDOW_TRANSACTIONS or self._bytes >= _WINDOW_BYTES
+
+    def request(self) -> Any:
+        return iter([self._start, *self._pending])
+
+    def source(self) -> Any:
+        return self._pending[0].transaction
+
+    def accept(self, response: Any) -> list[Report]:
+        report = response.committed.report
+        self._note(report.incarnation, report.t)
+        self._pending.popleft()
+        self._committed += 1
+        if not self._pending:
+            self.done, self.in_doubt, self._bytes = True, False, 0
+        return [_results.report(report)]
+
+    def final(self, error: AnnalsError) -> AnnalsError:
+        hint = f"the first {self._committed} transactions are committed; read the log to see which others are"
+        error = _unknown_outcome(self, error, hint, {})
+        error.committed, self.done = self._committed, True
+        return error
+
+
+def new_tx_id() -> bytes:
+    """Returns a version 7 UUID."""
+    data = bytearray((time.time_ns() // 1_000_000).to_bytes(6, "big") + os.urandom(10))
+    data[6], data[8] = data[6] & 0x0F | 0x70, data[8] & 0x3F | 0x80
+    return bytes(data)
+
+
+def _unknown_outcome(call: Call[Any], error: AnnalsError, hint: str, details: dict[str, str]) -> AnnalsError:
+    undecided = isinstance(error, Unavailable | Interrupted) or error.code in ("OVERLOADED", "UNAUTHENTICATED")
+    if call.in_doubt and undecided:
+        return Unavailable("UNKNOWN_OUTCOME", f"the write may have been committed: {error.message}", hint, details)
+    return error

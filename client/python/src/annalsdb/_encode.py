@@ -1,0 +1,128 @@
+"""Python values to messages. Values are never printed into text, so a string cannot become code."""
+
+from collections.abc import Iterable, Mapping, Set
+from datetime import datetime, timedelta, timezone
+from decimal import Decimal
+from typing import Any
+from uuid import UUID
+
+from annalsdb._forms import entity_form
+from annalsdb._proto.common_pb2 import EntityRef, TimePoint, TransactionData
+from annalsdb._proto.value_pb2 import Value, ValueList, ValueMap
+from annalsdb._values import BigInt, Char, Edn, Entity, Entries, Keyword, Symbol, Tagged, TxData, Uri
+
+EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+MILLISECOND = timedelta(milliseconds=1)
+# Protobuf parsers stop at 100 nested messages, and a level takes two.
+NESTING_MAX = 40
+_TEXT_FIELDS = {str: "string_value", Keyword: "keyword_value", Symbol: "symbol_value", Uri: "uri_value"}
+
+
+def put(target: Value, value: Any, depth: int = 0) -> None:
+    """Stores `value` in `target`."""
+    if field := _TEXT_FIELDS.get(type(value)):
+        setattr(target, field, value)
+    elif isinstance(value, bool):
+        target.boolean_value = value
+    elif isinstance(value, int):
+        _put_integer(target, value)
+    elif isinstance(value, float):
+        target.double_value = value
+    elif value is None:
+        target.nil_value = True
+    elif isinstance(value, datetime):
+        target.instant_value = millis(value)
+    elif isinstance(value, Decimal):
+        target.bigdec_value = str(value)
+    elif isinstance(value, UUID):
+        target.uuid_value = value.bytes
+    elif isinstance(value, bytes | bytearray | memoryview):
+        target.bytes_value = bytes(value)
+    elif isinstance(value, Char):
+        target.char_value = ord(value)
+    elif isinstance(value, str):
+        target.string_value = value
+    elif isinstance(value, Edn):
+        target.edn_value = value.text
+    else:
+        _put_composite(target, value, depth + 1)
+
+
+def _put_integer(target: Value, value: int) -> None:
+    if isinstance(value, BigInt) or not -(2**63) <= value < 2**63:
+        target.bigint_value = str(Decimal(value))  # str(int) is limited to 4,300 digits
+    elif abs(value) <= 2**53:
+        target.number_value = value  # takes the type of its attribute, and is a long elsewhere
+    else:
+        target.long_value = value
+
+
+def _put_composite(target: Value, value: Any, depth: int) -> None:
+    if depth > NESTING_MAX:
+        raise ValueError(f"a value is nested more than {NESTING_MAX} levels deep, or contains itself")
+    if isinstance(value, Mapping | Entries):
+        _put_entries(target.map_value, value.items() if isinstance(value, Mapping) else value, depth)
+    elif isinstance(value, list | tuple | range):
+        _put_items(target.vector_value, value, depth)
+    elif isinstance(value, Set):
+        _put_items(target.set_value, value, depth)
+    elif isinstance(value, Tagged):
+        target.tagged_value.tag = value.tag
+        put(target.tagged_value.value, value.value, depth)
+    elif type(value).__module__ == "numpy" and value.dtype.kind in "biuf" and value.itemsize <= 8:
+        put(target, value.tolist(), depth)
+    else:
+        raise TypeError(f"Annals has no type for {type(value).__name__} values such as {value!r:.80}")
+
+
+def _put_items(target: ValueList, items: Iterable[Any], depth: int) -> None:
+    target.SetInParent()
+    for item in items:
+        put(target.values.add(), item, depth)
+
+
+def _put_entries(target: ValueMap, entries: Iterable[tuple[Any, Any]], depth: int) -> None:
+    target.SetInParent()
+    for key, item in entries:
+        if type(key) is str:
+            target.keys.add().keyword_value = key
+        else:
+            put(target.keys.add(), key, depth)
+        put(target.values.add(), entity_form(item) if key == "db/id" else item, depth)
+
+
+def millis(moment: datetime) -> int:
+    """Returns milliseconds since 1970, rounded down."""
+    if moment.utcoffset() is None:
+        raise ValueError(f"{moment!r} has no time zone; set one, for example with .replace(tzinfo=timezone.utc)")
+    return (moment - EPOCH) // MILLISECOND
+
+
+def time_point(point: int | datetime) -> TimePoint:
+    """Encodes a `t`, a transaction id or an instant."""
+    return TimePoint(instant_ms=millis(point)) if isinstance(point, datetime) else TimePoint(t_or_tx=point)
+
+
+def transaction(data: TxData) -> TransactionData:
+    """Encodes transaction data."""
+    if isinstance(data, Edn):
+        return TransactionData(edn=data.text)
+    if isinstance(data, str | bytes | Mapping):
+        raise TypeError("a transaction is a list of entity maps and operations, or Edn(text)")
+    message = TransactionData()
+    _put_items(message.forms, data, 0)
+    return message
+
+
+def entity_ref(entity: Entity) -> EntityRef:
+    """Encodes an entity id, an ident or a lookup ref."""
+    if isinstance(entity, str):
+        return EntityRef(ident=entity)
+    if isinstance(entity, Edn):
+        return EntityRef(edn=entity.text)
+    if not isinstance(entity, tuple | list):
+        return EntityRef(id=entity)
+    message = EntityRef()
+    message.lookup.attribute, value = entity
+    put(message.lookup.value, value)
+    return message

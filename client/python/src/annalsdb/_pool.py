@@ -1,0 +1,165 @@
+"""Channels to the peer servers, and the retry policy. Nothing here blocks, so both clients use it."""
+
+import itertools
+import random
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any
+
+from annalsdb._calls import MESSAGE_BYTES, Call
+from annalsdb._errors import AnnalsError, Unavailable, from_rpc, unreachable
+from annalsdb._profile import Profile
+
+# An endpoint that failed is skipped for this long, unless all have failed.
+_REST_S = 5.0
+_BACKOFF_FIRST_S, _BACKOFF_MAX_S = 0.05, 1.0
+_CERTIFICATE_CHECK_S = 1.0
+_CHANNEL_OPTIONS = (
+    ("grpc.max_receive_message_length", MESSAGE_BYTES),
+    ("grpc.keepalive_time_ms", 5000),
+    ("grpc.keepalive_timeout_ms", 5000),
+    ("grpc.http2.ping_timeout_ms", 5000),
+    ("grpc.http2.max_pings_without_data", 0),
+    ("grpc.initial_reconnect_backoff_ms", 100),
+    ("grpc.max_reconnect_backoff_ms", 1000),
+    # Despite its name, this is the connect timeout.
+    ("grpc.min_reconnect_backoff_ms", 5000),
+)
+
+
+class Pool:
+    """One channel per endpoint, opened on first use and replaced when the certificate files change."""
+
+    def __init__(self, profile: Profile, timeout: float, open_channel: Callable[..., Any]) -> None:
+        self.endpoints, self.timeout = profile.endpoints, timeout
+        self.resting_until = [0.0] * len(self.endpoints)
+        self.metadata = _trace_context()
+        self._profile, self._open_channel = profile, open_channel
+        self._contents = profile.read_files()
+        self._credentials = profile.credentials(self._contents)
+        self._check_at = time.monotonic() + _CERTIFICATE_CHECK_S
+        self._turns = itertools.count(random.randrange(len(self.endpoints)))
+        self._channels: dict[int, Any] = {}
+        self._stubs: dict[tuple[int, str], Any] = {}
+        self._lock = threading.Lock()
+        self._closed = False
+
+    def next_endpoint(self) -> int:
+        """Takes the endpoints in turn."""
+        now = time.monotonic()
+        for _ in self.endpoints:
+            at = next(self._turns) % len(self.endpoints)
+            if self.resting_until[at] <= now:
+                return at
+        return random.randrange(len(self.endpoints))
+
+    def stub(self, at: int, call: Call[Any]) -> Any:
+        """Returns the gRPC callable for a call to endpoint number `at`."""
+        method = call.method
+        with self._lock:
+            if self._closed:
+                raise ValueError("the client is closed")
+            if time.monotonic() >= self._check_at:
+                self._reload_certificates()
+            if at not in self._channels:
+                self._channels[at] = self._open_channel(self.endpoints[at], self._credentials, _CHANNEL_OPTIONS)
+            if (at, method.path) not in self._stubs:
+                bind = getattr(self._channels[at], method.style)
+                self._stubs[at, method.path] = bind(method.path, _serialize, method.parse)
+            return self._stubs[at, method.path]
+
+    def close(self) -> list[Any]:
+        """Returns the channels for the caller to close."""
+        with self._lock:
+            self._closed = True
+            return list(self._channels.values())
+
+    def _reload_certificates(self) -> None:
+        """Calls in flight keep their channel, which is freed when they end. A half-written renewal is retried."""
+        self._check_at = time.monotonic() + _CERTIFICATE_CHECK_S
+        with suppress(AnnalsError):
+            contents = self._profile.read_files()
+            if contents != self._contents:
+                self._credentials, self._contents = self._profile.credentials(contents), contents
+                self._channels, self._stubs = {}, {}
+
+
+class Attempts:
+    """Drives one call across endpoints. The timeout limits the wait for each result, not the caller's own work."""
+
+    def __init__(self, pool: Pool, call: Call[Any]) -> None:
+        self._pool, self._call = pool, call
+        self._timeout = pool.timeout if call.timeout is None else call.timeout
+        self._at = pool.next_endpoint()
+        self._restart()
+        self._progressed = False
+
+    def send(self) -> Any:
+        """Starts an attempt. Returns what the gRPC callable returns."""
+        self._progressed = False
+        stub, remaining = self._pool.stub(self._at, self._call), self._deadline - time.monotonic()
+        return stub(self._call.request(), timeout=max(remaining, 0), metadata=self._pool.metadata())
+
+    def progressed(self) -> None:
+        """Records that the caller has consumed a result and waits for the next."""
+        self._progressed = True
+        self._restart()
+
+    def failed(self, failure: Exception | None) -> float:
+        """Returns the pause before the next attempt, or raises. `None` is a stream that ended too early."""
+        endpoint, count = self._pool.endpoints[self._at], len(self._pool.endpoints)
+        error = from_rpc(failure, self._call.source(), endpoint) if failure else unreachable(endpoint, "stream ended")
+        if error.code == "DEADLINE_EXCEEDED" and self._progressed:
+            return 0
+        if self._call.recover(error):
+            return 0
+        self._call.in_doubt |= _may_have_applied(error)
+        if not _is_transient(error):
+            raise self._call.final(error) from None
+        self._pool.resting_until[self._at] = time.monotonic() + _REST_S
+        self._at, self._failures = (self._at + 1) % count, self._failures + 1
+        rounds, into_round = divmod(self._failures, count)
+        pause = 0 if into_round else _backoff(rounds)
+        hopeless = rounds > 0 and error.code in ("UNAUTHENTICATED", "BASIS_NOT_REACHED")
+        if hopeless or time.monotonic() + pause + _BACKOFF_FIRST_S >= self._deadline:
+            raise self._call.final(error) from None
+        return pause
+
+    def _restart(self) -> None:
+        self._deadline = time.monotonic() + self._timeout
+        self._failures = 0
+
+
+def _backoff(rounds: int) -> float:
+    return random.uniform(0.5, 1) * min(_BACKOFF_FIRST_S * 2.0 ** min(rounds - 1, 8), _BACKOFF_MAX_S)
+
+
+def _is_transient(error: AnnalsError) -> bool:
+    return isinstance(error, Unavailable) or error.code in ("OVERLOADED", "CANCELLED", "UNAUTHENTICATED")
+
+
+def _may_have_applied(error: AnnalsError) -> bool:
+    if error.code == "UNREACHABLE":
+        return not any(sign in error.message for sign in ("failed to connect", "DNS resolution", "errors resolving"))
+    return error.code in ("UNKNOWN_OUTCOME", "DEADLINE_EXCEEDED", "CANCELLED")
+
+
+def _serialize(message: Any) -> Any:
+    return message.SerializeToString()
+
+
+def _trace_context() -> Callable[[], Any]:
+    """Returns a function for the headers of the current OpenTelemetry span, if OpenTelemetry is installed."""
+    try:
+        from opentelemetry.propagate import inject
+    except ImportError:
+        return lambda: None
+
+    def headers() -> Any:
+        carrier: dict[str, str] = {}
+        inject(carrier)
+        return tuple((name.lower(), value) for name, value in carrier.items()) or None
+
+    return headers

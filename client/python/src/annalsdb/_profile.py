@@ -1,0 +1,88 @@
+"""Where the peer servers are, and which certificate to present to them."""
+
+import os
+import re
+import ssl
+import sys
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, TypeAlias
+
+import grpc
+
+from annalsdb._errors import Incorrect, NotFound
+
+if sys.version_info >= (3, 11):
+    import tomllib
+else:
+    import tomli as tomllib
+
+FilePath: TypeAlias = str | os.PathLike[str]
+
+_DEFAULT = Path(".annals/profile.toml")
+_FILES = ("ca", "cert", "key")
+
+
+@dataclass(frozen=True)
+class Profile:
+    """Endpoints and the absolute paths of the PEM files."""
+
+    endpoints: Sequence[str]
+    ca: Path
+    cert: Path
+    key: Path
+
+    def read_files(self) -> list[bytes]:
+        """Returns the contents of `ca`, `key` and `cert`."""
+        try:
+            return [path.read_bytes() for path in (self.ca, self.key, self.cert)]
+        except OSError as error:
+            raise Incorrect("CONFIG", f"cannot read {error.filename}: {error.strerror}") from None
+
+    def credentials(self, contents: list[bytes]) -> grpc.ChannelCredentials:
+        """Validates the files first, because gRPC would only report a failed connection."""
+        context, files = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), str(self.ca)
+        try:
+            context.load_verify_locations(self.ca)
+            files = f"{self.cert} with {self.key}"
+            context.load_cert_chain(self.cert, self.key, password="")
+        except OSError as error:
+            hint = "the files must be PEM, and the key must be unencrypted and match the certificate"
+            raise Incorrect("CONFIG", f"cannot use {files}: {error}", hint) from None
+        return grpc.ssl_channel_credentials(*contents)
+
+
+def find(file: FilePath | None, **explicit: Any) -> Profile:
+    """Merges settings: arguments override `ANNALS_ENDPOINTS` and the like, which override the profile file."""
+    given = {name: value or os.environ.get(f"ANNALS_{name.upper()}") for name, value in explicit.items()}
+    settings = {name: value for name, value in given.items() if value}
+    file = file or os.environ.get("ANNALS_PROFILE")
+    if len(settings) < len(explicit) and (file or not settings or _DEFAULT.exists()):
+        settings = read(Path(file or _DEFAULT)) | settings
+    if missing := [name for name in explicit if not settings.get(name)]:
+        hint = "set endpoints, ca, cert and key in the profile, or pass them to connect()"
+        raise Incorrect("CONFIG", f"the connection settings lack {', '.join(missing)}", hint)
+    return Profile(_endpoints(settings["endpoints"]), *(Path(settings[name]).absolute() for name in _FILES))
+
+
+def read(file: Path) -> dict[str, Any]:
+    """Returns the connection settings in a profile file, with paths resolved against its directory."""
+    try:
+        table = tomllib.loads(file.read_text("utf-8-sig"))
+        files = {name: file.parent / table[name] for name in _FILES if name in table}
+    except FileNotFoundError:
+        hint = "start a server with 'annals dev', or name a profile in connect() or $ANNALS_PROFILE"
+        raise NotFound("FILE_NOT_FOUND", f"there is no profile {file}", hint) from None
+    except (OSError, ValueError, TypeError) as error:
+        raise Incorrect("CONFIG", f"cannot read the profile {file}: {error}") from None
+    return {"endpoints": table.get("endpoints"), **files}
+
+
+def _endpoints(given: Any) -> list[str]:
+    if isinstance(given, str):
+        given = re.findall(r"""[^\s,"']+""", re.sub(r"^\s*\[(.*)\]\s*$", r"\1", given))
+    endpoints = list(given) if isinstance(given, Sequence) else [given]
+    if not endpoints or not all(isinstance(each, str) and re.fullmatch(r"[^/\s]+:\d+", each) for each in endpoints):
+        raise Incorrect("CONFIG", f"the endpoints {endpoints} are not a list of HOST:PORT")
+    return endpoints

@@ -1,0 +1,216 @@
+"""Builds the call for each operation. The synchronous and the asynchronous client differ only in how they drive it."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime
+from typing import Any, Literal, TypeAlias
+from uuid import UUID
+
+from annalsdb import _calls, _decode, _encode, _results
+from annalsdb._calls import MESSAGE_BYTES, Call, CatalogChange, Pipeline, Read, Transact, Unary
+from annalsdb._forms import entity_form
+from annalsdb._proto import common_pb2, database_pb2, query_pb2, transact_pb2
+from annalsdb._results import Report
+from annalsdb._values import Edn, Entity, Keyword, TxData
+
+Index: TypeAlias = Literal["eavt", "aevt", "avet", "vaet"]
+Point: TypeAlias = int | datetime
+Reader: TypeAlias = Callable[[], Read]
+"""Starts a read. Its arguments are already encoded, but it sees what the client has written since."""
+
+_OPTIONS = common_pb2.StreamOptions(row_format=3, chunk_bytes=1 << 20, answer_bytes=MESSAGE_BYTES)
+
+
+class Seen:
+    """The newest `t` that a client has seen of each database. Reads wait for it, so they see the client's writes."""
+
+    def __init__(self) -> None:
+        self.newest: dict[str, tuple[bytes, int]] = {}
+        self._lock = threading.Lock()
+
+    def note(self, name: str, incarnation: bytes, t: int) -> None:
+        """A database that was deleted and created again has a new incarnation, and its `t` starts over."""
+        with self._lock:
+            known, known_t = self.newest.get(name, (b"", 0))
+            if incarnation and (incarnation != known or t > known_t):
+                self.newest[name] = (incarnation, t)
+
+
+class Handle:
+    """The base of views, which lets a view be recognized among the arguments of a query."""
+
+    _source: Source
+
+    @property
+    def name(self) -> str:
+        """The name of the database."""
+        return self._source.name
+
+
+@dataclass(frozen=True)
+class Source:
+    """A database and a view of it."""
+
+    name: str
+    seen: Seen
+    view: common_pb2.DatabaseValue | None = None
+    """Everything but the name, and the read level unless a speculation pins it."""
+
+    def narrowed(self, **view: Any) -> Source:
+        """Returns this source with some fields of its view replaced."""
+        value = common_pb2.DatabaseValue()
+        if self.view is not None:
+            value.CopyFrom(self.view)
+        for name in view:
+            value.view.ClearField(name)  # type: ignore[arg-type]
+        value.view.MergeFrom(common_pb2.View(**view))
+        return replace(self, view=value)
+
+    def create(self, exist_ok: bool, schema_on_read: bool, keep_history: bool) -> Call[None]:
+        flexibility = database_pb2.SCHEMA_FLEXIBILITY_READ if schema_on_read else database_pb2.SCHEMA_FLEXIBILITY_WRITE
+        options = database_pb2.DatabaseOptions(schema_flexibility=flexibility, keep_history=keep_history)
+        request = database_pb2.CreateDatabaseRequest(name=self.name, options=options, if_not_exists=exist_ok)
+        return CatalogChange(_calls.CREATE, request, None, lambda r: self._note(r.database.incarnation, r.database.t))
+
+    def delete(self) -> Call[None]:
+        return CatalogChange(_calls.DELETE, database_pb2.DeleteDatabaseRequest(name=self.name), None, lambda _: None)
+
+    def sync(self, t: int | None, timeout: float | None) -> Call[int]:
+        def finish(response: database_pb2.SyncResponse) -> int:
+            self._note(response.incarnation, response.t)
+            return response.t
+
+        return Unary(_calls.SYNC, database_pb2.SyncRequest(database=self.name, t=t), timeout, finish)
+
+    def transact(self, data: TxData, tx_id: UUID | None, timeout: float | None) -> Call[Report]:
+        def finish(response: transact_pb2.TransactResponse) -> Report:
+            self._note(response.report.incarnation, response.report.t)
+            return _results.report(response.report)
+
+        request = transact_pb2.TransactRequest(
+            database=self.name,
+            tx_id=tx_id.bytes if tx_id else _calls.new_tx_id(),
+            data=_encode.transaction(data),
+            answer_bytes=MESSAGE_BYTES,
+        )
+        return Transact(_calls.TRANSACT, request, timeout, finish)
+
+    def pipeline(self, timeout: float | None) -> Pipeline:
+        return Pipeline(self.name, timeout, self._note)
+
+    def speculate(self, data: TxData, timeout: float | None) -> Call[tuple[Source, Report]]:
+        """The new source is pinned to a basis and a clock, so every read of it sees the same entity ids."""
+        request = query_pb2.SpeculateRequest(answer_bytes=MESSAGE_BYTES)
+        value = request.database
+        self._fill(value)
+        if not value.speculated:
+            value.with_instant_ms = time.time_ns() // 1_000_000
+        value.speculated.append(_encode.transaction(data))
+
+        def finish(response: query_pb2.SpeculateResponse) -> tuple[Source, Report]:
+            self._note(response.incarnation, response.basis_t)
+            value.incarnation, value.seen_incarnation = response.incarnation, b""
+            value.read_level.exactly_t = response.basis_t
+            return replace(self, view=value), _results.report(response.reports[-1])
+
+        return Unary(_calls.SPECULATE, request, timeout, finish)
+
+    def query(self, query: str, args: Sequence[Any], limit: int | None, timeout: float | None) -> Reader:
+        request = query_pb2.QueryRequest(query=query)
+        _put_inputs(request, args)
+        return self._reader("query", request, limit, timeout)
+
+    def explain(self, query: str, args: Sequence[Any], analyze: bool, timeout: float | None) -> Call[str]:
+        request = query_pb2.ExplainRequest(analyze=analyze)
+        request.query.query = query
+        self._fill(request.query.database)
+        _put_inputs(request.query, args)
+        return Unary(_calls.EXPLAIN, request, timeout, lambda response: str(response.text))
+
+    def pull(self, pattern: str, entities: Iterable[Entity], timeout: float | None) -> Call[list[Any]]:
+        return self._entities(_calls.PULL, query_pb2.PullRequest(pattern=pattern), entities, timeout)
+
+    def entity(self, entity: Entity, timeout: float | None) -> Call[list[Any]]:
+        return self._entities(_calls.ENTITY, query_pb2.EntityRequest(), [entity], timeout)
+
+    def datoms(self, index: Index, components: Sequence[Any], limit: int | None, timeout: float | None) -> Reader:
+        names = {"a", "e", "v"} if index == "vaet" else {"a", "e"}
+        values = [_identifier(x) if index[at : at + 1] in names else x for at, x in enumerate(components)]
+        return self._index(index, query_pb2.DATOMS_MODE_DATOMS, values, limit, timeout)
+
+    def index_range(self, attribute: str, start: Any, end: Any, limit: int | None, timeout: float | None) -> Reader:
+        return self._index("avet", query_pb2.DATOMS_MODE_RANGE, [Keyword(attribute), start, end], limit, timeout)
+
+    def log(self, start: Point | None, end: Point | None, timeout: float | None) -> Reader:
+        first, last = (None if point is None else _encode.time_point(point) for point in (start, end))
+        return self._reader("log", query_pb2.LogRequest(start=first, end=last), None, timeout)
+
+    def _index(
+        self, index: Index, mode: query_pb2.DatomsMode, values: list[Any], limit: int | None, timeout: float | None
+    ) -> Reader:
+        datoms = query_pb2.DatomsRequest(index=f"INDEX_KIND_{index.upper()}", mode=mode)
+        for value in values:
+            _encode.put(datoms.component_values.add(), value)
+        return self._reader("datoms", datoms, limit, timeout)
+
+    def _reader(self, kind: str, template: Any, limit: int | None, timeout: float | None) -> Reader:
+        def start() -> Read:
+            request = query_pb2.ReadChunkRequest()
+            inner = getattr(request, kind)
+            inner.CopyFrom(template)
+            self._fill(inner.database)
+            return Read(request, inner, timeout, self._note_read)
+
+        template.options.CopyFrom(_OPTIONS)
+        if limit is not None:
+            template.options.limit = limit
+        return start
+
+    def _entities(
+        self, method: _calls.Method, request: Any, entities: Iterable[Entity], timeout: float | None
+    ) -> Call[list[Any]]:
+        def finish(response: query_pb2.PullResponse) -> list[Any]:
+            self._note_read(response.incarnation, response.basis_t)
+            return [_decode.value(value) for value in response.values]
+
+        self._fill(request.database)
+        request.entity_refs.extend([_encode.entity_ref(entity) for entity in entities])
+        request.answer_bytes = MESSAGE_BYTES
+        return Unary(method, request, timeout, finish)
+
+    def _fill(self, value: common_pb2.DatabaseValue) -> None:
+        if self.view is not None:
+            value.CopyFrom(self.view)
+        value.name = self.name
+        if not value.speculated and (newest := self.seen.newest.get(self.name)):
+            value.seen_incarnation, value.read_level.at_least_t = newest
+
+    def _note(self, incarnation: bytes, t: int) -> None:
+        self.seen.note(self.name, incarnation, t)
+
+    def _note_read(self, incarnation: bytes, t: int) -> None:
+        if self.view is None or not self.view.speculated:
+            self._note(incarnation, t)
+
+
+def list_databases() -> Call[list[str]]:
+    request = database_pb2.ListDatabasesRequest()
+    return Unary(_calls.LIST, request, None, lambda response: [database.name for database in response.databases])
+
+
+def _put_inputs(request: query_pb2.QueryRequest, args: Sequence[Any]) -> None:
+    for argument in args:
+        if isinstance(argument, Handle):
+            argument._source._fill(request.inputs.add().database)
+        elif isinstance(argument, Edn):
+            request.inputs.add().edn = argument.text
+        else:
+            _encode.put(request.inputs.add().value, argument)
+
+
+def _identifier(entity: Any) -> Any:
+    return Keyword(entity) if isinstance(entity, str) else entity_form(entity)

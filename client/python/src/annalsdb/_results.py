@@ -1,0 +1,120 @@
+"""What calls return, and the shapes that rows can take."""
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any, NamedTuple, TypeAlias, TypeVar
+
+from annalsdb import _decode
+from annalsdb._proto import common_pb2 as pb
+from annalsdb._proto.value_pb2 import Chunk
+from annalsdb._values import Keyword
+
+T = TypeVar("T")
+
+
+class Datom(NamedTuple):
+    """A fact: entity, attribute, value, transaction, and whether it was asserted or retracted."""
+
+    e: int
+    a: Keyword
+    v: Any
+    tx: int
+    added: bool
+
+
+class LogEntry(NamedTuple):
+    """A datom with the `t` of its transaction."""
+
+    t: int
+    e: int
+    a: Keyword
+    v: Any
+    tx: int
+    added: bool
+
+
+@dataclass(frozen=True)
+class Report:
+    """The outcome of a transaction."""
+
+    t: int
+    """The sequence number of the transaction, as `as_of` takes it."""
+    tx: int
+    """The entity id of the transaction."""
+    instant: datetime
+    tempids: dict[str, int]
+    """The entity id of each tempid."""
+    _datoms: Chunk = field(repr=False, compare=False)
+
+    @property
+    def datoms(self) -> list[Datom]:
+        """What was asserted and retracted. Empty for pipelined transactions and reports over 64 MiB; use the log."""
+        return list(map(Datom._make, _cells(self._datoms)))
+
+
+def report(message: pb.TransactionReport) -> Report:
+    """Decodes a report."""
+    tempids = {tempid.name: tempid.entity for tempid in message.tempids}
+    return Report(message.t, message.tx, _decode.instant(message.instant_ms), tempids, message.datoms)
+
+
+class Batch(NamedTuple):
+    """Some rows of a result, still encoded."""
+
+    header: pb.ResultHeader
+    chunk: Chunk
+
+
+Shape: TypeAlias = Callable[[Batch], Iterable[T]]
+
+
+def column_names(header: pb.ResultHeader) -> list[str]:
+    """Returns the `:keys` of a query, or else the elements of its `:find` without a leading `?`."""
+    return list(header.return_keys.names) or [column.name.removeprefix("?") for column in header.columns]
+
+
+def as_written(batch: Batch) -> Iterable[Any]:
+    """The shape that the query asks for."""
+    if batch.header.return_keys.names:
+        return dicts(batch)
+    if batch.header.shape in (pb.RESULT_SHAPE_COLLECTION, pb.RESULT_SHAPE_SCALAR):
+        return _decode.column(batch.chunk.columns[0]) if batch.chunk.row_count else ()
+    return tuples(batch)
+
+
+def tuples(batch: Batch) -> Iterable[tuple[Any, ...]]:
+    """A tuple per row."""
+    return _cells(batch.chunk)
+
+
+def dicts(batch: Batch) -> Iterable[dict[str, Any]]:
+    """A dictionary per row."""
+    names = column_names(batch.header)
+    return (dict(zip(names, row, strict=True)) for row in tuples(batch))
+
+
+def objects(factory: Callable[..., T]) -> Shape[T]:
+    """The result of calling `factory` with the columns as keyword arguments."""
+
+    def shape(batch: Batch) -> Iterable[T]:
+        names = [name.replace("-", "_") for name in column_names(batch.header)]
+        return (factory(**dict(zip(names, row, strict=True))) for row in tuples(batch))
+
+    return shape
+
+
+def named(make: Callable[[Iterable[Any]], T]) -> Shape[T]:
+    """A named tuple per row."""
+    return lambda batch: map(make, tuples(batch))
+
+
+def only(rows: list[T]) -> T:
+    """Returns the single row of a result."""
+    if len(rows) != 1:
+        raise LookupError(f"expected one row, but the result has {'several' if rows else 'none'}")
+    return rows[0]
+
+
+def _cells(chunk: Chunk) -> Iterable[tuple[Any, ...]]:
+    return zip(*map(_decode.column, chunk.columns), strict=True) if chunk.row_count else ()

@@ -1,0 +1,271 @@
+"""The blocking client. `_async.py` is its twin."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from itertools import chain, islice
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from uuid import UUID
+
+import grpc
+
+from annalsdb import _encode, _profile, _requests, _results
+from annalsdb._calls import Call
+from annalsdb._pool import Attempts, Pool
+from annalsdb._profile import FilePath
+from annalsdb._requests import Handle, Index, Point, Reader, Seen, Source
+from annalsdb._results import Datom, LogEntry, Report, Shape
+from annalsdb._values import Entity, TxData
+
+if TYPE_CHECKING:
+    import pandas
+    import polars
+    import pyarrow
+
+T = TypeVar("T")
+U = TypeVar("U")
+
+
+def connect(
+    profile: FilePath | None = None,
+    *,
+    endpoints: Sequence[str] | str | None = None,
+    ca: FilePath | None = None,
+    cert: FilePath | None = None,
+    key: FilePath | None = None,
+    timeout: float = 60,
+) -> Client:
+    """Returns a client. It connects on first use.
+
+    Settings come from the arguments, then from `$ANNALS_ENDPOINTS`, `$ANNALS_CA`, `$ANNALS_CERT` and `$ANNALS_KEY`,
+    then from the file `profile`, `$ANNALS_PROFILE` or `./.annals/profile.toml`. `timeout` is the default for all calls,
+    in seconds. It includes retries, and limits the wait for the next rows rather than the whole result.
+    """
+    found = _profile.find(profile, endpoints=endpoints, ca=ca, cert=cert, key=key)
+    return Client(Pool(found, timeout, grpc.secure_channel))
+
+
+class Client:
+    """Connections to a cluster. Create one with `connect` and share it between threads.
+
+    Calls are spread over the peer servers and retried when one fails. Reads see everything that this client has
+    written or read before.
+    """
+
+    def __init__(self, pool: Pool) -> None:
+        self._pool, self._seen = pool, Seen()
+
+    def __enter__(self) -> Client:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Closes the connections and cancels the calls in flight."""
+        for channel in self._pool.close():
+            channel.close()
+
+    def database(self, name: str) -> Database:
+        """Returns a handle to a database, without checking that it exists."""
+        return Database(self._pool, Source(name, self._seen))
+
+    def create_database(
+        self, name: str, *, exist_ok: bool = False, schema_on_read: bool = False, keep_history: bool = True
+    ) -> Database:
+        """Creates a database. With `schema_on_read`, the first use of an attribute declares it."""
+        _run(self._pool, Source(name, self._seen).create(exist_ok, schema_on_read, keep_history))
+        return self.database(name)
+
+    def delete_database(self, name: str) -> None:
+        """Deletes a database and its history."""
+        list(_drive(self._pool, Source(name, self._seen).delete()))
+
+    def list_databases(self) -> list[str]:
+        """Returns the names of the databases, in order."""
+        return _run(self._pool, _requests.list_databases())
+
+
+class View(Handle):
+    """A read-only view of a database. It can also be an argument of a query, for a source such as `$old`."""
+
+    def __init__(self, pool: Pool, source: Source) -> None:
+        self._pool, self._source = pool, source
+
+    def as_of(self, point: Point) -> View:
+        """Returns the database as of a `t`, a transaction id or an instant, inclusive."""
+        return View(self._pool, self._source.narrowed(as_of=_encode.time_point(point)))
+
+    def since(self, point: Point) -> View:
+        """Returns only what was asserted after a `t`, a transaction id or an instant."""
+        return View(self._pool, self._source.narrowed(since=_encode.time_point(point)))
+
+    def history(self) -> View:
+        """Returns every assertion and retraction."""
+        return View(self._pool, self._source.narrowed(history=True))
+
+    def speculate(self, data: TxData, *, timeout: float | None = None) -> tuple[View, Report]:
+        """Returns the database as a transaction would leave it, and the report. Nothing is written."""
+        source, report = _run(self._pool, self._source.speculate(data, timeout))
+        return View(self._pool, source), report
+
+    def query(self, query: str, *args: Any, limit: int | None = None, timeout: float | None = None) -> Rows[Any]:
+        """Returns the rows of a query. `args` are its `:in` inputs, except `$`.
+
+        A row is a tuple, a dictionary if the query has `:keys`, or a plain value for `[?x ...]` and `?x .`.
+        """
+        return Rows(self._pool, self._source.query(query, args, limit, timeout), _results.as_written)
+
+    def explain(self, query: str, *args: Any, analyze: bool = False, timeout: float | None = None) -> str:
+        """Returns the plan of a query. With `analyze`, runs it and reports the rows and time of each step."""
+        return _run(self._pool, self._source.explain(query, args, analyze, timeout))
+
+    def pull(self, pattern: str, entity: Entity, *, timeout: float | None = None) -> dict[str, Any] | None:
+        """Returns the attributes of an entity that `pattern` selects, or `None` if it has none of them."""
+        return self.pull_many(pattern, [entity], timeout=timeout)[0]
+
+    def pull_many(
+        self, pattern: str, entities: Iterable[Entity], *, timeout: float | None = None
+    ) -> list[dict[str, Any] | None]:
+        """Pulls several entities in one call."""
+        return _run(self._pool, self._source.pull(pattern, entities, timeout))
+
+    def entity(self, entity: Entity, *, timeout: float | None = None) -> dict[str, Any] | None:
+        """Returns every attribute of an entity, or `None` if it does not exist."""
+        return _run(self._pool, self._source.entity(entity, timeout))[0]
+
+    def datoms(
+        self, index: Index, *components: Any, limit: int | None = None, timeout: float | None = None
+    ) -> Rows[Datom]:
+        """Returns the datoms of an index that start with `components`, in index order."""
+        return Rows(self._pool, self._source.datoms(index, components, limit, timeout), _results.named(Datom._make))
+
+    def index_range(
+        self,
+        attribute: str,
+        start: Any = None,
+        end: Any = None,
+        *,
+        limit: int | None = None,
+        timeout: float | None = None,
+    ) -> Rows[Datom]:
+        """Returns the datoms of an indexed attribute with `start <= value < end`, in order. `None` is unbounded."""
+        read = self._source.index_range(attribute, start, end, limit, timeout)
+        return Rows(self._pool, read, _results.named(Datom._make))
+
+    def log(
+        self, start: Point | None = None, end: Point | None = None, *, timeout: float | None = None
+    ) -> Rows[LogEntry]:
+        """Returns the datoms of the transactions from `start` up to but excluding `end`, oldest first."""
+        return Rows(self._pool, self._source.log(start, end, timeout), _results.named(LogEntry._make))
+
+
+class Database(View):
+    """A database: a view of its present state that also commits transactions."""
+
+    def transact(self, data: TxData, *, tx_id: UUID | None = None, timeout: float | None = None) -> Report:
+        """Commits a transaction once, however often it has to be retried.
+
+        Pass your own `tx_id` to extend that guarantee across calls or restarts of your program.
+        """
+        return _run(self._pool, self._source.transact(data, tx_id, timeout))
+
+    def pipeline(self, transactions: Iterable[TxData], *, timeout: float | None = None) -> list[Report]:
+        """Commits transactions in order, sending up to 1,024 at a time without waiting for each.
+
+        It stops at the first failure. Earlier transactions stay committed; `AnnalsError.committed` is their number.
+        """
+        window, reports = self._source.pipeline(timeout), list[Report]()
+        try:
+            for data in transactions:
+                if window.add(data):
+                    reports += _drive(self._pool, window)
+        except Exception:
+            list(_drive(self._pool, window))
+            raise
+        return [*reports, *_drive(self._pool, window)]
+
+    def sync(self, t: int | None = None, *, timeout: float | None = None) -> int:
+        """Makes later reads see `t`, or everything that any client has committed so far. Returns the `t` reached."""
+        return _run(self._pool, self._source.sync(t, timeout))
+
+
+class Rows(Generic[T]):
+    """A result that is fetched in chunks as it is iterated. Each iteration runs the read again."""
+
+    def __init__(self, pool: Pool, read: Reader, shape: Shape[T]) -> None:
+        self._pool, self._read, self._shape = pool, read, shape
+
+    def __iter__(self) -> Iterator[T]:
+        return chain.from_iterable(map(self._shape, _drive(self._pool, self._read())))
+
+    def all(self) -> list[T]:
+        """Returns every row."""
+        return list(self)
+
+    def first(self) -> T | None:
+        """Returns the first row, or `None` if there is none."""
+        return next(iter(self), None)
+
+    def one(self) -> T:
+        """Returns the only row. Raises `LookupError` if there is none or more than one."""
+        return _results.only(list(islice(self, 2)))
+
+    def tuples(self) -> Rows[tuple[Any, ...]]:
+        """Returns the rows as tuples, whatever the shape of the query."""
+        return Rows(self._pool, self._read, _results.tuples)
+
+    def dicts(self) -> Rows[dict[str, Any]]:
+        """Returns the rows as dictionaries, keyed by `:keys` or by the variables of `:find` without their `?`."""
+        return Rows(self._pool, self._read, _results.dicts)
+
+    def into(self, factory: Callable[..., U]) -> Rows[U]:
+        """Returns the rows as instances of a class, such as a dataclass. It receives `dicts` with `_` for `-`."""
+        return Rows(self._pool, self._read, _results.objects(factory))
+
+    def to_arrow(self) -> pyarrow.Table:
+        """Returns the result as an Arrow table. Needs the extra `arrow`."""
+        from annalsdb import _arrow
+
+        return _arrow.table(list(_drive(self._pool, self._read())))
+
+    def to_pandas(self) -> pandas.DataFrame:
+        """Returns the result as a data frame with Arrow-backed columns. Needs the extra `pandas`."""
+        from annalsdb import _arrow
+
+        return _arrow.to_pandas(self.to_arrow())
+
+    def to_polars(self) -> polars.DataFrame:
+        """Returns the result as a data frame. Needs the extra `polars`."""
+        from annalsdb import _arrow
+
+        return _arrow.to_polars(self.to_arrow())
+
+
+def _run(pool: Pool, call: Call[T]) -> T:
+    (result,) = _drive(pool, call)
+    return result
+
+
+def _drive(pool: Pool, call: Call[T]) -> Generator[T, None, None]:
+    """Yields the results of a call, retrying as `Attempts` decides."""
+    attempts = Attempts(pool, call)
+    while not call.done:
+        streams, sent = call.method.streams, None
+        try:
+            sent = attempts.send()
+            for response in sent if streams else [sent]:
+                for result in call.accept(response):
+                    yield result
+                    attempts.progressed()
+                if call.done:
+                    return
+            pause = attempts.failed(None) if streams else 0
+        except grpc.RpcError as failure:
+            pause = attempts.failed(failure)
+        finally:
+            if streams and sent is not None:
+                sent.cancel()
+        if pause:
+            time.sleep(pause)

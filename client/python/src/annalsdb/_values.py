@@ -1,0 +1,73 @@
+"""The value types that Python has no class for."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, TypeAlias
+
+
+class _Text(str):
+    __slots__ = ()
+
+    def __repr__(self) -> str:
+        return f"{type(self).__name__}({super().__repr__()})"
+
+
+class Keyword(_Text):
+    """A keyword, without its colon. It compares equal to its name: `Keyword("a/b") == "a/b"`."""
+
+    __slots__ = ()
+
+
+class Symbol(_Text):
+    """A symbol."""
+
+    __slots__ = ()
+
+
+class Uri(_Text):
+    """A value of a `uri` attribute."""
+
+    __slots__ = ()
+
+
+class Char(_Text):
+    """A character, as some query functions return it."""
+
+    __slots__ = ()
+
+
+class BigInt(int):
+    """A value of a `bigint` attribute. A plain `int` also works, unless it has between 54 and 64 bits."""
+
+    __slots__ = ()
+
+
+class Entries(list[tuple[Any, Any]]):
+    """A map that a `dict` cannot hold, as pairs: its keys are collections, or are equal in Python (1 and 1.0)."""
+
+
+@dataclass(frozen=True)
+class Edn:
+    """EDN text for the server to parse, such as rules or a whole transaction. Never build it from user input."""
+
+    text: str
+
+
+@dataclass(frozen=True)
+class Tagged:
+    """The EDN form `#tag value`."""
+
+    tag: str
+    value: Any
+
+
+def kw(name: str) -> Keyword:
+    """Returns a keyword to use as a value. Dictionary keys and attribute parameters need only a `str`."""
+    return Keyword(name)
+
+
+Entity: TypeAlias = int | str | tuple[str, Any] | Edn
+"""An entity id, an ident, or a lookup ref `(attribute, value)`. In transaction data a plain `str` is a tempid."""
+
+TxData: TypeAlias = Iterable[Mapping[str, Any] | Sequence[Any] | Edn] | Edn
+"""A transaction: entity maps and operations such as `add(...)`."""

@@ -1,0 +1,158 @@
+"""The runner for tests/clients/conformance. With --async it drives the asyncio client."""
+
+import asyncio
+import inspect
+import json
+import sys
+from datetime import datetime, timedelta, timezone
+from decimal import Decimal
+from uuid import UUID
+
+import annalsdb
+from annalsdb import BigInt, Char, Edn, Entries, Keyword, Symbol, Tagged, Uri
+
+EPOCH, MILLISECOND = datetime(1970, 1, 1, tzinfo=timezone.utc), timedelta(milliseconds=1)
+READERS = {
+    "long": int,
+    "bigint": BigInt,
+    "double": float,
+    "float": float,
+    "bigdec": Decimal,
+    "instant": lambda millis: EPOCH + MILLISECOND * int(millis),
+    "uuid": UUID,
+    "uri": Uri,
+    "bytes": bytes.fromhex,
+    "keyword": Keyword,
+    "symbol": Symbol,
+    "edn": Edn,
+    "map": dict,
+}
+WRITERS = {
+    int: lambda x: {"long": str(x)},
+    BigInt: lambda x: {"bigint": str(Decimal(x))},
+    float: lambda x: {"double": json.dumps(x)},
+    Decimal: lambda x: {"bigdec": str(x)},
+    datetime: lambda x: {"instant": str((x - EPOCH) // MILLISECOND)},
+    UUID: lambda x: {"uuid": str(x)},
+    Uri: lambda x: {"uri": x},
+    bytes: lambda x: {"bytes": x.hex()},
+    Keyword: lambda x: {"keyword": x},
+    Symbol: lambda x: {"symbol": x},
+    Char: lambda x: {"char": x},
+    Edn: lambda x: {"edn": x.text},
+    Tagged: lambda x: {"tagged": [x.tag, encoded(x.value)]},
+    dict: lambda x: {"map": encoded(list(x.items()))},
+    Entries: lambda x: {"map": encoded(list(x))},
+}
+
+
+def decoded(entries):
+    ((kind, body), *others) = entries.items()
+    return entries if others else READERS[kind](body)
+
+
+def encoded(value):
+    if type(value) in WRITERS:
+        return WRITERS[type(value)](value)
+    return [encoded(item) for item in value] if isinstance(value, list | tuple) else value
+
+
+async def result(value):
+    return await value if inspect.isawaitable(value) else value
+
+
+async def each(rows):
+    if isinstance(rows, annalsdb.AsyncRows):
+        async for row in rows:
+            yield row
+    else:
+        for row in rows:
+            yield row
+
+
+def summary(report):
+    tempids = {name: str(entity) for name, entity in report.tempids.items()}
+    return {"t": report.t, "tx": str(report.tx), **encoded(report.instant), "tempids": tempids}
+
+
+class Runner:
+    """Executes requests against the current client."""
+
+    client = None
+
+    async def execute(self, request):
+        """Returns the result of a request."""
+        match request["op"]:
+            case "connect":
+                await self.close()
+                connect = annalsdb.connect_async if "--async" in sys.argv else annalsdb.connect
+                self.client = connect(request["profile"], timeout=request["timeout_ms"] / 1000)
+            case "create":
+                options = {name: request[name] for name in ("schema_on_read", "keep_history")}
+                await result(self.client.create_database(request["db"], exist_ok=request["if_not_exists"], **options))
+            case "delete":
+                await result(self.client.delete_database(request["db"]))
+            case "list":
+                return await result(self.client.list_databases())
+            case "take":
+                wanted = self.count + request["count"]
+                while self.count < wanted and (row := await anext(self.rows, None)):
+                    self.count, self.sum = self.count + 1, self.sum + row[0]
+                return {"count": self.count, "sum": str(self.sum)}
+            case _:
+                return await self._on_view(await self._view(request), request)
+
+    async def close(self):
+        """Closes the client."""
+        await result(self.client and self.client.close())
+
+    async def _view(self, request):
+        view = self.client.database(request["db"])
+        for data in request.get("with", ()):
+            view, _ = await result(view.speculate(data))
+        for name in ("as_of", "since"):
+            view = getattr(view, name)(request[name]) if name in request else view
+        return view.history() if request.get("history") else view
+
+    async def _on_view(self, view, request):
+        match request["op"]:
+            case "transact":
+                return summary(await result(view.transact(request["data"])))
+            case "pipeline":
+                return [report.t for report in await result(view.pipeline(request["transactions"]))]
+            case "speculate":
+                return summary((await result(view.speculate(request["data"])))[1])
+            case "explain":
+                return await result(view.explain(request["query"], *request["args"]))
+            case "open":
+                self.rows, self.count, self.sum = each(view.query(request["query"], *request["args"])), 0, 0
+                return None
+            case "query":
+                timeout = request["timeout_ms"] / 1000 if "timeout_ms" in request else None
+                found = view.query(request["query"], *request["args"], timeout=timeout).tuples().all()
+            case "pull":
+                found = view.pull(request["pattern"], request["entity"])
+            case "entity":
+                found = view.entity(request["entity"])
+            case "datoms":
+                found = view.datoms(request["index"], *request["components"]).all()
+            case "index_range":
+                found = view.index_range(request["attribute"], request["start"], request["end"]).all()
+            case "log":
+                found = view.log(request["start"], request["end"]).all()
+        return encoded(await result(found))
+
+
+async def main():
+    runner = Runner()
+    while line := await asyncio.to_thread(sys.stdin.readline):
+        try:
+            response = {"ok": await runner.execute(json.loads(line, object_hook=decoded))}
+        except annalsdb.AnnalsError as error:
+            shown = {"kind": error.kind, "code": error.code, "hint": error.hint, "message": error.message}
+            response = {"error": {**shown, "where": error.where()}}
+        print(json.dumps(response), flush=True)
+    await runner.close()
+
+
+asyncio.run(main())
