@@ -1,5 +1,6 @@
 """Python values to messages. Values are never printed into text, so a string cannot become code."""
 
+import math
 from collections.abc import Iterable, Mapping, Set
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
@@ -27,7 +28,8 @@ def put(target: Value, value: Any, depth: int = 0) -> None:
     elif isinstance(value, int):
         _put_integer(target, value)
     elif isinstance(value, float):
-        target.double_value = value
+        # A fraction takes the type of its attribute, and is a double elsewhere.
+        setattr(target, "number_value" if math.isfinite(value) and value % 1 else "double_value", value)
     elif value is None:
         target.nil_value = True
     elif isinstance(value, datetime):

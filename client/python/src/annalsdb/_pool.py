@@ -93,7 +93,7 @@ class Attempts:
         self._pool, self._call = pool, call
         self._timeout = pool.timeout if call.timeout is None else call.timeout
         self._at = pool.next_endpoint()
-        self._restart()
+        self._deadline, self._failures = time.monotonic() + self._timeout, 0
         self._progressed = False
 
     def send(self) -> Any:
@@ -104,8 +104,8 @@ class Attempts:
 
     def progressed(self) -> None:
         """Records that the caller has consumed a result and waits for the next."""
+        self._deadline, self._failures = time.monotonic() + self._timeout, 0
         self._progressed = True
-        self._restart()
 
     def failed(self, failure: Exception | None) -> float:
         """Returns the pause before the next attempt, or raises. `None` is a stream that ended too early."""
@@ -126,10 +126,6 @@ class Attempts:
         if hopeless or time.monotonic() + pause + _BACKOFF_FIRST_S >= self._deadline:
             raise self._call.final(error) from None
         return pause
-
-    def _restart(self) -> None:
-        self._deadline = time.monotonic() + self._timeout
-        self._failures = 0
 
 
 def _backoff(rounds: int) -> float:

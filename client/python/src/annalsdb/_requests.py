@@ -66,7 +66,7 @@ class Source:
         if self.view is not None:
             value.CopyFrom(self.view)
         for name in view:
-            value.view.ClearField(name)  # type: ignore[arg-type]
+            value.view.ClearField(name)
         value.view.MergeFrom(common_pb2.View(**view))
         return replace(self, view=value)
 
@@ -134,7 +134,7 @@ class Source:
     def pull(self, pattern: str, entities: Iterable[Entity], timeout: float | None) -> Call[list[Any]]:
         return self._entities(_calls.PULL, query_pb2.PullRequest(pattern=pattern), entities, timeout)
 
-    def entity(self, entity: Entity, timeout: float | None) -> Call[list[Any]]:
+    def entity(self, entity: Entity, timeout: float | None) -> Call[list[dict[str, Any] | None]]:
         return self._entities(_calls.ENTITY, query_pb2.EntityRequest(), [entity], timeout)
 
     def datoms(self, index: Index, components: Sequence[Any], limit: int | None, timeout: float | None) -> Reader:

@@ -39,10 +39,13 @@ def types() -> Iterator[Case]:
         text = f"{{:op :transact :data {schema}}}"
         values = [edn.write(value) for value in entry["values"]]
         for n, v in enumerate(values):
+            found = f"[?e :t/n ?n]] :expect [[{n}]]"
+            search = f"""{{:op :query :query [:find ?n :where [?e :t/v {v}] {found}}}
+                         {{:op :query :args [{v}] :query [:find ?n :in $ ?v :where [?e :t/v ?v] {found}}}"""
             text += f"""
                 {{:op :transact :data [{{:t/n {n} :t/v {v}}}]}}
-                {{:op :query :query [:find ?n :where [?e :t/v {v}] [?e :t/n ?n]] :expect [[{n}]]}}
-                {{:op :query :query [:find ?n :in $ ?v :where [?e :t/v ?v] [?e :t/n ?n]] :args [{v}] :expect [[{n}]]}}
+                {search if entry.get("searchable", True) else ""}
+                {{:op :pull :pattern [:t/v] :entity [:t/n {n}] :expect {{:t/v {v}}}}}
                 {{:op :transact :data #edn [[:db/retractEntity [:t/n {n}]]]}}"""
         entities = " ".join(f"{{:t/n {n} :t/v {v}}}" for n, v in enumerate(values))
         rows = " ".join(f"[{n} {v}]" for n, v in enumerate(values))

@@ -1,0 +1,103 @@
+"""What the shared conformance suite cannot express: the parts that are specific to Python."""
+
+import asyncio
+import pickle
+from datetime import datetime, timezone
+from decimal import Decimal
+from uuid import uuid4
+
+import pytest
+
+import annalsdb
+from annalsdb import attribute, lookup
+
+NUMBERS = "[:find ?n :where [_ :p/n ?n]]"
+
+
+@pytest.fixture
+def db(annals_db):
+    annals_db.transact([attribute("p/n", int, unique="identity"), attribute("p/next", "ref")])
+    return annals_db
+
+
+def test_a_transaction_id_commits_once(db):
+    tx_id = uuid4()
+    assert db.transact([{"p/n": 1}], tx_id=tx_id) == db.transact([{"p/n": 1}], tx_id=tx_id)
+
+
+def test_pairs_are_lookup_refs_and_views_are_arguments(db):
+    before = db.transact([{"p/n": 1}, {"p/n": 2}]).t
+    db.transact([{"db/id": ("p/n", 1), "p/next": lookup("p/n", 2)}, annalsdb.add("new", "p/n", 3)])
+    assert db.pull("[{:p/next [:p/n]}]", ("p/n", 1)) == {"p/next": {"p/n": 2}}
+    assert db.datoms("eavt", ("p/n", 2), "p/n").one().v == 2
+    added = "[:find ?n . :in $ $old :where [?e :p/n ?n] ($old not [?e :p/n])]"
+    assert db.query(added, db.as_of(before)).one() == 3
+
+
+def test_rows_run_again_and_one_needs_exactly_one(db):
+    rows = db.query(NUMBERS)
+    assert rows.first() is None
+    db.transact([{"p/n": 1}, {"p/n": 2}])
+    assert rows.all() == [(1,), (2,)]
+    with pytest.raises(LookupError):
+        rows.one()
+
+
+def test_a_failed_pipeline_reports_what_was_committed(db):
+    with pytest.raises(annalsdb.Incorrect) as raised:
+        db.pipeline([{"p/n": n if n != 1030 else "text"}] for n in range(1040))
+    assert raised.value.committed == len(db.query(NUMBERS).all()) == 1030
+    assert pickle.loads(pickle.dumps(raised.value)).hint == raised.value.hint
+
+
+@pytest.mark.parametrize("value", [datetime(2026, 1, 1), object()])
+def test_ambiguous_values_are_rejected(db, value):
+    with pytest.raises((ValueError, TypeError)):
+        db.transact([{"p/n": value}])
+
+
+def test_cancelling_a_task_leaves_the_client_usable(annals_server, db):
+    slow = "[:find (count ?c) :where [(range 30000) [?a ...]] [(range 30000) [?b ...]] [(* ?a ?b) ?c]]"
+
+    async def main():
+        async with annals_server.connect_async() as client:
+            with pytest.raises(asyncio.TimeoutError):
+                await asyncio.wait_for(client.database(db.name).query(slow).all(), 0.1)
+            assert await client.database(db.name).query(NUMBERS).all() == []
+
+    asyncio.run(main())
+
+
+def test_profiles_as_editors_save_them(annals_server):
+    copy = annals_server.profile.with_name("copy.toml")
+    text = annals_server.profile.read_text()
+    copy.write_bytes(text.replace("\n", "\r\n").encode("utf-8-sig"))
+    with annalsdb.connect(copy) as client:
+        assert "absent" not in client.list_databases()
+    copy.write_text(text, "utf-16")
+    with pytest.raises(annalsdb.Incorrect, match=r"copy\.toml"):
+        annalsdb.connect(copy)
+
+
+def test_an_untrusted_server_is_reported_as_such(annals_server):
+    with (
+        annalsdb.testing.DevServer() as other,
+        annalsdb.connect(annals_server.profile, ca=other.profile.parent / "pki/ca.pem") as client,
+        pytest.raises(annalsdb.Forbidden),
+    ):
+        client.list_databases()
+
+
+def test_arrow_has_the_same_values_as_rows(annals_db):
+    pytest.importorskip("polars")
+    now = datetime(2026, 1, 2, tzinfo=timezone.utc)
+    row = {"s": "é", "n": 2**60, "f": 1.5, "b": True, "d": Decimal("1.50"), "i": now, "u": uuid4(), "y": b"\xff"}
+    annals_db.transact([attribute(f"p/{name}", type(value)) for name, value in row.items()])
+    find = " ".join(f"?{name}" for name in row)
+    rows = annals_db.query(f"[:find {find} :with ?e :where {' '.join(f'[?e :p/{x} ?{x}]' for x in row)}]")
+    assert rows.to_arrow().shape == (0, len(row))
+    annals_db.transact([{f"p/{name}": value for name, value in row.items()}] * 50 + [{"p/s": "only"}])
+    assert rows.to_arrow().to_pylist() == rows.dicts().all() == [row] * 50
+    assert rows.to_pandas().shape == rows.to_polars().shape == (50, len(row))
+    pulled = annals_db.query("[:find (pull ?e [:p/s :p/n]) :where [?e :p/s]]").to_arrow()
+    assert {"p/s": "only", "p/n": None} in pulled.column(0).to_pylist()

@@ -1,1 +1,0 @@
-mvn compile dependency:copy-dependencies
