@@ -1,0 +1,92 @@
+/** Connecting, and the catalog of databases. */
+import { Database, type Seen } from "./database.js";
+import { AnnalsError } from "./errors.js";
+import * as pb from "./generated/annals/v1/database_pb.js";
+import { Pool, run, type Call, type CallOptions } from "./pool.js";
+import { findProfile, type Profile } from "./profile.js";
+
+/** How to connect. Options override `$ANNALS_ENDPOINTS` and the like, which override the profile file. */
+export interface ConnectOptions extends Partial<Profile> {
+  /** The profile file. Defaults to `$ANNALS_PROFILE`, or else `./.annals/profile.toml`. */
+  profile?: string;
+  /** The default timeout of calls; 60 seconds if absent. */
+  timeoutMs?: number;
+}
+
+/** How to create a database. */
+export interface CreateOptions extends CallOptions {
+  ifNotExists?: boolean;
+  /** Whether the first use of an attribute declares it. */
+  schemaOnRead?: boolean;
+  keepHistory?: boolean;
+}
+
+const CATALOG = pb.DatabaseService.method;
+
+/** Returns a client. It connects on first use. If OpenTelemetry is installed, calls carry the current trace context. */
+export async function connect(options: ConnectOptions = {}): Promise<Client> {
+  const telemetry = await import("@opentelemetry/api").catch(() => undefined);
+  const headers = () => {
+    const carrier = {};
+    telemetry?.propagation.inject(telemetry.context.active(), carrier);
+    return carrier;
+  };
+  return new Client(new Pool(findProfile(options), options.timeoutMs ?? 60_000, headers));
+}
+
+/**
+ * Connections to a cluster. Calls are spread over the peer servers and retried when one fails. Reads see everything that
+ * this client has written or read before.
+ */
+export class Client implements AsyncDisposable {
+  readonly #pool: Pool;
+  readonly #seen: Seen = new Map();
+
+  /** @internal */
+  constructor(pool: Pool) {
+    this.#pool = pool;
+  }
+
+  /** Returns a handle to a database, without checking that it exists. */
+  database(name: string): Database {
+    return new Database(this.#pool, this.#seen, { name });
+  }
+
+  /** Creates a database. */
+  async createDatabase(name: string, options: CreateOptions = {}): Promise<Database> {
+    const { ifNotExists, keepHistory, schemaOnRead } = options;
+    const schemaFlexibility = schemaOnRead ? pb.SchemaFlexibility.READ : pb.SchemaFlexibility.WRITE;
+    // A retry may find that an attempt whose response was lost has created it.
+    const call: Call = {
+      method: CATALOG.createDatabase,
+      requests: () => [{ name, ifNotExists: ifNotExists || call.inDoubt, options: { schemaFlexibility, keepHistory } }],
+    };
+    const { database: created } = await run<pb.CreateDatabaseResponse>(this.#pool, call, options);
+    const database = this.database(name);
+    if (created) database.note(created.incarnation, created.t);
+    return database;
+  }
+
+  /** Deletes a database and its history. */
+  async deleteDatabase(name: string, options: CallOptions = {}): Promise<void> {
+    const call: Call = { method: CATALOG.deleteDatabase, requests: () => [{ name }] };
+    await run(this.#pool, call, options).catch((error: unknown) => {
+      if (!(call.inDoubt && error instanceof AnnalsError && error.code === "DB_NOT_FOUND")) throw error;
+    });
+  }
+
+  /** Returns the names of the databases, in order. */
+  async listDatabases(options: CallOptions = {}): Promise<string[]> {
+    const call = { method: CATALOG.listDatabases, requests: () => [{}] };
+    return (await run<pb.ListDatabasesResponse>(this.#pool, call, options)).databases.map(({ name }) => name);
+  }
+
+  /** Closes the connections. */
+  close(): void {
+    this.#pool.close();
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.close();
+  }
+}

@@ -1,0 +1,75 @@
+/** JavaScript values to messages. Values are never printed into text, so a string cannot become code. */
+import type { MessageInitShape as Init } from "@bufbuild/protobuf";
+import { entityForm } from "./forms.js";
+import type { EntityRefSchema, TimePointSchema, TransactionDataSchema } from "./generated/annals/v1/common_pb.js";
+import type { ValueSchema } from "./generated/annals/v1/value_pb.js";
+import { BigInteger, Decimal, Edn, Keyword, Sym, Tagged, Uri, Uuid, kw } from "./values.js";
+import type { Entity, TxData, Value } from "./values.js";
+
+type Message = Init<typeof ValueSchema>;
+
+/** Protobuf parsers stop at 100 nested messages, and a level takes two. */
+const NESTING_MAX = 40;
+
+export function value(x: Value, depth = 0): Message {
+  return { kind: typeof x === "object" && x !== null ? object(x, depth + 1) : primitive(x) };
+}
+
+function primitive(x: Value): Message["kind"] {
+  if (x === null) return { case: "nilValue", value: true };
+  if (typeof x === "string") {
+    if (/\p{Surrogate}/u.test(x)) throw new TypeError("a string has an unpaired surrogate, which UTF-8 cannot encode");
+    return { case: "stringValue", value: x };
+  }
+  if (typeof x === "boolean") return { case: "booleanValue", value: x };
+  if (typeof x === "number") return { case: "numberValue", value: x };
+  if (typeof x !== "bigint") throw new TypeError(`Annals has no type for ${typeof x}`);
+  // A number takes the type of its attribute. The server has no such form for larger integers.
+  if (Number.isSafeInteger(Number(x))) return { case: "numberValue", value: Number(x) };
+  return BigInt.asIntN(64, x) === x ? { case: "longValue", value: x } : { case: "bigintValue", value: `${x}` };
+}
+
+function object(x: Value & object, depth: number): Message["kind"] {
+  if (depth > NESTING_MAX) throw new RangeError(`a value is nested over ${NESTING_MAX} levels deep or contains itself`);
+  const items = (all: Iterable<Value>) => Array.from(all, (item) => value(item, depth));
+  if (x instanceof Keyword) return { case: "keywordValue", value: x.text };
+  if (x instanceof Date) return { case: "instantValue", value: BigInt(x.getTime()) };
+  if (x instanceof Decimal) return { case: "bigdecValue", value: x.text };
+  if (x instanceof BigInteger) return { case: "bigintValue", value: x.text };
+  if (x instanceof Uuid) return { case: "uuidValue", value: uuidBytes(x) };
+  if (x instanceof Sym) return { case: "symbolValue", value: x.text };
+  if (x instanceof Uri) return { case: "uriValue", value: x.text };
+  if (x instanceof Edn) return { case: "ednValue", value: x.text };
+  if (x instanceof Uint8Array) return { case: "bytesValue", value: x };
+  if (x instanceof Tagged) return { case: "taggedValue", value: { tag: x.tag, value: value(x.value, depth) } };
+  if (Array.isArray(x)) return { case: "vectorValue", value: { values: items(x) } };
+  if (x instanceof Set) return { case: "setValue", value: { values: items(x) } };
+  if (x instanceof Map) return { case: "mapValue", value: { keys: items(x.keys()), values: items(x.values()) } };
+  if (Object.getPrototypeOf(Object.getPrototypeOf(x) ?? Object.prototype) !== null) {
+    throw new TypeError(`Annals has no type for instances of ${x.constructor.name}`);
+  }
+  const entries = Object.entries(x).filter(([, item]) => item !== undefined);
+  const values = items(entries.map(([key, item]) => (key === "db/id" ? entityForm(item) : item)));
+  return { case: "mapValue", value: { keys: items(entries.map(([key]) => kw(key))), values } };
+}
+
+export function uuidBytes(uuid: Uuid): Uint8Array {
+  return Buffer.from(uuid.text.replaceAll("-", ""), "hex");
+}
+
+export function transaction(data: TxData): Init<typeof TransactionDataSchema> {
+  if (data instanceof Edn) return { data: { case: "edn", value: data.text } };
+  if (!Array.isArray(data)) throw new TypeError("a transaction is an array of entity maps and operations, or an Edn");
+  return { data: { case: "forms", value: { values: data.map((form) => value(form)) } } };
+}
+
+export function entityRef(entity: Entity): Init<typeof EntityRefSchema> {
+  if (typeof entity === "number" || typeof entity === "bigint") return { ref: { case: "id", value: BigInt(entity) } };
+  if (entity instanceof Edn) return { ref: { case: "edn", value: entity.text } };
+  if (!Array.isArray(entity)) return { ref: { case: "ident", value: `${entity}` } };
+  return { ref: { case: "lookup", value: { attribute: `${entity[0]}`, value: value(entity[1]) } } };
+}
+
+export function timePoint(point: number | bigint | Date): Init<typeof TimePointSchema> {
+  return { point: { case: point instanceof Date ? "instantMs" : "tOrTx", value: BigInt(point.valueOf()) } };
+}

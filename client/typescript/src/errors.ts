@@ -1,0 +1,126 @@
+/** Errors, and their translation from gRPC statuses. */
+import { fromBinary } from "@bufbuild/protobuf";
+import { BinaryReader, WireType } from "@bufbuild/protobuf/wire";
+import { status, type ServiceError } from "@grpc/grpc-js";
+import { ErrorDetailSchema, type SourcePlace } from "./generated/annals/v1/error_pb.js";
+
+/** What the caller can do about an error. */
+export type ErrorKind =
+  | "unavailable" | "interrupted" | "incorrect" | "forbidden" | "unsupported"
+  | "not-found" | "conflict" | "fault" | "busy";
+
+/** The part of a request that caused an error. Lines and columns count from 1, and are 0 if the field is not text. */
+export interface Position {
+  /** For example `query`, `pattern` or `inputs[1]`. */
+  field: string;
+  line: number;
+  column: number;
+  length: number;
+  sourceLine: string;
+}
+
+/** A rejected or failed call. With the code `UNKNOWN_OUTCOME`, a write may have been committed. */
+export class AnnalsError extends Error {
+  override name = "AnnalsError";
+  /** How to fix the problem. */
+  readonly hint?: string;
+  /** The facts in the message, by name. */
+  readonly details: Readonly<Record<string, string>>;
+  readonly position?: Position;
+  /** For an error from `pipeline`: how many of its transactions are known to be committed. */
+  declare committed?: number;
+
+  constructor(
+    readonly kind: ErrorKind,
+    /** A stable name such as `UNIQUE_CONFLICT`. */
+    readonly code: string,
+    message: string,
+    more: { hint?: string; details?: Record<string, string>; position?: Position } = {},
+  ) {
+    super(message);
+    [this.hint, this.details, this.position] = [more.hint, more.details ?? {}, more.position];
+  }
+
+  /** Returns the source line that caused the error with `^^^` under the position, if the cause is in a text. */
+  where(): string | undefined {
+    if (!this.position?.line) return undefined;
+    const { sourceLine, column, length } = this.position;
+    const characters = [...sourceLine];
+    const indent = characters.slice(0, column - 1).join("").replace(/[^\t]/gu, " ");
+    return `${sourceLine}\n${indent}${"^".repeat(Math.max(1, Math.min(length, characters.length - indent.length)))}`;
+  }
+}
+
+/** For statuses that come from gRPC itself or from a proxy. Any other means that the connection broke. */
+const FOREIGN: Partial<Record<status, [ErrorKind, string]>> = {
+  [status.DEADLINE_EXCEEDED]: ["interrupted", "DEADLINE_EXCEEDED"],
+  [status.INVALID_ARGUMENT]: ["incorrect", "INVALID_ARGUMENT"],
+  [status.UNAUTHENTICATED]: ["forbidden", "UNAUTHENTICATED"],
+  [status.PERMISSION_DENIED]: ["forbidden", "ROLE_MISSING"],
+  [status.UNIMPLEMENTED]: ["unsupported", "UNSUPPORTED"],
+  [status.RESOURCE_EXHAUSTED]: ["busy", "MESSAGE_TOO_LARGE"],
+  [status.OUT_OF_RANGE]: ["busy", "MESSAGE_TOO_LARGE"],
+};
+
+/** @internal Translates the failure of a call to `endpoint`. */
+export function fromStatus(failure: ServiceError, request: unknown, endpoint: string): AnnalsError {
+  const [encoded] = failure.metadata.get("grpc-status-details-bin");
+  const rpcStatus = fields(typeof encoded === "string" ? undefined : encoded);
+  const details = pairs(rpcStatus[3]);
+  const info = fields(details.get("type.googleapis.com/google.rpc.ErrorInfo"));
+  if (text(info[2]?.[0]) === "annals") {
+    const facts = Object.fromEntries([...pairs(info[3])].map(([key, bytes]) => [key, text(bytes)]));
+    const { anomaly = "fault", hint, ...rest } = facts;
+    const detail = details.get("type.googleapis.com/annals.v1.ErrorDetail");
+    const place = detail && fromBinary(ErrorDetailSchema, detail).place;
+    const more = { hint, details: rest, position: place && position(place, request) };
+    return new AnnalsError(anomaly as ErrorKind, text(info[1]?.[0]), text(rpcStatus[2]?.[0]), more);
+  }
+  if (/certificate|alert unknown ca|alert decrypt/i.test(failure.details)) {
+    const hint = "check ca, cert and key in the profile, and that the server's certificate has this host name";
+    return new AnnalsError("forbidden", "UNAUTHENTICATED", `TLS with ${endpoint} failed: ${failure.details}`, { hint });
+  }
+  const known = FOREIGN[failure.code];
+  return known ? new AnnalsError(...known, failure.details) : unreachable(endpoint, failure.details);
+}
+
+/** @internal */
+export function unreachable(endpoint: string, reason: string): AnnalsError {
+  const hint = "check that the server is running, and the endpoints and certificates in the profile";
+  return new AnnalsError("unavailable", "UNREACHABLE", `no response from ${endpoint}: ${reason}`, { hint });
+}
+
+/** The length-delimited fields of a message by number: enough to read google.rpc.Status without its schema. */
+function fields(message?: Uint8Array): Partial<Record<number, Uint8Array[]>> {
+  const found: Record<number, Uint8Array[]> = {};
+  for (const reader = new BinaryReader(message ?? new Uint8Array()); reader.pos < reader.len; ) {
+    const [number, type] = reader.tag();
+    if (type === WireType.LengthDelimited) (found[number] ??= []).push(reader.bytes());
+    else reader.skip(type);
+  }
+  return found;
+}
+
+/** Map entries and google.protobuf.Any both have a name in field 1 and a value in field 2. */
+function pairs(messages: Uint8Array[] = []): Map<string, Uint8Array | undefined> {
+  return new Map(messages.map(fields).map((pair) => [text(pair[1]?.[0]), pair[2]?.[0]]));
+}
+
+function text(bytes?: Uint8Array): string {
+  return new TextDecoder().decode(bytes);
+}
+
+function position({ field, line, column, startByte, endByte }: SourcePlace, request: unknown): Position {
+  const source = (field.match(/\w+/g) ?? []).reduce(child, request);
+  const found = typeof source === "string" ? source : child(source, "edn");
+  if (typeof found !== "string" || !line) return { field, line: 0, column: 0, length: 0, sourceLine: "" };
+  const length = [...text(Buffer.from(found).subarray(startByte, endByte))].length;
+  return { field, line, column, length, sourceLine: found.split(/\r?\n/)[line - 1] ?? "" };
+}
+
+/** Returns a field of a message, which may be part of a oneof. */
+function child(message: unknown, name: string): unknown {
+  const key = name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());
+  const all = Object(message);
+  return all[key] ?? Object.values<{ case?: string; value?: unknown }>(all).find((part) => part?.case === key)?.value;
+}

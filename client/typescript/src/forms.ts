@@ -1,0 +1,61 @@
+/** Builders of transaction data. */
+import { kw, type Entity, type EntityMap, type Keyword, type Value } from "./values.js";
+
+/** The types of attributes. */
+export type ValueType =
+  | "string" | "keyword" | "symbol" | "boolean" | "long" | "bigint" | "double" | "float" | "bigdec"
+  | "instant" | "uuid" | "uri" | "bytes" | "ref" | "tuple";
+
+/** The usual properties of an attribute. Add any other schema key to the result of {@link attribute}. */
+export interface AttributeOptions {
+  many?: boolean;
+  unique?: "identity" | "value";
+  index?: boolean;
+  component?: boolean;
+  doc?: string;
+}
+
+/** Declares an attribute. An array of types declares a tuple. */
+export function attribute(name: string, type: ValueType | ValueType[], options: AttributeOptions = {}): EntityMap {
+  return {
+    "db/ident": kw(name),
+    "db/valueType": kw(`db.type/${Array.isArray(type) ? "tuple" : type}`),
+    "db/tupleTypes": Array.isArray(type) ? type.map((slot) => kw(`db.type/${slot}`)) : undefined,
+    "db/cardinality": kw(options.many ? "db.cardinality/many" : "db.cardinality/one"),
+    "db/unique": options.unique && kw(`db.unique/${options.unique}`),
+    "db/index": options.index,
+    "db/isComponent": options.component,
+    "db/doc": options.doc,
+  };
+}
+
+/** Asserts a value. */
+export function add(entity: Entity, attribute: string, value: Value): Value[] {
+  return [kw("db/add"), entityForm(entity), kw(attribute), value];
+}
+
+/** Retracts a value, or every value of the attribute if none is given. */
+export function retract(entity: Entity, attribute: string, ...value: [] | [Value]): Value[] {
+  return [kw("db/retract"), entityForm(entity), kw(attribute), ...value];
+}
+
+/** Retracts an entity, its components, and every reference to them. */
+export function retractEntity(entity: Entity): Value[] {
+  return [kw("db/retractEntity"), entityForm(entity)];
+}
+
+/** Asserts `next` if the current value is `old` (`null`: no value). Otherwise the transaction fails with a conflict. */
+export function cas(entity: Entity, attribute: string, old: Value, next: Value): Value[] {
+  return [kw("db/cas"), entityForm(entity), kw(attribute), old, next];
+}
+
+/** Returns a lookup ref for use as a value or a query argument, where a plain pair would be a tuple. */
+export function lookup(attribute: string, value: Value): [Keyword, Value] {
+  return [kw(attribute), value];
+}
+
+/** Turns a pair into a lookup ref, for a position that can only hold an entity. */
+export function entityForm(entity: Value): Value {
+  const isPair = Array.isArray(entity) && entity.length === 2 && typeof entity[0] === "string";
+  return isPair ? lookup(entity[0], entity[1]) : entity;
+}

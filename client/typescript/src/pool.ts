@@ -1,0 +1,223 @@
+/** Channels to the peer servers, and the loop that retries calls across them. */
+import { readFileSync } from "node:fs";
+import { isIP } from "node:net";
+import type { Readable } from "node:stream";
+import { setTimeout } from "node:timers/promises";
+import { checkServerIdentity, createSecureContext, type SecureContext } from "node:tls";
+import { create, fromBinary, toBinary, type DescMethod } from "@bufbuild/protobuf";
+import { Client, Metadata, credentials, type ServiceError } from "@grpc/grpc-js";
+import { AnnalsError, fromStatus, unreachable } from "./errors.js";
+import type { Profile } from "./profile.js";
+
+/** Options that every call takes. */
+export interface CallOptions {
+  /** Includes retries, and limits the wait for the next rows rather than the whole result. */
+  timeoutMs?: number;
+  /** Cancels the call, which then throws the reason of the signal. */
+  signal?: AbortSignal;
+}
+
+/** An operation whose request is always safe to send again. Its fields may change between responses. */
+export interface Call {
+  method: DescMethod;
+  /** The request, or all of them for a streaming method. */
+  requests(): object[];
+  /** The message that the position of an error refers to, if that is not the first request. */
+  source?(): unknown;
+  done?: boolean;
+  /** Whether a failed attempt may have taken effect. */
+  inDoubt?: boolean;
+}
+
+export const MESSAGE_BYTES = 64 << 20;
+/** An endpoint that failed is skipped for this long, unless all have failed. */
+const REST_MS = 5000;
+const BACKOFF_FIRST_MS = 50;
+const BACKOFF_MAX_MS = 1000;
+const CERTIFICATE_CHECK_MS = 1000;
+const CHANNEL_OPTIONS = {
+  "grpc.max_receive_message_length": MESSAGE_BYTES,
+  "grpc.keepalive_time_ms": 5000,
+  "grpc.keepalive_timeout_ms": 5000,
+  "grpc.initial_reconnect_backoff_ms": 100,
+  "grpc.max_reconnect_backoff_ms": 1000,
+  "grpc.enable_retries": 0,
+  "grpc.enable_channelz": 0,
+  "grpc.use_local_subchannel_pool": 1,
+};
+
+/** One channel per endpoint, opened on first use and replaced when the certificate files change. */
+export class Pool {
+  #channels: (Client | undefined)[] = [];
+  #restingUntil: number[] = [];
+  #turn = Math.floor(Math.random() * 1000);
+  #tls?: { files: Buffer; context: SecureContext };
+  #checkAt = 0;
+  #closed = false;
+
+  constructor(
+    private readonly profile: Profile,
+    private readonly timeoutMs: number,
+    private readonly headers: () => Record<string, string>,
+  ) {
+    this.#context();
+  }
+
+  close(): void {
+    this.#closed = true;
+    this.#closeChannels();
+  }
+
+  /** Yields responses until the consumer stops or marks the call as done. */
+  async *drive<Response>(call: Call, options: CallOptions): AsyncGenerator<Response> {
+    const { endpoints } = this.profile;
+    const fromNow = () => Date.now() + (options.timeoutMs ?? this.timeoutMs);
+    let [at, deadline, failures] = [this.#nextEndpoint(), fromNow(), 0];
+    while (!call.done) {
+      const { method } = call;
+      let progressed = false;
+      let error: AnnalsError;
+      try {
+        for await (const response of this.#send(at, call, deadline, options.signal)) {
+          yield fromBinary(method.output, response) as Response;
+          if (call.done) return;
+          // A stream starts with a header, which repeating the call would only repeat.
+          if (progressed || method.methodKind !== "server_streaming") [deadline, failures] = [fromNow(), 0];
+          progressed = true;
+        }
+        if (method.methodKind === "unary") continue;
+        error = unreachable(endpoints[at], "the stream ended early");
+      } catch (failure) {
+        options.signal?.throwIfAborted();
+        if (!(Object(failure).metadata instanceof Metadata)) throw failure;
+        error = fromStatus(failure as ServiceError, call.source?.() ?? call.requests()[0], endpoints[at]);
+      }
+      if (error.code === "DEADLINE_EXCEEDED" && progressed && Date.now() < deadline) continue;
+      call.inDoubt ||= mayHaveApplied(error);
+      if (!isTransient(error)) throw error;
+      this.#restingUntil[at] = Date.now() + REST_MS;
+      at = (at + 1) % endpoints.length;
+      const rounds = ++failures / endpoints.length;
+      const pause = Number.isInteger(rounds) ? backoff(rounds) : 0;
+      const hopeless = rounds >= 1 && ["UNAUTHENTICATED", "BASIS_NOT_REACHED"].includes(error.code);
+      if (hopeless || Date.now() + pause + BACKOFF_FIRST_MS >= deadline) throw error;
+      await setTimeout(pause);
+    }
+  }
+
+  async *#send(at: number, call: Call, deadline: number, signal?: AbortSignal): AsyncGenerator<Buffer> {
+    signal?.throwIfAborted();
+    const { input, name, parent, methodKind } = call.method;
+    const requests = call.requests().map((request) => Buffer.from(toBinary(input, create(input, request as never))));
+    const metadata = new Metadata();
+    for (const [key, value] of Object.entries(this.headers())) metadata.set(key, value);
+    const [channel, path, same] = [this.#channel(at), `/${parent.typeName}/${name}`, (bytes: Buffer) => bytes];
+    let cancel = () => {};
+    const abort = () => cancel();
+    signal?.addEventListener("abort", abort);
+    try {
+      if (methodKind === "unary") {
+        yield await new Promise<Buffer>((resolve, reject) => {
+          const sent = channel.makeUnaryRequest(path, same, same, requests[0], metadata, { deadline }, (error, body) =>
+            body ? resolve(body) : reject(error),
+          );
+          cancel = () => sent.cancel();
+        });
+        cancel = () => {};
+        return;
+      }
+      const stream = channel.makeBidiStreamRequest(path, same, same, metadata, { deadline });
+      cancel = () => stream.cancel();
+      requests.forEach((request) => stream.write(request));
+      yield* responses(stream.end());
+    } finally {
+      signal?.removeEventListener("abort", abort);
+      cancel();
+    }
+  }
+
+  #nextEndpoint(): number {
+    const count = this.profile.endpoints.length;
+    for (let tried = 0; tried < count; tried++) {
+      const at = this.#turn++ % count;
+      if (!(this.#restingUntil[at] > Date.now())) return at;
+    }
+    return Math.floor(Math.random() * count);
+  }
+
+  #channel(at: number): Client {
+    if (this.#closed) throw new Error("the client is closed");
+    const context = this.#context();
+    return (this.#channels[at] ??= open(this.profile.endpoints[at], context));
+  }
+
+  /** A half-written renewal is ignored until the next check. */
+  #context(): SecureContext {
+    if (this.#tls && Date.now() < this.#checkAt) return this.#tls.context;
+    this.#checkAt = Date.now() + CERTIFICATE_CHECK_MS;
+    const paths = [this.profile.ca, this.profile.key, this.profile.cert];
+    try {
+      const [ca, key, cert] = paths.map((path) => readFileSync(path));
+      const files = Buffer.concat([ca, key, cert]);
+      if (this.#tls?.files.equals(files)) return this.#tls.context;
+      this.#tls = { files, context: createSecureContext({ ca, key, cert }) };
+      this.#closeChannels();
+    } catch (error) {
+      if (!this.#tls) throw new AnnalsError("incorrect", "CONFIG", `cannot use ${paths.join(", ")}: ${error}`);
+    }
+    return this.#tls.context;
+  }
+
+  #closeChannels(): void {
+    for (const channel of this.#channels.splice(0)) channel?.close();
+  }
+}
+
+/** grpc-js would send an IP address as the TLS server name, which Node.js warns about. It is still what is verified. */
+function open(endpoint: string, context: SecureContext): Client {
+  const host = endpoint.replace(/^\[|\]?:\d+$/g, "");
+  const tls = credentials.createFromSecureContext(context, {
+    checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate),
+  });
+  const serverName = isIP(host) ? { "grpc.ssl_target_name_override": "annals.invalid" } : {};
+  return new Client(endpoint, tls, { ...CHANNEL_OPTIONS, ...serverName });
+}
+
+/** Iterating a failed stream directly would drop the responses that arrived before the failure. */
+async function* responses(stream: Readable): AsyncGenerator<Buffer> {
+  let failure: Error | undefined;
+  let finished = false;
+  let wake = () => {};
+  stream.on("error", (error) => (failure = error));
+  stream.on("readable", () => wake());
+  stream.on("status", () => {
+    finished = true;
+    wake();
+  });
+  for (;;) {
+    const response: Buffer | null = stream.read();
+    if (response) yield response;
+    else if (failure) throw failure;
+    else if (finished) return;
+    else await new Promise<void>((resolve) => (wake = resolve));
+  }
+}
+
+function backoff(rounds: number): number {
+  return (0.5 + Math.random() / 2) * Math.min(BACKOFF_FIRST_MS * 2 ** (rounds - 1), BACKOFF_MAX_MS);
+}
+
+export function isTransient({ kind, code }: AnnalsError): boolean {
+  return kind === "unavailable" || ["OVERLOADED", "CANCELLED", "UNAUTHENTICATED"].includes(code);
+}
+
+function mayHaveApplied({ code, message }: AnnalsError): boolean {
+  if (code === "UNREACHABLE") return !/No connection established|Name resolution failed/.test(message);
+  return ["UNKNOWN_OUTCOME", "DEADLINE_EXCEEDED", "CANCELLED"].includes(code);
+}
+
+/** Returns the response of a unary call. */
+export async function run<Response>(pool: Pool, call: Call, options: CallOptions): Promise<Response> {
+  for await (const response of pool.drive<Response>(call, options)) return response;
+  throw new Error("a call ended without a response");
+}

@@ -1,0 +1,60 @@
+// What the shared conformance suite cannot express: the parts that are specific to JavaScript.
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import { dirname, join } from "node:path";
+import { after, test } from "node:test";
+import { Uuid, add, attribute, connect, lookup } from "../dist/index.js";
+import { startServer } from "../dist/testing.js";
+
+const server = await startServer();
+after(() => server.close());
+const NUMBERS = "[:find [?n ...] :where [_ :p/n ?n]]";
+
+async function database() {
+  const db = await server.client.createDatabase(`test-${randomUUID()}`);
+  await db.transact([attribute("p/n", "long", { unique: "identity" }), attribute("p/next", "ref")]);
+  return db;
+}
+
+test("a transaction id commits once", async () => {
+  const [db, options] = [await database(), { txId: new Uuid(randomUUID()) }];
+  assert.deepEqual(await db.transact([{ "p/n": 1 }], options), await db.transact([{ "p/n": 1 }], options));
+});
+
+test("pairs are lookup refs, views are arguments, and longs are not rounded", async () => {
+  const db = await database();
+  const { t } = await db.transact([{ "p/n": 1 }, { "p/n": 2 }]);
+  await db.transact([{ "db/id": ["p/n", 1], "p/next": lookup("p/n", 2) }, add("new", "p/n", 2n ** 60n + 1n)]);
+  assert.deepEqual(await db.pull("[{:p/next [:p/n]}]", ["p/n", 1]), { "p/next": { "p/n": 2 } });
+  const added = "[:find ?n . :in $ $old :where [?e :p/n ?n] ($old not [?e :p/n])]";
+  assert.equal(await db.query(added, db.asOf(t)).one(), 2n ** 60n + 1n);
+});
+
+test("a failed pipeline reports what was committed", async () => {
+  const db = await database();
+  const transactions = Array.from({ length: 1040 }, (_, n) => [{ "p/n": n === 1030 ? "text" : n }]);
+  await assert.rejects(db.pipeline(transactions), { kind: "incorrect", committed: 1030 });
+  assert.equal((await db.query(NUMBERS).all()).length, 1030);
+});
+
+test("ambiguous values are rejected", async () => {
+  const db = await database();
+  for (const value of [new URL("a:b"), "\ud800", [undefined]]) {
+    await assert.rejects(db.transact([{ "p/n": value }]), TypeError);
+  }
+});
+
+test("a signal cancels a call and leaves the client usable", async () => {
+  const db = await database();
+  const slow = "[:find (count ?c) :where [(range 30000) [?a ...]] [(range 30000) [?b ...]] [(* ?a ?b) ?c]]";
+  await assert.rejects(db.withOptions({ signal: AbortSignal.timeout(100) }).query(slow).all(), { name: "TimeoutError" });
+  assert.deepEqual(await db.query(NUMBERS).all(), []);
+});
+
+test("an untrusted server is reported as such", async (t) => {
+  const other = await startServer();
+  t.after(() => other.close());
+  const client = await connect({ profile: server.profile, ca: join(dirname(other.profile), "pki/ca.pem") });
+  t.after(() => client.close());
+  await assert.rejects(client.listDatabases(), { kind: "forbidden" });
+});

@@ -1,0 +1,91 @@
+// The runner for tests/clients/conformance.
+import { createInterface } from "node:readline";
+import { AnnalsError, BigInteger, Decimal, Edn, Keyword, Sym, Tagged, Uri, Uuid, connect } from "../dist/index.js";
+
+const TEXTS = { bigint: BigInteger, bigdec: Decimal, uuid: Uuid, uri: Uri, keyword: Keyword, symbol: Sym, edn: Edn };
+const READERS = {
+  long: BigInt,
+  double: Number,
+  float: Number,
+  instant: (millis) => new Date(Number(millis)),
+  bytes: (hex) => Buffer.from(hex, "hex"),
+  map: Object.fromEntries,
+};
+
+function decoded(_, x) {
+  if (x?.constructor !== Object || "op" in x) return x;
+  const [[kind, body]] = Object.entries(x);
+  return kind in TEXTS ? new TEXTS[kind](body) : READERS[kind](body);
+}
+
+function encoded(x) {
+  if (typeof x === "number") return { number: `${x}` };
+  if (typeof x === "bigint") return { long: `${x}` };
+  if (typeof x !== "object" || x === null) return x;
+  if (Array.isArray(x)) return x.map(encoded);
+  if (x instanceof Date) return { instant: `${x.getTime()}` };
+  if (x instanceof Uint8Array) return { bytes: Buffer.from(x).toString("hex") };
+  if (x instanceof Tagged) return { tagged: [x.tag, encoded(x.value)] };
+  const kind = Object.keys(TEXTS).find((name) => x instanceof TEXTS[name]);
+  return kind ? { [kind]: x.text } : { map: encoded(x instanceof Map ? [...x] : Object.entries(x)) };
+}
+
+function summary({ t, tx, instant, tempids }) {
+  const ids = Object.entries(tempids).map(([name, id]) => [name, `${id}`]);
+  return { t, tx: `${tx}`, ...encoded(instant), tempids: Object.fromEntries(ids) };
+}
+
+let client, cursor;
+
+async function viewOf(request) {
+  let view = client.database(request.db).withOptions({ timeoutMs: request.timeout_ms });
+  for (const data of request.with ?? []) ({ view } = await view.speculate(data));
+  if ("as_of" in request) view = view.asOf(request.as_of);
+  if ("since" in request) view = view.since(request.since);
+  return request.history ? view.history() : view;
+}
+
+const OPERATIONS = {
+  async connect(r) {
+    client?.close();
+    client = await connect({ profile: r.profile, timeoutMs: r.timeout_ms });
+  },
+  async create(r) {
+    const options = { ifNotExists: r.if_not_exists, schemaOnRead: r.schema_on_read, keepHistory: r.keep_history };
+    await client.createDatabase(r.db, options);
+  },
+  delete: (r) => client.deleteDatabase(r.db),
+  list: () => client.listDatabases(),
+  transact: (r, db) => db.transact(r.data).then(summary),
+  pipeline: async (r, db) => (await db.pipeline(r.transactions)).map(({ t }) => t),
+  speculate: async (r, db) => summary((await db.speculate(r.data)).report),
+  query: (r, db) => db.query(r.query, ...r.args).tuples().all().then(encoded),
+  pull: (r, db) => db.pull(r.pattern, r.entity).then(encoded),
+  entity: (r, db) => db.entity(r.entity).then(encoded),
+  datoms: (r, db) => db.datoms(r.index, ...r.components).all().then(encoded),
+  index_range: (r, db) => db.indexRange(r.attribute, r.start, r.end).all().then(encoded),
+  log: (r, db) => db.log(r.start ?? undefined, r.end ?? undefined).all().then(encoded),
+  explain: (r, db) => db.explain(r.query, ...r.args),
+  open(r, db) {
+    cursor = { rows: db.query(r.query, ...r.args)[Symbol.asyncIterator](), count: 0, sum: 0 };
+  },
+  async take(r) {
+    for (let row, left = r.count; left-- && !(row = await cursor.rows.next()).done; cursor.count++) {
+      cursor.sum += row.value[0];
+    }
+    return { count: cursor.count, sum: `${cursor.sum}` };
+  },
+};
+
+for await (const line of createInterface({ input: process.stdin })) {
+  const request = JSON.parse(line, decoded);
+  try {
+    const result = await OPERATIONS[request.op](request, client && (await viewOf(request)));
+    console.log(JSON.stringify({ ok: result ?? null }));
+  } catch (error) {
+    if (!(error instanceof AnnalsError)) throw error;
+    const { kind, code, hint, message } = error;
+    console.log(JSON.stringify({ error: { kind, code, hint, message, where: error.where() } }));
+  }
+}
+client?.close();
