@@ -2,10 +2,12 @@
 
 import asyncio
 import pickle
+from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timezone
 from decimal import Decimal
 from uuid import uuid4
 
+import grpc
 import pytest
 
 import annalsdb
@@ -101,3 +103,25 @@ def test_arrow_has_the_same_values_as_rows(annals_db):
     assert rows.to_pandas().shape == rows.to_polars().shape == (50, len(row))
     pulled = annals_db.query("[:find (pull ?e [:p/s :p/n]) :where [?e :p/s]]").to_arrow()
     assert {"p/s": "only", "p/n": None} in pulled.column(0).to_pylist()
+
+
+def test_calls_carry_the_trace_context(annals_server):
+    trace = pytest.importorskip("opentelemetry.trace")
+    headers = {}
+
+    class Recorder(grpc.GenericRpcHandler):
+        def service(self, details):
+            headers.update(details.invocation_metadata)
+
+    pair = [(annals_server.profile.parent / f"pki/peer-1.{suffix}").read_bytes() for suffix in ("key", "pem")]
+    server = grpc.server(ThreadPoolExecutor(1), [Recorder()])
+    port = server.add_secure_port("127.0.0.1:0", grpc.ssl_server_credentials([pair]))
+    server.start()
+    with (
+        annalsdb.connect(annals_server.profile, endpoints=f"127.0.0.1:{port}") as client,
+        trace.use_span(trace.NonRecordingSpan(trace.SpanContext(trace_id=1, span_id=2, is_remote=False))),
+        pytest.raises(annalsdb.Unsupported),
+    ):
+        client.list_databases()
+    server.stop(None)
+    assert headers["traceparent"] == f"00-{1:032x}-{2:016x}-00"
