@@ -1,0 +1,174 @@
+package annals
+
+import (
+	"encoding"
+	"fmt"
+	"math/big"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+	"unicode"
+)
+
+// store assigns a decoded value to the variable that pointer refers to.
+func store(pointer, value any) error {
+	p := reflect.ValueOf(pointer)
+	if p.Kind() != reflect.Pointer || p.IsNil() {
+		return fmt.Errorf("the destination must be a non-nil pointer, not %T", pointer)
+	}
+	return assign(p.Elem(), value)
+}
+
+// assign converts a decoded value to the type of its destination. It fails rather than lose information.
+func assign(to reflect.Value, value any) error {
+	from := reflect.ValueOf(value)
+	n, isInteger := value.(int64)
+	if large, ok := value.(*big.Int); ok && large.IsInt64() {
+		n, isInteger = large.Int64(), true
+	}
+	entity, isEntity := value.(Entity)
+	switch kind := to.Kind(); {
+	case value == nil && nilable(to):
+		to.SetZero()
+	case value == nil:
+		return fmt.Errorf("cannot store nil in %s; use a pointer", to.Type())
+	case from.Type().AssignableTo(to.Type()):
+		to.Set(from)
+	case kind == reflect.Pointer:
+		to.Set(reflect.New(to.Type().Elem()))
+		return assign(to.Elem(), value)
+	case isInteger && to.CanInt() && !to.OverflowInt(n):
+		to.SetInt(n)
+	case isInteger && to.CanUint() && n >= 0 && !to.OverflowUint(uint64(n)):
+		to.SetUint(uint64(n))
+	case from.CanFloat() && kind == reflect.Float64:
+		to.SetFloat(from.Float())
+	case from.Kind() == kind && from.CanConvert(to.Type()) && kind != reflect.Int64:
+		to.Set(from.Convert(to.Type()))
+	case isEntity && kind == reflect.Struct && len(fieldsOf(to.Type())) > 0:
+		return assignStruct(to, entity)
+	case isEntity && kind == reflect.Map && to.Type().Key().Kind() == reflect.String:
+		return assignMap(to, entity)
+	case from.Kind() == reflect.Slice && (kind == reflect.Slice || kind == reflect.Array && to.Len() == from.Len()):
+		return assignElements(to, from)
+	default:
+		return assignText(to, value)
+	}
+	return nil
+}
+
+// assignText serves destinations that parse text, such as the decimal types of other packages.
+func assignText(to reflect.Value, value any) error {
+	if parser, ok := to.Addr().Interface().(encoding.TextUnmarshaler); ok {
+		switch value.(type) {
+		case string, Keyword, URI, int64, *big.Int, Decimal:
+			return parser.UnmarshalText(fmt.Append(nil, value))
+		}
+	}
+	return fmt.Errorf("cannot store %T %.40s in %s", value, fmt.Sprint(value), to.Type())
+}
+
+func assignElements(to, from reflect.Value) error {
+	if to.Kind() == reflect.Slice {
+		to.Set(reflect.MakeSlice(to.Type(), from.Len(), from.Len()))
+	}
+	for i := range from.Len() {
+		if err := assign(to.Index(i), from.Index(i).Interface()); err != nil {
+			return fmt.Errorf("element %d: %w", i, err)
+		}
+	}
+	return nil
+}
+
+func assignMap(to reflect.Value, entity Entity) error {
+	to.Set(reflect.MakeMapWithSize(to.Type(), len(entity)))
+	for key, value := range entity {
+		element := reflect.New(to.Type().Elem()).Elem()
+		if err := assign(element, value); err != nil {
+			return fmt.Errorf("%s: %w", key, err)
+		}
+		to.SetMapIndex(reflect.ValueOf(key).Convert(to.Type().Key()), element)
+	}
+	return nil
+}
+
+// assignStruct ignores keys without a field, as a pull of [*] may return any.
+func assignStruct(to reflect.Value, entity Entity) error {
+	fields := fieldsOf(to.Type())
+	filledBy := make([]string, len(fields))
+	for _, f := range fields {
+		to.FieldByIndex(f.index).SetZero()
+	}
+	for key, value := range entity {
+		at := findField(fields, key)
+		if at < 0 {
+			continue
+		}
+		if filledBy[at] != "" {
+			return fmt.Errorf("%s and %s match the same field of %s; add a tag", filledBy[at], key, to.Type())
+		}
+		filledBy[at] = key
+		if err := assign(to.FieldByIndex(fields[at].index), value); err != nil {
+			return fmt.Errorf("%s: %w", key, err)
+		}
+	}
+	return nil
+}
+
+func nilable(v reflect.Value) bool {
+	kind := v.Kind()
+	return kind == reflect.Pointer || kind == reflect.Interface || kind == reflect.Map || kind == reflect.Slice
+}
+
+// A field is an exported field of a struct, or of a struct embedded in it.
+type field struct {
+	index     []int
+	tag       string
+	name      string // simplified
+	omitEmpty bool
+}
+
+var fieldCache sync.Map // reflect.Type to []field
+
+func fieldsOf(t reflect.Type) []field {
+	if cached, ok := fieldCache.Load(t); ok {
+		return cached.([]field)
+	}
+	var fields []field
+	for i := range t.NumField() {
+		f := t.Field(i)
+		tag, options, _ := strings.Cut(f.Tag.Get("annals"), ",")
+		switch {
+		case tag == "" && f.Anonymous && f.Type.Kind() == reflect.Struct:
+			for _, inner := range fieldsOf(f.Type) {
+				inner.index = append([]int{i}, inner.index...)
+				fields = append(fields, inner)
+			}
+		case tag != "-" && f.IsExported():
+			fields = append(fields, field{f.Index, tag, simplify(f.Name), options == "omitempty"})
+		}
+	}
+	fieldCache.Store(t, fields)
+	return fields
+}
+
+// findField returns the position of the field for an attribute or column, or -1. A field that is tagged with one
+// attribute never receives another, but does receive a column such as ?code that matches its name.
+func findField(fields []field, key string) int {
+	if at := slices.IndexFunc(fields, func(f field) bool { return f.tag == key }); at >= 0 {
+		return at
+	}
+	name, qualified := simplify(key), strings.Contains(key, "/")
+	return slices.IndexFunc(fields, func(f field) bool { return f.name == name && (f.tag == "" || !qualified) })
+}
+
+// simplify removes the namespace, case and punctuation.
+func simplify(name string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsLetter(r) || unicode.IsDigit(r) {
+			return unicode.ToLower(r)
+		}
+		return -1
+	}, name[strings.IndexByte(name, '/')+1:])
+}

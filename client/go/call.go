@@ -1,0 +1,174 @@
+package annals
+
+import (
+	"context"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"time"
+
+	"go.opentelemetry.io/otel/propagation"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+)
+
+// A call is one operation with all its attempts. It owns the retry policy.
+type call struct {
+	ctx     context.Context
+	pool    *pool
+	method  string
+	sources texts
+	timeout time.Duration
+
+	at           int       // the endpoint of the current attempt
+	deadline     time.Time // of the current wait
+	failures     int       // during the current wait
+	maybeApplied bool      // an attempt was sent and its outcome is unknown
+
+	stream grpc.ClientStream // nil between attempts
+	cancel context.CancelFunc
+}
+
+func (p *pool) call(ctx context.Context, timeout time.Duration, method string, sources texts) *call {
+	trace := propagation.MapCarrier{}
+	propagation.TraceContext{}.Inject(ctx, trace)
+	for name, value := range trace {
+		ctx = metadata.AppendToOutgoingContext(ctx, name, value)
+	}
+	return &call{ctx: ctx, pool: p, method: "/annals.v1." + method, sources: sources, timeout: timeout, at: p.next()}
+}
+
+// unary sends an idempotent request until it gets a response or a permanent error.
+func (c *call) unary(request, response proto.Message) error {
+	c.startWait()
+	ctx, cancel := context.WithDeadline(c.ctx, c.deadline)
+	defer cancel()
+	for {
+		var server peer.Peer
+		err := c.pool.endpoints[c.at].Invoke(ctx, c.method, request, response, grpc.Peer(&server))
+		if err == nil {
+			return nil
+		}
+		if err := c.retry(err, server.Addr != nil); err != nil {
+			return err
+		}
+	}
+}
+
+// receive reads stream messages into response until done returns true. Whenever there is no stream, it opens one and
+// passes it to start, which sends the requests that are still unanswered.
+func (c *call) receive(start func(grpc.ClientStream) error, response proto.Message, done func() bool) error {
+	c.startWait()
+	for {
+		err := c.attempt(start, response, done)
+		if err == nil {
+			return nil
+		}
+		sent := c.stream != nil
+		c.close()
+		if err == io.EOF {
+			err = status.Error(codes.Unavailable, "the stream ended early")
+		}
+		if err := c.retry(err, sent); err != nil {
+			return err
+		}
+	}
+}
+
+func (c *call) attempt(start func(grpc.ClientStream) error, response proto.Message, done func() bool) (err error) {
+	ctx := c.ctx
+	if c.stream == nil {
+		ctx, c.cancel = context.WithCancel(ctx)
+	}
+	// The stream has no deadline of its own, because time in the caller's loop does not count.
+	defer time.AfterFunc(time.Until(c.deadline), c.cancel).Stop()
+	if c.stream == nil {
+		streams := &grpc.StreamDesc{ServerStreams: true, ClientStreams: c.method == "/annals.v1."+transactStream}
+		if c.stream, err = c.pool.endpoints[c.at].NewStream(ctx, streams, c.method); err != nil {
+			return err
+		}
+		// After io.EOF, RecvMsg returns the reason.
+		if err := start(c.stream); err != nil && err != io.EOF {
+			return err
+		}
+	}
+	for {
+		if err := c.stream.RecvMsg(response); err != nil || done() {
+			return err
+		}
+	}
+}
+
+// close cancels the stream, if there is one.
+func (c *call) close() {
+	if c.cancel != nil {
+		c.cancel()
+	}
+	c.stream, c.cancel = nil, nil
+}
+
+func (c *call) startWait() {
+	c.deadline, c.failures = time.Now().Add(c.timeout), 0
+	if deadline, ok := c.ctx.Deadline(); ok && deadline.Before(c.deadline) {
+		c.deadline = deadline
+	}
+}
+
+// retry prepares the next attempt, or returns the error that ends the call. It pauses after each round of endpoints.
+func (c *call) retry(cause error, sent bool) error {
+	e, endpoint, now := fromStatus(cause, c.sources), c.pool.endpoints[c.at], time.Now()
+	lost := e.Code == Unreachable || e.Code == UnknownOutcome || e.Kind == KindInterrupted
+	c.maybeApplied = c.maybeApplied || sent && lost
+	// The server's own limit on a stream also ends as "interrupted", while the caller still has time.
+	transient := lost || e.Kind == KindUnavailable || e.Code == Overloaded
+	// Another server may accept the certificate or have the requested t, but waiting does not help.
+	oneRound := e.Code == Unauthenticated || e.Code == BasisNotReached && e.status == codes.OutOfRange
+	switch {
+	case !transient && !oneRound:
+		return e
+	case errors.Is(c.ctx.Err(), context.Canceled):
+		return interrupted(c.ctx.Err())
+	case endpoint.GetState() == connectivity.Shutdown:
+		return newError(KindInterrupted, Cancelled, "the client is closed")
+	case lost && sent && !now.Before(c.deadline):
+		return interrupted(context.DeadlineExceeded)
+	case lost && !sent && e.Code != Unreachable:
+		e = unreachable(e.Message)
+	}
+	endpoint.failedAt.Store(&now)
+	c.at, c.failures = (c.at+1)%len(c.pool.endpoints), c.failures+1
+	var pause time.Duration
+	if rounds := c.failures / len(c.pool.endpoints); c.failures%len(c.pool.endpoints) == 0 {
+		if oneRound {
+			return e
+		}
+		limit := min(minBackoff<<min(rounds-1, 10), maxBackoff)
+		pause = limit/2 + rand.N(limit/2)
+	}
+	select {
+	case <-time.After(min(pause, time.Until(c.deadline))):
+	case <-c.ctx.Done():
+	}
+	switch {
+	case errors.Is(c.ctx.Err(), context.Canceled):
+		return interrupted(c.ctx.Err())
+	case time.Now().Before(c.deadline):
+		return nil
+	case e.Kind == KindInterrupted:
+		return interrupted(context.DeadlineExceeded)
+	}
+	e.cause = context.DeadlineExceeded
+	return e
+}
+
+func interrupted(cause error) *Error {
+	if errors.Is(cause, context.Canceled) {
+		return newError(KindInterrupted, Cancelled, "%w", cause)
+	}
+	return newError(KindInterrupted, DeadlineExceeded, "no response in time: %w", cause)
+}

@@ -1,0 +1,172 @@
+package annals
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"annals.example/annals/internal/pb"
+)
+
+const defaultTimeout = time.Minute
+
+// A Client is a set of connections to one cluster. Create one per program and share it.
+type Client struct {
+	pool    *pool
+	timeout time.Duration
+
+	mutex sync.Mutex
+	seen  map[string]basis // by database name; reads ask for at least this
+
+	changed atomic.Pointer[string] // the database that was last created or deleted
+}
+
+// A basis is a t of one incarnation of a database.
+type basis struct {
+	incarnation []byte
+	t           uint64
+}
+
+// An Option configures [Connect].
+type Option func(*settings)
+
+type settings struct {
+	profile func() (Profile, error)
+	timeout time.Duration
+}
+
+// WithProfile connects to explicit endpoints with explicit certificates.
+func WithProfile(profile Profile) Option {
+	return func(s *settings) { s.profile = func() (Profile, error) { return profile, nil } }
+}
+
+// WithProfileFile connects as the profile at path specifies.
+func WithProfileFile(path string) Option {
+	return func(s *settings) { s.profile = func() (Profile, error) { return LoadProfile(path) } }
+}
+
+// WithTimeout limits how long a call waits for its response, or for its next rows, including retries. Time spent in
+// the caller's loop does not count. The default is one minute. A context deadline limits the whole call.
+func WithTimeout(timeout time.Duration) Option {
+	return func(s *settings) { s.timeout = timeout }
+}
+
+// Connect returns a client. Connections are opened on first use, and each reads the current certificate files.
+//
+// By default the profile is the file $ANNALS_PROFILE, or else .annals/profile.toml. The variables ANNALS_ENDPOINTS,
+// ANNALS_CA, ANNALS_CERT and ANNALS_KEY override that file or replace it.
+func Connect(ctx context.Context, options ...Option) (*Client, error) {
+	if ctx.Err() != nil {
+		return nil, interrupted(ctx.Err())
+	}
+	s := settings{profile: defaultProfile, timeout: defaultTimeout}
+	for _, option := range options {
+		option(&s)
+	}
+	profile, err := s.profile()
+	if err != nil {
+		return nil, err
+	}
+	pool, err := newPool(profile)
+	if err != nil {
+		return nil, newError(KindIncorrect, Config, "invalid profile: %w", err)
+	}
+	return &Client{pool: pool, timeout: s.timeout, seen: map[string]basis{}}, nil
+}
+
+// Close closes the connections and cancels the calls in flight.
+func (c *Client) Close() error { return c.pool.close() }
+
+// Database returns the current state of the named database. It does not contact a server.
+func (c *Client) Database(name string) *Database {
+	return &Database{client: c, name: name, timeout: c.timeout}
+}
+
+// A CreateOption configures [Client.CreateDatabase].
+type CreateOption int
+
+// The options of [Client.CreateDatabase].
+const (
+	IfNotExists  CreateOption = iota + 1 // succeed if the database exists with the same options
+	SchemaOnRead                         // declare attributes on first use
+	NoHistory                            // discard superseded values
+)
+
+// CreateDatabase creates a database and returns it.
+func (c *Client) CreateDatabase(ctx context.Context, name string, options ...CreateOption) (*Database, error) {
+	keepHistory := !slices.Contains(options, NoHistory)
+	request := &pb.CreateDatabaseRequest{
+		Name:        name,
+		IfNotExists: slices.Contains(options, IfNotExists),
+		Options:     &pb.DatabaseOptions{KeepHistory: &keepHistory},
+	}
+	if slices.Contains(options, SchemaOnRead) {
+		request.Options.SchemaFlexibility = pb.SchemaFlexibility_SCHEMA_FLEXIBILITY_READ
+	}
+	var response pb.CreateDatabaseResponse
+	call := c.pool.call(ctx, c.timeout, "DatabaseService/CreateDatabase", nil)
+	err := call.unary(request, &response)
+	if errors.Is(err, DBExists) && call.maybeApplied && !request.IfNotExists {
+		return c.CreateDatabase(ctx, name, append(slices.Clip(options), IfNotExists)...)
+	}
+	if err != nil {
+		return nil, err
+	}
+	c.changed.Store(&name)
+	c.observe(name, response.Database.GetIncarnation(), response.Database.GetT())
+	return c.Database(name), nil
+}
+
+// DeleteDatabase deletes a database and its history.
+func (c *Client) DeleteDatabase(ctx context.Context, name string) error {
+	call := c.pool.call(ctx, c.timeout, "DatabaseService/DeleteDatabase", nil)
+	err := call.unary(&pb.DeleteDatabaseRequest{Name: name}, &pb.DeleteDatabaseResponse{})
+	if err != nil && !(errors.Is(err, DBNotFound) && call.maybeApplied) {
+		return err
+	}
+	c.changed.Store(&name)
+	// No database has this incarnation, so a peer server that still knows the name catches up before it reads.
+	c.observe(name, make([]byte, 16), 0)
+	return nil
+}
+
+// ListDatabases returns the names of all databases in order.
+func (c *Client) ListDatabases(ctx context.Context) ([]string, error) {
+	var response pb.ListDatabasesResponse
+	call := c.pool.call(ctx, c.timeout, "DatabaseService/ListDatabases", nil)
+	if name := c.changed.Load(); name != nil {
+		// The request has no read level, so first make the server catch up with this client's change.
+		catchUp := c.pool.call(ctx, c.timeout, "DatabaseService/Sync", nil)
+		err := catchUp.unary(&pb.SyncRequest{Database: *name}, &pb.SyncResponse{})
+		if err != nil && !errors.Is(err, DBNotFound) {
+			return nil, err
+		}
+		call.at = catchUp.at
+	}
+	if err := call.unary(&pb.ListDatabasesRequest{}, &response); err != nil {
+		return nil, err
+	}
+	names := make([]string, len(response.Databases))
+	for i, database := range response.Databases {
+		names[i] = database.Name
+	}
+	return names, nil
+}
+
+// observe records that a database has reached t.
+func (c *Client) observe(name string, incarnation []byte, t uint64) {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	if seen := c.seen[name]; len(incarnation) > 0 && (t > seen.t || !slices.Equal(incarnation, seen.incarnation)) {
+		c.seen[name] = basis{incarnation, t}
+	}
+}
+
+func (c *Client) observed(name string) basis {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	return c.seen[name]
+}

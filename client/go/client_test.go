@@ -1,0 +1,136 @@
+package annals_test
+
+import (
+	"context"
+	"errors"
+	"math/big"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+
+	"annals.example/annals"
+	"annals.example/annals/annalstest"
+)
+
+type item struct {
+	Code   string         `annals:"item/code"`
+	Price  annals.Decimal `annals:"item/price"`
+	Serial *big.Int       `annals:"item/serial"`
+	Made   time.Time      `annals:"item/made"`
+	Tags   []string       `annals:"item/tags"`
+}
+
+const (
+	manyRows  = `[:find ?n ?s :where [(range 50000) [?n ...]] [(str ?n "-enough-text-for-several-chunks") ?s]]`
+	slowQuery = `[:find (count ?c) :where [(range 30000) [?a ...]] [(range 30000) [?b ...]] [(* ?a ?b) ?c]]`
+)
+
+var (
+	ctx   = context.Background()
+	first = item{`A "1"`, annals.MustDecimal("9.50"), big.NewInt(7), time.UnixMilli(-1).UTC(), []string{"new"}}
+)
+
+func must[V any](value V, err error) V {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+func equal(t *testing.T, got, want any) {
+	t.Helper()
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("got %#v, want %#v", got, want)
+	}
+}
+
+func fails(t *testing.T, err, want error) {
+	t.Helper()
+	if !errors.Is(err, want) {
+		t.Errorf("got %v, want %v", err, want)
+	}
+}
+
+func errorOf[V any](_ V, err error) error { return err }
+
+func shop(t *testing.T) *annals.Database {
+	db := must(annalstest.Connect(t).CreateDatabase(ctx, "shop"))
+	must(db.Transact(ctx,
+		annals.Attribute("item/code", annals.TypeString, annals.UniqueIdentity),
+		annals.Attribute("item/price", annals.TypeBigDec),
+		annals.Attribute("item/serial", annals.TypeBigInt),
+		annals.Attribute("item/made", annals.TypeInstant),
+		annals.Attribute("item/tags", annals.TypeString, annals.Many)))
+	must(db.Transact(ctx, []item{first}))
+	return db
+}
+
+func TestRowsFitStructsMapsAndTuples(t *testing.T) {
+	db := shop(t)
+	query := func() *annals.Rows {
+		return db.Query(ctx, "[:find ?price ?code :where [?i :item/code ?code] [?i :item/price ?price]]")
+	}
+	equal(t, must(annals.One[*item](query())), &item{Code: first.Code, Price: first.Price})
+	equal(t, must(annals.One[[]any](query())), []any{first.Price, first.Code})
+	equal(t, must(annals.One[map[string]any](query())), map[string]any{"price": first.Price, "code": first.Code})
+	equal(t, must(annals.Collect[item](db.Query(ctx, "[:find (pull ?i [*]) :where [?i :item/code]]"))), []item{first})
+	equal(t, must(annals.One[annals.Datom](db.Datoms(ctx, annals.AEVT, annals.Keyword("item/code")))).V, first.Code)
+	equal(t, must(annals.One[annals.LogEntry](db.Log(ctx, annals.T(2), nil))).T, int64(2))
+	fails(t, errorOf(annals.One[struct{ Code string }](query())), annals.InvalidArgument)
+	fails(t, errorOf(annals.One[int8](db.Query(ctx, "[:find ?n . :in $ ?n]", 300))), annals.InvalidArgument)
+	fails(t, db.Pull(ctx, "[:item/code]", annals.Lookup{Attribute: "item/code", Value: "B"}, new(item)), annals.ErrNoResult)
+}
+
+func TestInvalidValuesAreRejected(t *testing.T) {
+	db, cycle := shop(t), annals.Entity{}
+	cycle["item/tags"] = cycle
+	for _, value := range []any{"\xff", annals.Keyword("\xff"), make(chan int), cycle} {
+		fails(t, errorOf(db.Transact(ctx, annals.Entity{"item/code": value})), annals.InvalidArgument)
+	}
+	fails(t, errorOf(db.History().Transact(ctx)), annals.InvalidView)
+	var e *annals.Error
+	if errors.As(errorOf(db.Transact(ctx, annals.EDN("[{:item/cod 1}]"))), &e); !strings.Contains(e.Where(), "^") {
+		t.Errorf("%#v has no marked position", e)
+	}
+}
+
+func TestARepeatedTransactionCommitsOnce(t *testing.T) {
+	db, id, entity := shop(t), uuid.New(), annals.Entity{"item/code": "B", "item/tags": "x", "db/doc": "y"}
+	for range 10 {
+		equal(t, must(db.TransactWithID(ctx, id, entity)).T, int64(3))
+	}
+}
+
+func TestTheTimeoutExcludesTheCallersLoop(t *testing.T) {
+	const timeout = 3 * time.Second
+	count := 0
+	for _, err := range annals.All[[]any](shop(t).WithTimeout(timeout).Query(ctx, manyRows)) {
+		if count++; err != nil {
+			t.Fatal(err)
+		} else if count == 1 {
+			time.Sleep(timeout)
+		}
+	}
+	equal(t, count, 50000)
+}
+
+func TestTheContextEndsAQuery(t *testing.T) {
+	db := shop(t)
+	limited, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
+	fails(t, db.Query(limited, slowQuery).Err(), context.DeadlineExceeded)
+	cancel()
+	cancelled, cancel := context.WithCancel(ctx)
+	time.AfterFunc(50*time.Millisecond, cancel)
+	fails(t, db.Query(cancelled, slowQuery).Err(), context.Canceled)
+}
+
+func TestTheCertificateOfAnotherClusterIsRejected(t *testing.T) {
+	profile, other := must(annals.LoadProfile(annalstest.Start(t))), must(annals.LoadProfile(annalstest.Start(t)))
+	profile.Cert, profile.Key = other.Cert, other.Key
+	client := must(annals.Connect(ctx, annals.WithProfile(profile)))
+	defer client.Close()
+	fails(t, errorOf(client.ListDatabases(ctx)), annals.Unauthenticated)
+}

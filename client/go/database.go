@@ -1,0 +1,269 @@
+package annals
+
+import (
+	"context"
+	"fmt"
+	"reflect"
+	"strings"
+	"time"
+
+	"annals.example/annals/internal/pb"
+)
+
+// A Database is a view of one database. It is immutable: methods such as [Database.AsOf] return another view.
+// Every read includes at least what its [Client] has already written or read.
+type Database struct {
+	client  *Client
+	name    string
+	timeout time.Duration
+
+	asOf, since *pb.TimePoint
+	history     bool
+	speculation *speculation
+}
+
+// A Point is a moment in the history of a database: a [T], or the result of [At].
+type Point interface{ point() *pb.TimePoint }
+
+// T is the number of a transaction, or its entity id.
+type T int64
+
+func (t T) point() *pb.TimePoint { return &pb.TimePoint{Point: &pb.TimePoint_TOrTx{TOrTx: int64(t)}} }
+
+type instantPoint int64
+
+func (i instantPoint) point() *pb.TimePoint {
+	return &pb.TimePoint{Point: &pb.TimePoint_InstantMs{InstantMs: int64(i)}}
+}
+
+// At returns the point for a wall-clock time.
+func At(instant time.Time) Point { return instantPoint(instant.UnixMilli()) }
+
+func encodePoint(p Point) *pb.TimePoint {
+	if p == nil {
+		return nil
+	}
+	return p.point()
+}
+
+// Name returns the name of the database.
+func (db *Database) Name() string { return db.name }
+
+// AsOf returns the database as it was at a point.
+func (db *Database) AsOf(p Point) *Database {
+	view := *db
+	view.asOf = encodePoint(p)
+	return &view
+}
+
+// Since returns a view of the facts added after a point.
+func (db *Database) Since(p Point) *Database {
+	view := *db
+	view.since = encodePoint(p)
+	return &view
+}
+
+// History returns a view of all assertions and retractions.
+func (db *Database) History() *Database {
+	view := *db
+	view.history = true
+	return &view
+}
+
+// WithTimeout returns the same view with another timeout. See the option [WithTimeout].
+func (db *Database) WithTimeout(timeout time.Duration) *Database {
+	view := *db
+	view.timeout = timeout
+	return &view
+}
+
+// Sync makes later reads include every transaction that any client has committed so far, and returns the latest t.
+func (db *Database) Sync(ctx context.Context) (int64, error) {
+	var response pb.SyncResponse
+	if err := db.call(ctx, "DatabaseService/Sync", nil).unary(&pb.SyncRequest{Database: db.name}, &response); err != nil {
+		return 0, err
+	}
+	db.client.observe(db.name, response.Incarnation, response.T)
+	return int64(response.T), nil
+}
+
+// Query runs a Datalog query. The arguments are the inputs of :in other than $: values, [EDN] for rules, or another
+// *Database. Errors are reported when the rows are read.
+func (db *Database) Query(ctx context.Context, query string, args ...any) *Rows {
+	request, sources, err := db.queryRequest(query, args)
+	if err != nil {
+		return &Rows{err: err}
+	}
+	rows := db.read(ctx, &pb.ReadRequest{Request: &pb.ReadRequest_Query{Query: request}}, request.Options, sources)
+	// The header describes the first database of the query, which may be one of the inputs.
+	for _, input := range request.Inputs {
+		if input.GetDatabase() != nil || strings.Contains(input.GetEdn(), "#annals/db") {
+			return rows
+		}
+	}
+	return db.observeRows(rows)
+}
+
+// Explain returns the plan of a query as text.
+func (db *Database) Explain(ctx context.Context, query string, args ...any) (string, error) {
+	return db.explain(ctx, query, args, false)
+}
+
+// ExplainAnalyze runs a query and returns its plan with the rows and time of each step.
+func (db *Database) ExplainAnalyze(ctx context.Context, query string, args ...any) (string, error) {
+	return db.explain(ctx, query, args, true)
+}
+
+func (db *Database) explain(ctx context.Context, query string, args []any, analyze bool) (string, error) {
+	request, sources, err := db.queryRequest(query, args)
+	if err != nil {
+		return "", err
+	}
+	var response pb.ExplainResponse
+	err = db.call(ctx, "QueryService/Explain", sources).unary(&pb.ExplainRequest{Query: request, Analyze: analyze}, &response)
+	return response.Text, err
+}
+
+// Pull stores the attributes that pattern selects in the struct or map that dest points to. The entity is an id,
+// a [Keyword] or a [Lookup]. Pull returns [ErrNoResult] if the pattern finds nothing.
+func (db *Database) Pull(ctx context.Context, pattern string, entity, dest any) error {
+	ref, err := encodeEntity(entity)
+	if err != nil {
+		return err
+	}
+	request := &pb.PullRequest{
+		Database: db.value(), Pattern: pattern, EntityRefs: []*pb.EntityRef{ref}, AnswerBytes: maxMessageBytes,
+	}
+	var response pb.PullResponse
+	if err := db.call(ctx, "QueryService/Pull", texts{"pattern": pattern}).unary(request, &response); err != nil {
+		return err
+	}
+	db.observe(response.Incarnation, response.BasisT)
+	return storeEntity(response.Values, dest)
+}
+
+// Entity is like [Database.Pull] for all attributes. References to entities that have an ident are keywords.
+func (db *Database) Entity(ctx context.Context, entity, dest any) error {
+	ref, err := encodeEntity(entity)
+	if err != nil {
+		return err
+	}
+	request := &pb.EntityRequest{Database: db.value(), EntityRefs: []*pb.EntityRef{ref}, AnswerBytes: maxMessageBytes}
+	var response pb.EntityResponse
+	if err := db.call(ctx, "QueryService/Entity", nil).unary(request, &response); err != nil {
+		return err
+	}
+	db.observe(response.Incarnation, response.BasisT)
+	return storeEntity(response.Values, dest)
+}
+
+func storeEntity(values []*pb.Value, dest any) error {
+	var d decoder
+	if !d.require(len(values) == 1) {
+		return d.err
+	}
+	value := d.value(values[0])
+	if d.err != nil {
+		return d.err
+	}
+	if value == nil {
+		return ErrNoResult
+	}
+	if err := store(dest, value); err != nil {
+		return invalid("%w", err)
+	}
+	return nil
+}
+
+// An Index is a sort order of datoms.
+type Index int32
+
+// The indexes.
+const (
+	EAVT = Index(pb.IndexKind_INDEX_KIND_EAVT)
+	AEVT = Index(pb.IndexKind_INDEX_KIND_AEVT)
+	AVET = Index(pb.IndexKind_INDEX_KIND_AVET)
+	VAET = Index(pb.IndexKind_INDEX_KIND_VAET)
+)
+
+// Datoms returns the datoms of an index that start with the given components. An attribute is a [Keyword].
+// The rows fit [Datom].
+func (db *Database) Datoms(ctx context.Context, index Index, components ...any) *Rows {
+	return db.datoms(ctx, index, pb.DatomsMode_DATOMS_MODE_DATOMS, components)
+}
+
+// IndexRange returns the datoms of an indexed attribute with start <= value < end. A nil bound is open.
+// The rows fit [Datom].
+func (db *Database) IndexRange(ctx context.Context, attribute string, start, end any) *Rows {
+	return db.datoms(ctx, AVET, pb.DatomsMode_DATOMS_MODE_RANGE, []any{Keyword(attribute), start, end})
+}
+
+func (db *Database) datoms(ctx context.Context, index Index, mode pb.DatomsMode, components []any) *Rows {
+	list, err := encodeList(reflect.ValueOf(components), 0)
+	if err != nil {
+		return &Rows{err: err}
+	}
+	request := &pb.DatomsRequest{
+		Database: db.value(), Index: pb.IndexKind(index), Mode: mode, ComponentValues: list.Values, Options: streamOptions(),
+	}
+	read := &pb.ReadRequest{Request: &pb.ReadRequest_Datoms{Datoms: request}}
+	return db.observeRows(db.read(ctx, read, request.Options, nil))
+}
+
+// Log returns the datoms of the transactions from start up to but excluding end. A nil bound is open.
+// The rows fit [LogEntry].
+func (db *Database) Log(ctx context.Context, start, end Point) *Rows {
+	request := &pb.LogRequest{Database: db.value(), Start: encodePoint(start), End: encodePoint(end), Options: streamOptions()}
+	read := &pb.ReadRequest{Request: &pb.ReadRequest_Log{Log: request}}
+	return db.observeRows(db.read(ctx, read, request.Options, nil))
+}
+
+func (db *Database) queryRequest(query string, args []any) (*pb.QueryRequest, texts, error) {
+	request, sources := &pb.QueryRequest{Database: db.value(), Query: query, Options: streamOptions()}, texts{"query": query}
+	for i, arg := range args {
+		input := &pb.QueryInput{}
+		switch arg := arg.(type) {
+		case *Database:
+			input.Input = &pb.QueryInput_Database{Database: arg.value()}
+		case EDN:
+			input.Input, sources[fmt.Sprintf("inputs[%d]", i)] = &pb.QueryInput_Edn{Edn: string(arg)}, string(arg)
+		default:
+			value, err := encode(arg, 0)
+			if err != nil {
+				return nil, nil, err
+			}
+			input.Input = &pb.QueryInput_Value{Value: value}
+		}
+		request.Inputs = append(request.Inputs, input)
+	}
+	return request, sources, nil
+}
+
+// value describes the view in a request.
+func (db *Database) value() *pb.DatabaseValue {
+	value := &pb.DatabaseValue{Name: db.name, View: &pb.View{AsOf: db.asOf, Since: db.since, History: db.history}}
+	if s := db.speculation; s != nil {
+		value.Speculated, value.WithInstantMs, value.Incarnation = s.transactions, &s.instantMillis, s.incarnation
+		value.ReadLevel = &pb.ReadLevel{Level: &pb.ReadLevel_ExactlyT{ExactlyT: s.t}}
+	} else if seen := db.client.observed(db.name); seen.incarnation != nil {
+		value.SeenIncarnation = seen.incarnation
+		value.ReadLevel = &pb.ReadLevel{Level: &pb.ReadLevel_AtLeastT{AtLeastT: seen.t}}
+	}
+	return value
+}
+
+func (db *Database) call(ctx context.Context, method string, sources texts) *call {
+	return db.client.pool.call(ctx, db.timeout, method, sources)
+}
+
+// observe records the basis of a read, unless nobody has committed it.
+func (db *Database) observe(incarnation []byte, t uint64) {
+	if db.speculation == nil {
+		db.client.observe(db.name, incarnation, t)
+	}
+}
+
+func (db *Database) observeRows(rows *Rows) *Rows {
+	db.observe(rows.header.GetIncarnation(), rows.header.GetBasisT())
+	return rows
+}

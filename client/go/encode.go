@@ -1,0 +1,201 @@
+package annals
+
+import (
+	"bytes"
+	"math"
+	"math/big"
+	"net/url"
+	"reflect"
+	"slices"
+	"time"
+	"unicode/utf8"
+
+	"github.com/google/uuid"
+	"google.golang.org/protobuf/proto"
+
+	"annals.example/annals/internal/pb"
+)
+
+// maxDepth is how deeply the contract nests values. It also stops cyclic ones.
+const maxDepth = 32
+
+// encode converts a Go value for a request.
+func encode(value any, depth int) (*pb.Value, error) {
+	if depth > maxDepth {
+		return nil, invalid("a value is nested more than %d levels deep", maxDepth)
+	}
+	out := &pb.Value{}
+	switch v := value.(type) {
+	case nil:
+		out.Kind = &pb.Value_NilValue{NilValue: true}
+	case Keyword:
+		out.Kind = &pb.Value_KeywordValue{KeywordValue: string(v)}
+	case Symbol:
+		out.Kind = &pb.Value_SymbolValue{SymbolValue: string(v)}
+	case URI:
+		out.Kind = &pb.Value_UriValue{UriValue: string(v)}
+	case url.URL:
+		out.Kind = &pb.Value_UriValue{UriValue: v.String()}
+	case EDN:
+		out.Kind = &pb.Value_EdnValue{EdnValue: string(v)}
+	case Char:
+		out.Kind = &pb.Value_CharValue{CharValue: uint32(v)}
+	case big.Int:
+		out.Kind = &pb.Value_BigintValue{BigintValue: v.String()}
+	case Decimal:
+		out.Kind = &pb.Value_BigdecValue{BigdecValue: v.String()}
+	case time.Time:
+		out.Kind = &pb.Value_InstantValue{InstantValue: v.UnixMilli()}
+	case uuid.UUID:
+		out.Kind = &pb.Value_UuidValue{UuidValue: v[:]}
+	case Lookup:
+		return encode([]any{Keyword(v.Attribute), v.Value}, depth)
+	case Map:
+		return encodeMap(v, depth)
+	case Set:
+		list, err := encodeList(reflect.ValueOf(v), depth)
+		return &pb.Value{Kind: &pb.Value_SetValue{SetValue: list}}, err
+	case Tagged:
+		inner, err := encode(v.Value, depth+1)
+		return &pb.Value{Kind: &pb.Value_TaggedValue{TaggedValue: &pb.TaggedValue{Tag: v.Tag, Value: inner}}}, err
+	default:
+		return encodeKind(reflect.ValueOf(value), depth)
+	}
+	return out, nil
+}
+
+// encodeKind converts a value by its underlying type.
+func encodeKind(v reflect.Value, depth int) (*pb.Value, error) {
+	switch kind := v.Kind(); {
+	case kind == reflect.String && !utf8.ValidString(v.String()):
+		return nil, invalid("a string is not valid UTF-8").withHint("pass binary data as []byte")
+	case kind == reflect.String:
+		return &pb.Value{Kind: &pb.Value_StringValue{StringValue: v.String()}}, nil
+	case kind == reflect.Bool:
+		return &pb.Value{Kind: &pb.Value_BooleanValue{BooleanValue: v.Bool()}}, nil
+	case v.CanInt():
+		return &pb.Value{Kind: &pb.Value_LongValue{LongValue: v.Int()}}, nil
+	case v.CanUint() && v.Uint() > math.MaxInt64:
+		return encode(new(big.Int).SetUint64(v.Uint()), depth)
+	case v.CanUint():
+		return encode(int64(v.Uint()), depth)
+	case kind == reflect.Float32:
+		return &pb.Value{Kind: &pb.Value_FloatValue{FloatValue: float32(v.Float())}}, nil
+	case kind == reflect.Float64:
+		return &pb.Value{Kind: &pb.Value_DoubleValue{DoubleValue: v.Float()}}, nil
+	case kind == reflect.Pointer && v.IsNil():
+		return encode(nil, depth)
+	case kind == reflect.Pointer:
+		return encode(v.Elem().Interface(), depth+1)
+	case kind == reflect.Slice && v.Type().Elem().Kind() == reflect.Uint8:
+		return &pb.Value{Kind: &pb.Value_BytesValue{BytesValue: bytes.Clone(v.Bytes())}}, nil
+	case kind == reflect.Slice, kind == reflect.Array && v.Type().Elem().Kind() != reflect.Uint8:
+		list, err := encodeList(v, depth)
+		return &pb.Value{Kind: &pb.Value_VectorValue{VectorValue: list}}, err
+	case kind == reflect.Map:
+		return encodeMap(mapEntries(v), depth)
+	case kind == reflect.Struct && slices.ContainsFunc(fieldsOf(v.Type()), func(f field) bool { return f.tag != "" }):
+		return encodeMap(structEntries(v), depth)
+	}
+	return nil, invalid("cannot send a value of type %s", v.Type()).
+		withHint("convert it to a supported type; a struct needs field tags such as `annals:\"item/code\"`")
+}
+
+func encodeList(v reflect.Value, depth int) (list *pb.ValueList, err error) {
+	list = &pb.ValueList{Values: make([]*pb.Value, v.Len())}
+	for i := range list.Values {
+		if list.Values[i], err = encode(v.Index(i).Interface(), depth+1); err != nil {
+			return nil, err
+		}
+	}
+	return list, nil
+}
+
+// encodeMap sorts the entries, because a transaction that is repeated under its id must have the same bytes.
+func encodeMap(entries Map, depth int) (*pb.Value, error) {
+	type entry struct {
+		order      []byte
+		key, value *pb.Value
+	}
+	encoded := make([]entry, len(entries))
+	for i, pair := range entries {
+		list, err := encodeList(reflect.ValueOf(pair), depth)
+		if err != nil {
+			return nil, err
+		}
+		order, err := proto.Marshal(list.Values[0])
+		if err != nil {
+			return nil, invalid("invalid map key: %w", err)
+		}
+		encoded[i] = entry{order, list.Values[0], list.Values[1]}
+	}
+	slices.SortFunc(encoded, func(a, b entry) int { return bytes.Compare(a.order, b.order) })
+	out := &pb.ValueMap{}
+	for _, e := range encoded {
+		out.Keys, out.Values = append(out.Keys, e.key), append(out.Values, e.value)
+	}
+	return &pb.Value{Kind: &pb.Value_MapValue{MapValue: out}}, nil
+}
+
+func mapEntries(v reflect.Value) (entries Map) {
+	for next := v.MapRange(); next.Next(); {
+		key := next.Key().Interface()
+		if name, ok := key.(string); ok {
+			key = Keyword(name)
+		}
+		entries = append(entries, [2]any{key, next.Value().Interface()})
+	}
+	return entries
+}
+
+func structEntries(v reflect.Value) (entries Map) {
+	for _, f := range fieldsOf(v.Type()) {
+		value := v.FieldByIndex(f.index)
+		if f.tag != "" && !(value.IsZero() && (f.omitEmpty || nilable(value))) {
+			entries = append(entries, [2]any{Keyword(f.tag), value.Interface()})
+		}
+	}
+	return entries
+}
+
+// encodeTransaction accepts forms, one slice of forms, or one EDN text.
+func encodeTransaction(forms []any) (*pb.TransactionData, error) {
+	list, err := encodeList(reflect.ValueOf(forms), -1)
+	if err != nil {
+		return nil, err
+	}
+	if len(forms) == 1 {
+		if text, ok := forms[0].(EDN); ok {
+			return &pb.TransactionData{Data: &pb.TransactionData_Edn{Edn: string(text)}}, nil
+		}
+		inner := list.Values[0].GetVectorValue()
+		if inner != nil && (len(inner.Values) == 0 || inner.Values[0].GetMapValue() != nil || inner.Values[0].GetVectorValue() != nil) {
+			list = inner
+		}
+	}
+	return &pb.TransactionData{Data: &pb.TransactionData_Forms{Forms: list}}, nil
+}
+
+func encodeEntity(entity any) (*pb.EntityRef, error) {
+	value, err := encode(entity, 0)
+	if err != nil {
+		return nil, err
+	}
+	switch v := value.Kind.(type) {
+	case *pb.Value_LongValue:
+		if v.LongValue >= 0 {
+			return &pb.EntityRef{Ref: &pb.EntityRef_Id{Id: uint64(v.LongValue)}}, nil
+		}
+	case *pb.Value_KeywordValue:
+		return &pb.EntityRef{Ref: &pb.EntityRef_Ident{Ident: v.KeywordValue}}, nil
+	case *pb.Value_EdnValue:
+		return &pb.EntityRef{Ref: &pb.EntityRef_Edn{Edn: v.EdnValue}}, nil
+	case *pb.Value_VectorValue:
+		if pair := v.VectorValue.Values; len(pair) == 2 && pair[0].GetKeywordValue() != "" {
+			lookup := &pb.LookupRef{Attribute: pair[0].GetKeywordValue(), Value: pair[1]}
+			return &pb.EntityRef{Ref: &pb.EntityRef_Lookup{Lookup: lookup}}, nil
+		}
+	}
+	return nil, newError(KindIncorrect, NotAnEntity, "%#v does not identify an entity", entity).
+		withHint("pass an id, an annals.Keyword or an annals.Lookup")
+}

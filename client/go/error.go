@@ -1,0 +1,179 @@
+package annals
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"unicode/utf8"
+
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"annals.example/annals/internal/pb"
+)
+
+// ErrNoResult is returned by [One], [Database.Pull] and [Database.Entity] when there is nothing to return.
+var ErrNoResult = errors.New("annals: no result")
+
+// A Code identifies the cause of an [Error]. It can be the target of [errors.Is].
+type Code string
+
+func (c Code) Error() string { return string(c) }
+
+// A Kind is a class of errors that call for the same reaction. It can be the target of [errors.Is].
+type Kind string
+
+func (k Kind) Error() string { return string(k) }
+
+// The kinds of errors.
+const (
+	KindUnavailable Kind = "unavailable" // no server could respond in time
+	KindInterrupted Kind = "interrupted" // the call was cancelled or timed out
+	KindIncorrect   Kind = "incorrect"   // the request is invalid
+	KindForbidden   Kind = "forbidden"   // the certificate does not permit the call
+	KindUnsupported Kind = "unsupported" // this version does not implement the request
+	KindNotFound    Kind = "not-found"   // a database or file does not exist
+	KindConflict    Kind = "conflict"    // the request conflicts with the stored data
+	KindFault       Kind = "fault"       // the server failed
+	KindBusy        Kind = "busy"        // a resource limit was reached
+)
+
+// An Error is a failure reported by the server or detected by the client.
+type Error struct {
+	Kind     Kind
+	Code     Code
+	Message  string
+	Hint     string            // how to fix the error; may be empty
+	Details  map[string]string // named facts, such as "attribute" or "tx-id"
+	Position Position
+
+	source string     // the text that Position refers to
+	status codes.Code // as received
+	cause  error
+}
+
+// A Position locates an error in a request.
+type Position struct {
+	Field        string // such as "query" or "inputs[1]"; empty if no field is at fault
+	Start, End   int    // byte offsets in the text of the field
+	Line, Column int    // counted from 1; 0 if the field is not text
+}
+
+func (e *Error) Error() string {
+	text := fmt.Sprintf("annals: %s: %s", string(e.Code), e.Message)
+	if e.Position.Line > 0 {
+		text += fmt.Sprintf(" (line %d, column %d)", e.Position.Line, e.Position.Column)
+	}
+	if e.Hint != "" {
+		text += "; hint: " + e.Hint
+	}
+	return text
+}
+
+// Is reports whether target is the error's [Code] or [Kind].
+func (e *Error) Is(target error) bool { return target == e.Code || target == e.Kind }
+
+// Unwrap returns the underlying error, such as [context.Canceled].
+func (e *Error) Unwrap() error { return e.cause }
+
+// Where returns the line of text at fault with ^^^ under the position, or "" if the error is not in a text.
+func (e *Error) Where() string {
+	start, end := e.Position.Start, e.Position.End
+	if e.Position.Line == 0 || e.source == "" || start > end || end > len(e.source) {
+		return ""
+	}
+	before := e.source[strings.LastIndexByte(e.source[:start], '\n')+1 : start]
+	rest, _, _ := strings.Cut(e.source[start:], "\n")
+	rest = strings.TrimSuffix(rest, "\r")
+	indent := strings.Map(func(r rune) rune {
+		if r == '\t' {
+			return r
+		}
+		return ' '
+	}, before)
+	width := max(1, utf8.RuneCountInString(rest[:min(end-start, len(rest))]))
+	return before + rest + "\n" + indent + strings.Repeat("^", width)
+}
+
+func newError(kind Kind, code Code, format string, args ...any) *Error {
+	message := fmt.Errorf(format, args...)
+	return &Error{Kind: kind, Code: code, Message: message.Error(), cause: errors.Unwrap(message)}
+}
+
+func invalid(format string, args ...any) *Error {
+	return newError(KindIncorrect, InvalidArgument, format, args...)
+}
+
+func (e *Error) withHint(hint string) *Error {
+	e.Hint = hint
+	return e
+}
+
+// texts maps the fields of a request to the text that they hold.
+type texts map[string]string
+
+// fromStatus converts the error of a gRPC call.
+func fromStatus(err error, sources texts) *Error {
+	received := status.Convert(err)
+	e := foreign(received)
+	e.status = received.Code()
+	for _, detail := range received.Proto().GetDetails() {
+		switch detail.TypeUrl {
+		case "type.googleapis.com/google.rpc.ErrorInfo":
+			var info errdetails.ErrorInfo
+			if proto.Unmarshal(detail.Value, &info) == nil && info.Domain == "annals" {
+				facts := info.Metadata
+				e.Kind, e.Code = cmp.Or(Kind(facts["anomaly"]), e.Kind), Code(info.Reason)
+				e.Message, e.Hint, e.Details = received.Message(), facts["hint"], facts
+				maps.DeleteFunc(facts, func(name, _ string) bool {
+					return name == "anomaly" || name == "hint" || name == "span"
+				})
+			}
+		case "type.googleapis.com/annals.v1.ErrorDetail":
+			var located pb.ErrorDetail
+			if proto.Unmarshal(detail.Value, &located) == nil && located.Place != nil {
+				at := located.Place
+				e.Position = Position{at.Field, int(at.StartByte), int(at.EndByte), int(at.Line), int(at.Column)}
+				e.source = sources[at.Field]
+			}
+		}
+	}
+	return e
+}
+
+// foreign classifies a status that comes from the transport or a proxy.
+func foreign(received *status.Status) *Error {
+	message := received.Message()
+	// gRPC preserves only the text of these causes.
+	switch {
+	case strings.Contains(message, "x509: "), strings.Contains(message, "remote error: tls: "):
+		return newError(KindForbidden, Unauthenticated, "%s", message).
+			withHint("check ca, cert and key in the profile, and that the server certificate names the endpoint's host")
+	case strings.Contains(message, "error while marshaling"):
+		return invalid("%s", message)
+	}
+	switch received.Code() {
+	case codes.DeadlineExceeded:
+		return newError(KindInterrupted, DeadlineExceeded, "%s", message)
+	case codes.Unauthenticated:
+		return newError(KindForbidden, Unauthenticated, "%s", message)
+	case codes.PermissionDenied:
+		return newError(KindForbidden, RoleMissing, "%s", message)
+	case codes.Unimplemented:
+		return newError(KindUnsupported, Unsupported, "%s", message)
+	case codes.ResourceExhausted, codes.OutOfRange:
+		return newError(KindBusy, MessageTooLarge, "%s", message)
+	case codes.Unavailable, codes.Unknown, codes.Internal, codes.Canceled:
+		return unreachable(message)
+	}
+	return newError(KindFault, Internal, "%s", message)
+}
+
+func unreachable(reason string) *Error {
+	return newError(KindUnavailable, Unreachable, "no peer server responded: %s", reason).
+		withHint("check that the server is running, and the endpoints in the profile")
+}

@@ -1,0 +1,73 @@
+package annals
+
+import "maps"
+
+// CurrentTx is the tempid of the transaction being committed.
+const CurrentTx = "annals.tx"
+
+// Add returns a form that asserts a value. The entity is an id, a [Keyword], a [Lookup] or a tempid string.
+func Add(entity any, attribute string, value any) []any {
+	return []any{Keyword("db/add"), entity, Keyword(attribute), value}
+}
+
+// Retract returns a form that retracts a value.
+func Retract(entity any, attribute string, value any) []any {
+	return []any{Keyword("db/retract"), entity, Keyword(attribute), value}
+}
+
+// RetractAttribute returns a form that retracts all values of an attribute.
+func RetractAttribute(entity any, attribute string) []any {
+	return []any{Keyword("db/retract"), entity, Keyword(attribute)}
+}
+
+// RetractEntity returns a form that retracts an entity, its components and all references to them.
+func RetractEntity(entity any) []any { return []any{Keyword("db/retractEntity"), entity} }
+
+// CompareAndSwap returns a form that replaces a value, or fails the transaction if the current value is not old.
+func CompareAndSwap(entity any, attribute string, old, value any) []any {
+	return []any{Keyword("db/cas"), entity, Keyword(attribute), old, value}
+}
+
+// A ValueType is the type of an attribute.
+type ValueType string
+
+// The types of attributes.
+const (
+	TypeString  ValueType = "string"
+	TypeKeyword ValueType = "keyword"
+	TypeSymbol  ValueType = "symbol"
+	TypeBoolean ValueType = "boolean"
+	TypeLong    ValueType = "long"
+	TypeBigInt  ValueType = "bigint"
+	TypeDouble  ValueType = "double"
+	TypeFloat   ValueType = "float"
+	TypeBigDec  ValueType = "bigdec"
+	TypeInstant ValueType = "instant"
+	TypeUUID    ValueType = "uuid"
+	TypeURI     ValueType = "uri"
+	TypeBytes   ValueType = "bytes"
+	TypeRef     ValueType = "ref"
+	TypeTuple   ValueType = "tuple"
+)
+
+// Common properties for [Attribute].
+var (
+	Many           = Entity{"db/cardinality": Keyword("db.cardinality/many")}
+	UniqueIdentity = Entity{"db/unique": Keyword("db.unique/identity")}
+	UniqueValue    = Entity{"db/unique": Keyword("db.unique/value")}
+	Indexed        = Entity{"db/index": true}
+	Component      = Entity{"db/isComponent": true}
+)
+
+// Attribute returns a form that declares an attribute of cardinality one, merged with the given properties.
+func Attribute(name string, valueType ValueType, properties ...Entity) Entity {
+	attribute := Entity{
+		"db/ident":       Keyword(name),
+		"db/valueType":   Keyword("db.type/" + valueType),
+		"db/cardinality": Keyword("db.cardinality/one"),
+	}
+	for _, property := range properties {
+		maps.Copy(attribute, property)
+	}
+	return attribute
+}

@@ -1,0 +1,199 @@
+// Command runner executes the requests of the conformance suite in tests/clients/conformance.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"log"
+	"os"
+	"slices"
+	"strconv"
+	"time"
+
+	"annals.example/annals"
+)
+
+type request struct {
+	Op, Profile, DB, Query, Pattern, Index, Attribute string
+
+	TimeoutMS    int   `json:"timeout_ms"`
+	IfNotExists  bool  `json:"if_not_exists"`
+	SchemaOnRead bool  `json:"schema_on_read"`
+	KeepHistory  *bool `json:"keep_history"`
+	AsOf         any   `json:"as_of"`
+
+	Data, Entity, Since, Start, End      any
+	Transactions, With, Args, Components []any
+	History                              bool
+	Count                                int
+}
+
+type object = map[string]any
+
+type runner struct {
+	client     *annals.Client
+	open       *annals.Rows
+	count, sum int64
+}
+
+var (
+	ctx     = context.Background()
+	indexes = map[string]annals.Index{"eavt": annals.EAVT, "aevt": annals.AEVT, "avet": annals.AVET, "vaet": annals.VAET}
+)
+
+func main() {
+	var r runner
+	for input, output := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout); ; {
+		var q request
+		if err := input.Decode(&q); err == io.EOF {
+			return
+		} else if err != nil {
+			log.Fatal(err)
+		}
+		result, err := r.execute(q)
+		response := object{"ok": result}
+		if e := (*annals.Error)(nil); errors.As(err, &e) {
+			response = object{"error": object{"kind": e.Kind, "code": e.Code, "hint": e.Hint, "where": e.Where()}}
+		} else if err != nil && !errors.Is(err, annals.ErrNoResult) {
+			log.Fatal(err)
+		}
+		if err := output.Encode(response); err != nil {
+			log.Fatal(err)
+		}
+	}
+}
+
+func (r *runner) execute(q request) (result any, err error) {
+	switch q.Op {
+	case "connect":
+		if r.client != nil {
+			r.client.Close()
+		}
+		timeout := annals.WithTimeout(time.Duration(q.TimeoutMS) * time.Millisecond)
+		r.client, err = annals.Connect(ctx, annals.WithProfileFile(q.Profile), timeout)
+		return nil, err
+	case "create":
+		var options []annals.CreateOption
+		noHistory := q.KeepHistory != nil && !*q.KeepHistory
+		for option, chosen := range map[annals.CreateOption]bool{
+			annals.IfNotExists: q.IfNotExists, annals.SchemaOnRead: q.SchemaOnRead, annals.NoHistory: noHistory,
+		} {
+			if chosen {
+				options = append(options, option)
+			}
+		}
+		_, err = r.client.CreateDatabase(ctx, q.DB, options...)
+		return nil, err
+	case "delete":
+		return nil, r.client.DeleteDatabase(ctx, q.DB)
+	case "list":
+		return r.client.ListDatabases(ctx)
+	case "take":
+		for taken := 0; taken < q.Count && r.open.Next(); taken++ {
+			var n int64
+			if err := r.open.Scan(&n, new(any)); err != nil {
+				return nil, err
+			}
+			r.count, r.sum = r.count+1, r.sum+n
+		}
+		return object{"count": r.count, "sum": strconv.FormatInt(r.sum, 10)}, r.open.Err()
+	}
+	db, err := r.view(q)
+	if err != nil {
+		return nil, err
+	}
+	return r.executeOn(db, q)
+}
+
+func (r *runner) executeOn(db *annals.Database, q request) (result any, err error) {
+	switch q.Op {
+	case "transact":
+		return report(db.Transact(ctx, forms(q.Data)...))
+	case "speculate":
+		_, speculated, err := db.Speculate(ctx, forms(q.Data)...)
+		return report(speculated, err)
+	case "pipeline":
+		ts := []int64{}
+		for committed, err := range db.Pipeline(ctx, slices.Values(each(q.Transactions, forms))) {
+			if err != nil {
+				return nil, err
+			}
+			ts = append(ts, committed.T)
+		}
+		return ts, nil
+	case "query":
+		return rows(db.Query(ctx, q.Query, each(q.Args, native)...))
+	case "open":
+		r.open, r.count, r.sum = db.Query(ctx, q.Query, each(q.Args, native)...), 0, 0
+		return nil, r.open.Err()
+	case "explain":
+		return db.Explain(ctx, q.Query, each(q.Args, native)...)
+	case "pull":
+		err = db.Pull(ctx, q.Pattern, native(q.Entity), &result)
+		return tagged(result), err
+	case "entity":
+		err = db.Entity(ctx, native(q.Entity), &result)
+		return tagged(result), err
+	case "datoms":
+		return rows(db.Datoms(ctx, indexes[q.Index], each(q.Components, native)...))
+	case "index_range":
+		return rows(db.IndexRange(ctx, q.Attribute, native(q.Start), native(q.End)))
+	case "log":
+		return rows(db.Log(ctx, point(q.Start), point(q.End)))
+	}
+	return nil, errors.New("unknown operation " + q.Op)
+}
+
+func (r *runner) view(q request) (db *annals.Database, err error) {
+	db = r.client.Database(q.DB)
+	if q.TimeoutMS > 0 {
+		db = db.WithTimeout(time.Duration(q.TimeoutMS) * time.Millisecond)
+	}
+	for _, data := range q.With {
+		if db, _, err = db.Speculate(ctx, forms(data)...); err != nil {
+			return nil, err
+		}
+	}
+	if q.History {
+		db = db.History()
+	}
+	return db.AsOf(point(q.AsOf)).Since(point(q.Since)), nil
+}
+
+func point(value any) annals.Point {
+	switch p := native(value).(type) {
+	case float64:
+		return annals.T(p)
+	case int64:
+		return annals.T(p)
+	case time.Time:
+		return annals.At(p)
+	}
+	return nil
+}
+
+func forms(data any) []any {
+	if list, ok := data.([]any); ok {
+		return each(list, native)
+	}
+	return []any{native(data)}
+}
+
+func report(r *annals.Report, err error) (any, error) {
+	if err != nil {
+		return nil, err
+	}
+	tempids := object{}
+	for name, id := range r.TempIDs {
+		tempids[name] = strconv.FormatInt(id, 10)
+	}
+	tx, instant := strconv.FormatInt(r.Tx, 10), strconv.FormatInt(r.Instant.UnixMilli(), 10)
+	return object{"t": r.T, "tx": tx, "instant": instant, "tempids": tempids}, nil
+}
+
+func rows(result *annals.Rows) (any, error) {
+	all, err := annals.Collect[[]any](result)
+	return each(all, func(row []any) any { return tagged(row) }), err
+}

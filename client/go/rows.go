@@ -1,0 +1,228 @@
+package annals
+
+import (
+	"context"
+	"iter"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"annals.example/annals/internal/pb"
+)
+
+const (
+	rowFormat = 3
+	// streamLimit is the longest that a server runs one stream. A longer result continues on another stream.
+	streamLimit = time.Hour
+)
+
+// Rows is a result that is read once, one chunk in memory at a time. Pass it to [All], [Collect] or [One], which
+// close it, or use [Rows.Next] and [Rows.Close]. It is not safe for concurrent use; to stop it from another goroutine,
+// cancel its context.
+type Rows struct {
+	call    *call // nil once the result is complete or closed
+	request *pb.ReadRequest
+	options *pb.StreamOptions // part of request; holds the resume token
+	header  *pb.ResultHeader
+	err     error
+
+	columns    []column
+	next, size int // the current row of columns is next-1
+}
+
+func streamOptions() *pb.StreamOptions {
+	return &pb.StreamOptions{TimeoutMs: uint32(streamLimit.Milliseconds()), RowFormat: rowFormat, AnswerBytes: maxMessageBytes}
+}
+
+// read starts a result and waits for its first rows, so that its basis is fixed when the call returns.
+func (db *Database) read(ctx context.Context, request *pb.ReadRequest, options *pb.StreamOptions, sources texts) *Rows {
+	r := &Rows{call: db.call(ctx, "QueryService/Read", sources), request: request, options: options}
+	r.fetch()
+	return r
+}
+
+// fetch receives the next chunk or the end of the result.
+func (r *Rows) fetch() {
+	var response pb.ReadResponse
+	start := func(stream grpc.ClientStream) error { return stream.SendMsg(r.request) }
+	r.err = r.call.receive(start, &response, func() bool {
+		if header := response.GetHeader(); header != nil {
+			r.header = header
+		}
+		if response.GetTrailer() != nil {
+			// Read the status too: cancelling would reset the stream, and servers limit the rate of resets.
+			_ = r.call.stream.RecvMsg(&pb.ReadResponse{})
+			return true
+		}
+		return response.GetChunk().GetRowCount() > 0
+	})
+	chunk := response.GetChunk()
+	if r.err == nil && chunk != nil {
+		var d decoder
+		r.columns, r.next, r.size = d.chunk(chunk, len(r.header.GetColumns())), 0, int(chunk.RowCount)
+		r.options.ResumeToken, r.err = chunk.ResumeToken, d.err
+	}
+	if r.err != nil || chunk == nil {
+		r.Close()
+	}
+}
+
+// Next advances to the next row. It returns false at the end and on an error; see [Rows.Err].
+func (r *Rows) Next() bool {
+	if r.next == r.size && r.call != nil {
+		r.fetch()
+	}
+	if r.next == r.size {
+		return false
+	}
+	r.next++
+	return true
+}
+
+// Scan stores the columns of the current row in the variables that dest points to.
+func (r *Rows) Scan(dest ...any) error {
+	if r.next == 0 {
+		return invalid("Scan was called without a successful call of Next")
+	}
+	if len(dest) != len(r.columns) {
+		return invalid("the result has the columns %v, but there are %d destinations", r.Columns(), len(dest))
+	}
+	for i, column := range r.columns {
+		if err := column.store(r.next-1, dest[i]); err != nil {
+			return invalid("column %s: %w", r.Columns()[i], err)
+		}
+	}
+	return nil
+}
+
+// Err returns the error that ended the result, if any.
+func (r *Rows) Err() error { return r.err }
+
+// Close cancels the query on the server if it is still running. It may be called more than once.
+func (r *Rows) Close() {
+	if r.call != nil {
+		r.call.close()
+	}
+	r.call, r.columns, r.next, r.size = nil, nil, 0, 0
+}
+
+// Columns returns the :keys of the query, or else the elements of :find without a leading question mark.
+func (r *Rows) Columns() []string {
+	if keys := r.header.GetReturnKeys().GetNames(); len(keys) > 0 {
+		return slices.Clone(keys)
+	}
+	return mapCells(r.header.GetColumns(), func(c *pb.ColumnInfo) string { return strings.TrimPrefix(c.Name, "?") })
+}
+
+// T returns the t at which the result is read.
+func (r *Rows) T() int64 { return int64(r.header.GetBasisT()) }
+
+// All iterates over the rows. An error is the last element. Leaving the loop cancels the query. Row may be:
+//
+//   - a struct or a pointer to one, with a field for each of the [Rows.Columns];
+//   - map[string]any, keyed by the [Rows.Columns];
+//   - []any, with a value per column;
+//   - the type of the value, if there is one column. A single pull expression fills a struct or map directly.
+func All[Row any](rows *Rows) iter.Seq2[Row, error] {
+	return func(yield func(Row, error) bool) {
+		defer rows.Close()
+		var row, zero Row
+		scan, err := rows.scanner(&row)
+		for err == nil && rows.Next() {
+			row = zero
+			if err = scan(); err == nil && !yield(row, nil) {
+				return
+			}
+		}
+		if rows.err != nil {
+			err = rows.err
+		}
+		if err != nil {
+			yield(zero, err)
+		}
+	}
+}
+
+// Collect returns all rows as a slice. See [All] for the types of Row.
+func Collect[Row any](rows *Rows) ([]Row, error) {
+	var all []Row
+	for row, err := range All[Row](rows) {
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, row)
+	}
+	return all, nil
+}
+
+// One returns the first row, or [ErrNoResult]. See [All] for the types of Row.
+func One[Row any](rows *Rows) (row Row, err error) {
+	for row, err = range All[Row](rows) {
+		if err == nil && rows.next == rows.size {
+			rows.Next() // usually reaches the end, which is cheaper than cancelling
+		}
+		return row, err
+	}
+	return row, ErrNoResult
+}
+
+// scanner returns a function that stores the current row in the variable that pointer refers to.
+func (r *Rows) scanner(pointer any) (func() error, error) {
+	names := r.Columns()
+	pulled := len(names) == 1 && strings.HasPrefix(names[0], "(pull")
+	switch row := pointer.(type) {
+	case *[]any:
+		return func() error {
+			*row = mapCells(r.columns, func(c column) any { return c.at(r.next - 1) })
+			return nil
+		}, nil
+	case *map[string]any:
+		if !pulled {
+			return func() error {
+				*row = make(map[string]any, len(names))
+				for i, c := range r.columns {
+					(*row)[names[i]] = c.at(r.next - 1)
+				}
+				return nil
+			}, nil
+		}
+	}
+	row := reflect.ValueOf(pointer).Elem()
+	switch t := row.Type(); {
+	case !pulled && isRecord(t):
+		return r.structScanner(row, names)
+	case !pulled && t.Kind() == reflect.Pointer && isRecord(t.Elem()):
+		buffer := reflect.New(t.Elem()).Elem()
+		scan, err := r.structScanner(buffer, names)
+		return func() error {
+			err := scan()
+			row.Set(reflect.New(t.Elem()))
+			row.Elem().Set(buffer)
+			return err
+		}, err
+	}
+	dest := []any{pointer}
+	return func() error { return r.Scan(dest...) }, nil
+}
+
+// isRecord distinguishes the caller's structs from values such as time.Time, which have no exported fields.
+func isRecord(t reflect.Type) bool { return t.Kind() == reflect.Struct && len(fieldsOf(t)) > 0 }
+
+func (r *Rows) structScanner(row reflect.Value, names []string) (func() error, error) {
+	fields, dest := fieldsOf(row.Type()), make([]any, len(names))
+	for i, name := range names {
+		at := findField(fields, name)
+		if at < 0 {
+			return nil, invalid("%s has no field for the column %s", row.Type(), name).
+				withHint("name the columns with :keys, or tag the field")
+		}
+		dest[i] = row.FieldByIndex(fields[at].index).Addr().Interface()
+		if other := slices.Index(dest[:i], dest[i]); other >= 0 {
+			return nil, invalid("the columns %s and %s match the same field of %s", names[other], name, row.Type())
+		}
+	}
+	return func() error { return r.Scan(dest...) }, nil
+}

@@ -1,0 +1,145 @@
+package annals
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+
+	"annals.example/annals/internal/pb"
+)
+
+// A Report describes a transaction.
+type Report struct {
+	T       int64            // its number
+	Tx      int64            // its entity id
+	Instant time.Time        // its :db/txInstant
+	TempIDs map[string]int64 // the entity id of each tempid
+	Datoms  []Datom          // empty if the response would exceed 64 MiB; see [Database.Log]
+}
+
+// A speculation is a list of uncommitted transactions on top of a fixed basis.
+type speculation struct {
+	basis
+	transactions  []*pb.TransactionData
+	instantMillis int64
+}
+
+// Transact commits the forms as one transaction. A form is an [Entity], a tagged struct, or an operation such as
+// [Add]. A single argument may also be a slice of forms, or [EDN] text.
+//
+// If the code of the error is [UnknownOutcome], the transaction may have been committed. To find out, pass the same
+// forms and the id in Details["tx-id"] to [Database.TransactWithID].
+func (db *Database) Transact(ctx context.Context, forms ...any) (*Report, error) {
+	id, err := uuid.NewV7()
+	if err != nil {
+		return nil, err
+	}
+	return db.TransactWithID(ctx, id, forms...)
+}
+
+// TransactWithID is like [Database.Transact] with an id chosen by the caller. Repeating a committed transaction under
+// its id changes nothing and returns the original report.
+func (db *Database) TransactWithID(ctx context.Context, id uuid.UUID, forms ...any) (*Report, error) {
+	data, err := db.writable(forms)
+	if err != nil {
+		return nil, err
+	}
+	request := &pb.TransactRequest{Database: db.name, TxId: id[:], Data: data, AnswerBytes: maxMessageBytes}
+	var response pb.TransactResponse
+	call := db.call(ctx, "TransactService/Transact", transactionTexts(data))
+	if err := call.unary(request, &response); err != nil {
+		return nil, call.outcome(err, id)
+	}
+	return db.committed(response.Report)
+}
+
+// Speculate returns the database as it would be after a transaction, and the report. Nothing is written. The
+// returned view does not include later commits, and can be speculated on again.
+func (db *Database) Speculate(ctx context.Context, forms ...any) (*Database, *Report, error) {
+	data, err := encodeTransaction(forms)
+	if err != nil {
+		return nil, nil, err
+	}
+	value, now := db.value(), time.Now().UnixMilli()
+	value.Speculated = append(slices.Clip(value.Speculated), data)
+	if value.WithInstantMs == nil {
+		value.WithInstantMs = &now
+	}
+	var response pb.SpeculateResponse
+	call := db.call(ctx, "QueryService/Speculate", speculationTexts(value.Speculated))
+	if err := call.unary(&pb.SpeculateRequest{Database: value, AnswerBytes: maxMessageBytes}, &response); err != nil {
+		return nil, nil, err
+	}
+	if d := new(decoder); !d.require(len(response.Reports) == len(value.Speculated)) {
+		return nil, nil, d.err
+	}
+	db.observe(response.Incarnation, response.BasisT)
+	after := *db
+	after.speculation = &speculation{basis{response.Incarnation, response.BasisT}, value.Speculated, *value.WithInstantMs}
+	report, err := decodeReport(response.Reports[len(response.Reports)-1])
+	return &after, report, err
+}
+
+// writable encodes a transaction for this database, which must not be a view.
+func (db *Database) writable(forms []any) (*pb.TransactionData, error) {
+	if db.asOf != nil || db.since != nil || db.history || db.speculation != nil {
+		return nil, newError(KindIncorrect, InvalidView, "cannot commit to a past or speculative view").
+			withHint("use the value that Client.Database returns")
+	}
+	return encodeTransaction(forms)
+}
+
+func (db *Database) committed(report *pb.TransactionReport) (*Report, error) {
+	db.observe(report.GetIncarnation(), report.GetT())
+	return decodeReport(report)
+}
+
+// outcome turns the error of a transaction that may have been committed into UnknownOutcome.
+func (c *call) outcome(err error, id uuid.UUID) error {
+	var e *Error
+	if !c.maybeApplied || !errors.As(err, &e) {
+		return err
+	}
+	if e.Kind == KindIncorrect || e.Kind == KindConflict || e.Code == TxTooLarge {
+		return err // the writer evaluated it, so its id was not committed
+	}
+	unknown := newError(KindUnavailable, UnknownOutcome, "transaction %s may have been committed: %s", id, e.Message)
+	unknown.cause, unknown.Details = e.cause, map[string]string{"tx-id": id.String()}
+	return unknown.withHint("send it again under the same id with TransactWithID")
+}
+
+func decodeReport(wire *pb.TransactionReport) (*Report, error) {
+	var d decoder
+	if !d.require(wire != nil) {
+		return nil, d.err
+	}
+	report := &Report{T: int64(wire.T), Tx: int64(wire.Tx), Instant: instant(wire.InstantMs), TempIDs: map[string]int64{}}
+	for _, tempid := range wire.Tempids {
+		report.TempIDs[tempid.Name] = int64(tempid.Entity)
+	}
+	if wire.Datoms.GetRowCount() == 0 {
+		return report, nil
+	}
+	columns := d.chunk(wire.Datoms, 5)
+	report.Datoms = make([]Datom, wire.Datoms.RowCount)
+	for row := 0; row < len(report.Datoms) && d.err == nil; row++ {
+		datom := &report.Datoms[row]
+		for i, field := range [...]any{&datom.E, &datom.A, &datom.V, &datom.Tx, &datom.Added} {
+			d.require(columns[i].store(row, field) == nil)
+		}
+	}
+	return report, d.err
+}
+
+func transactionTexts(data *pb.TransactionData) texts {
+	return texts{"tx_data": data.GetEdn(), "data.edn": data.GetEdn()}
+}
+
+func speculationTexts(transactions []*pb.TransactionData) texts {
+	last := len(transactions) - 1
+	return texts{fmt.Sprintf("database.speculated[%d]", last): transactions[last].GetEdn()}
+}
