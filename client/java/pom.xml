@@ -1,0 +1,95 @@
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>annalsdb</groupId>
+  <artifactId>annals-client</artifactId>
+  <version>0.0.1</version>
+  <name>Annals client</name>
+  <description>The Java client of Annals, an immutable, time-aware Datalog database.</description>
+  <licenses><license><name>Apache-2.0</name></license></licenses>
+
+  <properties>
+    <maven.compiler.release>17</maven.compiler.release>
+    <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
+    <!-- The oldest supported runtimes. `check full` also tests recent ones. -->
+    <grpc.version>1.64.0</grpc.version>
+    <protobuf.version>3.25.5</protobuf.version>
+    <output>${project.basedir}/../../target/clients/java/build</output>
+    <!-- The tests are programs that `check` compiles and runs. -->
+    <maven.test.skip>true</maven.test.skip>
+  </properties>
+
+  <dependencies>
+    <dependency>
+      <groupId>com.google.protobuf</groupId><artifactId>protobuf-java</artifactId><version>${protobuf.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>io.grpc</groupId><artifactId>grpc-netty-shaded</artifactId><version>${grpc.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>io.grpc</groupId><artifactId>grpc-protobuf</artifactId><version>${grpc.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>org.tomlj</groupId><artifactId>tomlj</artifactId><version>1.1.1</version>
+    </dependency>
+    <dependency>
+      <groupId>io.opentelemetry</groupId><artifactId>opentelemetry-api</artifactId><version>1.40.0</version>
+    </dependency>
+  </dependencies>
+
+  <build>
+    <directory>${output}</directory>
+    <plugins>
+      <plugin>
+        <!-- Moves the messages into this library's package, so that they cannot clash with a program's own stubs. -->
+        <artifactId>maven-antrun-plugin</artifactId>
+        <version>3.1.0</version>
+        <executions>
+          <execution>
+            <phase>initialize</phase>
+            <goals><goal>run</goal></goals>
+            <configuration>
+              <target>
+                <copy todir="${output}/proto" encoding="UTF-8">
+                  <fileset dir="${project.basedir}/../../proto">
+                    <include name="annals/v1/*.proto"/>
+                    <exclude name="**/admin.proto"/><exclude name="**/feed.proto"/>
+                    <exclude name="**/raft.proto"/><exclude name="**/segment.proto"/>
+                  </fileset>
+                  <filterchain>
+                    <replacestring from='java_package = "annals.v1";'
+                                   to='java_package = "annalsdb.internal";'/>
+                  </filterchain>
+                </copy>
+              </target>
+            </configuration>
+          </execution>
+        </executions>
+      </plugin>
+      <plugin>
+        <groupId>io.github.ascopes</groupId>
+        <artifactId>protobuf-maven-plugin</artifactId>
+        <version>3.10.3</version>
+        <configuration>
+          <protocVersion>${protobuf.version}</protocVersion>
+          <sourceDirectories><directory>${output}/proto</directory></sourceDirectories>
+        </configuration>
+        <executions><execution><goals><goal>generate</goal></goals></execution></executions>
+      </plugin>
+      <plugin>
+        <artifactId>maven-compiler-plugin</artifactId>
+        <version>3.13.0</version>
+        <configuration><compilerArgs><arg>-Xlint:all</arg><arg>-Werror</arg></compilerArgs></configuration>
+      </plugin>
+      <plugin><artifactId>maven-dependency-plugin</artifactId><version>3.6.1</version></plugin>
+      <plugin><artifactId>maven-source-plugin</artifactId><version>3.3.1</version></plugin>
+      <plugin>
+        <artifactId>maven-javadoc-plugin</artifactId>
+        <version>3.6.3</version>
+        <configuration>
+          <excludePackageNames>annalsdb.internal</excludePackageNames>
+          <doclint>all,-missing</doclint>
+        </configuration>
+      </plugin>
+    </plugins>
+  </build>
+</project>

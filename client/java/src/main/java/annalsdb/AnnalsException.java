@@ -1,0 +1,43 @@
+package annalsdb;
+
+import java.util.Map;
+import java.util.Optional;
+
+/** A failure reported by the server or detected by the client. There is a subclass for each kind. */
+public abstract sealed class AnnalsException extends RuntimeException
+    permits BusyException, CallInterruptedException, ConflictException, FaultException, ForbiddenException,
+        IncorrectException, NotFoundException, UnavailableException, UnsupportedException {
+    private static final long serialVersionUID = 1;
+
+    private final Failure failure;
+
+    AnnalsException(Failure failure) {
+        super(failure.code() + ": " + failure.message() + (failure.hint() == null ? "" : "; hint: " + failure.hint()));
+        this.failure = failure;
+    }
+
+    /** Returns the kind, such as {@code not-found}. */
+    public String kind() {
+        return failure.kind();
+    }
+
+    /** Returns the code, such as {@code UNIQUE_CONFLICT}. The manual has a page for each. */
+    public String code() {
+        return failure.code();
+    }
+
+    /** Returns how to fix the error. */
+    public Optional<String> hint() {
+        return Optional.ofNullable(failure.hint());
+    }
+
+    /** Returns named facts, such as {@code attribute} or {@code tx-id}. */
+    public Map<String, String> details() {
+        return failure.details();
+    }
+
+    /** Returns the line of text at fault with {@code ^^^} under the position, or "" if the error is not in a text. */
+    public String where() {
+        return failure.where();
+    }
+}

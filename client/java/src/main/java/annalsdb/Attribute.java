@@ -1,0 +1,18 @@
+package annalsdb;
+
+import java.lang.annotation.ElementType;
+import java.lang.annotation.Retention;
+import java.lang.annotation.RetentionPolicy;
+import java.lang.annotation.Target;
+
+/**
+ * Names the attribute of a record component. Without it, a component is not written, and is read from the name that
+ * matches it without namespace, case and punctuation: {@code ?unit-price} and {@code :item/unit-price} both match
+ * {@code unitPrice}.
+ */
+@Retention(RetentionPolicy.RUNTIME)
+@Target(ElementType.RECORD_COMPONENT)
+public @interface Attribute {
+    /** The attribute, such as {@code item/code}. */
+    String value();
+}

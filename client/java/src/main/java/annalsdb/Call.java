@@ -1,0 +1,190 @@
+package annalsdb;
+
+import com.google.protobuf.Message;
+import io.grpc.CallOptions;
+import io.grpc.ClientCall;
+import io.grpc.Context;
+import io.grpc.Grpc;
+import io.grpc.Metadata;
+import io.grpc.MethodDescriptor;
+import io.grpc.Status;
+import io.grpc.protobuf.ProtoUtils;
+import io.opentelemetry.api.trace.propagation.W3CTraceContextPropagator;
+import java.time.Duration;
+import java.util.Map;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.TimeUnit;
+import java.util.function.Predicate;
+
+/** One operation with all its attempts. It owns the retry policy. Only {@link #cancel} is thread-safe. */
+final class Call<R extends Message> {
+    private static final long MIN_BACKOFF_NANOS = TimeUnit.MILLISECONDS.toNanos(50);
+    private static final long MAX_BACKOFF_NANOS = TimeUnit.SECONDS.toNanos(1);
+
+    /** The endpoint of the current attempt. */
+    int at;
+    /** An attempt was sent, and its outcome is unknown. */
+    boolean maybeApplied;
+    /** The text in the fields of the request, for marking the position of an error. */
+    Map<String, String> sources = Map.of();
+
+    private final Pool pool;
+    private final Duration timeout;
+    private final String method;
+    private final R prototype;
+    private final Context context = Context.current();
+    private final Metadata trace = traceHeaders();
+    private volatile Attempt attempt;
+    private volatile boolean cancelled;
+
+    private record End(Status status, Metadata trailers) {}
+
+    private final class Attempt extends ClientCall.Listener<R> {
+        final BlockingQueue<Object> events = new LinkedBlockingQueue<>(); // bounded by request()
+        final ClientCall<Message, R> call;
+
+        Attempt(ClientCall<Message, R> call) {
+            this.call = call;
+        }
+
+        @Override
+        public void onMessage(R message) {
+            events.add(message);
+        }
+
+        @Override
+        public void onClose(Status status, Metadata trailers) {
+            events.add(new End(status, trailers));
+        }
+    }
+
+    Call(Pool pool, Duration timeout, String method, R prototype) {
+        this.pool = pool;
+        this.timeout = timeout;
+        this.method = "annals.v1." + method;
+        this.prototype = prototype;
+        at = pool.next();
+    }
+
+    static Metadata traceHeaders() {
+        var headers = new Metadata();
+        W3CTraceContextPropagator.getInstance().inject(io.opentelemetry.context.Context.current(), headers,
+            (carrier, name, value) -> carrier.put(Metadata.Key.of(name, Metadata.ASCII_STRING_MARSHALLER), value));
+        return headers;
+    }
+
+    /** Sends an idempotent request until it gets a response or a permanent error. */
+    R unary(Message request) {
+        return receive(MethodDescriptor.MethodType.UNARY, () -> send(request, true), response -> true);
+    }
+
+    /** Sends a request on the current attempt, if there is one. */
+    void send(Message request, boolean last) {
+        var current = attempt;
+        if (current == null) return;
+        current.call.sendMessage(request);
+        if (last) current.call.halfClose();
+    }
+
+    /** Returns the next wanted response. On each new attempt, {@code start} sends what is still unanswered. */
+    R receive(MethodDescriptor.MethodType type, Runnable start, Predicate<R> wanted) {
+        long deadline = System.nanoTime() + TimeUnit.NANOSECONDS.convert(timeout);
+        try {
+            for (int failures = 0; ; ) {
+                checkCancelled();
+                if (attempt == null) {
+                    open(type, deadline);
+                    start.run();
+                    checkCancelled();
+                }
+                var current = attempt;
+                Object event = current.events.poll(deadline - System.nanoTime(), TimeUnit.NANOSECONDS);
+                if (event == null) event = new End(Status.DEADLINE_EXCEEDED, new Metadata());
+                if (event instanceof End end) {
+                    retry(end, ++failures, deadline);
+                    continue;
+                }
+                current.call.request(1);
+                @SuppressWarnings("unchecked")
+                R response = (R) event;
+                if (wanted.test(response)) return response;
+            }
+        } catch (InterruptedException e) {
+            Thread.currentThread().interrupt();
+            maybeApplied = true;
+            throw new Failure("interrupted", "CANCELLED", "the thread was interrupted", null).exception();
+        } finally {
+            if (Thread.currentThread().isInterrupted() || cancelled) abandon();
+        }
+    }
+
+    private void open(MethodDescriptor.MethodType type, long deadline) {
+        var descriptor = MethodDescriptor
+            .newBuilder(ProtoUtils.<Message>marshaller(prototype), ProtoUtils.marshaller(prototype))
+            .setType(type).setFullMethodName(method).build();
+        // A stream has no deadline of its own, because time in the caller's loop does not count.
+        var options = type != MethodDescriptor.MethodType.UNARY ? CallOptions.DEFAULT
+            : CallOptions.DEFAULT.withDeadlineAfter(deadline - System.nanoTime(), TimeUnit.NANOSECONDS);
+        var headers = new Metadata();
+        headers.merge(trace);
+        context.run(() -> attempt = new Attempt(pool.channel(at).newCall(descriptor, options)));
+        attempt.call.start(attempt, headers);
+        attempt.call.request(3); // a header, a chunk and a trailer
+    }
+
+    /** Prepares the next attempt, or throws the error that ends the call. It pauses after each round of endpoints. */
+    private void retry(End end, int failures, long deadline) throws InterruptedException {
+        boolean sent = attempt.call.getAttributes().get(Grpc.TRANSPORT_ATTR_REMOTE_ADDR) != null;
+        abandon();
+        var failure = Failure.of(end.status(), end.trailers(), sources);
+        boolean interrupted = failure.kind().equals("interrupted");
+        boolean lost = interrupted || failure.code().equals("UNREACHABLE") || failure.code().equals("UNKNOWN_OUTCOME");
+        maybeApplied |= sent && lost;
+        if (interrupted && !sent) failure = Failure.unreachable("timed out while connecting");
+        // Another server may accept the certificate or have the requested t, but waiting does not help.
+        boolean oneRound = failure.code().equals("UNAUTHENTICATED")
+            || failure.code().equals("BASIS_NOT_REACHED") && end.status().getCode() == Status.Code.OUT_OF_RANGE;
+        if (!(lost || oneRound || failure.kind().equals("unavailable") || failure.code().equals("OVERLOADED"))) {
+            throw failure.exception();
+        }
+        checkCancelled();
+        pool.failed(at);
+        at = (at + 1) % pool.size();
+        if (failures % pool.size() == 0) {
+            if (oneRound) throw failure.exception();
+            long limit = Math.min(MIN_BACKOFF_NANOS << Math.min(failures / pool.size() - 1, 10), MAX_BACKOFF_NANOS);
+            long pause = ThreadLocalRandom.current().nextLong(limit / 2, limit);
+            TimeUnit.NANOSECONDS.sleep(Math.min(pause, deadline - System.nanoTime()));
+        }
+        // Sleeping rounds to milliseconds, and a shorter attempt could only hide this failure.
+        if (deadline - System.nanoTime() < MIN_BACKOFF_NANOS) throw failure.exception();
+    }
+
+    private void checkCancelled() {
+        if (context.getDeadline() != null && context.getDeadline().isExpired()) throw Failure.timedOut().exception();
+        if (cancelled || context.isCancelled() || pool.isClosed()) {
+            String message = pool.isClosed() ? "the client is closed" : "the call was cancelled";
+            throw new Failure("interrupted", "CANCELLED", message, null).exception();
+        }
+    }
+
+    private void abandon() {
+        if (attempt != null) attempt.call.cancel("abandoned by the client", null);
+        attempt = null;
+    }
+
+    /** Ends the call, and wakes the thread that waits for it. */
+    void cancel() {
+        cancelled = true;
+        var current = attempt;
+        if (current != null) current.events.add(new End(Status.CANCELLED, new Metadata()));
+    }
+
+    /** Cancels the call on the server. The thread that uses the call must not be waiting for it. */
+    void close() {
+        cancelled = true;
+        abandon();
+    }
+}

@@ -1,0 +1,116 @@
+package annalsdb;
+
+import annalsdb.internal.CreateDatabaseRequest;
+import annalsdb.internal.CreateDatabaseResponse;
+import annalsdb.internal.DatabaseInfo;
+import annalsdb.internal.DatabaseValue;
+import annalsdb.internal.DeleteDatabaseRequest;
+import annalsdb.internal.DeleteDatabaseResponse;
+import annalsdb.internal.ListDatabasesRequest;
+import annalsdb.internal.ListDatabasesResponse;
+import annalsdb.internal.SchemaFlexibility;
+import annalsdb.internal.SyncRequest;
+import annalsdb.internal.SyncResponse;
+import com.google.protobuf.ByteString;
+import com.google.protobuf.Message;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
+
+/**
+ * A set of connections to one cluster. It is thread-safe: create one per program. It spreads calls over the peer
+ * servers, reads its own writes, and sends the current OpenTelemetry span as W3C trace context. Interrupting a thread
+ * cancels its call.
+ */
+public final class Client implements AutoCloseable {
+    final Pool pool;
+    private final Duration timeout;
+    private final Map<String, Basis> seen = new ConcurrentHashMap<>();
+    private volatile String lastChanged;
+
+    /** A t of one incarnation of a database. */
+    record Basis(ByteString incarnation, long t) {}
+
+    Client(Pool pool, Duration timeout) {
+        this.pool = pool;
+        this.timeout = timeout;
+    }
+
+    /** Returns the current state of the named database, without contacting a server. */
+    public Database database(String name) {
+        return new Database(this, DatabaseValue.newBuilder().setName(name).build(), timeout);
+    }
+
+    /** Creates a database and returns it. */
+    public Database createDatabase(String name, CreateOption... options) {
+        var chosen = List.of(options);
+        var request = CreateDatabaseRequest.newBuilder().setName(name)
+            .setIfNotExists(chosen.contains(CreateOption.IF_NOT_EXISTS));
+        request.getOptionsBuilder().setKeepHistory(!chosen.contains(CreateOption.NO_HISTORY));
+        if (chosen.contains(CreateOption.SCHEMA_ON_READ)) {
+            request.getOptionsBuilder().setSchemaFlexibility(SchemaFlexibility.SCHEMA_FLEXIBILITY_READ);
+        }
+        var call = call("CreateDatabase", CreateDatabaseResponse.getDefaultInstance());
+        DatabaseInfo created;
+        try {
+            created = call.unary(request.build()).getDatabase();
+        } catch (ConflictException e) {
+            if (!call.maybeApplied) throw e;
+            created = call.unary(request.setIfNotExists(true).build()).getDatabase();
+        }
+        lastChanged = name;
+        observe(name, created.getIncarnation(), created.getT());
+        return database(name);
+    }
+
+    /** Deletes a database and its history. */
+    public void deleteDatabase(String name) {
+        var call = call("DeleteDatabase", DeleteDatabaseResponse.getDefaultInstance());
+        try {
+            call.unary(DeleteDatabaseRequest.newBuilder().setName(name).build());
+        } catch (NotFoundException e) {
+            if (!call.maybeApplied) throw e;
+        }
+        lastChanged = name;
+        // No database has this incarnation, so a peer server that still knows the name catches up before it reads.
+        observe(name, ByteString.copyFrom(new byte[16]), 0);
+    }
+
+    /** Returns the names of all databases in order. */
+    public List<String> listDatabases() {
+        var call = call("ListDatabases", ListDatabasesResponse.getDefaultInstance());
+        if (lastChanged != null) {
+            // The request has no read level, so first make the server catch up with this client's change.
+            var catchUp = call("Sync", SyncResponse.getDefaultInstance());
+            try {
+                catchUp.unary(SyncRequest.newBuilder().setDatabase(lastChanged).build());
+            } catch (NotFoundException deleted) {
+                // The server has caught up in this case too.
+            }
+            call.at = catchUp.at;
+        }
+        var response = call.unary(ListDatabasesRequest.getDefaultInstance());
+        return response.getDatabasesList().stream().map(DatabaseInfo::getName).toList();
+    }
+
+    /** Closes the connections and cancels the calls in flight. */
+    @Override
+    public void close() {
+        pool.close();
+    }
+
+    void observe(String name, ByteString incarnation, long t) {
+        if (incarnation.isEmpty()) return;
+        seen.merge(name, new Basis(incarnation, t), (old, now) -> old.incarnation().equals(incarnation) && old.t() > t
+            ? old : now);
+    }
+
+    Basis observed(String name) {
+        return seen.get(name);
+    }
+
+    private <R extends Message> Call<R> call(String method, R prototype) {
+        return new Call<>(pool, timeout, "DatabaseService/" + method, prototype);
+    }
+}

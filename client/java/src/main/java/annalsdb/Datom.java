@@ -1,0 +1,4 @@
+package annalsdb;
+
+/** One fact: entity, attribute, value, transaction, and whether it was asserted or retracted. */
+public record Datom(long e, Keyword a, Object v, long tx, boolean added) {}

@@ -1,0 +1,117 @@
+package annalsdb;
+
+import annalsdb.internal.EntityRef;
+import annalsdb.internal.TransactionData;
+import annalsdb.internal.Value;
+import annalsdb.internal.ValueList;
+import annalsdb.internal.ValueMap;
+import com.google.protobuf.ByteString;
+import java.math.BigDecimal;
+import java.math.BigInteger;
+import java.net.URI;
+import java.nio.ByteBuffer;
+import java.time.Instant;
+import java.time.OffsetDateTime;
+import java.time.ZonedDateTime;
+import java.util.Arrays;
+import java.util.Collection;
+import java.util.Comparator;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.UUID;
+import java.util.stream.Stream;
+
+/** Converts Java values for requests. */
+final class Encoder {
+    /** How deeply the contract nests values. It also stops cyclic ones. */
+    private static final int MAX_DEPTH = 32;
+    /** A transaction that is repeated under its id must have the same bytes, so maps and sets are sorted. */
+    private static final Comparator<Value> ORDER =
+        Comparator.comparing(Value::toByteString, ByteString.unsignedLexicographicalComparator());
+
+    private Encoder() {}
+
+    static Value value(Object value, int depth) {
+        if (depth > MAX_DEPTH) throw Failure.invalid("a value is nested more than " + MAX_DEPTH + " levels deep");
+        var out = Value.newBuilder();
+        if (value == null) out.setNilValue(true);
+        else if (value instanceof String v) out.setStringValue(text(v));
+        else if (value instanceof Keyword v) out.setKeywordValue(text(v.name()));
+        else if (value instanceof Symbol v) out.setSymbolValue(text(v.name()));
+        else if (value instanceof Boolean v) out.setBooleanValue(v);
+        else if (value instanceof Long || value instanceof Integer || value instanceof Short || value instanceof Byte) {
+            out.setLongValue(((Number) value).longValue());
+        } else if (value instanceof Double v) out.setDoubleValue(v);
+        else if (value instanceof Float v) out.setFloatValue(v);
+        else if (value instanceof BigInteger v) out.setBigintValue(v.toString());
+        else if (value instanceof BigDecimal v) out.setBigdecValue(v.toString());
+        else if (value instanceof Instant v) out.setInstantValue(v.toEpochMilli());
+        else if (value instanceof OffsetDateTime v) return value(v.toInstant(), depth);
+        else if (value instanceof ZonedDateTime v) return value(v.toInstant(), depth);
+        else if (value instanceof UUID v) out.setUuidValue(bytes(v));
+        else if (value instanceof URI v) out.setUriValue(v.toString());
+        else if (value instanceof byte[] v) out.setBytesValue(ByteString.copyFrom(v));
+        else if (value instanceof Character v) out.setCharValue(v);
+        else if (value instanceof Edn v) out.setEdnValue(text(v.text()));
+        else if (value instanceof Tagged v) out.getTaggedValueBuilder().setTag(v.tag())
+            .setValue(value(v.value(), depth + 1));
+        else if (value instanceof Lookup v) return value(Arrays.asList(new Keyword(v.attribute()), v.value()), depth);
+        else if (value instanceof Set<?> v) out.getSetValueBuilder()
+            .addAllValues(values(v, depth).sorted(ORDER).toList());
+        else if (value instanceof Collection<?> v) out.getVectorValueBuilder().addAllValues(values(v, depth).toList());
+        else if (value instanceof Map<?, ?> v) out.setMapValue(map(v, depth));
+        else if (value instanceof Record v) out.setMapValue(map(Mapper.toMap(v), depth));
+        else throw Failure.invalid("cannot send a value of type " + value.getClass().getName());
+        return out.build();
+    }
+
+    static TransactionData transaction(List<?> forms) {
+        var data = TransactionData.newBuilder();
+        if (forms.size() == 1 && forms.get(0) instanceof Edn edn) return data.setEdn(text(edn.text())).build();
+        return data.setForms(ValueList.newBuilder().addAllValues(values(forms, -1).toList())).build();
+    }
+
+    static EntityRef entity(Object entity) {
+        var value = value(entity, 0);
+        var pair = value.getVectorValue().getValuesList();
+        var ref = EntityRef.newBuilder();
+        if (value.hasLongValue() && value.getLongValue() >= 0) ref.setId(value.getLongValue());
+        else if (value.hasKeywordValue()) ref.setIdent(value.getKeywordValue());
+        else if (value.hasEdnValue()) ref.setEdn(value.getEdnValue());
+        else if (pair.size() == 2 && pair.get(0).hasKeywordValue()) {
+            ref.getLookupBuilder().setAttribute(pair.get(0).getKeywordValue()).setValue(pair.get(1));
+        } else {
+            throw new Failure("incorrect", "NOT_AN_ENTITY", entity + " does not identify an entity",
+                "pass an id, a Keyword or a Lookup").exception();
+        }
+        return ref.build();
+    }
+
+    static ByteString bytes(UUID id) {
+        return ByteString.copyFrom(ByteBuffer.allocate(16).putLong(id.getMostSignificantBits())
+            .putLong(id.getLeastSignificantBits()).array());
+    }
+
+    /** Rejects text that UTF-8 encoding would silently change. */
+    static String text(String text) {
+        if (text.codePoints().anyMatch(c -> c >= Character.MIN_SURROGATE && c <= Character.MAX_SURROGATE)) {
+            throw Failure.invalid("a string contains an unpaired surrogate");
+        }
+        return text;
+    }
+
+    private static Stream<Value> values(Collection<?> items, int depth) {
+        return items.stream().map(item -> value(item, depth + 1));
+    }
+
+    private static ValueMap.Builder map(Map<?, ?> map, int depth) {
+        var out = ValueMap.newBuilder();
+        map.entrySet().stream()
+            .map(e -> Map.entry(value(e.getKey() instanceof String name ? new Keyword(name) : e.getKey(), depth + 1),
+                value(e.getValue(), depth + 1)))
+            .sorted(Map.Entry.comparingByKey(ORDER))
+            .forEachOrdered(e -> out.addKeys(e.getKey()).addValues(e.getValue()));
+        return out;
+    }
+}

@@ -1,0 +1,4 @@
+package annalsdb;
+
+/** A sort order of datoms. */
+public enum Index { EAVT, AEVT, AVET, VAET }

@@ -1,0 +1,4 @@
+package annalsdb;
+
+/** Identifies the entity that has a value of a unique attribute. */
+public record Lookup(String attribute, Object value) {}

@@ -1,0 +1,16 @@
+package annalsdb;
+
+import java.time.Instant;
+import java.util.List;
+import java.util.Map;
+
+/**
+ * Describes a transaction.
+ *
+ * @param t its number
+ * @param tx its entity id
+ * @param instant its {@code :db/txInstant}
+ * @param tempIds the entity id of each tempid
+ * @param datoms what it changed; empty if the response would exceed 64 MiB
+ */
+public record Report(long t, long tx, Instant instant, Map<String, Long> tempIds, List<Datom> datoms) {}

@@ -1,0 +1,117 @@
+package annalsdb;
+
+import annalsdb.internal.ReadRequest;
+import annalsdb.internal.ReadResponse;
+import annalsdb.internal.ResultHeader;
+import annalsdb.internal.StreamOptions;
+import io.grpc.MethodDescriptor;
+import java.util.Iterator;
+import java.util.List;
+import java.util.NoSuchElementException;
+import java.util.Spliterator;
+import java.util.Spliterators;
+import java.util.stream.Stream;
+import java.util.stream.StreamSupport;
+
+/** A result that is read once, a few chunks in memory at a time. Close it unless it is read to its end. */
+public final class Rows implements Iterable<Row>, AutoCloseable {
+    ResultHeader header = ResultHeader.getDefaultInstance();
+
+    private final Call<ReadResponse> call;
+    private final ReadRequest.Builder request;
+    private final List<String> names;
+    private Object[][] columns;
+    private int next;
+    private int size;
+    private boolean complete;
+    private boolean iterated;
+
+    /** Waits for the first rows, so that the basis is fixed and errors are thrown by the call that made the query. */
+    Rows(Call<ReadResponse> call, ReadRequest.Builder request) {
+        this.call = call;
+        this.request = request;
+        fetch();
+        names = header.getReturnKeys().getNamesCount() > 0 ? List.copyOf(header.getReturnKeys().getNamesList())
+            : header.getColumnsList().stream().map(c -> c.getName().substring(c.getName().startsWith("?") ? 1 : 0))
+                .toList();
+    }
+
+    /**
+     * Returns the {@code :keys} of the query, or else the elements of {@code :find} without a leading question mark.
+     */
+    public List<String> columns() {
+        return names;
+    }
+
+    /** Returns the t at which the result is read. */
+    public long t() {
+        return header.getBasisT();
+    }
+
+    @Override
+    public Iterator<Row> iterator() {
+        if (iterated) throw new IllegalStateException("the rows can be read only once");
+        iterated = true;
+        return new Iterator<>() {
+            @Override
+            public boolean hasNext() {
+                if (next == size && !complete) fetch();
+                return next < size;
+            }
+
+            @Override
+            public Row next() {
+                if (!hasNext()) throw new NoSuchElementException();
+                return new Row(names, columns, next++);
+            }
+        };
+    }
+
+    /** Returns the rows as a stream. Closing it closes the result. */
+    public Stream<Row> stream() {
+        return StreamSupport.stream(Spliterators.spliteratorUnknownSize(iterator(), Spliterator.ORDERED), false)
+            .onClose(this::close);
+    }
+
+    /**
+     * Returns each row as a record with a component for each of the {@link #columns}, or, if there is one column, as
+     * its value. A single pull expression fills a record directly.
+     */
+    public <T> Stream<T> as(Class<T> type) {
+        return stream().map(Mapper.rows(names, type));
+    }
+
+    /** Cancels the query on the server if it is still running. Any thread may call this. */
+    @Override
+    public void close() {
+        call.cancel();
+        synchronized (this) {
+            if (!complete) call.close();
+        }
+    }
+
+    private synchronized void fetch() {
+        try {
+            var response = call.receive(MethodDescriptor.MethodType.SERVER_STREAMING,
+                () -> call.send(request.build(), true), part -> {
+                if (part.hasHeader()) header = part.getHeader();
+                return part.hasTrailer() || part.getChunk().getRowCount() > 0;
+            });
+            complete = response.hasTrailer();
+            if (complete) return;
+            columns = Decoder.chunk(response.getChunk());
+            next = 0;
+            size = response.getChunk().getRowCount();
+            options().setResumeToken(response.getChunk().getResumeToken());
+        } catch (RuntimeException e) {
+            call.close();
+            throw e;
+        }
+    }
+
+    private StreamOptions.Builder options() {
+        return request.hasQuery() ? request.getQueryBuilder().getOptionsBuilder()
+            : request.hasLog() ? request.getLogBuilder().getOptionsBuilder()
+                : request.getDatomsBuilder().getOptionsBuilder();
+    }
+}

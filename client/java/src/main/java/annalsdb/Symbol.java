@@ -1,0 +1,4 @@
+package annalsdb;
+
+/** An EDN symbol. */
+public record Symbol(String name) {}

@@ -1,0 +1,4 @@
+package annalsdb;
+
+/** An EDN tagged value. */
+public record Tagged(String tag, Object value) {}

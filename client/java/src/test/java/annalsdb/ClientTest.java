@@ -1,0 +1,106 @@
+package annalsdb;
+
+import io.grpc.Metadata;
+import io.opentelemetry.api.trace.Span;
+import io.opentelemetry.api.trace.SpanContext;
+import io.opentelemetry.api.trace.TraceFlags;
+import io.opentelemetry.api.trace.TraceState;
+import java.io.IOException;
+import java.math.BigDecimal;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.UUID;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
+
+/** Tests what the conformance suite cannot express: records, cancellation and trace context. */
+final class ClientTest {
+    private static final String PRICES = "[:find ?price ?code :where [?i :item/code ?code] [?i :item/price ?price]]";
+    private static final String MANY =
+        "[:find ?n ?s :where [(range 50000) [?n ...]] [(str ?n \"-text-for-several-chunks\") ?s]]";
+    private static final String SLOW =
+        "[:find (count ?c) :where [(range 30000) [?a ...]] [(range 30000) [?b ...]] [(* ?a ?b) ?c]]";
+    private static final Item FIRST = new Item("A \"1\"", new BigDecimal("9.50"));
+
+    private record Item(@Attribute("item/code") String code, @Attribute("item/price") BigDecimal price) {}
+
+    private record Code(String code) {}
+
+    public static void main(String[] args) throws IOException {
+        try (var server = TestServer.start(); var client = Annals.connect(server.profile())) {
+            var shop = client.createDatabase("shop");
+            shop.transact(List.of(Annals.attribute("item/code", "string", Annals.UNIQUE_IDENTITY),
+                Annals.attribute("item/price", "bigdec")));
+            var id = UUID.randomUUID();
+            equal(shop.transact(id, List.of(FIRST)), shop.transact(id, List.of(FIRST)));
+            rowsFitRecords(shop);
+            invalidValuesAreRejected(shop);
+            callsCanBeCancelled(shop);
+            try (var other = TestServer.start()) {
+                var own = server.profile();
+                try (var stranger =
+                    Annals.connect(new Profile(own.endpoints(), other.profile().ca(), own.cert(), own.key()))) {
+                    fails("UNAUTHENTICATED", stranger::listDatabases);
+                }
+            }
+        }
+        aCallCarriesTheTraceContext();
+    }
+
+    private static void rowsFitRecords(Database shop) {
+        equal(shop.query(PRICES).as(Item.class).toList(), List.of(FIRST));
+        equal(shop.query("[:find (pull ?i [*]) :where [?i :item/code]]").as(Item.class).toList(), List.of(FIRST));
+        equal(shop.query(PRICES).stream().map(Row::toMap).toList(),
+            List.of(Map.of("price", FIRST.price(), "code", FIRST.code())));
+        equal(shop.pull("[*]", Annals.lookup("item/code", FIRST.code()), Code.class),
+            Optional.of(new Code(FIRST.code())));
+        equal(shop.datoms(Index.AEVT, Annals.kw("item/code")).as(Datom.class).map(Datom::v).toList(),
+            List.of(FIRST.code()));
+        equal(shop.log(2).as(LogEntry.class).map(LogEntry::t).toList(), List.of(2L, 2L, 2L));
+        fails("INVALID_ARGUMENT", () -> shop.query(PRICES).as(Code.class));
+        fails("INVALID_ARGUMENT", () -> shop.query("[:find ?n . :in $ ?n]", 1L << 40).as(int.class).toList());
+    }
+
+    private static void invalidValuesAreRejected(Database shop) {
+        var cycle = new ArrayList<Object>();
+        cycle.add(cycle);
+        for (Object value : List.of("\ud800", new Object(), cycle)) {
+            fails("INVALID_ARGUMENT", () -> shop.transact(List.of(Map.of("item/code", value))));
+        }
+        fails("INVALID_VIEW", () -> shop.history().transact(List.of()));
+    }
+
+    private static void callsCanBeCancelled(Database shop) {
+        var rows = shop.query(MANY);
+        rows.close();
+        fails("CANCELLED", () -> rows.stream().toList());
+        CompletableFuture.delayedExecutor(100, TimeUnit.MILLISECONDS).execute(Thread.currentThread()::interrupt);
+        fails("CANCELLED", () -> shop.query(SLOW));
+        equal(Thread.interrupted(), true);
+    }
+
+    private static void aCallCarriesTheTraceContext() {
+        String trace = "0123456789abcdef0123456789abcdef", span = "0123456789abcdef";
+        var scope =
+            Span.wrap(SpanContext.create(trace, span, TraceFlags.getSampled(), TraceState.getDefault())).makeCurrent();
+        equal(Call.traceHeaders().get(Metadata.Key.of("traceparent", Metadata.ASCII_STRING_MARSHALLER)),
+            "00-" + trace + "-" + span + "-01");
+        scope.close();
+    }
+
+    private static void equal(Object got, Object expected) {
+        if (!expected.equals(got)) throw new AssertionError("got " + got + ", expected " + expected);
+    }
+
+    private static void fails(String code, Runnable call) {
+        try {
+            call.run();
+        } catch (AnnalsException e) {
+            equal(e.code(), code);
+            return;
+        }
+        throw new AssertionError("expected " + code);
+    }
+}

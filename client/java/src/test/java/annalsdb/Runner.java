@@ -1,0 +1,188 @@
+package annalsdb;
+
+import com.google.gson.Gson;
+import com.google.gson.GsonBuilder;
+import java.io.BufferedReader;
+import java.io.IOException;
+import java.io.InputStreamReader;
+import java.io.PrintStream;
+import java.math.BigDecimal;
+import java.math.BigInteger;
+import java.net.URI;
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.Collection;
+import java.util.Collections;
+import java.util.HashMap;
+import java.util.HexFormat;
+import java.util.Iterator;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.UUID;
+import java.util.stream.Stream;
+
+/** Executes the requests of the conformance suite in tests/clients/conformance. */
+final class Runner {
+    private Client client;
+    private Iterator<Row> open;
+    private long count;
+    private long sum;
+
+    public static void main(String[] args) throws IOException {
+        Gson json = new GsonBuilder().serializeNulls().create();
+        var input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
+        var output = new PrintStream(System.out, true, StandardCharsets.UTF_8);
+        var runner = new Runner();
+        for (String line; (line = input.readLine()) != null; ) {
+            Object response;
+            try {
+                response = Collections.singletonMap("ok", runner.execute(json.fromJson(line, Map.class)));
+            } catch (AnnalsException e) {
+                response = Map.of("error",
+                    Map.of("kind", e.kind(), "code", e.code(), "hint", e.hint().orElse(""), "where", e.where()));
+            }
+            output.println(json.toJson(response));
+        }
+    }
+
+    private Object execute(Map<?, ?> q) {
+        String name = (String) q.get("db"), query = (String) q.get("query");
+        switch ((String) q.get("op")) {
+            case "connect" -> {
+                if (client != null) client.close();
+                client = Annals.connect(Profile.load(Path.of((String) q.get("profile"))),
+                    Duration.ofMillis(number(q.get("timeout_ms"))));
+            }
+            case "create" -> client.createDatabase(name, Stream.of(CreateOption.values()).filter(option ->
+                option == CreateOption.NO_HISTORY ? Boolean.FALSE.equals(q.get("keep_history"))
+                    : Boolean.TRUE.equals(q.get(option.name().toLowerCase(Locale.ROOT)))).toArray(CreateOption[]::new));
+            case "delete" -> client.deleteDatabase(name);
+            case "open" -> {
+                open = view(q).query(query, list(q.get("args")).toArray()).iterator();
+                count = sum = 0;
+            }
+            case "take" -> {
+                for (long end = count + number(q.get("count")); count < end && open.hasNext(); count++) {
+                    sum += open.next().longValue(0);
+                }
+                return Map.of("count", count, "sum", Long.toString(sum));
+            }
+            case "list" -> {
+                return client.listDatabases();
+            }
+            default -> {
+                return execute(view(q), q);
+            }
+        }
+        return null;
+    }
+
+    private static Object execute(Database db, Map<?, ?> q) {
+        return switch ((String) q.get("op")) {
+            case "transact" -> report(db.transact(list(q.get("data"))));
+            case "speculate" -> report(db.speculate(list(q.get("data"))).report());
+            case "pipeline" -> {
+                var ts = new ArrayList<Long>();
+                db.pipeline(((List<?>) q.get("transactions")).stream().map(Runner::list).toList(),
+                    report -> ts.add(report.t()));
+                yield ts;
+            }
+            case "query" -> rows(db.query((String) q.get("query"), list(q.get("args")).toArray()));
+            case "explain" -> db.explain((String) q.get("query"), list(q.get("args")).toArray());
+            case "pull" -> entity(db.pull((String) q.get("pattern"), value(q.get("entity"))));
+            case "entity" -> entity(db.entity(value(q.get("entity"))));
+            case "datoms" -> rows(db.datoms(Index.valueOf(((String) q.get("index")).toUpperCase(Locale.ROOT)),
+                list(q.get("components")).toArray()));
+            case "index_range" ->
+                rows(db.indexRange((String) q.get("attribute"), value(q.get("start")), value(q.get("end"))));
+            case "log" -> rows(q.get("end") == null ? db.log(number(q.get("start")))
+                : db.log(number(q.get("start")), number(q.get("end"))));
+            default -> throw new IllegalArgumentException("unknown operation " + q.get("op"));
+        };
+    }
+
+    private Database view(Map<?, ?> q) {
+        var db = client.database((String) q.get("db"));
+        if (q.get("timeout_ms") != null) db = db.withTimeout(Duration.ofMillis(number(q.get("timeout_ms"))));
+        if (q.get("with") instanceof List<?> transactions) {
+            for (Object data : transactions) db = db.speculate(list(data)).database();
+        }
+        if (value(q.get("as_of")) instanceof Long t) db = db.asOf(t);
+        if (value(q.get("as_of")) instanceof Instant instant) db = db.asOf(instant);
+        if (value(q.get("since")) instanceof Long t) db = db.since(t);
+        if (value(q.get("since")) instanceof Instant instant) db = db.since(instant);
+        return Boolean.TRUE.equals(q.get("history")) ? db.history() : db;
+    }
+
+    private static long number(Object json) {
+        return json == null ? 0 : ((Number) json).longValue();
+    }
+
+    private static List<?> list(Object json) {
+        return json == null ? List.of() : value(json) instanceof List<?> list ? list : List.of(value(json));
+    }
+
+    private static Object value(Object json) {
+        if (json instanceof List<?> list) return list.stream().map(Runner::value).toList();
+        if (!(json instanceof Map<?, ?> object)) return json;
+        if (object.get("map") instanceof List<?> entries) {
+            var map = new HashMap<Object, Object>();
+            entries.stream().map(Runner::list).forEach(pair -> map.put(pair.get(0), pair.get(1)));
+            return map;
+        }
+        String kind = (String) object.keySet().iterator().next(), text = (String) object.get(kind);
+        return switch (kind) {
+            case "long" -> Long.valueOf(text);
+            case "bigint" -> new BigInteger(text);
+            case "double" -> Double.valueOf(text);
+            case "float" -> Float.valueOf(text);
+            case "bigdec" -> new BigDecimal(text);
+            case "instant" -> Instant.ofEpochMilli(Long.parseLong(text));
+            case "uuid" -> UUID.fromString(text);
+            case "uri" -> URI.create(text);
+            case "bytes" -> HexFormat.of().parseHex(text);
+            case "keyword" -> new Keyword(text);
+            case "symbol" -> new Symbol(text);
+            case "edn" -> new Edn(text);
+            default -> throw new IllegalArgumentException("unknown kind of value " + kind);
+        };
+    }
+
+    private static Object json(Object value) {
+        if (value == null || value instanceof String || value instanceof Boolean) return value;
+        if (value instanceof Collection<?> items) return items.stream().map(Runner::json).toList();
+        if (value instanceof Map<?, ?> map) {
+            return Map.of("map",
+                map.entrySet().stream().map(e -> json(Arrays.asList(e.getKey(), e.getValue()))).toList());
+        }
+        if (value instanceof Tagged v) return Map.of("tagged", Arrays.asList(v.tag(), json(v.value())));
+        if (value instanceof Instant v) return Map.of("instant", Long.toString(v.toEpochMilli()));
+        if (value instanceof byte[] v) return Map.of("bytes", HexFormat.of().formatHex(v));
+        if (value instanceof Keyword v) return Map.of("keyword", v.name());
+        if (value instanceof Symbol v) return Map.of("symbol", v.name());
+        if (value instanceof Edn v) return Map.of("edn", v.text());
+        if (value instanceof BigInteger) return Map.of("bigint", value.toString());
+        if (value instanceof BigDecimal) return Map.of("bigdec", value.toString());
+        return Map.of(value.getClass().getSimpleName().toLowerCase(Locale.ROOT), value.toString());
+    }
+
+    private static Object entity(Map<String, Object> map) {
+        return map.isEmpty() ? null : json(map);
+    }
+
+    private static Object rows(Rows rows) {
+        return rows.stream().map(row -> json(row.toList())).toList();
+    }
+
+    private static Object report(Report report) {
+        var tempIds = new HashMap<String, String>();
+        report.tempIds().forEach((name, id) -> tempIds.put(name, id.toString()));
+        return Map.of("t", report.t(), "tx", "" + report.tx(), "instant", "" + report.instant().toEpochMilli(),
+            "tempids", tempIds);
+    }
+}
