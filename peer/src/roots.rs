@@ -78,6 +78,7 @@ impl Stored {
 
 impl Roots for Stored {
     fn open(&self, incarnation: Incarnation, root: &[u8]) -> Result<(Base, Lineage)> {
+        self.probe.expect_store();
         self.store.open_root(incarnation, hash_of(root)?)
     }
 

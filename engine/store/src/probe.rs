@@ -14,8 +14,8 @@ pub struct Probe {
     location: String,
     /// Whether the process writes to the store.
     writes: bool,
-    /// The store has existed, so its absence no longer means that nothing has been written yet.
-    existed: AtomicBool,
+    /// The store has existed or must exist, so its absence no longer means that nothing has been written yet.
+    expected: AtomicBool,
     /// The last attempt to write succeeded. A bucket bills test writes and may keep their versions, so it gets one
     /// only at startup and after a failure.
     writable: AtomicBool,
@@ -28,14 +28,19 @@ impl Probe {
     /// For a process that only reads `store`.
     #[must_use]
     pub fn reading(store: Store, location: &str) -> Probe {
-        let (existed, writable) = (AtomicBool::new(false), AtomicBool::new(false));
-        Probe { store, location: location.to_owned(), writes: false, existed, writable }
+        let (expected, writable) = (AtomicBool::new(false), AtomicBool::new(false));
+        Probe { store, location: location.to_owned(), writes: false, expected, writable }
     }
 
     /// For a process that also writes to `store`.
     #[must_use]
     pub fn writing(store: Store, location: &str) -> Probe {
         Probe { writes: true, ..Probe::reading(store, location) }
+    }
+
+    /// Records that the cluster has published an index, so the store must exist.
+    pub fn expect_store(&self) {
+        self.expected.store(true, Ordering::Relaxed);
     }
 
     /// Makes the next check test a write. Call it when a write has failed.
@@ -49,8 +54,8 @@ impl Probe {
     /// Why the store is unusable: it has disappeared, or it cannot be read or written.
     pub fn check(&self) -> Result<()> {
         if self.store.is_there()? {
-            self.existed.store(true, Ordering::Relaxed);
-        } else if self.existed.load(Ordering::Relaxed) && !self.store.is_own() {
+            self.expected.store(true, Ordering::Relaxed);
+        } else if self.expected.load(Ordering::Relaxed) && !self.store.is_own() {
             return Err(place::out_of_reach(&self.location));
         }
         if self.writes && !(self.store.place.is_afar() && self.writable.load(Ordering::Relaxed)) {
@@ -88,6 +93,9 @@ mod tests {
         let probe = Probe::writing(store.clone(), "here");
         probe.check().unwrap();
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0, "a check leaves nothing behind");
+        let misconfigured = Probe::reading(store.clone(), "here");
+        misconfigured.expect_store();
+        assert_eq!(misconfigured.check().unwrap_err().code(), Code::SegmentUnavailable);
         store.keep([b"segment"]).unwrap();
         probe.check().unwrap();
 

@@ -213,7 +213,7 @@ impl Store {
     /// brings them back; those of the directory.
     pub fn stored(&self, hash: &Hash) -> Result<Option<Bytes>> {
         // A failed read marks a directory that has no store yet as unmounted. A request from outside must not do that.
-        if !self.place.is_afar() && self.place.have(&[*hash])? == [false] {
+        if !self.place.is_afar() && self.place.have(&[*hash])? == [false] && !self.is_there()? {
             return Ok(None);
         }
         let stored = match self.place.read(&[*hash]).pop() {

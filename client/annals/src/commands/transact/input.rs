@@ -127,7 +127,7 @@ impl Input {
                 Err(found) => error = Some(found),
             }
         }
-        self.consumed = spans.last().map_or_else(|| leading_comments(text), |span| span.end as usize);
+        self.consumed = spans.last().map_or_else(|| ignorable_prefix(text), |span| span.end as usize);
         self.spans = spans.into_iter();
         self.error = if self.ended {
             error
@@ -164,12 +164,21 @@ impl Iterator for Input {
     }
 }
 
-/// The length of the blank lines and comment lines at the start of `text`.
-fn leading_comments(text: &str) -> usize {
-    let is_comment = |line: &&str| {
-        line.ends_with('\n') && line.trim_ascii_start().bytes().next().is_none_or(|first| first == b';')
-    };
-    text.split_inclusive('\n').take_while(is_comment).map(str::len).sum()
+/// The length of the complete comments, blank lines and discarded forms at the start of `text`.
+fn ignorable_prefix(text: &str) -> usize {
+    let mut length = 0;
+    loop {
+        let rest = text[length..].trim_ascii_start();
+        let ignorable = match rest.strip_prefix("#_").and_then(|discarded| Forms::new(discarded).next()) {
+            Some(Ok(form)) => Some("#_".len() + form.span.end as usize).filter(|end| *end < rest.len()),
+            _ => rest.starts_with(';').then(|| rest.find('\n')).flatten(),
+        };
+        let start = text.len() - rest.len();
+        match ignorable {
+            Some(end) => length = start + end,
+            None => return start,
+        }
+    }
 }
 
 fn too_large(text: &str) -> Error {
@@ -202,7 +211,7 @@ mod tests {
     #[test]
     fn forms_and_error_positions_do_not_depend_on_the_window_size() {
         let forms = "[{:a \"é;]\"}] ; ü [\n12345 #_ [1\n2] [\\] 1.5M]\n;; one\n;; two\n;; three\n;; four\n;; five\n\
-                     ;; six\n;; seven\n[:€] [#inst \"2020\"] ";
+                     ;; six\n#_[1 2] #_ 345 #_ #_ 6 7 #_[8 9] #_[10 11] #_[12 13]\n[:€] [#inst \"2020\"] ";
         for end in ["", "[1 2} [3]", "[\"open", "[1x] [2] [3] [4] [5] [6] [7] [8] [9] [10] [11]"] {
             let text = format!("\u{feff}{}{end}", forms.repeat(5));
             let whole = read(io::Cursor::new(text.clone()), 1 << 20);
