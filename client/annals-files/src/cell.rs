@@ -1,8 +1,8 @@
-//! Texts in cells of a table that would be taken for something else.
+//! Protects strings that would be misread in a table cell.
 //!
-//! An empty text looks like no value, blanks at the ends are trimmed, and a spreadsheet runs a text that begins like a
-//! formula. Such a text stands in the cell as JSON has it, in quotes: `"=1+1"`. A spreadsheet shows it so and runs
-//! nothing, and it reads back as it was. Every other text stands bare.
+//! An empty string looks like a missing value, surrounding blanks are trimmed, and a spreadsheet evaluates a string
+//! that begins like a formula. Such a string is written as a JSON string, with its quotes: `"=1+1"`. A spreadsheet
+//! displays it without evaluating it, and an import restores the original. All other strings are written unchanged.
 
 use std::borrow::Cow;
 

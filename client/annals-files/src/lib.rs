@@ -14,6 +14,7 @@ pub mod cell;
 pub mod evidence;
 mod names;
 pub mod plan;
+pub mod precision;
 pub mod schema;
 pub mod source;
 pub mod spelling;
@@ -22,4 +23,4 @@ mod workbook;
 
 pub use plan::{Choices, Plan};
 pub use schema::{Attribute, Schema, Type, Unique};
-pub use source::{Datum, Format, Reading, Record, Source};
+pub use source::{Datum, Format, Quotes, Reading, Record, Source};

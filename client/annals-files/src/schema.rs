@@ -132,6 +132,7 @@ impl Type {
     fn read_typed(&self, datum: &Datum, spelling: Spelling) -> Option<Edn> {
         match (self, datum) {
             (Type::Any | Type::Boolean, Datum::Bool(value)) => Some(Edn::bool(*value)),
+            (Type::Boolean, Datum::Long(bit @ (0 | 1))) => Some(Edn::bool(*bit == 1)),
             (Type::Any, Datum::Long(long)) => Some(Edn::long(*long)),
             (Type::Any, Datum::Double(double)) => Some(Edn::double(*double)),
             (Type::String, Datum::Bool(value)) => Some(Edn::string(value.to_string())),

@@ -1,9 +1,14 @@
-//! A file as records: which format it has, where its records stand, and what each holds.
+//! Reads a file as records: detects its format, finds each record, and parses it on demand.
 //!
-//! A record is a row of a table, a JSON object or an EDN map. It keeps its place in the text, so that it can be told by
-//! line, written out again as it was, and read when it is its turn.
+//! A record is a table row, a JSON object or an EDN map. It keeps its position in the text, so that it can be reported
+//! by line and written out unchanged. Every part of the file that has a value is a record, the header, or listed in
+//! [`Source::notes`].
 
+mod cells;
+mod document;
 mod json;
+mod layout;
+mod lines;
 mod pieces;
 mod remainder;
 mod table;
@@ -12,13 +17,29 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
+use annals_edn::reader::Forms;
 use annals_edn::{Code, Error};
 
 use crate::spelling::Decimal;
 use crate::text::{Decoded, decode};
 use crate::workbook::{self, Sheet};
+use cells::Cell;
 pub(crate) use json::value as json_value;
-use table::{Cells, Table};
+use lines::Lines;
+use table::Table;
+
+/// The number of characters of user text that a message quotes.
+const EXCERPT: usize = 60;
+
+/// What quotes mean in a table.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Quotes {
+    /// Double quotes enclose a cell, as in RFC 4180.
+    #[default]
+    Double,
+    /// Quotes are ordinary characters.
+    None,
+}
 
 /// How records are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,22 +76,28 @@ pub enum Datum {
 /// Values under the names that the file gives them. A name may stand several times.
 pub type Record = Vec<(Arc<str>, Datum)>;
 
-/// What the file does not say, or says wrongly.
+/// Options that override what is detected.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reading {
-    /// else by name and content
+    /// The format; by default detected from the name and content.
     pub format: Option<Format>,
-    /// else by its bytes
+    /// The encoding; by default detected from the bytes.
     pub encoding: Option<String>,
-    /// between the cells of a table; else the one that gives most lines the same number of cells
+    /// The separator of a table; by default the one that gives most rows the same number of cells.
     pub separator: Option<u8>,
-    /// of the columns of a table without a line of names
+    /// What quotes mean in a table; by default they enclose cells, unless that may join rows.
+    pub quotes: Option<Quotes>,
+    /// The line of a table that holds the column names, counted from 1.
+    pub header: Option<usize>,
+    /// The column names, for a table without a header or in place of the line `header`.
     pub columns: Vec<String>,
-    /// cells that stand for no value
+    /// Cell values that mean "no value".
     pub nulls: Vec<String>,
-    /// of a workbook; else the first that is shown
+    /// The path of the records in a JSON document: keys separated by dots, or `.` for the document itself.
+    pub records: Option<String>,
+    /// The sheet of a workbook; by default the first visible one.
     pub sheet: Option<String>,
-    /// the mark in texts of a workbook that are numbers; else a point
+    /// The decimal mark with which rejected rows of a workbook are written; by default a point.
     pub decimal: Option<Decimal>,
 }
 
@@ -87,43 +114,49 @@ pub struct Source {
     table: Option<Table>,
     nulls: Vec<String>,
     sheet: Option<Sheet>,
+    notes: Vec<String>,
 }
 
 impl Source {
-    /// Finds the records of a file of that name.
+    /// Finds the records of a file with that name.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` for what is no text, and for a table without names of its columns.
+    /// `INVALID_ARGUMENT` for an unsupported or malformed file, and for one that can be read in two ways.
     pub fn read(name: &Path, bytes: Vec<u8>, reading: &Reading) -> Result<Source, Error> {
         if let Some(sheet) = workbook::read(&bytes, reading)? {
+            check_options(Format::Csv, reading)?;
             return Source::of_sheet(sheet, reading);
         }
         if reading.sheet.is_some() {
-            return Err(malformed("it is no workbook, and has no sheets").hint("leave --sheet out"));
+            return Err(malformed("the file is not a workbook and has no sheets").hint("omit --sheet"));
         }
         let Decoded { mut text, encoding, guessed } = decode(bytes, reading.encoding.as_deref())?;
-        without_fence(&mut text);
-        let format = reading.format.unwrap_or_else(|| format_of(name, &text));
-        let (mut pieces, mut table) = (Vec::new(), None);
-        match format {
-            Format::Csv => {
-                let (found, rows) = Table::find(&text, reading)?;
-                (pieces, table) = (rows, Some(found));
-            }
-            Format::Ndjson if !text.trim_start().starts_with('[') => pieces = pieces::lines(&text),
-            Format::Json if json::is_by_lines(&text) => pieces = pieces::lines(&text),
-            Format::Edn if pieces::is_edn_by_lines(&text) => pieces = pieces::lines(&text),
-            _ => pieces::maps(&text, |piece| pieces.push(piece)),
+        remove_fence(&mut text);
+        if reading.format.is_none() && is_markup(&text) {
+            return Err(malformed("the file is HTML or XML, which cannot be imported").hint(
+                "open it in a spreadsheet and save it as .xlsx or CSV; --format csv reads it as a table",
+            ));
         }
-        let nulls = reading.nulls.clone();
-        let sheet = None;
-        Ok(Source { format, encoding, encoding_guessed: guessed, text, pieces, table, nulls, sheet })
+        let format = reading.format.unwrap_or_else(|| format_of(name, &text));
+        check_options(format, reading)?;
+        let mut notes = Vec::new();
+        let (table, pieces) = match format {
+            Format::Csv => {
+                let lines = Lines { text: &text, rows: None };
+                let (table, rows) = Table::find(lines, reading, separator_of(name), &mut notes)?;
+                (Some(table), rows)
+            }
+            _ => (None, find_maps(&text, format, reading, &mut notes)?),
+        };
+        let (nulls, sheet) = (reading.nulls.clone(), None);
+        Ok(Source { format, encoding, encoding_guessed: guessed, text, pieces, table, nulls, sheet, notes })
     }
 
     fn of_sheet(mut sheet: Sheet, reading: &Reading) -> Result<Source, Error> {
-        let text = std::mem::take(&mut sheet.text);
-        let reading = Reading { separator: Some(b','), ..reading.clone() };
-        let (table, pieces) = Table::find(&text, &reading)?;
+        let (text, mut notes) = (std::mem::take(&mut sheet.text), std::mem::take(&mut sheet.notes));
+        let reading = Reading { separator: Some(sheet.separator), quotes: None, ..reading.clone() };
+        let lines = Lines { text: &text, rows: Some(&sheet.rows) };
+        let (table, pieces) = Table::find(lines, &reading, None, &mut notes)?;
         Ok(Source {
             format: Format::Csv,
             encoding: "UTF-8",
@@ -133,7 +166,46 @@ impl Source {
             table: Some(table),
             nulls: reading.nulls,
             sheet: Some(sheet),
+            notes,
         })
+    }
+
+    /// Checks that the file has something to import. A blank file and the export of a database without entities pass.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT` if no record has a value.
+    pub fn check_has_records(&self) -> Result<(), Error> {
+        let mut records = self.records();
+        // A malformed record counts: it is rejected with its line.
+        let has_content = |at: usize| match self.format {
+            Format::Edn => Forms::new(self.piece(at)).next().is_some(),
+            _ => records.read(at).map_or(true, |record| record.is_some_and(|record| !record.is_empty())),
+        };
+        let is_empty = self.sheet.is_none() && matches!(self.text.trim(), "" | "[]");
+        if is_empty || self.table.as_ref().is_some_and(Table::is_export) || (0..self.len()).any(has_content) {
+            return Ok(());
+        }
+        Err(match (self.sheet(), self.header()) {
+            (Some((name, [])), _) => malformed(format!("no rows were found in the sheet {name:?}")),
+            (Some((name, others)), _) => malformed(format!("no rows were found in the sheet {name:?}"))
+                .hint(format!("--sheet selects another one: {others:?}")),
+            (None, Some(header)) if !header.is_empty() => {
+                malformed(format!("no rows were found below the column names {}", excerpt(header)))
+                    .hint("if that line is data, specify the names with --columns NAME,NAME,…")
+            }
+            (None, _) => malformed("no records with a value were found"),
+        })
+    }
+
+    /// What was skipped or interpreted while the records were found, as messages for the user.
+    #[must_use]
+    pub fn notes(&self) -> &[String] {
+        &self.notes
+    }
+
+    /// True for a workbook with a number that may have lost digits.
+    pub(crate) fn has_rounded_numbers(&self) -> bool {
+        self.sheet.as_ref().is_some_and(|sheet| sheet.has_rounded_numbers)
     }
 
     /// How many places for records there are; some may hold none.
@@ -157,10 +229,8 @@ impl Source {
     /// The line, or the row of a sheet, that record `at` begins in, counted from 1. Reads the text up to there.
     #[must_use]
     pub fn line(&self, at: usize) -> usize {
-        if let Some(sheet) = &self.sheet {
-            return sheet.rows.partition_point(|start| *start <= self.pieces[at].start);
-        }
-        1 + self.text[..self.pieces[at].start].bytes().filter(|byte| *byte == b'\n').count()
+        let rows = self.sheet.as_ref().map(|sheet| sheet.rows.as_slice());
+        Lines { text: &self.text, rows }.at(self.pieces[at].start)
     }
 
     /// The line and the column of byte `offset` of record `at`, counted from 1. Reads the text up to there.
@@ -181,10 +251,7 @@ impl Source {
     /// What stands above the records of a table and is needed to read them.
     #[must_use]
     pub fn header(&self) -> Option<&str> {
-        self.table.as_ref().map(|table| match &table.told {
-            Some(told) => told.as_str(),
-            None => &self.text[table.header.clone()],
-        })
+        self.table.as_ref().map(|table| table.header.as_str())
     }
 
     /// The names of a table's columns.
@@ -201,7 +268,7 @@ impl Source {
     /// What separates the cells of a table.
     #[must_use]
     pub fn separator(&self) -> Option<char> {
-        self.table.as_ref().map(|table| char::from(table.separator))
+        self.table.as_ref().map(|table| char::from(table.dialect.separator))
     }
 
     /// The lines above the names of a table's columns, which are left out.
@@ -213,14 +280,14 @@ impl Source {
     /// Reads records, one at a time.
     #[must_use]
     pub fn records(&self) -> Records<'_> {
-        Records { source: self, cells: Cells::new(self.table.as_ref().map_or(b',', |table| table.separator)) }
+        Records { source: self, cells: Vec::new() }
     }
 }
 
 /// Reads the records of a table or of JSON.
 pub struct Records<'a> {
     source: &'a Source,
-    cells: Cells,
+    cells: Vec<Cell<'a>>,
 }
 
 impl Records<'_> {
@@ -231,27 +298,85 @@ impl Records<'_> {
     pub fn read(&mut self, at: usize) -> Result<Option<Record>, Error> {
         let piece = self.source.piece(at);
         match &self.source.table {
-            Some(table) => table.record(piece, &mut self.cells, &self.source.nulls),
+            Some(table) => table.record(piece, &mut self.cells, &self.source.nulls).map(Some),
             None => json::record(piece),
         }
     }
 }
 
-/// Copied from a chat or a page, a file may stand between the fences of a code block.
-fn without_fence(text: &mut String) {
+/// The position of each record of JSON or EDN.
+fn find_maps(
+    text: &str,
+    format: Format,
+    reading: &Reading,
+    notes: &mut Vec<String>,
+) -> Result<Vec<Range<usize>>, Error> {
+    let is_array = text.trim_start().starts_with('[');
+    let is_by_lines = match format {
+        Format::Edn => pieces::is_edn_by_lines(text),
+        Format::Ndjson => !is_array,
+        _ => json::is_by_lines(text),
+    };
+    let mut found = Vec::new();
+    if is_by_lines {
+        found = pieces::lines(text);
+    } else if !pieces::maps(text, format == Format::Edn, |piece| found.push(piece)) {
+        return Err(malformed("the file ends before its closing ']', so it may be truncated")
+            .hint("copy it again, or add the ']' to import the records that it has"));
+    }
+    if let Some(path) = &reading.records {
+        return document::select(text, &found, path, notes);
+    }
+    let mut filled = found.iter().filter(|piece| !text[(*piece).clone()].trim().is_empty());
+    if let (Format::Json, false, Some(only), None) = (format, is_array, filled.next(), filled.next()) {
+        document::check_is_record(text, only.clone())?;
+    }
+    Ok(found)
+}
+
+/// Rejects `--records` for a format that it does not apply to.
+fn check_options(format: Format, reading: &Reading) -> Result<(), Error> {
+    match (format, &reading.records) {
+        (Format::Csv | Format::Edn, Some(_)) => {
+            Err(malformed("the file is not JSON").hint("omit --records, or specify --format json"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Removes the fences of a Markdown code block around the text. Line numbers stay the same.
+fn remove_fence(text: &mut String) {
     const FENCE: &str = "```";
     let end = text.trim_end();
-    if text.starts_with(FENCE) && end.len() > FENCE.len() && end.ends_with(FENCE) {
+    let first = end.find('\n').filter(|_| end.starts_with(FENCE) && end.ends_with(FENCE));
+    if let Some(first) = first {
         text.truncate(end.len() - FENCE.len());
-        let first = text.find('\n').map_or(text.len(), |at| at + 1);
         text.drain(..first);
     }
 }
 
-/// By the name's ending, else by how the text begins.
+/// True for HTML, MHTML and XML, which many web sites serve under the name of a workbook.
+fn is_markup(text: &str) -> bool {
+    let text = text.trim_start();
+    (text.starts_with('<') || text.starts_with("MIME-Version:")) && text.contains("</")
+}
+
+fn extension(name: &Path) -> String {
+    name.extension().map(|extension| extension.to_string_lossy().to_lowercase()).unwrap_or_default()
+}
+
+/// The separator that the file name suggests. Files named `.csv` use any.
+fn separator_of(name: &Path) -> Option<u8> {
+    match extension(name).as_str() {
+        "tsv" | "tab" => Some(b'\t'),
+        "psv" => Some(b'|'),
+        _ => None,
+    }
+}
+
+/// The format that the file name indicates, or else the beginning of the text.
 fn format_of(name: &Path, text: &str) -> Format {
-    let ending = name.extension().map(|ending| ending.to_string_lossy().to_lowercase()).unwrap_or_default();
-    match ending.as_str() {
+    match extension(name).as_str() {
         "csv" | "tsv" | "tab" | "psv" => Format::Csv,
         "json" | "geojson" => Format::Json,
         "ndjson" | "jsonl" => Format::Ndjson,
@@ -274,60 +399,18 @@ fn format_of_text(text: &str) -> Format {
     }
 }
 
-/// What is wrong with the text of a file.
+/// The beginning of user text, quoted and escaped for a message.
+fn excerpt(text: &str) -> String {
+    match text.char_indices().nth(EXCERPT) {
+        Some((end, _)) => format!("{:?}…", &text[..end]),
+        None => format!("{text:?}"),
+    }
+}
+
+/// An error in the content of a file.
 fn malformed(message: impl Into<String>) -> Error {
     Error::new(Code::InvalidArgument, message)
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn source(name: &str, text: &str) -> Source {
-        Source::read(Path::new(name), text.into(), &Reading::default()).unwrap()
-    }
-
-    #[test]
-    fn the_format_follows_from_name_and_content() {
-        let cases = [
-            ("a.TSV", "x", Format::Csv),
-            ("a.jsonl", "", Format::Ndjson),
-            ("a", "\n[{\"a\": 1}]", Format::Json),
-            ("a.txt", "; notes\n{:a 1}", Format::Edn),
-            ("a.txt", "[{:a 1}]", Format::Edn),
-            ("a.txt", "#:a{:b 1}", Format::Edn),
-            ("a.dat", "name;age", Format::Csv),
-        ];
-        for (name, text, format) in cases {
-            assert_eq!(format_of(Path::new(name), text), format, "{name} {text}");
-        }
-    }
-
-    #[test]
-    fn maps_are_records_however_they_are_laid_out() {
-        let cases = [
-            ("a.edn", "{:a 1}\n{:a 2}\n", 2),
-            ("a.edn", "[{:a 1}\n {:a 2}]", 2),
-            ("a.edn", "{:a\n 1}\n#_{:a 3}\n{:a \"}\"}", 3),
-            ("a.json", "[{\"a\": 1},\n {\"a\": \"]}\\\"\"}\n]\n", 2),
-            ("a.json", "{\"a\": 1}\n{\"a\": 2}", 2),
-            ("a.json", "{\n\"a\": 1}\n{\n\"a\": 2}", 2),
-            ("a.json", "[]", 0),
-            ("a.jsonl", "[{\"a\": 1}, {\"a\": 2}]", 2),
-            ("a.json", "```json\n[{\"a\": 1}]\n```\n", 1),
-        ];
-        for (name, text, count) in cases {
-            assert_eq!(source(name, text).len(), count, "{text}");
-        }
-    }
-
-    #[test]
-    fn a_record_knows_its_line() {
-        let table = source("a.csv", "Report\r\n\r\nname,note\r\nAnn,\"two\r\nlines\"\r\n\r\nBob,x\r\n");
-        assert_eq!((table.len(), table.line(0), table.line(1), table.above()), (2, 4, 7, 2));
-        assert_eq!(table.piece(0), "Ann,\"two\r\nlines\"");
-        assert_eq!(table.header(), Some("name,note"));
-        let maps = source("a.edn", "[{:a 1} {:ü 1\n :b 2}]");
-        assert_eq!((maps.place(1, 0), maps.place(1, 5), maps.place(1, 8)), ((1, 9), (1, 13), (2, 2)));
-    }
-}
+mod tests;

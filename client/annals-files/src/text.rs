@@ -1,17 +1,40 @@
-//! Bytes to text: byte order marks, UTF-16, and the code pages of older programs.
+//! Decodes bytes to text: byte order marks, UTF-16, and legacy code pages.
 
 use annals_edn::{Code, Error};
 use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 
-/// What marks a file that is no text, and what to do with it.
-const NO_TEXT: [(&[u8], &str, &str); 3] = [
-    (b"PK\x03\x04", "a packed file", "unpack it"),
-    (b"\x1f\x8b", "packed by gzip", "unpack it with 'gunzip'"),
-    (b"PAR1", "a Parquet file", "write it as CSV or NDJSON"),
+const CONVERT_UTF_32: &str = "convert it with 'iconv -f UTF-32 -t UTF-8'";
+
+/// The signatures of unsupported files, with what they are and what to do.
+const UNSUPPORTED: [(&[u8], &str, &str); 6] = [
+    (b"PK\x03\x04", "a ZIP archive", "unpack it"),
+    (b"\x1f\x8b", "compressed with gzip", "unpack it with 'gunzip'"),
+    (b"PAR1", "a Parquet file", "convert it to CSV or NDJSON"),
+    (b"%PDF-", "a PDF document", "import the file that it was printed from"),
+    (b"\xff\xfe\0\0", "encoded in UTF-32", CONVERT_UTF_32),
+    (b"\0\0\xfe\xff", "encoded in UTF-32", CONVERT_UTF_32),
 ];
 
-/// Bytes looked at for the zeros of UTF-16 without a mark.
+/// Names that Python, Java, PostgreSQL and Windows use, without punctuation, and their WHATWG labels.
+const ALIASES: [(&str, &str); 14] = [
+    ("utf8sig", "utf-8"),
+    ("utf8bom", "utf-8"),
+    ("cp65001", "utf-8"),
+    ("utf16", "utf-16le"),
+    ("utf16le", "utf-16le"),
+    ("utf16be", "utf-16be"),
+    ("latin9", "iso-8859-15"),
+    ("macroman", "macintosh"),
+    ("cp874", "windows-874"),
+    ("cp932", "shift_jis"),
+    ("cp936", "gbk"),
+    ("cp949", "euc-kr"),
+    ("cp950", "big5"),
+    ("shiftjis", "shift_jis"),
+];
+
+/// The number of bytes that are examined for zeros.
 const SAMPLE: usize = 1024;
 
 /// The text of a file.
@@ -24,43 +47,54 @@ pub struct Decoded {
     pub guessed: bool,
 }
 
-/// Decodes what a mark at the beginning says, or what `label` names, or what the bytes show.
+/// Decodes by the byte order mark, or else as `label` specifies, or else by detection.
 ///
 /// # Errors
-/// `INVALID_ARGUMENT` for an encoding that there is not, for bytes that are none of it, and for what is no text.
+/// `INVALID_ARGUMENT` for an unknown or ambiguous encoding, for invalid bytes, and for a file that is not text.
 pub fn decode(bytes: Vec<u8>, label: Option<&str>) -> Result<Decoded, Error> {
-    if let Some((_, what, way_out)) = NO_TEXT.iter().find(|(mark, ..)| bytes.starts_with(mark)) {
-        return Err(Error::new(Code::InvalidArgument, format!("it is no text but {what}")).hint(*way_out));
+    if let Some((_, what, hint)) = UNSUPPORTED.iter().find(|(signature, ..)| bytes.starts_with(signature)) {
+        let message = format!("the file is {what}, which is not supported");
+        return Err(Error::new(Code::InvalidArgument, message).hint(*hint));
     }
     let named = label.map(encoding_named).transpose()?;
-    // The mark is never wrong, and a name may have been meant for another file of the same command.
+    // The mark is reliable, whereas the label may have been meant for another file of the same command.
     let marked = Encoding::for_bom(&bytes).map(|(encoding, _)| encoding);
-    match marked.or(named).or_else(|| utf16_without_mark(&bytes)) {
-        Some(encoding) => decode_as(&bytes, encoding, false),
-        None => match String::from_utf8(bytes) {
-            Ok(text) => Ok(Decoded { text, encoding: UTF_8.name(), guessed: false }),
-            Err(error) => from_code_page(&error.into_bytes()),
-        },
+    if let Some(encoding) = marked.or(named).or_else(|| utf16_without_mark(&bytes)) {
+        return decode_as(&bytes, encoding, false);
+    }
+    if bytes.iter().take(SAMPLE).take_while(|byte| **byte != b'\n').any(|byte| *byte == 0) {
+        return Err(Error::new(
+            Code::InvalidArgument,
+            "line 1 contains NUL bytes, so the file may not be text",
+        )
+        .hint("if it is text, specify its encoding with --encoding; UTF-32 must be converted first"));
+    }
+    match String::from_utf8(bytes) {
+        Ok(text) => Ok(Decoded { text, encoding: UTF_8.name(), guessed: false }),
+        Err(error) => from_code_page(&error.into_bytes()),
     }
 }
 
 fn encoding_named(label: &str) -> Result<&'static Encoding, Error> {
-    Encoding::for_label(label.as_bytes()).ok_or_else(|| {
-        Error::new(Code::InvalidArgument, format!("no encoding is called '{label}'"))
+    let bare = label.to_lowercase().replace(['-', '_', ' '], "");
+    let alias = ALIASES.iter().find(|(alias, _)| *alias == bare).map_or(bare.as_str(), |(_, label)| *label);
+    let spellings = [label, &label.replace('_', "-"), alias, &bare.replace("win", "windows-")];
+    spellings.iter().find_map(|label| Encoding::for_label_no_replacement(label.as_bytes())).ok_or_else(|| {
+        Error::new(Code::InvalidArgument, format!("the encoding '{label}' is not supported"))
             .hint("utf-8, utf-16le, windows-1252, windows-1250, windows-1251, gbk, shift_jis, …")
     })
 }
 
 fn decode_as(bytes: &[u8], encoding: &'static Encoding, guessed: bool) -> Result<Decoded, Error> {
-    let (text, wrong) = encoding.decode_with_bom_removal(bytes);
-    if wrong {
-        let message = format!("some of its bytes are no {}", encoding.name());
-        return Err(Error::new(Code::InvalidArgument, message).hint("name its encoding with --encoding"));
+    let (text, has_errors) = encoding.decode_with_bom_removal(bytes);
+    if has_errors {
+        let message = format!("the file is not valid {}", encoding.name());
+        return Err(Error::new(Code::InvalidArgument, message).hint("specify its encoding with --encoding"));
     }
     Ok(Decoded { text: text.into_owned(), encoding: encoding.name(), guessed })
 }
 
-/// Most text has letters below 256 in its first lines, of which UTF-16 leaves every other byte zero.
+/// Most text begins with characters below 256, for which every other byte of UTF-16 is zero.
 fn utf16_without_mark(bytes: &[u8]) -> Option<&'static Encoding> {
     let sample = &bytes[..bytes.len().min(SAMPLE) & !1];
     let zeros = |parity| sample.iter().skip(parity).step_by(2).filter(|byte| **byte == 0).count();
@@ -73,7 +107,7 @@ fn utf16_without_mark(bytes: &[u8]) -> Option<&'static Encoding> {
     }
 }
 
-/// Text that is no UTF-8. Where most of its letters are, a few bytes went astray, and a code page would spoil the rest.
+/// Decodes text that is not valid UTF-8. Text that is mostly valid is rejected: a code page would corrupt all of it.
 fn from_code_page(bytes: &[u8]) -> Result<Decoded, Error> {
     let (mut letters, mut strays, mut at, mut first) = (0, 0, 0, 0);
     for chunk in bytes.utf8_chunks() {
@@ -87,13 +121,47 @@ fn from_code_page(bytes: &[u8]) -> Result<Decoded, Error> {
     }
     if letters > strays {
         let line = 1 + bytes[..first].iter().filter(|byte| **byte == b'\n').count();
-        let message = format!("line {line} has a byte that is no UTF-8, as the rest of the file is");
+        let message = format!("line {line} is not valid UTF-8, although the rest of the file is");
         return Err(Error::new(Code::InvalidArgument, message)
-            .hint("correct the letter there, or name the encoding of the whole file with --encoding"));
+            .hint("correct the character there, or specify the encoding of the whole file with --encoding"));
+    }
+    let encoding = detect(bytes);
+    check_symbols(bytes, encoding)?;
+    decode_as(bytes, encoding, true)
+}
+
+/// True for the bytes that are mostly symbols in windows-1252, such as `£` and `½`, but letters in other code pages.
+fn is_symbol(byte: u8) -> bool {
+    (0x80..0xc0).contains(&byte)
+}
+
+/// Detects a code page from the words of a text. The detector scores letters, so symbols outside words are hidden from
+/// it: it would take each `£` as evidence for the `Ł` of windows-1250. Without evidence it returns windows-1252.
+fn detect(bytes: &[u8]) -> &'static Encoding {
+    let mut words = bytes.to_vec();
+    for word in words.split_mut(|byte| byte.is_ascii() && !byte.is_ascii_alphabetic()) {
+        if word.iter().all(|byte| is_symbol(*byte) && *byte == word[0]) {
+            word.fill(b' ');
+        }
     }
     let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
-    detector.feed(bytes, true);
-    decode_as(bytes, detector.guess(None, Utf8Detection::Deny), true)
+    detector.feed(&words, true);
+    detector.guess(None, Utf8Detection::Deny)
+}
+
+/// Fails if the words of a text suggest `encoding`, but that would turn the `£` of an amount into a letter.
+fn check_symbols(bytes: &[u8], encoding: &'static Encoding) -> Result<(), Error> {
+    const POUND: u8 = 0xa3;
+    let (read, _) = encoding.decode_without_bom_handling(&[POUND]);
+    let is_amount = |three: &[u8]| three[0].is_ascii() && three[1] == POUND && three[2].is_ascii_digit();
+    let Some(at) = bytes.windows(3).position(is_amount).filter(|_| read.chars().all(char::is_alphabetic))
+    else {
+        return Ok(());
+    };
+    let (line, name) = (1 + bytes[..=at].iter().filter(|byte| **byte == b'\n').count(), encoding.name());
+    let message = format!("a character in line {line} may be '£' or '{read}'");
+    Err(Error::new(Code::InvalidArgument, message)
+        .hint(format!("--encoding windows-1252 reads '£', --encoding {name} reads '{read}'")))
 }
 
 #[cfg(test)]
@@ -135,6 +203,46 @@ mod tests {
         ];
         for (bytes, expected) in cases {
             assert_eq!(text(bytes), (expected.into(), "windows-1252", true));
+        }
+    }
+
+    #[test]
+    fn a_pound_sign_is_not_a_letter() {
+        let prices: String = (0..2000).map(|n| format!("tea,£{n}.50,££\n")).collect();
+        let file = format!("item,Price (£),class\n{prices}café,£1,£\n");
+        let western = |text: &str| encoding_rs::WINDOWS_1252.encode(text).0.into_owned();
+        assert_eq!(text(&western(&file)), (file.clone(), "windows-1252", true));
+        // Words that fit another code page leave two readings.
+        match decode(western(&format!("{file}{}", "£ukasz,£ódka,ma³y\n".repeat(50))), None) {
+            Ok(decoded) => assert_eq!(decoded.encoding, "windows-1252"),
+            Err(error) => assert!(error.hint_text().unwrap().contains("--encoding windows-1252")),
+        }
+        let polish = "imię,miasto\nŁukasz,Łódź\nMałgorzata Ł.,Wrocław\nPaweł,Gdańsk\n";
+        assert_eq!(text(&encoding_rs::WINDOWS_1250.encode(polish).0).0, polish);
+    }
+
+    #[test]
+    fn encodings_have_their_usual_names() {
+        let cases = [
+            ("latin-1", "windows-1252"),
+            ("WIN1250", "windows-1250"),
+            ("utf-8-sig", "UTF-8"),
+            ("utf_16_be", "UTF-16BE"),
+            ("cp932", "Shift_JIS"),
+            ("euc_kr", "EUC-KR"),
+        ];
+        for (label, name) in cases {
+            assert_eq!(encoding_named(label).unwrap().name(), name);
+        }
+    }
+
+    #[test]
+    fn utf32_is_rejected() {
+        for text in ["\u{feff}a,b\n", "a,b\n"] {
+            for to_bytes in [u32::to_le_bytes, u32::to_be_bytes] {
+                let bytes = text.chars().flat_map(|c| to_bytes(c.into())).collect();
+                assert!(decode(bytes, None).err().unwrap().hint_text().unwrap().contains("UTF-32"));
+            }
         }
     }
 

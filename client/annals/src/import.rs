@@ -1,18 +1,16 @@
-//! What `annals import` does, apart from the command line: how a file becomes transactions, and how they are sent.
+//! The implementation of `annals import`: how a file becomes transactions, and how they are sent.
 //!
-//! The result equals one transaction a record, in order; a record is a line of EDN, a row or a JSON object. Records
-//! travel in batches whose ids follow from the file's digest, from what its columns are taken for, and from the range
-//! of records, so that a second run applies nothing twice: a batch is one transaction under the batch's id; where that
-//! could differ from record by record (see [`plan`]), or where the batch is refused, its records go one by one, each
-//! under its own id, behind an empty transaction that takes the batch's. Whoever resumes sends the batch again and
-//! learns by that which of the two it was.
+//! The result is the same as one transaction per record, in order. Records are sent in batches whose ids are derived
+//! from the file's digest, the column mapping and the range of records, so a second run applies nothing twice. A batch
+//! is one transaction, unless that could change the result (see [`plan`]) or the batch is rejected. Its records are
+//! then sent individually, after an empty transaction that takes the id of the batch. A resumed run sends the batch
+//! again and learns from the response which of the two happened.
 //!
-//! A file is imported once, or, where nothing can double by it, as often as it is asked for ([`runs`]).
+//! A file is imported once, or repeatedly if that cannot create duplicates ([`runs`]).
 //!
-//! Files are read on a thread of their own, some batches ahead ([`prepare`]); batches and records travel in one stream
-//! of transactions, in which nothing behind a refused one is applied ([`send`]). A file whose records refer to one
-//! another by names of its own is gone through in [`stages`]. What is refused is counted ([`refusals`]),
-//! and kept to be corrected ([`kept`]).
+//! Records are parsed on a separate thread ([`prepare`]) and sent in one transaction stream ([`send`]). A file whose
+//! records refer to each other by local names is sent in [`stages`]. Rejected records are counted ([`refusals`]) and
+//! written to a file for correction ([`kept`]).
 
 pub mod describe;
 pub mod file;

@@ -158,6 +158,16 @@ impl<'a> PlanBuilder<'a> {
         }
         let typed = column.longs + column.doubles + column.bools + column.records;
         let plain = |value_type| Ok(found(value_type, Spelling::default()));
+        if let Some(Seen { at, text }) = column.first_text.as_ref().filter(|_| self.source.sheet().is_some())
+        {
+            // The workbook declares these cells to be text, whatever they look like.
+            let others = typed + column.numbers.ways[0].fits + column.dates.ways[0].fits;
+            let note = (others * 2 >= column.values).then(|| {
+                let line = self.source.line(*at);
+                format!("{text:?} in row {line} is a text cell; --type converts, --null skips such cells")
+            });
+            return Ok(Found { note, ..found(Type::String, Spelling::default()) });
+        }
         match () {
             () if column.records > 0 => return plain(Type::Ref),
             () if column.values == column.longs => return plain(Type::Long),

@@ -1,61 +1,120 @@
-//! Records of JSON.
+//! Parses JSON records.
+//!
+//! `null`, and an object without any value, mean "no value". A key that appears twice in one object is an error, since
+//! one of its values would be lost.
 
+use std::fmt;
 use std::sync::Arc;
 
 use annals_edn::{Error, Span};
-use serde_json::{Map, Value};
+use serde::de::{self, DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
-use super::{Datum, Record, malformed};
+use super::{Datum, Record, excerpt, malformed};
 
-/// True if the first line that holds anything is an object by itself.
+/// True if the first non-blank line is a complete object.
 pub fn is_by_lines(text: &str) -> bool {
     let first = text.lines().find(|line| !line.trim().is_empty()).unwrap_or_default();
-    first.trim_start().starts_with('{') && serde_json::from_str::<Map<String, Value>>(first).is_ok()
+    first.trim_start().starts_with('{') && serde_json::from_str::<IgnoredAny>(first).is_ok()
 }
 
-/// The record that `piece` is.
+/// Parses one record; `None` for a blank line.
 ///
 /// # Errors
-/// For what is no JSON, and no object.
+/// For invalid JSON, a duplicate key, and a value that is not an object.
 pub fn record(piece: &str) -> Result<Option<Record>, Error> {
     if piece.trim().is_empty() {
         return Ok(None);
     }
-    match serde_json::from_str(piece) {
-        Ok(Value::Object(entries)) => Ok(Some(entries_of(entries))),
-        Ok(_) => Err(malformed("a record is an object, {\"name\": value, …}")),
+    match parse(piece) {
+        Ok(Some(Datum::Record(record))) => Ok(Some(record)),
+        Ok(None) if piece.trim_start().starts_with('{') => Ok(Some(Record::new())),
+        Ok(_) => Err(malformed("a record must be an object: {\"name\": value, …}")),
         Err(error) => Err(malformed(message_of(&error)).at(place(piece, &error))),
     }
 }
 
-/// The value that a cell of a table holds as JSON.
+/// Parses the JSON value in a table cell.
 pub fn value(text: &str) -> Option<Datum> {
-    serde_json::from_str(text).ok().and_then(datum)
+    parse(text).ok().flatten()
 }
 
-fn entries_of(entries: Map<String, Value>) -> Record {
-    entries.into_iter().filter_map(|(name, value)| Some((Arc::from(name), datum(value)?))).collect()
+fn parse(text: &str) -> serde_json::Result<Option<Datum>> {
+    let mut parser = serde_json::Deserializer::from_str(text);
+    let datum = DatumSeed.deserialize(&mut parser)?;
+    parser.end().map(|()| datum)
 }
 
-/// Null is no value.
-fn datum(value: Value) -> Option<Datum> {
-    Some(match value {
-        Value::Null => return None,
-        Value::Bool(value) => Datum::Bool(value),
-        Value::String(text) => Datum::Text(text),
-        Value::Array(items) => Datum::Many(items.into_iter().map(datum).collect()),
-        Value::Object(entries) => Datum::Record(entries_of(entries)),
-        Value::Number(number) => match number.as_i64() {
-            Some(long) => Datum::Long(long),
-            // Beyond 64 bits with a sign, but whole.
-            None if number.is_u64() => Datum::Cell(number.to_string()),
-            None => Datum::Double(number.as_f64()?),
-        },
-    })
+/// Builds a [`Datum`] from any JSON value.
+struct DatumSeed;
+
+impl<'de> DeserializeSeed<'de> for DatumSeed {
+    type Value = Option<Datum>;
+
+    fn deserialize<D: de::Deserializer<'de>>(self, parser: D) -> Result<Self::Value, D::Error> {
+        parser.deserialize_any(self)
+    }
 }
 
-/// What is wrong, without the place, which is shown in the text.
-fn message_of(error: &serde_json::Error) -> String {
+impl<'de> Visitor<'de> for DatumSeed {
+    type Value = Option<Datum>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a JSON value")
+    }
+
+    fn visit_unit<E>(self) -> Result<Self::Value, E> {
+        Ok(None)
+    }
+
+    fn visit_bool<E>(self, value: bool) -> Result<Self::Value, E> {
+        Ok(Some(Datum::Bool(value)))
+    }
+
+    fn visit_i64<E>(self, value: i64) -> Result<Self::Value, E> {
+        Ok(Some(Datum::Long(value)))
+    }
+
+    fn visit_u64<E>(self, value: u64) -> Result<Self::Value, E> {
+        Ok(Some(i64::try_from(value).map_or_else(|_| Datum::Cell(value.to_string()), Datum::Long)))
+    }
+
+    fn visit_f64<E>(self, value: f64) -> Result<Self::Value, E> {
+        Ok(Some(Datum::Double(value)))
+    }
+
+    fn visit_str<E>(self, value: &str) -> Result<Self::Value, E> {
+        Ok(Some(Datum::Text(value.to_owned())))
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut array: A) -> Result<Self::Value, A::Error> {
+        let mut items = Vec::new();
+        while let Some(item) = array.next_element_seed(DatumSeed)? {
+            items.push(item);
+        }
+        Ok(Some(Datum::Many(items)))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<Self::Value, A::Error> {
+        let mut record = Record::new();
+        while let Some(key) = object.next_key::<String>()? {
+            record.extend(object.next_value_seed(DatumSeed)?.map(|value| (Arc::from(key), value)));
+        }
+        let mut keys: Vec<&str> = record.iter().map(|(key, _)| &**key).collect();
+        keys.sort_unstable();
+        if let Some(pair) = keys.windows(2).find(|pair| pair[0] == pair[1]) {
+            return Err(de::Error::custom(format!(
+                "the key {} appears twice in one object",
+                excerpt(pair[0])
+            )));
+        }
+        let is_empty =
+            |datum: &Datum| matches!(datum, Datum::Many(items) if items.iter().all(Option::is_none));
+        Ok((!record.iter().all(|(_, datum)| is_empty(datum))).then_some(Datum::Record(record)))
+    }
+}
+
+/// The message of a parse error, without its position.
+pub fn message_of(error: &serde_json::Error) -> String {
     let message = error.to_string();
     message.rsplit_once(" at line ").map_or(message.as_str(), |(what, _)| what).to_string()
 }

@@ -1,10 +1,10 @@
-//! Where the records of JSON and EDN stand in their text.
+//! Finds the position of each record in JSON and EDN text, without parsing it.
 
 use std::ops::Range;
 
 use annals_edn::reader::Forms;
 
-/// Every line, blank ones included, without its end.
+/// Every line, including blank ones, without its line break.
 pub fn lines(text: &str) -> Vec<Range<usize>> {
     let mut lines = Vec::new();
     let mut start = 0;
@@ -18,7 +18,7 @@ pub fn lines(text: &str) -> Vec<Range<usize>> {
     lines
 }
 
-/// True if the first line that holds anything is a form by itself, and no vector of maps.
+/// True if the first line with content is a complete form other than a vector of maps.
 pub fn is_edn_by_lines(text: &str) -> bool {
     let firsts = text.lines().map(|line| Forms::new(line).next());
     match firsts.flatten().next() {
@@ -30,9 +30,10 @@ pub fn is_edn_by_lines(text: &str) -> bool {
     }
 }
 
-/// Hands over the maps of a text, or of the vector or array that is the whole text, by counting brackets. What stands
-/// between them and is no blank is handed over too, for its reader to refuse. Linear in the text, whatever it holds.
-pub fn maps(text: &str, mut take: impl FnMut(Range<usize>)) {
+/// Passes each map of a text, or of its enclosing vector or array, to `take`. Anything else between the maps is passed
+/// too, for the parser to reject. Takes linear time on any input. Returns false if the text ends between two maps of an
+/// unclosed vector, so that no piece shows that it was truncated.
+pub fn maps(text: &str, has_comments: bool, mut take: impl FnMut(Range<usize>)) -> bool {
     let bytes = text.as_bytes();
     let (mut depth, mut base, mut at) = (0_usize, 0, 0);
     let mut start = None;
@@ -45,7 +46,7 @@ pub fn maps(text: &str, mut take: impl FnMut(Range<usize>)) {
                     continue;
                 }
                 b']' if base == 1 => (depth, base) = (0, 0),
-                b';' => at = end_of_line(bytes, at),
+                b';' if has_comments => at = end_of_line(bytes, at),
                 b',' => {}
                 _ if byte.is_ascii_whitespace() => {}
                 _ => start = Some(at),
@@ -55,7 +56,7 @@ pub fn maps(text: &str, mut take: impl FnMut(Range<usize>)) {
             match byte {
                 b'"' => at = end_of_string(bytes, at),
                 b'\\' => at += 1,
-                b';' => at = end_of_line(bytes, at),
+                b';' if has_comments => at = end_of_line(bytes, at),
                 b'[' | b'{' | b'(' => depth += 1,
                 b']' | b'}' | b')' if depth > base => depth -= 1,
                 _ => {}
@@ -72,6 +73,7 @@ pub fn maps(text: &str, mut take: impl FnMut(Range<usize>)) {
     if let Some(begun) = start {
         take(begun..bytes.len());
     }
+    base == 0 || start.is_some()
 }
 
 /// Whether a bracket opens the sequence of records: a map, or nothing, comes next.
@@ -100,7 +102,7 @@ mod tests {
 
     fn found(text: &str) -> Vec<&str> {
         let mut found = Vec::new();
-        maps(text, |piece| found.push(&text[piece]));
+        maps(text, true, |piece| found.push(&text[piece]));
         found
     }
 

@@ -1,4 +1,4 @@
-//! Records written out again, to be corrected and imported: what is in the database by then is named by its id.
+//! Rewrites rejected records for a second import. Entities that were already imported are referred to by id.
 
 use std::collections::HashMap;
 use std::ops::Range;

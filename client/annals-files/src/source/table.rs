@@ -1,324 +1,255 @@
-//! Tables as text: what separates the cells, which line names the columns, and the cells of a row.
+//! Reads delimited text as a header and rows.
+//!
+//! One pass assigns every non-empty row to exactly one of three groups: skipped (above the header), the header, or the
+//! records. Quoting that is invalid, or that may have joined rows, fails the whole file: after it, no row boundary can
+//! be trusted.
 
 use std::ops::Range;
 use std::sync::Arc;
 
 use annals_edn::Error;
-use csv_core::{ReadRecordResult, ReaderBuilder};
 
-use super::{Datum, Reading, Record, malformed};
-use crate::cell::quoted;
-use crate::spelling::{DayOrder, Decimal, instant, number};
+use super::cells::{BadQuote, Cell, Dialect, MAX_COLUMNS};
+use super::layout::{self, Row};
+use super::lines::Lines;
+use super::{Datum, Quotes, Reading, Record, excerpt, malformed};
+use crate::names::Header;
+use crate::workbook;
 
-/// What may separate cells.
-const SEPARATORS: [u8; 4] = *b",;\t|";
-/// Rows looked at to find the separator and the names.
-const SAMPLE_ROWS: usize = 200;
-/// The most columns of a table: more come from a wrong separator, or belong into rows.
-const MAX_COLUMNS: usize = 20_000;
+/// The number of skipped lines that are listed individually.
+const LISTED: usize = 10;
 
-/// How a table is laid out.
+/// The layout of a table.
 pub struct Table {
-    /// between the cells
-    pub separator: u8,
-    /// where the names of the columns stand
-    pub header: Range<usize>,
-    /// the line of names, if the table has none and was told them
-    pub told: Option<String>,
-    /// lines above the names
+    /// How its cells are written.
+    pub dialect: Dialect,
+    /// The header row: as in the file, or made of the names that the user specified.
+    pub header: String,
+    /// The number of lines above the header.
     pub above: usize,
-    /// by column; empty for one without a name
+    /// The column names; empty for an unnamed column.
     names: Vec<Arc<str>>,
+    /// It was converted from a sheet, so its cells have types.
+    is_sheet: bool,
 }
 
 impl Table {
-    /// The layout of a table, and where its rows stand. Rows without a value are left out.
+    /// Returns the layout of a table and the position of each non-empty row, and adds what it skips to `notes`.
+    /// `expected` is the separator that the file name suggests.
     ///
     /// # Errors
-    /// Without a line of names.
-    pub fn find(text: &str, reading: &Reading) -> Result<(Table, Vec<Range<usize>>), Error> {
-        let (start, told) = told_separator(text);
-        let separator = reading.separator.or(told).unwrap_or_else(|| separator_of(&text[start..]));
-        let mut sample = Vec::new();
-        rows(text, start, separator, |row, cells| {
-            sample.push((row, cells.iter().map(str::to_owned).collect::<Vec<_>>()));
-            sample.len() < SAMPLE_ROWS
-        });
-        let (names, header) = match reading.columns.as_slice() {
-            [] => names_in(text, &sample)?,
-            given => {
-                // Refused rows are kept with their names above them, and imported by the same command.
-                let is_named = |cells: &[String]| cells.iter().eq(given.iter().map(|name| name.trim()));
-                let named = sample.first().filter(|(_, cells)| is_named(cells));
-                (given.to_vec(), named.map_or(start..start, |(row, _)| row.clone()))
-            }
+    /// For an ambiguous layout, a missing header, and invalid or ambiguous quoting.
+    pub fn find(
+        lines: Lines<'_>,
+        reading: &Reading,
+        expected: Option<u8>,
+        notes: &mut Vec<String>,
+    ) -> Result<(Table, Vec<Range<usize>>), Error> {
+        let (text, quotes) = (lines.text, reading.quotes.unwrap_or_default());
+        let (top, declared) = layout::declared_separator(text);
+        let start =
+            reading.header.map_or(Ok(top), |line| lines.start(line).ok_or_else(|| no_header(line)))?;
+        let columns = Some(reading.columns.len()).filter(|count| *count > 0);
+        let separator = match reading.separator.or(declared) {
+            Some(separator) => separator,
+            None => layout::separator(&text[start..], quotes, columns, expected)?,
+        };
+        let dialect = Dialect { separator, quotes };
+        let sample = layout::sample(text, start, dialect);
+        let header = header_row(&sample, lines, reading)?;
+        let names: Vec<Arc<str>> = match header.filter(|_| columns.is_none()) {
+            Some(row) => row.cells.iter().map(|cell| Arc::from(&*cell.text)).collect(),
+            None => reading.columns.iter().map(|name| Arc::from(name.trim())).collect(),
         };
         if names.len() > MAX_COLUMNS {
-            let message = format!("it has {} columns, more than {MAX_COLUMNS}", names.len());
-            return Err(malformed(message).hint("name the character between the cells with --separator"));
+            let message = format!("the table has more than {MAX_COLUMNS} columns");
+            return Err(malformed(message).hint("specify the character between the cells with --separator"));
         }
-        let mut found = Vec::new();
-        rows(text, header.end, separator, |row, _| {
-            found.push(row);
-            true
-        });
-        check_quotes(text, found.last())?;
-        let names: Vec<Arc<str>> = names.iter().map(|name| Arc::from(name.trim())).collect();
-        let above = text[..header.start].lines().count();
-        let told = header.is_empty().then(|| row_of(names.iter().map(|name| name.to_string()), separator));
-        Ok((Table { separator, header, told, above, names }, found))
+        let first = header.map_or(start, |row| row.range.start);
+        list_skipped(lines, top.min(first)..first, separator, notes);
+        let table = Table {
+            dialect,
+            header: match header.filter(|_| columns.is_none()) {
+                Some(row) => text[row.range.clone()].to_owned(),
+                None => dialect.join(names.iter().map(|name| name.to_string())),
+            },
+            above: lines.at(first).saturating_sub(1),
+            names,
+            is_sheet: lines.rows.is_some(),
+        };
+        let mut rows = table.rows(lines, first)?;
+        if reading.quotes.is_none() && !table.is_sheet && !table.is_export() {
+            table.check_joined_rows(lines, &rows, notes)?;
+        }
+        rows.drain(..rows.len().min(usize::from(header.is_some())));
+        Ok((table, rows))
     }
 
-    /// The names of the columns.
+    /// The column names.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.names.iter().map(|name| &**name)
     }
 
-    /// The row with each cell as `change` makes it of the column's name and the cell.
-    pub fn rewrite(&self, row: &str, change: impl Fn(&str, &str) -> String) -> String {
-        let mut cells = Cells::new(self.separator);
-        cells.next(row);
-        let name = |column: usize| self.names.get(column).map_or("", |name| &**name);
-        let changed = cells.iter().enumerate().map(|(column, cell)| change(name(column), cell));
-        row_of(changed, self.separator)
+    /// True if every column is named after an attribute, as `annals export` names them.
+    pub fn is_export(&self) -> bool {
+        !self.names.is_empty() && self.names().all(|name| Header::read(name).is_attribute())
     }
 
-    /// The values of a row, by the names of their columns.
+    /// Rewrites a row, replacing each cell by `change(column name, cell)`.
+    pub fn rewrite(&self, row: &str, change: impl Fn(&str, &str) -> String) -> String {
+        let mut cells = Vec::new();
+        if self.dialect.split(row, 0, &mut cells).is_err() {
+            return row.to_owned();
+        }
+        let name = |column: usize| self.names.get(column).map_or("", |name| &**name);
+        self.dialect.join(cells.iter().enumerate().map(|(column, cell)| change(name(column), &cell.text)))
+    }
+
+    /// The values of a row by column name. `cells` is a reusable buffer.
     ///
     /// # Errors
-    /// For values beyond the last column.
-    pub fn record(&self, row: &str, cells: &mut Cells, nulls: &[String]) -> Result<Option<Record>, Error> {
-        cells.restart();
-        cells.next(row);
+    /// For a value beyond the last column.
+    pub fn record<'a>(
+        &self,
+        row: &'a str,
+        cells: &mut Vec<Cell<'a>>,
+        nulls: &[String],
+    ) -> Result<Record, Error> {
+        self.dialect.split(row, 0, cells).map_err(|bad| bad_quote(Lines { text: row, rows: None }, bad))?;
         let mut record = Vec::with_capacity(self.names.len());
         for (column, cell) in cells.iter().enumerate() {
-            if cell.is_empty() || nulls.iter().any(|null| null == cell) {
+            if cell.text.is_empty() || nulls.iter().any(|null| *null == cell.text) {
                 continue;
             }
             let Some(name) = self.names.get(column) else {
-                let message =
-                    format!("it has a cell {cell:?} behind the last of {} columns", self.names.len());
-                return Err(malformed(message).hint("put quotes around a text that holds the separator"));
+                let message = format!("the row has a value beyond the last of {} columns", self.names.len());
+                return Err(malformed(message).hint(match self.is_sheet {
+                    true => "name the column, or remove the value",
+                    false => "put quotes around a value that contains the separator",
+                }));
             };
-            record.push((Arc::clone(name), Datum::Cell(cell.to_owned())));
+            let datum = match self.is_sheet {
+                true => workbook::datum(&cell.text, cell.is_quoted),
+                false => Datum::Cell(cell.text.to_string()),
+            };
+            record.push((Arc::clone(name), datum));
         }
-        Ok(Some(record))
-    }
-}
-
-fn row_of(cells: impl Iterator<Item = String>, separator: u8) -> String {
-    let separator = char::from(separator);
-    let quoted: Vec<String> = cells.map(|cell| quoted(&cell, separator).into_owned()).collect();
-    quoted.join(&separator.to_string())
-}
-
-/// Reads the cells of one row after another.
-pub struct Cells {
-    reader: csv_core::Reader,
-    bytes: Vec<u8>,
-    ends: Vec<usize>,
-    count: usize,
-}
-
-impl Cells {
-    /// With this separator.
-    pub fn new(separator: u8) -> Cells {
-        let reader = ReaderBuilder::new().delimiter(separator).build();
-        Cells { reader, bytes: vec![0; 1024], ends: vec![0; 64], count: 0 }
+        Ok(record)
     }
 
-    fn restart(&mut self) {
-        self.reader.reset();
+    /// The position of each non-empty row from `start` on.
+    fn rows(&self, lines: Lines<'_>, mut start: usize) -> Result<Vec<Range<usize>>, Error> {
+        let (mut rows, mut cells) = (Vec::new(), Vec::new());
+        let failed = |bad| bad_quote(lines, bad);
+        while let Some(row) = self.dialect.next_row(lines.text, start, &mut cells).map_err(failed)? {
+            start = row.end;
+            rows.push(row);
+        }
+        Ok(rows)
     }
 
-    /// Reads the next row of `text`: how many bytes it takes; `None` at the end.
-    fn next(&mut self, text: &str) -> Option<usize> {
-        let (mut read, mut written) = (0, 0);
-        self.count = 0;
-        loop {
-            let (result, taken, filled, ended) = self.reader.read_record(
-                &text.as_bytes()[read..],
-                &mut self.bytes[written..],
-                &mut self.ends[self.count..],
-            );
-            (read, written, self.count) = (read + taken, written + filled, self.count + ended);
-            match result {
-                // Asked again without any input, the reader ends the row.
-                ReadRecordResult::InputEmpty => {}
-                ReadRecordResult::OutputFull => self.bytes.resize(self.bytes.len() * 2, 0),
-                ReadRecordResult::OutputEndsFull => self.ends.resize(self.ends.len() * 2, 0),
-                ReadRecordResult::Record => return Some(read),
-                ReadRecordResult::End => return None,
+    /// Two stray quotes can form a valid cell that contains all rows between them. Fails if at least half of the rows
+    /// that span lines look like that.
+    fn check_joined_rows(
+        &self,
+        lines: Lines<'_>,
+        rows: &[Range<usize>],
+        notes: &mut Vec<String>,
+    ) -> Result<(), Error> {
+        let spanning = rows.iter().filter(|row| lines.text[(*row).clone()].contains(['\r', '\n']));
+        let (joined, genuine): (Vec<_>, Vec<_>) =
+            spanning.partition(|row| self.looks_joined(lines.text, row));
+        let span = |row: &Range<usize>| format!("lines {} to {}", lines.at(row.start), lines.at(row.end));
+        match (joined.first(), genuine.first()) {
+            (Some(row), _) if joined.len() >= genuine.len() => {
+                let message =
+                    format!("quotes join {} into one row, but they look like separate rows", span(row));
+                Err(malformed(message)
+                    .hint("--quotes none reads them as separate rows, --quotes double as one row"))
             }
+            (Some(row), _) | (None, Some(row)) => {
+                let count = joined.len() + genuine.len();
+                notes.push(format!(
+                    "{count} rows have a quoted cell with line breaks, for example {}",
+                    span(row)
+                ));
+                Ok(())
+            }
+            (None, None) => Ok(()),
         }
     }
 
-    /// The cells of the row, without blanks around them.
-    fn iter(&self) -> impl Iterator<Item = &str> {
-        let starts = std::iter::once(0).chain(self.ends.iter().copied());
-        let cells = starts.zip(&self.ends[..self.count]);
-        cells.map(|(start, end)| std::str::from_utf8(&self.bytes[start..*end]).unwrap_or_default().trim())
+    /// True if most lines of a row have as many cells as the table, and end as the rows of the table do.
+    fn looks_joined(&self, text: &str, row: &Range<usize>) -> bool {
+        let (before, after) = (&text[..row.start], &text[row.end..]);
+        let is_crlf = after.starts_with("\r\n") || (after.is_empty() && before.ends_with("\r\n"));
+        let row = &text[row.clone()];
+        let lines = || row.split(['\r', '\n']).filter(|line| !line.trim().is_empty());
+        let width = |line: &str| 1 + line.bytes().filter(|byte| *byte == self.dialect.separator).count();
+        let fitting = lines().filter(|line| width(line) == self.names.len()).count();
+        self.names.len() > 1 && (!is_crlf || row.contains("\r\n")) && fitting * 2 > lines().count()
     }
 }
 
-/// Hands over the rows that hold anything, until `take` wants no more.
-fn rows(text: &str, mut start: usize, separator: u8, mut take: impl FnMut(Range<usize>, &Cells) -> bool) {
-    let mut cells = Cells::new(separator);
-    while let Some(length) = cells.next(&text[start..]) {
-        let row = &text[start..start + length];
-        let from = start + row.len() - row.trim_start_matches(['\r', '\n']).len();
-        let to = start + row.trim_end_matches(['\r', '\n']).len();
-        start += length;
-        if cells.iter().any(|cell| !cell.is_empty()) && !take(from..to, &cells) {
-            return;
+/// The row that holds the column names, if there is one.
+fn header_row<'r, 'a>(
+    sample: &'r [Row<'a>],
+    lines: Lines<'_>,
+    reading: &Reading,
+) -> Result<Option<&'r Row<'a>>, Error> {
+    match (reading.header, sample.first()) {
+        (Some(line), Some(row)) if lines.at(row.range.start) == line => Ok(Some(row)),
+        (Some(line), _) => Err(no_header(line)),
+        (None, None) => Ok(None),
+        (None, Some(_)) if reading.columns.is_empty() => {
+            layout::header(sample, lines).map(|at| sample.get(at))
+        }
+        // A file of rejected rows has the specified names as its header, and is imported by the same command.
+        (None, Some(row)) => {
+            let names = reading.columns.iter().map(|name| name.trim());
+            Ok(row.cells.iter().map(|cell| &*cell.text).eq(names).then_some(row))
         }
     }
 }
 
-/// `sep=;` above the table tells spreadsheets the separator: where the table begins, and what it is.
-fn told_separator(text: &str) -> (usize, Option<u8>) {
-    let first = text.lines().next().unwrap_or_default();
-    match first.trim_matches('"').strip_prefix("sep=").map(str::as_bytes) {
-        Some([separator]) => (text.find('\n').map_or(text.len(), |end| end + 1), Some(*separator)),
-        _ => (0, None),
-    }
-}
-
-/// The one with which most rows have the same number of cells, and more than one.
-fn separator_of(text: &str) -> u8 {
-    let mut best = (0.5, 1, b',');
-    for separator in SEPARATORS {
-        let mut widths = Vec::new();
-        rows(text, 0, separator, |_, cells| {
-            widths.push(cells.count);
-            widths.len() < SAMPLE_ROWS
-        });
-        let count = |width| widths.iter().filter(|other| **other == width).count();
-        let Some(width) = widths.iter().copied().max_by_key(|width| (count(*width), *width)) else {
-            continue;
-        };
-        let share = count(width) as f64 / widths.len() as f64;
-        if width > 1 && (share, width) > (best.0, best.1) {
-            best = (share, width, separator);
+/// Lists the non-empty lines of `range`, which precedes the header.
+fn list_skipped(lines: Lines<'_>, range: Range<usize>, separator: u8, notes: &mut Vec<String>) {
+    let (text, mut cells) = (&lines.text[..range.end], Vec::new());
+    let dialect =
+        Dialect { separator, quotes: if lines.rows.is_some() { Quotes::Double } else { Quotes::None } };
+    let (mut start, mut count) = (range.start, 0);
+    while let Ok(Some(row)) = dialect.next_row(text, start, &mut cells) {
+        if count < LISTED {
+            let values: Vec<&str> =
+                cells.iter().map(|cell| &*cell.text).filter(|text| !text.is_empty()).collect();
+            let (line, values) = (lines.at(row.start), excerpt(&values.join(", ")));
+            notes.push(format!("skipped line {line}, which is above the column names: {values}"));
         }
+        (start, count) = (row.end, count + 1);
     }
-    best.2
+    if count > LISTED {
+        notes.push(format!("skipped {} more lines above the column names", count - LISTED));
+    }
 }
 
-/// The names of the columns and where they stand: the first row as wide as the table, or the one above it that lacks a
-/// single name. Titles and notes above the names are narrower.
-fn names_in(
-    text: &str,
-    sample: &[(Range<usize>, Vec<String>)],
-) -> Result<(Vec<String>, Range<usize>), Error> {
-    let widths: Vec<usize> =
-        sample.iter().map(|(_, cells)| cells.iter().filter(|cell| !cell.is_empty()).count()).collect();
-    let repeated = |width: &&usize| widths.iter().filter(|other| other == width).count() > 1;
-    let widest = widths.iter().filter(repeated).max().or(widths.iter().max());
-    let Some(widest) = widest else { return Ok((Vec::new(), 0..0)) };
-    let first = widths.iter().position(|width| width >= widest).unwrap_or_default();
-    let is_above =
-        |at: &usize| *widest > 2 && widths[*at] + 1 == *widest && data_in(&sample[*at].1).is_none();
-    let at = first.checked_sub(1).filter(is_above).unwrap_or(first);
-    let (row, cells) = &sample[at];
-    if let Some(cell) = data_in(cells) {
-        let line = 1 + text[..row.start].matches('\n').count();
-        let message = format!("line {line} should name the columns, and holds {cell:?}, which is data");
-        return Err(
-            malformed(message).hint("put a line of names above the table, or say --columns NAME,NAME,…")
-        );
-    }
-    Ok((cells.clone(), row.clone()))
+fn no_header(line: usize) -> Error {
+    malformed(format!("line {line} has no column names"))
+        .hint("--header counts lines from 1, including empty ones")
 }
 
-/// A cell that names no column: a number that is no year, or a date.
-fn data_in(cells: &[String]) -> Option<&String> {
-    let is_year = |cell: &str| cell.len() == 4 && (cell.starts_with("19") || cell.starts_with("20"));
-    let is_number =
-        |cell: &str| number(cell, Decimal::Point).or_else(|| number(cell, Decimal::Comma)).is_some();
-    let is_data = |cell: &str| is_number(cell) || instant(cell, DayOrder::DayFirst).is_some();
-    cells.iter().find(|cell| !is_year(cell) && is_data(cell))
-}
-
-/// A quote that is opened and never closed swallows the rest of the table.
-fn check_quotes(text: &str, last: Option<&Range<usize>>) -> Result<(), Error> {
-    let Some(last) = last.filter(|last| text[(*last).clone()].contains('\n')) else { return Ok(()) };
-    if text[last.clone()].matches('"').count().is_multiple_of(2) {
-        return Ok(());
-    }
-    let line = 1 + text[..last.start].matches('\n').count();
-    let message = format!("a quote in line {line} is never closed, so that the table ends inside a cell");
-    Err(malformed(message).hint("close the quote; one that belongs to a text is written twice"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn table(text: &str) -> (Table, Vec<Vec<String>>) {
-        let (table, rows) = Table::find(text, &Reading::default()).unwrap();
-        let mut cells = Cells::new(table.separator);
-        let mut texts = |row: Range<usize>| {
-            let record = table.record(&text[row], &mut cells, &["n/a".into()]).unwrap().unwrap();
-            record.into_iter().map(|(name, value)| format!("{name}={value:?}")).collect()
-        };
-        let rows = rows.into_iter().map(&mut texts).collect();
-        (table, rows)
-    }
-
-    fn simple(text: &str) -> String {
-        let (_, rows) = table(text);
-        rows.iter()
-            .map(|row| row.join(" ").replace("Cell(\"", "").replace("\")", ""))
-            .collect::<Vec<_>>()
-            .join("/")
-    }
-
-    #[test]
-    fn every_separator_and_line_end() {
-        let plain = "a,b\n1,\"x, y\"\n2,z\n";
-        let expected = "a=1 b=x, y/a=2 b=z";
-        assert_eq!(simple(plain), expected);
-        assert_eq!(simple(&plain.replace('\n', "\r\n")), expected);
-        assert_eq!(simple(&plain.replace('\n', "\r")), expected);
-        for separator in [";", "\t", "|"] {
-            let text = format!("a{separator}b\n1{separator}x, y\n2{separator}z");
-            assert_eq!(simple(&text), expected, "{text}");
-            assert_eq!(simple(&format!("sep={separator}\n{text}")), expected);
+fn bad_quote(lines: Lines<'_>, bad: BadQuote) -> Error {
+    let open = lines.at(bad.open);
+    let message = match bad.close.map(|close| lines.at(close)) {
+        None => format!("a quote in line {open} is never closed"),
+        Some(close) if close == open => {
+            format!("a quoted cell in line {open} has text after its closing quote")
         }
-        assert_eq!(simple("a;b\n1,5;2,5\n"), "a=1,5 b=2,5");
-    }
-
-    #[test]
-    fn titles_and_empty_rows_and_columns_are_no_data() {
-        let layouts = [
-            "Report,,\n,,\na,b,c\n1,2,3\n4,5,6\n",
-            "# made by x\n\na,b,c\n1,2,3\n\n,,,\n4,5,6\n,,\n",
-            ",a,b,c,\n,1,2,3,\n,4,5,6,\n",
-        ];
-        for layout in layouts {
-            assert_eq!(simple(layout), "a=1 b=2 c=3/a=4 b=5 c=6", "{layout}");
+        Some(close) => {
+            format!("a quote in line {open} is not closed until the middle of a cell in line {close}")
         }
-        assert_eq!(simple(",a,b\n0,x,y\n1,z,w\n"), "=0 a=x b=y/=1 a=z b=w");
-        assert_eq!(simple("a,b\nn/a,2\n"), "b=2");
-    }
-
-    #[test]
-    fn names_that_were_told_may_stand_above_the_rows() {
-        let reading = Reading { columns: vec!["name".into(), "a;b".into()], ..Reading::default() };
-        let (table, rows) = Table::find("x;1\ny;2\n", &reading).unwrap();
-        assert_eq!((rows.len(), table.told.as_deref()), (2, Some("name;\"a;b\"")));
-        let (table, rows) = Table::find("name;\"a;b\"\ny;2\n", &reading).unwrap();
-        assert_eq!((rows.len(), rows[0].start, table.told), (1, 11, None));
-    }
-
-    #[test]
-    fn what_would_lose_data_is_refused() {
-        let refusal = |text: &str| Table::find(text, &Reading::default()).err().unwrap().message().to_owned();
-        assert!(refusal("Ann,34\nBob,35\n").contains("34"));
-        assert!(refusal("a,b\n1,\"x\n2,y\n3,z\n").contains("line 2"));
-        let (table, rows) = Table::find("a,b\n1,2\n1,2,3\n4,5\n", &Reading::default()).unwrap();
-        let wide = table.record(&"a,b\n1,2\n1,2,3\n4,5\n"[rows[1].clone()], &mut Cells::new(b','), &[]);
-        assert!(wide.unwrap_err().message().contains("behind the last"));
-    }
+    };
+    malformed(message).hint(
+        "--quotes none reads quotes as ordinary characters; otherwise put the whole cell in quotes and double \
+         each quote inside it",
+    )
 }

@@ -3,20 +3,20 @@
 use std::path::PathBuf;
 
 use annals_files::spelling::{DayOrder, Decimal};
-use annals_files::{Choices, Format, Reading, Type};
+use annals_files::{Choices, Format, Quotes, Reading, Type};
 use clap::{Args, ValueEnum};
 
 #[derive(Clone, Copy, Debug, ValueEnum, PartialEq, Eq)]
 pub enum FileFormat {
-    /// A table: cells separated by commas, semicolons, tabs or bars
+    /// A table separated by commas, semicolons, tabs or vertical bars
     Csv,
-    /// A table whose cells are separated by tabs
+    /// A table separated by tabs
     Tsv,
-    /// Objects in an array
+    /// An array of objects
     Json,
-    /// An object a line
+    /// One object per line
     Ndjson,
-    /// A map a line
+    /// One map per line
     Edn,
 }
 
@@ -36,56 +36,73 @@ pub enum DateOrder {
     MonthFirst,
 }
 
+#[derive(Clone, Copy, ValueEnum, PartialEq, Eq)]
+pub enum QuoteStyle {
+    /// Double quotes enclose a cell, which may contain separators and line breaks
+    Double,
+    /// Quotes are ordinary characters
+    None,
+}
+
 #[derive(Args)]
 pub struct ImportArguments {
     /// The database
     pub database: String,
-    /// CSV, spreadsheets, JSON, NDJSON or EDN, imported in this order; '-' is standard input
+    /// CSV, TSV, workbook, JSON, NDJSON or EDN files, imported in the order given; '-' is standard input
     #[arg(required = true)]
     pub files: Vec<PathBuf>,
-    /// Lines in one transaction; an import that was interrupted goes on with the same number only
+    /// Records per transaction; an interrupted import must be resumed with the same number
     #[arg(long, value_name = "LINES", default_value = "1000", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub batch: u32,
-    /// Import lines once more that were imported before, also where they have no key and will be there twice
+    /// Import records that were already imported, even if that duplicates those without a key
     #[arg(long)]
     pub again: bool,
-    /// Show what the columns are taken for and the first entities; write nothing
+    /// Show the column mapping and the first entities without writing anything
     #[arg(long)]
     pub dry_run: bool,
     /// Declare new attributes without asking
     #[arg(long, short)]
     pub yes: bool,
-    /// The column that identifies an entity: a row with a known value changes that entity
+    /// The column that identifies an entity: a row with an existing value updates that entity
     #[arg(long, value_name = "COLUMN")]
     pub key: Option<String>,
-    /// The namespace of new attributes [default: that of known ones, else the file's name]
+    /// The namespace of new attributes [default: that of matching attributes, or the file name]
     #[arg(long, value_name = "NAME")]
     pub namespace: Option<String>,
-    /// The type of a column, as price=bigdec [default: what fits all its values]
+    /// The type of a column, such as price=bigdec [default: inferred from all its values]
     #[arg(long = "type", value_name = "COLUMN=TYPE", value_parser = column_type)]
     pub types: Vec<(String, Type)>,
-    /// How numbers are written [default: as the file shows]
+    /// The decimal mark [default: detected]
     #[arg(long, value_enum)]
     pub decimal: Option<DecimalMark>,
-    /// How dates are written [default: as the file shows]
+    /// The order of day and month in dates [default: detected]
     #[arg(long, value_enum)]
     pub dates: Option<DateOrder>,
-    /// Cells with this text have no value; may be given several times
+    /// Treat cells with this text as empty; may be repeated
     #[arg(long = "null", value_name = "TEXT", allow_hyphen_values = true)]
     pub nulls: Vec<String>,
-    /// The names of the columns, for a table without a line of names
+    /// The line that holds the column names; lines above it are skipped [default: detected]
+    #[arg(long, value_name = "LINE", value_parser = clap::value_parser!(u32).range(1..))]
+    pub header: Option<u32>,
+    /// The column names, for a table without a header or in place of the --header line
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     pub columns: Vec<String>,
-    /// What separates the cells: a character, or 'tab' [default: as the file shows]
+    /// The character between cells, or 'tab' [default: detected]
     #[arg(long, value_name = "CHARACTER", value_parser = separator)]
     pub separator: Option<u8>,
-    /// The sheet of a workbook [default: the first]
+    /// What quotes mean in a table [default: double, unless that may join rows]
+    #[arg(long, value_enum)]
+    pub quotes: Option<QuoteStyle>,
+    /// The key that holds the records of a JSON document, such as results or data.items; '.' is the document itself
+    #[arg(long, value_name = "PATH")]
+    pub records: Option<String>,
+    /// The sheet of a workbook [default: the first visible one]
     #[arg(long, value_name = "NAME")]
     pub sheet: Option<String>,
-    /// The encoding, as windows-1252 [default: as the file shows]
+    /// The encoding, such as windows-1252 [default: detected]
     #[arg(long, value_name = "NAME")]
     pub encoding: Option<String>,
-    /// The format [default: by name and content]
+    /// The format [default: detected from the name and content]
     #[arg(long, value_enum)]
     pub format: Option<FileFormat>,
 }
@@ -103,6 +120,12 @@ impl ImportArguments {
             }),
             encoding: self.encoding.clone(),
             separator: self.separator.or(tabs.then_some(b'\t')),
+            quotes: self.quotes.map(|style| match style {
+                QuoteStyle::Double => Quotes::Double,
+                QuoteStyle::None => Quotes::None,
+            }),
+            header: self.header.map(|line| line as usize),
+            records: self.records.clone(),
             columns: self.columns.clone(),
             nulls: self.nulls.clone(),
             sheet: self.sheet.clone(),
@@ -117,7 +140,7 @@ impl ImportArguments {
         })
     }
 
-    /// What the columns are taken for.
+    /// The options that determine the column mapping.
     pub fn choices(&self) -> Choices {
         Choices {
             namespace: self.namespace.clone(),
@@ -131,8 +154,8 @@ impl ImportArguments {
         }
     }
 
-    /// The options that decide what the columns are taken for, but for the key, as they are typed: later versions must
-    /// give the same text.
+    /// The options that determine the column mapping, except for the key, as text. Transaction ids are derived from
+    /// it, so later versions must return the same text.
     pub fn taking(&self) -> String {
         let once = [
             ("namespace", self.namespace.clone()),
@@ -142,6 +165,9 @@ impl ImportArguments {
             ("sheet", self.sheet.clone()),
             ("encoding", self.encoding.clone()),
             ("format", self.format.and_then(typed)),
+            ("quotes", self.quotes.and_then(typed)),
+            ("header", self.header.map(|line| line.to_string())),
+            ("records", self.records.clone()),
         ];
         let once = once.into_iter().filter_map(|(option, value)| Some((option, value?)));
         let types = self.types.iter().map(|(column, value_type)| ("type", format!("{column}={value_type}")));
@@ -157,10 +183,10 @@ fn typed(value: impl ValueEnum) -> Option<String> {
 }
 
 fn column_type(text: &str) -> Result<(String, Type), String> {
-    let (column, name) = text.rsplit_once('=').ok_or("write COLUMN=TYPE")?;
+    let (column, name) = text.rsplit_once('=').ok_or("expected COLUMN=TYPE")?;
     let known = "string, keyword, symbol, boolean, long, bigint, double, float, bigdec, instant, uuid, uri, bytes, ref";
     let value_type =
-        Type::named(name).ok_or_else(|| format!("there is no type {name:?}; there are {known}"))?;
+        Type::named(name).ok_or_else(|| format!("unknown type {name:?}; the types are {known}"))?;
     Ok((column.to_owned(), value_type))
 }
 
@@ -168,7 +194,7 @@ fn separator(text: &str) -> Result<u8, String> {
     match text.as_bytes() {
         b"tab" | b"\\t" => Ok(b'\t'),
         [byte] if byte.is_ascii() && !byte.is_ascii_alphanumeric() && *byte != b'"' => Ok(*byte),
-        _ => Err("must be one character of ASCII, or 'tab'".into()),
+        _ => Err("must be one ASCII character, or 'tab'".into()),
     }
 }
 

@@ -1,4 +1,4 @@
-//! `annals import`.
+//! `annals import`: reads each file, shows and confirms its plan, sends it, and reports what was not imported.
 
 use std::collections::{HashMap, HashSet};
 use std::io::IsTerminal;
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use annals_client::{Client, Read};
 use annals_edn::{Code, Error, Keyword, Kind, Node};
-use annals_files::{Format, Plan};
+use annals_files::{Format, Plan, precision};
 use indicatif::ProgressBar;
 
 use crate::args::ImportArguments;
@@ -29,8 +29,8 @@ use crate::output::{line, note};
 
 /// Entities that a dry run shows.
 const SHOWN: usize = 3;
-/// What to do about an import that did not come to its end.
-const GOES_ON: &str = "the same command goes on where it stopped";
+/// What to do about an import that did not finish.
+const GOES_ON: &str = "run the same command to resume";
 
 /// What all files came to.
 #[derive(Default)]
@@ -43,13 +43,21 @@ pub async fn run(client: &Client, profile: Option<&Path>, arguments: &ImportArgu
     let (started, reading) = (Instant::now(), arguments.reading());
     let mut total = Total::default();
     if !arguments.dry_run {
-        on_interrupt(|| note(format_args!("interrupted; what was sent is still committed, and {GOES_ON}")));
+        on_interrupt(|| {
+            note(format_args!("interrupted; records that were already sent will be committed; {GOES_ON}"))
+        });
     }
     for path in &arguments.files {
         let mut file = ImportFile::read(path, &reading)?;
         if file.source.encoding_guessed {
             let encoding = file.source.encoding;
-            note(format_args!("{}: read as {encoding}, by its letters; --encoding decides", path.display()));
+            note(format_args!(
+                "{}: detected the encoding {encoding}; --encoding overrides it",
+                path.display()
+            ));
+        }
+        for text in file.source.notes() {
+            note(format_args!("{}: {text}", path.display()));
         }
         if file.source.format != Format::Edn {
             let plan = plan(client, arguments, &file).await?;
@@ -66,11 +74,12 @@ pub async fn run(client: &Client, profile: Option<&Path>, arguments: &ImportArgu
     Ok(ExitCode::from(if total.bad == 0 { 0 } else { Kind::Incorrect.exit_code() }))
 }
 
-/// What the columns of a file are taken for: shown, agreed to, and declared.
+/// Makes the plan of a file, shows it, asks for confirmation, and declares its new attributes.
 async fn plan(client: &Client, arguments: &ImportArguments, file: &ImportFile) -> Result<Plan, Error> {
     let known = schema::known(client, &arguments.database, &Read::default()).await?;
     let choices = runs::choices(client, arguments, file).await?;
     let plan = Plan::make(&file.source, &file.name(), &known, &choices);
+    let plan = plan.and_then(|plan| precision::check(&file.source, &plan, &choices).map(|()| plan));
     let plan = plan.map_err(|error| about(&file.path, &error))?;
     let description = describe(file, &plan);
     if arguments.dry_run {
@@ -88,22 +97,22 @@ async fn plan(client: &Client, arguments: &ImportArguments, file: &ImportFile) -
     Ok(plan)
 }
 
-/// Asks on a terminal; elsewhere nothing new is declared, and nothing guessed, without a word.
+/// Asks for confirmation. Fails without a terminal.
 fn agree(file: &ImportFile, what: &str) -> Result<(), Error> {
     let path = file.path.display();
     if !std::io::stdin().is_terminal() || !std::io::stderr().is_terminal() {
         return Err(Error::new(
             Code::InvalidArgument,
-            format!("{path}: this would {what}, and nobody is here to ask"),
+            format!("{path}: this would {what}, which needs confirmation"),
         )
-        .hint("say --yes if it is right, --namespace for another namespace, --dry-run to only look"));
+        .hint("specify --yes to confirm, --namespace for another namespace, or --dry-run to preview"));
     }
     note(format_args!("{what}? [y/N]"));
     let mut answer = String::new();
     let _ = std::io::stdin().read_line(&mut answer);
     match answer.trim().to_lowercase().as_str() {
         "y" | "yes" => Ok(()),
-        _ => Err(Error::new(Code::Cancelled, format!("{path}: nothing is declared, and nothing imported"))),
+        _ => Err(Error::new(Code::Cancelled, format!("{path}: cancelled; nothing was declared or imported"))),
     }
 }
 
@@ -125,7 +134,8 @@ fn try_out(file: &ImportFile) -> std::io::Result<usize> {
             }
         }
     }
-    refusals.tell_counts();
+    refusals.skip(lines.into_empty());
+    refusals.report_counts(file);
     line(format_args!("{count} lines can be read, {} cannot; nothing is written", refusals.count()))?;
     Ok(refusals.count())
 }
@@ -199,6 +209,7 @@ async fn send(
         match part {
             Part::Batch(batch) => sender.batch(batch).await?,
             Part::Bad { at, error } => sender.refused(at, error, false),
+            Part::Empty(records) => sender.skipped(records),
         }
     }
     sender.finish().await?;
@@ -240,7 +251,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_lost_the_server_is_told_that_the_import_goes_on() {
+    fn a_lost_connection_explains_how_to_resume() {
         let hint = |code| resumable(Error::new(code, "x").hint("look")).hint_text().map(str::to_owned);
         assert_eq!(hint(Code::Unreachable), Some(format!("look; {GOES_ON}")));
         assert_eq!(hint(Code::DbNotFound).as_deref(), Some("look"));

@@ -1,4 +1,4 @@
-//! A file to import: its digest, its records and their ids.
+//! A file to import: its records as transaction data, and the transaction ids derived from its digest.
 
 use std::collections::HashSet;
 use std::fs::File;
@@ -10,7 +10,7 @@ use annals_client::TxId;
 use annals_edn::{Code, Error, Keyword};
 use annals_files::plan::{ID, NAME_TAG};
 use annals_files::source::Records;
-use annals_files::{Plan, Reading, Source};
+use annals_files::{Plan, Quotes, Reading, Source};
 
 use super::kept::original;
 use super::plan::{self, Line};
@@ -41,6 +41,7 @@ impl ImportFile {
         let bytes = bytes_of(path)?;
         let content = *blake3::hash(&bytes).as_bytes();
         let source = Source::read(path, bytes, reading).map_err(|error| about(path, &error))?;
+        source.check_has_records().map_err(|error| about(path, &error))?;
         Ok(ImportFile { path: path.to_path_buf(), source, plan: None, run: 0, content, digest: content })
     }
 
@@ -66,6 +67,15 @@ impl ImportFile {
         for null in &reading.nulls {
             hasher.update(b"\0").update(null.as_bytes());
         }
+        if let Some(path) = reading.records.as_deref().filter(|path| *path != ".") {
+            hasher.update(b"\0records\0").update(path.strip_prefix('.').unwrap_or(path).as_bytes());
+        }
+        if let Some(line) = reading.header {
+            hasher.update(b"\0header\0").update(&(line as u64).to_le_bytes());
+        }
+        if reading.quotes == Some(Quotes::None) {
+            hasher.update(b"\0no quotes");
+        }
         self.digest = *hasher.finalize().as_bytes();
         self.plan = Some(plan);
     }
@@ -82,7 +92,14 @@ impl ImportFile {
 
     /// Reads the records one after another, as far as `stage` is concerned.
     pub fn lines<'a>(&'a self, unique: &'a HashSet<Keyword>, stage: &'a Stage) -> Lines<'a> {
-        Lines { file: self, records: self.source.records(), unique, stage, names: HashSet::new() }
+        Lines {
+            file: self,
+            records: self.source.records(),
+            unique,
+            stage,
+            names: HashSet::new(),
+            empty: Vec::new(),
+        }
     }
 
     /// True if the file can be imported any number of times, and nothing is there twice: every entity that it speaks of
@@ -142,9 +159,16 @@ pub struct Lines<'a> {
     stage: &'a Stage,
     /// those of the records so far
     names: HashSet<String>,
+    /// the records so far that have no value
+    empty: Vec<usize>,
 }
 
 impl Lines<'_> {
+    /// The records that were skipped because they have no value to import.
+    pub fn into_empty(self) -> Vec<usize> {
+        self.empty
+    }
+
     /// What record `at` says; `None` if nothing at this stage. To be asked in order.
     ///
     /// # Errors
@@ -154,13 +178,15 @@ impl Lines<'_> {
         let form = match &self.file.plan {
             None => plan::map_in(piece)?,
             Some(plan) => match self.records.read(at)? {
-                Some(record) => plan
-                    .entity(&record)?
-                    .filter(|form| form.as_map().is_some_and(|entries| !entries.is_empty())),
+                Some(record) => plan.entity(&record)?,
                 None => None,
             },
         };
         let Some(form) = form else { return Ok(None) };
+        if self.file.plan.is_some() && form.as_map().is_some_and(<[_]>::is_empty) {
+            self.empty.push(at);
+            return Ok(None);
+        }
         if self.file.plan.is_none() && matches!(self.stage, Stage::Whole) {
             // As it stands there, so that errors point into it.
             let text = piece[..form.span.end as usize].to_string();
@@ -184,8 +210,8 @@ impl Lines<'_> {
 
 /// Of an entity that was refused, nobody shall find half.
 fn unmade(name: &str) -> Error {
-    Error::new(Code::NotAnEntity, format!("the record that is named {name:?} first is not imported"))
-        .hint("correct that one, and import both")
+    Error::new(Code::NotAnEntity, format!("the first record named {name:?} was not imported"))
+        .hint("correct that record, and import both")
 }
 
 fn id_of(hasher: &blake3::Hasher) -> TxId {
@@ -218,9 +244,9 @@ fn bytes_of(path: &Path) -> Result<Vec<u8>, Error> {
 fn too_large(path: &Path) -> Error {
     Error::new(
         Code::MessageTooLarge,
-        format!("{} has more than {} GiB", path.display(), MAX_FILE_BYTES >> 30),
+        format!("{} is larger than {} GiB", path.display(), MAX_FILE_BYTES >> 30),
     )
-    .hint("split it into several files and name them all")
+    .hint("split it into several files and import them all")
     .with("limit", MAX_FILE_BYTES)
 }
 

@@ -1,4 +1,4 @@
-//! The file that refused records are kept in, to be corrected and imported.
+//! Writes rejected records to a file of their own, and builds the command that imports it after correction.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -130,7 +130,14 @@ pub fn command(
         options.extend(dates.map(|dates| ("--dates", dates.to_owned())));
     }
     options.extend(arguments.nulls.iter().map(|null| ("--null", null.clone())));
+    options.extend(arguments.header.map(|_| ("--header", "1".to_owned())));
+    if file.source.format == Format::Json {
+        // Each line is a record, even if there is only one and it contains an array of objects.
+        options.push(("--records", ".".to_owned()));
+    }
     if file.source.sheet().is_none() {
+        let quotes = arguments.quotes.and_then(|quotes| quotes.to_possible_value());
+        options.extend(quotes.map(|quotes| ("--quotes", quotes.get_name().to_owned())));
         let separator = arguments.separator.map(|separator| match separator {
             b'\t' => "tab".to_owned(),
             separator => char::from(separator).to_string(),

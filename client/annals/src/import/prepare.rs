@@ -20,6 +20,8 @@ pub enum Part {
     Batch(Batch),
     /// a line that cannot be sent
     Bad { at: usize, error: Error },
+    /// the records that are skipped because they have no value
+    Empty(Vec<usize>),
 }
 
 /// The parts of `file`, prepared while they are taken. Ends with the file, or when the receiver is dropped.
@@ -64,6 +66,7 @@ fn parse(
     if let Some(rest) = batcher.close() {
         out(Part::Batch(rest));
     }
+    out(Part::Empty(lines.into_empty()));
 }
 
 #[cfg(test)]
@@ -84,6 +87,7 @@ mod tests {
             parts.push(match part {
                 Part::Batch(batch) => (batch.range.start, batch.lines.len()),
                 Part::Bad { at, .. } => (at, 0),
+                Part::Empty(_) => return true,
             });
             true
         });

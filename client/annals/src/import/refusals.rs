@@ -1,5 +1,9 @@
-//! Records that are not imported: the first of each kind are told, all are counted, and kept ([`super::kept`]).
+//! Accounts for the records that are not imported.
+//!
+//! The first rejected records of each kind are reported with their line, all are counted, and all are written to a file
+//! ([`super::kept`]). Records without a value are reported as skipped.
 
+use std::collections::HashMap;
 use std::path::Path;
 
 use annals_edn::render::render;
@@ -10,22 +14,24 @@ use super::kept::{Refused, keep};
 use super::stages::Names;
 use crate::output::note;
 
-/// Of each kind so many are told with their text.
+/// The number of records of each kind that are reported individually.
 const SHOWN: usize = 3;
-/// Kinds told one by one.
+/// The number of kinds that are reported individually.
 const KINDS: usize = 12;
 
-/// The refused records of one file.
+/// The rejected and skipped records of one file.
 #[derive(Default)]
 pub struct Refusals {
     records: Refused,
     kinds: Vec<Kind>,
+    /// The index in `kinds`, by error code and attribute or message.
+    indexes: HashMap<(&'static str, String), usize>,
+    /// The records without a value.
+    empty: Vec<usize>,
 }
 
 struct Kind {
     code: Code,
-    /// what tells it from others of the code
-    about: String,
     message: String,
     count: usize,
 }
@@ -44,14 +50,8 @@ impl Refusals {
         }
         let attribute = error.details().iter().find(|(name, _)| name == "attribute");
         let about = attribute.map_or_else(|| error.message().to_owned(), |(_, attribute)| attribute.clone());
-        let known = self.kinds.iter().position(|kind| kind.code == error.code() && kind.about == about);
-        let kind = known.unwrap_or_else(|| {
-            self.kinds.push(Kind {
-                code: error.code(),
-                about,
-                message: error.message().to_owned(),
-                count: 0,
-            });
+        let kind = *self.indexes.entry((error.code().as_str(), about)).or_insert_with(|| {
+            self.kinds.push(Kind { code: error.code(), message: error.message().to_owned(), count: 0 });
             self.kinds.len() - 1
         });
         self.kinds[kind].count += 1;
@@ -67,10 +67,21 @@ impl Refusals {
         true
     }
 
-    /// Tells what was only counted.
-    pub fn tell_counts(&self) {
+    /// Sets the records that have no value. Every stage finds the same ones.
+    pub fn skip(&mut self, empty: Vec<usize>) {
+        self.empty = empty;
+    }
+
+    /// Reports the records that were not reported individually.
+    pub fn report_counts(&self, file: &ImportFile) {
+        if let Some(first) = self.empty.first() {
+            let (path, count, line) = (file.path.display(), self.empty.len(), file.source.line(*first));
+            note(format_args!(
+                "{path}: skipped {count} records without a value to import (first: line {line})"
+            ));
+        }
         for kind in self.kinds.iter().take(KINDS).filter(|kind| kind.count > SHOWN) {
-            note(format_args!("… {} lines in all: {}: {}", kind.count, kind.code.as_str(), kind.message));
+            note(format_args!("… {} lines in total: {}: {}", kind.count, kind.code.as_str(), kind.message));
         }
         if let Some(rest) = self.kinds.get(KINDS..).filter(|rest| !rest.is_empty()) {
             let count: usize = rest.iter().map(|kind| kind.count).sum();
@@ -78,21 +89,21 @@ impl Refusals {
         }
     }
 
-    /// Tells what was only counted, and keeps the refused records; `command` imports the file that they are in.
+    /// Reports the counts and writes the rejected records to a file; `command` builds the command that imports it.
     pub fn finish(&self, file: &ImportFile, names: &Names, command: impl FnOnce(&Path) -> String) {
-        self.tell_counts();
+        self.report_counts(file);
         if self.records.is_empty() {
             return;
         }
         match keep(file, &self.records, names) {
             Ok(path) => note(format_args!(
-                "{} not imported, kept in {}: correct them there{}, and import that file:\n  {}",
+                "{} rejected records were written to {}; correct them there{}, and import that file:\n  {}",
                 self.count(),
                 path.display(),
                 spelled(file),
                 command(&path)
             )),
-            Err(error) => note(format_args!("the lines that are not imported cannot be written: {error}")),
+            Err(error) => note(format_args!("the rejected records cannot be written to a file: {error}")),
         }
     }
 }

@@ -1,11 +1,10 @@
-//! Runs of an import: one that was interrupted goes on, one that came to the end is told from the next.
+//! Tracks the runs of an import, so that an interrupted run is resumed and a finished one is not repeated by accident.
 //!
-//! A run begins and ends with an empty transaction under an id of its own. The first holds the size of the batches, on
-//! which the ids of the others depend: with another size their lines would not be known again.
+//! A run begins and ends with an empty transaction under an id of its own. The first one records the batch size,
+//! because the ids of the batches depend on it.
 //!
-//! The ids depend on what the columns are taken for, too, and that on the attributes that the database has by then. So
-//! one more transaction, the origin, tells what a command took them for first; the same command finds it, and does so
-//! again.
+//! The ids also depend on the column mapping, which depends on the schema at the time. One more transaction, the
+//! origin, records the mapping that a command chose first, so that the same command chooses it again.
 
 use annals_client::{Client, DEFAULT_TIMEOUT, Edn, Read, TxId};
 use annals_edn::{Code, Error};
@@ -59,9 +58,9 @@ pub async fn begin(client: &Client, arguments: &ImportArguments, file: &mut Impo
     begun.map(drop).map_err(|error| match error.code() {
         Code::TransactionIdReused => {
             let path = file.path.display();
-            let message = format!("{path}: its import was begun with another --batch than {batch}");
+            let message = format!("{path}: its import was started with a --batch other than {batch}");
             Error::new(Code::InvalidArgument, message)
-                .hint("say the same --batch again: with another one, lines would be imported twice")
+                .hint("specify the original --batch; with another size, records would be imported twice")
         }
         _ => error,
     })
@@ -89,11 +88,11 @@ async fn keep_origin(client: &Client, arguments: &ImportArguments, file: &Import
     client.sync(database, None, DEFAULT_TIMEOUT).await?;
     let first = first_namespace(client, arguments, file).await?;
     let hint = match first.filter(|first| *first != plan.namespace) {
-        Some(first) => format!("--namespace {} goes on with it, --again begins anew", word(&first)),
-        None => "--again imports all of its lines, also those that are there already".to_owned(),
+        Some(first) => format!("--namespace {} resumes it, --again starts over", word(&first)),
+        None => "--again imports all records, including those that were already imported".to_owned(),
     };
     let path = file.path.display();
-    let message = format!("{path}: its import was begun when its columns were taken for other attributes");
+    let message = format!("{path}: its import was started with a different column mapping");
     Err(Error::new(Code::InvalidArgument, message).hint(hint))
 }
 

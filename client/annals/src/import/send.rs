@@ -1,10 +1,10 @@
-//! Sends the batches of a file, in order, in one stream of transactions, and falls back to single lines where it must.
+//! Sends the batches of a file in order, in one transaction stream, and falls back to single records where needed.
 //!
-//! What is refused, and what was sent behind it and therefore not applied, comes back: the refused batch as its lines,
-//! the rest as it was. So the order of the file is kept, and nothing is sent before what precedes it is decided.
+//! When a batch is rejected, nothing that was sent after it is applied. The batch is queued again as single records,
+//! followed by the later batches, so the order of the file is preserved.
 //!
-//! Before the lines of a batch goes an empty transaction under the id of the batch. So it is decided once, for this run
-//! and all that take it up, whether a batch is committed whole or line by line, whatever was mended in between.
+//! The records of a split batch are preceded by an empty transaction under the id of the batch. That fixes, for this
+//! run and any that resumes it, whether the batch is committed whole or record by record.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -178,7 +178,12 @@ impl<'a> Sender<'a> {
             Outcome::Committed(report) => self.committed_now(&work, report),
             Outcome::Refused(error) => self.refused_now(work, error).await?,
             // Taken where the refusal is.
-            Outcome::NotApplied => return Err(Error::new(Code::Internal, "nothing was refused before this")),
+            Outcome::NotApplied => {
+                return Err(Error::new(
+                    Code::Internal,
+                    "a transaction was not applied, although none was rejected",
+                ));
+            }
         }
         Ok(())
     }
@@ -253,6 +258,11 @@ impl<'a> Sender<'a> {
         Ok(self.client.transaction_status(self.database, id).await?.is_some())
     }
 
+    /// Records which lines have no value to import.
+    pub fn skipped(&mut self, lines: Vec<usize>) {
+        self.refusals.skip(lines);
+    }
+
     /// Keeps a line that is not imported, or, if its entity `is_made`, not all of it, with the reason.
     pub fn refused(&mut self, at: usize, error: Error, is_made: bool) {
         // What is made was counted then.
@@ -292,9 +302,9 @@ fn read_otherwise(file: &ImportFile, work: &Work) -> Error {
     let place = format!("{}:{}", file.path.display(), file.source.line(at));
     Error::new(
         Code::TransactionIdReused,
-        format!("{place}: this was imported before, and is read otherwise now"),
+        format!("{place}: this record was imported before with different content"),
     )
-    .hint("attributes that the file refers to have changed since")
+    .hint("attributes that the file refers to have changed since then")
 }
 
 /// The error in the words of the file, and the way out where an import has another than a transaction.
@@ -304,18 +314,18 @@ fn hinted(error: Error, format: Format) -> Error {
     }
     if format == Format::Edn {
         return error.hint(
-            "a tempid holds within its line: refer to other lines by a unique attribute, {:person/email \"…\"}, \
+            "a tempid is local to its line: refer to other lines by a unique attribute, {:person/email \"…\"}, \
              or write #annals/name \"…\" in both lines",
         );
     }
     let named = error.details().iter().find(|(detail, name)| detail == "value" && name.starts_with('"'));
     let message = match named {
-        Some((_, name)) => format!("it refers to {name}, and no record that is imported has that db/id"),
-        None => "it refers to an entity of which it says nothing".to_owned(),
+        Some((_, name)) => format!("the record refers to {name}, but no imported record has that db/id"),
+        None => "the record refers to an entity that has no attributes".to_owned(),
     };
     let attribute = error.details().iter().find(|(detail, _)| detail == "attribute");
     let told = Error::new(error.code(), message).hint(
-        "give that db/id to the record that is meant, or name it by a unique attribute: \
+        "give that db/id to the intended record, or identify it by a unique attribute: \
          {\"person/email\": \"…\"}",
     );
     match attribute {

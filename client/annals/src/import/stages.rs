@@ -1,9 +1,9 @@
-//! Names that hold within a file: `#annals/name "e5"`, or any text under `db/id` in a table or JSON.
+//! Resolves names that are local to a file: `#annals/name "e5"`, or any string under `db/id` in a table or JSON.
 //!
-//! A record may refer to one that comes later, and that one back to it, while a transaction knows only its own names.
-//! So the file is gone through several times: first the named entities are made, without their references to others;
-//! then those that consist of such references alone, in one transaction; then the references are added, and the records
-//! that no other names. The reports say which entity a name became, also to a second run.
+//! Records may refer to each other in any order, but a tempid is local to one transaction. The file is therefore sent
+//! in three passes. The first creates the named entities without their references. The second creates those that have
+//! only references, in one transaction. The third adds the references and the remaining records. Transaction reports
+//! map each name to its entity, also when a run is resumed.
 
 use std::collections::HashMap;
 use std::sync::Arc;

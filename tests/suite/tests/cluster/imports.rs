@@ -1,4 +1,4 @@
-//! Transactions in a stream, and imports, which are made of them: refused in the middle, killed at either end.
+//! Transaction streams, and the imports that use them: rejected in the middle, and killed at either end.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -161,7 +161,7 @@ async fn an_import_is_taken_up_where_it_was_killed() {
     signal("INT", interrupted.id());
     let interrupted = interrupted.wait_with_output().expect("it is ours");
     assert_eq!(interrupted.status.signal(), Some(2), "{}", errors(&interrupted));
-    assert!(errors(&interrupted).contains("the same command goes on"), "{}", errors(&interrupted));
+    assert!(errors(&interrupted).contains("run the same command to resume"), "{}", errors(&interrupted));
     let mut first = begun(&folder, &client, &file).await;
     first.kill().expect("it is ours");
     assert!(!first.wait().expect("it is ours").success(), "it was through before it was killed");
@@ -207,4 +207,26 @@ async fn an_import_outlives_its_leader_and_its_peer() {
     let peer = &folder.profile().endpoints[0];
     signal("KILL", status.peers.iter().find(|process| process.endpoint == *peer).expect("the peer").pid);
     assert_whole(import, &folder.client_of(1)).await;
+}
+
+#[test]
+fn every_row_is_imported_rejected_or_listed() {
+    let folder = Folder::new("accounting");
+    let _dev = folder.dev(&[]);
+    assert!(folder.run(&["db", "create", "music"], "").status.success());
+    let path = folder.path().join("songs.tsv");
+    let text = "Catalogue\nno\ttitle\n1\t\"Morning\n-\t-\n2\tNoon\textra\n3\tThe 12\"\n";
+    std::fs::write(&path, text).expect("the directory is writable");
+    let path = path.to_str().expect("the temporary directory is named in UTF-8");
+    let stopped = folder.run(&["import", "music", path, "--yes"], "");
+    assert!(errors(&stopped).contains("--quotes none"), "{}", errors(&stopped));
+    let ended = folder.run(&["import", "music", path, "--yes", "--quotes=none", "--null=-"], "");
+    assert_eq!((stopped.status.code(), ended.status.code()), (Some(12), Some(12)));
+    assert!(String::from_utf8_lossy(&ended.stdout).starts_with("2 lines"), "{}", errors(&ended));
+    for expected in ["skipped line 1", "(first: line 4)", "songs.tsv:5: error", " --quotes none"] {
+        assert!(errors(&ended).contains(expected), "{expected}: {}", errors(&ended));
+    }
+    let titles =
+        folder.run(&["query", "music", "[:find ?t . :where [?s :songs/no 1] [?s :songs/title ?t]]"], "");
+    assert_eq!(String::from_utf8_lossy(&titles.stdout), "\"\\\"Morning\"\n");
 }

@@ -1,0 +1,150 @@
+//! Detects the separator and the header row of a table from its first rows.
+//!
+//! Where two answers are plausible, detection fails with an error that names the flag that decides.
+
+use std::ops::Range;
+
+use annals_edn::Error;
+
+use super::cells::{Cell, Dialect};
+use super::lines::Lines;
+use super::{Quotes, malformed};
+use crate::spelling::{DayOrder, Decimal, instant, number};
+
+/// The separators that are detected.
+const SEPARATORS: [u8; 4] = *b",;\t|";
+/// The number of rows that detection looks at.
+const SAMPLE_ROWS: usize = 200;
+
+/// One of the first rows of a table.
+pub struct Row<'a> {
+    /// Its position in the text.
+    pub range: Range<usize>,
+    /// Its cells, including empty ones.
+    pub cells: Vec<Cell<'a>>,
+    /// Its quoting is invalid, so it was split with quotes as ordinary characters.
+    is_malformed: bool,
+}
+
+impl Row<'_> {
+    /// The number of cells that have a value.
+    fn filled(&self) -> usize {
+        self.cells.iter().filter(|cell| !cell.text.is_empty()).count()
+    }
+
+    /// A cell that cannot be a column name: a date, or a number other than a year.
+    fn data(&self) -> Option<&str> {
+        let is_year = |cell: &str| cell.len() == 4 && (cell.starts_with("19") || cell.starts_with("20"));
+        let is_number =
+            |cell: &str| number(cell, Decimal::Point).or_else(|| number(cell, Decimal::Comma)).is_some();
+        let is_data = |cell: &str| is_number(cell) || instant(cell, DayOrder::DayFirst).is_some();
+        self.cells.iter().map(|cell| &*cell.text).find(|cell| !is_year(cell) && is_data(cell))
+    }
+}
+
+/// The first rows from `start` on. Invalid quoting is reported later, when the whole table is read.
+pub fn sample(text: &str, mut start: usize, dialect: Dialect) -> Vec<Row<'_>> {
+    let mut rows = Vec::new();
+    while rows.len() < SAMPLE_ROWS {
+        let mut cells = Vec::new();
+        let found = dialect.next_row(text, start, &mut cells);
+        let is_malformed = found.is_err();
+        let found = found.or_else(|_| dialect.without_quotes().next_row(text, start, &mut cells));
+        let Ok(Some(range)) = found else { break };
+        start = range.end;
+        rows.push(Row { range, cells, is_malformed });
+    }
+    rows
+}
+
+/// Reads the line `sep=;` that some programs write for spreadsheets: where the table begins, and its separator.
+pub fn declared_separator(text: &str) -> (usize, Option<u8>) {
+    let first = text.split(['\r', '\n']).next().unwrap_or_default();
+    match first.trim_matches('"').strip_prefix("sep=").map(str::as_bytes) {
+        Some([separator]) => (first.len(), Some(*separator)),
+        _ => (0, None),
+    }
+}
+
+/// The separator that splits the most rows into the same number of cells: `columns` cells, if that is known. `expected`
+/// is the one that the file name suggests, which wins a tie.
+///
+/// # Errors
+/// If two separators fit equally well.
+pub fn separator(
+    text: &str,
+    quotes: Quotes,
+    columns: Option<usize>,
+    expected: Option<u8>,
+) -> Result<u8, Error> {
+    let score = |separator: u8| {
+        let rows = sample(text, 0, Dialect { separator, quotes });
+        let widths: Vec<usize> = rows.iter().map(|row| row.cells.len()).filter(|width| *width > 1).collect();
+        let count = |width: usize| widths.iter().filter(|other| **other == width).count();
+        let fitting = widths.iter().map(|width| count(*width)).max()?;
+        let well_formed = rows.iter().filter(|row| !row.is_malformed).count();
+        // A separator that appears neither in the first row nor in most rows is part of the values.
+        let is_separator = rows[0].cells.len() > 1 || widths.len() * 2 >= rows.len();
+        let per_mille = |count: usize| count * 1000 / rows.len();
+        let named = columns.map_or(0, |columns| per_mille(count(columns)));
+        let score = (named, per_mille(fitting), per_mille(well_formed), expected == Some(separator));
+        is_separator.then_some((score, separator))
+    };
+    let mut scores: Vec<_> = SEPARATORS.into_iter().filter_map(score).collect();
+    scores.sort_unstable();
+    match scores.as_slice() {
+        [.., (second, one), (best, other)] if second == best => {
+            let [one, other] = [*one, *other].map(|separator| match separator {
+                b'\t' => "tab".to_owned(),
+                separator => format!("'{}'", char::from(separator)),
+            });
+            Err(malformed(format!("the cells may be separated by {one} or by {other}"))
+                .hint(format!("specify --separator {one} or --separator {other}")))
+        }
+        [.., (_, best)] => Ok(*best),
+        [] => Ok(expected.unwrap_or(b',')),
+    }
+}
+
+/// The index of the header: the first row that is as wide as the table. Narrower rows above it are titles, unless one
+/// of them could be the header as well. `rows` is not empty.
+///
+/// # Errors
+/// If two rows could be the header, or if the header holds data.
+pub fn header(rows: &[Row<'_>], lines: Lines<'_>) -> Result<usize, Error> {
+    let filled: Vec<usize> = rows.iter().map(Row::filled).collect();
+    let cells = |width: &usize| (filled.iter().filter(|other| *other == width).sum::<usize>(), *width);
+    let width = filled.iter().copied().max_by_key(cells).unwrap_or_default();
+    let wide = filled.iter().position(|filled| *filled >= width).unwrap_or_default();
+    let line = |at: usize| lines.at(rows[at].range.start);
+    let follows_gap =
+        |at: usize| at > 0 && at < rows.len() && line(at) > lines.at(rows[at - 1].range.end) + 1;
+    // Single cells are titles, unless they outnumber the rows of the table.
+    let least = if wide * 2 > rows.len() { 1 } else { 2 };
+    let rivals: Vec<usize> =
+        (0..wide).filter(|at| filled[*at] >= least && rows[*at].data().is_none()).collect();
+    // Data frames are saved with an unnamed first column of row labels.
+    let lacks_first_name = |at: usize| {
+        let is_empty = |at: usize| rows[at].cells[0].text.is_empty();
+        at + 1 == wide && filled[at] + 1 == width && is_empty(at) && !is_empty(wide)
+    };
+    match (rows[wide].data(), rivals.as_slice()) {
+        (Some(_), [only]) if filled[*only] > 1 => Ok(*only),
+        (Some(_), _) if wide > 0 && lacks_first_name(wide - 1) => Ok(wide - 1),
+        (Some(cell), _) => {
+            let message =
+                format!("line {} should name the columns, but {cell:?} looks like data", line(wide));
+            Err(malformed(message).hint(
+                "specify the line of column names with --header LINE, or the names with --columns NAME,NAME,…",
+            ))
+        }
+        (None, []) => Ok(wide),
+        (None, _) if follows_gap(wide) && !follows_gap(wide + 1) => Ok(wide),
+        (None, [only]) if lacks_first_name(*only) => Ok(*only),
+        (None, [first, ..]) => {
+            let (first, wide) = (line(*first), line(wide));
+            Err(malformed(format!("the column names may be in line {first} or in line {wide}"))
+                .hint(format!("specify --header {first} or --header {wide}; lines above it are skipped")))
+        }
+    }
+}
