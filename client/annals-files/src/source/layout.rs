@@ -115,12 +115,15 @@ pub fn header(rows: &[Row<'_>], lines: Lines<'_>) -> Result<usize, Error> {
     let filled: Vec<usize> = rows.iter().map(Row::filled).collect();
     let cells = |width: &usize| (filled.iter().filter(|other| *other == width).sum::<usize>(), *width);
     let width = filled.iter().copied().max_by_key(cells).unwrap_or_default();
-    let wide = filled.iter().position(|filled| *filled >= width).unwrap_or_default();
+    // Rows with one value each may belong to a wider table whose other columns are mostly empty.
+    let is_separated = rows.iter().filter(|row| row.cells.len() > 1).count() * 2 > rows.len();
+    let is_sparse = width == 1 && (is_separated || lines.rows.is_some());
+    let wide = filled.iter().position(|filled| *filled >= width + usize::from(is_sparse)).unwrap_or_default();
     let line = |at: usize| lines.at(rows[at].range.start);
     let follows_gap =
         |at: usize| at > 0 && at < rows.len() && line(at) > lines.at(rows[at - 1].range.end) + 1;
-    // Single cells are titles, unless they outnumber the rows of the table.
-    let least = if wide * 2 > rows.len() { 1 } else { 2 };
+    // Single cells are titles, unless they outnumber the rows of the table or look like them.
+    let least = if is_sparse || wide * 2 > rows.len() { 1 } else { 2 };
     let rivals: Vec<usize> =
         (0..wide).filter(|at| filled[*at] >= least && rows[*at].data().is_none()).collect();
     // Data frames are saved with an unnamed first column of row labels.
