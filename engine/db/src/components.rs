@@ -1,14 +1,16 @@
 //! Reading indexes as users ask for them: leading components given as forms, to ranges that are scanned in turn.
 //!
 //! Called for `datoms`, `seek-datoms` and `index-range`. Owns nothing. An unknown ident, and a value that the attribute
-//! cannot have, select nothing; numbers are compared by value, so `1.0` finds the long `1`.
+//! cannot have, select nothing; numbers are compared by value, so `1.0` finds the long `1`. As in query
+//! predicates, a number that is compared with a double counts as its nearest double.
+
+mod numbers;
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use annals_edn::{Code, Edn, Error, Node};
-use bigdecimal::{BigDecimal, RoundingMode, ToPrimitive};
+use annals_edn::{Code, Edn, Error};
 
 use crate::Result;
 use crate::database::Db;
@@ -266,9 +268,7 @@ fn value(db: &Db, attribute: &Attribute, form: &Edn, seek: bool) -> Result<Optio
     if attribute.is_ref() {
         return Ok(target(db, form)?.map(Value::Ref));
     }
-    let equal =
-        || number(form).and_then(|number| rounded_up(attribute.value_type?, &number)).filter(|found| found.1);
-    Ok(lookup_value(db, attribute, form).or_else(|| equal().map(|found| found.0)))
+    Ok(lookup_value(db, attribute, form).or_else(|| numbers::equal(attribute.value_type?, form)))
 }
 
 /// The least value of the attribute's type that is not below `form`.
@@ -276,49 +276,7 @@ fn least_from(db: &Db, attribute: &Attribute, form: &Edn) -> Result<Option<Value
     if attribute.is_ref() {
         return Ok(target(db, form)?.map(Value::Ref));
     }
-    let near =
-        || number(form).and_then(|number| rounded_up(attribute.value_type?, &number)).map(|found| found.0);
-    Ok(lookup_value(db, attribute, form).or_else(near))
-}
-
-fn number(form: &Edn) -> Option<BigDecimal> {
-    match &form.node {
-        Node::Long(long) => Some(BigDecimal::from(*long)),
-        Node::BigInt(big) => Some(BigDecimal::from(big.as_ref().clone())),
-        Node::BigDec(decimal) => Some(decimal.as_ref().clone()),
-        Node::Double(double) => BigDecimal::try_from(*double).ok(),
-        Node::Tagged(tag, inner) if tag.as_str() == "float" => number(inner),
-        _ => None,
-    }
-}
-
-/// The least value of `ty` that is not below `number`, and whether it is equal.
-fn rounded_up(ty: ValueType, number: &BigDecimal) -> Option<(Value, bool)> {
-    let up = || number.with_scale_round(0, RoundingMode::Ceiling);
-    let value = match ty {
-        ValueType::Long => Value::Long(up().to_i64()?),
-        ValueType::BigInt => Value::BigInt(Arc::new(up().into_bigint_and_scale().0)),
-        ValueType::BigDec => Value::BigDec(Arc::new(number.clone())),
-        ValueType::Double => {
-            let near = number.to_f64()?;
-            let below = BigDecimal::try_from(near).ok()? < *number;
-            Value::Double(if below { near.next_up() } else { near })
-        }
-        ValueType::Float => {
-            let near = number.to_f32()?;
-            let below = BigDecimal::try_from(near).ok()? < *number;
-            Value::Float(if below { near.next_up() } else { near })
-        }
-        _ => return None,
-    };
-    let equal = match &value {
-        Value::Long(long) => number.cmp(&BigDecimal::from(*long)).is_eq(),
-        Value::BigInt(big) => BigDecimal::from(big.as_ref().clone()) == *number,
-        Value::Double(double) => BigDecimal::try_from(*double).ok()? == *number,
-        Value::Float(float) => BigDecimal::try_from(*float).ok()? == *number,
-        _ => true,
-    };
-    Some((value, equal))
+    Ok(lookup_value(db, attribute, form).or_else(|| numbers::least_from(attribute.value_type?, form)))
 }
 
 /// The entities that index-pull visits, in order: along AVET those that have the attribute, from a value on; along AEVT
@@ -360,10 +318,13 @@ fn walk_values(db: &Db, attribute: &Attribute, rest: &[Edn], reverse: bool) -> R
         }
         return Ok(Some(Range::attr_by_value(attribute.id)));
     };
-    let Some(value) = least_from(db, attribute, form)? else { return Ok(None) };
-    Ok(Some(match reverse {
-        false => Range::attr_values(attribute.id, Bound::Included(value), Bound::Unbounded),
-        true => Range::attr_values(attribute.id, Bound::Unbounded, Bound::Included(value)),
+    let range = |start, end| Range::attr_values(attribute.id, start, end);
+    if reverse && let Some(equal) = value(db, attribute, form, false)? {
+        return Ok(Some(range(Bound::Unbounded, Bound::Included(equal))));
+    }
+    Ok(least_from(db, attribute, form)?.map(|least| match reverse {
+        false => range(Bound::Included(least), Bound::Unbounded),
+        true => range(Bound::Unbounded, Bound::Excluded(least)),
     }))
 }
 

@@ -42,7 +42,7 @@ pub use annals_edn::{Code, Error, Keyword, Kind, Symbol};
 pub use column::{Column, TextColumn};
 pub use database::{Db, Dense, Filter, Scan, VisibleAttribute};
 pub use datom::{Datom, DatomRef};
-pub use datoms::decimal::{Decimal, DecimalColumn};
+pub use datoms::decimal::{Decimal, DecimalColumn, nearest_double};
 pub use datoms::identity::{Incarnation, Options, Point, View};
 pub use datoms::packed_column::PackedColumn;
 pub use id::{AttrId, EntityId, Partition, T};

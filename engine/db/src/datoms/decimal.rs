@@ -111,11 +111,28 @@ impl Decimal {
         Decimal(digits << SCALE_BITS | i64::from(scale))
     }
 
+    /// The nearest double, if the digits are exactly representable, so that one division rounds correctly.
+    #[inline]
+    #[must_use]
+    pub fn to_double(self) -> Option<f64> {
+        let exact = self.digits().unsigned_abs() <= 1 << f64::MANTISSA_DIGITS;
+        exact.then(|| self.digits() as f64 / 10_i64.pow(self.scale()) as f64)
+    }
+
     /// On the heap.
     #[must_use]
     pub fn to_value(self) -> Value {
         Value::BigDec(Arc::new(self.into()))
     }
+}
+
+/// The double nearest to `decimal`, ties to even: what it counts as when it is compared or combined with a double.
+#[must_use]
+pub fn nearest_double(decimal: &BigDecimal) -> f64 {
+    let (digits, scale) = decimal.as_bigint_and_scale();
+    let packed = || Decimal::new(digits.to_i64()?, scale.try_into().ok()?)?.to_double();
+    // The library's own conversion rounds twice for long or negatively scaled decimals; the parser rounds once.
+    packed().unwrap_or_else(|| format!("{digits}e{}", -scale).parse().expect("digits and an exponent parse"))
 }
 
 impl From<Decimal> for BigDecimal {

@@ -11,7 +11,7 @@ use super::Arithmetic;
 use super::refusal::wrong;
 use super::size::bounded;
 use crate::functions::CallResult;
-use crate::values::compare::compare_numbers;
+use crate::values::compare::compare_numbers_rounded;
 use crate::values::datum::Datum;
 use crate::values::number::{IntegerDivision, Number, calculate, fold, overflow, whole};
 
@@ -66,7 +66,7 @@ fn extreme(args: &[Datum], wanted: std::cmp::Ordering) -> CallResult {
     for datum in &args[1..] {
         let number = Number::from_datum(datum)?;
         // Of equal numbers the later is answered, and a NaN wherever one is.
-        let keeps = compare_numbers(&best.0, &number) == wanted && !is_nan(&number);
+        let keeps = compare_numbers_rounded(&best.0, &number) == wanted && !is_nan(&number);
         if !keeps && !is_nan(&best.0) {
             best = (number, datum);
         }
@@ -87,20 +87,22 @@ pub(super) fn abs(args: &[Datum]) -> CallResult {
     })
 }
 
-fn sign(args: &[Datum]) -> Result<std::cmp::Ordering, Error> {
-    Ok(compare_numbers(&Number::from_datum(&args[0])?, &Number::Long(0)))
+/// Whether the argument compares with zero as `wanted`; NaN never does.
+fn has_sign(args: &[Datum], wanted: std::cmp::Ordering) -> CallResult {
+    let number = Number::from_datum(&args[0])?;
+    Ok(Datum::bool(!is_nan(&number) && compare_numbers_rounded(&number, &Number::Long(0)) == wanted))
 }
 
 pub(super) fn is_zero(args: &[Datum]) -> CallResult {
-    Ok(Datum::bool(sign(args)?.is_eq()))
+    has_sign(args, std::cmp::Ordering::Equal)
 }
 
 pub(super) fn is_positive(args: &[Datum]) -> CallResult {
-    Ok(Datum::bool(sign(args)?.is_gt()))
+    has_sign(args, std::cmp::Ordering::Greater)
 }
 
 pub(super) fn is_negative(args: &[Datum]) -> CallResult {
-    Ok(Datum::bool(sign(args)?.is_lt()))
+    has_sign(args, std::cmp::Ordering::Less)
 }
 
 pub(super) fn is_even(args: &[Datum]) -> CallResult {

@@ -7,7 +7,7 @@ use annals_edn::{Error, instant};
 use super::refusal::wrong;
 use super::text::{index_of, last_index_of, text};
 use crate::functions::CallResult;
-use crate::values::compare::{compare, equal};
+use crate::values::compare::{compare_rounded, equal};
 use crate::values::datum::{Datum, show};
 
 pub(super) const DAY_MS: i64 = 86_400_000;
@@ -81,7 +81,7 @@ pub(super) fn equals(args: &[Datum]) -> CallResult {
 pub(super) fn compare_any(args: &[Datum]) -> CallResult {
     Ok(Datum::long(match (&args[0], &args[1]) {
         (Datum::Value(Value::String(x)), Datum::Value(Value::String(y))) => distance(x, y),
-        (x, y) => compare(x, y) as i64,
+        (x, y) => compare_rounded(x, y) as i64,
     }))
 }
 

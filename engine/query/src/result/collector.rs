@@ -1,6 +1,7 @@
 //! Where the rows of a pipeline end when all must be seen before the first is given out. It holds as little as it can:
 //! groups instead of their rows, and under a limit only the rows that may be among the first.
 
+use annals_db::Value;
 use annals_edn::{Code, Error};
 
 use crate::batches::frame::{DataFrame, SOUND, selected};
@@ -13,6 +14,7 @@ use crate::result::shape::ResultShape;
 use crate::run::budget::Budget;
 use crate::run::paced::GatheredRows;
 use crate::run::parallel::Sink;
+use crate::values::compare::compare;
 use crate::values::datum::Datum;
 
 /// Fewer rows are not looked through for the first ones.
@@ -68,9 +70,18 @@ impl<'s> Collector<'s> {
     /// The rows of `basis` that one comparison does not put after the wanted ones.
     fn up_to_last(&self, basis: &DataFrame) -> Option<DataFrame> {
         let (last, key) = (self.last.as_ref()?, self.shape.keys.first()?);
-        let after = Function::Compare(if key.descending { Comparison::Less } else { Comparison::Greater });
-        let sides = [TypedOperand::of_column(&basis.cols[key.column])?, TypedOperand::Const(last)];
-        let after = after.test_kernel(&sides, basis.rows)?;
+        let beyond = if key.descending { Comparison::Less } else { Comparison::Greater };
+        let column = &basis.cols[key.column];
+        let after = match last {
+            // A tie that only predicates see in one slot would let a later slot decide against the sort order.
+            Datum::Value(Value::Tuple(_)) => {
+                (0..basis.rows).map(|row| beyond.holds(compare(&column.get(row), last))).collect()
+            }
+            _ => {
+                let sides = [TypedOperand::of_column(column)?, TypedOperand::Const(last)];
+                Function::Compare(beyond).test_kernel(&sides, basis.rows)?
+            }
+        };
         let before = basis.gather_all(&selected(after.into_iter().map(|after| !after)));
         // Few rows of each batch would keep many segments until they are pruned.
         Some(if before.rows * PRUNED_SHARE < basis.rows { before.with_own_texts() } else { before })

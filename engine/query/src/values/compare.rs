@@ -1,8 +1,15 @@
-//! *Comparison* (`<`, `min`, `:order-by`) and the two equalities of queries (`=`, `==`).
+//! The two orders of queries and their two equalities (`=`, `==`).
 //!
-//! Comparison orders any two values: numbers by value across their types (NaN above all), everything else by type,
-//! then in index order. `=` is by value within a category: 1 and 1N are equal, 1, 1.0 and 1M are not; decimals are
-//! equal whatever their scale; NaN is equal to nothing.
+//! The *sort order* ([`compare`]: `:order-by`, `sort`, the aggregates `min` and `max`) is total: numbers by exact value
+//! across their types (NaN above all), everything else by type, then in index order.
+//!
+//! The *predicate order* ([`compare_rounded`]: `<`, `==`, `compare`) differs in one respect: a number that is compared
+//! with a double or a float counts as its nearest double, as it does in arithmetic and in Datomic. So `0.05M` is neither
+//! less nor greater than `0.05`. Ties are not transitive in this order, so it must not be used for sorting. Between
+//! scalars it never reverses the sort order.
+//!
+//! `=` is by value within a category: 1 and 1N are equal, 1, 1.0 and 1M are not; decimals are equal whatever their
+//! scale; NaN is equal to nothing.
 
 use std::cmp::Ordering;
 
@@ -42,13 +49,13 @@ impl Comparison {
     #[must_use]
     pub fn holds_of(self, x: &Datum, y: &Datum) -> bool {
         let nan = |datum: &Datum| datum.value().is_some_and(|value| is_nan(&value.as_ref()));
-        !nan(x) && !nan(y) && self.holds(compare(x, y))
+        !nan(x) && !nan(y) && self.holds(compare_rounded(x, y))
     }
 
     /// As [`Comparison::holds_of`], for stored values.
     #[must_use]
     pub fn holds_of_values(self, x: &ValueRef<'_>, y: &ValueRef<'_>) -> bool {
-        !is_nan(x) && !is_nan(y) && self.holds(compare_values(x, y))
+        !is_nan(x) && !is_nan(y) && self.holds(order_values(x, y, compare_numbers_rounded))
     }
 
     /// As [`Comparison::holds_of`], for doubles.
@@ -77,7 +84,7 @@ fn is_nan(value: &ValueRef<'_>) -> bool {
     }
 }
 
-/// Comparison of two data.
+/// The sort order of two data.
 #[must_use]
 pub fn compare(x: &Datum, y: &Datum) -> Ordering {
     match (x, y) {
@@ -86,16 +93,34 @@ pub fn compare(x: &Datum, y: &Datum) -> Ordering {
     }
 }
 
-/// Comparison of two stored values.
+/// The predicate order of two data.
+#[must_use]
+pub fn compare_rounded(x: &Datum, y: &Datum) -> Ordering {
+    match (x, y) {
+        (Datum::Value(x), Datum::Value(y)) => order_values(&x.as_ref(), &y.as_ref(), compare_numbers_rounded),
+        _ => x.cmp_index(y),
+    }
+}
+
+/// The sort order of two stored values.
 #[must_use]
 pub fn compare_values(x: &ValueRef<'_>, y: &ValueRef<'_>) -> Ordering {
+    order_values(x, y, compare_numbers)
+}
+
+/// Orders two stored values; `numbers` decides between numbers of different types.
+fn order_values(
+    x: &ValueRef<'_>,
+    y: &ValueRef<'_>,
+    numbers: impl Fn(&Number, &Number) -> Ordering + Copy,
+) -> Ordering {
     match (x, y) {
         (ValueRef::Long(x), ValueRef::Long(y)) => x.cmp(y),
         (ValueRef::Double(x), ValueRef::Double(y)) => compare_doubles(*x, *y),
         (ValueRef::String(x), ValueRef::String(y)) => x.cmp(y),
-        (ValueRef::Tuple(x), ValueRef::Tuple(y)) => compare_slots(x, y),
+        (ValueRef::Tuple(x), ValueRef::Tuple(y)) => order_slots(x, y, numbers),
         _ => match (Number::of(x), Number::of(y)) {
-            (Some(x), Some(y)) => compare_numbers(&x, &y),
+            (Some(x), Some(y)) => numbers(&x, &y),
             (Some(_), None) => number_rank().cmp(&type_rank(y)),
             (None, Some(_)) => type_rank(x).cmp(&number_rank()),
             (None, None) => x.cmp_index(y),
@@ -112,10 +137,14 @@ fn number_rank() -> u8 {
     annals_db::ValueType::Long.rank()
 }
 
-fn compare_slots(x: &[Option<Value>], y: &[Option<Value>]) -> Ordering {
+fn order_slots(
+    x: &[Option<Value>],
+    y: &[Option<Value>],
+    numbers: impl Fn(&Number, &Number) -> Ordering + Copy,
+) -> Ordering {
     for (x, y) in x.iter().zip(y) {
         let order = match (x, y) {
-            (Some(x), Some(y)) => compare_values(&x.as_ref(), &y.as_ref()),
+            (Some(x), Some(y)) => order_values(&x.as_ref(), &y.as_ref(), numbers),
             _ => x.is_some().cmp(&y.is_some()),
         };
         if order.is_ne() {
@@ -141,6 +170,15 @@ pub fn compare_numbers(x: &Number, y: &Number) -> Ordering {
         (Number::Double(x), y) => compare_with_double(y, *x).reverse(),
         (x, Number::Double(y)) => compare_with_double(x, *y),
         (x, y) => to_decimal(x).cmp(&to_decimal(y)),
+    }
+}
+
+/// Numbers by value across types; as doubles if either is one.
+#[must_use]
+pub fn compare_numbers_rounded(x: &Number, y: &Number) -> Ordering {
+    match (x, y) {
+        (Number::Double(_), _) | (_, Number::Double(_)) => compare_doubles(x.to_f64(), y.to_f64()),
+        _ => compare_numbers(x, y),
     }
 }
 
@@ -218,5 +256,5 @@ fn integer(value: &ValueRef<'_>) -> Option<i128> {
 pub fn same_number(x: &Datum, y: &Datum) -> Result<bool, annals_edn::Error> {
     let (x, y) = (Number::from_datum(x)?, Number::from_datum(y)?);
     let nan = |number: &Number| matches!(number, Number::Double(x) if x.is_nan());
-    Ok(!nan(&x) && !nan(&y) && compare_numbers(&x, &y).is_eq())
+    Ok(!nan(&x) && !nan(&y) && compare_numbers_rounded(&x, &y).is_eq())
 }

@@ -3,7 +3,7 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use annals_db::{AttrId, Attribute, Db, EntityId, Keyword, Value, ValueType};
+use annals_db::{AttrId, Attribute, Db, EntityId, Keyword, Value, ValueType, nearest_double};
 use annals_edn::suggest::nearest;
 use annals_edn::{Code, Error};
 use bigdecimal::{BigDecimal, ToPrimitive};
@@ -215,8 +215,9 @@ pub fn value(db: &Db, attribute: &Attribute, datum: &Datum) -> Result<Option<Val
 pub(crate) fn bound(attribute: &Attribute, bound: Bound<Value>, is_start: bool) -> Bound<Value> {
     use Value::{BigDec, Double, Instant, Long, String};
     let (Bound::Included(value) | Bound::Excluded(value)) = &bound else { return bound };
-    // Zeros are equal whatever their sign, and a long may have no double of its own.
-    let double = |x: f64| Bound::Included(Double(if is_start { x.next_down() } else { x.next_up() }));
+    // Everything that rounds to a double lies strictly between its neighbours, and so do both zeros.
+    let outward = |x: f64| if is_start { x.next_down() } else { x.next_up() };
+    let double = |x: f64| Bound::Included(Double(outward(x)));
     // Decimals are equal whatever their scale.
     let decimal = |x: BigDecimal| {
         let least = BigDecimal::new(1.into(), x.fractional_digit_count());
@@ -227,10 +228,12 @@ pub(crate) fn bound(attribute: &Attribute, bound: Bound<Value>, is_start: bool) 
         | (Some(ValueType::Instant), Instant(_))
         | (Some(ValueType::String), String(_)) => bound,
         (Some(ValueType::Long), Double(x)) if x.is_finite() => {
+            let x = if x.abs() < (1_u64 << f64::MANTISSA_DIGITS) as f64 { *x } else { outward(*x) };
             Bound::Included(Long(if is_start { x.floor() } else { x.ceil() } as i64))
         }
         (Some(ValueType::Double), Double(x)) => double(*x),
         (Some(ValueType::Double), Long(x)) => double(*x as f64),
+        (Some(ValueType::Double), BigDec(x)) => double(nearest_double(x)),
         (Some(ValueType::BigDec), BigDec(x)) => decimal(BigDecimal::clone(x)),
         (Some(ValueType::BigDec), Long(x)) => decimal((*x).into()),
         _ => Bound::Unbounded,

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use annals_db::{Value, ValueRef};
+use annals_db::{Value, ValueRef, nearest_double};
 use annals_edn::{Code, Error};
 use bigdecimal::num_bigint::BigInt;
 use bigdecimal::{BigDecimal, FromPrimitive, ToPrimitive, Zero};
@@ -79,7 +79,7 @@ impl Number {
         match self {
             Number::Long(x) => *x as f64,
             Number::BigInt(x) => x.to_f64().unwrap_or(f64::NAN),
-            Number::BigDec(x) => x.to_f64().unwrap_or(f64::NAN),
+            Number::BigDec(x) => nearest_double(x),
             Number::Double(x) => *x,
         }
     }

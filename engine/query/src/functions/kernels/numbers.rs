@@ -5,12 +5,9 @@ use std::borrow::Cow;
 use annals_db::{Column, Decimal, PackedColumn, Value};
 
 use super::TypedOperand::{self, Const, Stored};
-use crate::values::compare::{Comparison, compare_numbers};
+use crate::values::compare::Comparison;
 use crate::values::datum::Datum;
-use crate::values::number::{Arithmetic, Number};
-
-/// Up to here doubles have every integer.
-const EXACT_INTEGERS: u64 = 1 << 53;
+use crate::values::number::Arithmetic;
 
 /// One side of an operation.
 enum Lane<'a, T: Copy> {
@@ -77,9 +74,7 @@ pub(super) fn compare(
 ) -> Option<Vec<bool>> {
     let truths = match sides(x, y)? {
         (Longs(x), Longs(y)) => ordered(comparison, &x, &y, |x| x),
-        (Doubles(x), Doubles(y)) => ordered(comparison, &x, &y, |x| x),
-        (x, Doubles(y)) => beside_doubles(comparison, x, &y),
-        (Doubles(x), y) => beside_doubles(comparison.flipped(), y, &x),
+        (x @ Doubles(_), y) | (x, y @ Doubles(_)) => ordered(comparison, &x.doubles()?, &y.doubles()?, |x| x),
         (x, y) => {
             let (x, y) = (x.decimals()?, y.decimals()?);
             match at_one_scale(&x, &y) {
@@ -144,20 +139,6 @@ fn at_one_scale<'l>(
     Some((widened(x, left)?, widened(y, right)?))
 }
 
-/// Exactly. Rounding keeps the order, so only a decimal that rounds to the very double needs a closer look.
-fn beside_doubles(comparison: Comparison, x: Numbers<'_>, y: &Lane<'_, f64>) -> Option<Lane<'static, bool>> {
-    if let Longs(x) = x {
-        let x = x.map(|x| (x.unsigned_abs() <= EXACT_INTEGERS).then_some(x as f64))?;
-        return ordered(comparison, &x, y, |x| x);
-    }
-    x.decimals()?.zip(y, |x, y| {
-        Some(match nearest_double(x)? {
-            near if near != y || x.digits() == 0 => comparison.holds_of_doubles(near, y),
-            _ => comparison.holds(compare_numbers(&Number::BigDec(x.into()), &Number::Double(y))),
-        })
-    })
-}
-
 fn longs(operation: Arithmetic, x: &Lane<'_, i64>, y: &Lane<'_, i64>) -> Option<Lane<'static, i64>> {
     match operation {
         Arithmetic::Add => x.zip(y, i64::checked_add),
@@ -208,18 +189,12 @@ fn quotient(x: Decimal, y: Decimal) -> Option<Decimal> {
     Decimal::new(digits / y.digits(), scale.checked_sub(y.scale())?)
 }
 
-/// Where digits and power are doubles both, so that their division rounds once.
-#[inline]
-fn nearest_double(x: Decimal) -> Option<f64> {
-    (x.digits().unsigned_abs() <= EXACT_INTEGERS).then(|| x.digits() as f64 / 10_i64.pow(x.scale()) as f64)
-}
-
 /// The decimal that a double prints as, if that has few digits: up to 15 no two decimals are one double.
 fn shortest_decimal(x: f64) -> Option<Decimal> {
     (0..=6).find_map(|scale| {
         let digits = x * 10_i64.pow(scale) as f64;
         let decimal = Decimal::new((digits + 0.5_f64.copysign(x)) as i64, scale)?;
-        (digits.abs() < 1e14 && nearest_double(decimal)? == x).then_some(decimal)
+        (digits.abs() < 1e14 && decimal.to_double()? == x).then_some(decimal)
     })
 }
 
@@ -243,7 +218,7 @@ impl<'a> Numbers<'a> {
     fn doubles(self) -> Option<Lane<'a, f64>> {
         match self {
             Longs(x) => x.map(|x| Some(x as f64)),
-            Decimals(x) => x.map(nearest_double),
+            Decimals(x) => x.map(Decimal::to_double),
             Doubles(x) => Some(x),
         }
     }

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use annals_db::ValueRef;
 use annals_edn::Error;
 
 use crate::batches::frame::DataFrame;
@@ -25,8 +26,11 @@ pub(crate) struct ExtremumJoin {
 /// What a body found that is farthest.
 pub(crate) struct FarthestSolutions {
     seeds: CorrelationKeys,
-    /// by seed, if it found anything
-    farthest: Vec<Option<Datum>>,
+    /// how many seeds the body has run for
+    count: usize,
+    /// By seed, the farthest solution: first among exact values, then among doubles and floats. Comparisons round
+    /// only between the two kinds, so the farthest of one kind cannot stand in for the other.
+    farthest: [Vec<Option<Datum>>; 2],
 }
 
 impl ExtremumJoin {
@@ -38,7 +42,11 @@ impl ExtremumJoin {
 
 impl FarthestSolutions {
     fn new(step: &ExtremumStep) -> FarthestSolutions {
-        FarthestSolutions { seeds: CorrelationKeys::new(&step.join, step.seed), farthest: Vec::new() }
+        FarthestSolutions {
+            seeds: CorrelationKeys::new(&step.join, step.seed),
+            count: 0,
+            farthest: Default::default(),
+        }
     }
 
     /// The seed of each row; the body is run for new ones.
@@ -53,20 +61,26 @@ impl FarthestSolutions {
             let count = new.rows;
             let found = collect(run, &step.body, new)?;
             self.note(step, &found, count)?;
-            run.budget.check_bytes(self.farthest.len() * 16 * (step.join.len() + 1))?;
+            run.budget.check_bytes(self.count * 16 * (step.join.len() + 1))?;
         }
         Ok(of_row)
     }
 
     /// Notes what was found for the newest `count` seeds.
     fn note(&mut self, step: &ExtremumStep, found: &DataFrame, count: usize) -> Result<(), Error> {
-        let from = self.farthest.len();
-        self.farthest.resize(from + count, None);
+        let from = self.count;
+        self.count += count;
         let (ids, test) = (seeds_of(found, step.seed)?, step.test);
         let inner = found.bound(test.inner)?;
         for row in 0..found.rows {
-            let held = &mut self.farthest[from + ids.get(row) as usize];
-            let is_beyond = |held: &Datum| match (inner.get_ref(row), held.value()) {
+            let value = inner.get_ref(row);
+            let is_floating = matches!(value, Some(ValueRef::Double(_) | ValueRef::Float(_)));
+            let of_kind = &mut self.farthest[usize::from(is_floating)];
+            if of_kind.len() < self.count {
+                of_kind.resize(self.count, None);
+            }
+            let held = &mut of_kind[from + ids.get(row) as usize];
+            let is_beyond = |held: &Datum| match (value, held.value()) {
                 (Some(value), Some(held)) => test.comparison.holds_of_values(&value, &held.as_ref()),
                 _ => test.comparison.holds_of(&inner.get(row), held),
             };
@@ -91,7 +105,8 @@ impl BatchOperator for ExtremumJoin {
         let seeds = solutions.seeds(run, step, &frame)?;
         let outer = frame.bound(test.outer)?;
         let has_solution = |row: usize| {
-            solutions.farthest[seeds[row] as usize].as_ref().is_some_and(|far| {
+            let farthest = solutions.farthest.iter();
+            farthest.filter_map(|of_kind| of_kind.get(seeds[row] as usize)?.as_ref()).any(|far| {
                 match (far.value(), outer.get_ref(row)) {
                     (Some(far), Some(value)) => test.comparison.holds_of_values(&far.as_ref(), &value),
                     _ => test.comparison.holds_of(far, &outer.get(row)),
