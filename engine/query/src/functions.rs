@@ -12,7 +12,10 @@ mod batch;
 mod bits;
 mod callee;
 mod collections;
+mod conditionals;
 mod database;
+mod decimals;
+mod format;
 mod higher_order;
 mod java_regex;
 pub(crate) mod kernels;
@@ -42,6 +45,7 @@ use crate::values::identify::Role;
 pub use crate::values::number::{self, Arithmetic};
 
 pub(crate) use callee::{check as check_callee, makes as makes_callee};
+pub(crate) use decimals::{MATH_CONTEXT, constant as decimal_constant};
 pub(crate) use text::plain as plain_text;
 
 /// What a function makes of one row.

@@ -7,4 +7,5 @@ pub mod datum;
 pub(crate) mod entity;
 pub mod identify;
 pub mod number;
+pub(crate) mod rounding;
 pub mod variable;

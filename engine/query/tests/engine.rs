@@ -22,6 +22,8 @@ mod few;
 mod higher_order;
 #[path = "engine/large.rs"]
 mod large;
+#[path = "engine/money.rs"]
+mod money;
 #[path = "engine/names.rs"]
 mod names;
 #[path = "engine/nested.rs"]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use annals_db::Value;
 use annals_edn::Error;
 use bigdecimal::num_bigint::BigInt;
-use bigdecimal::{BigDecimal, FromPrimitive, Signed, ToPrimitive};
+use bigdecimal::{FromPrimitive, Signed, ToPrimitive};
 
 use super::Arithmetic;
 use super::refusal::wrong;
@@ -162,24 +162,15 @@ pub(super) fn bigint(args: &[Datum]) -> CallResult {
     Ok(Datum::Value(Value::BigInt(Arc::new(big))))
 }
 
-pub(super) fn bigdec(args: &[Datum]) -> CallResult {
-    let decimal = match Number::from_datum(&args[0])? {
-        Number::Long(x) => Some(BigDecimal::from(x)),
-        Number::BigInt(x) => Some(BigDecimal::from(x)),
-        Number::BigDec(x) => Some(x),
-        Number::Double(x) => x.is_finite().then(|| x.to_string().parse().ok()).flatten(),
-    };
-    let decimal = decimal.ok_or_else(|| wrong("bigdec", "a finite number", &args[0]))?;
-    Ok(Datum::Value(Value::BigDec(Arc::new(decimal))))
-}
-
 pub(super) fn on_double(args: &[Datum], function: fn(f64) -> f64) -> CallResult {
     answer(Number::Double(function(Number::from_datum(&args[0])?.to_f64())))
 }
 
 /// To the nearest long, halves upwards.
 pub(super) fn round(args: &[Datum]) -> CallResult {
-    let rounded = (Number::from_datum(&args[0])?.to_f64() + 0.5).floor();
+    // Adding a half first would itself round, for 0.49999999999999994 and for odd numbers above 2^52.
+    let x = Number::from_datum(&args[0])?.to_f64();
+    let rounded = x.floor() + f64::from(x - x.floor() >= 0.5);
     long(&[Datum::Value(Value::Double(rounded))])
 }
 

@@ -70,10 +70,28 @@ pub(super) fn read_instant(args: &[Datum]) -> CallResult {
     Ok(Datum::Value(Value::Instant(ms)))
 }
 
-/// Equal, and of one type: 1 and 1N are not.
+/// `java.util.Date.`: the instant that is so many milliseconds after 1970.
+pub(super) fn instant_of_millis(args: &[Datum]) -> CallResult {
+    match &args[0] {
+        Datum::Value(Value::Long(ms)) => Ok(Datum::Value(Value::Instant(*ms))),
+        datum => Err(wrong("java.util.Date.", "milliseconds since 1970 as a long", datum)
+            .hint("convert a number with long, or parse a string with clojure.instant/read-instant-date")),
+    }
+}
+
+/// `.toInstant`: Java's dates and instants are one type here.
+pub(super) fn to_instant(args: &[Datum]) -> CallResult {
+    millis(".toInstant", &args[0]).map(|_| args[0].clone())
+}
+
+/// Equal, and of one type and scale: 1 and 1N are not, nor are 1.0M and 1.00M.
 pub(super) fn equals(args: &[Datum]) -> CallResult {
-    let is_big = |datum: &Datum| matches!(datum, Datum::Value(Value::BigInt(_)));
-    Ok(Datum::bool(equal(&args[0], &args[1]) && is_big(&args[0]) == is_big(&args[1])))
+    let form = |datum: &Datum| match datum {
+        Datum::Value(Value::BigInt(_)) => Some(0),
+        Datum::Value(Value::BigDec(decimal)) => Some(decimal.fractional_digit_count()),
+        _ => None,
+    };
+    Ok(Datum::bool(equal(&args[0], &args[1]) && form(&args[0]) == form(&args[1])))
 }
 
 /// Less than, equal to or more than 0, as the first value is less, equal or more. Of texts it says by how much: how far

@@ -73,6 +73,10 @@ impl Function {
     /// # Errors
     /// `UNKNOWN_FUNCTION` with the nearest name; `ARGS_MISMATCH`; `UNSUPPORTED` for `fulltext`.
     pub fn resolve(name: &Symbol, args: usize) -> Result<Function, Error> {
+        // Without an argument this constructor reads the clock.
+        if args == 0 && name.as_str() == "java.util.Date." {
+            return Err(unknown(name, name.as_str()));
+        }
         let (function, arity) = Function::named(name)?;
         check_arity(name, arity, args)?;
         Ok(function)
@@ -166,6 +170,9 @@ fn unknown(name: &Symbol, plain: &str) -> Error {
         return error
             .hint("a query answers the same whenever it is asked: give the time or the id as an input");
     }
+    if Aggregate::is_named(name) {
+        return error.hint(Aggregate::placement_hint(name));
+    }
     let near = match bare(plain) == plain {
         true => by_bare_name(plain),
         // An alias of a namespace means something only where it was made.
@@ -215,6 +222,20 @@ fn mismatch(name: &Symbol, (least, most): Arity, args: usize) -> Error {
 }
 
 impl Aggregate {
+    /// Whether a built-in aggregate has that name.
+    pub(crate) fn is_named(name: &Symbol) -> bool {
+        let plain = plain(name.as_str());
+        plain == "sample" || AGGREGATES.contains(&plain)
+    }
+
+    /// The hint for an aggregate that appears outside `:find`.
+    pub(crate) fn placement_hint(name: &Symbol) -> String {
+        format!(
+            "{name} is an aggregate, which is allowed only in :find; to use its result in a clause or a rule, bind \
+             it with a nested query: [(q [:find ({name} ?x) . :where …] $) ?result]"
+        )
+    }
+
     /// The aggregate of that name, with or without a number before the variable.
     ///
     /// # Errors
@@ -247,6 +268,10 @@ impl Aggregate {
 fn unknown_aggregate(name: &Symbol, plain: &str) -> Error {
     let error = Error::new(Code::InvalidAggregate, format!("no aggregate is named {name}"));
     let error = error.with("aggregate", name);
+    if Function::named(name).is_ok() {
+        return error
+            .hint(format!("{name} is a function: bind its result in :where, [({name} …) ?y], and find ?y"));
+    }
     match nearest(plain, AGGREGATES.iter().copied().chain(["sample", "pull"])) {
         Some(near) => error.hint(format!("did you mean {near}?")),
         None => error.hint(format!("the aggregates are {} sample", AGGREGATES.join(" "))),

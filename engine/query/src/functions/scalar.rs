@@ -1,13 +1,16 @@
 //! The table of scalar functions: name, number of arguments, what is called. One line a function.
 
+use std::cmp::Ordering;
+
 use annals_edn::Error;
 
 use super::higher_order::{self as higher, FunctionArguments};
 use super::{
-    Nested, Scalar, bits, callee, collections as coll, maps, math, methods, reading, regexes,
-    sequences as seqs, text,
+    Nested, Scalar, bits, callee, collections as coll, conditionals, decimals, format, maps, math, methods,
+    reading, regexes, sequences as seqs, text,
 };
 use crate::values::datum::Datum;
+use crate::values::number::{Arithmetic, IntegerDivision};
 
 /// How a function is called.
 #[derive(Clone, Copy)]
@@ -84,6 +87,15 @@ pub(super) const ALIASES: &[(&str, &str)] = &[
     (".intValue", "int"),
     (".longValue", "long"),
     (".doubleValue", "double"),
+    (".floatValue", "float"),
+    (".toBigInteger", "bigint"),
+    ("biginteger", "bigint"),
+    (".abs", "abs"),
+    ("java.math.BigDecimal.", "BigDecimal."),
+    ("java.math.BigDecimal/valueOf", "BigDecimal/valueOf"),
+    ("java.time.Instant/ofEpochMilli", "java.util.Date."),
+    ("java.util.Date/from", ".toInstant"),
+    (".toEpochMilli", "inst-ms"),
     (".length", "count"),
     (".trim", "clojure.string/trim"),
     (".substring", "subs"),
@@ -108,6 +120,13 @@ pub(super) static TABLE: &[Entry] = &[
     entry("some?", 1, 1, |args| Ok(Datum::bool(!matches!(args[0], Datum::Nil)))),
     entry("true?", 1, 1, |args| Ok(Datum::bool(args[0] == Datum::bool(true)))),
     entry("false?", 1, 1, |args| Ok(Datum::bool(args[0] == Datum::bool(false)))),
+    entry("if", 2, 3, |args| conditionals::choose(true, args)),
+    entry("if-not", 2, 3, |args| conditionals::choose(false, args)),
+    entry("when", 1, ANY, |args| conditionals::when(true, args)),
+    entry("when-not", 1, ANY, |args| conditionals::when(false, args)),
+    entry("and", 0, ANY, conditionals::and),
+    entry("or", 0, ANY, conditionals::or),
+    entry("cond", 0, ANY, conditionals::cond),
     entry("compare", 2, 2, methods::compare_any),
     entry("quot", 2, 2, math::quot),
     entry("rem", 2, 2, math::rem),
@@ -126,8 +145,38 @@ pub(super) static TABLE: &[Entry] = &[
     entry("int", 1, 1, math::int),
     entry("double", 1, 1, math::double),
     entry("float", 1, 1, math::float),
-    entry("bigint", 1, 1, math::bigint),
-    entry("bigdec", 1, 1, math::bigdec),
+    entry("bigint", 1, 1, decimals::bigint),
+    entry("bigdec", 1, 1, decimals::bigdec),
+    entry("BigDecimal.", 1, 1, decimals::construct),
+    entry("BigDecimal/valueOf", 1, 2, decimals::value_of),
+    entry(decimals::MATH_CONTEXT, 1, 2, decimals::make_context),
+    entry("java.math.RoundingMode/valueOf", 1, 1, decimals::rounding_mode_named),
+    entry(".setScale", 2, 3, decimals::set_scale),
+    entry(".round", 2, 2, decimals::round),
+    entry(".add", 2, 3, |args| decimals::arithmetic(".add", Arithmetic::Add, args)),
+    entry(".subtract", 2, 3, |args| decimals::arithmetic(".subtract", Arithmetic::Subtract, args)),
+    entry(".multiply", 2, 3, |args| decimals::arithmetic(".multiply", Arithmetic::Multiply, args)),
+    entry(".divide", 2, 4, decimals::divide),
+    entry(".divideToIntegralValue", 2, 2, |args| {
+        decimals::divide_whole(".divideToIntegralValue", IntegerDivision::Quot, args)
+    }),
+    entry(".remainder", 2, 2, |args| decimals::divide_whole(".remainder", IntegerDivision::Rem, args)),
+    entry(".pow", 2, 3, decimals::pow),
+    entry(".min", 2, 2, |args| decimals::extreme(".min", Ordering::Less, args)),
+    entry(".max", 2, 2, |args| decimals::extreme(".max", Ordering::Greater, args)),
+    entry(".negate", 1, 1, decimals::negate),
+    entry(".signum", 1, 1, decimals::signum),
+    entry(".scale", 1, 1, decimals::scale),
+    entry(".precision", 1, 1, decimals::precision),
+    entry(".unscaledValue", 1, 1, decimals::unscaled_value),
+    entry(".stripTrailingZeros", 1, 1, decimals::strip_trailing_zeros),
+    entry(".toPlainString", 1, 1, decimals::to_plain_string),
+    entry(".movePointLeft", 2, 2, |args| decimals::move_point(".movePointLeft", -1, args)),
+    entry(".movePointRight", 2, 2, |args| decimals::move_point(".movePointRight", 1, args)),
+    entry(".scaleByPowerOfTen", 2, 2, decimals::scale_by_power_of_ten),
+    entry(".intValueExact", 1, 1, |args| decimals::exactly(".intValueExact", math::int, args)),
+    entry(".longValueExact", 1, 1, |args| decimals::exactly(".longValueExact", math::long, args)),
+    entry(".toBigIntegerExact", 1, 1, |args| decimals::exactly(".toBigIntegerExact", math::bigint, args)),
     entry("bit-not", 1, 1, bits::not),
     entry("bit-and-not", 2, ANY, bits::and_not),
     entry("bit-test", 2, 2, bits::test),
@@ -196,6 +245,9 @@ pub(super) static TABLE: &[Entry] = &[
     entry("pr-str", 0, ANY, reading::pr_str),
     entry("clojure.edn/read-string", 1, 1, reading::read_string),
     entry("inst-ms", 1, 1, text::inst_ms),
+    entry("java.util.Date.", 1, 1, methods::instant_of_millis),
+    entry(".toInstant", 1, 1, methods::to_instant),
+    entry("format", 1, ANY, format::format),
     entry("str", 0, ANY, text::str),
     entry("subs", 2, 3, text::subs),
     entry("name", 1, 1, text::name),

@@ -14,6 +14,7 @@ use annals_edn::{Code, Edn, Error, Node, Span, Symbol};
 pub(crate) use clauses::free;
 pub(crate) use find::STORED as STORED_AGGREGATE;
 
+use crate::functions::Aggregate;
 use crate::syntax::ast::{Find, FindShape, Query};
 use names::Names;
 use sections::Sections;
@@ -146,6 +147,12 @@ pub(crate) fn called(form: &Edn) -> Option<&[Edn]> {
         Node::Vector(items) if items.first().is_some_and(|head| plain_symbol(head).is_some()) => Some(items),
         _ => None,
     }
+}
+
+/// If `form` is the call of an aggregate: the hint that says where aggregates belong.
+pub(crate) fn aggregate_hint(form: &Edn) -> Option<String> {
+    let name = symbol(called(form)?.first()?)?;
+    Aggregate::is_named(name).then(|| Aggregate::placement_hint(name))
 }
 
 /// A list's or vector's elements.

@@ -11,6 +11,7 @@ use bigdecimal::num_bigint::BigInt;
 use bigdecimal::{BigDecimal, FromPrimitive, ToPrimitive, Zero};
 
 use crate::values::datum::Datum;
+use crate::values::rounding::{divide_exactly, integer_quotient};
 
 /// The four operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -149,7 +150,7 @@ pub fn calculate(operation: Arithmetic, x: &Number, y: &Number) -> Result<Number
     match x.rank().max(y.rank()) {
         0 => long(operation, x, y),
         1 => bigint(operation, &x.to_bigint(), &y.to_bigint()),
-        2 => decimal(operation, &x.to_decimal(), &y.to_decimal()),
+        2 => decimal(operation, &x.to_decimal(), &y.to_decimal()).map(Number::BigDec),
         _ => double(operation, x.to_f64(), y.to_f64()).map(Number::Double),
     }
 }
@@ -198,31 +199,22 @@ fn bigint(operation: Arithmetic, x: &BigInt, y: &BigInt) -> Result<Number, Error
     }))
 }
 
-fn decimal(operation: Arithmetic, x: &BigDecimal, y: &BigDecimal) -> Result<Number, Error> {
+/// One of the four operations on decimals.
+pub(crate) fn decimal(operation: Arithmetic, x: &BigDecimal, y: &BigDecimal) -> Result<BigDecimal, Error> {
     let scale = x.fractional_digit_count().max(y.fractional_digit_count());
-    Ok(Number::BigDec(match operation {
+    Ok(match operation {
         // The library may lose the scale of a zero.
         Arithmetic::Add => (x + y).with_scale(scale),
         Arithmetic::Subtract => (x - y).with_scale(scale),
         Arithmetic::Multiply => product(x, y),
-        Arithmetic::Divide if y.is_zero() => return Err(zero_divisor()),
-        Arithmetic::Divide => exact_quotient(x, y)?,
-    }))
+        Arithmetic::Divide => divide_exactly(x, y)?,
+    })
 }
 
 /// The product with the scales added; the operator of the library answers `1.00 * 2` with the scale of 2.
 fn product(x: &BigDecimal, y: &BigDecimal) -> BigDecimal {
     let ((x, x_scale), (y, y_scale)) = (x.as_bigint_and_scale(), y.as_bigint_and_scale());
     BigDecimal::new(x.as_ref() * y.as_ref(), x_scale + y_scale)
-}
-
-fn exact_quotient(x: &BigDecimal, y: &BigDecimal) -> Result<BigDecimal, Error> {
-    let quotient = x / y;
-    match &quotient * y == *x {
-        true => Ok(quotient),
-        false => Err(Error::new(Code::FunctionFailed, "the decimal quotient has no end")
-            .hint("divide doubles: (/ (double ?x) ?y)")),
-    }
 }
 
 /// `quot`, `rem`, `mod`.
@@ -250,16 +242,7 @@ pub(crate) fn whole(operation: IntegerDivision, x: &Number, y: &Number) -> Resul
                 _ => Number::BigInt(result),
             }
         }
-        2 => {
-            let (left, right) = (x.to_decimal(), y.to_decimal());
-            let quot = BigDecimal::from((&left / &right).with_scale(0).into_bigint_and_exponent().0);
-            let rem = &left - &quot * &right;
-            Number::BigDec(match operation {
-                IntegerDivision::Quot => quot,
-                IntegerDivision::Mod if !rem.is_zero() && (rem.sign() != right.sign()) => rem + right,
-                IntegerDivision::Rem | IntegerDivision::Mod => rem,
-            })
-        }
+        2 => Number::BigDec(whole_decimal(operation, &x.to_decimal(), &y.to_decimal())?),
         _ => Number::Double(whole_double(operation, x.to_f64(), y.to_f64())),
     })
 }
@@ -270,6 +253,23 @@ fn whole_bigint(operation: IntegerDivision, x: &BigInt, y: &BigInt) -> BigInt {
         IntegerDivision::Quot => x / y,
         IntegerDivision::Mod if !rem.is_zero() && (rem.sign() != y.sign()) => rem + y,
         IntegerDivision::Rem | IntegerDivision::Mod => rem,
+    }
+}
+
+/// Integer division of decimals and its remainders.
+pub(crate) fn whole_decimal(
+    operation: IntegerDivision,
+    x: &BigDecimal,
+    y: &BigDecimal,
+) -> Result<BigDecimal, Error> {
+    let quot = integer_quotient(x, y)?;
+    let rem = decimal(Arithmetic::Subtract, x, &product(&quot, y))?;
+    match operation {
+        IntegerDivision::Quot => Ok(quot),
+        IntegerDivision::Mod if !rem.is_zero() && (rem.sign() != y.sign()) => {
+            decimal(Arithmetic::Add, &rem, y)
+        }
+        IntegerDivision::Rem | IntegerDivision::Mod => Ok(rem),
     }
 }
 

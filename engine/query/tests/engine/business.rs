@@ -3,17 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, LazyLock, Mutex};
+use std::sync::{LazyLock, Mutex};
 
-use annals_db::build::{SegmentSink, build};
-use annals_db::segment::port::MemoryPort;
-use annals_db::segment::{Base, Build, Hash};
-use annals_db::{Db, Incarnation, Lineage, Options};
+use annals_db::{Db, Incarnation, Options};
 use annals_edn::{Code, Error};
 use annals_query::{Position, QueryCtx, QueryLimits, Resources, SpillFile, SpillSpace, Timer, answer};
 
 use crate::disk::Disk;
-use crate::support::{apply, arguments, counted, prepared};
+use crate::support::{apply, arguments, counted, index, prepared};
 
 const LINES: usize = 40_000;
 const PRODUCTS: usize = 700;
@@ -85,19 +82,6 @@ fn shop(indexed: bool) -> Db {
         db = all(&db, (from..from + 2_000).map(line).collect());
     }
     all(&db, (0..LINES / 4).step_by(17).map(|n| format!("{{:key {n} :l/amount {}}}", amount(n))).collect())
-}
-
-fn index(db: &Db) -> Db {
-    struct Sink(Arc<MemoryPort>);
-    impl SegmentSink for Sink {
-        fn put(&mut self, hash: Hash, stored: &[u8]) -> Result<(), Error> {
-            self.0.put(hash, stored);
-            Ok(())
-        }
-    }
-    let (mut sink, job) = (Sink(Arc::default()), Build { incarnation: db.incarnation(), raft_index: 1 });
-    let root = build(db, job, Lineage::default(), &mut sink).expect("it is indexed");
-    db.adopt(Base::open(root, sink.0).expect("it opens")).expect("it is its own")
 }
 
 fn cores(count: usize) -> Resources {

@@ -10,6 +10,40 @@ use crate::support::{arguments, people};
 type Case = (&'static str, &'static str, Code, &'static str, &'static str);
 
 const CASES: &[Case] = &[
+    (
+        "[:find ?n :in $ % :where (r ?n)]",
+        "[[(r (sum ?a)) [_ :p/age ?a]]]",
+        Code::InvalidRule,
+        "",
+        "aggregate",
+    ),
+    ("[:find (sum (* 2 ?a)) :where [_ :p/age ?a]]", "", Code::InvalidQuery, "(* 2 ?a)", "[(* 2 ?a) ?y]"),
+    ("[:find (max (count ?a)) :where [_ :p/age ?a]]", "", Code::InvalidQuery, "(count ?a)", "do not nest"),
+    ("[:find (inc ?a) :where [_ :p/age ?a]]", "", Code::InvalidAggregate, "(inc ?a)", "is a function"),
+    ("[:find ?s :where [_ :p/age ?a] [(sum ?a) ?s]]", "", Code::UnknownFunction, "sum", "only in :find"),
+    (
+        "[:find ?a :where [_ :p/age ?a] [(> ?a (avg ?a))]]",
+        "",
+        Code::InvalidClause,
+        "(avg ?a)",
+        "only in :find",
+    ),
+    ("[:find ?e :where [?e :p/age (max ?a)]]", "", Code::InvalidClause, "(max ?a)", "only in :find"),
+    (
+        "[:find ?n :in $ % :where [(q [:find ?e :in $ % :where (r ?e)] $ %) ?n]]",
+        "[]",
+        Code::InvalidClause,
+        "%",
+        "?rules",
+    ),
+    (
+        "[:find (pull ?e [(:p/nick :limit -1)]) :where [?e :p/age]]",
+        "",
+        Code::InvalidAttrSpec,
+        "-1",
+        ":limit nil",
+    ),
+    ("[:find ?now :where [(java.util.Date.) ?now]]", "", Code::UnknownFunction, "java.util.Date.", "input"),
     ("[:find ?x :where [?e :p/name]]", "", Code::UnboundQueryVariables, "?x", "?x"),
     (
         "[:find ?e :where [?e :p/name ?n] [(< ?z 3)]]",

@@ -1,6 +1,11 @@
 //! A small population, and what tests do with queries.
 
-use annals_db::{Context, Db, Incarnation, Limits, NoFunctions, Options, transact};
+use std::sync::Arc;
+
+use annals_db::build::{SegmentSink, build};
+use annals_db::segment::port::MemoryPort;
+use annals_db::segment::{Base, Build, Hash};
+use annals_db::{Context, Db, Incarnation, Limits, Lineage, NoFunctions, Options, transact};
 use annals_edn::{Edn, Error, Forms, read_one};
 use annals_query::{Argument, Counters, Datum, Prepared, QueryCtx, Rows};
 
@@ -26,6 +31,20 @@ pub(crate) fn apply(db: &Db, text: &str) -> Db {
     let form = read_one(text).expect("tx-data reads");
     let body = transact(db, &form, &context).expect("the transaction is accepted");
     db.apply(&body).expect("it continues the database")
+}
+
+/// The same database with its novelty written to segments.
+pub(crate) fn index(db: &Db) -> Db {
+    struct Sink(Arc<MemoryPort>);
+    impl SegmentSink for Sink {
+        fn put(&mut self, hash: Hash, stored: &[u8]) -> Result<(), Error> {
+            self.0.put(hash, stored);
+            Ok(())
+        }
+    }
+    let (mut sink, job) = (Sink(Arc::default()), Build { incarnation: db.incarnation(), raft_index: 1 });
+    let root = build(db, job, Lineage::default(), &mut sink).expect("it is indexed");
+    db.adopt(Base::open(root, sink.0).expect("it opens")).expect("it is its own")
 }
 
 /// `count` people with names, ages, sizes, friends and bosses that follow from their number.

@@ -51,6 +51,9 @@ pub(super) fn eval(function: &str, args: &[TypedOperand<'_>], rows: usize) -> Op
             return Some(Column::Boolean(compare(comparison, *x, Const(&Datum::long(0)), rows)?).into());
         }
         ("double", [x]) => Doubles(Numbers::of(*x)?.doubles()?),
+        ("java.util.Date.", [Stored(Column::Long(millis))]) => {
+            return Some(Column::Instant(millis.clone()).into());
+        }
         ("bigdec", [x]) => Decimals(Numbers::of(*x)?.decimals()?),
         ("quot" | "rem" | "mod", [x, y]) => {
             let (Longs(x), Longs(y)) = (Numbers::of(*x)?, Numbers::of(*y)?) else { return None };
@@ -177,11 +180,8 @@ fn decimals(
     }
 }
 
-/// With the difference of the scales, and as many more digits as it takes; zero and what is divided by one stay as they are.
+/// With the difference of the scales, and as many more digits as it takes.
 fn quotient(x: Decimal, y: Decimal) -> Option<Decimal> {
-    if y.digits() != 0 && (x.digits() == 0 || y.digits() == 10_i64.pow(y.scale())) {
-        return Some(x);
-    }
     let (mut digits, mut scale) = (x.digits(), x.scale());
     while digits.checked_rem(y.digits())? != 0 {
         (digits, scale) = (digits.checked_mul(10)?, scale + 1);
@@ -189,13 +189,21 @@ fn quotient(x: Decimal, y: Decimal) -> Option<Decimal> {
     Decimal::new(digits / y.digits(), scale.checked_sub(y.scale())?)
 }
 
-/// The decimal that a double prints as, if that has few digits: up to 15 no two decimals are one double.
+/// The decimal that Java prints a double as, if that has few digits: up to 15, no two decimals are one double.
 fn shortest_decimal(x: f64) -> Option<Decimal> {
-    (0..=6).find_map(|scale| {
+    let shortest = (0..=6).find_map(|scale| {
         let digits = x * 10_i64.pow(scale) as f64;
         let decimal = Decimal::new((digits + 0.5_f64.copysign(x)) as i64, scale)?;
         (digits.abs() < 1e14 && decimal.to_double()? == x).then_some(decimal)
-    })
+    })?;
+    let (digits, scale) = (shortest.digits(), shortest.scale());
+    let padded = || Decimal::new(digits * 10, scale + 1);
+    // Java prints at least one digit after the point (`10.0`, `1.0E-4`), and large numbers with an exponent.
+    match x.abs() {
+        size if size >= 1e7 => (digits % 10 != 0).then_some(shortest),
+        size if scale == 0 || (size < 1e-3 && digits.abs() < 10) => padded(),
+        _ => Some(shortest),
+    }
 }
 
 impl<'a> Numbers<'a> {

@@ -177,8 +177,8 @@ pub(super) fn parts(answer: &Datum) -> usize {
     }
 }
 
-/// An answer for each group of the rows of `found`: pulls done, maps for rows, rows that repeat in a vector, as a query
-/// outside would give it. `prepared` is the query for one group, `args` what one is given.
+/// A result for each group of the rows of `found`. As in Datomic, a relation with aggregates, pulls or return maps is a
+/// vector, so that its rows can be read by position. `prepared` is the query for one group, `args` its arguments.
 pub(super) fn taken_apart(
     prepared: &Prepared,
     args: &[Argument],
@@ -194,13 +194,21 @@ pub(super) fn taken_apart(
         let columns = (0..query.find.elements.len()).map(column).collect();
         let mut shaper = Shaper::new(prepared.checked(), args)?.cancelled_by(cancel);
         let mut cells = shaper.rows(&RowBatch { rows: picked.len(), columns })?.into_iter();
-        let answer = |rows: &&[u32]| shaper.shape(cells.by_ref().take(rows.len()).collect());
+        let answer = |rows: &&[u32]| {
+            let rows = cells.by_ref().take(rows.len());
+            match query.find.shape {
+                FindShape::Relation => Edn::vector(rows.map(|cells| shaper.row(cells)).collect()),
+                _ => shaper.shape(rows.collect()),
+            }
+        };
         return groups.iter().map(answer).map(|answer| Datum::from_edn(&answer)).collect();
     }
     let cell = |row: u32| found.columns[0].get(row as usize);
     let cells = |row: u32| Datum::vector(found.columns.iter().map(|col| col.get(row as usize)).collect());
     let answer = |rows: &&[u32]| match query.find.shape {
-        FindShape::Relation if query.is_set() => Datum::set(rows.iter().copied().map(cells).collect()),
+        FindShape::Relation if query.is_set() && !query.aggregates() => {
+            Datum::set(rows.iter().copied().map(cells).collect())
+        }
         FindShape::Relation => Datum::vector(rows.iter().copied().map(cells).collect()),
         FindShape::Collection => Datum::vector(rows.iter().copied().map(cell).collect()),
         FindShape::Tuple => rows.first().copied().map_or(Datum::Nil, cells),

@@ -3,7 +3,7 @@
 use annals_edn::suggest::nearest;
 use annals_edn::{Code, Edn, Error, Symbol};
 
-use crate::functions::Function;
+use crate::functions::{Aggregate, Function};
 use crate::syntax::ast::{Clause, Input, Query, Rule, RuleCall};
 use crate::syntax::parse::names::Names;
 use crate::syntax::parse::rules::{self, Rules};
@@ -86,6 +86,7 @@ fn unknown<'a>(call: &RuleCall, takes_rules: bool, known: impl Iterator<Item = &
         None if Function::resolve(&call.name, call.args.len()).is_ok() => {
             error.hint(format!("a call of a function stands in a vector: [({} …)]", call.name))
         }
+        None if Aggregate::is_named(&call.name) => error.hint(Aggregate::placement_hint(&call.name)),
         None if !takes_rules => {
             error.hint("add % to :in and give the rules; a call of a function stands in a vector")
         }

@@ -4,8 +4,8 @@ use annals_edn::{Code, Edn, Error, Node, Span, Symbol};
 use rustc_hash::FxHashSet;
 
 use super::names::Names;
-use super::{called, elements, inputs, is_blank, plain_symbol, source, symbol, variable};
-use crate::functions::{Function, check_callee, makes_callee};
+use super::{aggregate_hint, called, elements, inputs, is_blank, plain_symbol, source, symbol, variable};
+use crate::functions::{Aggregate, Function, MATH_CONTEXT, check_callee, decimal_constant, makes_callee};
 use crate::syntax::ast::{Arg, At, Call, Clause, Not, Or, Pattern, RuleCall, SourceId, Term, VarId};
 
 /// A conjunction, in the order written.
@@ -94,6 +94,12 @@ fn term(form: &Edn, structural: bool, names: &mut Names) -> Result<Term, Error> 
     match &form.node {
         Node::Nil => Err(invalid(form, "nil matches nothing").hint("use _ for anything, or missing?")),
         _ if is_blank(form) => Ok(Term::Blank),
+        Node::List(items)
+            if items.iter().any(is_variable)
+                && let Some(hint) = aggregate_hint(form) =>
+        {
+            Err(invalid(form, "an aggregate cannot appear in a pattern or a rule call").hint(hint))
+        }
         _ => Ok(match variable(form) {
             Some(name) => Term::Var(names.var(name)),
             None => Term::Const(names.constant(form, structural)),
@@ -108,7 +114,7 @@ fn expression(form: &Edn, items: &[Edn], at: Span, rest: &[Edn], names: &mut Nam
         (Some(name), _) if matches!(name.as_str(), "pull" | "datomic.api/pull") => pull(args, at, names)?,
         (Some(name), _) => {
             let function = Function::resolve(name, args.len()).map_err(|error| match error.code() {
-                Code::UnknownFunction => unknown_function(error, names).at(head.span),
+                Code::UnknownFunction => unknown_function(error, name, names).at(head.span),
                 _ => error.at(at),
             })?;
             (function, arguments(function, args, names)?)
@@ -159,10 +165,10 @@ fn pull(args: &[Edn], at: Span, names: &mut Names) -> Result<(Function, Vec<Arg>
 }
 
 /// What nobody knows as a function may be a rule.
-fn unknown_function(error: Error, names: &Names) -> Error {
+fn unknown_function(error: Error, name: &Symbol, names: &Names) -> Error {
     const RULE: &str = "a rule is called without the outer brackets: (rule ?x)";
     let near = error.hint_text().filter(|hint| hint.starts_with("did you mean")).map(str::to_owned);
-    match (names.takes_rules, near) {
+    match (names.takes_rules && !Aggregate::is_named(name), near) {
         (false, _) => error,
         (true, Some(near)) => error.hint(format!("{near} {RULE}")),
         (true, None) => error.hint(RULE),
@@ -176,12 +182,18 @@ fn arguments(function: Function, forms: &[Edn], names: &mut Names) -> Result<Vec
         let arg = match (variable(form), source(form)) {
             (Some(name), _) => Arg::Var(names.var(name)),
             (_, Some(name)) => Arg::Source(names.source(name, form.span)?),
+            _ if function == Function::Query && symbol(form).is_some_and(|name| name.as_str() == "%") => {
+                return Err(invalid(form, "% cannot be passed to a nested query").hint(
+                    "take the rules as an ordinary input, :in $ ?rules, and pass that: [(q [… :in $ % …] $ ?rules) ?x]",
+                ));
+            }
             _ => {
                 // Queries and rules are data full of variables.
                 if quoted.is_none() && function != Function::Query {
                     plain_data(form)?;
                 }
-                let data = quoted.unwrap_or(form);
+                let named = symbol(form).and_then(decimal_constant);
+                let data = quoted.or(named.as_ref()).unwrap_or(form);
                 if function.takes_function(position, forms.len()) {
                     check_callee(data).map_err(|error| error.at(form.span))?;
                 }
@@ -205,13 +217,23 @@ fn plain_data(form: &Edn) -> Result<(), Error> {
                 false => error,
             })
         }
+        Node::List(items)
+            if items.first().and_then(symbol).is_some_and(|name| name.as_str() == MATH_CONTEXT) =>
+        {
+            items[1..].iter().try_for_each(plain_data).map_err(|error| {
+                error.hint("bind the context first: [(java.math.MathContext. ?digits) ?context]")
+            })
+        }
         Node::List(items) if items.first().and_then(symbol).is_some_and(|name| name.as_str() == "fn") => {
             Err(invalid(form, "functions are not written in a query")
                 .hint("name one, or call it for each element: [(identity ?xs) [?x ...]] [(* ?x ?x) ?y]"))
         }
         Node::List(items) if items.first().and_then(symbol).is_some() => {
+            let is_function =
+                symbol(&items[0]).is_some_and(|name| Function::resolve(name, items.len() - 1).is_ok());
+            let hint = aggregate_hint(form).filter(|_| !is_function);
             Err(invalid(form, "calls do not nest")
-                .hint("bind the inner result first: [(* 2 ?x) ?y] [(< ?y 5)]"))
+                .hint(hint.as_deref().unwrap_or("bind the inner result first: [(* 2 ?x) ?y] [(< ?y 5)]")))
         }
         Node::List(items) | Node::Vector(items) | Node::Set(items) => items.iter().try_for_each(plain_data),
         Node::Map(entries) => {

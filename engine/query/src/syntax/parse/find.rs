@@ -6,7 +6,7 @@ use annals_edn::{Code, Edn, Error, Node, Symbol};
 
 use super::names::Names;
 use super::sections::Sections;
-use super::{called, invalid, source, symbol, variable};
+use super::{aggregate_hint, called, invalid, source, symbol, variable};
 use crate::functions::Aggregate;
 use crate::syntax::ast::{
     At, Find, FindElem, FindShape, Input, KeyKind, PullSpec, ReturnMap, SourceId, VarId,
@@ -113,6 +113,9 @@ fn aggregate(form: &Edn, name: &Symbol, args: &[Edn], names: &mut Names) -> Resu
         let var = column_var(var, names)?;
         return Ok(FindElem::Aggregate { aggregate: Aggregate::Stored(constant.0), var, at: At(form.span) });
     }
+    if !Aggregate::is_named(name) {
+        Aggregate::resolve(name, None).map_err(|error| error.at(form.span))?;
+    }
     let (number, var) = match args {
         [var] => (None, var),
         [number, var] => match number.node {
@@ -129,7 +132,22 @@ fn aggregate(form: &Edn, name: &Symbol, args: &[Edn], names: &mut Names) -> Resu
         }
     };
     let aggregate = Aggregate::resolve(name, number).map_err(|error| error.at(form.span))?;
+    if called(var).is_some() {
+        return Err(call_in_aggregate(name, var));
+    }
     Ok(FindElem::Aggregate { aggregate, var: column_var(var, names)?, at: At(form.span) })
+}
+
+/// For `(sum (* 2 ?x))` and `(max (count ?x))`.
+fn call_in_aggregate(name: &Symbol, call: &Edn) -> Error {
+    let hint = match aggregate_hint(call) {
+        Some(_) => format!(
+            "aggregates do not nest: bind the inner one with a nested query, \
+             [(q [:find ?group {call} :where …] $) [[?group ?y]]], and find ({name} ?y) :with ?group"
+        ),
+        None => format!("bind the result in :where first, [{call} ?y], and find ({name} ?y)"),
+    };
+    invalid(call.span, format!("the aggregate {name} takes a variable, not a call")).hint(hint)
 }
 
 /// `:with`
@@ -137,7 +155,13 @@ pub(crate) fn with(sections: &Sections<'_>, names: &mut Names) -> Result<Vec<Var
     let Some(part) = sections.with else { return Ok(Vec::new()) };
     let mut vars = Vec::with_capacity(part.forms.len());
     for form in part.forms {
-        let name = variable(form).ok_or_else(|| invalid(form.span, ":with takes variables"))?;
+        let name = variable(form).ok_or_else(|| {
+            let error = invalid(form.span, ":with takes variables");
+            match aggregate_hint(form) {
+                Some(hint) => error.hint(hint),
+                None => error,
+            }
+        })?;
         vars.push(names.known_var(name).ok_or_else(|| unbound(name, form))?);
     }
     Ok(vars)

@@ -4,7 +4,7 @@ use annals_edn::{Code, Edn, Error, Node, Symbol};
 use rustc_hash::FxHashMap;
 
 use super::names::Names;
-use super::{clauses, elements, plain_symbol, variable};
+use super::{aggregate_hint, clauses, elements, plain_symbol, variable};
 use crate::syntax::ast::{At, Branch, Clause, Rule, VarId, visit_clauses};
 
 /// Rules as they were read: those that are called, and how all are named.
@@ -168,6 +168,9 @@ struct RuleHead {
 }
 
 fn head(items: &[Edn], names: &mut Names) -> Result<RuleHead, Error> {
+    if let Some((item, hint)) = items.iter().find_map(|item| Some((item, aggregate_hint(item)?))) {
+        return Err(invalid(item, "an aggregate cannot appear in the head of a rule").hint(hint));
+    }
     let (required, rest) = clauses::required_first(items);
     let mut vars: Vec<VarId> = Vec::with_capacity(required.len() + rest.len());
     for item in required.iter().chain(rest) {

@@ -171,8 +171,10 @@ fn with_options(
 fn limit(form: &Edn) -> Result<Option<i64>, Error> {
     match form.node {
         Node::Nil => Ok(None),
-        Node::Long(n) => Ok(Some(n)),
-        _ => Err(Error::new(Code::InvalidAttrSpec, "a limit is a whole number or nil").at(form.span)),
+        Node::Long(n) if n >= 0 => Ok(Some(n)),
+        _ => Err(Error::new(Code::InvalidAttrSpec, "a pull limit must be a non-negative integer or nil")
+            .at(form.span)
+            .hint("write :limit nil to return all values")),
     }
 }
 
