@@ -31,15 +31,14 @@ pub fn quoted(cell: &str, separator: char) -> Cow<'_, str> {
     }
 }
 
-/// True for a text that a spreadsheet would run. Signs before nothing but digits are telephone numbers and amounts.
+/// True for a string that a spreadsheet would evaluate. A sign followed by digits alone is only a number.
 #[must_use]
 pub fn is_formula(text: &str) -> bool {
-    let is_number = |rest: &str| rest.chars().all(|c| c.is_ascii_digit() || " .,()/-\u{a0}".contains(c));
-    match text.chars().next() {
-        Some('=' | '@' | '\t' | '\r') => true,
-        Some('+' | '-') => !is_number(&text[1..]),
-        _ => false,
-    }
+    let trimmed = text.trim_start();
+    let signed = trimmed.strip_prefix(['+', '-']);
+    text.starts_with(['\t', '\r'])
+        || trimmed.starts_with(['=', '@'])
+        || signed.is_some_and(|rest| !rest.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
 fn is_mistakable(text: &str) -> bool {
@@ -83,7 +82,7 @@ mod tests {
         assert_eq!(write("=HYPERLINK(\"x\")"), "\"=HYPERLINK(\\\"x\\\")\"");
         assert_eq!(
             (write("+49 30 1234"), write("-5"), write("a = b")),
-            ("+49 30 1234".into(), "-5".into(), "a = b".into())
+            ("\"+49 30 1234\"".into(), "-5".into(), "a = b".into())
         );
         assert_eq!(read("\"Heroes\""), "\"Heroes\"");
     }

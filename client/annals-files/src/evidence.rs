@@ -1,13 +1,19 @@
-//! What the columns of a file hold: every value is looked at, so that no later line surprises.
+//! Collects what the columns of a file contain. Every value is examined, so an inferred type fits all rows.
 
 use std::collections::HashMap;
+use std::net::Ipv4Addr;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use crate::source::{Datum, Record};
-use crate::spelling::{DayOrder, Decimal, boolean, instant, number, uuid};
+use crate::spelling::{
+    DayOrder, Decimal, boolean, instant, is_below_millis, is_kept_by_double, is_kept_by_float, number, uuid,
+};
 
-/// Digits that a double always keeps.
-const DOUBLE_DIGITS: usize = 15;
+/// The number of slots that a tuple may have.
+const TUPLE_SLOTS: RangeInclusive<usize> = 2..=8;
+/// The length of the longest string that is inferred to be a tuple slot.
+const MAX_SLOT_BYTES: usize = 256;
 
 /// A value and the record that it stands in.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -102,30 +108,60 @@ pub struct Size {
     pub beyond_long: bool,
     /// some have digits that a double would lose
     pub beyond_double: bool,
+    /// some have digits that a float would lose
+    pub beyond_float: bool,
 }
 
 impl Size {
     fn count(&mut self, number: &str) {
         if number.contains(['.', 'e']) {
             self.fractions = true;
-            let digits =
-                number.split('e').next().unwrap_or_default().bytes().filter(u8::is_ascii_digit).count();
-            self.beyond_double |= digits > DOUBLE_DIGITS && !is_kept_by_double(number);
         } else {
             self.beyond_long |= number.len() > 18 && number.parse::<i64>().is_err();
         }
+        self.beyond_double = self.beyond_double || !is_kept_by_double(number);
+        self.beyond_float = self.beyond_float || !is_kept_by_float(number);
     }
 }
 
-/// Programs write doubles with up to 17 digits, which read back as the same.
-fn is_kept_by_double(number: &str) -> bool {
-    let Ok(double) = number.parse::<f64>() else { return false };
-    let digits = |text: &str| {
-        let digits: String =
-            text.split('e').next().unwrap_or_default().chars().filter(char::is_ascii_digit).collect();
-        digits.trim_matches('0').to_owned()
-    };
-    digits(number) == digits(&format!("{double:e}"))
+/// The JSON lists of a column.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Lists {
+    /// The length of the longest list.
+    pub longest: usize,
+    /// The number of values in lists that fit a tuple.
+    in_tuples: usize,
+    /// Some list does not fit a tuple.
+    has_misfit: bool,
+    lengths_differ: bool,
+    /// Some list has a null or a repeated value, so it is not a set.
+    has_repeats: bool,
+}
+
+impl Lists {
+    fn take(&mut self, items: &[Option<Datum>]) {
+        self.lengths_differ |= self.longest > 0 && self.longest != items.len();
+        self.longest = self.longest.max(items.len());
+        let is_slot = |item: &Datum| match item {
+            Datum::Text(text) => text.len() <= MAX_SLOT_BYTES,
+            other => !matches!(other, Datum::Many(_) | Datum::Record(_)),
+        };
+        if TUPLE_SLOTS.contains(&items.len()) && items.iter().flatten().all(is_slot) {
+            self.in_tuples += items.iter().flatten().count();
+            self.has_repeats |=
+                items.iter().enumerate().any(|(at, item)| item.is_none() || items[..at].contains(item));
+        } else {
+            self.has_misfit = true;
+        }
+    }
+
+    /// True if all `values` of the column are in lists that fit a tuple and are not sets: they have repeats, or they
+    /// are numbers in lists of one length, such as coordinates.
+    pub fn are_tuples(&self, values: usize, is_numeric: bool) -> bool {
+        self.in_tuples == values
+            && !self.has_misfit
+            && (self.has_repeats || (is_numeric && !self.lengths_differ))
+    }
 }
 
 /// What one column holds.
@@ -159,17 +195,43 @@ pub struct Column {
     pub dates: Either,
     /// the columns of its entities
     pub inner: Columns,
+    /// its JSON lists
+    pub(crate) lists: Lists,
+    /// the first value that is not an object
+    pub(crate) first_plain: Option<Seen>,
+    /// the first date that is finer than a millisecond
+    pub(crate) below_millis: Option<Seen>,
+    /// strings that are IPv4 addresses
+    pub(crate) addresses: usize,
+    /// strings that are a long in its only plain spelling
+    pub(crate) plain_longs: usize,
+    /// some number is written with a comma
+    pub(crate) has_comma: bool,
     /// the last record that had a value
     last: usize,
 }
 
 impl Column {
+    /// True if any value is written as a string or a cell.
+    pub(crate) fn has_strings(&self) -> bool {
+        self.truth.fits + self.truth.misfits > 0
+    }
+
+    /// True if the values are numbers only where points separate thousands, and none shows a decimal comma.
+    pub(crate) fn may_be_dotted_codes(&self) -> bool {
+        !self.has_comma && self.numbers.verdict(false) == Verdict::Only(Decimal::Comma as usize)
+    }
+
     fn take(&mut self, at: usize, datum: &Datum) {
         if let Datum::Many(items) = datum {
             self.many = true;
+            self.lists.take(items);
             return items.iter().flatten().for_each(|item| self.take(at, item));
         }
         self.values += 1;
+        if self.first_plain.is_none() {
+            self.first_plain = plain_text(datum).map(|text| Seen { at, text });
+        }
         match datum {
             Datum::Cell(text) => self.text(at, text),
             Datum::Text(text) => {
@@ -177,8 +239,14 @@ impl Column {
                 self.first_text.get_or_insert_with(|| Seen { at, text: text.clone() });
                 self.text(at, text);
             }
-            Datum::Long(_) => self.longs += 1,
-            Datum::Double(_) => self.doubles += 1,
+            Datum::Long(long) => {
+                self.longs += 1;
+                self.typed_number(&long.to_string());
+            }
+            Datum::Double(double) => {
+                self.doubles += 1;
+                self.typed_number(&format!("{double:?}"));
+            }
             Datum::Bool(_) => self.bools += 1,
             Datum::Record(record) => {
                 self.records += 1;
@@ -186,6 +254,10 @@ impl Column {
             }
             Datum::Many(_) => {}
         }
+    }
+
+    fn typed_number(&mut self, number: &str) {
+        self.sizes.iter_mut().for_each(|size| size.count(number));
     }
 
     fn text(&mut self, at: usize, text: &str) {
@@ -196,8 +268,27 @@ impl Column {
             number.iter().for_each(|number| size.count(number));
         }
         self.numbers.count(&numbers, at, text);
+        if numbers.iter().any(Option::is_some) {
+            self.has_comma |= text.contains(',');
+            self.addresses += usize::from(text.parse::<Ipv4Addr>().is_ok());
+            self.plain_longs += usize::from(text != "-0" && text.parse::<i64>().is_ok());
+        }
         let dates = [DayOrder::DayFirst, DayOrder::MonthFirst].map(|order| instant(text, order));
         self.dates.count(&dates, at, text);
+        if self.below_millis.is_none() && dates.iter().any(Option::is_some) && is_below_millis(text) {
+            self.below_millis = Some(Seen { at, text: text.to_owned() });
+        }
+    }
+}
+
+/// A value that is neither a list nor an object, for a message.
+fn plain_text(datum: &Datum) -> Option<String> {
+    match datum {
+        Datum::Cell(text) | Datum::Text(text) => Some(text.clone()),
+        Datum::Long(long) => Some(long.to_string()),
+        Datum::Double(double) => Some(double.to_string()),
+        Datum::Bool(truth) => Some(truth.to_string()),
+        Datum::Many(_) | Datum::Record(_) => None,
     }
 }
 
@@ -226,6 +317,14 @@ impl Columns {
             column.many |= column.last == self.records;
             column.last = self.records;
             column.take(at, datum);
+        }
+    }
+
+    /// Adds a column without values, unless one has that name.
+    pub(crate) fn add(&mut self, name: &str) {
+        if !self.has(name) {
+            self.places.insert(name.into(), self.list.len());
+            self.list.push((name.into(), Column::default()));
         }
     }
 

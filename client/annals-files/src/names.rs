@@ -1,6 +1,7 @@
-//! What the name of a column says: an attribute's ident, or words; and after colons its type and properties, as exports
+//! Parses column names: an attribute's ident or plain words, optionally followed by a type and properties as exports
 //! write them: `item/price:bigdec`, `item/tags:keyword:many`, `item/code:string:identity`.
 
+use crate::cell::is_formula;
 use crate::schema::{Type, Unique};
 
 /// A name taken apart.
@@ -23,26 +24,30 @@ pub struct Header<'a> {
 impl Header<'_> {
     /// Reads a name. What follows a colon and is no type belongs to the words.
     pub fn read(text: &str) -> Header<'_> {
-        let name = text.strip_prefix(':').unwrap_or(text);
-        let is_ident = name != text && annals_edn::is_name(name);
-        let mut parts = name.split(':');
-        let mut header = Header { name: parts.next().unwrap_or_default(), is_ident, ..Header::default() };
-        header.value_type = parts.next().and_then(Type::named);
-        let known = parts.all(|word| {
+        // An export puts quotes around a name that a spreadsheet would evaluate.
+        let unquoted = text.strip_prefix('"').and_then(|text| text.strip_suffix('"'));
+        let text = unquoted.filter(|name| is_formula(name)).unwrap_or(text);
+        let whole = text.strip_prefix(':').unwrap_or(text);
+        let mut header = Header::typed(whole).unwrap_or(Header { name: whole, ..Header::default() });
+        header.is_ident = whole != text && annals_edn::is_name(header.name);
+        header
+    }
+
+    /// Reads the properties and the type from the end, since an ident may contain colons itself.
+    fn typed(text: &str) -> Option<Header<'_>> {
+        let mut header = Header { name: text, ..Header::default() };
+        while header.value_type.is_none() {
+            let (name, word) = header.name.rsplit_once(':')?;
+            header.name = name;
             match word {
                 "many" => header.many = true,
                 "component" => header.component = true,
                 "identity" => header.unique = Some(Unique::Identity),
                 "unique" => header.unique = Some(Unique::Value),
-                _ => return false,
+                _ => header.value_type = Some(Type::named(word)?),
             }
-            true
-        });
-        if header.value_type.is_some() && known {
-            header
-        } else {
-            Header { name, is_ident, ..Header::default() }
         }
+        Some(header)
     }
 
     /// True if the column is called like an attribute.
@@ -76,6 +81,15 @@ pub fn slug(words: &str) -> String {
 /// What two spellings of one name have in common.
 pub fn folded(words: &str) -> String {
     words.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect()
+}
+
+/// The characters of a name that carry meaning but that [`folded`] drops, such as `$`, `%` and `+`.
+pub fn symbols(words: &str) -> String {
+    let is_symbol = |c: &char| !c.is_alphanumeric() && !c.is_whitespace() && !"_-.,:/()[]'\"?".contains(*c);
+    let mut symbols: String = words.chars().filter(is_symbol).collect();
+    // A hyphen at either end is a minus sign.
+    symbols.extend((words.starts_with('-') || words.ends_with('-')).then_some('-'));
+    symbols
 }
 
 #[cfg(test)]

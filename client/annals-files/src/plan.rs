@@ -1,14 +1,17 @@
-//! Which column of a file is which attribute, and the records as entities.
+//! Maps the columns of a file to attributes, and its records to entities.
 //!
-//! A plan is made from all records and from the attributes that the database has. It is data to be shown before
-//! anything is written. The same file, choices and database give the same plan, also after its attributes are declared:
-//! an import that is run again sends the same bytes.
+//! A plan is made from all records and from the attributes of the database, and is shown before anything is written. The
+//! same file, choices and database give the same plan, also after its attributes are declared, so an import that is run
+//! again sends the same bytes.
 
+mod attributes;
 mod columns;
 mod entities;
+mod keys;
 mod plain;
+mod types;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use annals_edn::{Code, Edn, Error, Keyword};
@@ -60,6 +63,12 @@ struct Field {
     inner: Fields,
 }
 
+impl Field {
+    fn of(attribute: Attribute) -> Field {
+        Field { attribute, spelling: Spelling::default(), inner: Fields::new() }
+    }
+}
+
 /// By the name of the column; without a field it is left out.
 type Fields = HashMap<Arc<str>, Option<Field>>;
 
@@ -106,32 +115,26 @@ impl Plan {
             fields: Fields::new(),
             schema: schema.clone(),
         };
-        let found = plan.survey(source)?;
+        let mut in_file = HashSet::new();
+        let found = plan.survey(source, &mut in_file)?;
         plan.namespace = plan.choose_namespace(name, &found, choices);
-        let mut making = columns::PlanBuilder::new(source, choices, &found, &plan.schema);
-        plan.fields = making.fields(&found, &plan.namespace)?;
+        let mut builder =
+            columns::PlanBuilder::new(source, choices, &in_file, std::mem::take(&mut plan.schema));
+        plan.fields = builder.build(&found, &plan.namespace)?;
         plan.compare_spellings(&found, choices);
-        making.key(&mut plan.fields)?;
-        making.leave_out_empty(&found);
-        plan.schema = making.schema;
-        let new = making
-            .described
-            .iter()
-            .filter(|column| column.is_new)
-            .filter_map(|column| column.attribute.as_ref());
-        plan.declared.extend(new.map(Attribute::declaration));
-        plan.columns.extend(making.described);
+        plan.declared.extend(builder.declared);
+        (plan.schema, plan.columns) = (builder.schema, builder.described);
         Ok(plan)
     }
 
     /// What the records hold. Those that describe attributes are declared instead; malformed ones are refused when it
     /// is their turn.
-    fn survey(&mut self, source: &Source) -> Result<Columns, Error> {
+    fn survey(&mut self, source: &Source, in_file: &mut HashSet<Keyword>) -> Result<Columns, Error> {
         let (mut columns, mut records) = (Columns::default(), source.records());
         for at in 0..source.len() {
             let Ok(Some(record)) = records.read(at) else { continue };
             if is_declaration(&record) {
-                self.declare(&record)?;
+                in_file.insert(self.declare(&record)?);
             } else {
                 self.records += 1;
                 columns.take(at, &record);
@@ -140,17 +143,18 @@ impl Plan {
         Ok(columns)
     }
 
-    fn declare(&mut self, record: &Record) -> Result<(), Error> {
+    fn declare(&mut self, record: &Record) -> Result<Keyword, Error> {
         let form = self.map(&Fields::new(), record)?;
         let attribute = Attribute::of(&form).ok_or_else(|| {
-            Error::new(Code::InvalidInstallAttribute, format!("{form} describes no attribute"))
+            Error::new(Code::InvalidInstallAttribute, format!("{form} is not a valid attribute declaration"))
                 .hint("it needs db/ident, db/valueType and db/cardinality")
         })?;
         if self.schema.get(attribute.ident.as_str()).is_none() {
             self.declared.push(form);
         }
+        let ident = attribute.ident.clone();
         self.schema.insert(attribute);
-        Ok(())
+        Ok(ident)
     }
 
     /// The namespace of columns that name none: as chosen, or the one whose attributes most columns are called like, or
@@ -212,5 +216,7 @@ fn is_declaration(record: &Record) -> bool {
     record.iter().any(|(name, _)| matches!(&**name, "db/valueType" | ":db/valueType"))
 }
 
+#[cfg(test)]
+mod properties;
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,4 @@
-//! Attributes as far as files care, and how values become theirs.
+//! Attributes and their types as import and export need them, and the conversion of file values to those types.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -15,6 +15,8 @@ use crate::spelling::{DayOrder, Decimal, instant, number, uuid, yes_or_no};
 
 /// Digits of a number in a file: reading one takes the square of them, and a bigint has at most 2,467.
 const MAX_DIGITS: usize = 3_000;
+/// How the `:db/doc` of an attribute begins that records the name of its column.
+const COLUMN_DOC: &str = "Imported from the column: ";
 
 /// What values an attribute takes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -270,9 +272,27 @@ impl Attribute {
         })
     }
 
+    /// The pseudo-attribute `:db/id`.
+    pub(crate) fn id() -> Attribute {
+        let ident = Keyword::new(ID);
+        Attribute {
+            ident,
+            value_type: Type::Ref,
+            many: false,
+            unique: None,
+            component: false,
+            composite: false,
+        }
+    }
+
     /// Transaction data that declares it.
     #[must_use]
     pub fn declaration(&self) -> Edn {
+        self.declaration_for(None)
+    }
+
+    /// Transaction data that declares it, and records the name of its column if one is given.
+    pub(crate) fn declaration_for(&self, column: Option<&str>) -> Edn {
         let key = Edn::keyword;
         let mut entries = vec![(key("db/ident"), Edn::keyword(self.ident.as_str()))];
         let type_named = |value_type: &Type| Edn::keyword(format!("db.type/{value_type}"));
@@ -296,6 +316,7 @@ impl Attribute {
         if self.component {
             entries.push((key("db/isComponent"), Edn::bool(true)));
         }
+        entries.extend(column.map(|column| (key("db/doc"), Edn::string(format!("{COLUMN_DOC}{column}")))));
         Edn::map(entries)
     }
 }
@@ -314,23 +335,45 @@ fn slots(form: &Edn) -> Vec<Type> {
 
 /// The attributes of a database by ident.
 #[derive(Clone, Debug, Default)]
-pub struct Schema(HashMap<String, Attribute>);
+pub struct Schema {
+    attributes: HashMap<String, Attribute>,
+    /// The column that an attribute was declared for, where its documentation records that.
+    columns: HashMap<Keyword, String>,
+}
 
 impl Schema {
+    /// The attributes that these maps describe, as pulled or as transaction data.
+    #[must_use]
+    pub fn of(forms: &[Edn]) -> Schema {
+        let mut schema = Schema::default();
+        for (attribute, form) in forms.iter().filter_map(|form| Some((Attribute::of(form)?, form))) {
+            let column =
+                form.get("db/doc").and_then(Edn::as_str).and_then(|doc| doc.strip_prefix(COLUMN_DOC));
+            schema.columns.extend(column.map(|column| (attribute.ident.clone(), column.to_owned())));
+            schema.insert(attribute);
+        }
+        schema
+    }
+
+    /// The name of the column that an attribute was declared for, if it is recorded.
+    pub(crate) fn column_of(&self, ident: &Keyword) -> Option<&str> {
+        self.columns.get(ident).map(String::as_str)
+    }
+
     /// The attribute of that ident, without colon.
     #[must_use]
     pub fn get(&self, ident: &str) -> Option<&Attribute> {
-        self.0.get(ident)
+        self.attributes.get(ident)
     }
 
     /// Adds one.
     pub fn insert(&mut self, attribute: Attribute) {
-        self.0.insert(attribute.ident.as_str().to_owned(), attribute);
+        self.attributes.insert(attribute.ident.as_str().to_owned(), attribute);
     }
 
     /// All of them, in any order.
     pub fn iter(&self) -> impl Iterator<Item = &Attribute> {
-        self.0.values()
+        self.attributes.values()
     }
 }
 

@@ -1,13 +1,16 @@
-//! Numbers, dates and truth as people write them and spreadsheets save them, in every locale.
+//! Parses numbers, dates and booleans as people and spreadsheets write them, in any locale.
 //!
-//! Two things can't be told from a value alone: whether `1.234` is more than a thousand, and whether `01/02/2026` is in
-//! January. Whoever reads a text says how; [`crate::evidence`] finds out what fits a whole column.
+//! A value alone does not show whether `1.234` is more than a thousand, or whether `01/02/2026` is in January. The caller
+//! specifies the spelling; [`crate::evidence`] determines which spellings fit a whole column.
 
 mod date;
+pub(crate) mod literals;
 mod number;
 
+pub(crate) use date::is_below_millis;
 pub use date::{DayOrder, instant};
 pub use number::{Decimal, number};
+pub(crate) use number::{is_kept_by_double, is_kept_by_float};
 
 /// How spreadsheets of other languages save true and false: in capitals.
 const TRUTH: [(&str, &str); 18] = [

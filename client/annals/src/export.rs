@@ -1,12 +1,14 @@
-//! What `annals export` does, apart from the command line: the facts of a database as records that `annals import`
-//! makes the same facts of.
+//! The implementation of `annals export`: writes the current facts of a database as records from which `annals import`
+//! recreates them, and counts the facts that it cannot carry.
 //!
-//! A reference is written by what identifies its target wherever it is: its ident, a unique value, or else a name that
-//! holds within the file. The database is read at one basis, entity by entity, and leaves as it comes; what is kept in
-//! memory is who is referred to.
+//! A reference identifies its target independently of entity ids: by ident, by a unique identity, or else by a name that
+//! is local to the file. The database is streamed at one basis, entity by entity; only the set of referenced entities is
+//! held in memory.
 
 pub mod draft;
 pub mod entities;
+pub mod format;
+pub mod omissions;
 pub mod references;
 pub mod schema;
 pub mod write;

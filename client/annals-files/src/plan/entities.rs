@@ -1,11 +1,9 @@
-//! Records as entity maps.
+//! Converts records to entity maps.
 
 use std::borrow::Cow;
 
-use super::{
-    Attribute, Datum, Edn, Error, Field, Fields, ID, Keyword, NAME_TAG, Plan, Record, Spelling, Type,
-    is_declaration,
-};
+use super::{Attribute, Datum, Edn, Error, Field, Fields, ID, NAME_TAG, Plan, Record, Type, is_declaration};
+use crate::cell;
 use crate::source::json_value;
 use annals_edn::{Code, is_name};
 
@@ -43,21 +41,13 @@ impl Plan {
     /// The field of an attribute that only one record names, inside a reference.
     fn field_called(&self, name: &str) -> Result<Field, Error> {
         let name = name.strip_prefix(':').unwrap_or(name);
-        let id = Attribute {
-            ident: Keyword::new(ID),
-            value_type: Type::Ref,
-            many: false,
-            unique: None,
-            component: false,
-            composite: false,
-        };
+        let id = Attribute::id();
         let known = if name == ID { Some(&id) } else { self.schema.get(name) };
         let attribute = known.cloned().ok_or_else(|| {
-            Error::new(Code::NotAnEntity, format!("there is no attribute {name:?}")).hint(
-                "an entity is named by a unique attribute of it: {\"person/email\": \"ann@example.org\"}",
-            )
+            Error::new(Code::NotAnEntity, format!("there is no attribute {name:?}"))
+                .hint("identify the entity by a unique attribute: {\"person/email\": \"ann@example.org\"}")
         })?;
-        Ok(Field { attribute, spelling: Spelling::default(), inner: Fields::new() })
+        Ok(Field::of(attribute))
     }
 
     /// A cell of a column that takes several values has one, or several as JSON.
@@ -94,7 +84,7 @@ impl Plan {
             };
             let error = Error::new(Code::WrongTypeForAttribute, message).with("attribute", ident);
             if is_cell {
-                error.hint(format!("correct it, or leave such cells out by --null {shown}"))
+                error.hint(format!("correct it, or skip such cells with --null {shown}"))
             } else {
                 error
             }
@@ -106,9 +96,11 @@ impl Plan {
         let text = match datum {
             Datum::Long(id) => return Ok(Some(Edn::long(*id))),
             Datum::Record(record) => return self.referred(field, record).map(Some),
-            Datum::Cell(text) | Datum::Text(text) => text.as_str(),
+            Datum::Cell(text) => &cell::read(text),
+            Datum::Text(text) => text,
             _ => return Ok(None),
         };
+        let text = text.as_str();
         if let Some(Datum::Record(record)) =
             Some(text).filter(|text| text.starts_with('{')).and_then(json_value)
         {

@@ -1,12 +1,12 @@
-//! Records written out for a file of their own, where no other record tells how their numbers and dates are written.
+//! Rewrites rejected records so that their numbers and dates are unambiguous without the rest of the file.
 
 use serde_json::{Map, Value};
 
 use super::{Choices, Columns, Field, Fields, Plan, Type};
 use crate::cell;
 use crate::evidence::{Either, Verdict};
-use crate::source::Source;
-use crate::spelling::{DayOrder, Decimal, instant, number};
+use crate::source::{Source, json_value};
+use crate::spelling::{DayOrder, Decimal, instant, literals, number};
 
 /// How an instant ends that is a date.
 const MIDNIGHT: &str = "T00:00:00.000-00:00";
@@ -47,8 +47,11 @@ impl Plan {
     }
 
     fn plain_object(&self, record: &str) -> Option<String> {
+        // A record with a duplicate key is left as it is.
+        json_value(record)?;
         let mut entries: Map<String, Value> = serde_json::from_str(record).ok()?;
-        self.change_all(&self.fields, &mut entries).then(|| Value::Object(entries).to_string())
+        self.change_all(&self.fields, &mut entries)
+            .then(|| literals::respell(record, &Value::Object(entries).to_string()))
     }
 
     /// Writes the numbers and dates among `entries` plainly; whether there are any.

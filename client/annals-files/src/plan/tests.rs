@@ -13,7 +13,7 @@ fn schema(attributes: &[&str]) -> Schema {
         "{:db/ident :db/valueType :db/valueType :db.type/ref :db/cardinality :db.cardinality/one}",
         "{:db/ident :db/cardinality :db/valueType :db.type/ref :db/cardinality :db.cardinality/one}",
     ];
-    system.iter().chain(attributes).map(|text| Attribute::of(&read_one(text).unwrap()).unwrap()).collect()
+    Schema::of(&system.iter().chain(attributes).map(|text| read_one(text).unwrap()).collect::<Vec<_>>())
 }
 
 fn planned(
@@ -137,7 +137,7 @@ fn a_column_without_values_is_told() {
         planned("a.csv", b"name,,note\nAnn,,\nBob,,\n", &schema(&[]), &Choices::default()).unwrap();
     let told = &plan.columns[1];
     assert_eq!((told.column.as_str(), told.attribute.is_none(), plan.declared.len()), ("note", true, 1));
-    assert!(told.note.as_ref().unwrap().contains("without any value"));
+    assert!(told.note.as_ref().unwrap().contains("has no values"));
     assert_eq!(entities[0], "{:a/name \"Ann\"}");
 }
 

@@ -10,6 +10,7 @@ use annals_edn::{Error, Span};
 use serde::de::{self, DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
 use super::{Datum, Record, excerpt, malformed};
+use crate::spelling::literals;
 
 /// True if the first non-blank line is a complete object.
 pub fn is_by_lines(text: &str) -> bool {
@@ -41,7 +42,7 @@ pub fn value(text: &str) -> Option<Datum> {
 fn parse(text: &str) -> serde_json::Result<Option<Datum>> {
     let mut parser = serde_json::Deserializer::from_str(text);
     let datum = DatumSeed.deserialize(&mut parser)?;
-    parser.end().map(|()| datum)
+    parser.end().map(|()| datum.map(|datum| literals::restore(text, datum)))
 }
 
 /// Builds a [`Datum`] from any JSON value.

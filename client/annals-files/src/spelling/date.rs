@@ -56,6 +56,13 @@ pub fn instant(text: &str, order: DayOrder) -> Option<i64> {
     parse(&format!("{year:04}-{month:02}-{day:02}T{}", time_of(time)?)).ok()
 }
 
+/// True if the time in `text` has a non-zero digit after the milliseconds, which an instant cannot store.
+pub fn is_below_millis(text: &str) -> bool {
+    let fraction = text.split_once(':').and_then(|(_, time)| time.split_once('.'));
+    let digits = fraction.map_or("", |(_, fraction)| fraction).bytes().take_while(u8::is_ascii_digit);
+    digits.skip(3).any(|digit| digit != b'0')
+}
+
 /// The whole forms of ISO 8601; those that lack a day are years and codes.
 fn exact(text: &str) -> Option<i64> {
     let digits = text.trim_start_matches(['+', '-']);

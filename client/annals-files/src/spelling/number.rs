@@ -49,6 +49,28 @@ pub fn number(text: &str, decimal: Decimal) -> Option<String> {
     Some(found)
 }
 
+/// True if the nearest double prints with the same digits as `number`, which is in the form that [`number`] returns.
+pub fn is_kept_by_double(number: &str) -> bool {
+    is_short(number, f64::DIGITS)
+        || number.parse::<f64>().is_ok_and(|x| digits(number) == digits(&format!("{x:e}")) && x.is_finite())
+}
+
+/// As [`is_kept_by_double`], for a 32-bit float.
+pub fn is_kept_by_float(number: &str) -> bool {
+    is_short(number, f32::DIGITS)
+        || number.parse::<f32>().is_ok_and(|x| digits(number) == digits(&format!("{x:e}")) && x.is_finite())
+}
+
+fn is_short(number: &str, digits: u32) -> bool {
+    number.len() <= digits as usize && !number.contains(['e', 'E'])
+}
+
+/// The significant digits of a number.
+fn digits(number: &str) -> String {
+    let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
+    mantissa.replace(['-', '.'], "").trim_matches('0').to_owned()
+}
+
 /// Without its sign, and whether that is a minus. Accountants write `(15.25)` and `15.25-`; without a fraction these
 /// may be the number of a note.
 fn sign(text: &str) -> (&str, bool) {

@@ -215,17 +215,3 @@ pub struct ExportArguments {
     #[arg(long)]
     pub force: bool,
 }
-
-impl ExportArguments {
-    /// The format asked for, or the one that the file is named after.
-    pub fn format(&self) -> FileFormat {
-        let ending = self.file.extension().map(|ending| ending.to_string_lossy().to_lowercase());
-        self.format.unwrap_or(match ending.as_deref() {
-            Some("csv") => FileFormat::Csv,
-            Some("tsv" | "tab") => FileFormat::Tsv,
-            Some("json") => FileFormat::Json,
-            Some("ndjson" | "jsonl") => FileFormat::Ndjson,
-            _ => FileFormat::Edn,
-        })
-    }
-}

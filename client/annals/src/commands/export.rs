@@ -13,9 +13,10 @@ use crate::args::ExportArguments;
 use crate::commands::Outcome;
 use crate::export::draft::Draft;
 use crate::export::entities::Entities;
-use crate::export::references::References;
-use crate::export::schema;
+use crate::export::omissions::Omissions;
+use crate::export::references::{References, is_system};
 use crate::export::write::Writer;
+use crate::export::{format, schema};
 use crate::interrupt::on_interrupt;
 use crate::output::note;
 use crate::output::progress::Progress;
@@ -24,7 +25,7 @@ use crate::output::progress::Progress;
 const CATCHING_UP: Duration = Duration::from_secs(10);
 
 pub async fn run(client: &Client, arguments: &ExportArguments) -> Outcome {
-    let database = &arguments.database;
+    let (database, format) = (&arguments.database, format::choose(arguments)?);
     let t = client.sync(database, None, CATCHING_UP).await?;
     // One value of the database, whatever is committed meanwhile.
     let read = Read { with: With::new().at(t), ..Read::default() };
@@ -48,17 +49,19 @@ pub async fn run(client: &Client, arguments: &ExportArguments) -> Outcome {
         let aside = draft.aside.clone();
         on_interrupt(move || drop(std::fs::remove_file(aside)));
     }
-    let mut writer =
-        Writer::new(BufWriter::with_capacity(1 << 16, out), arguments.format(), &attributes, &references);
+    let mut writer = Writer::new(BufWriter::with_capacity(1 << 16, out), format, &attributes, &references);
     writer.schema()?;
     let bar = (!is_output).then(|| Progress::start(None, "{spinner} {pos} entities{pace}", String::new()));
-    let mut count = 0_u64;
+    let (mut count, mut omissions) = (0_u64, Omissions::default());
     for with_ident in [true, false] {
         let mut entities =
-            Entities::read(client, database, &attributes, &references, with_ident, &read).await?;
+            Entities::read(client, database, &attributes, &references, with_ident, &mut omissions, &read)
+                .await?;
         while let Some(entity) = entities.next().await? {
-            let is_asked_for = |(ident, _): &(Keyword, Vec<Edn>)| ident.namespace() != Some("db");
-            if arguments.only.is_empty() || entity.values.iter().any(is_asked_for) {
+            let is_asked_for = |(ident, _): &(Keyword, Vec<Edn>)| !is_system(ident.as_str());
+            if !entity.values.is_empty()
+                && (arguments.only.is_empty() || entity.values.iter().any(is_asked_for))
+            {
                 writer.entity(entity)?;
                 count += 1;
                 if let Some(bar) = &bar {
@@ -73,6 +76,7 @@ pub async fn run(client: &Client, arguments: &ExportArguments) -> Outcome {
         draft.finish()?;
     }
     drop(bar);
+    omissions.warnings(&attributes, format).into_iter().for_each(note);
     if !is_output {
         note(format_args!("{count} entities as of t {t} are in {}", arguments.file.display()));
     }

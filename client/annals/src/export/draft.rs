@@ -1,5 +1,5 @@
-//! The file that an export goes to. What is written lies beside it and takes its name at the end, so that no half of an
-//! export looks whole, and what was there before stays until then.
+//! The output file of an export. It is written under a temporary name and renamed when complete, so a partial export
+//! never looks complete and an existing file stays intact until then.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -62,8 +62,8 @@ fn check_free(path: &Path, force: bool) -> Result<(), Error> {
     if force || !path.exists() {
         return Ok(());
     }
-    Err(Error::new(Code::InvalidArgument, format!("{} is there already", path.display()))
-        .hint("choose another name, or write over it with --force"))
+    Err(Error::new(Code::InvalidArgument, format!("{} already exists", path.display()))
+        .hint("choose another name, or overwrite it with --force"))
 }
 
 fn unwritable(path: &Path, error: &std::io::Error) -> Error {

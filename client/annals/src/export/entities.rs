@@ -1,4 +1,4 @@
-//! Entity after entity, with its attributes in their order and references as [`References`] has them.
+//! Streams the entities of a database, with references in the form that [`References`] gives them.
 
 use std::collections::HashMap;
 
@@ -7,7 +7,9 @@ use annals_edn::{Error, Keyword};
 use annals_files::{Attribute, Type};
 use annals_wire::v1::{DatomsMode, IndexKind};
 
-use super::references::{References, SYSTEM, is_users, name_of};
+use super::omissions::{Omission, Omissions};
+use super::references::{References, is_built_in, is_ref_slot, is_system, is_transaction, is_users, name_of};
+use super::schema::is_property;
 
 /// One entity: the name that it needs within the file, and its values by attribute.
 pub struct Entity {
@@ -26,6 +28,9 @@ pub struct Entities<'a> {
     with_ident: bool,
     /// the first row of the next entity
     next: Option<(i64, Keyword, Edn)>,
+    omissions: &'a mut Omissions,
+    /// only some namespaces are exported, so other attributes are omitted on request
+    is_partial: bool,
 }
 
 impl<'a> Entities<'a> {
@@ -39,12 +44,14 @@ impl<'a> Entities<'a> {
         attributes: &'a [(Attribute, Edn)],
         references: &'a References,
         with_ident: bool,
+        omissions: &'a mut Omissions,
         read: &Read,
     ) -> Result<Entities<'a>, Error> {
         let rows = client.datoms(database, IndexKind::Eavt, DatomsMode::Datoms, &[], read).await?;
         let attributes =
             attributes.iter().map(|(attribute, _)| (attribute.ident.clone(), attribute)).collect();
-        Ok(Entities { rows, attributes, references, with_ident, next: None })
+        let is_partial = references.is_partial;
+        Ok(Entities { rows, attributes, references, with_ident, next: None, omissions, is_partial })
     }
 
     /// The next entity that has any value.
@@ -70,34 +77,52 @@ impl<'a> Entities<'a> {
         Ok(Some(entity))
     }
 
-    fn add(&self, id: i64, entity: &mut Entity, attribute: Keyword, value: Edn) {
+    fn add(&mut self, id: i64, entity: &mut Entity, attribute: Keyword, value: Edn) {
         let value = match self.attributes.get(&attribute).map(|attribute| &attribute.value_type) {
-            Some(Type::Ref) => self.reference(id, entity, &value),
+            Some(Type::Ref) => self.reference(id, entity, &value, false),
             Some(Type::Tuple(slots)) if slots.contains(&Type::Ref) => {
-                let is_ref = |at: usize| slots.get(if slots.len() == 1 { 0 } else { at }) == Some(&Type::Ref);
                 let items = value.as_seq().unwrap_or_default().iter().enumerate();
-                let item = |(at, item): (usize, &Edn)| match is_ref(at) {
-                    true => self.reference(id, entity, item),
-                    false => item.clone(),
+                let item = |(at, item): (usize, &Edn)| match is_ref_slot(slots, at) {
+                    true => self.reference(id, entity, item, true),
+                    false => Some(item.clone()),
                 };
-                Edn::vector(items.map(item).collect())
+                items.map(item).collect::<Option<_>>().map(Edn::vector)
             }
-            _ => value,
+            _ => Some(value),
         };
+        let Some(value) = value else { return self.omissions.add(Omission::Dangling, &attribute) };
         match entity.values.last_mut().filter(|(last, _)| *last == attribute) {
             Some((_, values)) => values.push(value),
             None => entity.values.push((attribute, vec![value])),
         }
     }
 
-    /// An entity that refers to a name of the file has one too, so that it can be made before that is known.
-    fn reference(&self, id: i64, entity: &mut Entity, value: &Edn) -> Edn {
-        let Some(target) = value.as_long() else { return value.clone() };
-        let reference = self.references.to(target, self.with_ident);
-        if reference.as_tagged().is_some() {
+    /// `None` if the target has no record. An entity with an ident that refers to a name gets a name too: the import
+    /// then creates it early, before other records use its ident.
+    fn reference(&self, id: i64, entity: &mut Entity, value: &Edn, in_tuple: bool) -> Option<Edn> {
+        let Some(target) = value.as_long() else { return Some(value.clone()) };
+        let reference = self.references.to(target, self.with_ident, in_tuple)?;
+        if self.with_ident && reference.as_tagged().is_some() {
             entity.name.get_or_insert_with(|| name_of(id));
         }
-        reference
+        Some(reference)
+    }
+
+    /// Why a fact is in no record; `None` if it is, or if it is derived, built in or not requested.
+    fn omission(&self, id: i64, attribute: &Keyword) -> Option<Omission> {
+        let declared = self.attributes.get(attribute);
+        if declared.map_or(self.is_partial, |attribute| attribute.composite) {
+            return None;
+        }
+        let name = attribute.as_str();
+        match () {
+            () if is_users(id) => (declared.is_none() && !is_system(name)).then_some(Omission::System),
+            // Imports use the documentation of their transactions for bookkeeping.
+            () if is_transaction(id) => declared.map(|_| Omission::Transaction),
+            () if declared.is_some() => Some(Omission::Schema),
+            () if is_built_in(id) => None,
+            () => (!self.references.is_attribute(id) || !is_property(name)).then_some(Omission::Schema),
+        }
     }
 
     /// The next fact that belongs into the file.
@@ -108,9 +133,15 @@ impl<'a> Entities<'a> {
                 continue;
             };
             let (Some(id), Some(attribute)) = (entity.as_long(), attribute.as_keyword()) else { continue };
+            // Both passes see every fact; the first one counts.
+            if self.with_ident
+                && let Some(reason) = self.omission(id, attribute)
+            {
+                self.omissions.add(reason, attribute);
+            }
             let is_wanted = match self.attributes.get(attribute) {
                 Some(attribute) => !attribute.composite,
-                None => SYSTEM.contains(&attribute.as_str()),
+                None => is_system(attribute.as_str()),
             };
             if is_users(id) && is_wanted && self.references.has_ident(id) == self.with_ident {
                 return Ok(Some((id, attribute.clone(), value)));

@@ -1,4 +1,4 @@
-//! How the entities are named that others refer to.
+//! Decides how an export identifies each entity that others refer to.
 
 use std::collections::{HashMap, HashSet};
 
@@ -14,23 +14,61 @@ enum Name {
     Identity(Keyword, Edn),
 }
 
-/// Attributes of the system that users give to their own entities.
-pub const SYSTEM: [&str; 3] = ["db/ident", "db/doc", "db/fn"];
+/// The built-in attributes that are exported for users' entities, and whether they have cardinality many.
+/// `:db.entity/always` is not among them: it would reject entities that an import creates in several steps.
+pub const SYSTEM: [(&str, bool); 5] = [
+    ("db/ident", false),
+    ("db/doc", false),
+    ("db/fn", false),
+    ("db.entity/attrs", true),
+    ("db.entity/preds", true),
+];
 /// An id has its partition above this bit.
 const PARTITION_SHIFT: u32 = 42;
-/// The partitions of the schema and of transactions.
-const SYSTEM_PARTITIONS: [i64; 2] = [1, 2];
+/// The partition of attributes and of partitions.
+const SCHEMA_PARTITION: i64 = 1;
+/// The partition of transactions.
+const TX_PARTITION: i64 = 2;
+/// The first id of the schema partition that is not built in.
+const FIRST_DECLARED: i64 = (SCHEMA_PARTITION << PARTITION_SHIFT) + 1000;
+
+/// True for an attribute of [`SYSTEM`].
+pub fn is_system(ident: &str) -> bool {
+    SYSTEM.iter().any(|(system, _)| *system == ident)
+}
+
+/// True for an entity that every database has.
+pub fn is_built_in(entity: i64) -> bool {
+    entity >> PARTITION_SHIFT == SCHEMA_PARTITION && entity < FIRST_DECLARED
+}
+
+/// True for the entity of a transaction.
+pub fn is_transaction(entity: i64) -> bool {
+    entity >> PARTITION_SHIFT == TX_PARTITION
+}
+
+/// True if slot `at` of a tuple with these types is a reference.
+pub fn is_ref_slot(slots: &[Type], at: usize) -> bool {
+    slots.get(if slots.len() == 1 { 0 } else { at }) == Some(&Type::Ref)
+}
 
 /// True for an entity that users made, which is neither schema nor a transaction.
 pub fn is_users(entity: i64) -> bool {
-    !SYSTEM_PARTITIONS.contains(&(entity >> PARTITION_SHIFT))
+    ![SCHEMA_PARTITION, TX_PARTITION].contains(&(entity >> PARTITION_SHIFT))
 }
 
 /// The entities that others refer to.
 #[derive(Default)]
 pub struct References {
     targets: HashSet<i64>,
+    /// the targets of tuple slots, which cannot hold a map
+    in_tuples: HashSet<i64>,
+    /// the targets that have no record
+    absent: HashSet<i64>,
+    attributes: HashSet<i64>,
     names: HashMap<i64, Name>,
+    /// some attributes are not written
+    pub is_partial: bool,
     /// those of [`SYSTEM`] that users' entities have
     pub system: Vec<&'static str>,
 }
@@ -47,21 +85,28 @@ impl References {
         written: impl Fn(&Attribute) -> bool,
         read: &Read,
     ) -> Result<References, Error> {
-        let mut found = References::default();
+        let mut found = References {
+            is_partial: !all.iter().all(|(attribute, _)| written(attribute)),
+            ..References::default()
+        };
         for attribute in all.iter().map(|(attribute, _)| attribute) {
             if refers(&attribute.value_type) && !attribute.composite && written(attribute) {
                 let mut facts = facts(client, database, &attribute.ident, read).await?;
                 while let Some((_, value)) = facts.next().await? {
-                    found.targets.extend(ids_in(&attribute.value_type, &value));
+                    let ids = ids_in(&attribute.value_type, &value);
+                    if attribute.value_type != Type::Ref {
+                        found.in_tuples.extend(ids.iter().filter(|id| is_users(**id)));
+                    }
+                    found.targets.extend(ids);
                 }
             }
         }
-        for system in SYSTEM {
+        for (system, _) in SYSTEM {
             let mut facts = facts(client, database, &Keyword::new(system), read).await?;
             let mut is_used = false;
             while let Some((entity, value)) = facts.next().await? {
                 is_used |= is_users(entity);
-                if let Some(ident) = value.as_keyword() {
+                if let Some(ident) = value.as_keyword().filter(|_| system == "db/ident") {
                     found.names.insert(entity, Name::Ident(ident.clone()));
                 }
             }
@@ -80,7 +125,47 @@ impl References {
                 }
             }
         }
+        let mut installed = facts(client, database, &Keyword::new("db.install/attribute"), read).await?;
+        while let Some((_, attribute)) = installed.next().await? {
+            found.attributes.extend(attribute.as_long());
+        }
+        let written = all.iter().map(|(attribute, _)| attribute).filter(|attribute| written(attribute));
+        found.find_absent(client, database, written, read).await?;
         Ok(found)
+    }
+
+    /// Finds the targets that an import could not create or find.
+    async fn find_absent(
+        &mut self,
+        client: &Client,
+        database: &str,
+        written: impl Iterator<Item = &Attribute>,
+        read: &Read,
+    ) -> Result<(), Error> {
+        let is_schema = |id: &i64| is_built_in(*id) || self.attributes.contains(id);
+        let unproven = |id: &i64| if is_users(*id) { self.needs_name(*id) } else { !is_schema(id) };
+        let mut absent: HashSet<i64> = self.targets.iter().copied().filter(unproven).collect();
+        let system = self.system.iter().filter(|_| !self.is_partial).map(|ident| Keyword::new(*ident));
+        let idents =
+            written.filter(|attribute| !attribute.composite).map(|attribute| attribute.ident.clone());
+        for ident in idents.chain(system).collect::<Vec<_>>() {
+            if absent.is_empty() {
+                break;
+            }
+            let mut facts = facts(client, database, &ident, read).await?;
+            while let Some((entity, _)) = facts.next().await? {
+                if is_users(entity) {
+                    absent.remove(&entity);
+                }
+            }
+        }
+        self.absent = absent;
+        Ok(())
+    }
+
+    /// True for the entity of an attribute.
+    pub fn is_attribute(&self, entity: i64) -> bool {
+        self.attributes.contains(&entity)
     }
 
     /// True for an entity with a `:db/ident`.
@@ -90,18 +175,23 @@ impl References {
 
     /// True for an entity that others name by a name of the file.
     pub fn needs_name(&self, entity: i64) -> bool {
-        self.targets.contains(&entity) && !self.names.contains_key(&entity)
+        self.in_tuples.contains(&entity)
+            || (self.targets.contains(&entity) && !self.names.contains_key(&entity))
     }
 
     /// True if any entity needs a name of the file.
     pub fn has_names(&self) -> bool {
-        self.targets.iter().any(|target| !self.names.contains_key(target))
+        self.targets.iter().any(|target| self.needs_name(*target) && !self.absent.contains(target))
     }
 
-    /// A reference to an entity. Among entities with idents these are written as maps, which need no order.
-    pub fn to(&self, entity: i64, among_idents: bool) -> Edn {
-        match self.names.get(&entity) {
-            Some(Name::Ident(ident)) if among_idents => {
+    /// A reference to an entity; `None` if it has no record. Entities with idents refer to each other by maps, so
+    /// that their order does not matter.
+    pub fn to(&self, entity: i64, among_idents: bool, in_tuple: bool) -> Option<Edn> {
+        if self.absent.contains(&entity) {
+            return None;
+        }
+        Some(match self.names.get(&entity).filter(|_| !(in_tuple && is_users(entity))) {
+            Some(Name::Ident(ident)) if among_idents && !in_tuple => {
                 Edn::map(vec![(Edn::keyword("db/ident"), Edn::keyword(ident.as_str()))])
             }
             Some(Name::Ident(ident)) => Edn::keyword(ident.as_str()),
@@ -109,7 +199,7 @@ impl References {
                 Edn::map(vec![(Edn::keyword(attribute.as_str()), value.clone())])
             }
             None => name_of(entity),
-        }
+        })
     }
 }
 
@@ -130,8 +220,7 @@ fn ids_in(value_type: &Type, value: &Edn) -> Vec<i64> {
     match value_type {
         Type::Tuple(slots) => {
             let items = value.as_seq().unwrap_or_default().iter().enumerate();
-            let is_ref = |at: usize| slots.get(if slots.len() == 1 { 0 } else { at }) == Some(&Type::Ref);
-            items.filter(|(at, _)| is_ref(*at)).filter_map(|(_, item)| item.as_long()).collect()
+            items.filter(|(at, _)| is_ref_slot(slots, *at)).filter_map(|(_, item)| item.as_long()).collect()
         }
         _ => value.as_long().into_iter().collect(),
     }

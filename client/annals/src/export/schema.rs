@@ -1,4 +1,4 @@
-//! The attributes of a database.
+//! Reads the attributes of a database.
 
 use annals_client::{Client, Edn, Read};
 use annals_edn::{Error, Node};
@@ -16,7 +16,7 @@ const OURS: [&str; 2] = ["db", "annals"];
 /// # Errors
 /// As any query.
 pub async fn known(client: &Client, database: &str, read: &Read) -> Result<Schema, Error> {
-    Ok(maps(client, database, read).await?.iter().filter_map(Attribute::of).collect())
+    Ok(Schema::of(&maps(client, database, read).await?))
 }
 
 /// The attributes that users declared, each with the transaction data that declares it. Those that others are made of
@@ -40,12 +40,17 @@ fn is_users((attribute, _): &(Attribute, Edn)) -> bool {
     !OURS.contains(&namespace.split('.').next().unwrap_or_default())
 }
 
-/// A pulled attribute as transaction data: without its id, and with idents for what it refers to.
+/// True for a built-in attribute that belongs in the declaration of an attribute.
+pub fn is_property(ident: &str) -> bool {
+    ident == "db.attr/preds" || (ident.starts_with("db/") && ident != "db/id")
+}
+
+/// A pulled attribute as transaction data: only its properties, with idents for what they refer to.
 fn declaration(map: Edn) -> Edn {
     let Node::Map(entries) = map.node else { return map };
     let plain = |value: Edn| value.get("db/ident").cloned().unwrap_or(value);
     let entries =
-        entries.into_iter().filter(|(key, _)| key.as_keyword().is_none_or(|key| key.as_str() != "db/id"));
+        entries.into_iter().filter(|(key, _)| key.as_keyword().is_some_and(|key| is_property(key.as_str())));
     Edn::map(entries.map(|(key, value)| (key, plain(value))).collect())
 }
 

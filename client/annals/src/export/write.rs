@@ -1,15 +1,15 @@
-//! Entities in the formats of files.
+//! Writes declarations and entities in each export format.
 
 use std::io::Write;
 
 use annals_client::Edn;
-use annals_edn::{Keyword, Node};
+use annals_edn::Node;
 use annals_files::plan::{ID, NAME_TAG};
 use annals_files::{Attribute, Type, Unique, cell};
 use serde_json::Value;
 
 use super::entities::Entity;
-use super::references::References;
+use super::references::{References, SYSTEM};
 use crate::args::FileFormat;
 use crate::output::csv;
 use crate::output::json::to_json;
@@ -42,12 +42,15 @@ impl<'a, W: Write> Writer<'a, W> {
         let attributes = self.attributes;
         if let Some(separator) = self.separator() {
             let system = self.system.iter().map(|name| (*name).to_owned());
-            let names: Vec<String> = system.chain(self.columns().map(header)).collect();
+            let names: Vec<String> =
+                system.chain(self.columns().map(|attribute| cell::write(&header(attribute)))).collect();
             // The mark tells spreadsheets that it is UTF-8.
             self.out.write_all("\u{feff}".as_bytes())?;
             return csv::line(&mut self.out, separator, names.into_iter());
         }
-        attributes.iter().try_for_each(|(_, declaration)| self.record(declaration.clone()))
+        // A database without declared types creates such attributes on first use, and rejects their declarations.
+        let mut typed = attributes.iter().filter(|(attribute, _)| attribute.value_type != Type::Any);
+        typed.try_for_each(|(_, declaration)| self.record(declaration.clone()))
     }
 
     /// One entity.
@@ -58,7 +61,7 @@ impl<'a, W: Write> Writer<'a, W> {
         }
         let name = entity.name.map(|name| (Edn::keyword(ID), name));
         let values = entity.values.into_iter().map(|(attribute, mut values)| {
-            let value = match self.attribute(&attribute).is_some_and(|attribute| attribute.many) {
+            let value = match self.is_many(attribute.as_str()) {
                 true => Edn::set(values),
                 false => values.pop().unwrap_or(Edn::nil()),
             };
@@ -95,8 +98,12 @@ impl<'a, W: Write> Writer<'a, W> {
         }
     }
 
-    fn attribute(&self, ident: &Keyword) -> Option<&'a Attribute> {
-        self.attributes.iter().map(|(attribute, _)| attribute).find(|attribute| attribute.ident == *ident)
+    fn is_many(&self, ident: &str) -> bool {
+        SYSTEM.contains(&(ident, true))
+            || self
+                .attributes
+                .iter()
+                .any(|(attribute, _)| attribute.many && attribute.ident.as_str() == ident)
     }
 
     fn columns(&self) -> impl Iterator<Item = &'a Attribute> + use<'a, W> {
@@ -110,6 +117,7 @@ impl<'a, W: Write> Writer<'a, W> {
         let name = entity.name.as_ref().and_then(|name| name.as_tagged()?.1.as_str()).unwrap_or_default();
         let system = self.system.iter().map(|column| match *column {
             ID => name.to_owned(),
+            ident if self.is_many(ident) => values(ident).map(|values| several(values)).unwrap_or_default(),
             ident => values(ident).map(|values| one(&values[0])).unwrap_or_default(),
         });
         let columns = self.columns().map(|attribute| match values(attribute.ident.as_str()) {
@@ -138,6 +146,7 @@ fn header(attribute: &Attribute) -> String {
 
 fn one(value: &Edn) -> String {
     match json(value) {
+        Value::String(text) if csv::is_number(value) => text,
         Value::String(text) => cell::write(&text),
         Value::Null => String::new(),
         other => other.to_string(),

@@ -1,4 +1,4 @@
-//! What a file is taken for, as it is shown before anything is written.
+//! Formats the plan of an import, which is shown before anything is written.
 
 use annals_files::Plan;
 use annals_files::plan::Described;
@@ -24,15 +24,15 @@ pub fn describe(file: &ImportFile, plan: &Plan) -> String {
         None => text.push_str(&format!(", {}", file.source.encoding)),
     }
     if file.source.above() > 0 {
-        text.push_str(&format!("; {} lines above the names are left out", file.source.above()));
+        text.push_str(&format!("; {} lines above the column names are skipped", file.source.above()));
     }
     let own = plan.declared.len() - plan.columns.iter().filter(|column| column.is_new).count();
     if own > 0 {
-        text.push_str(&format!("; it describes {own} new attributes"));
+        text.push_str(&format!("; it declares {own} new attributes"));
     }
     if let Some(namespace) = &plan.adopted {
         text.push_str(&format!(
-            "; the columns are called like those of :{namespace}/…, --namespace names another"
+            "; the columns match attributes of :{namespace}/…, --namespace selects another namespace"
         ));
     }
     if plan.columns.is_empty() {
@@ -77,7 +77,7 @@ fn sheet(name: &str, others: &[String]) -> String {
     if !others.is_empty() {
         let listed: Vec<String> = others.iter().take(SHEETS).map(quoted).collect();
         let more = if others.len() > SHEETS { ", …" } else { "" };
-        text.push_str(&format!("; --sheet names another: {}{more}", listed.join(", ")));
+        text.push_str(&format!("; --sheet selects another: {}{more}", listed.join(", ")));
     }
     text
 }

@@ -1,11 +1,11 @@
-//! How lines become batches, and which batches may not be sent as one transaction.
+//! Groups lines into batches, and finds the batches that cannot be sent as one transaction.
 //!
-//! One transaction sees the database before it, line by line sees what earlier lines did. The two agree for lines that
-//! only describe entities (upserts, nested maps, values): what conflicts is refused and then goes line by line. They
-//! may silently differ in two cases, found here by looking at the lines and at which attributes are unique:
-//! - a line names an entity by a tempid: tempids are local to a line, so the line goes alone;
-//! - a line may replace a unique value (it names its entity by one thing and gives a unique value as another) that a
-//!   different line also names: if any such value is in the database, the batch goes line by line from the start.
+//! A transaction sees only the database before it, whereas separate transactions see the effects of earlier lines. Both
+//! give the same result for lines that only describe entities (upserts, nested maps, values): a batch with a conflict is
+//! rejected and then sent line by line. They can differ silently in two cases, which this module detects:
+//! - A line identifies an entity by a tempid. Tempids are local to a line, so the line is sent alone.
+//! - A line may replace a unique value (it identifies its entity in one way and asserts a unique value in another) that
+//!   another line also uses. If any such value is in the database, the batch is sent line by line from the start.
 
 use std::collections::{HashMap, HashSet};
 
@@ -34,7 +34,7 @@ pub fn map_in(text: &str) -> Result<Option<Edn>, Error> {
     let mut forms = annals_edn::reader::Forms::new(text);
     let Some(form) = forms.next().transpose()? else { return Ok(None) };
     if let Some(extra) = forms.next().transpose()? {
-        let message = "a line holds one entity map, this one holds two forms";
+        let message = "a line must hold one entity map, but this one holds two forms";
         return Err(Error::new(annals_edn::Code::EdnTrailing, message).at(extra.span));
     }
     if form.as_map().is_none() {

@@ -1,5 +1,5 @@
-//! What happens to a file before it is sent: its lines are parsed and put into batches, on a thread of their own and
-//! some batches ahead of the sending, so that neither waits.
+//! Parses the lines of a file and groups them into batches. This runs on its own thread, a few batches ahead of the
+//! sender, so that neither waits for the other.
 
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -1,11 +1,12 @@
-//! CSV (RFC 4180) with a line of column names. Text stands bare, everything else as in JSON. A text that a spreadsheet
-//! would run as a formula stands as JSON has it, in quotes, and is shown so.
+//! CSV (RFC 4180) with a header line. Strings are written without JSON quotes, all other values as in JSON. Any cell other
+//! than a number that a spreadsheet would evaluate is written as a JSON string, with its quotes, as in an export.
 
 use std::io::Write;
 
 use annals_client::answer::Shape;
 use annals_client::{Edn, Row};
-use annals_files::cell::{is_formula, quoted};
+use annals_edn::Node;
+use annals_files::cell::{self, is_formula, quoted};
 use annals_wire::v1;
 use serde_json::Value;
 
@@ -25,7 +26,7 @@ impl CsvPrinter {
 
     fn names(&mut self) -> std::io::Result<()> {
         match self.names.take() {
-            Some(names) => line(&mut self.out, ',', names.into_iter()),
+            Some(names) => line(&mut self.out, ',', names.into_iter().map(guarded)),
             None => Ok(()),
         }
     }
@@ -46,10 +47,20 @@ impl Printer for CsvPrinter {
 fn cell(form: &Edn) -> String {
     match to_json(form) {
         Value::Null => String::new(),
-        Value::String(text) if is_formula(&text) => Value::String(text).to_string(),
-        Value::String(text) => text,
+        Value::String(text) if is_number(form) => text,
+        Value::String(text) => guarded(text),
         other => other.to_string(),
     }
+}
+
+fn guarded(text: String) -> String {
+    if is_formula(&text) { cell::write(&text) } else { text }
+}
+
+/// True for a number of any type. A number is never guarded, even if JSON writes it as a string.
+pub fn is_number(form: &Edn) -> bool {
+    matches!(form.node, Node::Long(_) | Node::Double(_) | Node::BigInt(_) | Node::BigDec(_))
+        || form.as_tagged().is_some_and(|(tag, _)| tag == "float")
 }
 
 /// Writes one line. A single cell without text is quoted, since readers skip an empty line.
@@ -90,7 +101,7 @@ mod tests {
         let text = |text: &str| cell(&Edn::string(text));
         assert_eq!(
             (text("=1+1"), text("+49 30 1"), text("-5")),
-            ("\"=1+1\"".into(), "+49 30 1".into(), "-5".into())
+            ("\"=1+1\"".into(), "\"+49 30 1\"".into(), "-5".into())
         );
     }
 }

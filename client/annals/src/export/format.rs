@@ -1,0 +1,41 @@
+//! Chooses the format of an export, and rejects a file name that promises another one.
+
+use annals_edn::{Code, Error};
+
+use crate::args::{ExportArguments, FileFormat};
+
+/// Extensions that do not indicate a format.
+const NEUTRAL: [&str; 10] = ["txt", "text", "dat", "data", "out", "dump", "export", "bak", "backup", "tmp"];
+
+/// The format that `--format` or the file name specifies; EDN if neither does.
+///
+/// # Errors
+/// `INVALID_ARGUMENT` if the extension names a different format, or one that exports do not have.
+pub fn choose(arguments: &ExportArguments) -> Result<FileFormat, Error> {
+    let extension = arguments.file.extension().unwrap_or_default().to_string_lossy().to_lowercase();
+    let named = match extension.as_str() {
+        "csv" => Some(FileFormat::Csv),
+        "tsv" | "tab" => Some(FileFormat::Tsv),
+        "json" => Some(FileFormat::Json),
+        "ndjson" | "jsonl" => Some(FileFormat::Ndjson),
+        "edn" => Some(FileFormat::Edn),
+        _ => None,
+    };
+    // A date or a serial number after the last dot is not an extension.
+    let is_stamp = extension.chars().filter(char::is_ascii_digit).count() * 2 > extension.len();
+    let is_neutral = extension.is_empty() || is_stamp || NEUTRAL.contains(&extension.as_str());
+    let rejected = |problem: String| {
+        Error::new(Code::InvalidArgument, format!("{}: {problem}", arguments.file.display()))
+    };
+    match (named, arguments.format) {
+        (Some(named), Some(chosen)) if named != chosen => {
+            Err(rejected(format!("the extension .{extension} contradicts --format"))
+                .hint("omit --format, or change the file name"))
+        }
+        (None, _) if !is_neutral => Err(rejected(format!("an export cannot be written as .{extension}")).hint(
+            "use .csv (which spreadsheets open), .tsv, .json, .ndjson or .edn; to compress it or to use any other \
+             name, write to standard output: annals export DATABASE --format csv | gzip > FILE.csv.gz",
+        )),
+        _ => Ok(named.or(arguments.format).unwrap_or(FileFormat::Edn)),
+    }
+}
