@@ -1,79 +1,59 @@
-//! A store in an object store: S3 and what speaks it, Google Cloud Storage, Azure, or a web server to read from.
+//! A store in an object store: S3 and compatible services, Google Cloud Storage or Azure Blob Storage.
 //!
-//! Only one thing is asked of it beyond keeping objects: to refuse a second one of the same name where that is wanted.
-//! [`Bucket::try_place`] finds out whether it does. Requests that are refused are repeated by the client below, within
-//! [`PATIENCE`], and those whose answer breaks off here; what comes is compared with its hash, and read again once if
-//! it does not fit.
+//! Beyond storing objects, the service must support conditional creation (`If-None-Match`), which
+//! [`Bucket::try_place`] tests. [`crate::remote`] describes retries and deadlines.
 
 mod client;
-mod counted;
 
-use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use annals_db::build::SegmentSink;
 use annals_db::segment::Hash;
-use annals_db::segment::port::missing;
 use annals_edn::{Code, Error};
 use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, stream};
+use object_store::Error::{AlreadyExists, NotFound, Precondition};
 use object_store::path::Path;
-use object_store::{Error as Trouble, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutOptions};
-use tokio::runtime::{Builder, Runtime};
+use object_store::{Attribute, GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutOptions};
+use tokio::time::timeout;
+use url::Url;
 
 use crate::Result;
-use crate::inventory::{LISTING, listed};
+use crate::location::Provider;
 use crate::place::{self, FORMAT, Found, Place};
+use crate::remote::{Cause, Failure, MAX_CONCURRENT, Remote, Response, Retry, Timeouts};
+use crate::traffic::{self, Request};
 
-/// How long a request is repeated that fails.
-pub(super) const PATIENCE: Duration = Duration::from_secs(30);
-/// How often what an answer says is asked for that breaks off.
-const ATTEMPTS: u32 = 6;
-/// Before the second one, at most; it doubles.
-const PAUSE: Duration = Duration::from_millis(50);
-/// Requests of one call that are under way at a time.
-const AT_A_TIME: usize = 32;
-/// A thread that has had nothing to do for so long ends.
-const IDLE_THREAD: Duration = Duration::from_secs(600);
+/// Objects that are deleted under one deadline. Some services delete them one by one.
+const DELETE_BATCH: usize = 256;
 
 type Objects = Arc<dyn ObjectStore>;
 
 /// The objects below one prefix.
 pub(crate) struct Bucket {
     objects: Objects,
-    /// as it was named to us, for messages
-    url: Arc<str>,
-    /// of one process, which may put right what is damaged
+    remote: Remote,
+    /// Whether this process may delete corrupt segments.
     own: bool,
-    /// its format was read or written
+    /// Whether the `format` file has been read or written.
     is_made: AtomicBool,
-    /// until it is dropped
-    runtime: Option<Runtime>,
 }
 
 impl Bucket {
-    /// Finds the bucket of `url`, with credentials from where its provider's own tools look for them.
+    /// Opens a bucket with the credentials and options in the environment.
     ///
     /// # Errors
-    /// `CONFIG` for a URL or credentials that are none; `FORMAT_UNSUPPORTED` for a store of another format; those of
-    /// the bucket.
-    pub(crate) fn open(url: &str, own: bool) -> Result<Bucket> {
-        Bucket::of(Arc::new(counted::Counted(client::connect(url)?)), url, own)
+    /// `CONFIG` for invalid settings; `FORMAT_UNSUPPORTED` for a store of another format; `STORAGE`.
+    pub(crate) fn open(provider: Provider, url: &Url, own: bool) -> Result<Bucket> {
+        let (objects, timeouts) = client::connect(provider, url, &client::environment())?;
+        Bucket::of(objects, Remote::new(url.to_string(), timeouts)?, own)
     }
 
-    fn of(objects: Objects, url: &str, own: bool) -> Result<Bucket> {
-        let runtime = Builder::new_multi_thread()
-            .worker_threads(1)
-            .thread_name("annals-bucket")
-            .thread_keep_alive(IDLE_THREAD)
-            .enable_all()
-            .build()
-            .map_err(|error| Error::new(Code::Storage, format!("no thread to spare: {error}")))?;
-        let is_made = AtomicBool::new(false);
-        let bucket = Bucket { objects, url: url.into(), own, is_made, runtime: Some(runtime) };
+    fn of(objects: Objects, remote: Remote, own: bool) -> Result<Bucket> {
+        let bucket = Bucket { objects, remote, own, is_made: AtomicBool::new(false) };
         bucket.is_there()?;
         Ok(bucket)
     }
@@ -83,84 +63,22 @@ impl Bucket {
             return Ok(true);
         }
         let Some(format) = self.text("format")? else { return Ok(false) };
-        place::check_format(&self.url, &format)?;
+        place::check_format(&self.remote.name, &format)?;
         self.is_made.store(true, Ordering::Relaxed);
         Ok(true)
     }
 
-    /// Makes an object unless there is one; answers whether it did.
+    /// Creates an object unless it exists, and returns whether it did.
     fn create(&self, name: &str, bytes: Bytes) -> Result<bool> {
-        let path = Path::from(name);
-        self.wait(name, move |objects| {
-            let (path, payload) = (path.clone(), bytes.clone().into());
-            async move {
-                let once = PutOptions { mode: PutMode::Create, ..PutOptions::default() };
-                match objects.put_opts(&path, payload, once).await {
-                    Ok(_) => Ok(true),
-                    Err(Trouble::AlreadyExists { .. } | Trouble::Precondition { .. }) => Ok(false),
-                    Err(error) => Err(error),
-                }
-            }
-        })
+        let (objects, path) = (self.objects.clone(), Path::from(name));
+        let created =
+            self.remote.call(Request::Put, move || create(objects.clone(), path.clone(), bytes.clone()));
+        created.map_err(|failure| self.remote.error(name, &failure))
     }
 
-    /// Waits for work on the bucket's own thread. Callers may block, and may be threads of another runtime.
-    fn wait<T, F>(&self, what: &str, work: impl Fn(Objects) -> F + Send + Sync + 'static) -> Result<T>
-    where
-        T: Send + 'static,
-        F: Future<Output = Result<T, Trouble>> + Send + 'static,
-    {
-        let ((send, receive), objects) = (sync_channel(1), self.objects.clone());
-        self.runtime().spawn(async move { send.send(patiently(|| work(objects.clone())).await) });
-        let done = receive.recv().map_err(|_| stopping())?;
-        done.map_err(|error| trouble(&self.url, what, &error))
-    }
-
-    /// Which answers with what is asked for by its name, and with nothing else.
-    fn is_web_server(&self) -> bool {
-        self.url.starts_with("http")
-    }
-
-    /// Does the same with each segment, many at a time.
-    fn each<T, F>(
-        &self,
-        hashes: &[Hash],
-        work: impl Fn(Objects, Hash) -> F + Copy + Send + Sync + 'static,
-    ) -> Result<Vec<Result<T, Trouble>>>
-    where
-        T: Send + 'static,
-        F: Future<Output = Result<T, Trouble>> + Send + 'static,
-    {
-        let hashes = hashes.to_vec();
-        self.wait("segments", move |objects| {
-            let one = move |hash| {
-                let objects = objects.clone();
-                async move { patiently(|| work(objects.clone(), hash)).await }
-            };
-            let all = stream::iter(hashes.clone()).map(one).buffered(AT_A_TIME);
-            async move { Ok(all.collect().await) }
-        })
-    }
-
-    fn list(&self, folder: &str) -> Result<Vec<ObjectMeta>> {
-        let within = Path::from(folder);
-        self.wait(folder, move |objects| {
-            let found = objects.list(Some(&within));
-            async move { found.try_collect().await }
-        })
-    }
-
-    fn runtime(&self) -> &Runtime {
-        self.runtime.as_ref().expect("it is there until the bucket is dropped")
-    }
-}
-
-impl Drop for Bucket {
-    fn drop(&mut self) {
-        if let Some(runtime) = self.runtime.take() {
-            // It may be dropped by a task, which must not wait.
-            runtime.shutdown_background();
-        }
+    fn list(&self, directory: &str) -> Result<Vec<ObjectMeta>> {
+        let listed = self.remote.run(list(self.objects.clone(), Path::from(directory), self.remote.timeouts));
+        listed.map_err(|failure| self.remote.error(directory, &failure))
     }
 }
 
@@ -182,9 +100,10 @@ impl Place for Bucket {
         if !is_replaced {
             return Ok(());
         }
-        let message = format!("{} lets a second object take the place of the first", self.url);
-        Err(Error::new(Code::Config, message)
-            .hint("use an object store that knows If-None-Match, or let each member keep its own segments"))
+        let message = format!("{} overwrites an existing object in a conditional write", self.remote.name);
+        Err(Error::new(Code::Config, message).hint(
+            "use an object store that supports If-None-Match, or let each member keep its own segments",
+        ))
     }
 
     fn is_afar(&self) -> bool {
@@ -192,24 +111,18 @@ impl Place for Bucket {
     }
 
     fn read(&self, hashes: &[Hash]) -> Vec<Result<Bytes>> {
-        let found = |(stored, hash): (Result<Bytes, Trouble>, &Hash)| match stored {
-            Err(Trouble::NotFound { .. }) => Err(missing(hash)),
-            stored => stored.map_err(|error| out_of_reach(&self.url, &error)),
-        };
-        match self.each(hashes, read_one) {
-            Ok(read) => read.into_iter().zip(hashes).map(found).collect(),
-            Err(error) => hashes.iter().map(|_| Err(error.clone())).collect(),
-        }
+        let (objects, timeouts) = (self.objects.clone(), self.remote.timeouts);
+        self.remote.segments(hashes, move |hash| get(objects.clone(), path_of(&hash), timeouts))
     }
 
     fn have(&self, hashes: &[Hash]) -> Result<Vec<bool>> {
-        let found = self.each(hashes, |objects, hash| async move { objects.head(&path_of(&hash)).await });
-        let is_there = |found| match found {
-            Ok(_) => Ok(true),
-            Err(Trouble::NotFound { .. }) => Ok(false),
-            Err(error) => Err(trouble(&self.url, "a segment", &error)),
-        };
-        found?.into_iter().map(is_there).collect()
+        let (objects, timeouts) = (self.objects.clone(), self.remote.timeouts);
+        let probed =
+            self.remote.each(hashes, move |hash| is_readable(objects.clone(), path_of(&hash), timeouts));
+        probed
+            .into_iter()
+            .collect::<Response<_>>()
+            .map_err(|failure| self.remote.error("a segment", &failure))
     }
 
     fn set_aside(&self, hash: &Hash) -> Result<()> {
@@ -217,23 +130,14 @@ impl Place for Bucket {
     }
 
     fn sink(&self) -> Box<dyn SegmentSink + '_> {
-        let (send, receive) = sync_channel(AT_A_TIME);
-        Box::new(Uploads { bucket: self, under_way: 0, send, receive, has_failed: false })
+        let (send, receive) = sync_channel(MAX_CONCURRENT);
+        Box::new(Uploads { bucket: self, in_flight: 0, send, receive, has_failed: false })
     }
 
     fn text(&self, name: &str) -> Result<Option<String>> {
-        let path = Path::from(name);
-        let read = self.wait(name, move |objects| {
-            let path = path.clone();
-            async move {
-                match objects.get(&path).await {
-                    Ok(found) => found.bytes().await.map(Some),
-                    Err(Trouble::NotFound { .. }) => Ok(None),
-                    Err(error) => Err(error),
-                }
-            }
-        });
-        Ok(read?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+        let (objects, path, timeouts) = (self.objects.clone(), Path::from(name), self.remote.timeouts);
+        let read = self.remote.call(Request::Get, move || get(objects.clone(), path.clone(), timeouts));
+        self.remote.text(name, read)
     }
 
     fn put_text(&self, name: &str, text: &str) -> Result<()> {
@@ -242,116 +146,155 @@ impl Place for Bucket {
     }
 
     fn replace_text(&self, name: &str, text: &str) -> Result<()> {
-        let (path, text) = (Path::from(name), Bytes::copy_from_slice(text.as_bytes()));
-        self.wait(name, move |objects| {
-            let (path, payload) = (path.clone(), text.clone().into());
-            async move { objects.put(&path, payload).await.map(drop) }
-        })
+        let (objects, path) = (self.objects.clone(), Path::from(name));
+        let (bytes, mut options) = (Bytes::copy_from_slice(text.as_bytes()), PutOptions::default());
+        // A CDN in front of the bucket must not serve an earlier version.
+        options.attributes.insert(Attribute::CacheControl, "no-cache".into());
+        let attempt = move || put(objects.clone(), path.clone(), bytes.clone(), options.clone());
+        self.remote.call(Request::Put, attempt).map_err(|failure| self.remote.error(name, &failure))
     }
 
     fn names(&self, folder: &str) -> Result<Vec<String>> {
         let name = |path: &str| path.strip_prefix(folder)?.strip_prefix('/').map(str::to_owned);
-        if self.is_web_server() {
-            let listing = self.text(LISTING)?.ok_or_else(|| unlisted(&self.url))?;
-            return Ok(listed(&listing)?.filter_map(name).collect());
-        }
         Ok(self.list(folder)?.iter().filter_map(|object| name(object.location.as_ref())).collect())
     }
 
     fn segments(&self) -> Result<Vec<Found>> {
         let segment = |object: ObjectMeta| {
-            let hash = Hash::from_hex(object.location.filename()?)?;
+            let hash = place::segment_hash(object.location.as_ref())?;
             Some(Found { hash, bytes: object.size, written: object.last_modified.into() })
         };
         Ok(self.list("seg")?.into_iter().filter_map(segment).collect())
     }
 
     fn remove(&self, names: Vec<String>) -> Result<()> {
-        let paths: Vec<Path> = names.into_iter().map(Path::from).collect();
-        self.wait("what is no longer needed", move |objects| {
-            let paths = stream::iter(paths.clone().into_iter().map(Ok)).boxed();
-            async move {
-                let gone = objects.delete_stream(paths).filter_map(async |removed| match removed {
-                    Err(Trouble::NotFound { .. }) => None,
-                    removed => Some(removed.map(drop)),
-                });
-                gone.try_collect::<()>().await
-            }
+        names.chunks(DELETE_BATCH).try_for_each(|batch| {
+            let paths: Vec<Path> = batch.iter().map(|name| Path::from(name.as_str())).collect();
+            let objects = self.objects.clone();
+            let deleted = self.remote.call(Request::Delete, move || delete(objects.clone(), paths.clone()));
+            deleted.map_err(|failure| self.remote.error("deleting objects", &failure))
         })
     }
 }
 
-/// Tries again what has failed without a reason.
-async fn patiently<T, F>(attempt: impl Fn() -> F) -> Result<T, Trouble>
-where
-    F: Future<Output = Result<T, Trouble>>,
-{
-    let mut pause = PAUSE;
-    for _ in 1..ATTEMPTS {
-        match attempt().await {
-            Err(Trouble::Generic { .. }) => crate::traffic::retried(),
-            done => return done,
-        }
-        tokio::time::sleep(pause.mul_f64(0.5 + fastrand::f64() / 2.0)).await;
-        pause *= 2;
-    }
-    attempt().await
+async fn get(objects: Objects, path: Path, timeouts: Timeouts) -> Response<Bytes> {
+    let bytes = timeouts.respond(objects.get(&path)).await?.bytes().await?;
+    traffic::transferred(Request::Get, bytes.len());
+    Ok(bytes)
 }
 
-async fn read_one(objects: Objects, hash: Hash) -> Result<Bytes, Trouble> {
-    let path = path_of(&hash);
-    let stored = objects.get(&path).await?.bytes().await?;
-    if Hash::of(&stored) == hash {
-        return Ok(stored);
+/// Reads the first byte of an object. An archived object still appears in listings and responds to `HEAD`.
+async fn is_readable(objects: Objects, path: Path, timeouts: Timeouts) -> Response<bool> {
+    let first_byte = GetOptions { range: Some((0..1).into()), ..GetOptions::default() };
+    match timeouts.respond(objects.get_opts(&path, first_byte)).await {
+        // Reading the body lets the connection be reused.
+        Ok(response) => Ok(!response.bytes().await?.is_empty()),
+        Err(Failure { cause: Cause::NotFound | Cause::Archived, .. }) => Ok(false),
+        // The object is empty.
+        Err(failure) if failure.message.contains("status code: 416") => Ok(false),
+        // The service ignores ranges and has begun to send the whole object.
+        Err(failure) if failure.message.contains("non-partial response") => Ok(true),
+        Err(failure) => Err(failure),
     }
-    // Damaged on its way, or there: whoever decodes it tells.
-    objects.get(&path).await?.bytes().await
+}
+
+async fn put(objects: Objects, path: Path, bytes: Bytes, options: PutOptions) -> Response<()> {
+    traffic::transferred(Request::Put, bytes.len());
+    Ok(objects.put_opts(&path, bytes.into(), options).await.map(drop)?)
+}
+
+/// Creates an object unless it exists. The client reports S3's 409, which only means that another request for the same
+/// name was in flight, as `AlreadyExists` too, so the object is looked up before that is believed.
+async fn create(objects: Objects, path: Path, bytes: Bytes) -> Response<bool> {
+    traffic::transferred(Request::Put, bytes.len());
+    match objects.put_opts(&path, bytes.into(), PutMode::Create.into()).await {
+        Ok(_) => Ok(true),
+        Err(AlreadyExists { .. } | Precondition { .. }) => match objects.head(&path).await {
+            Ok(_) => Ok(false),
+            Err(NotFound { .. }) => {
+                Err(Failure::new(Cause::Busy, "the upload conflicts with another request"))
+            }
+            Err(error) => Err(error.into()),
+        },
+        Err(error) => Err(error.into()),
+    }
+}
+
+async fn delete(objects: Objects, paths: Vec<Path>) -> Response<()> {
+    let mut deleted = objects.delete_stream(stream::iter(paths.into_iter().map(Ok)).boxed());
+    while let Some(result) = deleted.next().await {
+        match result {
+            Ok(_) | Err(NotFound { .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
+}
+
+/// Lists all objects below a prefix. That may take many requests, so the deadline restarts whenever it makes progress.
+async fn list(objects: Objects, prefix: Path, timeouts: Timeouts) -> Response<Vec<ObjectMeta>> {
+    let (mut retry, mut furthest) = (Retry::new(Request::List, timeouts), 0);
+    loop {
+        let (mut listing, mut found) = (objects.list(Some(&prefix)), Vec::new());
+        let failure = loop {
+            match timeout(retry.remaining(), listing.next()).await {
+                Ok(Some(Ok(object))) => found.push(object),
+                Ok(Some(Err(error))) => break Some(error.into()),
+                Err(_) => break None,
+                Ok(None) => {
+                    traffic::requested(Request::List, true);
+                    return Ok(found);
+                }
+            }
+            if found.len() > furthest {
+                (retry, furthest) = (Retry::new(Request::List, timeouts), found.len());
+            }
+        };
+        retry.back_off(failure).await?;
+    }
 }
 
 fn path_of(hash: &Hash) -> Path {
     Path::from(place::segment(hash))
 }
 
-/// Segments on their way into a bucket.
+/// Concurrent uploads of segments.
 struct Uploads<'a> {
     bucket: &'a Bucket,
-    under_way: usize,
-    send: SyncSender<Result<(), Trouble>>,
-    receive: Receiver<Result<(), Trouble>>,
-    /// a segment of this job is not there, so nothing may count that comes after it
+    in_flight: usize,
+    send: SyncSender<Response<()>>,
+    receive: Receiver<Response<()>>,
+    /// An upload has failed, so no later flush may succeed.
     has_failed: bool,
 }
 
 impl Uploads<'_> {
-    /// Waits for one of those under way.
+    /// Waits for one upload.
     fn settle(&mut self) -> Result<()> {
-        self.under_way -= 1;
-        let done = self.receive.recv().map_err(|_| stopping())?;
+        self.in_flight -= 1;
+        let done = self.receive.recv().expect("this holds a sender");
         self.has_failed |= done.is_err();
-        done.map_err(|error| trouble(&self.bucket.url, "a segment", &error))
+        done.map_err(|failure| self.bucket.remote.error("a segment", &failure))
     }
 }
 
 impl SegmentSink for Uploads<'_> {
     fn put(&mut self, hash: Hash, stored: &[u8]) -> Result<()> {
         self.bucket.make()?;
-        if self.under_way == AT_A_TIME {
+        if self.in_flight == MAX_CONCURRENT {
             self.settle()?;
         }
-        let (objects, send) = (self.bucket.objects.clone(), self.send.clone());
+        let (remote, objects) = (&self.bucket.remote, self.bucket.objects.clone());
         let stored = Bytes::copy_from_slice(stored);
-        self.under_way += 1;
-        self.bucket.runtime().spawn(async move {
-            // Under its hash it is the same whoever puts it, so it may be put twice.
-            let put = patiently(|| async { objects.put(&path_of(&hash), stored.clone().into()).await }).await;
-            // Nobody listens any more when the job was given up.
-            let _ = send.send(put.map(drop));
-        });
+        // A segment is named by its content, so overwriting it is harmless.
+        let attempt = move || put(objects.clone(), path_of(&hash), stored.clone(), PutOptions::default());
+        self.in_flight += 1;
+        remote.spawn(Retry::new(Request::Put, remote.timeouts).run(attempt), self.send.clone());
         Ok(())
     }
 
     fn flush(&mut self) -> Result<()> {
-        while self.under_way > 0 {
+        while self.in_flight > 0 {
             self.settle()?;
         }
         if self.has_failed {
@@ -359,57 +302,6 @@ impl SegmentSink for Uploads<'_> {
         }
         Ok(())
     }
-}
-
-fn unlisted(url: &str) -> Error {
-    let message = format!("{url} has no file '{LISTING}', and a web server does not say what it has");
-    Error::new(Code::Config, message).hint("'annals backup' writes one")
-}
-
-fn stopping() -> Error {
-    Error::new(Code::SegmentUnavailable, "this process is stopping")
-}
-
-/// What a bucket says, with a way out where there is one.
-fn trouble(url: &str, what: &str, error: &Trouble) -> Error {
-    let (code, hint) = match error {
-        Trouble::PermissionDenied { .. } | Trouble::Unauthenticated { .. } => {
-            (Code::Storage, "check its credentials, and what they allow there")
-        }
-        Trouble::NotFound { .. } => {
-            (Code::Storage, "check that the bucket is there, and its name and region")
-        }
-        Trouble::NotImplemented { .. } | Trouble::NotSupported { .. } => {
-            (Code::Config, "this store can be read only: name a bucket to write to")
-        }
-        _ => (Code::Storage, "check that it can be reached from here, and its endpoint"),
-    };
-    Error::new(code, format!("{url}: {what}: {}", causes(error))).hint(hint)
-}
-
-/// The same of a segment that is read: it may be there in a moment.
-fn out_of_reach(url: &str, error: &Trouble) -> Error {
-    match trouble(url, "a segment", error) {
-        error if error.code() == Code::Storage => {
-            Error::new(Code::SegmentUnavailable, error.message().to_owned())
-                .hint(error.hint_text().unwrap_or_default().to_owned())
-        }
-        error => error,
-    }
-}
-
-/// An error and what is behind it, each once.
-fn causes(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut next = error.source();
-    while let Some(cause) = next {
-        let cause_text = cause.to_string();
-        if !text.contains(&cause_text) {
-            text = format!("{text}: {cause_text}");
-        }
-        next = cause.source();
-    }
-    text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]

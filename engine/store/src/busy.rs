@@ -22,7 +22,8 @@ use annals_edn::{Code, Error};
 use crate::Result;
 use crate::collect::Collected;
 use crate::losses::LOST;
-use crate::place::{self, Listed};
+use crate::owned;
+use crate::place;
 use crate::store::Store;
 
 const FOLDER: &str = "busy";
@@ -47,11 +48,23 @@ impl Store {
     ///
     /// # Errors
     /// Those of [`Store::fill`], of `name` and of the place.
-    pub fn bring(&self, root: Hash, mut name: impl FnMut() -> Result<()>) -> Result<()> {
+    pub fn bring(&self, root: Hash, name: impl FnMut() -> Result<()>) -> Result<()> {
+        self.bring_with(root, false, name)
+    }
+
+    /// Like [`Store::bring`], but also checks that every segment that was copied earlier can still be read, and copies
+    /// it again if it has been deleted or archived. In a bucket this takes one small request per segment.
+    ///
+    /// # Errors
+    /// Those of [`Store::bring`].
+    pub fn bring_checked(&self, root: Hash, name: impl FnMut() -> Result<()>) -> Result<()> {
+        self.bring_with(root, true, name)
+    }
+
+    fn bring_with(&self, root: Hash, mut thorough: bool, mut name: impl FnMut() -> Result<()>) -> Result<()> {
         if !self.place.is_afar() {
             self.place.put_text(SPARE, &" ".repeat(SPARE_BYTES))?;
         }
-        let mut thorough = false;
         loop {
             let is_named = self.marked(self.mark(COPY)?, |mark| {
                 thorough |= self.await_prunes()?;
@@ -92,11 +105,12 @@ impl Store {
     ) -> Result<Collected> {
         self.refuse_cluster()?;
         self.refuse_losses()?;
+        self.refuse_foreign_listing()?;
         if dry_run {
             return self.sweep(&keep()?, &[], quiet, None);
         }
         let mark = match self.mark(PRUNE) {
-            Err(error) if error.code() == Code::DiskFull => {
+            Err(error) if error.code() == Code::DiskFull && self.has_spare()? => {
                 self.place.remove(vec![SPARE.to_owned()])?;
                 self.mark(PRUNE)?
             }
@@ -112,16 +126,16 @@ impl Store {
                 if self.is_marked(mark)? { Ok(()) } else { Err(taken_for_dead()) }
             };
             let collected = self.sweep(&keep()?, &databases, quiet, Some(&go_on))?;
-            // What a copy has left that died between its root and the pieces before it.
-            for Listed { incarnation, .. } in databases {
-                if let (_, Some(newest)) = self.newest_state(incarnation)? {
-                    self.trim_tail(incarnation, newest.t)?;
-                }
-            }
+            self.trim_tails()?;
             self.put_listing()?;
-            self.place.remove(vec![LOST.to_owned(), CUT_OFF.to_owned()])?;
+            self.remove_list(LOST)?;
+            self.place.remove(vec![CUT_OFF.to_owned()])?;
             Ok(collected)
         })
+    }
+
+    fn has_spare(&self) -> Result<bool> {
+        Ok(self.place.text(SPARE)? == Some(" ".repeat(SPARE_BYTES)))
     }
 
     /// Whether a prune has begun to remove, and has not come to its end.
@@ -141,7 +155,7 @@ impl Store {
     fn at_work(&self, kinds: &[&str]) -> Result<Vec<String>> {
         let mut living = Vec::new();
         let marks = self.place.names(FOLDER)?.into_iter().map(|name| format!("{FOLDER}/{name}"));
-        for mark in marks.filter(|mark| kinds.iter().any(|kind| mark.starts_with(*kind))) {
+        for mark in marks.filter(|mark| kinds.iter().any(|kind| owned::is_lock(mark, kind))) {
             let Some(renewed) = self.place.text(&mark)? else { continue };
             // A clock may be ahead, and its owner dead.
             let silent_ms = now_ms().abs_diff(renewed.parse().unwrap_or(0));

@@ -17,6 +17,7 @@ pub use crate::disk::DiskCache;
 use crate::disk::{CachedFiles, weights};
 use crate::others::{self, Others};
 use crate::place::Place;
+use crate::remote::is_outage;
 use crate::traffic::{Event, Origin, Wait, came, happened};
 
 /// What the cache may hold unless told otherwise.
@@ -66,7 +67,7 @@ static ALL: Mutex<Vec<Weak<CacheTiers>>> = Mutex::new(Vec::new());
 pub fn sizes() -> [(&'static str, [u64; 2]); 2] {
     let all: Vec<_> =
         ALL.lock().unwrap_or_else(PoisonError::into_inner).iter().filter_map(Weak::upgrade).collect();
-    let add = |[x, y]: [u64; 2], [held, most]: [u64; 2]| [x + held, y + most];
+    let add = |[x, y]: [u64; 2], [held, most]: [u64; 2]| [x + held, y.saturating_add(most)];
     let memory = all.iter().map(|shelf| weights(&shelf.cache));
     let disk = all.iter().filter_map(|shelf| shelf.disk.as_ref().map(CachedFiles::bytes));
     [("memory", memory.fold([0; 2], add)), ("disk", disk.fold([0; 2], add))]
@@ -195,9 +196,16 @@ impl CacheTiers {
             && let Some(place) = &self.place
         {
             if place.is_afar() {
-                let read = wanted.iter().zip(place.read(&wanted));
-                stored.extend(read.filter_map(|(hash, read)| Some((*hash, read.ok()?, Origin::Store))));
-                wanted.clear();
+                let read = place.read(&wanted);
+                for (hash, read) in std::mem::take(&mut wanted).into_iter().zip(read) {
+                    match read {
+                        Ok(read) => stored.push((hash, read, Origin::Store)),
+                        // Fetching these one by one would wait for the deadline once for each.
+                        Err(error) if is_outage(&error) && self.others.is_none() => return Err(error),
+                        Err(error) if is_outage(&error) => wanted.push(hash),
+                        Err(_) => {}
+                    }
+                }
             } else if self.others.is_some() {
                 let mut here = place.have(&wanted)?.into_iter();
                 wanted.retain(|_| here.next() == Some(false));

@@ -95,7 +95,8 @@ impl Claims {
     /// When a segment must have been written to be garbage, and the roots that are claimed beside those that are
     /// `published`.
     fn spared(&self, published: &[Hash], quiet: Duration) -> (SystemTime, Vec<Hash>) {
-        let (mut claimed, until) = (self.lock(), SystemTime::now() - quiet);
+        let since_epoch = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let (mut claimed, until) = (self.lock(), SystemTime::UNIX_EPOCH + since_epoch.saturating_sub(quiet));
         let published: HashSet<&Hash> = published.iter().collect();
         claimed.roots.retain(|root, since| since.elapsed() < CLAIM && !published.contains(root));
         claimed.segments.retain(|_, since| since.elapsed() < CLAIM);

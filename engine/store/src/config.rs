@@ -51,14 +51,30 @@ where
     T::try_from(size.as_u64()).map_err(|_| serde::de::Error::custom(format!("{size} is too much")))
 }
 
-/// The memory that this process may have: the machine's, or less where its container says so.
+/// The memory available to this process: the host's, or the limit of its cgroup if that is lower.
 fn memory() -> u64 {
-    let number = |file: &str| fs::read_to_string(file).ok()?.trim().parse::<u64>().ok();
-    let limits = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
     let about = fs::read_to_string("/proc/meminfo").unwrap_or_default();
     let kib = about.lines().find_map(|line| line.strip_prefix("MemTotal:")?.trim().strip_suffix(" kB"));
-    let machine = kib.and_then(|kib| kib.parse::<u64>().ok()).map_or(2 << 30, |kib| kib << 10);
-    limits.into_iter().filter_map(number).fold(machine, u64::min)
+    let host = kib.and_then(|kib| kib.parse::<u64>().ok()).map_or(2 << 30, |kib| kib << 10);
+    let cgroups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    cgroup_limit(Path::new("/sys/fs/cgroup"), &cgroups).map_or(host, |limit| limit.min(host))
+}
+
+/// The lowest memory limit of a process's cgroup and its ancestors. `cgroups` is the content of `/proc/self/cgroup`.
+fn cgroup_limit(mount: &Path, cgroups: &str) -> Option<u64> {
+    let lowest = |controller: &str, file: &str| {
+        let own = cgroups.lines().find_map(|line| {
+            let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
+            controllers.split(',').any(|name| name == controller).then_some(path)
+        });
+        let limit = |group: &Path| {
+            fs::read_to_string(mount.join(controller).join(group).join(file)).ok()?.trim().parse::<u64>().ok()
+        };
+        // In a container, the mount may begin at the process's own cgroup: that is the last, empty ancestor.
+        Path::new(own.unwrap_or_default().trim_start_matches('/')).ancestors().filter_map(limit).min()
+    };
+    // The unified hierarchy of cgroup v2 has no controller name.
+    lowest("", "memory.max").into_iter().chain(lowest("memory", "memory.limit_in_bytes")).min()
 }
 
 #[cfg(test)]
@@ -77,5 +93,25 @@ mod tests {
         assert!(defaults.memory_bytes >= LEAST_BYTES && defaults.disk.is_none());
         assert!(read("memory = \"10MBB\"").is_err());
         assert!(read("memroy = 1").is_err());
+    }
+
+    #[test]
+    fn the_memory_limit_is_the_lowest_from_the_own_cgroup_upwards() {
+        let mount = tempfile::tempdir().unwrap();
+        let set = |file: &str, limit: &str| {
+            let file = mount.path().join(file);
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, format!("{limit}\n")).unwrap();
+        };
+        let limit = |cgroups: &str| cgroup_limit(mount.path(), cgroups);
+        set("system.slice/annals.service/memory.max", "max");
+        assert_eq!(limit("0::/system.slice/annals.service\n"), None);
+        set("system.slice/memory.max", "3000");
+        set("user.slice/memory.max", "1000");
+        assert_eq!(limit("0::/system.slice/annals.service\n"), Some(3_000));
+        set("memory/docker/1/memory.limit_in_bytes", "2000");
+        assert_eq!(limit("5:cpu:/other\n4:hugetlb,memory:/docker/1\n0::/\n"), Some(2_000));
+        set("memory.max", "4000");
+        assert_eq!([limit("0::/not/mounted\n"), limit("")], [Some(4_000); 2]);
     }
 }

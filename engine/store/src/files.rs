@@ -15,6 +15,7 @@ use annals_edn::{Code, Error};
 use bytes::Bytes;
 
 use crate::Result;
+use crate::owned::{self, DRAFT_SUFFIX};
 use crate::place::{self, Found, Place};
 use crate::sink::Drafts;
 
@@ -195,7 +196,8 @@ impl Place for Files {
     }
 
     fn have(&self, hashes: &[Hash]) -> Result<Vec<bool>> {
-        Ok(hashes.iter().map(|hash| self.segment(hash).exists()).collect())
+        let is_here = |hash| fs::metadata(self.segment(hash)).is_ok_and(|file| file.len() > 0);
+        Ok(hashes.iter().map(is_here).collect())
     }
 
     /// Its bytes stay for whoever wants to see what became of them.
@@ -258,8 +260,8 @@ impl Place for Files {
     fn segments(&self) -> Result<Vec<Found>> {
         let mut found = Vec::new();
         for name in self.names("seg")? {
-            let Some(hash) = name.rsplit('/').next().and_then(Hash::from_hex) else { continue };
-            if let Some((bytes, written)) = self.about(&self.dir.join("seg").join(name))? {
+            let Some(hash) = place::segment_hash(&format!("seg/{name}")) else { continue };
+            if let Some((bytes, written)) = self.about(&self.segment(&hash))? {
                 found.push(Found { hash, bytes, written });
             }
         }
@@ -274,12 +276,19 @@ impl Place for Files {
     }
 
     fn leftovers(&self, then: SystemTime) -> Result<Vec<String>> {
-        // The only bytes of a segment stay until it is there again.
-        let is_back =
-            |name: &str| name.strip_suffix(".damaged").is_some_and(|name| self.dir.join(name).exists());
-        let set_aside = |name: &String| is_back(name) || name.starts_with("draft-");
+        // A corrupt segment that was set aside is kept until it has been replaced.
+        let is_replaced = |name: &String| {
+            let hash = name.strip_suffix(".damaged").and_then(place::segment_hash);
+            hash.is_some_and(|hash| self.segment(&hash).exists())
+        };
+        let set_aside = self.names("seg")?.into_iter().map(|name| format!("seg/{name}")).filter(is_replaced);
+        let drafts = match fs::read_dir(&self.dir) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+            entries => entries.map_err(|error| trouble(&self.dir, &error))?,
+        };
+        let drafts = drafts.flatten().filter(|entry| owned::is_draft(&entry.path()));
         let mut old = Vec::new();
-        for name in self.names("")?.into_iter().filter(set_aside) {
+        for name in drafts.map(|entry| entry.file_name().to_string_lossy().into_owned()).chain(set_aside) {
             if self.about(&self.dir.join(&name))?.is_some_and(|(_, written)| written < then) {
                 old.push(name);
             }
@@ -294,7 +303,7 @@ impl Files {
     pub(crate) fn draft(&self) -> io::Result<(PathBuf, File)> {
         loop {
             let number = self.next.fetch_add(1, Ordering::Relaxed);
-            let draft = self.dir.join(format!("draft-{}-{number}", std::process::id()));
+            let draft = self.dir.join(format!("draft-{}-{number}{DRAFT_SUFFIX}", std::process::id()));
             match File::options().write(true).create_new(true).open(&draft) {
                 Ok(file) => return Ok((draft, file)),
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => {}

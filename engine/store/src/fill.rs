@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use annals_db::segment::port::missing;
 use annals_db::segment::{Hash, Segment};
-use annals_edn::Code;
+use annals_edn::{Code, Error};
 use bytes::Bytes;
 
 use crate::Result;
@@ -27,7 +27,7 @@ pub(crate) fn fill(place: &dyn Place, others: &Others, root: Hash, thorough: boo
     }
     let mut sink = place.sink();
     // Directories that were fetched, by their distance from the root.
-    let (mut directories, mut gap) = (Vec::new(), None);
+    let (mut directories, mut gap, mut written) = (Vec::new(), None, Vec::new());
     let mut level = SegmentHeights::from([(root, u8::MAX)]);
     while !level.is_empty() {
         let (mut lacking, mut below) = (Vec::new(), SegmentHeights::new());
@@ -47,6 +47,7 @@ pub(crate) fn fill(place: &dyn Place, others: &Others, root: Hash, thorough: boo
                 }
             }
         }
+        written.extend(lacking.iter().map(|(hash, _)| *hash));
         let mut fetched = Vec::new();
         for wanted in lacking.chunks(BATCH) {
             let left = fetch(others, wanted, |hash, height, stored, segment| {
@@ -71,7 +72,17 @@ pub(crate) fn fill(place: &dyn Place, others: &Others, root: Hash, thorough: boo
         some.iter().try_for_each(|(hash, stored)| sink.put(*hash, stored))?;
         sink.flush()?;
     }
-    Ok(())
+    if thorough && place.is_afar() { expect_readable(place, &written) } else { Ok(()) }
+}
+
+/// An upload does not always make an archived segment readable: the new object may inherit its storage class.
+fn expect_readable(place: &dyn Place, written: &[Hash]) -> Result<()> {
+    let Some(at) = place.have(written)?.iter().position(|is_here| !is_here) else { return Ok(()) };
+    let message =
+        format!("segment {} was uploaded but cannot be read: it is archived or deleted", written[at]);
+    Err(Error::new(Code::Storage, message).hint(
+        "exclude this prefix from lifecycle rules and restore its archived objects, or use a new prefix",
+    ))
 }
 
 /// A segment as it lies there, verified.

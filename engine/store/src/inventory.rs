@@ -14,6 +14,8 @@ use annals_db::segment::Hash;
 use annals_edn::{Code, Error};
 
 use crate::Result;
+use crate::losses::LOST;
+use crate::owned;
 use crate::place::{self, Listed, Place};
 use crate::store::Store;
 use crate::tail;
@@ -36,12 +38,31 @@ impl Store {
         if self.is_of_cluster()? {
             return Ok(());
         }
+        self.refuse_foreign_listing()?;
+        self.write_listing()
+    }
+
+    /// Rejects a location where writing the listing would overwrite someone else's file.
+    ///
+    /// # Errors
+    /// `CONFIG`; those of the backend.
+    pub fn refuse_foreign_listing(&self) -> Result<()> {
+        match self.place.text(LISTING)? {
+            // Earlier versions wrote an empty one into a new backup.
+            Some(text) if text.is_empty() && self.is_there()? => Ok(()),
+            Some(text) if !owned::is_list_of_files(&text) => Err(owned::in_the_way(LISTING)),
+            _ => Ok(()),
+        }
+    }
+
+    fn write_listing(&self) -> Result<()> {
         self.place.make()?;
-        self.note_losses()?;
+        let lost = self.note_losses()?.then(|| LOST.to_owned());
         let mut written = None;
         // Until it is true once written: it may have replaced the newer one of another process.
         loop {
-            let names: String = self.listable()?.iter().map(|name| format!("{name}\n")).collect();
+            let names: String =
+                self.listable()?.iter().chain(&lost).map(|name| format!("{name}\n")).collect();
             if written.as_ref() == Some(&names) {
                 return Ok(());
             }
@@ -73,8 +94,8 @@ impl Store {
     /// # Errors
     /// Those of the place.
     pub fn mend_names(&self) -> Result<Vec<String>> {
-        if self.place.text(LISTING)?.is_some_and(|text| listed(&text).is_err()) {
-            self.put_listing()?;
+        if !self.is_of_cluster()? && self.place.text(LISTING)?.is_some_and(|text| listed(&text).is_err()) {
+            self.write_listing()?;
         }
         let mut mended: Vec<(String, String)> = self
             .misnamed()?
@@ -83,7 +104,7 @@ impl Store {
             .collect();
         let segments: BTreeSet<String> =
             self.place.segments()?.iter().map(|found| found.hash.to_hex()).collect();
-        for file in self.place.names(ROOTS)?.iter().map(|name| format!("{ROOTS}/{name}")) {
+        for file in place::files(&*self.place, ROOTS)? {
             let Some(said) = self.place.text(&file)?.filter(|said| !segments.contains(said)) else {
                 continue;
             };
@@ -97,7 +118,7 @@ impl Store {
     pub(crate) fn listable(&self) -> Result<BTreeSet<String>> {
         let mut names = BTreeSet::new();
         for folder in LISTED {
-            names.extend(self.place.names(folder)?.iter().map(|name| format!("{folder}/{name}")));
+            names.extend(place::files(&*self.place, folder)?);
         }
         Ok(names)
     }

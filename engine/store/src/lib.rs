@@ -39,16 +39,20 @@ pub mod files;
 mod fill;
 mod inventory;
 pub mod listing;
+mod location;
 mod losses;
 pub mod others;
+mod owned;
 mod place;
 mod probe;
 mod purpose;
+mod remote;
 pub mod sink;
 pub mod store;
 mod tail;
 pub mod traffic;
 pub mod walk;
+mod web;
 
 #[cfg(test)]
 mod tests;
@@ -59,11 +63,12 @@ pub use collect::Collected;
 pub use config::CacheConfig;
 pub use files::{make_folder, trouble};
 pub use listing::{Kept, Point, Unreadable};
+pub use location::{Location, directory, url_of};
 pub use others::Others;
 pub use place::Listed;
 pub use probe::Probe;
 pub use sink::Sink;
-pub use store::{Store, directory, url_of};
+pub use store::Store;
 pub use tail::{End, Position};
 pub use walk::Walk;
 

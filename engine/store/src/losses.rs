@@ -6,10 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use annals_db::Incarnation;
+use annals_db::segment::Hash;
 use annals_edn::{Code, Error};
 
 use crate::Result;
 use crate::inventory::{LISTING, ROOTS, is_of_copy, listed};
+use crate::owned;
+use crate::place::parts;
 use crate::store::Store;
 
 pub(crate) const LOST: &str = "lost";
@@ -38,9 +41,38 @@ impl Store {
         if lost.is_empty() { Ok(()) } else { Err(gone(lost)) }
     }
 
-    pub(crate) fn note_losses(&self) -> Result<()> {
+    /// Makes `root`, which is named here and is the current state in the cluster, replace a lost root with a higher
+    /// number. Readers would otherwise conclude that a newer state is missing.
+    ///
+    /// # Errors
+    /// Those of the backend.
+    pub fn supersede_lost_root(&self, incarnation: Incarnation, root: &Hash) -> Result<()> {
+        let number = |file: &String| parts(file).filter(|(of, _)| *of == incarnation)?.1.parse::<u64>().ok();
+        match self.losses()?.iter().filter_map(number).max() {
+            Some(lost) if self.numbers(incarnation)?.iter().all(|here| *here < lost) => {
+                self.put_root(incarnation, lost, root)?;
+                self.put_listing()
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Records the lost files, and returns whether there are any.
+    pub(crate) fn note_losses(&self) -> Result<bool> {
         let lost: String = self.losses()?.iter().map(|file| format!("{file}\n")).collect();
-        if lost.is_empty() { Ok(()) } else { self.place.replace_text(LOST, &lost) }
+        if lost.is_empty() {
+            return Ok(false);
+        }
+        if self.place.text(LOST)?.is_some_and(|text| !owned::is_list_of_files(&text)) {
+            return Err(owned::in_the_way(LOST));
+        }
+        self.place.replace_text(LOST, &lost).map(|()| true)
+    }
+
+    /// Removes `listing` or `lost`, unless it is someone else's file.
+    pub(crate) fn remove_list(&self, name: &str) -> Result<()> {
+        let is_ours = self.place.text(name)?.is_some_and(|text| owned::is_list_of_files(&text));
+        if is_ours { self.place.remove(vec![name.to_owned()]) } else { Ok(()) }
     }
 
     fn losses(&self) -> Result<BTreeSet<String>> {
@@ -51,7 +83,8 @@ impl Store {
             let noted = self.place.text(LOST)?.unwrap_or_default();
             let (here, mut lost) = (self.listable()?, BTreeSet::new());
             // A damaged listing says nothing.
-            for file in listed(&listing).into_iter().flatten().chain(noted.lines()) {
+            let named = listed(&listing).into_iter().flatten().chain(noted.lines());
+            for file in named.filter(|file| owned::is_listable(file)) {
                 if !here.contains(file) && (file.starts_with(ROOTS) || self.is_missed(file)?) {
                     lost.insert(file.to_owned());
                 }
@@ -65,12 +98,6 @@ impl Store {
             }
         }
     }
-}
-
-/// Whose root or piece a file is, and the rest of its name.
-pub(crate) fn parts(file: &str) -> Option<(Incarnation, &str)> {
-    let (incarnation, last) = file.split_once('/')?.1.split_once('/')?;
-    Some((Incarnation(u128::from_str_radix(incarnation, 16).ok()?), last))
 }
 
 fn gone(files: impl IntoIterator<Item = String>) -> Error {

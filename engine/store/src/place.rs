@@ -12,6 +12,7 @@ use bytes::Bytes;
 
 use crate::Result;
 use crate::inventory::Witnesses;
+use crate::owned;
 
 pub(crate) const FORMAT: &str = "annals store 1\n";
 
@@ -42,7 +43,7 @@ pub(crate) trait Place: Send + Sync {
     /// The stored bytes of each segment, in the order asked for; `SEGMENT_UNAVAILABLE` where it is not there.
     fn read(&self, hashes: &[Hash]) -> Vec<Result<Bytes>>;
 
-    /// Which of them are there.
+    /// Which of them exist and can be read: an empty or archived one counts as absent.
     ///
     /// # Errors
     /// Of the place.
@@ -127,6 +128,23 @@ pub(crate) fn segment(hash: &Hash) -> String {
     format!("seg/{}/{hex}", &hex[..2])
 }
 
+/// The hash of the segment that is stored under exactly this name.
+pub(crate) fn segment_hash(name: &str) -> Option<Hash> {
+    Hash::from_hex(name.rsplit('/').next()?).filter(|hash| segment(hash) == name)
+}
+
+/// The full names of the store's own files in `roots`, `tails` or `databases`.
+pub(crate) fn files(place: &dyn Place, folder: &str) -> Result<Vec<String>> {
+    let names = place.names(folder)?.into_iter().map(|name| format!("{folder}/{name}"));
+    Ok(names.filter(|name| owned::is_listable(name)).collect())
+}
+
+/// The database that a root or a piece of a tail belongs to, and the last part of its name.
+pub(crate) fn parts(file: &str) -> Option<(Incarnation, &str)> {
+    let (incarnation, last) = file.split_once('/')?.1.split_once('/')?;
+    Some((Incarnation(u128::from_str_radix(incarnation, 16).ok()?), last))
+}
+
 pub(crate) fn root(incarnation: Incarnation, number: u64) -> String {
     format!("roots/{}/{number}", incarnation.to_hex())
 }
@@ -173,10 +191,9 @@ pub(crate) fn root_hash(place: &dyn Place, incarnation: Incarnation, number: u64
 /// Every database that has a root there, with its name if one is noted, and the numbers of its roots in order.
 pub(crate) fn databases(place: &dyn Place) -> Result<Vec<Listed>> {
     let mut found: BTreeMap<u128, BTreeSet<u64>> = BTreeMap::new();
-    for root in place.names("roots")? {
-        let Some((incarnation, number)) = root.split_once('/') else { continue };
-        if let (Ok(incarnation), Ok(number)) = (u128::from_str_radix(incarnation, 16), number.parse()) {
-            found.entry(incarnation).or_default().insert(number);
+    for root in files(place, "roots")? {
+        if let Some((incarnation, number)) = parts(&root) {
+            found.entry(incarnation.0).or_default().extend(number.parse::<u64>());
         }
     }
     let witnesses = Witnesses::read(place)?;

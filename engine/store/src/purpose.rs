@@ -22,7 +22,7 @@ impl Store {
         }
         self.refuse_copy()?;
         // Nobody keeps it true from now on.
-        self.place.remove(vec![LISTING.to_owned()])?;
+        self.remove_list(LISTING)?;
         self.place.put_text(CLUSTER, "")
     }
 

@@ -1,9 +1,7 @@
 //! A store: its files and the port over them.
 
 use std::collections::{HashMap, HashSet};
-use std::ffi::OsString;
-use std::os::unix::ffi::OsStringExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -13,7 +11,6 @@ use annals_db::segment::{Base, Build, Hash, Root, Segment, SegmentPort};
 use annals_db::{Incarnation, Lineage};
 use annals_edn::{Code, Error};
 use bytes::Bytes;
-use percent_encoding::percent_decode_str;
 
 use crate::Result;
 use crate::bucket::Bucket;
@@ -22,11 +19,16 @@ use crate::collect::Claims;
 use crate::files::Files;
 use crate::fill::fill;
 use crate::inventory;
+use crate::location::{Address, Location};
+#[doc(hidden)]
+pub use crate::location::{directory, url_of};
 use crate::others::{self, Name, Others};
 use crate::place::{self, Listed, Place};
+use crate::remote::{Timeouts, is_outage, is_remote};
 use crate::sink::Sink;
 use crate::traffic::{Event, happened};
 use crate::walk::{AT_A_TIME, Walk};
+use crate::web::Web;
 
 /// A place of segments and roots. Clones share it.
 #[derive(Clone)]
@@ -77,6 +79,7 @@ impl Store {
     /// # Errors
     /// Those of [`Store::open`], and of the folder of a disk cache.
     pub fn shared_with(url: &str, others: Arc<Others>, caches: &Caches) -> Result<Store> {
+        Location::parse(url)?.expect_writable()?;
         let lenders = Some(others.clone());
         Ok(Store { lenders, ..Store::open_with(url, Some(others), caches)? })
     }
@@ -179,8 +182,15 @@ impl Store {
     /// # Errors
     /// Those of the directory.
     pub fn lend(&self, names: &[Name]) -> Result<Vec<(Name, Bytes)>> {
-        let found = names.iter().map(|name| Ok(self.stored(&Hash(*name))?.map(|stored| (*name, stored))));
-        found.filter_map(Result::transpose).collect()
+        let hashes: Vec<Hash> = names.iter().copied().map(Hash).collect();
+        let mut found = Vec::new();
+        for (hash, read) in hashes.iter().zip(self.place.read(&hashes)) {
+            match read {
+                Err(error) if error.code() == Code::SegmentUnavailable && !is_remote(&error) => {}
+                read => found.push((hash.0, self.verified(hash, read?)?)),
+            }
+        }
+        Ok(found)
     }
 
     /// The stored bytes of a segment, wherever they are.
@@ -220,7 +230,11 @@ impl Store {
             Some(Err(error)) if error.code() != Code::SegmentUnavailable => return Err(error),
             read => read.and_then(Result::ok),
         };
-        if stored.as_ref().is_none_or(|stored| Hash::of(stored) == *hash) {
+        stored.map(|stored| self.verified(hash, stored)).transpose()
+    }
+
+    fn verified(&self, hash: &Hash, stored: Bytes) -> Result<Bytes> {
+        if Hash::of(&stored) == *hash {
             return Ok(stored);
         }
         happened(Event::Damaged, 1);
@@ -410,6 +424,7 @@ impl Store {
                         told(size as u64);
                         walk.descend(&segment, height);
                     }
+                    Err(error) if is_outage(&error) => return Err(error),
                     Err(error) => flawed(&hash, &error),
                 }
             }
@@ -442,27 +457,11 @@ impl Store {
 }
 
 fn place_of(url: &str, own: bool) -> Result<Arc<dyn Place>> {
-    match directory(url) {
-        Some(dir) if own => Ok(Arc::new(Files::open_copy(&dir)?)),
-        Some(dir) => Ok(Arc::new(Files::open(&dir)?)),
-        None => Ok(Arc::new(Bucket::open(url, own)?)),
-    }
-}
-
-/// The URL of a folder.
-#[must_use]
-pub fn url_of(folder: &Path) -> String {
-    format!("file://{}", folder.display().to_string().replace('%', "%25"))
-}
-
-/// The directory that a `file:` URL names, percent-encoded as RFC 8089 has it. One that is there under the name as it
-/// stands is meant literally.
-#[must_use]
-pub fn directory(url: &str) -> Option<PathBuf> {
-    let path = url.strip_prefix("file://")?;
-    let path = path.strip_prefix("localhost").unwrap_or(path);
-    let decoded = percent_decode_str(path).collect::<Vec<u8>>();
-    let literal = Path::new(path);
-    let dir = if literal.is_dir() { literal.to_path_buf() } else { OsString::from_vec(decoded).into() };
-    path.starts_with('/').then_some(dir)
+    let location = Location::parse(url)?;
+    Ok(match &location.address {
+        Address::Directory(dir) if own => Arc::new(Files::open_copy(dir)?),
+        Address::Directory(dir) => Arc::new(Files::open(dir)?),
+        Address::Bucket(provider, url) => Arc::new(Bucket::open(*provider, url, own)?),
+        Address::Web(url) => Arc::new(Web::open(url, location.to_string(), Timeouts::default())?),
+    })
 }

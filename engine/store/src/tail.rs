@@ -8,6 +8,7 @@
 //! overlap where two processes copy at once: a reader takes what leads on, up to the first gap. They go once a root
 //! covers them.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use annals_db::segment::Hash;
@@ -19,6 +20,7 @@ use bytes::Bytes;
 
 use crate::Result;
 use crate::listing::Point;
+use crate::place;
 use crate::store::Store;
 
 pub(crate) const FOLDER: &str = "tails";
@@ -182,8 +184,20 @@ impl Store {
         self.trim_tail(incarnation, t)
     }
 
+    /// Removes the pieces that a root covers, which an interrupted copy leaves behind, and all pieces of databases whose
+    /// roots have been pruned.
+    pub(crate) fn trim_tails(&self) -> Result<()> {
+        let files = place::files(&*self.place, FOLDER)?;
+        let incarnations: HashSet<_> = files.iter().filter_map(|file| Some(place::parts(file)?.0)).collect();
+        incarnations.into_iter().try_for_each(|incarnation| match self.newest_state(incarnation)? {
+            (_, Some(newest)) => self.trim_tail(incarnation, newest.t),
+            (0, None) => self.trim_tail(incarnation, T(u64::MAX)),
+            (_, None) => Ok(()),
+        })
+    }
+
     /// Removes the pieces that end by `t`.
-    pub(crate) fn trim_tail(&self, incarnation: Incarnation, t: T) -> Result<()> {
+    fn trim_tail(&self, incarnation: Incarnation, t: T) -> Result<()> {
         let covered = self.pieces(incarnation)?.into_iter().filter(|piece| piece.last <= t.0);
         let covered: Vec<String> = covered.map(|piece| piece.file(incarnation)).collect();
         if covered.is_empty() { Ok(()) } else { self.place.remove(covered) }
@@ -226,7 +240,7 @@ impl Store {
 
     /// Whether `file`, which is gone, was a piece that went further than its database does now.
     pub(crate) fn is_missed(&self, file: &str) -> Result<bool> {
-        let piece = crate::losses::parts(file).and_then(|(of, name)| Some((of, Piece::named(name)?)));
+        let piece = place::parts(file).and_then(|(of, name)| Some((of, Piece::named(name)?)));
         let Some((incarnation, piece)) = piece else { return Ok(false) };
         let (_, root) = self.newest_state(incarnation)?;
         root.map_or(Ok(false), |root| Ok(self.last_t(incarnation, root.t)?.0 < piece.last))

@@ -15,6 +15,7 @@ use crate::others::Name;
 use crate::{Caches, Position, Store};
 
 mod deaths;
+pub(crate) mod mock_server;
 
 pub(crate) const INCARNATION: Incarnation = Incarnation(7);
 pub(crate) const SCHEMA: &str = "[{:db/ident :n/text :db/valueType :db.type/string
@@ -202,7 +203,7 @@ fn another_format_and_other_urls_are_refused() {
 #[test]
 fn drafts_of_another_process_are_left_alone() {
     let (dir, store) = store();
-    let taken = (0..5).map(|n| dir.path().join(format!("draft-{}-{n}", std::process::id())));
+    let taken = (0..5).map(|n| dir.path().join(format!("draft-{}-{n}.annals-tmp", std::process::id())));
     let taken: Vec<_> = taken.collect();
     taken.iter().for_each(|path| std::fs::write(path, "another's").unwrap());
     let db = with(&Db::empty(INCARNATION, Options::default()), SCHEMA);

@@ -84,12 +84,16 @@ pub(crate) fn came(origin: Origin, bytes: usize) {
     count.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
 }
 
-/// Counts a request to a bucket, with the bytes that it carried.
-pub(crate) fn asked(request: Request, bytes: u64, is_done: bool) {
+/// Counts one attempt at a request to a bucket or web server.
+pub(crate) fn requested(request: Request, is_done: bool) {
     let count = &REQUESTS[request as usize];
     let outcome = if is_done { &count.times } else { &count.failed };
     outcome.fetch_add(1, Ordering::Relaxed);
-    count.bytes.fetch_add(bytes, Ordering::Relaxed);
+}
+
+/// Counts the payload of a request or response.
+pub(crate) fn transferred(request: Request, bytes: usize) {
+    REQUESTS[request as usize].bytes.fetch_add(bytes as u64, Ordering::Relaxed);
 }
 
 /// Segments that were read, by where they came from: how many, and the bytes that had to be moved.

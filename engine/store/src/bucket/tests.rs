@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::atomic::AtomicUsize;
+use std::time::Duration;
 
 use annals_db::segment::Build;
 use annals_db::{Db, Incarnation, Lineage, Options, T};
@@ -17,6 +18,8 @@ use super::*;
 use crate::Store;
 use crate::cache::{CachedPort, Caches, DiskCache};
 use crate::tests::with;
+
+mod protocol;
 
 const INCARNATION: Incarnation = Incarnation(7);
 
@@ -56,7 +59,7 @@ impl ObjectStore for Faulty {
         }
         let put = self.memory.put_opts(path, bytes, options).await;
         if due(&self.lost_answers) {
-            return Err(Trouble::Generic { store: "test", source: "the answer is lost".into() });
+            return Err(object_store::Error::Generic { store: "test", source: "the answer is lost".into() });
         }
         put
     }
@@ -100,7 +103,9 @@ impl ObjectStore for Faulty {
 }
 
 fn store(objects: &Arc<Faulty>, caches: &Caches) -> Store {
-    let place: Arc<dyn Place> = Arc::new(Bucket::of(objects.clone(), "test", false).unwrap());
+    let timeouts = Timeouts { deadline: Duration::from_secs(3), ..Timeouts::default() };
+    let remote = Remote::new("test".into(), timeouts).unwrap();
+    let place: Arc<dyn Place> = Arc::new(Bucket::of(objects.clone(), remote, false).unwrap());
     let port = CachedPort::with(Some(place.clone()), None, caches).unwrap();
     Store::of(place, port, None)
 }
@@ -153,7 +158,7 @@ fn a_job_whose_answers_are_lost_tries_again_until_it_gives_up() {
     let objects = Arc::new(Faulty::default());
     let writer = store(&objects, &Caches::default());
     let db = grown(&Db::empty(INCARNATION, Options::default()), 0..10);
-    objects.lost_answers.store(ATTEMPTS as usize - 1, Ordering::Relaxed);
+    objects.lost_answers.store(3, Ordering::Relaxed);
     publish(&writer, &db, 1);
     objects.lost_answers.store(1_000, Ordering::Relaxed);
     let build = Build { incarnation: INCARNATION, raft_index: 2 };

@@ -144,8 +144,9 @@ fn directories_go_before_what_they_name() {
 fn drafts_of_a_dead_process_go_when_segments_of_their_age_do() {
     let (dir, store) = store();
     indexed(&store, &with(&Db::empty(INCARNATION, Options::default()), SCHEMA), 1);
-    let (draft, hour) = (dir.path().join("draft-1-1"), Duration::from_secs(3_600));
+    let (draft, hour) = (dir.path().join("draft-1-1.annals-tmp"), Duration::from_secs(3_600));
     std::fs::File::create(&draft).unwrap().set_modified(SystemTime::now() - hour).unwrap();
+    store.collect(&[], Duration::MAX, false).unwrap();
     store.collect(&[], hour * 2, false).unwrap();
     assert!(draft.exists());
     store.collect(&[], hour / 2, false).unwrap();

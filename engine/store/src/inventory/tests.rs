@@ -89,7 +89,7 @@ fn a_place_is_a_copy_or_the_store_of_a_cluster() {
     assert_eq!(store.take_for_cluster().unwrap_err().code(), Code::Config);
     assert_eq!(store.collect(&[], Duration::ZERO, false).unwrap_err().code(), Code::Config);
     // As an earlier version left it where it moved a cluster, which has collected since.
-    store.place.replace_text(LISTING, "roots/07/1\n").unwrap();
+    store.place.replace_text(LISTING, &(place::root(INCARNATION, 7) + "\n")).unwrap();
     assert!(is_whole(&store));
     store.take_for_cluster().unwrap();
     assert_eq!(store.prune(|| Ok(Vec::new()), Duration::ZERO, false).unwrap_err().code(), Code::Config);

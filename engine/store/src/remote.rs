@@ -1,0 +1,260 @@
+//! Requests to buckets and web servers: the thread that runs them, their retries and their deadline.
+//!
+//! A request that fails for a transient reason is retried with exponential backoff until [`Timeouts::deadline`]. Any
+//! other failure is returned at once. Callers block, and may be threads of another runtime.
+
+mod failure;
+
+use std::panic::AssertUnwindSafe;
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::time::{Duration, Instant};
+
+use annals_db::segment::Hash;
+use annals_db::segment::port::missing;
+use annals_edn::{Code, Error};
+use bytes::Bytes;
+use futures_util::{FutureExt, StreamExt, stream};
+use tokio::runtime::{Builder, Runtime};
+use tokio::time::{sleep, timeout};
+
+use crate::Result;
+use crate::traffic::{self, Request, Wait};
+pub(crate) use failure::{Cause, Failure, causes, is_outage, is_remote};
+
+/// The maximum number of concurrent requests of one call.
+pub(crate) const MAX_CONCURRENT: usize = 32;
+const FIRST_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(2);
+/// How long an idle helper thread is kept.
+const IDLE_THREAD: Duration = Duration::from_secs(600);
+
+/// The result of a request.
+pub(crate) type Response<T> = Result<T, Failure>;
+
+/// The time limits of one request.
+#[derive(Clone, Copy)]
+pub(crate) struct Timeouts {
+    /// For all attempts together.
+    pub(crate) deadline: Duration,
+    /// For the response headers of one read. Uploads have only the deadline, because they may need that long to send.
+    pub(crate) response: Duration,
+}
+
+/// Runs the requests to one location.
+pub(crate) struct Remote {
+    /// The location, for messages.
+    pub(crate) name: String,
+    pub(crate) timeouts: Timeouts,
+    /// Present until this is dropped.
+    runtime: Option<Runtime>,
+}
+
+/// The attempts at one request.
+pub(crate) struct Retry {
+    request: Request,
+    deadline: Duration,
+    started: Instant,
+    backoff: Duration,
+    /// Reported if the deadline interrupts the next attempt.
+    last: Option<Failure>,
+}
+
+impl Default for Timeouts {
+    fn default() -> Timeouts {
+        Timeouts { deadline: Duration::from_secs(30), response: Duration::from_secs(10) }
+    }
+}
+
+impl Timeouts {
+    /// Waits for a response to begin.
+    pub(crate) async fn respond<T, E: Into<Failure>>(
+        self,
+        response: impl Future<Output = Result<T, E>>,
+    ) -> Response<T> {
+        timeout(self.response, response).await.map_err(|_| Failure::no_response())?.map_err(Into::into)
+    }
+}
+
+impl Remote {
+    pub(crate) fn new(name: String, timeouts: Timeouts) -> Result<Remote> {
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(1)
+            .thread_name("annals-bucket")
+            .thread_keep_alive(IDLE_THREAD)
+            .enable_all()
+            .build()
+            .map_err(|error| Error::new(Code::Storage, format!("cannot start a thread: {error}")))?;
+        Ok(Remote { name, timeouts, runtime: Some(runtime) })
+    }
+
+    /// Starts `work` and sends its result to `done`, which must have room for it.
+    pub(crate) fn spawn<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = Response<T>> + Send + 'static,
+        done: SyncSender<Response<T>>,
+    ) {
+        self.runtime.as_ref().expect("it is present until this is dropped").spawn(async move {
+            let result = AssertUnwindSafe(work).catch_unwind().await;
+            // The receiver is gone if the caller has given up.
+            let _ = done.send(result.unwrap_or_else(|_| Err(Failure::client())));
+        });
+    }
+
+    /// Runs `work` and waits for it.
+    pub(crate) fn run<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = Response<T>> + Send + 'static,
+    ) -> Response<T> {
+        let (done, result) = sync_channel(1);
+        self.spawn(work, done);
+        result.recv().unwrap_or_else(|_| Err(Failure::client()))
+    }
+
+    /// Sends one request, with retries.
+    pub(crate) fn call<T, F>(&self, request: Request, attempt: impl Fn() -> F + Send + 'static) -> Response<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = Response<T>> + Send + 'static,
+    {
+        self.run(Retry::new(request, self.timeouts).run(attempt))
+    }
+
+    /// Sends a read request for each segment, concurrently. Once one has reached its deadline the rest fail with it, so
+    /// that an outage costs one deadline regardless of their number.
+    pub(crate) fn each<T, F>(
+        &self,
+        hashes: &[Hash],
+        attempt: impl Fn(Hash) -> F + Clone + Send + 'static,
+    ) -> Vec<Response<T>>
+    where
+        T: Send + 'static,
+        F: Future<Output = Response<T>> + Send + 'static,
+    {
+        let (timeouts, count) = (self.timeouts, hashes.len());
+        let one = move |hash: Hash| {
+            let attempt = attempt.clone();
+            Retry::new(Request::Get, timeouts).run(move || attempt(hash))
+        };
+        let mut responses = stream::iter(hashes.to_vec()).map(one).buffered(MAX_CONCURRENT).boxed();
+        let all = self.run(async move {
+            let mut all = Vec::with_capacity(count);
+            while let Some(response) = responses.next().await {
+                match response {
+                    Err(failure) if failure.is_transient() => {
+                        all.resize_with(count, || Err(failure.clone()));
+                        break;
+                    }
+                    response => all.push(response),
+                }
+            }
+            Ok(all)
+        });
+        all.unwrap_or_else(|failure| hashes.iter().map(|_| Err(failure.clone())).collect())
+    }
+
+    /// Downloads segments with `get`. One that does not match its hash is downloaded a second time, in case it was
+    /// corrupted in transit; the decoder reports it if it is still wrong.
+    pub(crate) fn segments<F>(
+        &self,
+        hashes: &[Hash],
+        get: impl Fn(Hash) -> F + Clone + Send + 'static,
+    ) -> Vec<Result<Bytes>>
+    where
+        F: Future<Output = Response<Bytes>> + Send + 'static,
+    {
+        let read = self.each(hashes, move |hash| {
+            let (first, second) = (get(hash), get(hash));
+            async move {
+                let stored = first.await?;
+                if Hash::of(&stored) == hash { Ok(stored) } else { second.await }
+            }
+        });
+        let unavailable = |failure: Failure, hash: &Hash| {
+            let error = failure.error(Code::SegmentUnavailable, &self.name, "a segment");
+            match failure.cause {
+                Cause::NotFound => missing(hash),
+                Cause::Archived => error.with("segment", hash),
+                _ => error,
+            }
+        };
+        let read = read.into_iter().zip(hashes);
+        read.map(|(read, hash)| read.map_err(|failure| unavailable(failure, hash))).collect()
+    }
+
+    /// The error for a failed request about `what`.
+    pub(crate) fn error(&self, what: &str, failure: &Failure) -> Error {
+        failure.error(Code::Storage, &self.name, what)
+    }
+
+    /// The text of a small file, or `None` if it does not exist.
+    pub(crate) fn text(&self, name: &str, response: Response<Bytes>) -> Result<Option<String>> {
+        match response {
+            Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
+            Err(failure) if failure.cause == Cause::NotFound => Ok(None),
+            Err(failure) => Err(self.error(name, &failure)),
+        }
+    }
+}
+
+impl Drop for Remote {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.runtime.take() {
+            // This may run in an async task, which must not block.
+            runtime.shutdown_background();
+        }
+    }
+}
+
+/// Installs the process-wide TLS provider that building an HTTP client requires.
+pub(crate) fn install_crypto_provider() {
+    // This fails only if one is installed already.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+}
+
+impl Retry {
+    pub(crate) fn new(request: Request, Timeouts { deadline, .. }: Timeouts) -> Retry {
+        Retry { request, deadline, started: Instant::now(), backoff: FIRST_BACKOFF, last: None }
+    }
+
+    /// Repeats `attempt` until it succeeds, fails permanently or reaches the deadline.
+    pub(crate) async fn run<T, F>(mut self, attempt: impl Fn() -> F) -> Response<T>
+    where
+        F: Future<Output = Response<T>>,
+    {
+        loop {
+            let waiting = Wait::Bucket.begin();
+            let response = timeout(self.remaining(), attempt()).await;
+            drop(waiting);
+            match response {
+                Ok(Ok(value)) => {
+                    traffic::requested(self.request, true);
+                    return Ok(value);
+                }
+                Ok(Err(failure)) => self.back_off(Some(failure)).await?,
+                Err(_) => self.back_off(None).await?,
+            }
+        }
+    }
+
+    /// The time until the deadline.
+    pub(crate) fn remaining(&self) -> Duration {
+        self.deadline.saturating_sub(self.started.elapsed())
+    }
+
+    /// Waits before the next attempt, or fails if there is none. `None` means that the deadline interrupted the last one.
+    pub(crate) async fn back_off(&mut self, failure: Option<Failure>) -> Response<()> {
+        let mut failure = failure.or(self.last.take()).unwrap_or_else(Failure::no_response);
+        traffic::requested(self.request, failure.cause == Cause::NotFound);
+        if !failure.is_transient() {
+            return Err(failure);
+        }
+        sleep(self.backoff.mul_f64(0.5 + fastrand::f64() / 2.0).min(self.remaining())).await;
+        if self.remaining().is_zero() {
+            failure.deadline = Some(self.deadline);
+            return Err(failure);
+        }
+        traffic::retried();
+        (self.backoff, self.last) = (MAX_BACKOFF.min(self.backoff * 2), Some(failure));
+        Ok(())
+    }
+}
