@@ -1,7 +1,7 @@
-//! Backups: folders and buckets in the layout of a store, so that whatever reads a store reads them.
+//! Backups: directories and buckets in the layout of a store, so that anything that reads a store can read them.
 //!
-//! A backup is copied as a member fills its own store: what the folder has already is not fetched again, and a copy
-//! that is cut off goes on where it was. A database is made of it again by giving the group what it lacks, and a root.
+//! A backup is copied the way a member fills its own store: segments that it already has are not fetched again, and an
+//! interrupted copy resumes. A restore uploads the segments that the cluster is missing, and then names a root.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use annals_client::{Client, Code, Error, Profile};
 use annals_db::build::build;
 use annals_db::segment::{Base, Build, Hash};
 use annals_db::{Db, Incarnation, Lineage, T};
-use annals_store::{Collected, Kept, Others, Point, Store};
+use annals_store::{Collected, Kept, Location, Others, Point, Store};
 use annals_transport::{SegmentSource, TlsFiles, TlsIdentity};
 use tokio::sync::watch;
 
@@ -24,48 +24,66 @@ const BODIES: usize = 1_000;
 /// Transactions that are held in memory before they are indexed, in bytes.
 const NOVELTY_BYTES: usize = 64 << 20;
 
-/// The URL of the place that a user names: a folder, or a URL already.
-pub fn url(place: &str) -> Result<String, Error> {
-    if place.contains("://") {
-        return Ok(place.to_owned());
-    }
-    let folder = std::path::absolute(place);
-    folder
-        .map(|folder| annals_store::url_of(&folder))
-        .map_err(|error| Error::new(Code::Config, format!("'{place}' is no folder: {error}")))
+/// Whether a copy relies on the segments that earlier copies wrote.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Existing {
+    /// Assume that they are still readable.
+    Trust,
+    /// Check each one, and copy it again if it has expired or been archived.
+    Check,
 }
 
-/// Opens a backup that is there.
-pub fn open(place: &str) -> Result<Store, Error> {
-    let store = Store::open(&url(place)?)?;
+/// What a prune retains.
+#[derive(Default)]
+pub struct Retention {
+    /// The roots of the restore points that are kept.
+    pub roots: Vec<Hash>,
+    /// The number of restore points that are removed.
+    pub removed: usize,
+    /// The databases whose name has since been reused, each with the number of its restore points that are kept.
+    pub earlier: Vec<(Kept, usize)>,
+}
+
+/// Parses a location that a command writes to.
+pub fn destination(argument: &str) -> Result<Location, Error> {
+    let location = Location::from_argument(argument)?;
+    location.expect_writable()?;
+    Ok(location)
+}
+
+/// Opens an existing backup.
+pub fn open(location: &Location) -> Result<Store, Error> {
+    let store = Store::open(&location.url())?;
     if store.is_there()? {
         return Ok(store);
     }
-    Err(Error::new(Code::FileNotFound, format!("there is no backup in {place}"))
-        .hint("'annals backup DATABASE FOLDER' makes one"))
+    Err(Error::new(Code::FileNotFound, format!("there is no backup in {location}"))
+        .hint("'annals backup DATABASE LOCATION' creates one"))
 }
 
-/// Makes a place ready to be copied to.
-pub fn begin(place: &str) -> Result<(), Error> {
-    let store = Store::open(&url(place)?)?;
+/// Prepares a location for copying, and creates a backup there if it has none.
+pub fn begin(location: &Location) -> Result<(), Error> {
+    let store = Store::open(&location.url())?;
     store.refuse_cluster()?;
+    store.refuse_foreign_listing()?;
     if !store.is_there()? {
-        // It may be a folder that should have been mounted.
-        note(format_args!("there is no backup in {place} yet; a new one begins"));
+        // It may be a volume that should have been mounted.
+        note(format_args!("there is no backup in {location} yet; creating one"));
         store.put_listing()?;
     }
     Ok(())
 }
 
-/// Opens a place that is there, and takes what it lacks from `others`. `told` hears of each segment's size.
+/// Opens an existing backup that fetches missing segments from `others`. `told` receives the size of each.
 pub fn open_beside(
-    place: &str,
+    location: &Location,
     others: Arc<Others>,
     told: impl Fn(u64) + Send + Sync + 'static,
 ) -> Result<Store, Error> {
-    let url = url(place)?;
+    let url = location.url();
     if !Store::open(&url)?.is_there()? {
-        return Err(Error::new(Code::Storage, format!("the copy in {place} has gone")).hint("mount it again"));
+        let message = format!("the backup in {location} has disappeared");
+        return Err(Error::new(Code::Storage, message).hint("check that it is mounted"));
     }
     let counted = move |names: &[_]| {
         let found = others(names)?;
@@ -91,22 +109,30 @@ pub fn of_store(store: &Store) -> Arc<Others> {
     Arc::new(move |names| store.lend(names))
 }
 
-/// Copies all below `root` that is not there yet, and names it if its `t` is beyond what is there. Answers how far that
-/// goes then. Waits while older states are pruned.
+/// Copies the missing segments of `root` and makes it a restore point, unless the backup has a later one. Returns the t
+/// of the newest restore point. Waits while a prune is running.
 ///
 /// # Errors
-/// `DIVERGED` where what is there is of another history.
-pub fn copy(store: &Store, incarnation: Incarnation, name: &str, root: Hash, t: T) -> Result<T, Error> {
+/// `DIVERGED` if the backup has a different transaction history.
+pub fn copy(
+    store: &Store,
+    incarnation: Incarnation,
+    name: &str,
+    root: Hash,
+    t: T,
+    existing: Existing,
+) -> Result<T, Error> {
     if let (_, Some(newest)) = store.newest_state(incarnation)?
         && newest.t > t
     {
         return Ok(newest.t);
     }
     let mut reached = t;
-    store.bring(root, || {
-        reached = name_root(store, incarnation, name, root, t)?;
-        Ok(())
-    })?;
+    let named = || name_root(store, incarnation, name, root, t).map(|newest| reached = newest);
+    match existing {
+        Existing::Trust => store.bring(root, named)?,
+        Existing::Check => store.bring_checked(root, named)?,
+    }
     Ok(reached)
 }
 
@@ -114,11 +140,15 @@ fn name_root(store: &Store, incarnation: Incarnation, name: &str, root: Hash, t:
     loop {
         let (number, newest) = store.newest_state(incarnation)?;
         if let Some(newest) = newest {
-            if newest.t <= t && !goes_on(store, incarnation, root, &newest)? {
+            if newest.t > t {
+                return Ok(newest.t);
+            }
+            if !goes_on(store, incarnation, root, &newest)? {
                 return Err(diverged(name, newest.t));
             }
-            if newest.t >= t {
-                return Ok(newest.t);
+            // It is the newest restore point already, but the file with the database's name may have expired.
+            if (newest.root, newest.number) == (root, number) {
+                return store.name_copied_root(incarnation, name, number, &root, t).map(|()| t);
             }
             // The root takes the place of the tail, which may be all that is left of another history.
             if let Some(last) = store.last_in_tail(incarnation, newest.t, t)?
@@ -152,23 +182,58 @@ fn has_gone_through(base: Base, t: T, instant: i64) -> Result<bool, Error> {
     Ok(Db::open(base).transaction(t)?.is_some_and(|row| row.instant == instant))
 }
 
-/// What to tell where a place has a state at `t` that the database `name` has not gone through.
+/// The error for a backup with a transaction `t` that is not in the history of the database `name`.
 pub fn diverged(name: &str, t: T) -> Error {
-    let message = format!("the state of '{name}' at t {} that is there is not of the same history", t.0);
+    let message = format!("the backup of '{name}' has a different transaction history at t {}", t.0);
     Error::new(Code::Diverged, message).hint(
-        "the database was put back to an older state: copy it to another place, and keep this one for what was lost",
+        "the database was rolled back: back it up to a new location, and keep this one for the lost transactions",
     )
 }
 
-/// Lets all but the newest `keep` states of each database go, and what only they needed. One that was the newest within
-/// `quiet` stays.
-pub fn prune(store: &Store, keep: usize, quiet: Duration, dry_run: bool) -> Result<Collected, Error> {
-    store.prune(|| Ok(staying(store, keep, quiet)?.0), quiet, dry_run)
+/// Removes the restore points that [`retention`] does not keep, and the segments that only they need.
+pub fn prune(
+    store: &Store,
+    keep: usize,
+    quiet: Duration,
+    dry_run: bool,
+) -> Result<(Collected, Retention), Error> {
+    let mut retained = Retention::default();
+    let choose = || {
+        retained = retention(store, keep, quiet)?;
+        Ok(retained.roots.clone())
+    };
+    Ok((store.prune(choose, quiet, dry_run)?, retained))
 }
 
-/// The roots of the states that stay then, and how many others there are.
-pub fn staying(store: &Store, keep: usize, quiet: Duration) -> Result<(Vec<Hash>, usize), Error> {
-    let (mut roots, mut states, all) = (Vec::new(), 0, store.list()?);
+/// Keeps the newest `keep` restore points of each database name, and any that was the newest within `quiet`. Those of
+/// earlier databases of a name count as its oldest: otherwise they would stay forever, with any data excised since.
+pub fn retention(store: &Store, keep: usize, quiet: Duration) -> Result<Retention, Error> {
+    let (all, mut retention) = (store.list()?, Retention::default());
+    expect_readable(&all)?;
+    let now = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |now| now.as_millis() as i64);
+    for namesakes in all.chunk_by(|x, y| x.name == y.name) {
+        let (mut newer, mut replaced_at) = (0, i64::MAX);
+        for (age, kept) in namesakes.iter().rev().enumerate() {
+            let before = retention.roots.len();
+            for point in kept.roots.iter().rev() {
+                match newer < keep || now.saturating_sub(replaced_at) < quiet.as_millis() as i64 {
+                    true => retention.roots.push(point.root),
+                    false => retention.removed += 1,
+                }
+                (newer, replaced_at) = (newer + 1, point.instant);
+            }
+            // A restored database replaced its predecessor when it was created, which is after its last transaction.
+            replaced_at = replaced_at.max(kept.incarnation.created().unwrap_or(i64::MIN));
+            if age > 0 {
+                retention.earlier.push((kept.clone(), retention.roots.len() - before));
+            }
+        }
+    }
+    Ok(retention)
+}
+
+/// An unreadable restore point may need any segment, so nothing can be pruned.
+fn expect_readable(all: &[Kept]) -> Result<(), Error> {
     let unreadable = all.iter().flat_map(|kept| kept.unreadable.iter().map(move |state| (&kept.name, state)));
     let unreadable: Vec<_> = unreadable.collect();
     if let Some((_, first)) = unreadable.first() {
@@ -176,21 +241,12 @@ pub fn staying(store: &Store, keep: usize, quiet: Duration) -> Result<(Vec<Hash>
             .iter()
             .map(|(name, state)| format!("{} of '{name}' ({})", state.file, state.error.message()));
         let told = told.collect::<Vec<_>>().join(", ");
-        let message = format!("nobody can say what these states need: {told}");
+        let message = format!("cannot prune, because these restore points are unreadable: {told}");
         return Err(Error::new(first.error.code(), message).hint(
-            "'annals verify --mend' fetches what is lost; of a state that nobody has any more delete the file, and 'listing'",
+            "run 'annals verify --repair'; if no copy of a restore point is left, delete its file and 'listing'",
         ));
     }
-    let now = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |now| now.as_millis() as i64);
-    for kept in &all {
-        let surplus = kept.roots.len().saturating_sub(keep);
-        let was_newest = |at: usize| kept.roots[at + 1].instant > now - quiet.as_millis() as i64;
-        let stays = (0..kept.roots.len()).filter(|&at| at >= surplus || was_newest(at));
-        roots.extend(stays.map(|at| kept.roots[at].root));
-        states += kept.roots.len();
-    }
-    let others = states - roots.len();
-    Ok((roots, others))
+    Ok(())
 }
 
 /// The newest database called `name`, or the one whose incarnation that is.
@@ -198,7 +254,7 @@ pub fn find(store: &Store, name: &str) -> Result<Kept, Error> {
     let all = store.list()?;
     let names: Vec<&str> = all.iter().map(|kept| kept.name.as_str()).collect();
     let message = format!("the backup has no database '{name}'");
-    let none = || Error::new(Code::DbNotFound, message).hint(format!("it has: {}", names.join(", ")));
+    let none = || Error::new(Code::DbNotFound, message).hint(format!("it contains: {}", names.join(", ")));
     all.iter().rfind(|kept| kept.name == name || kept.incarnation.to_hex() == name).cloned().ok_or_else(none)
 }
 
@@ -213,13 +269,16 @@ pub fn newest(kept: &Kept) -> Result<Hash, Error> {
     let newer = kept.unreadable.iter().rfind(|state| last.is_none_or(|last| state.number > last.number));
     match (newer, last) {
         (None, Some(last)) => Ok(last.root),
-        (None, None) => Err(Error::new(Code::DataLoss, "the backup has lost the roots of that database")),
+        (None, None) => {
+            Err(Error::new(Code::DataLoss, "the backup has no restore point of that database left"))
+        }
         (Some(state), last) => {
             let (code, why) = (state.error.code(), state.error.message());
-            let message = format!("the newest state of '{}' in the backup cannot be read: {why}", kept.name);
+            let message = format!("the newest restore point of '{}' cannot be read: {why}", kept.name);
             let older =
                 last.map_or_else(String::new, |last| format!("; '--t {}' restores an older one", last.t.0));
-            Err(Error::new(code, message).hint(format!("'annals verify --mend' fetches what is lost{older}")))
+            Err(Error::new(code, message)
+                .hint(format!("'annals verify --repair' fetches missing files{older}")))
         }
     }
 }
@@ -281,7 +340,7 @@ pub async fn give(client: &Client, store: &Store, root: Hash, told: impl Fn(u64)
     let (mut gift, mut bytes) = (Vec::new(), 0);
     for name in client.lacking_segments(&names).await? {
         let hash = <[u8; 32]>::try_from(&name[..]).map(Hash);
-        let hash = hash.map_err(|_| Error::new(Code::Internal, "a malformed hash was answered"))?;
+        let hash = hash.map_err(|_| Error::new(Code::Internal, "the response contains a malformed hash"))?;
         let stored = store.stored_anywhere(&hash)?;
         told(stored.len() as u64);
         bytes += stored.len();

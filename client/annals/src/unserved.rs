@@ -1,13 +1,11 @@
-//! A store that is read without a cluster: a peer server of its own, in this process, over what the store has.
+//! Reading stores without a cluster: an in-process peer server over the databases in those stores.
 
 use annals_client::{Code, Error, Profile};
 use annals_peer_server::PeerServer;
-use annals_store::Store;
+use annals_store::{Location, Store};
 use annals_transport::{Authority, Identity, Role};
 use std::path::PathBuf;
 use tempfile::TempDir;
-
-use crate::backup;
 
 /// The name that certificates need.
 const CLUSTER: &str = "store";
@@ -53,12 +51,12 @@ impl Unserved {
 
 /// The URL of a store that is there.
 async fn url_of(store: &str) -> Result<String, Error> {
-    let url = backup::url(store)?;
-    let (place, asked) = (store.to_owned(), url.clone());
+    let location = Location::from_argument(store)?;
+    let asked = location.url();
     let is_there = tokio::task::spawn_blocking(move || Store::open(&asked)?.is_there()).await;
     if !is_there.map_err(|panic| Error::new(Code::Internal, panic.to_string()))?? {
-        return Err(Error::new(Code::FileNotFound, format!("there is no store in {place}"))
-            .hint("name a backup, or the folder 'store' of a member's data directory"));
+        return Err(Error::new(Code::FileNotFound, format!("there is no store in {location}"))
+            .hint("specify a backup, or the directory 'store' in a member's data directory"));
     }
-    Ok(url)
+    Ok(location.url())
 }

@@ -11,32 +11,34 @@ use crate::point::duration;
 pub struct BackupArguments {
     #[command(subcommand)]
     pub command: Option<BackupCommand>,
-    /// The database
+    /// The database to back up
     #[arg(required_unless_present = "all")]
     pub database: Option<String>,
-    /// Where to: a folder, or a URL such as s3://bucket/backups; it may hold any number of databases
-    #[arg(required_unless_present = "all")]
+    /// The destination: a directory, or a URL such as s3://bucket/backups; it can hold any number of databases
+    #[arg(required_unless_present = "all", value_name = "LOCATION")]
     pub folder: Option<String>,
-    /// Copy all databases that there are into this folder
-    #[arg(long, value_name = "FOLDER", conflicts_with = "database")]
+    /// Back up all databases to this location
+    #[arg(long, value_name = "LOCATION", conflicts_with = "database")]
     pub all: Option<String>,
 }
 
 #[derive(Subcommand)]
 pub enum BackupCommand {
-    /// Show what a backup has: each state of each database that was copied
+    /// List the restore points of each database in a backup
     List {
-        /// The folder or bucket
+        /// The directory or URL of the backup
+        #[arg(value_name = "LOCATION")]
         folder: String,
     },
-    /// Let older states of each database go
+    /// Remove older restore points
     Prune {
-        /// The folder or bucket
+        /// The directory or URL of the backup
+        #[arg(value_name = "LOCATION")]
         folder: String,
-        /// How many of the newest stay
+        /// How many restore points to keep per database name, counting earlier databases of that name
         #[arg(long, value_name = "N", value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..))]
         keep: usize,
-        /// Only count
+        /// Report what would be removed, without removing it
         #[arg(long)]
         dry_run: bool,
     },
@@ -44,70 +46,72 @@ pub enum BackupCommand {
 
 #[derive(Args)]
 pub struct RestoreArguments {
-    /// The folder or bucket of the backup
+    /// The directory or URL of the backup
+    #[arg(value_name = "LOCATION")]
     pub folder: String,
-    /// The database, as it is called there, or by the id that 'annals backup list' shows of an earlier one of that name
+    /// The name of the database in the backup, or the id that 'annals backup list' shows for an earlier one of that name
     pub database: String,
-    /// What the restored one is to be called [default: the same]
+    /// The name of the restored database [default: its name in the backup]
     #[arg(long = "as", value_name = "NAME")]
     pub name: Option<String>,
-    /// As it was behind this transaction [default: the last that was copied]
+    /// Restore up to and including this transaction [default: the last one in the backup]
     #[arg(long, value_name = "T")]
     pub t: Option<u64>,
 }
 
 #[derive(Args)]
 pub struct ForkArguments {
-    /// The database
+    /// The database to fork
     pub database: String,
-    /// What the new one is to be called
+    /// The name of the new database
     pub name: String,
 }
 
 #[derive(Args)]
 pub struct VerifyArguments {
-    /// The folder or bucket of the backup
+    /// The directory or URL of the backup
+    #[arg(value_name = "LOCATION")]
     pub folder: String,
-    /// Fetch from the cluster what is missing or damaged
-    #[arg(long)]
-    pub mend: bool,
-    /// Fetch it from this other copy instead
-    #[arg(long, value_name = "FOLDER", requires = "mend")]
+    /// Replace missing or corrupt files with copies from the cluster
+    #[arg(long, alias = "mend")]
+    pub repair: bool,
+    /// Repair from this other backup instead of the cluster
+    #[arg(long, value_name = "LOCATION", requires = "repair")]
     pub from: Option<String>,
-    /// Read every byte, as is done without it, too
-    #[arg(long)]
+    /// Accepted for compatibility: every byte is always read
+    #[arg(long, hide = true)]
     pub read_all: bool,
 }
 
 #[derive(Args)]
 pub struct CloneArguments {
-    /// Where from: a store or a backup, by folder or URL, or `cluster`, the one of the profile
+    /// The source: the directory or URL of a store or backup, or `cluster` for the profile's cluster
     pub from: String,
-    /// Where to: a folder, or a URL such as s3://bucket/copy
+    /// The destination: a directory, or a URL such as s3://bucket/copy
     pub to: String,
 }
 
 #[derive(Subcommand)]
 pub enum StoreCommand {
-    /// Prepare another store for a cluster that goes on working, and tell how its processes are moved there
+    /// Copy a running cluster's databases to a new store, and print the steps to switch to it
     Move {
-        /// The store that the configurations name now, or `cluster` where each member keeps its own
+        /// The currently configured store, or `cluster` if each member has its own
         from: String,
-        /// Where to: a folder that all processes share, or a URL such as s3://bucket/annals
+        /// The new store: a directory that all processes share, or a URL such as s3://bucket/annals
         to: String,
     },
 }
 
 #[derive(Args)]
 pub struct FollowArguments {
-    /// Where from: a store or a backup, by folder or URL, or `cluster`, the one of the profile
+    /// The source: the directory or URL of a store or backup, or `cluster` for the profile's cluster
     pub from: String,
-    /// Where to: a folder, or a URL such as s3://bucket/copy
+    /// The destination: a directory, or a URL such as s3://bucket/copy
     pub to: String,
-    /// How often to look for something new
+    /// How often to check for new transactions
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     pub every: Duration,
-    /// How many of the newest states of each database stay
+    /// How many restore points to keep per database name
     #[arg(long, value_name = "N", default_value = "10", value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..))]
     pub keep: usize,
 }

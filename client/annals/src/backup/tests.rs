@@ -4,6 +4,7 @@ use std::path::Path;
 
 use annals_db::{Context, Limits, NoFunctions, Options, transact};
 
+use super::Existing::Trust;
 use super::*;
 
 const INCARNATION: Incarnation = Incarnation(7);
@@ -48,7 +49,7 @@ fn ts(store: &Store) -> Vec<u64> {
 #[test]
 fn an_older_state_does_not_become_the_newest() {
     let (_folders, store, roots) = folders(3);
-    let copied = |t: u64| copy(&store, INCARNATION, "docs", roots[t as usize - 1], T(t)).unwrap().0;
+    let copied = |t: u64| copy(&store, INCARNATION, "docs", roots[t as usize - 1], T(t), Trust).unwrap().0;
     assert_eq!([2, 1, 2, 3].map(copied), [2, 2, 2, 3]);
     assert_eq!(ts(&store), [2, 3]);
     // One that was slower than another finds that out when it names its own.
@@ -59,13 +60,17 @@ fn an_older_state_does_not_become_the_newest() {
 #[test]
 fn a_backup_after_a_rollback_does_not_pass_for_the_same_history() {
     let (folders, store, roots) = folders(3);
-    copy(&store, INCARNATION, "docs", roots[2], T(3)).unwrap();
+    copy(&store, INCARNATION, "docs", roots[2], T(3), Trust).unwrap();
     let elsewhere = tempfile::tempdir().unwrap();
     let (from, roots) = origin(elsewhere.path(), 4, 1);
     let others: Arc<Others> = Arc::new(move |names| from.lend(names));
     let store = Store::own_at(&annals_store::url_of(folders[1].path()), others).unwrap();
     for (t, root) in (1..).zip(&roots).skip(2) {
-        assert_eq!(copy(&store, INCARNATION, "docs", *root, T(t)).unwrap_err().code(), Code::Diverged, "{t}");
+        assert_eq!(
+            copy(&store, INCARNATION, "docs", *root, T(t), Trust).unwrap_err().code(),
+            Code::Diverged,
+            "{t}"
+        );
     }
     assert_eq!(ts(&store), [3]);
 }
@@ -74,14 +79,14 @@ fn a_backup_after_a_rollback_does_not_pass_for_the_same_history() {
 fn a_prune_refuses_where_a_state_cannot_be_read() {
     let (folders, store, roots) = folders(4);
     for (t, root) in (1..).zip(&roots) {
-        copy(&store, INCARNATION, "docs", *root, T(t)).unwrap();
+        copy(&store, INCARNATION, "docs", *root, T(t), Trust).unwrap();
     }
     let url = annals_store::url_of(folders[1].path());
     let open = || Store::open(&url).unwrap();
     let file = folders[1].path().join(format!("roots/{:032x}/4", INCARNATION.0));
     let named = std::fs::read(&file).unwrap();
     std::fs::write(&file, "no hash").unwrap();
-    let refused = prune(&open(), 1, Duration::ZERO, false).unwrap_err();
+    let refused = prune(&open(), 1, Duration::ZERO, false).err().unwrap();
     assert!(refused.message().contains(&format!("roots/{:032x}/4 of 'docs'", INCARNATION.0)), "{refused}");
     let kept = find(&open(), "docs").unwrap();
     assert!(newest(&kept).unwrap_err().hint_text().unwrap().contains("--t 3"));
@@ -95,12 +100,12 @@ fn a_prune_refuses_where_a_state_cannot_be_read() {
 #[test]
 fn a_root_of_another_history_leaves_the_tail_alone() {
     let (_folders, store, roots) = folders(3);
-    copy(&store, INCARNATION, "docs", roots[0], T(1)).unwrap();
+    copy(&store, INCARNATION, "docs", roots[0], T(1), Trust).unwrap();
     let whole = Db::open(store.open_root(INCARNATION, roots[2]).unwrap().0);
     let mut lost = (*whole.log(T(2), T(3), 1).unwrap()[0]).clone();
     lost.instant += 1;
     let end = || store.end(INCARNATION).unwrap().unwrap().position;
     store.append(INCARNATION, end(), &[lost.encode().into()]).unwrap();
-    assert_eq!(copy(&store, INCARNATION, "docs", roots[2], T(3)).unwrap_err().code(), Code::Diverged);
+    assert_eq!(copy(&store, INCARNATION, "docs", roots[2], T(3), Trust).unwrap_err().code(), Code::Diverged);
     assert_eq!((ts(&store), end().t), (vec![1], T(2)));
 }

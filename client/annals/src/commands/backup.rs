@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use annals_client::{Client, Code, Error};
 use annals_db::T;
-use annals_store::{Collected, Store};
+use annals_store::{Collected, Location, Store};
 use comfy_table::Table;
 use comfy_table::presets::NOTHING;
 use indicatif::HumanBytes;
@@ -24,16 +24,16 @@ pub const PATIENCE: Duration = Duration::from_secs(3_600);
 
 pub async fn run(profile: Option<&Path>, arguments: BackupArguments) -> Outcome {
     match arguments.command {
-        Some(BackupCommand::List { folder }) => return list(&backup::open(&folder)?),
+        Some(BackupCommand::List { folder }) => {
+            return list(&backup::open(&Location::from_argument(&folder)?)?);
+        }
         Some(BackupCommand::Prune { folder, keep, dry_run }) => return prune(&folder, keep, dry_run).await,
         None => {}
     }
+    // clap requires either --all, or a database and a location.
+    let folder = backup::destination(&arguments.all.or(arguments.folder).unwrap_or_default())?;
     let client = connect(profile)?;
-    if let Some(folder) = arguments.all {
-        return copy_all(profile, &client, &folder).await;
-    }
-    // clap asks for both.
-    let (database, folder) = (arguments.database.unwrap_or_default(), arguments.folder.unwrap_or_default());
+    let Some(database) = arguments.database else { return copy_all(profile, &client, &folder).await };
     // A mistyped name leaves no empty backup behind.
     if client.list_databases().await?.iter().all(|info| info.name != database) {
         client.checkpoint(&database, PATIENCE).await?;
@@ -42,32 +42,40 @@ pub async fn run(profile: Option<&Path>, arguments: BackupArguments) -> Outcome 
     tell(&database, &folder, copy_from_cluster(profile, &client, &database, &folder).await?)
 }
 
-async fn copy_all(profile: Option<&Path>, client: &Client, folder: &str) -> Outcome {
+async fn copy_all(profile: Option<&Path>, client: &Client, folder: &Location) -> Outcome {
     let databases = client.list_databases().await?;
     backup::begin(folder)?;
     for name in databases.iter().map(|database| &database.name) {
         match copy_from_cluster(profile, client, name, folder).await {
-            Err(error) if has_nothing(&error) => {
-                note(format_args!("{name} is left out: {}", error.message()))
-            }
+            Err(error) if has_nothing(&error) => note(format_args!("skipping {name}: {}", error.message())),
             copied => drop(tell(name, folder, copied?)?),
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn tell(database: &str, folder: &str, Copied { t, bytes }: Copied) -> Outcome {
+fn tell(database: &str, folder: &Location, Copied { t, bytes }: Copied) -> Outcome {
     // A cluster makes its store with its first index, which this copy may have asked for.
     backup::open(folder)?.refuse_cluster()?;
     line(format_args!("{database} up to t {} is in {folder}; {} were new", t.0, HumanBytes(bytes)))?;
     Ok(ExitCode::SUCCESS)
 }
 
-/// Lets the older states of each database go, and what only they needed.
+/// Removes older restore points, and the segments that only they need.
 async fn prune(folder: &str, keep: usize, dry_run: bool) -> Outcome {
-    let store = backup::open(folder)?;
+    let store = backup::open(&backup::destination(folder)?)?;
     let pruned = blocking(move || backup::prune(&store, keep, Duration::ZERO, dry_run));
-    let Collected { kept_bytes, removed, removed_bytes, .. } = pruned.await?;
+    let (Collected { kept_bytes, removed, removed_bytes, .. }, retention) = pruned.await?;
+    for (database, kept) in retention.earlier {
+        let (name, id) = (database.name, database.incarnation.to_hex());
+        match kept {
+            0 if dry_run => note(format_args!("the replaced database '{name}' ({id}) would be removed")),
+            0 => note(format_args!("the replaced database '{name}' ({id}) was removed")),
+            _ => note(format_args!(
+                "an earlier database named '{name}' ({id}) keeps {kept} of its restore points, with any data excised since"
+            )),
+        }
+    }
     let (left, gone) = (HumanBytes(kept_bytes), HumanBytes(removed_bytes));
     let would = if dry_run { "would go" } else { "are gone" };
     line(format_args!("{removed} segments, {gone}, {would}; {left} stay"))?;
@@ -100,7 +108,7 @@ fn list(store: &Store) -> Outcome {
 }
 
 pub async fn restore(profile: Option<&Path>, arguments: RestoreArguments) -> Outcome {
-    let (client, store) = (connect(profile)?, backup::open(&arguments.folder)?);
+    let (client, store) = (connect(profile)?, backup::open(&Location::from_argument(&arguments.folder)?)?);
     let kept = backup::find(&store, &arguments.database)?;
     let name = arguments.name.unwrap_or_else(|| kept.name.clone());
     let scratch = tempfile::tempdir().map_err(|error| Error::new(Code::Storage, error.to_string()))?;
@@ -136,7 +144,7 @@ pub async fn fork(profile: Option<&Path>, arguments: ForkArguments) -> Outcome {
 }
 
 pub fn malformed() -> Error {
-    Error::new(Code::Internal, "the answer names no root")
+    Error::new(Code::Internal, "the response contains no valid root")
 }
 
 pub async fn blocking<T: Send + 'static>(

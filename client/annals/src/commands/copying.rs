@@ -1,17 +1,17 @@
-//! One database, from a cluster or a store to another place: what `backup`, `clone` and `follow` do for each.
+//! Copies one database from a cluster or a store to another location, for `backup`, `clone` and `follow`.
 
 use std::path::Path;
 
 use annals_client::{Client, Code, Error};
 use annals_db::segment::Hash;
 use annals_db::{Incarnation, T};
-use annals_store::{End, Point, Store};
+use annals_store::{End, Location, Point, Store};
 use annals_wire::db::{incarnation_from_wire, incarnation_to_wire};
 use annals_wire::v1;
 use indicatif::ProgressBar;
 
 use super::backup::{PATIENCE, blocking, malformed, progress};
-use crate::backup;
+use crate::backup::{self, Existing};
 use crate::output::note;
 
 /// Files behind a root, each of which a reader of the copy fetches before its first answer.
@@ -33,12 +33,12 @@ pub struct Copied {
     pub bytes: u64,
 }
 
-/// Copies all that is committed of a database by now.
+/// Copies everything that is committed in a database, and checks that the backup can restore it.
 pub async fn copy_from_cluster(
     profile: Option<&Path>,
     client: &Client,
     database: &str,
-    folder: &str,
+    folder: &Location,
 ) -> Result<Copied, Error> {
     let mut info = client.checkpoint(database, PATIENCE).await?;
     let bar = progress();
@@ -48,7 +48,7 @@ pub async fn copy_from_cluster(
     let t = loop {
         let (incarnation, root) = (incarnation(&info)?, root(&info.root_hash)?);
         let (store, name, t) = (store.clone(), database.to_owned(), T(info.root_t));
-        match blocking(move || copy_beside(&store, incarnation, &name, root, t)).await {
+        match blocking(move || copy_beside(&store, incarnation, &name, root, t, Existing::Check)).await {
             // A newer index has replaced this one for so long that its segments went. Most are of the newer one, too.
             Err(error) if error.code() == Code::SegmentUnavailable => {
                 let newer = client.checkpoint(database, PATIENCE).await?;
@@ -69,9 +69,14 @@ pub async fn copy_from_cluster(
             copied => break copied?,
         }
     };
-    // A follower was faster, or the cluster was put back.
-    let incarnation = incarnation(&info)?;
-    let followed = blocking(move || store.last_t(incarnation, t)).await?;
+    let (incarnation, root) = (incarnation(&info)?, root(&info.root_hash)?);
+    let followed = blocking(move || {
+        // A restore rejects a database whose newest files are recorded as lost.
+        store.supersede_lost_root(incarnation, &root)?;
+        store.cut_short()?.remove(&incarnation).map_or_else(|| store.last_t(incarnation, t), Err)
+    });
+    // A follower was faster, or the cluster was rolled back.
+    let followed = followed.await?;
     if followed > t && T(client.checkpoint(database, PATIENCE).await?.root_t) < followed {
         return Err(backup::diverged(database, followed));
     }
@@ -85,7 +90,8 @@ pub async fn follow_cluster(
     profile: Option<&Path>,
     client: &Client,
     goal: &Found,
-    folder: &str,
+    folder: &Location,
+    mut existing: Existing,
 ) -> Result<Copied, Error> {
     let bar = progress();
     let (told, incarnation) = (bar.clone(), goal.incarnation);
@@ -99,8 +105,8 @@ pub async fn follow_cluster(
             _ => break false,
         };
         reached = end.position.t;
-        match follow_once(client, &store, goal, end, &bar).await {
-            Ok(Followed::Further) => {}
+        match follow_once(client, &store, goal, end, existing, &bar).await {
+            Ok(Followed::Further) => existing = Existing::Trust,
             Ok(Followed::ToTheEnd) => break true,
             Ok(Followed::Nowhere) => break false,
             // A member of an older version, or a root that has been replaced.
@@ -140,6 +146,7 @@ async fn follow_once(
     store: &Store,
     goal: &Found,
     end: End,
+    existing: Existing,
     bar: &ProgressBar,
 ) -> Result<Followed, Error> {
     let (store, bar, incarnation, at) = (store.clone(), bar.clone(), goal.incarnation, end.position);
@@ -149,12 +156,14 @@ async fn follow_once(
         lineage: at.lineage.0.to_vec().into(),
     };
     let answer = client.read_tail(&request).await?;
-    if !answer.needs_root && (at.t >= goal.t || answer.bodies.is_empty()) {
+    let is_at_end = !answer.needs_root && (at.t >= goal.t || answer.bodies.is_empty());
+    if existing == Existing::Check && T(answer.root_t) <= end.root.t {
+        blocking(move || store.bring_checked(end.root.root, || Ok(()))).await?;
+    } else if existing == Existing::Trust && is_at_end {
         return Ok(Followed::ToTheEnd);
-    }
-    if T(answer.root_t) > end.root.t {
+    } else if T(answer.root_t) > end.root.t {
         let (name, root, t) = (goal.name.clone(), root(&answer.root_hash)?, T(answer.root_t));
-        blocking(move || copy_beside(&store, incarnation, &name, root, t)).await?;
+        blocking(move || copy_beside(&store, incarnation, &name, root, t, existing)).await?;
     } else if answer.needs_root || end.pieces >= MOST_PIECES {
         return Ok(Followed::Nowhere);
     } else {
@@ -164,25 +173,37 @@ async fn follow_once(
 }
 
 /// Copies, and tells if that has to wait. Answers how far the place goes then.
-fn copy_beside(store: &Store, incarnation: Incarnation, name: &str, root: Hash, t: T) -> Result<T, Error> {
+fn copy_beside(
+    store: &Store,
+    incarnation: Incarnation,
+    name: &str,
+    root: Hash,
+    t: T,
+    existing: Existing,
+) -> Result<T, Error> {
     if store.is_pruned()? {
-        note("older states are being pruned there; the copy begins afterwards");
+        note("waiting for a prune of the destination to finish");
     }
-    backup::copy(store, incarnation, name, root, t)
+    backup::copy(store, incarnation, name, root, t, existing)
 }
 
 /// Copies the newest state of a database that another store has.
-pub async fn copy_from_store(from: &Store, found: &Found, to: &str) -> Result<Copied, Error> {
-    let (bar, from, to) = (progress(), from.clone(), to.to_owned());
+pub async fn copy_from_store(
+    from: &Store,
+    found: &Found,
+    to: &Location,
+    existing: Existing,
+) -> Result<Copied, Error> {
+    let (bar, from, to) = (progress(), from.clone(), to.clone());
     let (told, beside) = (bar.clone(), bar.clone());
     let Found { name, incarnation, t: goal } = found.clone();
     let t = blocking(move || {
         let store = backup::open_beside(&to, backup::of_store(&from), move |bytes| told.inc(bytes))?;
         let mut root = from.newest_state(incarnation)?.1;
         while let Some(Point { number, root: hash, t, .. }) = root {
-            let reached = copy_beside(&store, incarnation, &name, hash, t)?;
+            let reached = copy_beside(&store, incarnation, &name, hash, t, existing)?;
             if reached > t {
-                note(format_args!("a newer state of {name} than t {} is there already", t.0));
+                note(format_args!("the destination already has {name} beyond t {}", t.0));
             }
             let reached = copy_tail(&beside, &from, &store, incarnation, &name);
             // A newer root there takes the tail away.

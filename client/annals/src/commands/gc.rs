@@ -1,4 +1,4 @@
-//! `annals gc`: what nothing needs any more.
+//! `annals gc`: removes segments that are no longer needed.
 
 use std::process::ExitCode;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Where `clone`, `follow`, `store move` and `verify --mend` take databases from: a cluster, or a store.
+//! The source from which `clone`, `follow`, `store move` and `verify --repair` copy databases: a cluster or a store.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use annals_client::{Client, Error};
 use annals_db::{Incarnation, T};
-use annals_store::{Listed, Others, Store};
+use annals_store::{Listed, Location, Others, Store};
 use indicatif::HumanBytes;
 
 use super::backup::blocking;
@@ -14,7 +14,7 @@ use super::connect;
 use super::copying::{
     Copied, Found, copy_from_cluster, copy_from_store, follow_cluster, has_nothing, incarnation,
 };
-use crate::backup;
+use crate::backup::{self, Existing};
 use crate::output::note;
 
 /// What stands for the cluster of the profile.
@@ -31,8 +31,8 @@ pub enum Origin {
 pub enum Copying {
     /// an index of all that it has committed
     Indexed,
-    /// what it has anyway
-    Following,
+    /// its current index and the transactions after it
+    Following(Existing),
 }
 
 impl Origin {
@@ -41,14 +41,14 @@ impl Origin {
             CLUSTER => {
                 Ok(Origin::Cluster { profile: profile.map(Path::to_path_buf), client: connect(profile)? })
             }
-            place => Ok(Origin::Store(backup::open(place)?)),
+            place => Ok(Origin::Store(backup::open(&Location::from_argument(place)?)?)),
         }
     }
 
     /// Copies each database that goes further than what was `seen`, and tells what was new.
     pub async fn copy_new(
         &self,
-        to: &str,
+        to: &Location,
         seen: &mut HashMap<Incarnation, T>,
         how: Copying,
     ) -> Result<Vec<String>, Error> {
@@ -57,14 +57,19 @@ impl Origin {
             if seen.get(&found.incarnation).is_some_and(|seen| *seen >= found.t) {
                 continue;
             }
-            let done = match self {
-                Origin::Cluster { profile, client } if how == Copying::Following => {
-                    follow_cluster(profile.as_deref(), client, &found, to).await
+            let done = match (self, how) {
+                (Origin::Cluster { profile, client }, Copying::Following(existing)) => {
+                    follow_cluster(profile.as_deref(), client, &found, to, existing).await
                 }
-                Origin::Cluster { profile, client } => {
+                (Origin::Cluster { profile, client }, Copying::Indexed) => {
                     copy_from_cluster(profile.as_deref(), client, &found.name, to).await
                 }
-                Origin::Store(store) => copy_from_store(store, &found, to).await,
+                (Origin::Store(store), Copying::Following(existing)) => {
+                    copy_from_store(store, &found, to, existing).await
+                }
+                (Origin::Store(store), Copying::Indexed) => {
+                    copy_from_store(store, &found, to, Existing::Check).await
+                }
             };
             let Copied { t, bytes } = match done {
                 Err(error) if has_nothing(&error) => Copied { t: T(0), bytes: 0 },
@@ -93,7 +98,7 @@ impl Origin {
 
     /// Replaces what is damaged or missing at the ends of the databases of `place`. What cannot be had is told, and stays
     /// so.
-    pub async fn mend_ends(&self, place: &str) -> Result<(), Error> {
+    pub async fn mend_ends(&self, place: &Location) -> Result<(), Error> {
         let store = backup::open(place)?;
         let examined = store.clone();
         let flawed = blocking(move || {
@@ -107,7 +112,7 @@ impl Origin {
         }
         for found in self.databases().await? {
             let Some(flaw) = flawed.get(&found.incarnation) else { continue };
-            note(format_args!("{} is copied again: {}", found.name, flaw.message()));
+            note(format_args!("copying {} again: {}", found.name, flaw.message()));
             if let Err(error) = self.mend_end(&store, place, found).await {
                 note(error.message());
             }
@@ -115,7 +120,7 @@ impl Origin {
         Ok(())
     }
 
-    async fn mend_end(&self, store: &Store, place: &str, found: Found) -> Result<(), Error> {
+    async fn mend_end(&self, store: &Store, place: &Location, found: Found) -> Result<(), Error> {
         match self {
             // A root takes the place of the tail.
             Origin::Cluster { profile, client } => {
@@ -123,7 +128,7 @@ impl Origin {
             }
             Origin::Store(other) => {
                 // For a newer root; what it says of the tail is known.
-                drop(copy_from_store(other, &found, place).await);
+                drop(copy_from_store(other, &found, place, Existing::Trust).await);
                 let (store, other) = (store.clone(), other.clone());
                 blocking(move || store.mend_tail(found.incarnation, &other)).await
             }

@@ -1,11 +1,11 @@
-//! `annals verify`: reads all of a store, and with `--mend` replaces what is missing or damaged.
+//! `annals verify`: reads a whole store and, with `--repair`, replaces missing or corrupt files.
 
 use std::path::Path;
 use std::process::ExitCode;
 
 use annals_client::{Code, Error, Kind};
 use annals_db::segment::Hash;
-use annals_store::Store;
+use annals_store::{Location, Store};
 use indicatif::HumanBytes;
 
 use super::backup::{blocking, progress};
@@ -27,20 +27,21 @@ struct Findings {
 }
 
 pub async fn run(profile: Option<&Path>, arguments: VerifyArguments) -> Outcome {
-    let folder = arguments.folder;
+    let parse = if arguments.repair { backup::destination } else { Location::from_argument };
+    let folder = parse(&arguments.folder)?;
     let mut findings = examine(&folder).await?;
     let found = findings.flaws.len();
     findings.flaws.iter().for_each(note);
-    if arguments.mend && found > 0 {
+    if arguments.repair && found > 0 {
         let store = backup::open(&folder)?;
         blocking(move || store.mend_names()).await?;
         match Origin::open(profile, arguments.from.as_deref().unwrap_or(CLUSTER)) {
             Ok(origin) => mend(&origin, &folder, findings).await?,
             // Names are mended without one.
-            Err(error) => note(format_args!("nothing is fetched: {}", error.message())),
+            Err(error) => note(format_args!("cannot fetch missing files: {}", error.message())),
         }
         findings = examine(&folder).await?;
-        findings.flaws.iter().for_each(|flaw| note(format_args!("not mended: {flaw}")));
+        findings.flaws.iter().for_each(|flaw| note(format_args!("not repaired: {flaw}")));
     }
     let left = findings.flaws.len();
     let right = format!("{} segments, {} are right", findings.segments, HumanBytes(findings.bytes));
@@ -49,7 +50,7 @@ pub async fn run(profile: Option<&Path>, arguments: VerifyArguments) -> Outcome 
     Ok(if left == 0 { ExitCode::SUCCESS } else { ExitCode::from(Kind::Fault.exit_code()) })
 }
 
-async fn examine(place: &str) -> Result<Findings, Error> {
+async fn examine(place: &Location) -> Result<Findings, Error> {
     let store = backup::open(place)?;
     blocking(move || {
         let mut findings = Findings::default();
@@ -85,7 +86,11 @@ impl Findings {
     }
 }
 
-async fn mend(origin: &Origin, place: &str, Findings { damaged, roots, .. }: Findings) -> Result<(), Error> {
+async fn mend(
+    origin: &Origin,
+    place: &Location,
+    Findings { damaged, roots, .. }: Findings,
+) -> Result<(), Error> {
     let bar = progress();
     let told = bar.clone();
     let store = backup::open_beside(place, origin.segments()?, move |bytes| told.inc(bytes))?;

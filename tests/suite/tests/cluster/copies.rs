@@ -130,12 +130,12 @@ async fn a_flipped_bit_in_any_file_is_found_changes_no_answer_and_is_mended_from
             "{file:?}: {}",
             errors(&answer)
         );
-        done(&folder, &["verify", copy, "--mend", "--from", other]);
+        done(&folder, &["verify", copy, "--repair", "--from", other]);
     }
     for end in ["tails", "roots"] {
         let last = files(&Path::new(copy).join(end)).into_iter().max().expect("there is one");
         std::fs::remove_file(last).expect("it is ours");
-        done(&folder, &["verify", copy, "--mend", "--from", other]);
+        done(&folder, &["verify", copy, "--repair", "--from", other]);
     }
     assert_eq!(numbers(copy), "[1 2 3 4]");
 }
@@ -161,6 +161,87 @@ async fn a_backup_without_its_newest_state_does_not_pass_for_an_older_one() {
         let (_, said) = refused(&folder, command);
         assert!(said.contains("DATA_LOSS"), "{command:?}: {said}");
     }
-    done(&folder, &["verify", backup, "--mend"]);
+    done(&folder, &["verify", backup, "--repair"]);
     assert_eq!(numbers(backup), "[1 2]");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_that_succeeds_can_be_restored_whatever_has_expired() {
+    let folder = Folder::new("expired");
+    let (_dev, backup) = (folder.dev(&[]), &place(&folder, "backup"));
+    load::create(&folder.client()).await;
+    for n in 1..=3 {
+        write(&folder, n).await;
+        done(&folder, &["backup", DATABASE, backup]);
+    }
+    let expire = |part: &str| {
+        let all = files(&Path::new(backup).join(part));
+        all.iter().for_each(|file| std::fs::remove_file(file).expect("it is ours"));
+    };
+    for (round, part) in ["seg", "roots", "databases", ""].into_iter().enumerate() {
+        expire(part);
+        done(&folder, &["backup", DATABASE, backup]);
+        let restored = format!("restored-{round}");
+        done(&folder, &["restore", backup, DATABASE, "--as", &restored]);
+        assert_eq!(done(&folder, &["log", &restored]), done(&folder, &["log", DATABASE]), "{part}");
+    }
+    for segment in files(&Path::new(backup).join("seg")) {
+        std::fs::remove_file(segment).expect("it is ours");
+        done(&folder, &["backup", DATABASE, backup]);
+        done(&folder, &["verify", backup]);
+    }
+    expire("seg");
+    let _follower = Follower::start(&folder, "cluster", backup);
+    followed(&folder, backup, write(&folder, 4).await).await;
+    assert_eq!(numbers(backup), "[1 2 3 4]");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_prune_removes_earlier_databases_of_the_same_name() {
+    let folder = Folder::new("pruned-namesakes");
+    let (_dev, client, backup) = (folder.dev(&[]), folder.client(), &place(&folder, "backup"));
+    load::create(&client).await;
+    write(&folder, 1).await;
+    done(&folder, &["backup", DATABASE, backup]);
+    let follower = Follower::start(&folder, "cluster", backup);
+    followed(&folder, backup, write(&folder, 2).await).await;
+    drop(follower);
+    client.delete_database(DATABASE).await.expect("it was there");
+    done(&folder, &["restore", backup, DATABASE]);
+    let e = done(&folder, &["query", DATABASE, "[:find ?e . :where [?e :item/n 2]]", "--format", "edn"]);
+    folder.client().transact(DATABASE, &format!("[{{:db/excise {e}}}]")).await.expect("it is committed");
+    done(&folder, &["backup", DATABASE, backup]);
+    // The follower was killed, perhaps while it held a lock.
+    std::fs::remove_dir_all(Path::new(backup).join("busy")).expect("it is ours");
+    let (code, said) = refused(&folder, &["backup", "prune", backup, "--keep", "2"]);
+    assert!(code == Some(0) && said.contains("an earlier database"), "{said}");
+    done(&folder, &["backup", "prune", backup, "--keep", "1"]);
+    for (part, count) in [("roots", 1), ("tails", 0), ("databases", 2)] {
+        assert_eq!(files(&Path::new(backup).join(part)).len(), count, "{part}");
+    }
+    let segments = files(&Path::new(backup).join("seg")).len();
+    assert!(done(&folder, &["verify", backup]).starts_with(&format!("{segments} segments")));
+    assert_eq!(numbers(backup), "[1]");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_destination_is_understood_or_rejected_before_anything_is_written() {
+    let folder = Folder::new("spellings");
+    let (_dev, work) = (folder.dev(&[]), folder.path().join("work"));
+    load::create(&folder.client()).await;
+    write(&folder, 1).await;
+    std::fs::create_dir(&work).expect("it is ours");
+    std::fs::write(work.join("listing"), "mine").expect("it is ours");
+    let run =
+        |arguments: &[&str]| folder.command(arguments).current_dir(&work).output().expect("annals starts");
+    for destination in [".", "file:backup", "host:/backup", "~/backup", "http://127.0.0.1:9/backup"] {
+        for command in [["backup", DATABASE], ["clone", "cluster"], ["follow", "cluster"]] {
+            let said = errors(&run(&[&command[..], &[destination]].concat()));
+            assert!(said.contains("CONFIG"), "{command:?} {destination}: {said}");
+        }
+    }
+    let backup = place(&folder, "backup");
+    assert!(run(&["backup", DATABASE, &format!("file:{backup}")]).status.success());
+    assert_eq!(numbers(&backup), "[1]");
+    assert_eq!(files(&work), [work.join("listing")]);
 }
