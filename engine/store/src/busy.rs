@@ -1,16 +1,16 @@
-//! Who is at work in a place that several processes write to: databases are copied there, and older states pruned.
+//! Locks between processes that copy to a backup and processes that prune it.
 //!
-//! A copy counts on what is there, and a prune removes what no root names yet, so each would spoil the other. Both
-//! leave a mark before they look for those of others, so of two that begin at one time at least one sees the other. A
-//! copy waits until nobody prunes; a prune gives way.
+//! A copy relies on existing segments, and a prune removes segments that no root refers to yet, so they must not overlap.
+//! Each writes its lock before looking for others, so if two start together at least one sees the other. A copy waits for
+//! a prune; a prune fails.
 //!
 //! ```text
-//! busy/copy-<16 hex>, busy/prune-<16 hex>    when it was renewed last, in milliseconds
-//! busy/cut-off                               a prune has begun to remove, and has not come to its end
-//! spare                                      room for the mark of a prune on a disk that is full
+//! busy/copy-<16 hex>, busy/prune-<16 hex>    the time of the last renewal, in milliseconds
+//! busy/cut-off                               a prune has begun to delete and has not finished
+//! spare                                      reserved space for the lock of a prune on a full disk
 //! ```
-//! A mark is renewed while its process lives; whoever finds one that is not removes it. The process may have slept, or
-//! been out of reach: when it finds its mark gone, a prune stops, and a copy begins again.
+//! A process renews its lock while it runs, and any process removes an expired one. If the owner was only suspended or
+//! disconnected and finds its lock gone, a prune stops and a copy starts again.
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
@@ -208,14 +208,18 @@ fn now_ms() -> u64 {
 }
 
 fn occupied(mark: &str) -> Error {
-    let work = if mark.starts_with(PRUNE) { "pruned by another process" } else { "copied to" };
-    Error::new(Code::Overloaded, format!("the place is being {work}: {mark}"))
-        .hint("try again afterwards; one that was cut off is passed over after ten minutes")
+    let work =
+        if mark.starts_with(PRUNE) { "pruned by another process" } else { "written by another process" };
+    Error::new(Code::Overloaded, format!("the backup is being {work}: {mark}"))
+        .hint("try again later; the lock of a killed process expires after ten minutes")
 }
 
 fn taken_for_dead() -> Error {
-    Error::new(Code::Overloaded, "somebody else works there since this process was out of reach for minutes")
-        .hint("prune once more: what is gone already was not needed")
+    Error::new(
+        Code::Overloaded,
+        "the lock of this prune expired while the process was suspended or disconnected",
+    )
+    .hint("run the prune again; it has removed nothing that is needed")
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The port of a store: decoded segments, weighted in bytes, fetched once however many ask at a time.
+//! The port of a store: a cache of decoded segments, bounded in bytes. Concurrent reads of a segment share one fetch.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -128,7 +128,7 @@ impl CachedPort {
 /// The trees below a root, and the chain up to it.
 ///
 /// # Errors
-/// `DIVERGED` when the root is of another database; those of the port.
+/// `DIVERGED` when the root belongs to another database; those of the port.
 pub fn open_root(
     port: Arc<dyn SegmentPort>,
     incarnation: Incarnation,
@@ -136,7 +136,7 @@ pub fn open_root(
 ) -> Result<(Base, Lineage)> {
     let base = Base::open(root, port)?;
     if base.incarnation() != incarnation {
-        return Err(Error::new(Code::Diverged, "the root is of another database").with("root", root));
+        return Err(Error::new(Code::Diverged, "the root belongs to another database").with("root", root));
     }
     let lineage = Lineage(base.root.lineage);
     Ok((base, lineage))

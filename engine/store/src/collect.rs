@@ -1,8 +1,8 @@
-//! Removes what no root needs any more, and knows what only looks like it.
+//! Garbage collection: removes the segments that no root needs.
 //!
-//! A segment that no retained root names is garbage for ever: two jobs never write the same name. But what is on its
-//! way to a root has none yet: what a job writes, what others have given, a root that is whole here and about to be
-//! published. Those are *claimed* until a collection sees the root among those that count, for a day at most.
+//! A segment that no retained root refers to stays garbage, because two index jobs never write the same hash. But some
+//! segments have no root yet: those that a job is writing, those uploaded for a restore, and those of a root that is about
+//! to be published. They are *claimed* until a collection sees their root among the retained ones, for at most a day.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};

@@ -1,4 +1,4 @@
-//! How much a process keeps of what it reads, as configuration files say it: the section `[cache]`.
+//! Cache sizes: the `[cache]` section of a configuration file.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -48,7 +48,7 @@ where
     T: TryFrom<u64>,
 {
     let size = ByteSize::deserialize(reader)?;
-    T::try_from(size.as_u64()).map_err(|_| serde::de::Error::custom(format!("{size} is too much")))
+    T::try_from(size.as_u64()).map_err(|_| serde::de::Error::custom(format!("{size} is too large")))
 }
 
 /// The memory available to this process: the host's, or the limit of its cgroup if that is lower.

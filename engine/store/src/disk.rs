@@ -1,7 +1,7 @@
-//! Segments from afar, kept in a folder of one's own: they are there after a restart too.
+//! A disk cache of remote segments, which survives restarts.
 //!
-//! The folder may be lost at any time, and so may each of its files, which are verified when they are read. What is
-//! read seldom makes room for what comes.
+//! The directory or any file in it may be lost at any time, and files are verified when they are read. Segments that are
+//! rarely read are evicted first.
 
 use std::collections::HashSet;
 use std::fs::{self, File};

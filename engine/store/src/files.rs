@@ -1,5 +1,5 @@
-//! A directory of write-once files. Plain `std::fs`: readers are synchronous, and a thread that blocks on a read does so
-//! with one system call instead of a detour over an async runtime.
+//! A directory of write-once files. It uses `std::fs` directly: readers are synchronous, so a blocking read is one system
+//! call instead of a round trip through an async runtime.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};

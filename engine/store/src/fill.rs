@@ -1,8 +1,8 @@
-//! Brings all that is below a root into one place.
+//! Copies all segments of a root into a store.
 //!
-//! What is named in the files is whole below: leaves are durable before the directories that name them, the root comes
-//! last. So a new root costs what it does not share with the one before, and a fill that is cut off goes on where it was.
-//! A thorough one trusts no directory, and looks whether each segment is there.
+//! Leaves are made durable before the directory segments that refer to them, and the root last, so a stored segment
+//! implies everything below it. A new root therefore costs only what it does not share with earlier ones, and an
+//! interrupted fill resumes. A thorough fill does not rely on this, and checks every segment.
 
 use std::collections::BTreeMap;
 

@@ -1,10 +1,10 @@
-//! The small files that say what a store has. They are not named by their hashes, so each has something else that tells
-//! when it is damaged.
+//! The small files that describe a store's contents. They are not named by their hashes, so each has another way to
+//! detect corruption.
 //!
 //! ```text
-//! listing                    its first line has the hash of the others
-//! databases/<32 hex>         an empty file beside it, <32 hex>.<name>, has the name in its own
-//! roots/<32 hex>/<n>         the segment that it names is there, and the listing names the file
+//! listing                    its first line has the hash of the other lines
+//! databases/<32 hex>         an empty file next to it, <32 hex>.<name>, repeats the name
+//! roots/<32 hex>/<n>         the segment that it refers to exists, and the listing names the file
 //! ```
 
 use std::collections::{BTreeSet, HashMap};
@@ -153,7 +153,7 @@ pub(crate) fn is_of_copy(listing: &str) -> bool {
 }
 
 fn damaged(file: &str) -> Error {
-    Error::new(Code::DataLoss, format!("{file} is damaged")).hint("'annals verify --mend' writes it anew")
+    Error::new(Code::DataLoss, format!("{file} is damaged")).hint("'annals verify --repair' rewrites it")
 }
 
 /// The names of databases, as the files that have them in their own tell.

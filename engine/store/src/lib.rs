@@ -1,33 +1,30 @@
-//! Where segments and roots are kept, and the cache before them.
+//! Storage for segments and roots, and the cache in front of it.
 //!
-//! What it is: a write-once store named by a URL, a folder or a bucket, and a [`SegmentPort`] over it that verifies,
-//! decodes and caches. What it is not: it builds no index and retires no root. Called by the indexer of a transactor
-//! (writing) and by every database value that stands on a root (reading), on threads that may block: reads are
-//! synchronous and must not run on the workers of an async runtime. It owns files and a cache of bounded weight. It
-//! fails with `SEGMENT_UNAVAILABLE`, `DATA_LOSS`, `DISK_FULL` or `STORAGE`, and holds nothing that must be closed.
+//! A store is a set of write-once files at a URL, in a directory or a bucket, with a [`SegmentPort`] that verifies, decodes
+//! and caches segments. It does not build indexes or decide which roots to retire. The indexer of a transactor writes to
+//! it, and every database value with a root reads from it. Calls block, so they must not run on the workers of an async
+//! runtime. It fails with `SEGMENT_UNAVAILABLE`, `DATA_LOSS`, `DISK_FULL` or `STORAGE`, and nothing needs to be closed.
 //!
 //! ```text
-//! seg/<2 hex>/<64 hex>        a segment under its hash
-//! roots/<32 hex>/<n>          root number n of an incarnation, from 1, dense: the hash of the root segment
-//! databases/<32 hex>          what people call the database of that incarnation
-//! tails/<32 hex>/<t>-<t>      transactions behind the newest root, in a copy that follows
+//! seg/<2 hex>/<64 hex>        a segment, named by its hash
+//! roots/<32 hex>/<n>          root number n of an incarnation, counted from 1: the hash of the root segment
+//! databases/<32 hex>          the name of the database with that incarnation
+//! tails/<32 hex>/<t>-<t>      transactions after the newest root, in a continuous backup
 //! format                      "annals store 1"
-//! listing                     the names below roots, tails and databases, in a backup
-//! busy/…                      who copies to a backup or prunes it
+//! listing                     the names in roots, tails and databases, in a backup
+//! busy/…                      the locks of backups and prunes
 //! ```
-//! docs/format.md has the rest. Everything but the last two is written once: to a temporary name, made durable, then given
-//! its own name, so that a reader sees a whole file or none. The store is made with its first file, unless something names
-//! what should be in it already: then it is not mounted.
+//! docs/format.md has the details. All but the last two are written once, under a temporary name that is changed when the
+//! file is durable, so a reader sees a complete file or none. A store is created with its first file, unless something
+//! already refers to its contents, which means that it is not mounted.
 //!
-//! A store is shared by all processes of a cluster, or each member has its own, and fetches what it lacks from the
-//! others.
+//! Either all processes of a cluster share a store, or each member has its own and fetches missing segments from the others.
 //!
-//! Layout: `place` what a store asks of where it lies, [`files`] a folder, `bucket` an object store; [`cache`] the
-//! port, `disk` what it keeps of segments from afar, [`config`] how much; [`sink`] where jobs write, [`others`] who
-//! else has segments, `fill` how a member gets what a root names, [`walk`] the way down from a root, `collect` how
-//! garbage goes, `busy` how copying and pruning keep out of each other's way, [`listing`] which databases there are,
-//! `inventory` how damage to their names is found, `losses` and what is gone, `purpose` whether a cluster writes there or
-//! a copy, `tail` what follows their roots, [`traffic`] what was read, [`store`] the whole.
+//! Layout: [`store`] is the entry point. `location` parses URLs; `place` is the interface of the backends [`files`],
+//! `bucket` and `web`; `remote` retries the requests of the last two; `owned` recognises the store's own files. [`cache`],
+//! `disk` and [`config`] serve reads, and [`sink`] writes. `fill` fetches a root's segments from [`others`], [`walk`]
+//! traverses them, `collect` removes garbage, [`listing`] lists databases, and [`traffic`] counts. Backups add `busy`
+//! (locks), `inventory` (the listing), `losses` (lost files), `purpose` (cluster or backup) and `tail`.
 
 mod bucket;
 mod busy;

@@ -1,4 +1,4 @@
-//! Which databases a store has, and their states that were published or copied there.
+//! The databases in a store, and their restore points.
 
 use annals_db::segment::port::missing;
 use annals_db::segment::{Hash, Segment};
@@ -99,7 +99,7 @@ impl Store {
         let greatest = || Ok(self.numbers(incarnation)?.into_iter().max());
         while let Some(number) = greatest()? {
             let why = match self.state(incarnation, number) {
-                Ok(None) => "it is gone".to_owned(),
+                Ok(None) => "it is missing".to_owned(),
                 Err(error) if is_lost(&error) => error.message().to_owned(),
                 state => return state.map(drop),
             };
@@ -108,10 +108,10 @@ impl Store {
                 let file = place::root(incarnation, number);
                 return Err(Error::new(
                     Code::DataLoss,
-                    format!("the newest state, {file}, cannot be read: {why}"),
+                    format!("the newest restore point, {file}, cannot be read: {why}"),
                 )
                 .hint(
-                    "'annals verify --mend' fetches what is lost; without that file the state before is read",
+                    "run 'annals verify --repair', or delete that file to use the previous restore point",
                 ));
             }
         }
@@ -142,7 +142,8 @@ impl Store {
         let Some(root) = self.root(incarnation, number)? else { return Ok(None) };
         let read = self.port().get(&[root])?.pop().ok_or_else(|| missing(&root))?;
         let Segment::Root(_, said) = &*read else {
-            let message = format!("{} names another kind of segment", place::root(incarnation, number));
+            let message =
+                format!("{} refers to a segment that is not a root", place::root(incarnation, number));
             return Err(Error::new(Code::DataLoss, message));
         };
         Ok(Some(Point { number, root, t: said.t, instant: said.last_instant }))

@@ -1,7 +1,7 @@
-//! Files that a copy had, and has no more. Without its newest root or the last piece of a tail it looks whole, only older;
-//! without any root of a database, a prune would take that for garbage.
+//! Detects files that a backup has lost. Without its newest root or the last piece of a tail, a backup looks complete but
+//! older; without any root of a database, a prune would treat that database as garbage.
 //!
-//! The listing tells. Whoever writes it anew notes first in the file `lost` what it names in vain.
+//! The listing reveals such losses. Before it is rewritten, the missing files that it names are recorded in `lost`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -102,7 +102,7 @@ impl Store {
 
 fn gone(files: impl IntoIterator<Item = String>) -> Error {
     let files = files.into_iter().collect::<Vec<_>>().join(", ");
-    Error::new(Code::DataLoss, format!("these files are gone: {files}")).hint(
-        "put them back, or try 'annals verify --mend'; to do without them, delete the files 'listing' and 'lost'",
+    Error::new(Code::DataLoss, format!("these files are missing: {files}")).hint(
+        "put them back or run 'annals verify --repair'; to accept the loss, delete the files 'listing' and 'lost'",
     )
 }

@@ -1,4 +1,4 @@
-//! What others hold: segments that are not in a store's own files.
+//! Other sources of segments that are missing from a store.
 
 use annals_db::segment::Hash;
 use bytes::Bytes;

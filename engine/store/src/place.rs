@@ -1,4 +1,4 @@
-//! Where the files of a store lie, a folder or a bucket, and what they are called there.
+//! The interface of a store's backend, and the names of the files in it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -155,9 +155,9 @@ pub(crate) fn name(incarnation: Incarnation) -> String {
 
 /// The error of a place where a store must be, and is none.
 pub(crate) fn out_of_reach(place: impl Display) -> Error {
-    let message = format!("there is no store in {place}, and there must be one");
+    let message = format!("there is no store in {place}, but one is expected");
     Error::new(Code::SegmentUnavailable, message).hint(
-        "mount what belongs there, correct `store` in the configuration, or prepare a new one with 'annals store move'",
+        "mount the volume, correct `store` in the configuration, or prepare a new store with 'annals store move'",
     )
 }
 
@@ -168,7 +168,7 @@ pub(crate) fn check_format(place: impl Display, format: &str) -> Result<()> {
         return Ok(());
     }
     let (held, known) = (format.trim(), FORMAT.trim());
-    let message = format!("{place} holds '{held}', this version reads '{known}'");
+    let message = format!("{place} has the format '{held}', but this version reads '{known}'");
     Err(Error::new(Code::FormatUnsupported, message))
 }
 
@@ -177,7 +177,7 @@ pub(crate) fn put_root(place: &dyn Place, incarnation: Incarnation, number: u64,
     place.put_text(&root(incarnation, number), &hash.to_hex())?;
     match root_hash(place, incarnation, number)? {
         Some(held) if held == *hash => Ok(()),
-        _ => Err(Error::new(Code::Diverged, format!("root {number} is another one already"))),
+        _ => Err(Error::new(Code::Diverged, format!("a different root {number} already exists"))),
     }
 }
 
@@ -185,7 +185,7 @@ pub(crate) fn root_hash(place: &dyn Place, incarnation: Incarnation, number: u64
     let name = root(incarnation, number);
     let Some(text) = place.text(&name)? else { return Ok(None) };
     let hash = Hash::from_hex(text.trim()).filter(|hash| hash.to_hex() == text.trim());
-    hash.map(Some).ok_or_else(|| Error::new(Code::DataLoss, format!("{name} holds no hash")))
+    hash.map(Some).ok_or_else(|| Error::new(Code::DataLoss, format!("{name} does not contain a valid hash")))
 }
 
 /// Every database that has a root there, with its name if one is noted, and the numbers of its roots in order.

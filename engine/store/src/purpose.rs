@@ -1,7 +1,7 @@
-//! A place is the store of a cluster or a copy, never both.
+//! A location is either the store of a cluster or a backup, never both.
 //!
-//! A cluster writes segments that no root names yet, which a prune would remove, and collects older states, which a
-//! backup is there to keep. So a cluster leaves the file `cluster`, a copy has its `listing`, and each refuses the other.
+//! A cluster writes segments that no root refers to yet, which a prune would remove, and collects older roots, which a
+//! backup must keep. So a cluster writes the file `cluster`, a backup has its `listing`, and each rejects the other.
 
 use annals_edn::{Code, Error};
 
@@ -35,8 +35,8 @@ impl Store {
         if self.is_own() || self.is_of_cluster()? || !self.place.text(LISTING)?.is_some_and(names_something) {
             return Ok(());
         }
-        Err(Error::new(Code::Config, "that store is a backup or a copy, and no cluster writes there")
-            .hint("name or mount another one; 'annals restore' makes a database of what is there"))
+        Err(Error::new(Code::Config, "that store is a backup or a copy, so a cluster cannot use it")
+            .hint("configure or mount a different store; 'annals restore' creates a database from this one"))
     }
 
     /// Refuses the store of a cluster as a place to copy to, or to prune.
@@ -47,8 +47,13 @@ impl Store {
         if !self.is_of_cluster()? {
             return Ok(());
         }
-        Err(Error::new(Code::Config, "that place is the store of a cluster, which alone writes there")
-            .hint(format!("name another one; if that cluster is gone, delete the file '{CLUSTER}' there")))
+        Err(Error::new(
+            Code::Config,
+            "that location is the store of a cluster, and only the cluster may write to it",
+        )
+        .hint(format!(
+            "use a different location; if that cluster no longer exists, delete the file '{CLUSTER}' there"
+        )))
     }
 
     pub(crate) fn is_of_cluster(&self) -> Result<bool> {

@@ -1,4 +1,4 @@
-//! A store: its files and the port over them.
+//! A store: its backend, and the port that reads from it.
 
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
@@ -384,7 +384,7 @@ impl Store {
     pub fn put_root_of(&self, build: Build, root: Hash) -> Result<(Hash, Root)> {
         let segment = self.port.get(&[root])?.pop().ok_or_else(|| missing(&root))?;
         let (Segment::Root(_, said), Some((hash, stored))) = (&*segment, segment.as_root_of(build)) else {
-            return Err(Error::new(Code::InvalidArgument, "that segment is no root").with("segment", root));
+            return Err(Error::new(Code::InvalidArgument, "that segment is not a root").with("segment", root));
         };
         self.keep([stored])?;
         self.claims.claim_root(hash);

@@ -1,12 +1,11 @@
-//! The tail of a database in a copy: the transactions behind its newest root, so that a copy follows without an index
-//! job for every change.
+//! The tail of a database in a backup: the transactions after its newest root, which let a continuous backup advance
+//! without an index job for every change.
 //!
 //! ```text
 //! tails/<32 hex>/<first t>-<last t>    lines of base64: the lineage before, each transaction, the lineage after
 //! ```
-//! A piece proves by its lineages that it is whole and that it goes on from the root. Pieces may arrive in any order, and
-//! overlap where two processes copy at once: a reader takes what leads on, up to the first gap. They go once a root
-//! covers them.
+//! The lineages prove that a piece is intact and continues from the root. Pieces may arrive in any order, and overlap if
+//! two processes copy concurrently; a reader applies them up to the first gap. They are removed once a root covers them.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -138,7 +137,11 @@ impl Store {
             let (start, bodies) = self.read_piece(incarnation, piece)?;
             let (known, new) = bodies.split_at((at.t.0 - start.t.0) as usize);
             if start.after(known) != at {
-                let message = format!("{} is of another history than t {}", piece.file(incarnation), at.t.0);
+                let message = format!(
+                    "{} has a different transaction history at t {}",
+                    piece.file(incarnation),
+                    at.t.0
+                );
                 return Err(Error::new(Code::Diverged, message));
             }
             at = at.after(new);
@@ -301,11 +304,10 @@ impl Store {
     fn read_piece(&self, incarnation: Incarnation, piece: Piece) -> Result<(Position, Vec<Bytes>)> {
         let file = piece.file(incarnation);
         let lost = |how: &str| {
-            Error::new(Code::DataLoss, format!("{file} is {how}")).hint(
-                "'annals verify --mend' fetches what is lost; without that file the copy ends before it",
-            )
+            Error::new(Code::DataLoss, format!("{file} is {how}"))
+                .hint("run 'annals verify --repair', or delete that file to end the backup before it")
         };
-        let text = self.place.text(&file)?.ok_or_else(|| lost("gone"))?;
+        let text = self.place.text(&file)?.ok_or_else(|| lost("missing"))?;
         piece.decode(&text).ok_or_else(|| lost("damaged"))
     }
 }

@@ -1,4 +1,4 @@
-//! What this process has read of segments and asked of buckets, for its metrics.
+//! Counters of segment reads and bucket requests, for this process's metrics.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;

@@ -1,4 +1,4 @@
-//! The way down from roots to their leaves, which whoever checks or removes segments goes.
+//! Traversal from roots to their leaves, for verification and garbage collection.
 
 use std::collections::HashSet;
 
