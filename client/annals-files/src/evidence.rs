@@ -203,6 +203,8 @@ pub struct Column {
     pub(crate) below_millis: Option<Seen>,
     /// strings that are IPv4 addresses
     pub(crate) addresses: usize,
+    /// strings such as `12E345`, which parse as numbers but are more likely codes
+    pub(crate) codes: usize,
     /// strings that are a long in its only plain spelling
     pub(crate) plain_longs: usize,
     /// some number is written with a comma
@@ -270,7 +272,12 @@ impl Column {
         self.numbers.count(&numbers, at, text);
         if numbers.iter().any(Option::is_some) {
             self.has_comma |= text.contains(',');
+            // Scientific notation has one digit before the exponent, or a decimal mark.
+            let is_code = |(digits, exponent): (&str, &str)| {
+                digits.len() > 1 && digits.bytes().chain(exponent.bytes()).all(|byte| byte.is_ascii_digit())
+            };
             self.addresses += usize::from(text.parse::<Ipv4Addr>().is_ok());
+            self.codes += usize::from(text.split_once(['e', 'E']).is_some_and(is_code));
             self.plain_longs += usize::from(text != "-0" && text.parse::<i64>().is_ok());
         }
         let dates = [DayOrder::DayFirst, DayOrder::MonthFirst].map(|order| instant(text, order));

@@ -117,8 +117,13 @@ impl<'a> Matcher<'a> {
         let Some((ident, _)) = fitting.min_by_key(|(ident, _)| ident.name() != words.slug) else {
             return Ok(None);
         };
+        // Earlier releases numbered such columns by position, and did not record which one became `name-2`.
+        let second = Keyword::new(format!("{}-2", ident.as_str()));
+        let is_by_position = self.schema.get(second.as_str()).is_some()
+            && self.schema.column_of(&second).is_none()
+            && !self.slugs.contains_key(second.name());
         match self.slugs.get(words.slug.as_str()).map(Vec::as_slice) {
-            Some([one, other, ..]) if words.name != words.slug => {
+            Some([one, other, ..]) if words.name != words.slug || is_by_position => {
                 let message = format!("the columns {one:?} and {other:?} both match the attribute {ident}");
                 Err(Error::new(Code::InvalidArgument, message).hint(format!(
                     "rename the columns after their attributes, such as {}, or declare new attributes with \

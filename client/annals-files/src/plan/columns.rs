@@ -208,7 +208,7 @@ fn not_an_identity(ident: &Keyword) -> Error {
 /// True for a key in which one value may have two spellings.
 fn may_merge_keys(attribute: &Attribute, column: &Column) -> bool {
     attribute.unique == Some(Unique::Identity)
-        && column.has_strings()
+        && (column.has_strings() || column.doubles > 0)
         && match attribute.value_type {
             Type::Long | Type::Bigint | Type::Bigdec => column.plain_longs < column.values,
             Type::Double | Type::Float | Type::Instant | Type::Boolean | Type::Uuid => true,

@@ -13,18 +13,23 @@ use super::{Datum, Field, Record, Source, Type};
 /// `INVALID_ARGUMENT` for the first two values that are spelled differently and read as equal.
 pub fn check(source: &Source, path: &[String], field: &Field, is_new: bool) -> Result<(), Error> {
     let (mut seen, mut records) = (HashMap::<String, (usize, String)>::new(), source.records());
+    let (mut numbers, column) = (HashMap::new(), path.last().map_or("", String::as_str));
     for at in 0..source.len() {
         let Ok(Some(record)) = records.read(at) else { continue };
         let mut values = Vec::new();
         collect(&record, path, &mut values);
         for datum in values {
-            let (Datum::Cell(text) | Datum::Text(text)) = datum else { continue };
             let value_type = &field.attribute.value_type;
+            if let (Datum::Double(number), None) = (datum, source.sheet())
+                && let Some(first_at) = numbers.insert(number.to_bits(), at)
+            {
+                return Err(equal_numbers(column, value_type, [source.line(first_at), source.line(at)]));
+            }
+            let (Datum::Cell(text) | Datum::Text(text)) = datum else { continue };
             let Some(value) = value_type.read(datum, field.spelling) else { continue };
             let (first_at, first) =
                 seen.entry(stored(&value, value_type)).or_insert_with(|| (at, text.clone()));
             if first != text {
-                let column = path.last().map_or("", String::as_str);
                 let (one, other) = (source.line(*first_at), source.line(at));
                 let message = format!(
                     "the keys {first:?} in line {one} and {text:?} in line {other}, column {column:?}, are the same \
@@ -41,6 +46,15 @@ pub fn check(source: &Source, path: &[String], field: &Field, is_new: bool) -> R
         }
     }
     Ok(())
+}
+
+/// The parser does not keep the spelling of a JSON number, so equal keys may have been `1.1` and `1.10`.
+fn equal_numbers(column: &str, value_type: &Type, [one, other]: [usize; 2]) -> Error {
+    let message = format!("the keys in line {one} and line {other}, column {column:?}, are the same number");
+    let merged = type_flag(column, &value_type.to_string());
+    Error::new(Code::InvalidArgument, message).hint(format!(
+        "write them as JSON strings to keep 1.1 and 1.10 distinct; {merged} merges their records"
+    ))
 }
 
 /// A string that is equal for two values exactly if the database considers them equal.

@@ -119,6 +119,28 @@ fn codes_and_mixtures_are_texts_and_say_why() {
 }
 
 #[test]
+fn codes_that_look_like_exponents_stay_strings() {
+    let found = entities("a.csv", "lot,size\n12E345,1E5\n130012,2E3\n");
+    assert!(found[0].starts_with("{:a/lot \"12E345\"") && !found[0].contains("\"1E5\""), "{found:?}");
+}
+
+#[test]
+fn json_numbers_that_may_be_distinct_keys_are_not_merged() {
+    let choices = Choices { key: Some("k".into()), ..Choices::default() };
+    let plan = |text: &str| planned("a.json", text.as_bytes(), &schema(&[]), &choices);
+    assert!(plan(r#"[{"k": 1.10}, {"k": 1.2}]"#).is_ok());
+    assert!(plan(r#"[{"k": 1.10}, {"k": 1.1}]"#).err().unwrap().message().contains("the same number"));
+}
+
+#[test]
+fn columns_that_an_earlier_release_numbered_by_position_are_not_guessed() {
+    let string = ":db/valueType :db.type/string :db/cardinality :db.cardinality/one";
+    let [first, second] = ["name", "name-2"].map(|name| format!("{{:db/ident :a/{name} {string}}}"));
+    let planned = planned("a.csv", b"Name,name\nx,y\n", &schema(&[&first, &second]), &Choices::default());
+    assert!(planned.err().unwrap().message().contains("both match"));
+}
+
+#[test]
 fn a_text_among_the_numbers_of_json_is_named() {
     let notes = |text: &str| {
         let (plan, _) = planned("a.json", text.as_bytes(), &schema(&[]), &Choices::default()).unwrap();

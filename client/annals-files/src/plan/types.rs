@@ -109,6 +109,9 @@ impl Typing<'_> {
             () if column.texts > 0 && self.source.sheet().is_some() => return Ok(self.text_cells()),
             () if column.values == numbers => return Ok(Found::of(number_type(column.sizes[POINT]))),
             () if column.values == column.bools => return Ok(Found::of(Type::Boolean)),
+            () if column.codes > 0 && column.values == column.codes + column.plain_longs => {
+                return Ok(Found::of(Type::String));
+            }
             () if column.values == column.addresses => return Ok(Found::of(Type::String)),
             () if column.uuids.holds() && typed == 0 => return Ok(Found::of(Type::Uuid)),
             () if column.truth.holds() && typed + column.texts == 0 => return Ok(Found::of(Type::Boolean)),
