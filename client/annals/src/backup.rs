@@ -207,14 +207,20 @@ pub fn prune(
 
 /// Keeps the newest `keep` restore points of each database name, and any that was the newest within `quiet`. Those of
 /// earlier databases of a name count as its oldest: otherwise they would stay forever, with any data excised since.
+/// Databases that were in use at the same time belong to different clusters, and each keeps its own.
 pub fn retention(store: &Store, keep: usize, quiet: Duration) -> Result<Retention, Error> {
     let (all, mut retention) = (store.list()?, Retention::default());
     expect_readable(&all)?;
     let now = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |now| now.as_millis() as i64);
     for namesakes in all.chunk_by(|x, y| x.name == y.name) {
-        let (mut newer, mut replaced_at) = (0, i64::MAX);
+        let (mut newer, mut replaced_at, mut successor_created) = (0, i64::MAX, i64::MAX);
         for (age, kept) in namesakes.iter().rev().enumerate() {
             let before = retention.roots.len();
+            let created = kept.incarnation.created().unwrap_or(i64::MIN);
+            if kept.last().map_or(created, |last| last.instant.max(created)) > successor_created {
+                (newer, replaced_at) = (0, i64::MAX);
+            }
+            successor_created = successor_created.min(created);
             for point in kept.roots.iter().rev() {
                 match newer < keep || now.saturating_sub(replaced_at) < quiet.as_millis() as i64 {
                     true => retention.roots.push(point.root),
@@ -223,7 +229,7 @@ pub fn retention(store: &Store, keep: usize, quiet: Duration) -> Result<Retentio
                 (newer, replaced_at) = (newer + 1, point.instant);
             }
             // A restored database replaced its predecessor when it was created, which is after its last transaction.
-            replaced_at = replaced_at.max(kept.incarnation.created().unwrap_or(i64::MIN));
+            replaced_at = replaced_at.max(created);
             if age > 0 {
                 retention.earlier.push((kept.clone(), retention.roots.len() - before));
             }

@@ -5,9 +5,9 @@
 
 mod client;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
 use annals_db::build::SegmentSink;
@@ -92,7 +92,10 @@ impl Place for Bucket {
     }
 
     fn try_place(&self) -> Result<()> {
-        let since = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos();
+        // One name per process, so that repeated tests leave one object behind where deletion is denied.
+        static FIRST_TEST: OnceLock<u128> = OnceLock::new();
+        let since =
+            FIRST_TEST.get_or_init(|| SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos());
         let name = format!("trial-{}-{since}", std::process::id());
         self.create(&name, Bytes::new())?;
         let is_replaced = self.create(&name, Bytes::new())?;

@@ -187,6 +187,11 @@ impl Place for Files {
         tried.map_err(|error| trouble(&self.dir, &error))
     }
 
+    /// Nothing else reads a backup until it is needed, and an interrupted copy by another tool leaves truncated files.
+    fn verifies_leaves(&self) -> bool {
+        self.owner == Owner::Copier
+    }
+
     fn is_emptied(&self) -> bool {
         self.owner == Owner::Member && !self.dir.join("format").exists()
     }

@@ -35,7 +35,7 @@ pub(crate) fn fill(place: &dyn Place, others: &Others, root: Hash, thorough: boo
         for ((hash, height), is_here) in level.into_iter().zip(here) {
             if !is_here {
                 lacking.push((hash, height));
-            } else if thorough && height > 0 {
+            } else if thorough && (height > 0 || place.verifies_leaves()) {
                 match read(place, &hash) {
                     Ok(directory) => below.extend(directory.names(height)),
                     // Any other trouble says nothing about the bytes.

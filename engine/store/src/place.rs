@@ -35,6 +35,11 @@ pub(crate) trait Place: Send + Sync {
         false
     }
 
+    /// Whether a thorough fill reads every leaf, instead of checking that it exists.
+    fn verifies_leaves(&self) -> bool {
+        false
+    }
+
     /// Whether one's own store has been deleted under its process.
     fn is_emptied(&self) -> bool {
         false

@@ -158,7 +158,8 @@ async fn follow_once(
     let answer = client.read_tail(&request).await?;
     let is_at_end = !answer.needs_root && (at.t >= goal.t || answer.bodies.is_empty());
     if existing == Existing::Check && T(answer.root_t) <= end.root.t {
-        blocking(move || store.bring_checked(end.root.root, || Ok(()))).await?;
+        let (name, Point { root, t, .. }) = (goal.name.clone(), end.root);
+        blocking(move || copy_beside(&store, incarnation, &name, root, t, existing)).await?;
     } else if existing == Existing::Trust && is_at_end {
         return Ok(Followed::ToTheEnd);
     } else if T(answer.root_t) > end.root.t {
@@ -205,11 +206,15 @@ pub async fn copy_from_store(
             if reached > t {
                 note(format_args!("the destination already has {name} beyond t {}", t.0));
             }
+            if reached == t {
+                store.supersede_lost_root(incarnation, &hash)?;
+            }
             let reached = copy_tail(&beside, &from, &store, incarnation, &name);
             // A newer root there takes the tail away.
             root = from.newest_state(incarnation)?.1.filter(|newer| newer.number > number);
             if root.is_none() || reached.as_ref().is_ok_and(|reached| *reached >= goal) {
-                return reached;
+                let reached = reached?;
+                return store.cut_short()?.remove(&incarnation).map_or(Ok(reached), Err);
             }
         }
         Ok(T(0))

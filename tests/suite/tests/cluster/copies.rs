@@ -186,14 +186,50 @@ async fn a_backup_that_succeeds_can_be_restored_whatever_has_expired() {
         assert_eq!(done(&folder, &["log", &restored]), done(&folder, &["log", DATABASE]), "{part}");
     }
     for segment in files(&Path::new(backup).join("seg")) {
-        std::fs::remove_file(segment).expect("it is ours");
+        std::fs::remove_file(&segment).expect("it is ours");
+        done(&folder, &["backup", DATABASE, backup]);
+        std::fs::write(&segment, "truncated").expect("it is ours");
         done(&folder, &["backup", DATABASE, backup]);
         done(&folder, &["verify", backup]);
     }
     expire("seg");
+    expire("databases");
     let _follower = Follower::start(&folder, "cluster", backup);
     followed(&folder, backup, write(&folder, 4).await).await;
     assert_eq!(numbers(backup), "[1 2 3 4]");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_clone_of_a_store_replaces_expired_restore_points() {
+    let folder = Folder::new("expired-clone");
+    let (_dev, backup, clone) = (folder.dev(&[]), &place(&folder, "backup"), &place(&folder, "clone"));
+    load::create(&folder.client()).await;
+    for n in 1..=3 {
+        write(&folder, n).await;
+        done(&folder, &["backup", DATABASE, backup]);
+        done(&folder, &["clone", backup, clone]);
+    }
+    for part in ["roots", "seg"] {
+        std::fs::remove_dir_all(Path::new(clone).join(part)).expect("it is ours");
+    }
+    done(&folder, &["clone", backup, clone]);
+    done(&folder, &["restore", clone, DATABASE, "--as", "restored"]);
+    assert_eq!(done(&folder, &["log", "restored"]), done(&folder, &["log", DATABASE]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_prune_keeps_databases_of_the_same_name_that_are_in_use_in_two_clusters() {
+    let (production, staging) = (Folder::new("prune-production"), Folder::new("prune-staging"));
+    let (_devs, backup) = ([production.dev(&[]), staging.dev(&[])], &place(&production, "backup"));
+    load::create(&production.client()).await;
+    done(&production, &["backup", DATABASE, backup]);
+    done(&staging, &["restore", backup, DATABASE]);
+    for (n, folder) in [(1, &production), (2, &staging)] {
+        write(folder, n).await;
+        done(folder, &["backup", DATABASE, backup]);
+    }
+    done(&production, &["backup", "prune", backup, "--keep", "1"]);
+    assert_eq!(files(&Path::new(backup).join("roots")).len(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
