@@ -25,6 +25,8 @@ pub(crate) use failure::{Cause, Failure, causes, is_outage, is_remote};
 pub(crate) const MAX_CONCURRENT: usize = 32;
 const FIRST_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
+/// The deadline once credentials have expired: enough for a renewal that is in progress, and no long wait otherwise.
+const RENEWAL_DEADLINE: Duration = Duration::from_secs(2);
 /// How long an idle helper thread is kept.
 const IDLE_THREAD: Duration = Duration::from_secs(600);
 
@@ -247,6 +249,9 @@ impl Retry {
         traffic::requested(self.request, failure.cause == Cause::NotFound);
         if !failure.is_transient() {
             return Err(failure);
+        }
+        if failure.cause == Cause::Expired {
+            self.deadline = self.deadline.min(RENEWAL_DEADLINE);
         }
         sleep(self.backoff.mul_f64(0.5 + fastrand::f64() / 2.0).min(self.remaining())).await;
         if self.remaining().is_zero() {

@@ -80,7 +80,7 @@ impl Failure {
     }
 
     pub(super) fn is_transient(&self) -> bool {
-        matches!(self.cause, Cause::Busy | Cause::Unreachable)
+        matches!(self.cause, Cause::Busy | Cause::Unreachable | Cause::Expired)
     }
 
     pub(super) fn error(&self, code: Code, location: &str, what: &str) -> Error {

@@ -187,10 +187,17 @@ fn an_overloaded_bucket_is_retried_until_it_recovers() {
 }
 
 #[test]
+fn expired_credentials_are_retried_only_briefly() {
+    let server = MockServer::start(|_| error(400, "ExpiredToken"));
+    let error = bucket(&server, Timeouts::default(), &[]).text("format").unwrap_err();
+    assert!(error.message().ends_with("(gave up after 2s)"), "{error}");
+    assert_eq!(error.hint_text(), Some("renew the credentials"));
+}
+
+#[test]
 fn a_permanent_failure_is_not_retried_and_its_hint_names_the_cause() {
     for (status, code, hint) in [
         (301, "PermanentRedirect", "AWS_REGION"),
-        (400, "ExpiredToken", "renew"),
         (400, "InvalidRequest", "settings"),
         (403, "InvalidAccessKeyId", "credentials"),
     ] {
