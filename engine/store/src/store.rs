@@ -149,7 +149,7 @@ impl Store {
         let nobody: Arc<Others> = Arc::new(|_| Ok(Vec::new()));
         let others = match (&self.others, &self.lenders) {
             (Some(others), _) => others,
-            (None, Some(lenders)) if thorough || self.stored(&root)?.is_none() => lenders,
+            (None, Some(lenders)) if thorough || self.read_expected(&root)?.is_none() => lenders,
             (None, Some(_)) => return Ok(()),
             (None, None) if thorough => &nobody,
             (None, None) => return self.port.get(&[root]).map(drop),
@@ -226,6 +226,11 @@ impl Store {
         if !self.place.is_afar() && self.place.have(&[*hash])? == [false] && !self.is_there()? {
             return Ok(None);
         }
+        self.read_expected(hash)
+    }
+
+    /// Reads a segment that something refers to. If its directory has no store, none is created there afterwards.
+    fn read_expected(&self, hash: &Hash) -> Result<Option<Bytes>> {
         let stored = match self.place.read(&[*hash]).pop() {
             Some(Err(error)) if error.code() != Code::SegmentUnavailable => return Err(error),
             read => read.and_then(Result::ok),
