@@ -130,6 +130,7 @@ impl Source {
         if reading.sheet.is_some() {
             return Err(malformed("the file is not a workbook and has no sheets").hint("omit --sheet"));
         }
+        let has_mark = bytes.starts_with("\u{feff}".as_bytes());
         let Decoded { mut text, encoding, guessed } = decode(bytes, reading.encoding.as_deref())?;
         remove_fence(&mut text);
         if reading.format.is_none() && is_markup(&text) {
@@ -143,7 +144,7 @@ impl Source {
         let (table, pieces) = match format {
             Format::Csv => {
                 let lines = Lines { text: &text, rows: None };
-                let (table, rows) = Table::find(lines, reading, separator_of(name), &mut notes)?;
+                let (table, rows) = Table::find(lines, reading, separator_of(name), has_mark, &mut notes)?;
                 (Some(table), rows)
             }
             _ => (None, find_maps(&text, format, reading, &mut notes)?),
@@ -156,7 +157,7 @@ impl Source {
         let (text, mut notes) = (std::mem::take(&mut sheet.text), std::mem::take(&mut sheet.notes));
         let reading = Reading { separator: Some(sheet.separator), quotes: None, ..reading.clone() };
         let lines = Lines { text: &text, rows: Some(&sheet.rows) };
-        let (table, pieces) = Table::find(lines, &reading, None, &mut notes)?;
+        let (table, pieces) = Table::find(lines, &reading, None, false, &mut notes)?;
         Ok(Source {
             format: Format::Csv,
             encoding: "UTF-8",
@@ -182,7 +183,10 @@ impl Source {
             _ => records.read(at).map_or(true, |record| record.is_some_and(|record| !record.is_empty())),
         };
         let is_empty = self.sheet.is_none() && matches!(self.text.trim(), "" | "[]");
-        if is_empty || self.table.as_ref().is_some_and(Table::is_export) || (0..self.len()).any(has_content) {
+        if is_empty
+            || self.table.as_ref().is_some_and(Table::names_attributes)
+            || (0..self.len()).any(has_content)
+        {
             return Ok(());
         }
         Err(match (self.sheet(), self.header()) {

@@ -2,7 +2,7 @@
 
 use annals_edn::{Code, Error};
 use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
-use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 
 const CONVERT_UTF_32: &str = "convert it with 'iconv -f UTF-32 -t UTF-8'";
 
@@ -36,6 +36,12 @@ const ALIASES: [(&str, &str); 14] = [
 
 /// The number of bytes that are examined for zeros.
 const SAMPLE: usize = 1024;
+
+// The bytes of windows-1252 that occur in units such as `°C`, `m²`, `cm³` and `µg`.
+const DEGREE: u8 = 0xb0;
+const SQUARED: u8 = 0xb2;
+const CUBED: u8 = 0xb3;
+const MICRO: u8 = 0xb5;
 
 /// The text of a file.
 pub struct Decoded {
@@ -140,13 +146,17 @@ fn is_symbol(byte: u8) -> bool {
 fn detect(bytes: &[u8]) -> &'static Encoding {
     let mut words = bytes.to_vec();
     for word in words.split_mut(|byte| byte.is_ascii() && !byte.is_ascii_alphabetic()) {
-        if word.iter().all(|byte| is_symbol(*byte) && *byte == word[0]) {
+        let is_unit = matches!(&*word, [DEGREE | MICRO, rest @ ..] | [rest @ .., b'm', SQUARED | CUBED] if rest.is_ascii());
+        if is_unit || word.iter().all(|byte| is_symbol(*byte) && *byte == word[0]) {
             word.fill(b' ');
         }
     }
     let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
     detector.feed(&words, true);
-    detector.guess(None, Utf8Detection::Deny)
+    let guess = detector.guess(None, Utf8Detection::Deny);
+    // A symbol and the letter after it also form an East Asian character, but such text has runs of non-ASCII bytes.
+    let has_run = words.windows(3).any(|three| three.iter().filter(|byte| !byte.is_ascii()).count() > 1);
+    if guess.is_single_byte() || has_run { guess } else { WINDOWS_1252 }
 }
 
 /// Fails if the words of a text suggest `encoding`, but that would turn the `£` of an amount into a letter.
@@ -219,6 +229,14 @@ mod tests {
         }
         let polish = "imię,miasto\nŁukasz,Łódź\nMałgorzata Ł.,Wrocław\nPaweł,Gdańsk\n";
         assert_eq!(text(&encoding_rs::WINDOWS_1250.encode(polish).0).0, polish);
+    }
+
+    #[test]
+    fn units_are_not_east_asian_characters() {
+        for unit in ["µg", " µm", "°C", " °F", "µg/m³", "m²"] {
+            let file = format!("name,dose\nA,5{unit}\nB,3{unit}\n");
+            assert_eq!(text(&WINDOWS_1252.encode(&file).0).0, file);
+        }
     }
 
     #[test]

@@ -9,10 +9,11 @@ use annals_edn::Error;
 use super::cells::{Cell, Dialect};
 use super::lines::Lines;
 use super::{Quotes, malformed};
+use crate::names::Header;
 use crate::spelling::{DayOrder, Decimal, instant, number};
 
 /// The separators that are detected.
-const SEPARATORS: [u8; 4] = *b",;\t|";
+const SEPARATORS: [u8; 4] = *b",\t;|";
 /// The number of rows that detection looks at.
 const SAMPLE_ROWS: usize = 200;
 
@@ -35,11 +36,24 @@ impl Row<'_> {
     /// A cell that cannot be a column name: a date, or a number other than a year.
     fn data(&self) -> Option<&str> {
         let is_year = |cell: &str| cell.len() == 4 && (cell.starts_with("19") || cell.starts_with("20"));
-        let is_number =
-            |cell: &str| number(cell, Decimal::Point).or_else(|| number(cell, Decimal::Comma)).is_some();
-        let is_data = |cell: &str| is_number(cell) || instant(cell, DayOrder::DayFirst).is_some();
         self.cells.iter().map(|cell| &*cell.text).find(|cell| !is_year(cell) && is_data(cell))
     }
+
+    /// The number of cells up to the last one that has a value.
+    fn extent(&self) -> usize {
+        self.cells.iter().rposition(|cell| !cell.text.is_empty()).map_or(0, |last| last + 1)
+    }
+
+    /// True if every cell is the name of an attribute.
+    fn names_attributes(&self) -> bool {
+        self.cells.iter().all(|cell| Header::read(&cell.text).is_attribute())
+    }
+}
+
+/// True for a number or a date.
+fn is_data(cell: &str) -> bool {
+    number(cell, Decimal::Point).or_else(|| number(cell, Decimal::Comma)).is_some()
+        || instant(cell, DayOrder::DayFirst).is_some()
 }
 
 /// The first rows from `start` on. Invalid quoting is reported later, when the whole table is read.
@@ -64,6 +78,38 @@ pub fn declared_separator(text: &str) -> (usize, Option<u8>) {
         Some([separator]) => (first.len(), Some(*separator)),
         _ => (0, None),
     }
+}
+
+/// The separator of a text that begins as an export does after its byte order mark: with attribute names and CRLF.
+pub fn export_separator(text: &str) -> Option<u8> {
+    let names = text.split('\n').next()?.strip_suffix('\r')?;
+    let separator = if names.contains('\t') { b'\t' } else { b',' };
+    let header = sample(names, 0, Dialect { separator, quotes: Quotes::Double }).pop()?;
+    header.names_attributes().then(|| match header.cells.len() {
+        1 => unused_separator(text, Quotes::Double).unwrap_or(separator),
+        _ => separator,
+    })
+}
+
+/// A separator that splits no row, if `text` begins with a header that no separator splits: the table has one column.
+pub fn single_column(text: &str, quotes: Quotes) -> Option<u8> {
+    let is_split = |separator| {
+        sample(text, 0, Dialect { separator, quotes }).first().is_some_and(|row| row.cells.len() > 1)
+    };
+    if SEPARATORS.into_iter().any(is_split) { None } else { unused_separator(text, quotes) }
+}
+
+/// The first separator that splits no row of the whole text.
+fn unused_separator(text: &str, quotes: Quotes) -> Option<u8> {
+    SEPARATORS.into_iter().find(|&separator| {
+        let (mut start, mut cells) = (0, Vec::new());
+        loop {
+            match (Dialect { separator, quotes }).next_row(text, start, &mut cells) {
+                Ok(Some(row)) if cells.len() == 1 => start = row.end,
+                found => return matches!(found, Ok(None)),
+            }
+        }
+    })
 }
 
 /// The separator that splits the most rows into the same number of cells: `columns` cells, if that is known. `expected`
@@ -126,28 +172,58 @@ pub fn header(rows: &[Row<'_>], lines: Lines<'_>) -> Result<usize, Error> {
     let least = if is_sparse || wide * 2 > rows.len() { 1 } else { 2 };
     let rivals: Vec<usize> =
         (0..wide).filter(|at| filled[*at] >= least && rows[*at].data().is_none()).collect();
-    // Data frames are saved with an unnamed first column of row labels.
-    let lacks_first_name = |at: usize| {
-        let is_empty = |at: usize| rows[at].cells[0].text.is_empty();
-        at + 1 == wide && filled[at] + 1 == width && is_empty(at) && !is_empty(wide)
+    let ambiguous = |first: usize, second: usize| {
+        let (first, second) = (line(first), line(second));
+        malformed(format!("the column names may be in line {first} or in line {second}"))
+            .hint(format!("specify --header {first} or --header {second}; lines above it are skipped"))
     };
-    match (rows[wide].data(), rivals.as_slice()) {
-        (Some(_), [only]) if filled[*only] > 1 => Ok(*only),
-        (Some(_), _) if wide > 0 && lacks_first_name(wide - 1) => Ok(wide - 1),
+    // One column has no name: the row labels of a data frame, or the second half of a merged cell.
+    let lacks_one_name =
+        |at: usize| at + 1 == wide && filled[at] + 1 == width && rows[at].extent() >= rows[wide].extent();
+    let is_evident = heads_data(&rows[wide..]);
+    let are_titles = is_evident || rivals.iter().all(|at| filled[*at] == 1);
+    let header = match (rows[wide].data(), rivals.as_slice()) {
+        (Some(_), [only]) if filled[*only] > 1 => *only,
+        (Some(_), _) if wide > 0 && lacks_one_name(wide - 1) => wide - 1,
         (Some(cell), _) => {
             let message =
                 format!("line {} should name the columns, but {cell:?} looks like data", line(wide));
-            Err(malformed(message).hint(
+            return Err(malformed(message).hint(
                 "specify the line of column names with --header LINE, or the names with --columns NAME,NAME,…",
-            ))
+            ));
         }
-        (None, []) => Ok(wide),
-        (None, _) if follows_gap(wide) && !follows_gap(wide + 1) => Ok(wide),
-        (None, [only]) if lacks_first_name(*only) => Ok(*only),
-        (None, [first, ..]) => {
-            let (first, wide) = (line(*first), line(wide));
-            Err(malformed(format!("the column names may be in line {first} or in line {wide}"))
-                .hint(format!("specify --header {first} or --header {wide}; lines above it are skipped")))
-        }
+        (None, []) => wide,
+        (None, _) if are_titles && follows_gap(wide) && !follows_gap(wide + 1) => wide,
+        (None, [only]) if lacks_one_name(*only) && !is_evident => *only,
+        (None, [first, ..]) => return Err(ambiguous(*first, wide)),
+    };
+    if let Some(names) = rows[..header].iter().position(Row::names_attributes) {
+        return Err(ambiguous(names, header));
     }
+    // A single cell directly above may name the only column, whose values contain the separator, or one of two columns.
+    let may_name = |above: &Row<'_>| {
+        let is_one_column = above.cells.len() == 1 && lines.rows.is_none() && !has_escapes(&rows[header..]);
+        above.filled() == 1
+            && (is_one_column || (width == 2 && (above.cells.len() > 1 || lines.rows.is_some())))
+    };
+    if header > 0 && !follows_gap(header) && may_name(&rows[header - 1]) && !heads_data(&rows[header..]) {
+        return Err(ambiguous((1..header).rfind(|at| follows_gap(*at)).unwrap_or_default(), header));
+    }
+    Ok(header)
+}
+
+/// True if the first row has a word above a column of mostly numbers or dates, which shows that it is a header.
+fn heads_data(rows: &[Row<'_>]) -> bool {
+    rows[0].cells.iter().enumerate().any(|(column, name)| {
+        let values =
+            rows[1..].iter().filter_map(|row| row.cells.get(column)).filter(|cell| !cell.text.is_empty());
+        let (data, words): (Vec<_>, Vec<_>) = values.partition(|cell| is_data(&cell.text));
+        !name.text.is_empty() && !is_data(&name.text) && data.len() > words.len()
+    })
+}
+
+/// True if one of several cells in a row has a quoted line break or quote, which shows that the separator is real.
+fn has_escapes(rows: &[Row<'_>]) -> bool {
+    let mut cells = rows.iter().filter(|row| row.cells.len() > 1).flat_map(|row| &row.cells);
+    cells.any(|cell| cell.is_quoted && cell.text.contains(['"', '\n']))
 }

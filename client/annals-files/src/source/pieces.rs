@@ -39,6 +39,10 @@ pub fn maps(text: &str, has_comments: bool, mut take: impl FnMut(Range<usize>)) 
     let mut start = None;
     while at < bytes.len() {
         let byte = bytes[at];
+        // The bracket that closes the records also ends a scalar before it.
+        if let Some(begun) = start.take_if(|_| byte == b']' && (depth, base) == (1, 1)) {
+            take(begun..at);
+        }
         if depth == base && start.is_none() {
             match byte {
                 b'[' if base == 0 && holds_maps(&text[at + 1..]) => {
@@ -73,7 +77,7 @@ pub fn maps(text: &str, has_comments: bool, mut take: impl FnMut(Range<usize>)) 
     if let Some(begun) = start {
         take(begun..bytes.len());
     }
-    base == 0 || start.is_some()
+    base == 0 || depth > base
 }
 
 /// Whether a bracket opens the sequence of records: a map, or nothing, comes next.
@@ -122,6 +126,8 @@ mod tests {
     #[test]
     fn what_is_no_map_is_handed_over() {
         assert_eq!(found("[{}, 5, {}]"), ["{}", "5", "{}"]);
+        assert_eq!(found("[{}, 5]"), ["{}", "5"]);
+        assert_eq!(found("[{}, \"]\"] {}"), ["{}", "\"]\"", "{}"]);
         assert_eq!(found("[[:db/add 1 :a 2]]"), ["[[:db/add 1 :a 2]]"]);
         assert_eq!(found("[{:a 1} {:a"), ["{:a 1}", "{:a"]);
         assert_eq!(found("{:a \"open"), ["{:a \"open"]);

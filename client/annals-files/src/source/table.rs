@@ -35,7 +35,8 @@ pub struct Table {
 
 impl Table {
     /// Returns the layout of a table and the position of each non-empty row, and adds what it skips to `notes`.
-    /// `expected` is the separator that the file name suggests.
+    /// `expected` is the separator that the file name suggests. `has_mark` is true if a UTF-8 byte order mark
+    /// preceded the text.
     ///
     /// # Errors
     /// For an ambiguous layout, a missing header, and invalid or ambiguous quoting.
@@ -43,6 +44,7 @@ impl Table {
         lines: Lines<'_>,
         reading: &Reading,
         expected: Option<u8>,
+        has_mark: bool,
         notes: &mut Vec<String>,
     ) -> Result<(Table, Vec<Range<usize>>), Error> {
         let (text, quotes) = (lines.text, reading.quotes.unwrap_or_default());
@@ -50,13 +52,23 @@ impl Table {
         let start =
             reading.header.map_or(Ok(top), |line| lines.start(line).ok_or_else(|| no_header(line)))?;
         let columns = Some(reading.columns.len()).filter(|count| *count > 0);
-        let separator = match reading.separator.or(declared) {
+        let exported = (has_mark && start == 0).then(|| layout::export_separator(text)).flatten();
+        let single = || {
+            reading
+                .header
+                .filter(|_| columns.is_none())
+                .and_then(|_| layout::single_column(&text[start..], quotes))
+        };
+        let separator = match reading.separator.or(declared).or(exported).or_else(single) {
             Some(separator) => separator,
             None => layout::separator(&text[start..], quotes, columns, expected)?,
         };
         let dialect = Dialect { separator, quotes };
         let sample = layout::sample(text, start, dialect);
-        let header = header_row(&sample, lines, reading)?;
+        let header = match exported.filter(|_| columns.is_none()) {
+            Some(_) => sample.first(),
+            None => header_row(&sample, lines, reading)?,
+        };
         let names: Vec<Arc<str>> = match header.filter(|_| columns.is_none()) {
             Some(row) => row.cells.iter().map(|cell| Arc::from(&*cell.text)).collect(),
             None => reading.columns.iter().map(|name| Arc::from(name.trim())).collect(),
@@ -78,8 +90,8 @@ impl Table {
             is_sheet: lines.rows.is_some(),
         };
         let mut rows = table.rows(lines, first)?;
-        if reading.quotes.is_none() && !table.is_sheet && !table.is_export() {
-            table.check_joined_rows(lines, &rows, notes)?;
+        if reading.quotes.is_none() && !table.is_sheet && exported.is_none() {
+            table.check_joined_rows(lines, &rows, usual_width(&sample, first), notes)?;
         }
         rows.drain(..rows.len().min(usize::from(header.is_some())));
         Ok((table, rows))
@@ -91,7 +103,7 @@ impl Table {
     }
 
     /// True if every column is named after an attribute, as `annals export` names them.
-    pub fn is_export(&self) -> bool {
+    pub fn names_attributes(&self) -> bool {
         !self.names.is_empty() && self.names().all(|name| Header::read(name).is_attribute())
     }
 
@@ -148,47 +160,57 @@ impl Table {
         Ok(rows)
     }
 
-    /// Two stray quotes can form a valid cell that contains all rows between them. Fails if at least half of the rows
-    /// that span lines look like that.
+    /// Two stray quotes can form a valid cell that contains all rows between them. Fails if any row looks like that.
+    /// `width` is the usual number of cells in a row.
     fn check_joined_rows(
         &self,
         lines: Lines<'_>,
         rows: &[Range<usize>],
+        width: usize,
         notes: &mut Vec<String>,
     ) -> Result<(), Error> {
-        let spanning = rows.iter().filter(|row| lines.text[(*row).clone()].contains(['\r', '\n']));
-        let (joined, genuine): (Vec<_>, Vec<_>) =
-            spanning.partition(|row| self.looks_joined(lines.text, row));
+        let spanning: Vec<_> =
+            rows.iter().filter(|row| lines.text[(*row).clone()].contains(['\r', '\n'])).collect();
         let span = |row: &Range<usize>| format!("lines {} to {}", lines.at(row.start), lines.at(row.end));
-        match (joined.first(), genuine.first()) {
-            (Some(row), _) if joined.len() >= genuine.len() => {
-                let message =
-                    format!("quotes join {} into one row, but they look like separate rows", span(row));
-                Err(malformed(message)
-                    .hint("--quotes none reads them as separate rows, --quotes double as one row"))
-            }
-            (Some(row), _) | (None, Some(row)) => {
-                let count = joined.len() + genuine.len();
-                notes.push(format!(
-                    "{count} rows have a quoted cell with line breaks, for example {}",
-                    span(row)
-                ));
-                Ok(())
-            }
-            (None, None) => Ok(()),
+        if let Some(row) = spanning.iter().find(|row| self.looks_joined(lines.text, row, width)) {
+            let message = format!("quotes join {} into one row, but they look like separate rows", span(row));
+            return Err(malformed(message)
+                .hint("--quotes none reads them as separate rows, --quotes double as one row"));
         }
+        if let Some(row) = spanning.first() {
+            let count = spanning.len();
+            notes
+                .push(format!("{count} rows have a quoted cell with line breaks, for example {}", span(row)));
+        }
+        Ok(())
     }
 
-    /// True if most lines of a row have as many cells as the table, and end as the rows of the table do.
-    fn looks_joined(&self, text: &str, row: &Range<usize>) -> bool {
+    /// True if most lines of a row are as wide as the header, the usual row or the row itself, and if they are separated
+    /// and end as the rows of the table do.
+    fn looks_joined(&self, text: &str, row: &Range<usize>, usual: usize) -> bool {
         let (before, after) = (&text[..row.start], &text[row.end..]);
         let is_crlf = after.starts_with("\r\n") || (after.is_empty() && before.ends_with("\r\n"));
-        let row = &text[row.clone()];
+        let (row, separator, mut cells) =
+            (&text[row.clone()], char::from(self.dialect.separator), Vec::new());
+        if self.dialect.split(row, 0, &mut cells).is_err() || (is_crlf && !row.contains("\r\n")) {
+            return false;
+        }
+        // In an address or a sentence a space follows each comma, unlike the commas between the cells.
+        let unspaced =
+            |text: &str| text.split(separator).skip(1).filter(|rest| !rest.starts_with(' ')).count();
+        let is_prose = unspaced(row) + 1 == cells.len() && cells.iter().all(|cell| unspaced(&cell.text) == 0);
         let lines = || row.split(['\r', '\n']).filter(|line| !line.trim().is_empty());
-        let width = |line: &str| 1 + line.bytes().filter(|byte| *byte == self.dialect.separator).count();
-        let fitting = lines().filter(|line| width(line) == self.names.len()).count();
-        self.names.len() > 1 && (!is_crlf || row.contains("\r\n")) && fitting * 2 > lines().count()
+        let widths = lines().map(|line| line.split(separator).count());
+        let fitting =
+            widths.filter(|width| *width > 1 && [self.names.len(), usual, cells.len()].contains(width));
+        !is_prose && fitting.count() * 2 > lines().count()
     }
+}
+
+/// The most frequent number of cells in the rows that begin after `first`.
+fn usual_width(sample: &[Row<'_>], first: usize) -> usize {
+    let widths = || sample.iter().filter(|row| row.range.start > first).map(|row| row.cells.len());
+    widths().max_by_key(|width| widths().filter(|other| other == width).count()).unwrap_or_default()
 }
 
 /// The row that holds the column names, if there is one.

@@ -117,6 +117,39 @@ fn stray_quotes_never_join_rows() {
 }
 
 #[test]
+fn stray_quotes_are_found_whatever_surrounds_them() {
+    let rows = "1,\"bolt,5\n2,nut,6\n3,pipe 3\",7\n4,x,8\n";
+    let texts = [
+        format!("item/id,item/name,item/size\n{rows}"),
+        format!("id,name,size,\n{rows}"),
+        format!("id,name,size\n{}", rows.replace('\n', ",\n")),
+        format!("id,name,size\n{}", rows.replace(',', ", ")),
+        format!("id,name,size\n{rows}5,\"a\nb\",9\n6,\"c\nd\",9\n"),
+    ];
+    for text in texts {
+        assert!(outcome("a.csv", &text, &Reading::default()).contains("join lines 2 to 4"), "{text}");
+    }
+}
+
+#[test]
+fn a_single_column_keeps_its_separators() {
+    for seed in 0..SEEDS {
+        let rng = &mut Rng::with_seed(seed);
+        let (separator, inner) = (pick(rng, &[',', '\t']), pick(rng, &[",", ";", "\t", "|"]));
+        let values: Vec<String> =
+            (0..rng.usize(1..6)).map(|_| format!("x{inner}{}y", awkward(rng))).collect();
+        let rows: String =
+            values.iter().map(|value| format!("{}\r\n", crate::cell::quoted(value, separator))).collect();
+        let name = pick(rng, &["a/s", "a/s:string", ":s"]);
+        let expected: Vec<String> = values.iter().map(|value| format!("{name}={value}")).collect();
+        let export = format!("\u{feff}{name}\r\n{rows}");
+        assert_eq!(outcome("a", &export, &Reading::default()), expected.join("/"), "seed {seed}");
+    }
+    let first = Reading { header: Some(1), ..Reading::default() };
+    assert_eq!(outcome("a.csv", "name\nSmith, John\nDoe, Jane\n", &first), "name=Smith, John/name=Doe, Jane");
+}
+
+#[test]
 fn every_record_of_generated_json_is_read() {
     for seed in 0..SEEDS {
         let rng = &mut Rng::with_seed(seed);
@@ -159,7 +192,13 @@ fn layouts_are_detected() {
         (",a\n0,x\n1,y\n", "=0 a=x/=1 a=y"),
         ("a,b\nx,y\nz,w\nu,v,t\n", "a=x b=y/a=z b=w/rejected 4"),
         ("a,b\r\nAnn,\"High St\nOslo, Norway\"\r\n", "a=Ann b=High St\nOslo, Norway"),
-        ("x/a,x/b\n1,\"y\nz,w\"\n", "x/a=1 x/b=y\nz,w"),
+        ("\u{feff}x/a,x/b\r\n1,\"y\r\nz,w\"\r\n", "x/a=1 x/b=y\r\nz,w"),
+        ("a,b\nAnn,\"1 Main St\nSpringfield, IL\"", "a=Ann b=1 Main St\nSpringfield, IL"),
+        ("People\n\na,b\nAnn,Oslo\n", "a=Ann b=Oslo"),
+        ("People\na,b\nAnn,5\n", "a=Ann b=5"),
+        ("a,,c\nAnn,x,Oslo\nBob,y,Rome", "a=Ann =x c=Oslo/a=Bob =y c=Rome"),
+        ("[{\"a\":1},5]", "a=1/rejected 1"),
+        ("[{\"a\":1},null]", "a=1/rejected 1"),
         ("x/a:long,x/b:long\n", ""),
         ("{\"a\": 1, \"a\": 2}\n{\"a\": 3}\n", "rejected 1/a=3"),
         ("[{\"a\": 1}\n;{\"a\": 2}\n]", "a=1/rejected 2"),
@@ -175,6 +214,13 @@ fn ambiguous_and_empty_files_are_errors() {
     let cases = [
         ("Ann,34\nBob,35\n", "--columns"),
         ("pet,,,owner\nRex,dog,brown,Ann\nTom,cat,grey,Bob\n", "--header 1 or --header 2"),
+        ("name\nSmith, John\nDoe, Jane\nLee, Al", "--header 1 or --header 2"),
+        ("name\nCher\nSmith, John\nDoe, Jane\nLee, Al", "--header 1 or --header 3"),
+        ("name,\nAnn,x\nBob,y\n", "--header 1 or --header 2"),
+        ("a/s\n\nred;blue\ngreen;5\n", "--header 1 or --header 3"),
+        ("name,city\n\nAnn,Oslo,Norway\nBob,Rome,Italy", "--header 1 or --header 3"),
+        ("Person,,Place\nname,age,city\nAnn,5,Oslo\n", "--header 1 or --header 2"),
+        ("[{\"a\": 1}, null", "truncated"),
         ("name;price, EUR\ntea;1,5\n", "--separator ',' or --separator ';'"),
         ("a,b\n1,\"x\n2,y\n", "line 2 is never closed"),
         ("a,b\n", "no rows"),

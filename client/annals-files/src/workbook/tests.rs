@@ -279,6 +279,16 @@ fn every_cell_of_a_generated_sheet_is_read_or_listed() {
 }
 
 #[test]
+fn a_merged_header_leaves_a_column_unnamed() {
+    let cells = [("A1", "name"), ("C1", "city"), ("A2", "Ann"), ("B2", "Lee"), ("C2", "Oslo")];
+    let xml = cells.map(|(at, value)| text(at, value)).concat()
+        + "<mergeCells><mergeCell ref='A1:B1'/></mergeCells>";
+    let source =
+        Source::read(Path::new("s.xlsx"), workbook(&[("S", "visible", &xml)]), &Reading::default()).unwrap();
+    assert_eq!((source.columns().collect::<Vec<_>>(), source.len()), (vec!["name", "", "city"], 1));
+}
+
+#[test]
 fn merged_cells_of_open_document_cover_their_rows() {
     let cell = |text: &str, attributes: &str| {
         format!(
