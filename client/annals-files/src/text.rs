@@ -233,9 +233,16 @@ mod tests {
 
     #[test]
     fn units_are_not_east_asian_characters() {
-        for unit in ["µg", " µm", "°C", " °F", "µg/m³", "m²"] {
+        for unit in ["µg", " µm", "°C", " °F", "µg/m³", "m²", "½in", "×g", "±x"] {
             let file = format!("name,dose\nA,5{unit}\nB,3{unit}\n");
             assert_eq!(text(&WINDOWS_1252.encode(&file).0).0, file);
+        }
+        let eastern = [
+            (encoding_rs::BIG5, "name,city\n陳大文,台北市\n林小明,高雄市\n"),
+            (encoding_rs::SHIFT_JIS, "name\nアイス\nカタカナ\n"),
+        ];
+        for (encoding, file) in eastern {
+            assert_eq!(text(&encoding.encode(file).0).0, file);
         }
     }
 
