@@ -277,7 +277,7 @@ impl Column {
                 digits.len() > 1 && digits.bytes().chain(exponent.bytes()).all(|byte| byte.is_ascii_digit())
             };
             self.addresses += usize::from(text.parse::<Ipv4Addr>().is_ok());
-            self.codes += usize::from(text.split_once(['e', 'E']).is_some_and(is_code));
+            self.codes += usize::from(text.split_once('E').is_some_and(is_code));
             self.plain_longs += usize::from(text != "-0" && text.parse::<i64>().is_ok());
         }
         let dates = [DayOrder::DayFirst, DayOrder::MonthFirst].map(|order| instant(text, order));
