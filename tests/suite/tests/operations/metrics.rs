@@ -154,13 +154,13 @@ fn files(folder: &Path, found: &mut Vec<PathBuf>) {
 #[test]
 fn every_metric_that_is_named_is_defined() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    // Crates and programs are called so too.
-    let crates = ["annals_client", "annals_db", "annals_peer", "annals_query"];
+    // Rust crates and pytest fixtures have the same prefix.
+    let others = ["annals_client", "annals_db", "annals_peer", "annals_query", "annals_server"];
     let mut found = Vec::new();
     ["docs", "deploy"].iter().for_each(|folder| files(&root.join(folder), &mut found));
     for file in found {
         let Ok(text) = std::fs::read_to_string(&file) else { continue };
-        for name in named(&text).filter(|name| !crates.contains(name)) {
+        for name in named(&text).filter(|name| !others.contains(name)) {
             let plain = ["_bucket", "_sum", "_count"].iter().find_map(|suffix| name.strip_suffix(suffix));
             let is_defined = all().any(|metric| metric.name == name || Some(metric.name) == plain);
             assert!(is_defined, "{}: there is no metric {name}", file.display());
