@@ -4,6 +4,7 @@
 mod backup;
 mod certs;
 mod files;
+mod repl;
 #[cfg(feature = "dev")]
 mod servers;
 
@@ -21,6 +22,7 @@ pub use backup::{
 };
 pub use certs::{CertCommand, CertLife, CertPlace, ClientRole};
 pub use files::{ExportArguments, FileFormat, ImportArguments};
+pub use repl::ReplArguments;
 #[cfg(feature = "dev")]
 pub use servers::{ConfigArguments, ConfigCommand, ConfigKind, ProcessSettings, ServerArguments};
 
@@ -123,6 +125,8 @@ pub enum Command {
     Import(ImportArguments),
     /// Write what a database holds now into a file that 'annals import' reads
     Export(ExportArguments),
+    /// Start an interactive shell, or run a script from standard input
+    Repl(ReplArguments),
     /// Run a Datalog query
     Query(QueryArguments),
     /// Show how a query would be run: steps, indexes, ranges, estimates; with --analyze run it and show what each took

@@ -28,6 +28,7 @@ mod manual;
 mod origin;
 mod pull;
 mod query;
+mod repl;
 #[cfg(feature = "dev")]
 mod serve;
 mod status;
@@ -130,6 +131,7 @@ async fn dispatch(arguments: Arguments) -> Outcome {
         Command::Tx { command } => tx::run(&connect(profile)?, command).await,
         Command::Import(command) => import::run(&connect(profile)?, profile, &command).await,
         Command::Export(command) => export::run(&connect(profile)?, &command).await,
+        Command::Repl(command) => repl::run(&connect(profile)?, &command).await,
         Command::Query(command) => query::run(&connect(profile)?, &command).await,
         Command::Explain(command) => explain::run(&connect(profile)?, &command).await,
         Command::Pull(command) => pull::run(&connect(profile)?, &command).await,
