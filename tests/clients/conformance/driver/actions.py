@@ -7,10 +7,10 @@ import time
 
 from . import edn, faulty
 from .edn import Form
-from .servers import free_address, tls
+from .servers import tls
 from .session import TIMEOUT_MS, Mismatch, Session, Step, plain
 
-PATIENCE_S = 120
+WAIT_TIMEOUT_S = 120
 
 
 def execute(session: Session, step: Step) -> None:
@@ -31,7 +31,7 @@ def connect(session: Session, role: Form = None, to: Form = None, timeout_ms: Fo
     servers = session.servers
     endpoints = re.findall(r"endpoints = \[[^]]*\]", servers.profile.read_text())[0]
     if plain(to) == "nobody":
-        endpoints = f"endpoints = {json.dumps([free_address()])}"
+        endpoints = f"endpoints = {json.dumps([servers.reserve_address()])}"
     elif plain(to) == "faulty-server":
         servers.cli("cert", "node", "faulty")
         endpoints = f"endpoints = {json.dumps([faulty.start(servers.directory / 'pki/node-faulty.pem')])}"
@@ -79,7 +79,7 @@ def pipeline(session: Session, times: Form, data: Form, kill: Form, when: Form) 
     transactions = [edn.walk(data, lambda form, n=n: n if form == variable else form) for n in numbers]  # type: ignore[misc]
     expected = [{"long": str(n + 2)} for n in range(len(numbers))]
     session.send({"op": "pipeline", "transactions": transactions, "expect": expected})
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + WAIT_TIMEOUT_S
     while session.servers.cli("query", session.database, edn.write(when)).strip() == "#{}":
         if time.monotonic() > deadline:
             break
@@ -89,7 +89,7 @@ def pipeline(session: Session, times: Form, data: Form, kill: Form, when: Form) 
 
 def eventually(session: Session, step: Form) -> None:
     """Repeats `:step` until it passes."""
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + WAIT_TIMEOUT_S
     while True:
         try:
             return session.call(step_of(step))

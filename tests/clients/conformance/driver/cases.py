@@ -2,7 +2,8 @@
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from itertools import takewhile
 from pathlib import Path
 
 from . import compare, edn
@@ -22,6 +23,12 @@ class Case:
     id: str
     steps: list[Step]
     options: Step = field(default_factory=dict)
+    setup: list[Step] | None = None
+    """If `steps` only read: the transactions before them. Consecutive cases with the same setup share a database."""
+
+    def shares_with(self, other: "Case") -> bool:
+        """Whether this case can run on the database that `other` has left."""
+        return self.setup is not None and (self.options, self.setup) == (other.options, other.setup)
 
 
 def scripted(name: str) -> Iterator[Case]:
@@ -62,8 +69,18 @@ def types() -> Iterator[Case]:
         yield Case(f"types/{entry['id']}", [step_of(step) for step in edn.read(f"[{text}]")])
 
 
-def queries() -> Iterator[Case]:
-    """Yields the cases of tests/conformance that have a query or a pull."""
+def queries() -> list[Case]:
+    """Returns the cases of tests/conformance that have a query or a pull, with equal setups next to each other."""
+    return sorted(map(_split, _recorded()), key=lambda case: repr((case.options, case.setup)))
+
+
+def _split(case: Case) -> Case:
+    setup = list(takewhile(lambda step: step["op"] == "transact", case.steps))
+    rest = case.steps[len(setup) :]
+    return case if any(step["op"] == "transact" for step in rest) else replace(case, setup=setup, steps=rest)
+
+
+def _recorded() -> Iterator[Case]:
     directory = ROOT / "tests/conformance"
     different = {key for key, _ in edn.read((directory / "differences.edn").read_text())["map"]}
     for file in sorted([*directory.glob("oracle/*.edn"), *directory.glob("annals/*.edn")]):
@@ -102,6 +119,8 @@ def _translate(step: dict[str, Form], expected: Form) -> Step | None:
     if "q" in step:
         if "result" in outcome:
             checks["expect"] = _rows(step["q"], outcome["result"])
+            # A recorded nil is an empty result, or a scalar that is nil.
+            checks["or_nil"] = outcome["result"] is None
         return {"op": "query", "query": step["q"], "args": [_argument(x) for x in step.get("args", [])], **checks}
     if "pull" in step and "eid" in step:
         if "result" in outcome:

@@ -12,12 +12,6 @@ NODES = ("node-1", "node-2", "node-3")
 PEERS = ("peer-1", "peer-2")
 
 
-def free_address() -> str:
-    """Returns a loopback address at which nothing listens."""
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return f"127.0.0.1:{listener.getsockname()[1]}"
-
-
 class Servers:
     """Processes that keep their files in `directory`, with the CA in `pki`."""
 
@@ -25,7 +19,19 @@ class Servers:
         self.directory = directory
         self.profile = directory / "profile.toml"
         self._processes: dict[str, subprocess.Popen[str]] = {}
+        self._reserved: list[socket.socket] = []
         self._environment = {name: value for name, value in os.environ.items() if not name.startswith("ANNALS_")}
+
+    def reserve_address(self) -> str:
+        """Returns a loopback address that refuses connections until one of these servers listens on it.
+
+        The port stays bound, so the kernel does not assign it to another process while a server is down.
+        """
+        holder = socket.socket()
+        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        holder.bind(("127.0.0.1", 0))
+        self._reserved.append(holder)
+        return f"127.0.0.1:{holder.getsockname()[1]}"
 
     def start_dev(self) -> None:
         """Starts `annals dev --memory`."""
@@ -34,7 +40,7 @@ class Servers:
 
     def start_cluster(self) -> None:
         """Starts three transactors and two peer servers."""
-        addresses = {name: free_address() for name in NODES + PEERS}
+        addresses = {name: self.reserve_address() for name in NODES + PEERS}
         transactors = json.dumps([addresses[name] for name in NODES])
         members = ", ".join(f'{{ id = {name[-1]}, addr = "{addresses[name]}" }}' for name in NODES)
         self.cli("cert", "ca", "--cluster", "clients")

@@ -12,7 +12,7 @@ from .servers import Servers
 Step = dict[str, Form]
 
 TIMEOUT_MS = 120_000
-CHECKS = ("expect", "error", "ordered", "or_error")
+CHECKS = ("expect", "error", "ordered", "or_error", "or_nil")
 ROW_OPERATIONS = ("query", "datoms", "index_range", "log")
 VALUE_FIELDS = ("data", "transactions", "with", "args", "entity", "components", "as_of", "since", "start", "end")
 
@@ -73,10 +73,7 @@ class Session:
             case {"tagged": ["edn", inner]}:
                 return {"edn": edn.write(inner)}
             case {"tagged": ["annals/id", {"keyword": ident}]}:
-                query = f"[:find ?e :where [?e :db/ident :{ident}]]"
-                self.runner.send({"op": "query", "db": self.database, "query": query, "args": []})
-                ((found,),) = self.runner.receive()["ok"]
-                return {"long": next(iter(found.values()))}
+                return self._entity_id(ident)
             case {"tagged": ["annals/id", str(name)]}:
                 return {"long": self._tempids[name]} if name in self._tempids else compare.ANY_ENTITY
             case {"tagged": ["annals/t" | "annals/tx" | "annals/now" as tag, {"long": number}]}:
@@ -87,6 +84,16 @@ class Session:
                     return {"instant": report["instant"]}
                 return {"long": str(report[tag.removeprefix("annals/")])}
         return form
+
+    def _entity_id(self, ident: str) -> Form:
+        """Returns the entity that has this ident, or else the one that had it."""
+        query = f"[:find ?e :where [?e :db/ident :{ident}]]"
+        for view in ({}, {"history": True}):
+            self.runner.send({"op": "query", "db": self.database, "query": query, "args": [], **view})
+            match response := self.runner.receive():
+                case {"ok": [[{"long": digits} | {"number": digits}]]}:
+                    return {"long": digits}
+        raise Mismatch(f"cannot resolve the ident :{ident}: got {json.dumps(response)}")
 
 
 def plain(form: Form) -> Any:
@@ -122,6 +129,8 @@ def _matches(step: Step, got: Any) -> bool:
     if "error" in step or "expect" not in step:
         return "error" not in step
     operation, expected = plain(step["op"]), step["expect"]
+    if step.get("or_nil") and got == [[None]]:
+        return True
     if operation in ROW_OPERATIONS:
         return (compare.ordered if step.get("ordered") else compare.unordered)(expected, got)
     if operation in ("pull", "entity"):
