@@ -3,6 +3,7 @@
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 ANNALS=$(realpath -m "${ANNALS:-$root/target/debug/annals}")
 export ANNALS
+conformance=$root/tests/clients/conformance/run
 passed=0 failed=0 skipped=0
 
 step() { # NAME COMMAND...: prints the output of the command only if it fails
@@ -26,6 +27,12 @@ skip() { # WHAT WHY
 finish() {
     echo "test result: $passed passed; $failed failed; $skipped skipped"
     exit $((failed > 0))
+}
+
+if_changed() { # STAMP FUNCTION PATH...: calls the function unless it has succeeded with the same files under the paths
+    local digest
+    digest=$(find "${@:3}" -name node_modules -prune -o -type f -print0 | sort -z | xargs -0 sha256sum | sha256sum)
+    [ "$(cat "$1" 2>/dev/null)" = "$digest" ] || { rm -f "$1" && "$2" && echo "$digest" >"$1"; }
 }
 
 with_server() ( # COMMAND...: runs it with $ANNALS_PROFILE naming a new, empty server
