@@ -111,7 +111,8 @@ function text(bytes?: Uint8Array): string {
 }
 
 function position({ field, line, column, startByte, endByte }: SourcePlace, request: unknown): Position {
-  const source = (field.match(/\w+/g) ?? []).reduce(child, request);
+  // The server names the text of a transaction by its older field.
+  const source = (field === "tx_data" ? ["data"] : (field.match(/\w+/g) ?? [])).reduce(child, request);
   const found = typeof source === "string" ? source : child(source, "edn");
   if (typeof found !== "string" || !line) return { field, line: 0, column: 0, length: 0, sourceLine: "" };
   const length = [...text(Buffer.from(found).subarray(startByte, endByte))].length;

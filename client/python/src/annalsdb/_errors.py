@@ -177,7 +177,8 @@ def _position(place: SourcePlace, request: Any) -> Position | None:
 def _text_of(request: Any, path: str) -> str | None:
     """Follows a path such as `inputs[1]` to the text that it names."""
     try:
-        for part in re.findall(r"\w+", path):
+        # The server names the text of a transaction by its older field.
+        for part in re.findall(r"\w+", "data" if path == "tx_data" else path):
             request = request[int(part)] if part.isdigit() else getattr(request, part)
         return request if isinstance(request, str) else str(request.edn) or None
     except (AttributeError, IndexError):
