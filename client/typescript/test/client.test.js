@@ -1,8 +1,12 @@
 // What the shared conformance suite cannot express: the parts that are specific to JavaScript.
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { createSecureServer } from "node:http2";
 import { dirname, join } from "node:path";
 import { after, test } from "node:test";
+import { status } from "@grpc/grpc-js";
 import { Uuid, add, attribute, connect, lookup } from "../dist/index.js";
 import { startServer } from "../dist/testing.js";
 
@@ -49,6 +53,25 @@ test("a signal cancels a call and leaves the client usable", async () => {
   const slow = "[:find (count ?c) :where [(range 30000) [?a ...]] [(range 30000) [?b ...]] [(* ?a ?b) ?c]]";
   await assert.rejects(db.withOptions({ signal: AbortSignal.timeout(100) }).query(slow).all(), { name: "TimeoutError" });
   assert.deepEqual(await db.query(NUMBERS).all(), []);
+});
+
+test("calls carry the trace context", async (t) => {
+  const { propagation } = await import("@opentelemetry/api");
+  const traceparent = `00-${"1".repeat(32)}-${"2".repeat(16)}-01`;
+  propagation.setGlobalPropagator({ inject: (_, carrier) => Object.assign(carrier, { traceparent }) });
+  t.after(() => propagation.disable());
+  const read = (suffix) => readFileSync(join(dirname(server.profile), `pki/peer-1.${suffix}`));
+  let received;
+  const recorder = createSecureServer({ key: read("key"), cert: read("pem") }).on("stream", (stream, headers) => {
+    received = headers;
+    stream.respond({ "content-type": "application/grpc", "grpc-status": status.UNIMPLEMENTED }, { endStream: true });
+  });
+  await once(recorder.listen(0, "127.0.0.1"), "listening");
+  t.after(() => recorder.close());
+  const client = await connect({ profile: server.profile, endpoints: [`127.0.0.1:${recorder.address().port}`] });
+  t.after(() => client.close());
+  await assert.rejects(client.listDatabases(), { kind: "unsupported" });
+  assert.equal(received.traceparent, traceparent);
 });
 
 test("an untrusted server is reported as such", async (t) => {
