@@ -41,6 +41,8 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
 export class Client implements AsyncDisposable {
   readonly #pool: Pool;
   readonly #seen: Seen = new Map();
+  /** The database that was last created or deleted. */
+  #changed?: string;
 
   /** @internal */
   constructor(pool: Pool) {
@@ -64,6 +66,7 @@ export class Client implements AsyncDisposable {
     const { database: created } = await run<pb.CreateDatabaseResponse>(this.#pool, call, options);
     const database = this.database(name);
     if (created) database.note(created.incarnation, created.t);
+    this.#changed = name;
     return database;
   }
 
@@ -73,11 +76,22 @@ export class Client implements AsyncDisposable {
     await run(this.#pool, call, options).catch((error: unknown) => {
       if (!(call.inDoubt && error instanceof AnnalsError && error.code === "DB_NOT_FOUND")) throw error;
     });
+    // No database has this incarnation, so a peer server that still knows the name catches up before it reads.
+    this.database(name).note(new Uint8Array(16), 0n);
+    this.#changed = name;
   }
 
   /** Returns the names of the databases, in order. */
   async listDatabases(options: CallOptions = {}): Promise<string[]> {
-    const call = { method: CATALOG.listDatabases, requests: () => [{}] };
+    const call: Call = { method: CATALOG.listDatabases, requests: () => [{}] };
+    if (this.#changed) {
+      // The request has no read level, so first make the server catch up with this client's change.
+      const catchUp: Call = { method: CATALOG.sync, requests: () => [{ database: this.#changed }] };
+      await run(this.#pool, catchUp, options).catch((error: unknown) => {
+        if (!(error instanceof AnnalsError && error.code === "DB_NOT_FOUND")) throw error;
+      });
+      call.at = catchUp.at;
+    }
     return (await run<pb.ListDatabasesResponse>(this.#pool, call, options)).databases.map(({ name }) => name);
   }
 

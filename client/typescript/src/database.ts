@@ -99,7 +99,9 @@ export class View {
    * `:keys`, or a plain value for `[?x ...]` and `?x .`. The type `T` is not checked.
    */
   query<T = Value[]>(query: string, ...args: (Value | View)[]): Rows<T> {
-    return this.#rows("query", { query, inputs: View.#inputs(args) });
+    // The header describes the first database of the query, which may be one of the inputs.
+    const own = !args.some((x) => x instanceof View || (x instanceof Edn && x.text.includes("#annals/db")));
+    return this.#rows("query", { query, inputs: View.#inputs(args) }, own);
   }
 
   /** Returns the plan of a query. */
@@ -184,8 +186,8 @@ export class View {
     return values.map(decode.value) as (T | null)[];
   }
 
-  #rows<T>(kind: "query" | "datoms" | "log", fields: object): Rows<T> {
-    return new Rows(() => this.#read(kind, fields));
+  #rows<T>(kind: "query" | "datoms" | "log", fields: object, own = true): Rows<T> {
+    return new Rows(() => this.#read(kind, fields, own));
   }
 
   /**
@@ -193,7 +195,7 @@ export class View {
    * running between them. A second header means that it had to start the query again, because of a failover or a load
    * balancer that spreads calls. The rest is then read as a stream, which stays with one server.
    */
-  async *#read(kind: string, fields: object): AsyncGenerator<Batch> {
+  async *#read(kind: string, fields: object, own: boolean): AsyncGenerator<Batch> {
     const options = { ...STREAM_OPTIONS, resumeToken: new Uint8Array() as Uint8Array };
     const value = { ...fields, database: this.#current(), options };
     const requests = () => [{ request: { case: kind, value } }];
@@ -203,7 +205,8 @@ export class View {
       const parts: Partial<q.ReadChunkResponse> =
         "message" in response ? { [`${response.message.case}`]: response.message.value } : response;
       if (parts.header && header) call.method = READS.read;
-      else if (parts.header) this.note((header = parts.header).incarnation, header.basisT);
+      else if (parts.header && own) this.note(parts.header.incarnation, parts.header.basisT);
+      header ??= parts.header;
       call.done = parts.trailer !== undefined;
       if (!parts.chunk || !header) continue;
       options.resumeToken = parts.chunk.resumeToken;

@@ -24,6 +24,8 @@ export interface Call {
   requests(): object[];
   /** The message that the position of an error refers to, if that is not the first request. */
   source?(): unknown;
+  /** The endpoint of the latest attempt. If set in advance, it is tried first. */
+  at?: number;
   done?: boolean;
   /** Whether a failed attempt may have taken effect. */
   inDoubt?: boolean;
@@ -72,8 +74,9 @@ export class Pool {
   async *drive<Response>(call: Call, options: CallOptions): AsyncGenerator<Response> {
     const { endpoints } = this.profile;
     const fromNow = () => Date.now() + (options.timeoutMs ?? this.timeoutMs);
-    let [at, deadline, failures] = [this.#nextEndpoint(), fromNow(), 0];
+    let [at, deadline, failures] = [call.at ?? this.#nextEndpoint(), fromNow(), 0];
     while (!call.done) {
+      call.at = at;
       const { method } = call;
       let progressed = false;
       let error: AnnalsError;

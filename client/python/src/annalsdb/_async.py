@@ -10,8 +10,8 @@ from uuid import UUID
 
 import grpc
 
-from annalsdb import _encode, _profile, _requests, _results
-from annalsdb._calls import Call
+from annalsdb import _encode, _profile, _results
+from annalsdb._calls import Call, ListDatabases
 from annalsdb._pool import Attempts, Pool
 from annalsdb._profile import FilePath
 from annalsdb._requests import Handle, Index, Point, Reader, Seen, Source
@@ -81,7 +81,7 @@ class AsyncClient:
 
     async def list_databases(self) -> list[str]:
         """Returns the names of the databases, in order."""
-        return await _run(self._pool, _requests.list_databases())
+        return await _run(self._pool, ListDatabases(self._seen.changed))
 
 
 class AsyncView(Handle):

@@ -105,8 +105,31 @@ class CatalogChange(Unary[None]):
         if self.in_doubt and error.code == "DB_EXISTS" and not self._request.if_not_exists:
             self._request.if_not_exists = True
             return True
-        self.done = self.in_doubt and self.method is DELETE and error.code == "DB_NOT_FOUND"
+        if self.in_doubt and self.method is DELETE and error.code == "DB_NOT_FOUND":
+            self.accept(database_pb2.DeleteDatabaseResponse())
         return self.done
+
+
+class ListDatabases(Call[list[str]]):
+    """The request has no read level, so the server first catches up with the database that the client last changed."""
+
+    def __init__(self, changed: str | None) -> None:
+        self.timeout, self._changed = None, changed
+        self.method = self._first = SYNC if changed else LIST
+
+    def request(self) -> Any:
+        if self.method is SYNC:
+            return database_pb2.SyncRequest(database=self._changed)
+        return database_pb2.ListDatabasesRequest()
+
+    def accept(self, response: Any) -> list[list[str]]:
+        self.done, self.method = self.method is LIST, LIST
+        return [[database.name for database in response.databases]] if self.done else []
+
+    def recover(self, error: AnnalsError) -> bool:
+        caught_up = self.method is SYNC and error.code == "DB_NOT_FOUND"
+        self.method = LIST if caught_up else self._first
+        return caught_up
 
 
 class Transact(Unary[Report]):

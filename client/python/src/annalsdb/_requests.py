@@ -23,6 +23,8 @@ Reader: TypeAlias = Callable[[], Read]
 """Starts a read. Its arguments are already encoded, but it sees what the client has written since."""
 
 _OPTIONS = common_pb2.StreamOptions(row_format=3, chunk_bytes=1 << 20, answer_bytes=MESSAGE_BYTES)
+# No database has this incarnation, so a peer server that still knows the name catches up before it reads.
+_DELETED = bytes(16)
 
 
 class Seen:
@@ -30,6 +32,8 @@ class Seen:
 
     def __init__(self) -> None:
         self.newest: dict[str, tuple[bytes, int]] = {}
+        self.changed: str | None = None
+        """The database that was last created or deleted."""
         self._lock = threading.Lock()
 
     def note(self, name: str, incarnation: bytes, t: int) -> None:
@@ -74,10 +78,13 @@ class Source:
         flexibility = database_pb2.SCHEMA_FLEXIBILITY_READ if schema_on_read else database_pb2.SCHEMA_FLEXIBILITY_WRITE
         options = database_pb2.DatabaseOptions(schema_flexibility=flexibility, keep_history=keep_history)
         request = database_pb2.CreateDatabaseRequest(name=self.name, options=options, if_not_exists=exist_ok)
-        return CatalogChange(_calls.CREATE, request, None, lambda r: self._note(r.database.incarnation, r.database.t))
+        return CatalogChange(
+            _calls.CREATE, request, None, lambda r: self._note_change(r.database.incarnation, r.database.t)
+        )
 
     def delete(self) -> Call[None]:
-        return CatalogChange(_calls.DELETE, database_pb2.DeleteDatabaseRequest(name=self.name), None, lambda _: None)
+        request = database_pb2.DeleteDatabaseRequest(name=self.name)
+        return CatalogChange(_calls.DELETE, request, None, lambda _: self._note_change(_DELETED, 0))
 
     def sync(self, t: int | None, timeout: float | None) -> Call[int]:
         def finish(response: database_pb2.SyncResponse) -> int:
@@ -122,7 +129,9 @@ class Source:
     def query(self, query: str, args: Sequence[Any], limit: int | None, timeout: float | None) -> Reader:
         request = query_pb2.QueryRequest(query=query)
         _put_inputs(request, args)
-        return self._reader("query", request, limit, timeout)
+        # The header describes the first database of the query, which may be one of the inputs.
+        own = not any(isinstance(x, Handle) or (isinstance(x, Edn) and "#annals/db" in x.text) for x in args)
+        return self._reader("query", request, limit, timeout, own)
 
     def explain(self, query: str, args: Sequence[Any], analyze: bool, timeout: float | None) -> Call[str]:
         request = query_pb2.ExplainRequest(analyze=analyze)
@@ -157,13 +166,13 @@ class Source:
             _encode.put(datoms.component_values.add(), value)
         return self._reader("datoms", datoms, limit, timeout)
 
-    def _reader(self, kind: str, template: Any, limit: int | None, timeout: float | None) -> Reader:
+    def _reader(self, kind: str, template: Any, limit: int | None, timeout: float | None, own: bool = True) -> Reader:
         def start() -> Read:
             request = query_pb2.ReadChunkRequest()
             inner = getattr(request, kind)
             inner.CopyFrom(template)
             self._fill(inner.database)
-            return Read(request, inner, timeout, self._note_read)
+            return Read(request, inner, timeout, self._note_read if own else lambda *_: None)
 
         template.options.CopyFrom(_OPTIONS)
         if limit is not None:
@@ -192,14 +201,13 @@ class Source:
     def _note(self, incarnation: bytes, t: int) -> None:
         self.seen.note(self.name, incarnation, t)
 
+    def _note_change(self, incarnation: bytes, t: int) -> None:
+        self.seen.changed = self.name
+        self._note(incarnation, t)
+
     def _note_read(self, incarnation: bytes, t: int) -> None:
         if self.view is None or not self.view.speculated:
             self._note(incarnation, t)
-
-
-def list_databases() -> Call[list[str]]:
-    request = database_pb2.ListDatabasesRequest()
-    return Unary(_calls.LIST, request, None, lambda response: [database.name for database in response.databases])
 
 
 def _put_inputs(request: query_pb2.QueryRequest, args: Sequence[Any]) -> None:
