@@ -1,63 +1,58 @@
-"""The Python client next to psycopg 3, both over TLS. Run it with python-typescript."""
+"""Measures the Python client next to a bare gRPC call and psycopg 3. Started by `run`, with ROWS and CALLS."""
 
 import os
 import sys
 import time
-from datetime import datetime, timedelta, timezone
 
 import grpc
 import psycopg
 
 import annalsdb
-from annalsdb import _profile, attribute
+from annalsdb import _profile
 from annalsdb._proto import query_pb2
 
 ROWS, CALLS = map(int, sys.argv[1:])
-ALL = "[:find ?n ?s ?i :where [?e :row/n ?n] [?e :row/s ?s] [?e :row/i ?i]]"
+SCAN = "[:find ?n ?s ?at :where [?e :row/n ?n] [?e :row/s ?s] [?e :row/at ?at]]"
 POINT = "[:find ?s :in $ ?n :where [?e :row/n ?n] [?e :row/s ?s]]"
 
 
-def measure(name, unit, count, work):
-    """Prints the rate of the fastest of four runs. `work` returns how many rows it received."""
-    seconds = []
-    for _ in range(4):
-        started = time.perf_counter()
-        assert work() == count
-        seconds.append(time.perf_counter() - started)
-    print(f"python  {name:32}{count / min(seconds):12,.0f} {unit}/s")
+def measure(name, count, work):
+    """Prints the median of five runs after a warm-up run. `work` returns its number of results."""
+    runs = []
+    for _ in range(6):
+        started, cpu = time.perf_counter(), time.process_time()
+        assert work() == count, name
+        runs.append((time.perf_counter() - started, time.process_time() - cpu))
+    seconds, cpu = sorted(runs[1:])[2]
+    print(f"  {name:28}{count / seconds:10.0f} per second{cpu * 1e6 / count:10.3f} us CPU")
 
 
-def row(n):
-    return n, f"name-{n}", datetime(2026, 1, 1, tzinfo=timezone.utc) + timedelta(seconds=n)
+def points(name, query):
+    keys = [n % ROWS for n in range(CALLS)]
+    measure(f"point query, {name}", CALLS, lambda: sum(query(n) == f"row-{n}" for n in keys))
 
 
-def bare_call():
-    """Returns the point query on a plain channel, with its request already built."""
-    settings = _profile.find(None, endpoints=None, ca=None, cert=None, key=None)
-    channel = grpc.secure_channel(settings.endpoints[0], grpc.ssl_channel_credentials(*settings.read_files()))
-    request = query_pb2.ReadChunkRequest(query={"database": {"name": "python"}, "query": POINT})
-    request.query.inputs.add().value.long_value = 7
-    path = "/annals.v1.QueryService/ReadChunk"
-    stub = channel.unary_unary(path, type(request).SerializeToString, query_pb2.ReadChunkResponse.FromString)
-    return lambda: stub(request).chunk.row_count
+def bare():
+    """Returns the point query on a plain channel."""
+    profile = _profile.find(None, endpoints=None, ca=None, cert=None, key=None)
+    channel = grpc.secure_channel(profile.endpoints[0], grpc.ssl_channel_credentials(*profile.read_files()))
+    codec = query_pb2.ReadChunkRequest.SerializeToString, query_pb2.ReadChunkResponse.FromString
+    stub = channel.unary_unary("/annals.v1.QueryService/ReadChunk", *codec)
+
+    def query(n):
+        request = query_pb2.ReadChunkRequest()
+        request.query.database.name, request.query.query = "bench", POINT
+        request.query.inputs.add().value.long_value = n
+        return stub(request).chunk.columns[0].texts.data.decode()
+
+    return query
 
 
 with annalsdb.connect() as client, psycopg.connect(os.environ["POSTGRES_URL"], autocommit=True) as postgres:
-    db = client.create_database("python")
-    db.transact([attribute("row/n", int, unique="identity"), attribute("row/s", str), attribute("row/i", datetime)])
-    batches = (range(start, min(start + 5000, ROWS)) for start in range(0, ROWS, 5000))
-    db.pipeline([dict(zip(("row/n", "row/s", "row/i"), row(n), strict=True)) for n in batch] for batch in batches)
-    postgres.execute("create table python (n bigint primary key, s text, i timestamptz)")
-    with postgres.cursor().copy("copy python from stdin") as copy:
-        for n in range(ROWS):
-            copy.write_row(row(n))
-
-    measure("rows, annalsdb", "rows", ROWS, lambda: len(db.query(ALL).all()))
-    measure("rows, psycopg", "rows", ROWS, lambda: len(postgres.execute("table python", binary=True).fetchall()))
-    measure("Arrow, annalsdb", "rows", ROWS, lambda: db.query(ALL).to_arrow().num_rows)
-    for name, call in {
-        "annalsdb": lambda: len(db.query(POINT, 7).all()),
-        "bare gRPC": bare_call(),
-        "psycopg": lambda: len(postgres.execute("select s from python where n = %s", [7]).fetchall()),
-    }.items():
-        measure(f"point query, {name}", "calls", CALLS, lambda call=call: sum(call() for _ in range(CALLS)))
+    db = client.database("bench")
+    measure("scan, annals", ROWS, lambda: len(db.query(SCAN).all()))
+    measure("scan, psycopg", ROWS, lambda: len(postgres.execute("table bench", binary=True).fetchall()))
+    measure("scan into Arrow, annals", ROWS, lambda: db.query(SCAN).to_arrow().num_rows)
+    points("annals", lambda n: db.query(POINT, n).one()[0])
+    points("bare gRPC", bare())
+    points("psycopg", lambda n: postgres.execute("select s from bench where n = %s", [n]).fetchone()[0])

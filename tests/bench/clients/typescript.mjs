@@ -1,75 +1,67 @@
-// The TypeScript client next to node-postgres, both over TLS. Run it with python-typescript.
+// Measures the TypeScript client next to a bare gRPC call and node-postgres. Started by `run`, with ROWS and CALLS.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { Client, credentials } from "@grpc/grpc-js";
-import { attribute, connect } from "annalsdb";
+import { connect } from "annalsdb";
 import pg from "pg";
 import * as pb from "./node_modules/annalsdb/dist/generated/annals/v1/query_pb.js";
 import { findProfile } from "./node_modules/annalsdb/dist/profile.js";
 
 const [ROWS, CALLS] = process.argv.slice(2).map(Number);
-const ALL = "[:find ?n ?s ?i :where [?e :row/n ?n] [?e :row/s ?s] [?e :row/i ?i]]";
+const SCAN = "[:find ?n ?s ?at :where [?e :row/n ?n] [?e :row/s ?s] [?e :row/at ?at]]";
 const POINT = "[:find ?s :in $ ?n :where [?e :row/n ?n] [?e :row/s ?s]]";
 
-/** Prints the rate of the fastest of four runs. `work` returns how many rows it received. */
-async function measure(name, unit, count, work) {
-  let fastest = Infinity;
-  for (let run = 0; run < 4; run++) {
-    const started = performance.now();
-    assert.equal(await work(), count);
-    fastest = Math.min(fastest, performance.now() - started);
+/** Prints the median of five runs after a warm-up run. `work` returns its number of results. */
+async function measure(name, count, work) {
+  const runs = [];
+  while (runs.length < 6) {
+    const [started, cpu] = [performance.now(), process.cpuUsage()];
+    assert.equal(await work(), count, name);
+    runs.push({ ms: performance.now() - started, ...process.cpuUsage(cpu) });
   }
-  console.log(`node    ${name.padEnd(32)}${Math.round((count * 1000) / fastest).toLocaleString("en").padStart(12)} ${unit}/s`);
+  const { ms, user, system } = runs.slice(1).sort((a, b) => a.ms - b.ms)[2];
+  const [rate, cpu] = [((count * 1000) / ms).toFixed(0), ((user + system) / count).toFixed(3)];
+  console.log(`  ${name.padEnd(28)}${rate.padStart(10)} per second${cpu.padStart(10)} us CPU`);
 }
 
-/** Returns the point query on a plain channel, with its request already built. */
-function bareCall() {
+function points(name, query) {
+  return measure(`point query, ${name}`, CALLS, async () => {
+    let found = 0;
+    for (let n = 0; n < CALLS; n++) found += (await query(n % ROWS)) === `row-${n % ROWS}`;
+    return found;
+  });
+}
+
+/** Returns the point query on a plain channel. */
+function bare() {
   const { endpoints, ca, key, cert } = findProfile({});
   const channel = new Client(endpoints[0], credentials.createSsl(...[ca, key, cert].map((path) => readFileSync(path))));
-  const inputs = [{ input: { case: "value", value: { kind: { case: "longValue", value: 7n } } } }];
-  const value = { database: { name: "node" }, query: POINT, inputs };
-  const request = create(pb.ReadChunkRequestSchema, { request: { case: "query", value } });
-  const encode = (message) => Buffer.from(toBinary(pb.ReadChunkRequestSchema, message));
+  const encode = (request) => Buffer.from(toBinary(pb.ReadChunkRequestSchema, create(pb.ReadChunkRequestSchema, request)));
   const decode = (bytes) => fromBinary(pb.ReadChunkResponseSchema, bytes);
-  return () =>
-    new Promise((resolve, reject) =>
+  return (n) => {
+    const inputs = [{ input: { case: "value", value: { kind: { case: "longValue", value: BigInt(n) } } } }];
+    const request = { request: { case: "query", value: { database: { name: "bench" }, query: POINT, inputs } } };
+    return new Promise((resolve, reject) =>
       channel.makeUnaryRequest("/annals.v1.QueryService/ReadChunk", encode, decode, request, (error, response) =>
-        error ? reject(error) : resolve(response.chunk.rowCount),
+        error ? reject(error) : resolve(Buffer.from(response.chunk.columns[0].kind.value.data).toString()),
       ),
     );
+  };
 }
 
 const client = await connect();
-const db = await client.createDatabase("node");
-await db.transact([
-  attribute("row/n", "long", { unique: "identity" }),
-  attribute("row/s", "string"),
-  attribute("row/i", "instant"),
-]);
-const row = (n) => ({ "row/n": n, "row/s": `name-${n}`, "row/i": new Date(Date.UTC(2026, 0) + n * 1000) });
-for (let start = 0; start < ROWS; start += 5000) {
-  await db.transact(Array.from({ length: Math.min(5000, ROWS - start) }, (_, n) => row(start + n)));
-}
+const db = client.database("bench");
 pg.types.setTypeParser(pg.types.builtins.INT8, Number);
 const postgres = new pg.Client(process.env.POSTGRES_URL);
 await postgres.connect();
-await postgres.query(`create table node (n bigint primary key, s text, i timestamptz); insert into node
-  select n, 'name-' || n, timestamptz '2026-01-01Z' + n * interval '1 s' from generate_series(0, ${ROWS - 1}) n`);
+const select = async (query) => (await postgres.query({ ...query, rowMode: "array" })).rows;
 
-const select = async (query) => (await postgres.query({ ...query, rowMode: "array" })).rows.length;
-await measure("rows, annalsdb", "rows", ROWS, async () => (await db.query(ALL).all()).length);
-await measure("rows, node-postgres", "rows", ROWS, () => select({ text: "table node" }));
-for (const [name, call] of Object.entries({
-  annalsdb: async () => (await db.query(POINT, 7).all()).length,
-  "bare gRPC": bareCall(),
-  "node-postgres": () => select({ name: "point", text: "select s from node where n = $1", values: [7] }),
-})) {
-  await measure(`point query, ${name}`, "calls", CALLS, async () => {
-    let rows = 0;
-    for (let n = 0; n < CALLS; n++) rows += await call();
-    return rows;
-  });
-}
+await measure("scan, annals", ROWS, async () => (await db.query(SCAN).all()).length);
+await measure("scan, node-postgres", ROWS, async () => (await select({ text: "table bench" })).length);
+await points("annals", async (n) => (await db.query(POINT, n).one())[0]);
+await points("bare gRPC", bare());
+const text = "select s from bench where n = $1";
+await points("node-postgres", async (n) => (await select({ name: "point", text, values: [n] }))[0][0]);
 client.close();
 await postgres.end();

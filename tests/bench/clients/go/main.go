@@ -1,17 +1,17 @@
-// Command bench measures the Go client next to bare gRPC calls and pgx. It loads the same rows into both databases.
-//
-//	ANNALS_PROFILE=… go run . -postgres 'postgres://…?sslmode=require' [-rows N] [-calls N]
+// Command bench measures the Go client next to a bare gRPC call and pgx. Started by ../run, with ROWS and CALLS.
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"flag"
 	"fmt"
 	"log"
 	"os"
 	"slices"
+	"strconv"
+	"syscall"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -23,36 +23,31 @@ import (
 )
 
 const (
-	database = "bench-go"
+	database = "bench"
 	scan     = "[:find ?n ?s ?at :where [?e :row/n ?n] [?e :row/s ?s] [?e :row/at ?at]]"
 	point    = "[:find ?s :in $ ?n :where [?e :row/n ?n] [?e :row/s ?s]]"
 )
 
 type row struct {
-	N  int64     `annals:"row/n"`
-	S  string    `annals:"row/s"`
-	At time.Time `annals:"row/at"`
+	N  int64
+	S  string
+	At time.Time
 }
 
 var ctx = context.Background()
 
 func main() {
-	url := flag.String("postgres", "", "connection string, with TLS")
-	count, calls := flag.Int("rows", 1_000_000, "rows"), flag.Int("calls", 5000, "point queries")
-	flag.Parse()
-	client, postgres, bare := must(annals.Connect(ctx)), must(pgx.Connect(ctx, *url)), dial()
-	db := must(client.CreateDatabase(ctx, database))
-	defer client.DeleteDatabase(ctx, database)
-	load(db, postgres, *count)
+	count, calls := must(strconv.Atoi(os.Args[1])), must(strconv.Atoi(os.Args[2]))
+	db, postgres, bare := must(annals.Connect(ctx)).Database(database), must(pgx.Connect(ctx, os.Getenv("POSTGRES_URL"))), dial()
 
-	measure("scan, annals", *count, func() int { return len(must(annals.Collect[row](db.Query(ctx, scan)))) })
-	measure("scan, pgx", *count, func() int {
+	measure("scan, annals", count, func() int { return len(must(annals.Collect[row](db.Query(ctx, scan)))) })
+	measure("scan, pgx", count, func() int {
 		return len(must(pgx.CollectRows(must(postgres.Query(ctx, "select n, s, at from bench")), pgx.RowToStructByPos[row])))
 	})
 	points := func(name string, query func(n int64) string) {
-		measure(name, *calls, func() (found int) {
-			for i := range *calls {
-				if query(int64(i%*count)) == text(i%*count) {
+		measure(name, calls, func() (found int) {
+			for i := range calls {
+				if query(int64(i%count)) == fmt.Sprint("row-", i%count) {
 					found++
 				}
 			}
@@ -73,35 +68,26 @@ func main() {
 	})
 }
 
-func text(n int) string { return fmt.Sprintf("row-%d", n) }
-
-func load(db *annals.Database, postgres *pgx.Conn, count int) {
-	rows := make([]row, count)
-	for n := range rows {
-		rows[n] = row{int64(n), text(n), time.Unix(1_700_000_000+int64(n), 0)}
+// measure prints the median of five runs after a warm-up run. The function work returns its number of results.
+func measure(name string, count int, work func() int) {
+	type run struct{ elapsed, cpu time.Duration }
+	runs := make([]run, 6)
+	for i := range runs {
+		started, cpu := time.Now(), cpuTime()
+		if got := work(); got != count {
+			log.Fatalf("%s: %d results instead of %d", name, got, count)
+		}
+		runs[i] = run{time.Since(started), cpuTime() - cpu}
 	}
-	must(db.Transact(ctx, annals.Attribute("row/n", annals.TypeLong, annals.UniqueIdentity),
-		annals.Attribute("row/s", annals.TypeString), annals.Attribute("row/at", annals.TypeInstant)))
-	for batch := range slices.Chunk(rows, 5000) {
-		must(db.Transact(ctx, batch))
-	}
-	must(postgres.Exec(ctx, "create temporary table bench (n bigint primary key, s text, at timestamptz)"))
-	source := pgx.CopyFromSlice(count, func(n int) ([]any, error) { return []any{rows[n].N, rows[n].S, rows[n].At}, nil })
-	must(postgres.CopyFrom(ctx, pgx.Identifier{"bench"}, []string{"n", "s", "at"}, source))
+	slices.SortFunc(runs[1:], func(a, b run) int { return cmp.Compare(a.elapsed, b.elapsed) })
+	median, n := runs[3], float64(count)
+	fmt.Printf("  %-28s%10.0f per second%10.3f us CPU\n", name, n/median.elapsed.Seconds(), median.cpu.Seconds()*1e6/n)
 }
 
-// measure prints the rate of the median of five runs.
-func measure(name string, expected int, run func() int) {
-	times := make([]time.Duration, 5)
-	for i := range times {
-		started := time.Now()
-		if got := run(); got != expected {
-			log.Fatalf("%s: %d results instead of %d", name, got, expected)
-		}
-		times[i] = time.Since(started)
-	}
-	slices.Sort(times)
-	fmt.Printf("%-24s %12.0f per second\n", name, float64(expected)/times[2].Seconds())
+func cpuTime() time.Duration {
+	var usage syscall.Rusage
+	must(&usage, syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
 func dial() *grpc.ClientConn {

@@ -1,6 +1,4 @@
 import annalsdb.Annals;
-import annalsdb.Attribute;
-import annalsdb.Database;
 import annalsdb.Profile;
 import annalsdb.internal.ReadChunkRequest;
 import annalsdb.internal.ReadChunkResponse;
@@ -10,36 +8,36 @@ import io.grpc.MethodDescriptor;
 import io.grpc.TlsChannelCredentials;
 import io.grpc.protobuf.ProtoUtils;
 import java.io.IOException;
-import java.sql.Connection;
 import java.sql.DriverManager;
 import java.time.Instant;
 import java.util.ArrayList;
-import java.util.Arrays;
-import java.util.List;
+import java.util.Comparator;
 import java.util.concurrent.Callable;
-import java.util.stream.IntStream;
 
-/** Measures the Java client next to bare gRPC calls and JDBC. Arguments: JDBC_URL ROWS CALLS. */
+/** Measures the Java client next to a bare gRPC call and JDBC. Started by {@code run}, with ROWS and CALLS. */
 final class Bench {
-    private static final String DATABASE = "bench-java";
+    private static final String DATABASE = "bench";
     private static final String SCAN = "[:find ?n ?s ?at :where [?e :row/n ?n] [?e :row/s ?s] [?e :row/at ?at]]";
     private static final String POINT = "[:find ?s :in $ ?n :where [?e :row/n ?n] [?e :row/s ?s]]";
 
-    record Sample(@Attribute("row/n") long n, @Attribute("row/s") String s, @Attribute("row/at") Instant at) {}
+    record Sample(long n, String s, Instant at) {}
+
+    record Run(long nanos, long cpuNanos) {}
 
     interface Point {
         String query(long n) throws Exception;
     }
 
     public static void main(String[] args) throws Exception {
-        int rows = Integer.parseInt(args[1]), calls = Integer.parseInt(args[2]);
-        try (var client = Annals.connect(); var postgres = DriverManager.getConnection(args[0])) {
-            var db = client.createDatabase(DATABASE);
-            load(db, postgres, rows);
+        int rows = Integer.parseInt(args[0]), calls = Integer.parseInt(args[1]);
+        String url = "jdbc:" + System.getenv("POSTGRES_URL");
+        try (var client = Annals.connect(); var postgres = DriverManager.getConnection(url)) {
+            var db = client.database(DATABASE);
             measure("scan, annals", rows, () -> db.query(SCAN).as(Sample.class).toList().size());
+            var scan = postgres.prepareStatement("select n, s, at from bench");
             measure("scan, JDBC", rows, () -> {
                 var all = new ArrayList<Sample>();
-                try (var result = postgres.createStatement().executeQuery("select n, s, at from bench")) {
+                try (var result = scan.executeQuery()) {
                     while (result.next()) {
                         all.add(new Sample(result.getLong(1), result.getString(2), result.getTimestamp(3).toInstant()));
                     }
@@ -55,23 +53,7 @@ final class Bench {
                     return result.next() ? result.getString(1) : null;
                 }
             });
-            client.deleteDatabase(DATABASE);
         }
-    }
-
-    private static void load(Database db, Connection postgres, int rows) throws Exception {
-        db.transact(List.of(Annals.attribute("row/n", "long", Annals.UNIQUE_IDENTITY),
-            Annals.attribute("row/s", "string"), Annals.attribute("row/at", "instant")));
-        for (int start = 0; start < rows; start += 5000) {
-            db.transact(IntStream.range(start, Math.min(rows, start + 5000))
-                .mapToObj(n -> new Sample(n, "row-" + n, Instant.ofEpochSecond(1_700_000_000L + n))).toList());
-        }
-        postgres.createStatement()
-            .execute("create temporary table bench (n bigint primary key, s text, at timestamptz)");
-        var insert = postgres.prepareStatement(
-            "insert into bench select n, 'row-' || n, to_timestamp(1700000000 + n) from generate_series(0, ?) n");
-        insert.setInt(1, rows - 1);
-        insert.execute();
     }
 
     private static Point bare(Profile profile) throws IOException {
@@ -102,15 +84,20 @@ final class Bench {
         });
     }
 
-    /** Prints the rate of the median of five runs. */
-    private static void measure(String name, int expected, Callable<Integer> run) throws Exception {
-        var nanos = new long[5];
-        for (int i = 0; i < nanos.length; i++) {
-            long started = System.nanoTime();
-            if (run.call() != expected) throw new IllegalStateException(name + ": wrong number of results");
-            nanos[i] = System.nanoTime() - started;
+    /** Prints the median of five runs after a warm-up run. The work returns its number of results. */
+    private static void measure(String name, int count, Callable<Integer> work) throws Exception {
+        var runs = new ArrayList<Run>();
+        while (runs.size() < 6) {
+            long started = System.nanoTime(), cpu = cpuNanos();
+            if (work.call() != count) throw new IllegalStateException(name + ": wrong number of results");
+            runs.add(new Run(System.nanoTime() - started, cpuNanos() - cpu));
         }
-        Arrays.sort(nanos);
-        System.out.printf("%-24s %12.0f per second%n", name, expected * 1e9 / nanos[2]);
+        var median = runs.stream().skip(1).sorted(Comparator.comparingLong(Run::nanos)).toList().get(2);
+        System.out.printf("  %-28s%10.0f per second%10.3f us CPU%n",
+            name, count * 1e9 / median.nanos(), median.cpuNanos() / 1e3 / count);
+    }
+
+    private static long cpuNanos() {
+        return ProcessHandle.current().info().totalCpuDuration().orElseThrow().toNanos();
     }
 }
