@@ -1,58 +1,42 @@
-//! How the contract is carried: TLS, HTTP/2, health, certificates, and the stack every call passes.
+//! The transport of the gRPC API, and the process support that all Annals binaries share.
 //!
-//! Only this crate knows rustls and tower. It knows no service and no database: processes give a [`Server`] their
-//! services as [`Routes`], clients get a [`Channel`] from [`mod@connect`].
+//! This crate does not know any service or database. A process passes its services to a [`Server`] as [`Routes`], and a
+//! client gets a [`Channel`] from [`connect()`].
 //!
-//! Layout: [`identity`] who calls, [`access`] what they may, [`Scope`] with which databases; [`authority`],
-//! [`certificate`] and [`tls`] certificates; [`server`] the listener, [`inlet`] what a client streams to it, [`health`]
-//! its readiness, `stack` what calls pass; [`mod@connect`](mod@connect) the client's end; [`segments`] what other nodes
-//! have; [`transactions`] many on one call; [`metrics`] numbers, [`settings`] files, environment and flags;
-//! [`telemetry`] logs, [`outlet`] where they leave, [`process`] a server's `main`, [`runtime`] its threads, [`tasks`]
-//! what it cannot do without, [`Backoff`] pauses between attempts.
+//! The modules, from the lowest layer to the highest:
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | [`auth`] | Identities, roles and database scopes |
+//! | [`telemetry`] | Logging and metrics |
+//! | [`process`] | Settings, runtimes, supervised tasks and signals |
+//! | [`tls`] | Certificates, keys and the built-in CA |
+//! | [`client`] | Channels, retry backoff, multiplexed transactions and segment fetches |
+//! | [`server`] | The listener, its middleware and health checks |
 
-pub mod access;
-pub mod authority;
-mod backoff;
-pub mod certificate;
-pub mod connect;
-mod connections;
-pub mod health;
-pub mod identity;
-pub mod inlet;
-pub mod metrics;
-pub mod outlet;
-mod private_key;
+pub mod auth;
+pub mod client;
+mod compat;
 pub mod process;
-pub mod runtime;
-mod scope;
-pub mod segments;
 pub mod server;
-pub mod settings;
-mod stack;
-pub mod tasks;
 pub mod telemetry;
 pub mod tls;
-pub mod transactions;
 
-pub use authority::{Authority, machine_name};
-pub use backoff::Backoff;
-pub use connect::{ConnectOptions, connect};
-pub use connections::Connections;
-pub use health::{Readiness, State};
-pub use identity::{Identity, Principal, Role};
-pub use inlet::{Backlog, Inlet};
-pub use metrics::Metrics;
-pub use outlet::Outlet;
-pub use scope::Scope;
-pub use segments::SegmentSource;
-pub use server::connection::RemoteAddr;
-pub use server::limits::Limits;
-pub use server::{Handle, Server};
-pub use settings::Settings;
-pub use stack::deadline::{Deadline, timed};
-pub use tasks::Tasks;
+pub use auth::Scope;
+pub use auth::identity::{Identity, Principal, Role};
+pub use client::connect::{ConnectOptions, connect};
+pub use client::segments::SegmentSource;
+pub use client::{Backoff, Connections, Transactions};
+#[doc(hidden)]
+pub use compat::*;
+pub use process::settings::Settings;
+pub use process::tasks::Tasks;
+pub use server::health::{Readiness, State};
+pub use server::{Backlog, Deadline, Handle, Inlet, Limits, RemoteAddr, Server, timed};
+pub use telemetry::metrics::Metrics;
+pub use telemetry::writer::Outlet;
+pub use tls::authority::{Authority, machine_name};
 pub use tls::{TlsFiles, TlsIdentity};
 pub use tokio_util::sync::CancellationToken;
 pub use tonic::service::Routes;
 pub use tonic::transport::Channel;
-pub use transactions::Transactions;

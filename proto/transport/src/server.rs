@@ -5,9 +5,14 @@
 //! alone; binding is the only step that fails as a whole. Stops by [`Handle::drain`], with a hard limit.
 
 mod accept;
-pub(crate) mod connection;
+mod buffered_requests;
+mod connection;
 mod contract;
-pub(crate) mod limits;
+pub mod health;
+mod limits;
+mod metrics;
+mod middleware;
+mod outcomes;
 mod plain;
 
 use std::net::{SocketAddr, TcpListener};
@@ -22,16 +27,21 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
 
-use crate::health::{self, Readiness, State};
-use crate::metrics::definitions::{CONNECTIONS, READY};
-use crate::metrics::{self, Metrics};
-use crate::runtime::{self, SideRuntime};
-use crate::stack::count::Tally;
-use crate::stack::{self, Stack};
-use crate::tasks::Tasks;
+use crate::process::runtime::{self, SideRuntime};
+use crate::process::tasks::Tasks;
+use crate::telemetry::metrics::definitions::{CONNECTIONS, READY};
+use crate::telemetry::metrics::{Metrics, process};
 use crate::tls::TlsIdentity;
-use limits::Limits;
+use health::{Readiness, State};
+use middleware::Stack;
+use middleware::count::Tally;
 use plain::Plain;
+
+pub use buffered_requests::{Backlog, Inlet};
+pub use connection::RemoteAddr;
+pub use limits::Limits;
+pub use middleware::deadline::{Deadline, timed};
+pub use outcomes::{Outcomes, outcomes};
 
 /// From the end of the last call to the closing of connections that did not close by themselves.
 const LAST_WORDS: Duration = Duration::from_millis(500);
@@ -174,7 +184,7 @@ impl Server {
             .merge(services)
             .merge(strip_fallback(reflection))
             .merge(health::probes::routes(self.readiness.clone()))
-            .merge(metrics::serve::routes(self.metrics.clone()));
+            .merge(metrics::routes(self.metrics.clone()));
         let (running, tasks, stop) = (TaskTracker::new(), Tasks::default(), CancellationToken::new());
         let connections = Arc::new(Semaphore::new(self.limits.connections));
         let tally = Tally::new();
@@ -182,7 +192,7 @@ impl Server {
         let shared = Shared {
             connections,
             handshakes: Semaphore::new(self.limits.handshakes),
-            stack: stack::build(router, self.readiness.clone(), self.limits.call_timeout_max, tally),
+            stack: middleware::build(router, self.readiness.clone(), self.limits.call_timeout_max, tally),
             bulk: self.bulk,
             identity: self.identity,
             limits: self.limits,
@@ -198,7 +208,7 @@ impl Server {
 
     /// Adds what the listener knows to the metrics.
     fn tell(&self, connections: &Arc<Semaphore>, tally: &Arc<Tally>) {
-        metrics::process::add(&self.metrics);
+        process::add(&self.metrics);
         let (connections, tally, most) = (connections.clone(), tally.clone(), self.limits.connections);
         let (identity, serving) = (self.identity.clone(), self.readiness.serving());
         self.metrics.add(move |report| {

@@ -1,9 +1,13 @@
 //! Certificates and keys as TLS settings, for both ends, replaced while connections live.
 //!
 //! TLS 1.3 only, ring. A server asks for a client certificate and verifies it if one comes; that calls need one is
-//! decided per call ([`crate::access`]), so that health answers without. Settings are rebuilt whole when a file's
+//! decided per call ([`crate::auth::access`]), so that health answers without. Settings are rebuilt whole when a file's
 //! content changes, so that the list of trusted authorities rotates too; a set that fails its own check is never
 //! taken into use.
+
+pub mod authority;
+pub mod certificate;
+mod private_key;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -20,10 +24,10 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-use crate::certificate::Facts;
-use crate::identity::Identity;
-use crate::metrics::definitions::{CERTIFICATE_END, RELOADS_FAILED};
-use crate::metrics::{Counter, Report};
+use crate::auth::identity::Identity;
+use crate::telemetry::metrics::definitions::{CERTIFICATE_END, RELOADS_FAILED};
+use crate::telemetry::metrics::{Counter, Report};
+use certificate::Facts;
 
 /// HTTP/2 under another name in ALPN, by which a node says that it comes for segments. It offers `h2` too, for servers and
 /// proxies that do not know it.
@@ -267,7 +271,7 @@ struct OwnCertificate {
 impl OwnCertificate {
     fn read(cert: &Text, key: &Text) -> Result<Self, Error> {
         let chain = certificates(cert)?;
-        let private = crate::private_key::parse(&key.path, &key.bytes)?;
+        let private = private_key::parse(&key.path, &key.bytes)?;
         let facts = Facts::read(&chain[0]).map_err(|error| bad(&cert.path, error.message()))?;
         let identity = Identity::all(&facts.uris, &facts.hosts).next();
         Ok(Self { path: cert.path.clone(), chain, key: private, facts, identity })

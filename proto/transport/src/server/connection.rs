@@ -19,11 +19,11 @@ use tokio_util::task::AbortOnDropHandle;
 use tower::Service as _;
 
 use super::Shared;
-use crate::certificate::Facts;
-use crate::identity::Principal;
-use crate::stack::Stack;
-use crate::stack::watch::Watch;
+use crate::auth::identity::Principal;
+use crate::server::middleware::Stack;
+use crate::server::middleware::stalled_streams::Watch;
 use crate::tls::BULK_PROTOCOL;
+use crate::tls::certificate::Facts;
 
 /// Where a call comes from; in the extensions of every request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -172,7 +172,7 @@ struct Calls {
 }
 
 impl hyper::service::Service<Request<Incoming>> for Calls {
-    type Response = Response<crate::stack::body::CallBody>;
+    type Response = Response<crate::server::middleware::body::CallBody>;
     type Error = Infallible;
     type Future = <Stack as tower::Service<Request<Incoming>>>::Future;
 

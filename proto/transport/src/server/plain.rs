@@ -16,10 +16,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tower::Service;
 
-use super::{accept, limits::Limits};
-use crate::health::{self, Readiness};
-use crate::metrics::{self, Metrics};
-use crate::tasks::Tasks;
+use super::{Limits, accept, metrics};
+use crate::process::tasks::Tasks;
+use crate::server::health::{self, Readiness};
+use crate::telemetry::metrics::Metrics;
 
 /// Probes at once.
 const CONNECTIONS: usize = 64;
@@ -46,7 +46,7 @@ impl Plain {
         stop: CancellationToken,
     ) -> Result<(), Error> {
         let listener = tokio::net::TcpListener::from_std(self.listener).map_err(super::internal)?;
-        let router = health::probes::routes(readiness).merge(metrics::serve::routes(metrics));
+        let router = health::probes::routes(readiness).merge(metrics::routes(metrics));
         let header_read_timeout = limits.header_read_timeout;
         let each = move |stream: TcpStream, _: SocketAddr, permit: OwnedSemaphorePermit| {
             let mut http = http1::Builder::new();

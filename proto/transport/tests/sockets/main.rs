@@ -2,11 +2,11 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod buffered_requests;
 mod calls;
 mod connecting;
 mod drain;
 mod health;
-mod inlet;
 mod roles;
 mod segments;
 mod stand;

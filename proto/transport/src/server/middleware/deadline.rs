@@ -18,9 +18,9 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use tower::Service;
 
 use super::body::{CallBody, deadline_exceeded};
-use super::watch::Watch;
-use crate::access;
-use crate::health::{CallGuard, Readiness, State};
+use super::stalled_streams::Watch;
+use crate::auth::access;
+use crate::server::health::{CallGuard, Readiness, State};
 
 const TIMEOUT_HEADER: &str = "grpc-timeout";
 

@@ -17,10 +17,10 @@ use annals_wire::v1::segment_service_client::SegmentServiceClient;
 use bytes::Bytes;
 use tokio::sync::watch;
 
-use crate::backoff::Backoff;
-use crate::connect::ConnectOptions;
-use crate::connections::Connections;
-use crate::runtime::SideRuntime;
+use crate::client::Backoff;
+use crate::client::connect::ConnectOptions;
+use crate::client::connections::Connections;
+use crate::process::runtime::SideRuntime;
 use crate::tls::TlsIdentity;
 
 /// The name of a segment.

@@ -12,9 +12,9 @@ use pin_project_lite::pin_project;
 use tower::Service;
 
 use super::body::CallBody;
-use crate::access::{self, Access, METRICS_PATH};
-use crate::identity::Principal;
-use crate::scope::{Scope, refusal};
+use crate::auth::access::{self, Access, METRICS_PATH};
+use crate::auth::identity::Principal;
+use crate::auth::scope::{Scope, refusal};
 
 /// Refuses calls whose caller lacks the role that the path needs.
 #[derive(Clone)]

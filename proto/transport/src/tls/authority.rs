@@ -18,8 +18,8 @@ use rcgen::{
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
-use crate::certificate::Facts;
-use crate::identity::{Identity, Subject};
+use crate::auth::identity::{Identity, Subject};
+use crate::tls::certificate::Facts;
 use crate::tls::{TlsFiles, TlsIdentity};
 
 /// How long issued certificates live.
@@ -85,7 +85,7 @@ impl Authority {
     pub fn open(folder: &Path) -> Result<Self, Error> {
         let pem = read(&folder.join(CA_CERT))?;
         let key_file = folder.join(CA_KEY);
-        let key = crate::private_key::parse(&key_file, read(&key_file)?.as_bytes())?;
+        let key = super::private_key::parse(&key_file, read(&key_file)?.as_bytes())?;
         let key = KeyPair::try_from(&key)
             .map_err(|error| Error::new(Code::Config, format!("{}: {error}", key_file.display())))?;
         let facts = facts(&folder.join(CA_CERT), &pem)?;

@@ -12,8 +12,8 @@ use http_body::{Frame, SizeHint};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::count::Counted;
-use super::watch::{State, Stream, Watch};
-use crate::health::CallGuard;
+use super::stalled_streams::{State, Stream, Watch};
+use crate::server::health::CallGuard;
 
 type Polled = Poll<Option<Result<Frame<Bytes>, axum::Error>>>;
 

@@ -16,8 +16,8 @@ use pin_project_lite::pin_project;
 use tower::Service;
 
 use super::body::CallBody;
-use crate::metrics::definitions::{CALL_SECONDS, CALLS, ERRORS};
-use crate::metrics::{Counter, Durations, Report};
+use crate::telemetry::metrics::definitions::{CALL_SECONDS, CALLS, ERRORS};
+use crate::telemetry::metrics::{Counter, Durations, Report};
 
 /// The statuses of gRPC by number.
 const STATUSES: [&str; 17] = [

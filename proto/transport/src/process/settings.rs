@@ -7,7 +7,7 @@
 //!
 //! The processes read [`Settings`] into types of their own, and know neither files nor variables.
 
-pub mod manual;
+mod manual;
 mod value;
 
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use annals_edn::{Code, Error};
 use serde::de::DeserializeOwned;
 
-pub use manual::{Key, Kind};
+pub use manual::{Key, Kind, keys, nearest, sample, variable};
 use value::{Value, Wrong};
 
 /// The parts of a key's name that say that its value is a secret.

@@ -9,7 +9,6 @@
 mod counts;
 pub mod definitions;
 pub(crate) mod process;
-pub(crate) mod serve;
 
 use std::collections::HashMap;
 use std::fmt::{Display, Write};

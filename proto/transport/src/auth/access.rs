@@ -1,6 +1,6 @@
 //! Which call needs which role. The one table of the product; what is not in it needs the role node.
 
-use crate::identity::Role;
+use crate::auth::identity::Role;
 
 /// What a path asks of its caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

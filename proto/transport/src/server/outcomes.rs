@@ -13,8 +13,8 @@ use futures_util::{FutureExt, StreamExt};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Status, Streaming};
 
-use super::{ANSWER_BYTES, Answer, MOST_WAITING};
-use crate::inlet::{Backlog, Inlet};
+use crate::client::transactions::{ANSWER_BYTES, Answer, MOST_WAITING};
+use crate::server::buffered_requests::{Backlog, Inlet};
 
 /// Outcomes travel together up to so many bytes; a larger one alone, so that its client can take it.
 const MESSAGE_BYTES: usize = 256 << 10;

@@ -6,9 +6,9 @@ use std::sync::Mutex;
 use annals_edn::Error;
 use tonic::transport::Channel;
 
-use crate::connect::{ConnectOptions, Traffic, connect_for};
+use crate::client::connect::{ConnectOptions, Traffic, connect_for};
+use crate::client::transactions::Transactions;
 use crate::tls::TlsIdentity;
-use crate::transactions::Transactions;
 
 /// Channels by endpoint.
 pub struct Connections {

@@ -4,8 +4,6 @@
 //! and system calls, is most of what a small transaction does. Where there is no such call, or no room on it, each is a
 //! call of its own.
 
-mod outcomes;
-
 use std::collections::HashMap;
 use std::mem;
 use std::pin::Pin;
@@ -24,16 +22,14 @@ use tokio_stream::Stream;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
-pub use outcomes::{Outcomes, outcomes};
-
 /// The most bytes of one answer: a report holds a transaction's datoms.
-const ANSWER_BYTES: usize = 64 << 20;
+pub(crate) const ANSWER_BYTES: usize = 64 << 20;
 /// What stands around the answers of a message.
 const ENVELOPE_BYTES: usize = 1 << 20;
 /// A larger transaction is a call of its own: it would hold up the small ones behind it.
 const SMALL: usize = 64 << 10;
 /// Transactions without an answer on one call.
-const MOST_WAITING: usize = 1024;
+pub(crate) const MOST_WAITING: usize = 1024;
 /// Transactions of one message.
 const MOST_AT_ONCE: usize = 128;
 /// A call takes no more after this time, so that load spreads, and a server that closes a connection is not held up.
@@ -66,7 +62,7 @@ struct State {
     sender: Option<Waker>,
 }
 
-type Answer = Result<v1::TransactResponse, Status>;
+pub(crate) type Answer = Result<v1::TransactResponse, Status>;
 
 impl Transactions {
     /// Over `channel`.

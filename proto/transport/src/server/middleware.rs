@@ -7,7 +7,7 @@
 //! 4. [`statuses`]: panics and tonic's own statuses become ours, next to where they are made.
 //! 5. the router of all services.
 //!
-//! Beside it, [`watch`] ends streams whose client does not read.
+//! Beside it, [`stalled_streams`] ends streams whose client does not read.
 //!
 //! No layer spawns or moves a call to another thread.
 
@@ -15,15 +15,15 @@ pub(crate) mod authorize;
 pub(crate) mod body;
 pub(crate) mod count;
 pub(crate) mod deadline;
+pub(crate) mod stalled_streams;
 pub(crate) mod statuses;
-pub(crate) mod watch;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
 
-use crate::health::Readiness;
+use crate::server::health::Readiness;
 use authorize::Authorize;
 use count::{Count, Tally};
 use deadline::Deadlines;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use annals_edn::{Code, Error};
 
-use crate::identity::{Principal, Role};
+use crate::auth::identity::{Principal, Role};
 
 /// The databases that a call may name: all, or those for which its caller has the role that the call needs.
 #[derive(Clone, Debug, Default)]

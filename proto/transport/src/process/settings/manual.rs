@@ -4,7 +4,7 @@
 //! heading ``### `[table]` `` names. ``### `[[table]]` `` is a list of tables, which is one key.
 
 /// The page as it was when this was built.
-const PAGE: &str = include_str!("../../../../docs/configuration.md");
+const PAGE: &str = include_str!("../../../../../docs/configuration.md");
 
 /// The kinds of configurations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,8 +6,8 @@ use axum::Router;
 use axum::routing::get;
 use http::header::CONTENT_TYPE;
 
-use super::Metrics;
-use crate::access::METRICS_PATH;
+use crate::auth::access::METRICS_PATH;
+use crate::telemetry::metrics::Metrics;
 
 /// The one route.
 pub(crate) fn routes(metrics: Metrics) -> Router {
