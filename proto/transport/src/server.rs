@@ -33,18 +33,18 @@ use crate::telemetry::metrics::definitions::{CONNECTIONS, READY};
 use crate::telemetry::metrics::{Metrics, process};
 use crate::tls::TlsIdentity;
 use health::{Readiness, State};
-use middleware::Stack;
-use middleware::count::Tally;
+use middleware::Middleware;
+use middleware::count::CallMetrics;
 use plain::Plain;
 
-pub use buffered_requests::{Backlog, Inlet};
+pub use buffered_requests::{Backlog, BufferedRequests};
 pub use connection::RemoteAddr;
 pub use limits::Limits;
 pub use middleware::deadline::{Deadline, timed};
 pub use outcomes::{Outcomes, outcomes};
 
 /// From the end of the last call to the closing of connections that did not close by themselves.
-const LAST_WORDS: Duration = Duration::from_millis(500);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A bound socket that does not accept yet.
 pub struct Server {
@@ -64,7 +64,7 @@ struct Shared {
     limits: Limits,
     connections: Arc<Semaphore>,
     handshakes: Semaphore,
-    stack: Stack,
+    middleware: Middleware,
     /// where connections for segments are served
     bulk: Option<SideRuntime>,
     readiness: Readiness,
@@ -85,7 +85,7 @@ pub struct Handle {
 }
 
 /// Lets the process open as many files, which connections are too, as the system would: 1,024 is the usual first limit.
-fn open_all_files() {
+fn raise_open_file_limit() {
     let limit = getrlimit(Resource::Nofile);
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
         tracing::warn!(%error, limit = ?limit.current, "the limit of open files stays as it is");
@@ -99,7 +99,7 @@ impl Server {
     /// [`Code::Config`] if the address is not free or not ours, or `identity` is not fit for a server.
     pub fn bind(listen: &str, identity: TlsIdentity, limits: Limits) -> Result<Self, Error> {
         identity.server_config()?;
-        open_all_files();
+        raise_open_file_limit();
         let (listener, local_addr) = bind(listen)?;
         let (readiness, metrics) = (Readiness::new(), Metrics::default());
         Ok(Self { listener, local_addr, identity, limits, readiness, metrics, plain: None, bulk: None })
@@ -187,12 +187,17 @@ impl Server {
             .merge(metrics::routes(self.metrics.clone()));
         let (running, tasks, stop) = (TaskTracker::new(), Tasks::default(), CancellationToken::new());
         let connections = Arc::new(Semaphore::new(self.limits.connections));
-        let tally = Tally::new();
-        self.tell(&connections, &tally);
+        let call_metrics = CallMetrics::new();
+        self.record(&connections, &call_metrics);
         let shared = Shared {
             connections,
             handshakes: Semaphore::new(self.limits.handshakes),
-            stack: middleware::build(router, self.readiness.clone(), self.limits.call_timeout_max, tally),
+            middleware: middleware::build(
+                router,
+                self.readiness.clone(),
+                self.limits.call_timeout_max,
+                call_metrics,
+            ),
             bulk: self.bulk,
             identity: self.identity,
             limits: self.limits,
@@ -207,15 +212,16 @@ impl Server {
     }
 
     /// Adds what the listener knows to the metrics.
-    fn tell(&self, connections: &Arc<Semaphore>, tally: &Arc<Tally>) {
+    fn record(&self, connections: &Arc<Semaphore>, call_metrics: &Arc<CallMetrics>) {
         process::add(&self.metrics);
-        let (connections, tally, most) = (connections.clone(), tally.clone(), self.limits.connections);
+        let (connections, call_metrics, most) =
+            (connections.clone(), call_metrics.clone(), self.limits.connections);
         let (identity, serving) = (self.identity.clone(), self.readiness.serving());
         self.metrics.add(move |report| {
-            report.tell(&READY, &[], u8::from(*serving.borrow()));
-            report.tell(&CONNECTIONS, &[], most - connections.available_permits().min(most));
-            identity.tell(report);
-            tally.tell(report);
+            report.record(&READY, &[], u8::from(*serving.borrow()));
+            report.record(&CONNECTIONS, &[], most - connections.available_permits().min(most));
+            identity.record(report);
+            call_metrics.record(report);
         });
     }
 }
@@ -294,12 +300,12 @@ impl Handle {
         if finished {
             // The last answers may still lie in buffers; connections close by themselves once those are sent.
             self.running.close();
-            let _ = tokio::time::timeout(LAST_WORDS, self.running.wait()).await;
+            let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.running.wait()).await;
         }
         self.tasks.stop();
         self.stop.cancel();
         // The sockets are free when this returns.
-        let _ = tokio::time::timeout(LAST_WORDS, self.tasks.ended()).await;
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.tasks.ended()).await;
         finished
     }
 }

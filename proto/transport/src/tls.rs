@@ -136,13 +136,13 @@ impl TlsIdentity {
         self.0.current.load().identity.clone()
     }
 
-    pub(crate) fn tell(&self, report: &mut Report) {
+    pub(crate) fn record(&self, report: &mut Report) {
         let current = self.0.current.load();
         if let Some(own) = &current.facts {
-            report.tell(&CERTIFICATE_END, &["own"], own.not_after_s);
+            report.record(&CERTIFICATE_END, &["own"], own.not_after_s);
         }
-        report.tell(&CERTIFICATE_END, &["ca"], current.ca_end_s);
-        report.tell(&RELOADS_FAILED, &[], self.0.failed_reloads.get());
+        report.record(&CERTIFICATE_END, &["ca"], current.ca_end_s);
+        report.record(&RELOADS_FAILED, &[], self.0.failed_reloads.get());
     }
 
     /// The settings for a new connection, from the files as they are now: an application has no task that watches them.

@@ -3,8 +3,8 @@
 use std::fmt::Write;
 use std::path::Path;
 
-use annals_transport::metrics::DATABASES;
-use annals_transport::metrics::definitions::{GROUPS, Kind};
+use annals_transport::telemetry::metrics::DATABASES;
+use annals_transport::telemetry::metrics::definitions::{GROUPS, Kind};
 
 fn page() -> String {
     let mut text = format!(

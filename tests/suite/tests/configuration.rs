@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use annals_edn::Error;
 use annals_transactor::config::RaftTimes;
-use annals_transport::settings;
+use annals_transport::process::settings;
 
 /// One kind of file.
 struct Kind {
@@ -189,7 +189,7 @@ fn the_page_has_the_fixed_limits() {
 #[test]
 fn a_file_with_every_key_reads_and_says_the_defaults() {
     for (kind, name) in KINDS.iter().zip(settings::Kind::ALL) {
-        let sample = settings::manual::sample(name);
+        let sample = settings::sample(name);
         kind.of(std::slice::from_ref(&sample)).unwrap_or_else(|error| panic!("{error}\n{sample}"));
         // Without the marks before them, those that are commented out are legal too.
         let said = sample.lines().map(|line| match line.strip_prefix("# ") {

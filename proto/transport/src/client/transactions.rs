@@ -27,13 +27,13 @@ pub(crate) const ANSWER_BYTES: usize = 64 << 20;
 /// What stands around the answers of a message.
 const ENVELOPE_BYTES: usize = 1 << 20;
 /// A larger transaction is a call of its own: it would hold up the small ones behind it.
-const SMALL: usize = 64 << 10;
+const MAX_SHARED_BYTES: usize = 64 << 10;
 /// Transactions without an answer on one call.
-pub(crate) const MOST_WAITING: usize = 1024;
+pub(crate) const MAX_PENDING: usize = 1024;
 /// Transactions of one message.
-const MOST_AT_ONCE: usize = 128;
+const MAX_PER_MESSAGE: usize = 128;
 /// A call takes no more after this time, so that load spreads, and a server that closes a connection is not held up.
-const LIFE: Duration = Duration::from_secs(30);
+const CALL_LIFETIME: Duration = Duration::from_secs(30);
 
 /// The way of transactions to one endpoint. Clones are one.
 #[derive(Clone)]
@@ -79,7 +79,7 @@ impl Transactions {
         &self,
         request: Request<v1::TransactRequest>,
     ) -> Result<Response<v1::TransactResponse>, Status> {
-        if self.0.alone.load(Ordering::Relaxed) || request.get_ref().encoded_len() > SMALL {
+        if self.0.alone.load(Ordering::Relaxed) || request.get_ref().encoded_len() > MAX_SHARED_BYTES {
             return self.alone(request).await;
         }
         let Some(mut waiting) = self.shared().push(request.get_ref()) else {
@@ -114,13 +114,13 @@ impl Transactions {
 }
 
 /// A transaction without an answer; nobody waits for it when this is dropped.
-struct Waiting {
+struct PendingTransaction {
     shared: Arc<Shared>,
     number: u64,
     answer: oneshot::Receiver<Answer>,
 }
 
-impl Drop for Waiting {
+impl Drop for PendingTransaction {
     fn drop(&mut self) {
         let mut state = self.shared.state();
         if state.waiting.remove(&self.number).is_some() {
@@ -143,19 +143,19 @@ impl Drop for End {
 }
 
 /// One shared call, from its first transaction to its last answer.
-async fn run(way: Transactions, shared: Arc<Shared>) {
+async fn run(transactions: Transactions, shared: Arc<Shared>) {
     let mut end = End { shared: shared.clone(), status: None };
-    let mut client = TransactServiceClient::new(way.0.channel.clone())
+    let mut client = TransactServiceClient::new(transactions.0.channel.clone())
         .max_decoding_message_size(ANSWER_BYTES + ENVELOPE_BYTES);
     let answered = async {
         let answers = client.transact_many(Outbound(shared.clone())).await;
         match answers {
             Ok(answers) => {
-                shared.hear(answers.into_inner()).await;
+                shared.receive(answers.into_inner()).await;
                 None
             }
             Err(status) if status.code() == tonic::Code::Unimplemented => {
-                way.0.alone.store(true, Ordering::Relaxed);
+                transactions.0.alone.store(true, Ordering::Relaxed);
                 None
             }
             Err(status) => Some(status),
@@ -164,7 +164,7 @@ async fn run(way: Transactions, shared: Arc<Shared>) {
     tokio::pin!(answered);
     end.status = tokio::select! {
         status = &mut answered => status,
-        () = tokio::time::sleep(LIFE) => {
+        () = tokio::time::sleep(CALL_LIFETIME) => {
             shared.close();
             answered.await
         }
@@ -177,9 +177,9 @@ impl Shared {
     }
 
     /// Queues a transaction. `None` if there is no room.
-    fn push(self: &Arc<Self>, request: &v1::TransactRequest) -> Option<Waiting> {
+    fn push(self: &Arc<Self>, request: &v1::TransactRequest) -> Option<PendingTransaction> {
         let mut state = self.state();
-        if !state.is_open || state.waiting.len() >= MOST_WAITING {
+        if !state.is_open || state.waiting.len() >= MAX_PENDING {
             return None;
         }
         let (sender, answer) = oneshot::channel();
@@ -194,11 +194,11 @@ impl Shared {
         if let Some(waker) = waker {
             waker.wake();
         }
-        Some(Waiting { shared: self.clone(), number, answer })
+        Some(PendingTransaction { shared: self.clone(), number, answer })
     }
 
     /// Hands out the answers until there are no more. What ends them is about the call, and about no transaction on it.
-    async fn hear(&self, mut answers: Streaming<v1::TransactManyResponse>) {
+    async fn receive(&self, mut answers: Streaming<v1::TransactManyResponse>) {
         loop {
             match answers.message().await {
                 Ok(Some(message)) => self.answer(message.outcomes),
@@ -264,7 +264,7 @@ impl Stream for Outbound {
             state.sender = Some(context.waker().clone());
             return Poll::Pending;
         }
-        let most = state.queue.len().min(MOST_AT_ONCE);
+        let most = state.queue.len().min(MAX_PER_MESSAGE);
         let transactions = state.queue.drain(..most).collect();
         Poll::Ready(Some(v1::TransactManyRequest { transactions }))
     }

@@ -10,7 +10,7 @@ use tokio::runtime::Builder;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::process::runtime;
-use crate::telemetry::writer::{LastLines, Outlet};
+use crate::telemetry::writer::{LastLines, NonBlockingWriter};
 use crate::telemetry::{self, LogFormat};
 
 /// The signals that mean: stop cleanly. Once listened for they do not kill the process.
@@ -54,7 +54,7 @@ where
 #[must_use]
 pub fn ended(outcome: Result<(), Error>) -> ExitCode {
     let Err(error) = outcome else { return ExitCode::SUCCESS };
-    Outlet::stderr().send(format!("{}\n", render(&error, "")).as_bytes());
+    NonBlockingWriter::stderr().send(format!("{}\n", render(&error, "")).as_bytes());
     ExitCode::from(error.kind().exit_code())
 }
 

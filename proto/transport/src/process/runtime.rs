@@ -12,10 +12,10 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
 
 /// A thread that has had nothing to do for so long ends.
-const KEPT: Duration = Duration::from_secs(60);
+const THREAD_KEEP_ALIVE: Duration = Duration::from_secs(60);
 
 /// Threads of a server beside those that there are one a core of: for Raft, its log, indexes, segments, output, blocking.
-const OF_A_SERVER: usize = 13;
+const SERVER_THREADS: usize = 13;
 
 /// Lets threads go first that wait for this core; for long work to call often. The system would let one that has just
 /// woken wait for the end of a time slice, which is as long as ten small calls take.
@@ -25,7 +25,7 @@ pub fn give_way() {
     /// Work between two offers, at least.
     const TURN: Duration = Duration::from_micros(30);
     /// How many times its work it may wait.
-    const PATIENCE: u32 = 4;
+    const MAX_WAIT_RATIO: u32 = 4;
     /// What may be given away at once, before work is due.
     const CREDIT: Duration = Duration::from_millis(10);
     thread_local! {
@@ -34,10 +34,10 @@ pub fn give_way() {
     }
     let (since, waited) = LAST.get();
     let worked = since.elapsed();
-    if worked >= TURN && waited < CREDIT + worked * PATIENCE {
+    if worked >= TURN && waited < CREDIT + worked * MAX_WAIT_RATIO {
         std::thread::yield_now();
         let now = Instant::now();
-        LAST.set((now, waited.saturating_sub(worked * PATIENCE) + (now - since - worked)));
+        LAST.set((now, waited.saturating_sub(worked * MAX_WAIT_RATIO) + (now - since - worked)));
     }
 }
 
@@ -48,7 +48,7 @@ pub fn give_way() {
 /// `CONFIG`, with the number of threads that there are.
 pub fn need_threads() -> Result<(), Error> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let needed = cores + OF_A_SERVER;
+    let needed = cores + SERVER_THREADS;
     let before = running();
     let mut threads = Vec::new();
     let refusal = loop {
@@ -89,7 +89,7 @@ fn running() -> usize {
 /// # Errors
 /// The system gives no thread, or no descriptor.
 pub fn start(builder: &mut Builder) -> io::Result<Runtime> {
-    let runtime = builder.enable_all().thread_keep_alive(KEPT).build()?;
+    let runtime = builder.enable_all().thread_keep_alive(THREAD_KEEP_ALIVE).build()?;
     runtime.spawn(keep_one_thread());
     Ok(runtime)
 }
@@ -118,6 +118,6 @@ impl Drop for SideRuntime {
 
 async fn keep_one_thread() {
     while tokio::task::spawn_blocking(|| {}).await.is_ok() {
-        tokio::time::sleep(KEPT / 4).await;
+        tokio::time::sleep(THREAD_KEEP_ALIVE / 4).await;
     }
 }

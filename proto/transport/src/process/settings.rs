@@ -3,7 +3,7 @@
 //! A key `tls.cert` is `ANNALS_TLS__CERT` in the environment, and `--set tls.cert=…` as a flag. `ANNALS_TLS__CERT_FILE`
 //! names a file that holds the value: so secrets stay out of the environment. Which keys there are says the manual
 //! ([`manual`]), which a test holds to the types that are read. What else begins with `ANNALS_` is none of ours, unless
-//! it is nearly a key: [`Settings::doubts`].
+//! it is nearly a key: [`Settings::warnings`].
 //!
 //! The processes read [`Settings`] into types of their own, and know neither files nor variables.
 
@@ -18,7 +18,7 @@ use annals_edn::{Code, Error};
 use serde::de::DeserializeOwned;
 
 pub use manual::{Key, Kind, keys, nearest, sample, variable};
-use value::{Value, Wrong};
+use value::{ReadError, Value};
 
 /// The parts of a key's name that say that its value is a secret.
 const SECRET: [&str; 5] = ["secret", "password", "token", "credential", "access_key"];
@@ -39,7 +39,7 @@ pub enum Origin {
 pub struct Settings {
     file: Option<File>,
     /// By key, in the order in which they count.
-    over: BTreeMap<String, (String, Origin)>,
+    overrides: BTreeMap<String, (String, Origin)>,
     /// Variables that begin as ours do.
     variables: Vec<String>,
 }
@@ -91,10 +91,10 @@ impl Settings {
             let in_file = format!("{name}_FILE");
             let value = match (ours.get(&name), ours.get(&in_file)) {
                 (Some(value), _) => (value.clone(), Origin::Variable(name)),
-                (None, Some(path)) => (held_by(&in_file, path)?, Origin::Variable(in_file)),
+                (None, Some(path)) => (read_value_file(&in_file, path)?, Origin::Variable(in_file)),
                 (None, None) => continue,
             };
-            self.over.insert(key.path, value);
+            self.overrides.insert(key.path, value);
         }
         self.variables = ours.into_keys().collect();
         Ok(self)
@@ -113,7 +113,7 @@ impl Settings {
             if !keys.iter().any(|key| key.path == name) {
                 return Err(unknown(kind, name));
             }
-            self.over.insert(name.to_owned(), (value.to_owned(), Origin::Flag));
+            self.overrides.insert(name.to_owned(), (value.to_owned(), Origin::Flag));
         }
         Ok(self)
     }
@@ -124,12 +124,12 @@ impl Settings {
     /// [`Code::Config`], with the place where it is wrong.
     pub fn read<T: DeserializeOwned>(&self) -> Result<T, Error> {
         let merged = self.merged()?;
-        T::deserialize(merged).map_err(|wrong| self.place::<T>(&wrong))
+        T::deserialize(merged).map_err(|cause| self.locate::<T>(&cause))
     }
 
     /// Makes the path that `key` has relative to the file, if the file says it.
-    pub fn place_beside_file(&self, key: &str, path: &mut PathBuf) {
-        if let (Some(file), false) = (&self.file, self.over.contains_key(key)) {
+    pub fn resolve_path(&self, key: &str, path: &mut PathBuf) {
+        if let (Some(file), false) = (&self.file, self.overrides.contains_key(key)) {
             *path = file.path.parent().unwrap_or(Path::new(".")).join(&*path);
         }
     }
@@ -137,30 +137,30 @@ impl Settings {
     /// Whether anything is said at all.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.file.is_none() && self.over.is_empty()
+        self.file.is_none() && self.overrides.is_empty()
     }
 
     /// Variables that no key has, and that are nearly one's, each with what may be meant.
     #[must_use]
-    pub fn doubts(&self, kind: Kind) -> Vec<String> {
+    pub fn warnings(&self, kind: Kind) -> Vec<String> {
         let known: Vec<String> = manual::keys(kind).iter().map(Key::variable).collect();
         let is_known =
             |name: &String| known.iter().any(|known| name.strip_suffix("_FILE").unwrap_or(name) == known);
         let unknown = self.variables.iter().filter(|name| !known.contains(name) && !is_known(name));
-        let doubt = |name: &String| {
+        let warning = |name: &String| {
             let near = manual::nearest(name, known.iter().map(String::as_str))?;
             Some(format!("{name} is no setting; is {near} meant?"))
         };
-        unknown.filter_map(doubt).collect()
+        unknown.filter_map(warning).collect()
     }
 
     /// What is said for `key`, and where. A secret is not shown.
     ///
     /// # Errors
     /// [`Code::Config`] if the file is no TOML.
-    pub fn said(&self, key: &str) -> Result<Option<(String, Origin)>, Error> {
+    pub fn lookup(&self, key: &str) -> Result<Option<(String, Origin)>, Error> {
         let hidden = |shown: String| if is_secret(key) { "\"(not shown)\"".to_owned() } else { shown };
-        if let Some((value, origin)) = self.over.get(key) {
+        if let Some((value, origin)) = self.overrides.get(key) {
             let shown = match value.parse::<toml::Value>() {
                 Ok(plain) if !plain.is_str() => plain,
                 _ => toml::Value::String(without_password(value)),
@@ -186,29 +186,29 @@ impl Settings {
     fn merged(&self) -> Result<Value, Error> {
         let table = self.file.as_ref().map_or_else(|| Ok(toml::Table::new()), File::table)?;
         let mut merged = Value::from(toml::Value::Table(table));
-        for (key, (value, _)) in &self.over {
+        for (key, (value, _)) in &self.overrides {
             merged.put(key, value);
         }
         Ok(merged)
     }
 
     /// An error that names the variable, the flag or the line at fault.
-    fn place<T: DeserializeOwned>(&self, wrong: &Wrong) -> Error {
-        let key = wrong.key();
-        let message = if is_secret(&key) { "not a value of this key" } else { wrong.message.as_str() };
+    fn locate<T: DeserializeOwned>(&self, cause: &ReadError) -> Error {
+        let key = cause.key();
+        let message = if is_secret(&key) { "not a value of this key" } else { cause.message.as_str() };
         let error = |message: String| Error::new(Code::Config, message).with("field", &key);
-        match (self.over.get(&key), &self.file) {
+        match (self.overrides.get(&key), &self.file) {
             (Some((_, Origin::Variable(name))), _) => error(format!("{name}: {message}")),
             (Some(_), _) => error(format!("--set {key}: {message}")),
             (None, Some(file)) => {
                 // The parser shows the line, if the file alone is at fault.
                 let shown = toml::from_str::<T>(&file.text).err();
                 let shown =
-                    shown.filter(|error| error.message() == wrong.message && !is_secret(&error.to_string()));
+                    shown.filter(|error| error.message() == cause.message && !is_secret(&error.to_string()));
                 let shown = shown.map_or_else(|| message.to_owned(), |error| error.to_string());
-                hinted(error(format!("{}: {shown}", file.path.display())), wrong)
+                hinted(error(format!("{}: {shown}", file.path.display())), cause)
             }
-            (None, None) => hinted(error(message.to_owned()), wrong),
+            (None, None) => hinted(error(message.to_owned()), cause),
         }
     }
 }
@@ -271,13 +271,13 @@ pub fn unknown(kind: Kind, name: &str) -> Error {
 }
 
 /// What to do about it, where that is known.
-fn hinted(error: Error, wrong: &Wrong) -> Error {
-    let in_table = |name: &str| match wrong.key() {
+fn hinted(error: Error, cause: &ReadError) -> Error {
+    let in_table = |name: &str| match cause.key() {
         table if table.is_empty() => name.to_owned(),
         table => format!("{table}.{name}"),
     };
-    let mut quoted = wrong.message.split('`').skip(1).step_by(2);
-    let (Some(name), message) = (quoted.next(), &wrong.message) else { return error };
+    let mut quoted = cause.message.split('`').skip(1).step_by(2);
+    let (Some(name), message) = (quoted.next(), &cause.message) else { return error };
     if message.starts_with("missing field") {
         let key = in_table(name);
         return error
@@ -303,7 +303,7 @@ fn without_password(text: &str) -> String {
 }
 
 /// What the file holds that a variable names.
-fn held_by(variable: &str, path: &str) -> Result<String, Error> {
+fn read_value_file(variable: &str, path: &str) -> Result<String, Error> {
     let text = std::fs::read_to_string(path).map_err(|error| {
         Error::new(Code::FileNotFound, format!("{variable}: {path} cannot be read: {error}"))
             .with("file", path)

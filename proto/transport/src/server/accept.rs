@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use crate::client::Backoff;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
-const LOG_EVERY: Duration = Duration::from_secs(10);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Accepts until `stop`; one task a connection, at most as many as `permits`.
 pub(super) async fn run<F>(
@@ -68,10 +68,10 @@ impl Default for AcceptFailures {
 impl AcceptFailures {
     /// How long to wait after `error`; not at all if only that one connection failed.
     fn after(&mut self, error: &io::Error, now: Instant) -> Option<Duration> {
-        if is_of_one_connection(error) {
+        if is_connection_error(error) {
             return None;
         }
-        if self.logged.is_none_or(|logged| now.duration_since(logged) >= LOG_EVERY) {
+        if self.logged.is_none_or(|logged| now.duration_since(logged) >= LOG_INTERVAL) {
             self.logged = Some(now);
             tracing::error!(%error, "cannot accept connections");
         }
@@ -80,7 +80,7 @@ impl AcceptFailures {
 }
 
 /// True if the peer is at fault; everything else is want of file descriptors or memory.
-fn is_of_one_connection(error: &io::Error) -> bool {
+fn is_connection_error(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset | io::ErrorKind::Interrupted

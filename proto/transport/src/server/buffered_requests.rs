@@ -24,7 +24,7 @@ const BACKLOG_BYTES: usize = 256 << 20;
 /// What a message takes beside its own bytes; smaller ones are small.
 const MESSAGE_BYTES: usize = 256;
 /// For a client to notice that its call has ended.
-const FAREWELL: Duration = Duration::from_secs(30);
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The room for waiting messages that the streams of a service share. Clones are one.
 #[derive(Clone)]
@@ -37,15 +37,15 @@ impl Default for Backlog {
 }
 
 /// The messages of one stream, in order. A refusal is the last of them. Dropping it forgets what still comes.
-pub struct Inlet<T>(mpsc::UnboundedReceiver<Waiting<T>>);
+pub struct BufferedRequests<T>(mpsc::UnboundedReceiver<QueuedMessage<T>>);
 
 /// A message and the room that it takes, which bounds the queue.
-struct Waiting<T> {
+struct QueuedMessage<T> {
     message: Result<T, Status>,
     _room: Option<[OwnedSemaphorePermit; 2]>,
 }
 
-impl<T: Message + 'static> Inlet<T> {
+impl<T: Message + 'static> BufferedRequests<T> {
     /// Begins to read `requests`. Call on a runtime.
     #[must_use]
     pub fn open(
@@ -63,7 +63,7 @@ impl<T: Message + 'static> Inlet<T> {
     }
 }
 
-impl<T> Stream for Inlet<T> {
+impl<T> Stream for BufferedRequests<T> {
     type Item = Result<T, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -73,7 +73,7 @@ impl<T> Stream for Inlet<T> {
 
 async fn read<T: Message>(
     mut requests: impl Stream<Item = Result<T, Status>> + Unpin,
-    queue: mpsc::UnboundedSender<Waiting<T>>,
+    queue: mpsc::UnboundedSender<QueuedMessage<T>>,
     backlog: Backlog,
 ) {
     let own = Arc::new(Semaphore::new(STREAM_BYTES));
@@ -86,7 +86,7 @@ async fn read<T: Message>(
         let message = match message {
             Some(Ok(message)) => message,
             Some(Err(status)) => {
-                let _ = queue.send(Waiting { message: Err(status), _room: None });
+                let _ = queue.send(QueuedMessage { message: Err(status), _room: None });
                 return;
             }
             None => return,
@@ -97,7 +97,7 @@ async fn read<T: Message>(
         let room = match take(&own, &backlog, size) {
             Some(room) => room,
             None if bytes < messages * MESSAGE_BYTES => {
-                let _ = queue.send(Waiting { message: Err(overloaded()), _room: None });
+                let _ = queue.send(QueuedMessage { message: Err(overloaded()), _room: None });
                 break;
             }
             None => tokio::select! {
@@ -105,14 +105,14 @@ async fn read<T: Message>(
                 () = queue.closed() => break,
             },
         };
-        if queue.send(Waiting { message: Ok(message), _room: Some(room) }).is_err() {
+        if queue.send(QueuedMessage { message: Ok(message), _room: Some(room) }).is_err() {
             break;
         }
     }
     drop(queue);
-    let forget = async { while let Some(Ok(_)) = requests.next().await {} };
+    let discard = async { while let Some(Ok(_)) = requests.next().await {} };
     // Who sends on for longer has not noticed, or does not care.
-    let _ = tokio::time::timeout(FAREWELL, forget).await;
+    let _ = tokio::time::timeout(DISCARD_TIMEOUT, discard).await;
 }
 
 fn take(own: &Arc<Semaphore>, backlog: &Backlog, size: u32) -> Option<[OwnedSemaphorePermit; 2]> {
@@ -152,42 +152,42 @@ mod tests {
 
     #[tokio::test]
     async fn twenty_thousand_small_messages_wait() {
-        let mut inlet = Inlet::open(messages(20_000, 10), &Backlog::default());
+        let mut requests = BufferedRequests::open(messages(20_000, 10), &Backlog::default());
         tokio::task::yield_now().await;
         for _ in 0..20_000 {
-            inlet.message().await.unwrap().unwrap();
+            requests.message().await.unwrap().unwrap();
         }
-        assert!(inlet.message().await.is_none());
+        assert!(requests.message().await.is_none());
     }
 
     #[tokio::test]
     async fn more_small_messages_than_can_wait_are_refused_behind_those_that_do() {
-        let mut inlet = Inlet::open(messages(1_000_000, 10), &Backlog::default());
+        let mut requests = BufferedRequests::open(messages(1_000_000, 10), &Backlog::default());
         // Nobody takes any before the reader has come to its bound.
-        while !inlet.0.is_closed() {
+        while !requests.0.is_closed() {
             tokio::task::yield_now().await;
         }
         let mut taken = 0;
         let refusal = loop {
-            match inlet.message().await.unwrap() {
+            match requests.message().await.unwrap() {
                 Ok(_) => taken += 1,
                 Err(status) => break from_status(&status).code(),
             }
         };
         assert_eq!(refusal, Code::Overloaded);
         assert!((20_000..STREAM_BYTES / MESSAGE_BYTES).contains(&taken), "{taken}");
-        assert!(inlet.message().await.is_none());
+        assert!(requests.message().await.is_none());
     }
 
     #[tokio::test]
     async fn large_messages_wait_where_they_are() {
         let (backlog, count) = (Backlog::default(), 3 * STREAM_BYTES / 100_000);
-        let mut inlet = Inlet::open(messages(count, 100_000), &backlog);
+        let mut requests = BufferedRequests::open(messages(count, 100_000), &backlog);
         for _ in 0..count {
             tokio::task::yield_now().await;
             assert!(backlog.0.available_permits() >= BACKLOG_BYTES - STREAM_BYTES);
-            inlet.message().await.unwrap().unwrap();
+            requests.message().await.unwrap().unwrap();
         }
-        assert!(inlet.message().await.is_none());
+        assert!(requests.message().await.is_none());
     }
 }

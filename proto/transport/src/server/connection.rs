@@ -20,8 +20,8 @@ use tower::Service as _;
 
 use super::Shared;
 use crate::auth::identity::Principal;
-use crate::server::middleware::Stack;
-use crate::server::middleware::stalled_streams::Watch;
+use crate::server::middleware::Middleware;
+use crate::server::middleware::stalled_streams::StreamMonitor;
 use crate::tls::BULK_PROTOCOL;
 use crate::tls::certificate::Facts;
 
@@ -98,9 +98,9 @@ async fn serve(tls: TlsStream<TcpStream>, cluster: String, peer: SocketAddr, sha
         .and_then(|chain| chain.first())
         .and_then(|certificate| Facts::read(certificate).ok())
         .map(|facts| Arc::new(Principal::new(&cluster, &facts.uris, &facts.hosts)));
-    let watch = Arc::new(Watch::new(shared.limits.stream_stall_timeout));
-    let stack = shared.stack.clone();
-    let calls = Calls { stack, principal, peer: RemoteAddr(peer), watch: watch.clone() };
+    let monitor = Arc::new(StreamMonitor::new(shared.limits.stream_stall_timeout));
+    let middleware = shared.middleware.clone();
+    let calls = Calls { middleware, principal, peer: RemoteAddr(peer), monitor: monitor.clone() };
     let io = TokioIo::new(tls);
     let connection = async {
         match is_http2 {
@@ -110,7 +110,7 @@ async fn serve(tls: TlsStream<TcpStream>, cluster: String, peer: SocketAddr, sha
     };
     let result = tokio::select! {
         result = connection => result,
-        () = watch.run() => Ok(()),
+        () = monitor.run() => Ok(()),
     };
     if let Err(error) = result {
         tracing::debug!(%peer, %error, "connection ended");
@@ -165,23 +165,23 @@ fn http1(shared: &Shared) -> http1::Builder {
 
 /// The calls of one connection, which all have one caller.
 struct Calls {
-    stack: Stack,
+    middleware: Middleware,
     principal: Option<Arc<Principal>>,
     peer: RemoteAddr,
-    watch: Arc<Watch>,
+    monitor: Arc<StreamMonitor>,
 }
 
 impl hyper::service::Service<Request<Incoming>> for Calls {
     type Response = Response<crate::server::middleware::body::CallBody>;
     type Error = Infallible;
-    type Future = <Stack as tower::Service<Request<Incoming>>>::Future;
+    type Future = <Middleware as tower::Service<Request<Incoming>>>::Future;
 
     fn call(&self, mut request: Request<Incoming>) -> Self::Future {
         request.extensions_mut().insert(self.peer);
-        request.extensions_mut().insert(self.watch.clone());
+        request.extensions_mut().insert(self.monitor.clone());
         if let Some(principal) = &self.principal {
             request.extensions_mut().insert(principal.clone());
         }
-        self.stack.clone().call(request)
+        self.middleware.clone().call(request)
     }
 }

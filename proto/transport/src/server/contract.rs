@@ -11,7 +11,7 @@ use tonic::service::Routes;
 use tower::Service;
 
 /// The services beside those of the contract, which every process has.
-const OURS: [&str; 3] = [
+const BUILT_IN: [&str; 3] = [
     "grpc.health.v1.Health",
     "grpc.reflection.v1.ServerReflection",
     "grpc.reflection.v1alpha.ServerReflection",
@@ -39,7 +39,7 @@ pub(super) fn reflection(services: &[String]) -> Routes {
         let builder = tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(FILE_DESCRIPTOR_SET)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET);
-        let names = services.iter().map(String::as_str).chain(OURS);
+        let names = services.iter().map(String::as_str).chain(BUILT_IN);
         names.fold(builder, tonic_reflection::server::Builder::with_service_name)
     };
     let v1 = builder().build_v1().expect("our descriptors are well formed: a test decodes them");

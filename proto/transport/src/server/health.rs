@@ -33,7 +33,7 @@ pub struct Readiness(Arc<Inner>);
 struct Inner {
     /// Read by every call, therefore apart from the rest.
     state: AtomicU8,
-    ailments: Mutex<Faults>,
+    faults: Mutex<Faults>,
     serving: watch::Sender<bool>,
     calls: AtomicUsize,
     idle: Notify,
@@ -44,11 +44,11 @@ struct Inner {
 #[derive(Default)]
 struct Faults {
     /// Every part that was ever spoken of, and what it lacks now.
-    parts: BTreeMap<&'static str, Option<String>>,
+    components: BTreeMap<&'static str, Option<String>>,
     /// What is told of parts that lack nothing.
-    remarks: BTreeMap<&'static str, String>,
+    notes: BTreeMap<&'static str, String>,
     /// Why only a restart helps.
-    doom: Option<String>,
+    fatal: Option<String>,
 }
 
 /// A thing that a probe looks at, and what is wrong with it.
@@ -58,7 +58,7 @@ impl Readiness {
     pub(crate) fn new() -> Self {
         Self(Arc::new(Inner {
             state: AtomicU8::new(State::Starting as u8),
-            ailments: Mutex::default(),
+            faults: Mutex::default(),
             serving: watch::Sender::new(false),
             calls: AtomicUsize::new(0),
             idle: Notify::new(),
@@ -90,18 +90,18 @@ impl Readiness {
         self.change(|_| {});
     }
 
-    /// Says what the part `what` lacks to be fit for work, in words that stand alone, or with `None` that it lacks
+    /// Says what the part `component` lacks to be fit for work, in words that stand alone, or with `None` that it lacks
     /// nothing now. While any part lacks something the process is not ready, and its probes are told why.
-    pub async fn lacks(&self, what: &'static str, why: Option<String>) {
-        self.change(|ailments| {
-            ailments.parts.insert(what, why);
+    pub async fn report_problem(&self, component: &'static str, reason: Option<String>) {
+        self.change(|faults| {
+            faults.components.insert(component, reason);
         });
     }
 
     /// Runs `check`, which may block, every `interval` until dropped. The process is not ready while it fails.
     pub async fn monitor(
         self,
-        what: &'static str,
+        component: &'static str,
         interval: Duration,
         check: impl Fn() -> Result<(), Error> + Clone + Send + 'static,
     ) {
@@ -112,44 +112,48 @@ impl Readiness {
                 outcome.unwrap_or_else(|panic| Err(Error::new(Code::Internal, panic.to_string()))).err();
             match &error {
                 Some(error) if !failing => {
-                    tracing::warn!(%error, hint = error.hint_text(), "the {what} is unusable")
+                    tracing::warn!(%error, hint = error.hint_text(), "the {component} is unusable")
                 }
-                None if failing => tracing::info!("the {what} is usable again"),
+                None if failing => tracing::info!("the {component} is usable again"),
                 _ => {}
             }
             failing = error.is_some();
-            self.lacks(what, error.map(|error| format!("the {what} is unusable: {}", error.message()))).await;
+            self.report_problem(
+                component,
+                error.map(|error| format!("the {component} is unusable: {}", error.message())),
+            )
+            .await;
             tokio::time::sleep(interval).await;
         }
     }
 
-    /// Says something of the part `what` that does not keep the process from work: probes that want every check are told.
-    pub async fn remarks(&self, what: &'static str, remark: Option<String>) {
-        self.change(|ailments| match remark {
-            Some(remark) => drop(ailments.remarks.insert(what, remark)),
-            None => drop(ailments.remarks.remove(what)),
+    /// Says something of the part `component` that does not keep the process from work: probes that want every check are told.
+    pub async fn report_note(&self, component: &'static str, note: Option<String>) {
+        self.change(|faults| match note {
+            Some(note) => drop(faults.notes.insert(component, note)),
+            None => drop(faults.notes.remove(component)),
         });
     }
 
     /// Says that only a restart helps, and why, in words that stand alone. From now on the process is neither alive
     /// nor ready to its probes. The first reason stands.
-    pub async fn doomed(&self, why: String) {
-        self.change(|ailments| {
-            ailments.doom.get_or_insert(why);
+    pub async fn report_fatal(&self, reason: String) {
+        self.change(|faults| {
+            faults.fatal.get_or_insert(reason);
         });
     }
 
     /// Changes what is wrong, and tells those who watch. Under one lock, so that the last change is told last.
     fn change(&self, change: impl FnOnce(&mut Faults)) {
-        let mut ailments = self.ailments();
-        change(&mut ailments);
-        let fit = ailments.doom.is_none() && ailments.parts.values().all(Option::is_none);
+        let mut faults = self.faults();
+        change(&mut faults);
+        let fit = faults.fatal.is_none() && faults.components.values().all(Option::is_none);
         let serving = fit && self.state() == State::Ready;
-        self.0.serving.send_if_modified(|told| std::mem::replace(told, serving) != serving);
+        self.0.serving.send_if_modified(|current| std::mem::replace(current, serving) != serving);
     }
 
-    fn ailments(&self) -> MutexGuard<'_, Faults> {
-        self.0.ailments.lock().unwrap_or_else(PoisonError::into_inner)
+    fn faults(&self) -> MutexGuard<'_, Faults> {
+        self.0.faults.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether the process may be sent work, now and with each change.
@@ -158,25 +162,25 @@ impl Readiness {
     }
 
     /// What decides whether the process should live on.
-    pub(crate) fn life(&self) -> Vec<Check> {
-        vec![("process", self.ailments().doom.clone())]
+    pub(crate) fn liveness_checks(&self) -> Vec<Check> {
+        vec![("process", self.faults().fatal.clone())]
     }
 
     /// What decides whether the process may be sent work.
-    pub(crate) fn fitness(&self) -> Vec<Check> {
+    pub(crate) fn readiness_checks(&self) -> Vec<Check> {
         let phase = match self.state() {
             State::Starting => Some("starting".to_owned()),
             State::Ready => None,
             State::Draining => Some("draining".to_owned()),
         };
-        let ailments = self.ailments();
-        let parts = ailments.parts.iter().map(|(what, why)| (*what, why.clone()));
-        [("process", ailments.doom.clone()), ("service", phase)].into_iter().chain(parts).collect()
+        let faults = self.faults();
+        let components = faults.components.iter().map(|(component, reason)| (*component, reason.clone()));
+        [("process", faults.fatal.clone()), ("service", phase)].into_iter().chain(components).collect()
     }
 
     /// What is told beside that.
-    pub(crate) fn asides(&self) -> BTreeMap<&'static str, String> {
-        self.ailments().remarks.clone()
+    pub(crate) fn notes(&self) -> BTreeMap<&'static str, String> {
+        self.faults().notes.clone()
     }
 
     /// Cancelled when draining begins: streams without an end of their own should end then.

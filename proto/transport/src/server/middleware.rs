@@ -25,19 +25,22 @@ use axum::Router;
 
 use crate::server::health::Readiness;
 use authorize::Authorize;
-use count::{Count, Tally};
+use count::{CallMetrics, Count};
 use deadline::Deadlines;
 use statuses::Statuses;
 
 /// The whole stack; cheap to clone, once a call.
-pub(crate) type Stack = Count<Authorize<Deadlines<Statuses<Router>>>>;
+pub(crate) type Middleware = Count<Authorize<Deadlines<Statuses<Router>>>>;
 
 /// Puts the stack together.
 pub(crate) fn build(
     router: Router,
     readiness: Readiness,
     call_timeout_max: Duration,
-    tally: Arc<Tally>,
-) -> Stack {
-    Count::new(Authorize::new(Deadlines::new(Statuses::new(router), readiness, call_timeout_max)), tally)
+    call_metrics: Arc<CallMetrics>,
+) -> Middleware {
+    Count::new(
+        Authorize::new(Deadlines::new(Statuses::new(router), readiness, call_timeout_max)),
+        call_metrics,
+    )
 }

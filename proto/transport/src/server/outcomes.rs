@@ -13,8 +13,8 @@ use futures_util::{FutureExt, StreamExt};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Status, Streaming};
 
-use crate::client::transactions::{ANSWER_BYTES, Answer, MOST_WAITING};
-use crate::server::buffered_requests::{Backlog, Inlet};
+use crate::client::transactions::{ANSWER_BYTES, Answer, MAX_PENDING};
+use crate::server::buffered_requests::{Backlog, BufferedRequests};
 
 /// Outcomes travel together up to so many bytes; a larger one alone, so that its client can take it.
 const MESSAGE_BYTES: usize = 256 << 10;
@@ -34,7 +34,7 @@ where
     F: Future<Output = Answer> + Send + 'static,
 {
     let answer_bytes = taken(&request);
-    let requests = Inlet::open(request.into_inner(), backlog);
+    let requests = BufferedRequests::open(request.into_inner(), backlog);
     let call = Call {
         requests,
         answer_bytes,
@@ -53,7 +53,7 @@ where
 }
 
 struct Call<T> {
-    requests: Inlet<v1::TransactManyRequest>,
+    requests: BufferedRequests<v1::TransactManyRequest>,
     /// What the client takes where a transaction does not say.
     answer_bytes: u32,
     draining: CancellationToken,
@@ -84,7 +84,7 @@ where
         }
         while self.reads || !self.running.is_empty() {
             match self.event().await {
-                Event::Read(Some(Ok(message))) if message.transactions.len() > MOST_WAITING => {
+                Event::Read(Some(Ok(message))) if message.transactions.len() > MAX_PENDING => {
                     self.reads = false;
                     self.refusal = Some(too_many(message.transactions.len()));
                 }
@@ -101,7 +101,7 @@ where
     }
 
     async fn event(&mut self) -> Event {
-        let has_room = self.reads && self.running.len() < MOST_WAITING;
+        let has_room = self.reads && self.running.len() < MAX_PENDING;
         tokio::select! {
             biased;
             () = self.draining.cancelled(), if self.reads => Event::Draining,
@@ -119,7 +119,7 @@ where
             request.answer_bytes = request.answer_bytes.min(ANSWER_BYTES as u32);
             let decided = AssertUnwindSafe((self.transact)(request)).catch_unwind();
             let outcome = decided.map(move |answer| {
-                let answer = answer.unwrap_or_else(|_| Err(defect()));
+                let answer = answer.unwrap_or_else(|_| Err(internal_error()));
                 let outcome = match answer {
                     Ok(response) => Outcome::Committed(response),
                     Err(status) => Outcome::Refused(encode_status(&status)),
@@ -149,11 +149,11 @@ where
 }
 
 fn too_many(seen: usize) -> Status {
-    let message = format!("a message has {seen} transactions, and may have {MOST_WAITING}");
-    to_status(&Error::new(Code::InvalidArgument, message).with("limit", MOST_WAITING).with("seen", seen))
+    let message = format!("a message has {seen} transactions, and may have {MAX_PENDING}");
+    to_status(&Error::new(Code::InvalidArgument, message).with("limit", MAX_PENDING).with("seen", seen))
 }
 
-fn defect() -> Status {
+fn internal_error() -> Status {
     tracing::error!("a transaction panicked");
     to_status(&Error::new(Code::Internal, "the call failed by a defect of ours"))
 }

@@ -1,6 +1,6 @@
 //! Where log lines go and what they look like. Called once, by `main`.
 //!
-//! Nobody who logs waits for the line to be written, or fails with it: see [`Outlet`].
+//! Nobody who logs waits for the line to be written, or fails with it: see [`NonBlockingWriter`].
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::IsTerminal;
@@ -9,7 +9,7 @@ use std::panic::PanicHookInfo;
 use annals_edn::{Code, Error};
 use tracing_subscriber::EnvFilter;
 
-use crate::telemetry::writer::Outlet;
+use crate::telemetry::writer::NonBlockingWriter;
 
 /// How a log line is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +49,7 @@ pub fn init(format: LogFormat, level: &str) -> Result<(), Error> {
     })?;
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(Outlet::stderr)
+        .with_writer(NonBlockingWriter::stderr)
         .log_internal_errors(false);
     let done = match format {
         LogFormat::Text => builder.with_ansi(std::io::stderr().is_terminal()).try_init(),
@@ -57,7 +57,7 @@ pub fn init(format: LogFormat, level: &str) -> Result<(), Error> {
     };
     done.map_err(|error| Error::new(Code::Config, format!("logging is set up already: {error}")))?;
     // Its thread is there before the system has none to give.
-    let _ = Outlet::stderr();
+    let _ = NonBlockingWriter::stderr();
     std::panic::set_hook(Box::new(log_panic));
     Ok(())
 }

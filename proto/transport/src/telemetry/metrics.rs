@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 pub use counts::{Counter, Durations};
 use definitions::{Kind, Metric};
-pub use process::tell_disk;
+pub use process::record_disk;
 
 /// Databases that are told of one by one; the others count in sums only.
 pub const DATABASES: usize = 100;
@@ -46,25 +46,25 @@ impl Metrics {
 
 /// Tells what was read of segments, by origin with count and bytes, and asked of buckets, by request with how many were
 /// done, how many failed, and their bytes.
-pub fn tell_storage(
+pub fn record_storage(
     report: &mut Report,
     segments: &[(&'static str, u64, u64)],
     requests: &[(&'static str, [u64; 3])],
 ) {
     for (from, count, bytes) in segments {
-        report.tell(&definitions::SEGMENTS_READ, &[from], count);
-        report.tell(&definitions::SEGMENT_BYTES, &[from], bytes);
+        report.record(&definitions::SEGMENTS_READ, &[from], count);
+        report.record(&definitions::SEGMENT_BYTES, &[from], bytes);
     }
     for (request, [done, failed, bytes]) in requests {
-        report.tell(&definitions::BUCKET_REQUESTS, &[request, "done"], done);
-        report.tell(&definitions::BUCKET_REQUESTS, &[request, "failed"], failed);
-        report.tell(&definitions::BUCKET_BYTES, &[request], bytes);
+        report.record(&definitions::BUCKET_REQUESTS, &[request, "done"], done);
+        report.record(&definitions::BUCKET_REQUESTS, &[request, "failed"], failed);
+        report.record(&definitions::BUCKET_BYTES, &[request], bytes);
     }
 }
 
 /// Tells what became of segments, by event; what caches hold and may hold, by tier; the seconds that were spent on fetching
 /// segments and on buckets; and how often a bucket was asked anew.
-pub fn tell_upkeep(
+pub fn record_caches(
     report: &mut Report,
     events: &[(&'static str, u64)],
     caches: &[(&'static str, [u64; 2])],
@@ -72,15 +72,15 @@ pub fn tell_upkeep(
     retries: u64,
 ) {
     for (event, count) in events {
-        report.tell(&definitions::SEGMENTS_CHANGED, &[event], count);
+        report.record(&definitions::SEGMENTS_CHANGED, &[event], count);
     }
     for (tier, [held, most]) in caches {
-        report.tell(&definitions::CACHE_BYTES, &[tier], held);
-        report.tell(&definitions::CACHE_MAX, &[tier], most);
+        report.record(&definitions::CACHE_BYTES, &[tier], held);
+        report.record(&definitions::CACHE_MAX, &[tier], most);
     }
-    report.tell(&definitions::FETCH_SECONDS, &[], fetching);
-    report.tell(&definitions::BUCKET_SECONDS, &[], buckets);
-    report.tell(&definitions::BUCKET_RETRIES, &[], retries);
+    report.record(&definitions::FETCH_SECONDS, &[], fetching);
+    report.record(&definitions::BUCKET_SECONDS, &[], buckets);
+    report.record(&definitions::BUCKET_RETRIES, &[], retries);
 }
 
 /// What is told at one moment.
@@ -91,13 +91,13 @@ pub struct Report {
 
 impl Report {
     /// Tells a value, with one text for each label of the metric.
-    pub fn tell(&mut self, metric: &Metric, labels: &[&str], value: impl Display) {
+    pub fn record(&mut self, metric: &Metric, labels: &[&str], value: impl Display) {
         let line = Line { metric, labels, suffix: "", bound: None };
         let _ = writeln!(self.samples.entry(metric.name).or_default(), "{line} {value}");
     }
 
     /// Tells how long things took.
-    pub fn tell_durations(&mut self, metric: &Metric, labels: &[&str], durations: &Durations) {
+    pub fn record_durations(&mut self, metric: &Metric, labels: &[&str], durations: &Durations) {
         let samples = self.samples.entry(metric.name).or_default();
         let line = |suffix, bound| Line { metric, labels, suffix, bound };
         let mut count = 0;
@@ -166,10 +166,10 @@ mod tests {
         durations.add(Duration::from_micros(300));
         durations.add(Duration::from_secs(100));
         metrics.add(|report| {
-            report.tell(&definitions::DATABASE_T, &["a\"b\\c\nd"], 7);
-            report.tell(&definitions::READY, &[], 1);
+            report.record(&definitions::DATABASE_T, &["a\"b\\c\nd"], 7);
+            report.record(&definitions::READY, &[], 1);
         });
-        metrics.add(move |report| report.tell_durations(&definitions::CALL_SECONDS, &["m"], &durations));
+        metrics.add(move |report| report.record_durations(&definitions::CALL_SECONDS, &["m"], &durations));
         let text = metrics.text();
         for line in [
             "annals_ready 1\n",

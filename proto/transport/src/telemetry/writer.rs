@@ -10,17 +10,19 @@ use std::sync::{Arc, Condvar, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// What may wait for the thread.
-const WAITING_BYTES_MAX: usize = 1 << 20;
+const MAX_QUEUED_BYTES: usize = 1 << 20;
 /// Between two tries of a stream that somebody else made non-blocking.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// How long the end of a process waits for its last lines.
-const LAST_LINES: Duration = Duration::from_secs(1);
+const EXIT_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-static STDERR: LazyLock<Outlet> = LazyLock::new(|| Outlet::new("standard error", io::stderr()));
-static STDOUT: LazyLock<Outlet> = LazyLock::new(|| Outlet::new("standard output", io::stdout()));
+static STDERR: LazyLock<NonBlockingWriter> =
+    LazyLock::new(|| NonBlockingWriter::new("standard error", io::stderr()));
+static STDOUT: LazyLock<NonBlockingWriter> =
+    LazyLock::new(|| NonBlockingWriter::new("standard output", io::stdout()));
 
 /// A stream and the thread that writes to it.
-pub struct Outlet(Arc<Shared>);
+pub struct NonBlockingWriter(Arc<Shared>);
 
 struct Shared {
     name: &'static str,
@@ -33,39 +35,39 @@ struct Shared {
 struct Queue {
     text: Vec<u8>,
     /// lines that found no room since the thread last looked
-    refused: usize,
+    dropped: usize,
     /// the thread has taken text that is not all written yet
     writing: bool,
 }
 
-impl Outlet {
+impl NonBlockingWriter {
     /// Standard error: the log, and why a server ended.
     #[must_use]
-    pub fn stderr() -> &'static Outlet {
+    pub fn stderr() -> &'static NonBlockingWriter {
         &STDERR
     }
 
     /// Standard output: what a server announces.
     #[must_use]
-    pub fn stdout() -> &'static Outlet {
+    pub fn stdout() -> &'static NonBlockingWriter {
         &STDOUT
     }
 
-    fn new(name: &'static str, stream: impl Write + Send + 'static) -> Outlet {
+    fn new(name: &'static str, stream: impl Write + Send + 'static) -> NonBlockingWriter {
         let queue = Mutex::default();
         let shared = Arc::new(Shared { name, queue, filled: Condvar::new(), written: Condvar::new() });
-        let outlet = Outlet(shared.clone());
+        let output = NonBlockingWriter(shared.clone());
         let writer = std::thread::Builder::new().name("annals-output".to_owned());
         // Without a thread the lines are lost: whoever has something to say is not to end for it.
         let _ = writer.spawn(move || shared.run(stream));
-        outlet
+        output
     }
 
     /// Hands over whole lines. Never waits, never fails.
     pub fn send(&self, lines: &[u8]) {
         let mut queue = self.0.queue();
-        if queue.text.len() + lines.len() > WAITING_BYTES_MAX {
-            queue.refused += count(lines);
+        if queue.text.len() + lines.len() > MAX_QUEUED_BYTES {
+            queue.dropped += count(lines);
             return;
         }
         queue.text.extend_from_slice(lines);
@@ -85,12 +87,12 @@ pub struct LastLines;
 impl Drop for LastLines {
     fn drop(&mut self) {
         let used = [&STDERR, &STDOUT].into_iter().filter_map(LazyLock::get);
-        used.for_each(|outlet| outlet.flush(LAST_LINES));
+        used.for_each(|output| output.flush(EXIT_FLUSH_TIMEOUT));
     }
 }
 
 /// For log lines, each of which comes as one write.
-impl Write for &Outlet {
+impl Write for &NonBlockingWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         self.send(line);
         Ok(line.len())
@@ -108,13 +110,13 @@ impl Shared {
 
     fn run(&self, mut stream: impl Write) {
         let mut text = Vec::new();
-        let (mut lost, mut told) = (0, 0);
+        let (mut lost, mut reported) = (0, 0);
         loop {
             lost += self.take(&mut text);
             let unwritten = write(&mut stream, &text);
             lost += count(unwritten);
-            if unwritten.is_empty() && lost > told {
-                told = lost;
+            if unwritten.is_empty() && lost > reported {
+                reported = lost;
                 tracing::warn!(
                     lines = lost,
                     "{} was blocked or full: lines were lost since the start",
@@ -134,7 +136,7 @@ impl Shared {
         let mut queue = self.filled.wait_while(queue, idle).unwrap_or_else(PoisonError::into_inner);
         queue.writing = true;
         std::mem::swap(&mut queue.text, text);
-        std::mem::take(&mut queue.refused)
+        std::mem::take(&mut queue.dropped)
     }
 }
 
@@ -163,21 +165,21 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(20);
+    const FLUSH_TIMEOUT: Duration = Duration::from_secs(20);
 
     #[test]
     fn a_pipe_that_nobody_reads_holds_nobody_up_and_takes_lines_again_later() {
         let (reader, writer) = io::pipe().unwrap();
-        let outlet = Outlet::new("pipe", writer);
+        let output = NonBlockingWriter::new("pipe", writer);
         let line = [[b'x'; 99].as_slice(), b"\n"].concat();
         // More than the pipe and the queue hold together.
-        (0..WAITING_BYTES_MAX / 50).for_each(|_| outlet.send(&line));
-        assert!(outlet.0.queue().refused > 0, "some found no room");
+        (0..MAX_QUEUED_BYTES / 50).for_each(|_| output.send(&line));
+        assert!(output.0.queue().dropped > 0, "some found no room");
         let mut lines = BufReader::new(reader).lines().map(Result::unwrap);
-        while !outlet.0.queue().text.is_empty() {
+        while !output.0.queue().text.is_empty() {
             assert_eq!(lines.next().unwrap().len(), 99);
         }
-        outlet.send(b"the last\n");
+        output.send(b"the last\n");
         assert!(lines.any(|line| line == "the last"));
     }
 
@@ -186,11 +188,11 @@ mod tests {
         let (reader, gone) = io::pipe().unwrap();
         drop(reader);
         let full = std::fs::File::options().write(true).open("/dev/full").unwrap();
-        for outlet in [Outlet::new("gone", gone), Outlet::new("full", full)] {
+        for output in [NonBlockingWriter::new("gone", gone), NonBlockingWriter::new("full", full)] {
             for _ in 0..3 {
-                outlet.send(b"a line\n");
-                outlet.flush(PATIENCE);
-                assert!(outlet.0.queue().text.is_empty());
+                output.send(b"a line\n");
+                output.flush(FLUSH_TIMEOUT);
+                assert!(output.0.queue().text.is_empty());
             }
         }
     }
@@ -198,10 +200,10 @@ mod tests {
     #[test]
     fn what_was_said_last_is_written_before_the_end() {
         let (reader, writer) = io::pipe().unwrap();
-        let outlet = Outlet::new("pipe", writer);
-        outlet.send(b"why it ended\n");
-        outlet.flush(PATIENCE);
-        let queue = outlet.0.queue();
+        let output = NonBlockingWriter::new("pipe", writer);
+        output.send(b"why it ended\n");
+        output.flush(FLUSH_TIMEOUT);
+        let queue = output.0.queue();
         assert!(queue.text.is_empty() && !queue.writing);
         assert_eq!(BufReader::new(reader).lines().next().unwrap().unwrap(), "why it ended");
     }

@@ -5,7 +5,7 @@ use annals_wire::v1::transact_service_client::TransactServiceClient;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::stand::PATIENCE;
+use crate::stand::TIMEOUT;
 use crate::writer::Writer;
 
 const MESSAGES: usize = 20_000;
@@ -31,7 +31,7 @@ async fn small_messages_far_ahead_of_their_answers_cut_no_connection() {
     client.tx_status(v1::TxStatusRequest::default()).await.expect("other calls go on");
     service.go.notify_one();
     for answered in 0..MESSAGES {
-        let answer = tokio::time::timeout(PATIENCE, answers.message()).await.expect("an answer in time");
+        let answer = tokio::time::timeout(TIMEOUT, answers.message()).await.expect("an answer in time");
         assert!(answer.unwrap().is_some(), "{answered} answers");
     }
     assert!(answers.message().await.unwrap().is_none());

@@ -11,7 +11,7 @@ use annals_wire::v1::query_service_client::QueryServiceClient;
 use http::uri::PathAndQuery;
 use tonic::Request;
 
-use crate::stand::{PATIENCE, Stand, pull};
+use crate::stand::{Stand, TIMEOUT, pull};
 
 #[tokio::test]
 async fn a_stream_ends_at_its_deadline_and_its_producer_with_it() {
@@ -31,7 +31,7 @@ async fn a_stream_ends_at_its_deadline_and_its_producer_with_it() {
 
 /// Waits until the server has let go of one call's work.
 async fn dropped(stand: &Stand) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while stand.dropped_work.load(Ordering::SeqCst) == 0 {
         assert!(Instant::now() < deadline, "the work was not dropped");
         tokio::task::yield_now().await;
@@ -43,7 +43,7 @@ async fn loop_until_end(
 ) -> (usize, Result<(), tonic::Status>) {
     let mut messages = 0;
     loop {
-        match tokio::time::timeout(PATIENCE, stream.message()).await.expect("an end in time") {
+        match tokio::time::timeout(TIMEOUT, stream.message()).await.expect("an end in time") {
             Ok(Some(_)) => messages += 1,
             Ok(None) => return (messages, Ok(())),
             Err(status) => return (messages, Err(status)),
@@ -97,7 +97,7 @@ async fn a_unary_call_ends_at_its_deadline_on_the_server_too() {
     let stand = Stand::start().await;
     let mut request = Request::new(v1::PullRequest { pattern: "wait".into(), ..Default::default() });
     request.set_timeout(Duration::from_millis(200));
-    let status = tokio::time::timeout(PATIENCE, QueryServiceClient::new(stand.reader()).pull(request))
+    let status = tokio::time::timeout(TIMEOUT, QueryServiceClient::new(stand.reader()).pull(request))
         .await
         .expect("in time")
         .expect_err("too late");

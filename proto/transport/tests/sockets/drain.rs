@@ -9,7 +9,7 @@ use annals_wire::v1;
 use annals_wire::v1::query_service_client::QueryServiceClient;
 
 use crate::health::get;
-use crate::stand::{PATIENCE, Stand, pull};
+use crate::stand::{Stand, TIMEOUT, pull};
 
 #[tokio::test]
 async fn a_drain_lets_calls_finish_and_refuses_new_ones() {
@@ -20,7 +20,7 @@ async fn a_drain_lets_calls_finish_and_refuses_new_ones() {
         QueryServiceClient::new(stand.reader()).query(request).await.expect("a stream").into_inner();
     stream.message().await.expect("a message");
     let handle = stand.handle.clone();
-    let drain = tokio::spawn(async move { handle.drain(PATIENCE).await });
+    let drain = tokio::spawn(async move { handle.drain(TIMEOUT).await });
     stand.handle.readiness().draining().cancelled().await;
 
     let error = from_status(&pull(stand.reader(), "x").await.expect_err("a refusal"));
@@ -28,7 +28,7 @@ async fn a_drain_lets_calls_finish_and_refuses_new_ones() {
     assert_eq!(get(&stand, "/readyz").await.0, "HTTP/1.1 503 Service Unavailable");
     let mut end = Ok(Some(v1::QueryResponse::default()));
     while matches!(end, Ok(Some(_))) {
-        end = tokio::time::timeout(PATIENCE, stream.message()).await.expect("in time");
+        end = tokio::time::timeout(TIMEOUT, stream.message()).await.expect("in time");
     }
     // It ran on to its own deadline rather than being cut off.
     assert_eq!(from_status(&end.expect_err("its deadline")).code(), Code::DeadlineExceeded);
@@ -47,7 +47,7 @@ async fn a_drain_has_a_hard_limit() {
     assert!(!stand.handle.drain(Duration::from_millis(100)).await, "a call was running");
     let mut end = Ok(Some(v1::QueryResponse::default()));
     while matches!(end, Ok(Some(_))) {
-        end = tokio::time::timeout(PATIENCE, stream.message()).await.expect("in time");
+        end = tokio::time::timeout(TIMEOUT, stream.message()).await.expect("in time");
     }
     assert_eq!(from_status(&end.expect_err("cut off")).code(), Code::Unreachable);
 }
@@ -66,7 +66,7 @@ async fn an_old_connection_is_asked_to_leave_and_calls_go_on_over_a_new_one() {
     let mut stream = QueryServiceClient::new(channel.clone()).query(request).await.unwrap().into_inner();
     let mut end = Ok(Some(v1::QueryResponse::default()));
     while matches!(end, Ok(Some(_))) {
-        end = tokio::time::timeout(PATIENCE, stream.message()).await.expect("in time");
+        end = tokio::time::timeout(TIMEOUT, stream.message()).await.expect("in time");
     }
     assert_eq!(from_status(&end.expect_err("its deadline")).code(), Code::DeadlineExceeded, "age cut it off");
     let again = async || loop {
@@ -76,5 +76,5 @@ async fn an_old_connection_is_asked_to_leave_and_calls_go_on_over_a_new_one() {
             answer => return answer,
         }
     };
-    tokio::time::timeout(PATIENCE, again()).await.expect("in time").expect("an answer");
+    tokio::time::timeout(TIMEOUT, again()).await.expect("in time").expect("an answer");
 }

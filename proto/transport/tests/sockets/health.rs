@@ -11,7 +11,7 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
-use crate::stand::{PATIENCE, Stand};
+use crate::stand::{Stand, TIMEOUT};
 
 /// Status line and body of a GET without a client certificate.
 pub(crate) async fn get(stand: &Stand, path: &str) -> (String, String) {
@@ -29,7 +29,7 @@ pub(crate) async fn get(stand: &Stand, path: &str) -> (String, String) {
     let request = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
     tls.write_all(request.as_bytes()).await.unwrap();
     let mut answer = String::new();
-    tokio::time::timeout(PATIENCE, tls.read_to_string(&mut answer)).await.expect("in time").unwrap();
+    tokio::time::timeout(TIMEOUT, tls.read_to_string(&mut answer)).await.expect("in time").unwrap();
     let (head, body) = answer.split_once("\r\n\r\n").expect("a whole answer");
     (head.lines().next().unwrap_or_default().to_owned(), body.to_owned())
 }
@@ -55,7 +55,7 @@ async fn the_plain_port_answers_health_and_nothing_else() {
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(format!("GET {path} HTTP/1.1\r\nhost: x\r\n\r\n").as_bytes()).await.unwrap();
         let mut answer = String::new();
-        tokio::time::timeout(PATIENCE, stream.read_to_string(&mut answer)).await.expect("in time").unwrap();
+        tokio::time::timeout(TIMEOUT, stream.read_to_string(&mut answer)).await.expect("in time").unwrap();
         answer.lines().next().unwrap_or_default().to_owned()
     };
     assert_eq!(get("/readyz").await, "HTTP/1.1 503 Service Unavailable");
@@ -104,8 +104,8 @@ async fn what_a_process_lacks_is_told_until_it_is_there() {
     let mut told = async || changes.message().await.expect("a message").expect("no end").status;
     assert_eq!(told().await, ServingStatus::Serving as i32);
 
-    readiness.lacks("leader", Some("no leader was heard".into())).await;
-    readiness.lacks("store", None).await;
+    readiness.report_problem("leader", Some("no leader was heard".into())).await;
+    readiness.report_problem("store", None).await;
     let unavailable = || "HTTP/1.1 503 Service Unavailable".to_owned();
     assert_eq!(get(&stand, "/readyz").await, (unavailable(), "no leader was heard".into()));
     let list = "[+]process ok\n[+]service ok\n[-]leader failed: no leader was heard\n[+]store ok\nreadyz check failed\n";
@@ -113,11 +113,11 @@ async fn what_a_process_lacks_is_told_until_it_is_there() {
     assert_eq!(get(&stand, "/livez").await.0, "HTTP/1.1 200 OK");
     assert_eq!(told().await, ServingStatus::NotServing as i32);
 
-    readiness.lacks("leader", None).await;
+    readiness.report_problem("leader", None).await;
     assert_eq!(get(&stand, "/readyz").await, ("HTTP/1.1 200 OK".into(), "ok".into()));
     assert_eq!(told().await, ServingStatus::Serving as i32);
 
-    readiness.remarks("feed", Some("it is slow".into())).await;
+    readiness.report_note("feed", Some("it is slow".into())).await;
     assert_eq!(get(&stand, "/readyz").await, ("HTTP/1.1 200 OK".into(), "ok".into()));
     assert!(get(&stand, "/readyz?verbose").await.1.contains("[+]feed ok: it is slow\n"));
 }
@@ -127,8 +127,8 @@ async fn a_process_that_only_a_restart_helps_is_not_alive() {
     let stand = Stand::start().await;
     let ok = "[+]process ok\nlivez check passed\n";
     assert_eq!(get(&stand, "/livez?verbose=1").await, ("HTTP/1.1 200 OK".into(), ok.into()));
-    stand.handle.readiness().doomed("the log cannot be written".into()).await;
-    stand.handle.readiness().doomed("and this follows from it".into()).await;
+    stand.handle.readiness().report_fatal("the log cannot be written".into()).await;
+    stand.handle.readiness().report_fatal("and this follows from it".into()).await;
     for path in ["/health", "/livez", "/readyz"] {
         let expected = ("HTTP/1.1 503 Service Unavailable".into(), "the log cannot be written".into());
         assert_eq!(get(&stand, path).await, expected, "{path}");

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use annals_transport::segments::LEADS;
+use annals_transport::client::segments::LEADS;
 use annals_transport::{Limits, Routes, SegmentSource, Server, State};
 use annals_wire::v1;
 use annals_wire::v1::segment_service_client::SegmentServiceClient;

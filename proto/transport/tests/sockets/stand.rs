@@ -18,7 +18,7 @@ use tonic::{Request, Response, Status};
 
 pub(crate) const CLUSTER: &str = "test";
 /// Longer than anything here takes, shorter than a hang.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A directory that goes away.
 pub(crate) struct Folder(pub(crate) PathBuf);
@@ -101,7 +101,7 @@ pub(crate) fn other_authority(folder: &Path) -> Authority {
 
 pub(crate) async fn pull(channel: Channel, pattern: &str) -> Result<v1::PullResponse, Status> {
     let request = v1::PullRequest { pattern: pattern.to_owned(), ..Default::default() };
-    tokio::time::timeout(PATIENCE, QueryServiceClient::new(channel).pull(request))
+    tokio::time::timeout(TIMEOUT, QueryServiceClient::new(channel).pull(request))
         .await
         .expect("an answer in time")
         .map(Response::into_inner)

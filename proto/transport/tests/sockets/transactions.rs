@@ -8,13 +8,13 @@ use annals_wire::{from_status, v1};
 use tokio::task::JoinSet;
 use tonic::Request;
 
-use crate::stand::PATIENCE;
+use crate::stand::TIMEOUT;
 use crate::writer::Writer;
 
 /// The t at which a transaction was committed, or why it was not.
 async fn transact(way: Transactions, tx_data: String) -> Result<u64, Code> {
     let request = v1::TransactRequest { tx_data, ..Default::default() };
-    let answer = tokio::time::timeout(PATIENCE, way.transact(Request::new(request))).await;
+    let answer = tokio::time::timeout(TIMEOUT, way.transact(Request::new(request))).await;
     let answer = answer.expect("an answer in time").map_err(|status| from_status(&status).code())?;
     Ok(answer.into_inner().report.unwrap().t)
 }

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use annals_edn::{Code, Error};
+use annals_transport::server::{Outcomes, outcomes};
 use annals_transport::{
-    Backlog, CancellationToken, Channel, ConnectOptions, Handle, Inlet, Limits, Role, Routes, Server, State,
-    TlsIdentity, connect, transactions,
+    Backlog, BufferedRequests, CancellationToken, Channel, ConnectOptions, Handle, Limits, Role, Routes,
+    Server, State, TlsIdentity, connect,
 };
 use annals_wire::v1::transact_service_server::{TransactService, TransactServiceServer};
 use annals_wire::{to_status, v1};
@@ -67,7 +68,7 @@ impl Writer {
 #[tonic::async_trait]
 impl TransactService for Writer {
     type TransactStreamStream = ReceiverStream<Result<v1::TransactStreamResponse, Status>>;
-    type TransactManyStream = transactions::Outcomes;
+    type TransactManyStream = Outcomes;
 
     async fn transact(
         &self,
@@ -94,7 +95,7 @@ impl TransactService for Writer {
         self.shared.fetch_add(1, Ordering::SeqCst);
         let (draining, service) = (self.draining.clone(), self.clone());
         let decide = move |request| service.clone().decide(request);
-        Ok(Response::new(transactions::outcomes(request, &self.backlog, draining, decide)))
+        Ok(Response::new(outcomes(request, &self.backlog, draining, decide)))
     }
 
     async fn transact_stream(
@@ -102,7 +103,7 @@ impl TransactService for Writer {
         request: Request<Streaming<v1::TransactStreamRequest>>,
     ) -> Result<Response<Self::TransactStreamStream>, Status> {
         let (answers, stream) = mpsc::channel(16);
-        let (mut inlet, go) = (Inlet::open(request.into_inner(), &self.backlog), self.go.clone());
+        let (mut inlet, go) = (BufferedRequests::open(request.into_inner(), &self.backlog), self.go.clone());
         tokio::spawn(async move {
             go.notified().await;
             while let Some(message) = inlet.message().await {

@@ -13,11 +13,11 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::task::JoinSet;
 
 /// What an address has before the next is tried too.
-const HEAD_START: Duration = Duration::from_millis(250);
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 /// Connects to whichever address answers first.
 pub(super) async fn dial(host: &str, port: u16) -> io::Result<TcpStream> {
-    race(by_turns(shuffled(lookup_host((host, port)).await?.collect()))).await
+    race(interleaved(shuffled(lookup_host((host, port)).await?.collect()))).await
 }
 
 /// The family that the system prefers first, and each at random: the clients of one name spread over its servers.
@@ -28,7 +28,7 @@ fn shuffled(mut addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
 }
 
 /// The same order, but with the families taking turns.
-fn by_turns(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
+fn interleaved(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let first_is_ipv6 = addresses.first().is_some_and(SocketAddr::is_ipv6);
     let (first, second): (Vec<_>, Vec<_>) =
         addresses.into_iter().partition(|address| address.is_ipv6() == first_is_ipv6);
@@ -52,7 +52,7 @@ async fn race(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
                 Some(Err(panicked)) => failure = io::Error::other(panicked),
                 None => return Err(failure),
             },
-            () = tokio::time::sleep(HEAD_START), if more => {}
+            () = tokio::time::sleep(ATTEMPT_DELAY), if more => {}
         }
     }
 }
@@ -77,8 +77,8 @@ mod tests {
     fn the_families_take_turns() {
         let addresses = |texts: &[&str]| texts.iter().map(|text| text.parse().unwrap()).collect::<Vec<_>>();
         let mixed = addresses(&["[::1]:1", "[::2]:1", "[::3]:1", "1.1.1.1:1"]);
-        assert_eq!(by_turns(mixed), addresses(&["[::1]:1", "1.1.1.1:1", "[::2]:1", "[::3]:1"]));
-        assert!(by_turns(Vec::new()).is_empty());
+        assert_eq!(interleaved(mixed), addresses(&["[::1]:1", "1.1.1.1:1", "[::2]:1", "[::3]:1"]));
+        assert!(interleaved(Vec::new()).is_empty());
     }
 
     #[tokio::test]

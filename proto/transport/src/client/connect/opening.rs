@@ -16,26 +16,26 @@ use tokio::time::{Sleep, sleep};
 use super::{Address, named};
 
 /// From a refusal to its telling. A connection is made for a call, which follows within microseconds.
-const MOMENT: Duration = Duration::from_millis(100);
+const REPORT_DELAY: Duration = Duration::from_millis(100);
 
 /// A stream that begins so.
 pub(super) struct Opening<S> {
     stream: S,
     address: Arc<Address>,
     /// the server has spoken: from then on this only passes on
-    heard: bool,
+    established: bool,
     refusal: Option<(io::Error, Pin<Box<Sleep>>)>,
 }
 
 impl<S> Opening<S> {
     pub(super) fn new(stream: S, address: Arc<Address>) -> Self {
-        Self { stream, address, heard: false, refusal: None }
+        Self { stream, address, established: false, refusal: None }
     }
 
     /// What a write came to: as if it had worked, until the server has spoken.
     fn written<T>(&self, outcome: Poll<io::Result<T>>, as_if: T) -> Poll<io::Result<T>> {
         match outcome {
-            Poll::Ready(Err(_)) if !self.heard => Poll::Ready(Ok(as_if)),
+            Poll::Ready(Err(_)) if !self.established => Poll::Ready(Ok(as_if)),
             outcome => outcome,
         }
     }
@@ -48,21 +48,21 @@ impl<S: AsyncRead + Unpin> AsyncRead for Opening<S> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
-        if let Some((error, moment)) = &mut this.refusal {
-            ready!(moment.as_mut().poll(cx));
+        if let Some((error, delay)) = &mut this.refusal {
+            ready!(delay.as_mut().poll(cx));
             return Poll::Ready(Err(std::mem::replace(error, io::ErrorKind::NotConnected.into())));
         }
         let before = buffer.filled().len();
         let read = ready!(Pin::new(&mut this.stream).poll_read(cx, buffer));
-        this.heard |= buffer.filled().len() > before;
-        if this.heard {
+        this.established |= buffer.filled().len() > before;
+        if this.established {
             return Poll::Ready(read);
         }
         let error = match read {
             Err(error) => named(&this.address, error.kind(), error),
             Ok(()) => named(&this.address, io::ErrorKind::UnexpectedEof, "the server closed the connection"),
         };
-        this.refusal = Some((error, Box::pin(sleep(MOMENT))));
+        this.refusal = Some((error, Box::pin(sleep(REPORT_DELAY))));
         self.poll_read(cx, buffer)
     }
 }

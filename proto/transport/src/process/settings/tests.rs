@@ -51,13 +51,13 @@ fn flags_count_before_the_environment_and_that_before_the_file() {
     let settings = with(of_text(TEXT), &variables, &["node_id=3", "bootstrap=true"]).unwrap();
     let mut read: Sample = settings.read().unwrap();
     assert_eq!((read.node_id, read.bootstrap, &read.store), (3, true, &None));
-    settings.place_beside_file("tls.cert", &mut read.tls.cert);
+    settings.resolve_path("tls.cert", &mut read.tls.cert);
     assert_eq!(read.tls.cert, Path::new("b.pem"), "it was not said in the file");
-    let said = |key: &str| settings.said(key).unwrap().map(|(value, origin)| (value, origin.to_string()));
-    assert_eq!(said("node_id"), Some(("3".into(), "--set".into())));
-    assert_eq!(said("tls.cert"), Some(("\"b.pem\"".into(), "ANNALS_TLS__CERT".into())));
-    assert_eq!(said("cluster_id"), Some(("\"music\"".into(), "line 1".into())));
-    assert_eq!(said("join"), None);
+    let lookup = |key: &str| settings.lookup(key).unwrap().map(|(value, origin)| (value, origin.to_string()));
+    assert_eq!(lookup("node_id"), Some(("3".into(), "--set".into())));
+    assert_eq!(lookup("tls.cert"), Some(("\"b.pem\"".into(), "ANNALS_TLS__CERT".into())));
+    assert_eq!(lookup("cluster_id"), Some(("\"music\"".into(), "line 1".into())));
+    assert_eq!(lookup("join"), None);
 }
 
 #[test]
@@ -114,17 +114,17 @@ fn only_near_misses_are_doubtful() {
         ("ANNALS_LISTEN", "0.0.0.0:1"),
         ("ANNALS_PROFILE", "p.toml"),
     ];
-    let doubts = with(Settings::default(), &variables, &[]).unwrap().doubts(Kind::Transactor);
-    assert_eq!(doubts.len(), 2, "{doubts:?}");
-    assert!(doubts.iter().any(|doubt| doubt.contains("is ANNALS_TLS__CERT meant?")), "{doubts:?}");
+    let warnings = with(Settings::default(), &variables, &[]).unwrap().warnings(Kind::Transactor);
+    assert_eq!(warnings.len(), 2, "{warnings:?}");
+    assert!(warnings.iter().any(|warning| warning.contains("is ANNALS_TLS__CERT meant?")), "{warnings:?}");
 }
 
 #[test]
 fn passwords_are_not_shown() {
     let text = "store_secret_key = 'hunter2'\nstore = 's3://me:hunter2@host/x'\n";
     let settings = of_text(text);
-    assert_eq!(settings.said("store_secret_key").unwrap().unwrap().0, "\"(not shown)\"");
-    assert_eq!(settings.said("store").unwrap().unwrap().0, "\"s3://host/x\"");
+    assert_eq!(settings.lookup("store_secret_key").unwrap().unwrap().0, "\"(not shown)\"");
+    assert_eq!(settings.lookup("store").unwrap().unwrap().0, "\"s3://host/x\"");
     let error = of_text("secret_key = hunter2").read::<Sample>().unwrap_err();
     assert!(!error.message().contains("hunter2") && error.message().contains("line 1"), "{error}");
 }

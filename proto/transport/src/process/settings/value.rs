@@ -47,13 +47,13 @@ impl Value {
 
 /// What is wrong, and where.
 #[derive(Debug)]
-pub(super) struct Wrong {
+pub(super) struct ReadError {
     pub(super) message: String,
     /// From the inside out.
     path: Vec<String>,
 }
 
-impl Wrong {
+impl ReadError {
     /// The key at fault, `tls.cert`; that of the table for one that is missing or unknown in it.
     pub(super) fn key(&self) -> String {
         let names: Vec<&str> = self.path.iter().rev().map(String::as_str).collect();
@@ -61,35 +61,35 @@ impl Wrong {
     }
 }
 
-impl Display for Wrong {
+impl Display for ReadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)
     }
 }
 
-impl std::error::Error for Wrong {}
+impl std::error::Error for ReadError {}
 
-impl de::Error for Wrong {
+impl de::Error for ReadError {
     fn custom<T: Display>(message: T) -> Self {
         Self { message: message.to_string(), path: Vec::new() }
     }
 }
 
-impl From<toml::de::Error> for Wrong {
+impl From<toml::de::Error> for ReadError {
     fn from(error: toml::de::Error) -> Self {
         de::Error::custom(error.message())
     }
 }
 
 /// A text that stands for a TOML value.
-fn written(text: &str) -> Result<toml::Value, Wrong> {
+fn written(text: &str) -> Result<toml::Value, ReadError> {
     let mut table: toml::Table = toml::from_str(&format!("value = {text}"))?;
     table.remove("value").ok_or_else(|| de::Error::custom("no value"))
 }
 
 macro_rules! numbers {
     ($($method:ident $visit:ident $type:ty),* $(,)?) => {
-        $(fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Wrong> {
+        $(fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReadError> {
             match self {
                 Value::Text(text) => match text.trim().parse::<$type>() {
                     Ok(value) => visitor.$visit(value),
@@ -102,9 +102,9 @@ macro_rules! numbers {
 }
 
 impl<'de> Deserializer<'de> for Value {
-    type Error = Wrong;
+    type Error = ReadError;
 
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Wrong> {
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReadError> {
         match self {
             Value::Toml(value) => Ok(value.deserialize_any(visitor)?),
             Value::Text(text) => visitor.visit_string(text),
@@ -126,7 +126,7 @@ impl<'de> Deserializer<'de> for Value {
         deserialize_f64 visit_f64 f64,
     }
 
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Wrong> {
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReadError> {
         visitor.visit_some(self)
     }
 
@@ -134,11 +134,11 @@ impl<'de> Deserializer<'de> for Value {
         self,
         _: &'static str,
         visitor: V,
-    ) -> Result<V::Value, Wrong> {
+    ) -> Result<V::Value, ReadError> {
         visitor.visit_newtype_struct(self)
     }
 
-    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Wrong> {
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReadError> {
         match self {
             Value::Text(text) if !text.trim_start().starts_with('[') => {
                 let items = text.split(',').map(str::trim).filter(|item| !item.is_empty());
@@ -150,7 +150,7 @@ impl<'de> Deserializer<'de> for Value {
         }
     }
 
-    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Wrong> {
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReadError> {
         match self {
             Value::Text(text) => Value::from(written(&text)?).deserialize_any(visitor),
             value => value.deserialize_any(visitor),
@@ -162,7 +162,7 @@ impl<'de> Deserializer<'de> for Value {
         _: &'static str,
         _: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Wrong> {
+    ) -> Result<V::Value, ReadError> {
         self.deserialize_map(visitor)
     }
 
@@ -171,10 +171,10 @@ impl<'de> Deserializer<'de> for Value {
         name: &'static str,
         variants: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Wrong> {
+    ) -> Result<V::Value, ReadError> {
         match self {
             Value::Text(text) => {
-                let text: StrDeserializer<'_, Wrong> = text.as_str().into_deserializer();
+                let text: StrDeserializer<'_, ReadError> = text.as_str().into_deserializer();
                 text.deserialize_enum(name, variants, visitor)
             }
             Value::Toml(value) => Ok(value.deserialize_enum(name, variants, visitor)?),
@@ -187,7 +187,7 @@ impl<'de> Deserializer<'de> for Value {
     }
 }
 
-impl IntoDeserializer<'_, Wrong> for Value {
+impl IntoDeserializer<'_, ReadError> for Value {
     type Deserializer = Self;
 
     fn into_deserializer(self) -> Self {
@@ -202,21 +202,21 @@ struct Entries {
 }
 
 impl<'de> MapAccess<'de> for Entries {
-    type Error = Wrong;
+    type Error = ReadError;
 
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Wrong> {
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, ReadError> {
         let Some((key, value)) = self.rest.next() else { return Ok(None) };
-        let name: StrDeserializer<'_, Wrong> = key.as_str().into_deserializer();
+        let name: StrDeserializer<'_, ReadError> = key.as_str().into_deserializer();
         let read = seed.deserialize(name)?;
         self.value = Some((key, value));
         Ok(Some(read))
     }
 
-    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Wrong> {
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, ReadError> {
         let (key, value) = self.value.take().expect("a key was asked for first");
-        seed.deserialize(value).map_err(|mut wrong| {
-            wrong.path.push(key);
-            wrong
+        seed.deserialize(value).map_err(|mut cause| {
+            cause.path.push(key);
+            cause
         })
     }
 }

@@ -12,24 +12,25 @@ use http::{StatusCode, Uri};
 use super::{Check, Readiness};
 
 /// What is told of parts that lack nothing.
-type Remarks = BTreeMap<&'static str, String>;
+type Notes = BTreeMap<&'static str, String>;
 
 /// `/health` and `/livez` (should it live on?), `/readyz` (may it be sent work?).
 pub(crate) fn routes(readiness: Readiness) -> Router {
     let alive = readiness.clone();
-    let livez = move |uri: Uri| ready(answer("livez", &alive.life(), &BTreeMap::new(), &uri));
-    let readyz = move |uri: Uri| ready(answer("readyz", &readiness.fitness(), &readiness.asides(), &uri));
+    let livez = move |uri: Uri| ready(answer("livez", &alive.liveness_checks(), &BTreeMap::new(), &uri));
+    let readyz =
+        move |uri: Uri| ready(answer("readyz", &readiness.readiness_checks(), &readiness.notes(), &uri));
     Router::new()
         .route("/health", get(livez.clone()))
         .route("/livez", get(livez))
         .route("/readyz", get(readyz))
 }
 
-fn answer(probe: &str, checks: &[Check], asides: &Remarks, uri: &Uri) -> (StatusCode, String) {
-    let reasons: Vec<&str> = checks.iter().filter_map(|(_, why)| why.as_deref()).collect();
+fn answer(probe: &str, checks: &[Check], notes: &Notes, uri: &Uri) -> (StatusCode, String) {
+    let reasons: Vec<&str> = checks.iter().filter_map(|(_, reason)| reason.as_deref()).collect();
     let status = if reasons.is_empty() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let body = match (is_verbose(uri), reasons.is_empty()) {
-        (true, passed) => list(probe, checks, asides, passed),
+        (true, passed) => list(probe, checks, notes, passed),
         (false, true) => "ok".to_owned(),
         (false, false) => reasons.join("\n"),
     };
@@ -41,16 +42,16 @@ fn is_verbose(uri: &Uri) -> bool {
     words.any(|word| word.split('=').next() == Some("verbose"))
 }
 
-fn list(probe: &str, checks: &[Check], asides: &Remarks, passed: bool) -> String {
+fn list(probe: &str, checks: &[Check], notes: &Notes, passed: bool) -> String {
     let mut text = String::new();
-    for (what, why) in checks {
-        let _ = match why {
-            None => writeln!(text, "[+]{what} ok"),
-            Some(why) => writeln!(text, "[-]{what} failed: {why}"),
+    for (component, reason) in checks {
+        let _ = match reason {
+            None => writeln!(text, "[+]{component} ok"),
+            Some(reason) => writeln!(text, "[-]{component} failed: {reason}"),
         };
     }
-    for (what, aside) in asides {
-        let _ = writeln!(text, "[+]{what} ok: {aside}");
+    for (component, aside) in notes {
+        let _ = writeln!(text, "[+]{component} ok: {aside}");
     }
     let _ = writeln!(text, "{probe} check {}", if passed { "passed" } else { "failed" });
     text

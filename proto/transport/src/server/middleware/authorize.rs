@@ -41,15 +41,17 @@ where
     }
 
     fn call(&mut self, mut request: Request<B>) -> Self::Future {
-        match judge(&mut request) {
+        match authorize(&mut request) {
             Ok(()) => Answer::Inner { inner: self.inner.call(request) },
-            Err(refusal) => Answer::Refused { refusal: ready(Ok(told(request.uri().path(), &refusal))) },
+            Err(refusal) => {
+                Answer::Refused { refusal: ready(Ok(rejection_response(request.uri().path(), &refusal))) }
+            }
         }
     }
 }
 
 /// A refusal in the words of whoever reads that path.
-fn told(path: &str, refusal: &Error) -> Response<CallBody> {
+fn rejection_response(path: &str, refusal: &Error) -> Response<CallBody> {
     match (path, refusal.code()) {
         (METRICS_PATH, Code::Unauthenticated) => CallBody::plain_refusal(StatusCode::UNAUTHORIZED, refusal),
         (METRICS_PATH, _) => CallBody::plain_refusal(StatusCode::FORBIDDEN, refusal),
@@ -58,7 +60,7 @@ fn told(path: &str, refusal: &Error) -> Response<CallBody> {
 }
 
 /// Lets a call pass, with a [`Scope`] if its caller may use some databases only.
-fn judge<B>(request: &mut Request<B>) -> Result<(), Error> {
+fn authorize<B>(request: &mut Request<B>) -> Result<(), Error> {
     let path = request.uri().path();
     let Access::Needs(role) = access::required(path) else { return Ok(()) };
     let Some(principal) = request.extensions().get::<Arc<Principal>>() else {

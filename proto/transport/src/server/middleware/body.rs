@@ -12,7 +12,7 @@ use http_body::{Frame, SizeHint};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::count::Counted;
-use super::stalled_streams::{State, Stream, Watch};
+use super::stalled_streams::{State, Stream, StreamMonitor};
 use crate::server::health::CallGuard;
 
 type Polled = Poll<Option<Result<Frame<Bytes>, axum::Error>>>;
@@ -22,7 +22,7 @@ pub(crate) struct CallBody {
     source: Source,
     deadline: Option<Instant>,
     sleep: Option<Pin<Box<Sleep>>>,
-    watch: Option<Arc<Watch>>,
+    monitor: Option<Arc<StreamMonitor>>,
     count: Option<Counted>,
     _guard: Option<CallGuard>,
 }
@@ -42,14 +42,14 @@ impl CallBody {
     pub(crate) fn new(
         body: Body,
         deadline: Option<Instant>,
-        watch: Option<Arc<Watch>>,
+        monitor: Option<Arc<StreamMonitor>>,
         guard: Option<CallGuard>,
     ) -> Self {
         Self {
             source: Source::Short { body, frames: 0 },
             deadline,
             sleep: None,
-            watch,
+            monitor,
             count: None,
             _guard: guard,
         }
@@ -75,11 +75,11 @@ impl CallBody {
     }
 
     /// Hands the body over to the connection's watch if it turned out to be a stream.
-    fn watch_if_stream(&mut self, pending: bool) {
+    fn monitor_if_stream(&mut self, pending: bool) {
         let is_stream = |frames: u8| pending || frames > 2;
-        match (&mut self.source, &self.watch) {
-            (Source::Short { body, frames }, Some(watch)) if is_stream(*frames) => {
-                let stream = watch.add(std::mem::take(body), self.deadline);
+        match (&mut self.source, &self.monitor) {
+            (Source::Short { body, frames }, Some(monitor)) if is_stream(*frames) => {
+                let stream = monitor.add(std::mem::take(body), self.deadline);
                 self.source = Source::Watched(stream);
             }
             _ => {}
@@ -102,7 +102,7 @@ impl CallBody {
             Ok(polled) => polled,
             Err(reason) => return self.end(&reason),
         };
-        self.watch_if_stream(polled.is_pending());
+        self.monitor_if_stream(polled.is_pending());
         if polled.is_ready() {
             return polled;
         }

@@ -43,7 +43,7 @@ const STATUSES: [&str; 17] = [
 const CANCELLED: usize = 1;
 
 /// The calls of a process.
-pub(crate) struct Tally {
+pub(crate) struct CallMetrics {
     /// Where each path is in `methods`.
     places: HashMap<String, usize>,
     methods: Vec<Method>,
@@ -57,7 +57,7 @@ struct Method {
     seconds: Durations,
 }
 
-impl Tally {
+impl CallMetrics {
     pub(crate) fn new() -> Arc<Self> {
         let method = |name| Method { name, ..Method::default() };
         let methods: Vec<Method> = annals_wire::method_names().into_iter().map(method).collect();
@@ -67,16 +67,16 @@ impl Tally {
         Arc::new(Self { places, methods, errors })
     }
 
-    pub(crate) fn tell(&self, report: &mut Report) {
+    pub(crate) fn record(&self, report: &mut Report) {
         for Method { name, statuses, seconds } in &self.methods {
             let counts = STATUSES.iter().zip(statuses).filter(|(_, count)| count.get() > 0);
-            counts.for_each(|(status, count)| report.tell(&CALLS, &[name, status], count.get()));
+            counts.for_each(|(status, count)| report.record(&CALLS, &[name, status], count.get()));
             if !seconds.is_empty() {
-                report.tell_durations(&CALL_SECONDS, &[name], seconds);
+                report.record_durations(&CALL_SECONDS, &[name], seconds);
             }
         }
         for (code, count) in Code::ALL.iter().zip(&self.errors).filter(|(_, count)| count.get() > 0) {
-            report.tell(&ERRORS, &[code.as_str()], count.get());
+            report.record(&ERRORS, &[code.as_str()], count.get());
         }
     }
 
@@ -91,7 +91,7 @@ impl Tally {
 
 /// A call that is under way; counted when it is dropped.
 pub(crate) struct Counted {
-    tally: Arc<Tally>,
+    call_metrics: Arc<CallMetrics>,
     /// Its method's place.
     at: usize,
     begun: Instant,
@@ -105,7 +105,7 @@ impl Counted {
         if let Some(status) = status.filter(|status| *status < STATUSES.len()) {
             self.status = status;
             if status != 0 {
-                self.tally.note_error(headers);
+                self.call_metrics.note_error(headers);
             }
         }
     }
@@ -113,7 +113,7 @@ impl Counted {
 
 impl Drop for Counted {
     fn drop(&mut self) {
-        let method = &self.tally.methods[self.at];
+        let method = &self.call_metrics.methods[self.at];
         method.statuses[self.status].add(1);
         method.seconds.add(self.begun.elapsed());
     }
@@ -123,12 +123,12 @@ impl Drop for Counted {
 #[derive(Clone)]
 pub(crate) struct Count<S> {
     inner: S,
-    tally: Arc<Tally>,
+    call_metrics: Arc<CallMetrics>,
 }
 
 impl<S> Count<S> {
-    pub(crate) fn new(inner: S, tally: Arc<Tally>) -> Self {
-        Self { inner, tally }
+    pub(crate) fn new(inner: S, call_metrics: Arc<CallMetrics>) -> Self {
+        Self { inner, call_metrics }
     }
 }
 
@@ -145,9 +145,10 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        let at = self.tally.places.get(request.uri().path()).copied();
-        let (tally, begun) = (&self.tally, Instant::now());
-        let counted = at.map(|at| Counted { tally: tally.clone(), at, begun, status: CANCELLED });
+        let at = self.call_metrics.places.get(request.uri().path()).copied();
+        let (call_metrics, begun) = (&self.call_metrics, Instant::now());
+        let counted =
+            at.map(|at| Counted { call_metrics: call_metrics.clone(), at, begun, status: CANCELLED });
         Counting { inner: self.inner.call(request), counted }
     }
 }

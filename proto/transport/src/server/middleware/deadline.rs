@@ -18,7 +18,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use tower::Service;
 
 use super::body::{CallBody, deadline_exceeded};
-use super::stalled_streams::Watch;
+use super::stalled_streams::StreamMonitor;
 use crate::auth::access;
 use crate::server::health::{CallGuard, Readiness, State};
 
@@ -30,14 +30,14 @@ pub struct Deadline(pub Instant);
 
 /// The deadline that the caller itself has set.
 #[derive(Clone, Copy)]
-struct Asked(Instant);
+struct ClientDeadline(Instant);
 
 /// The message of a call. Where it leaves its own limit of time at 0, what the caller's deadline leaves is put there.
 pub fn timed<M>(request: tonic::Request<M>, limit_ms: impl FnOnce(&mut M) -> &mut u32) -> M {
-    let asked = request.extensions().get::<Asked>().copied();
+    let requested = request.extensions().get::<ClientDeadline>().copied();
     let mut message = request.into_inner();
     let limit_ms = limit_ms(&mut message);
-    if let (0, Some(Asked(deadline))) = (*limit_ms, asked) {
+    if let (0, Some(ClientDeadline(deadline))) = (*limit_ms, requested) {
         let left = deadline.saturating_duration_since(Instant::now()).as_millis();
         *limit_ms = u32::try_from(left).unwrap_or(u32::MAX).max(1);
     }
@@ -60,9 +60,9 @@ impl<S> Deadlines<S> {
     /// The call's deadline and guard; streams between nodes have neither.
     fn admit<B>(&self, request: &Request<B>) -> Result<(Option<Instant>, Option<CallGuard>), Error> {
         let path = request.uri().path();
-        let asked = parse_timeout(request.headers())?;
+        let requested = parse_timeout(request.headers())?;
         if access::between_nodes(path) {
-            return Ok((asked.map(|timeout| Instant::now() + timeout), None));
+            return Ok((requested.map(|timeout| Instant::now() + timeout), None));
         }
         // Whoever watches a process wants to see its end.
         let open = access::required(path) == access::Access::Open || path == access::METRICS_PATH;
@@ -70,7 +70,7 @@ impl<S> Deadlines<S> {
             return Err(Error::new(Code::Draining, "this process is shutting down")
                 .hint("call another endpoint, or this one again when it is back"));
         }
-        let timeout = asked.unwrap_or(self.timeout_max).min(self.timeout_max);
+        let timeout = requested.unwrap_or(self.timeout_max).min(self.timeout_max);
         let guard = (!open).then(|| self.readiness.begin_call());
         Ok((Some(Instant::now() + timeout), guard))
     }
@@ -94,7 +94,7 @@ where
                 inner: None,
                 deadline: None,
                 sleep: None,
-                watch: None,
+                monitor: None,
                 guard: None,
                 refusal: Some(refusal),
             },
@@ -102,12 +102,12 @@ where
                 if let Some(deadline) = deadline {
                     request.extensions_mut().insert(Deadline(deadline));
                     if request.headers().contains_key(TIMEOUT_HEADER) {
-                        request.extensions_mut().insert(Asked(deadline));
+                        request.extensions_mut().insert(ClientDeadline(deadline));
                     }
                 }
-                let watch = request.extensions_mut().remove::<Arc<Watch>>();
+                let monitor = request.extensions_mut().remove::<Arc<StreamMonitor>>();
                 let inner = Some(self.inner.call(request));
-                Timed { inner, deadline, sleep: None, watch, guard, refusal: None }
+                Timed { inner, deadline, sleep: None, monitor, guard, refusal: None }
             }
         }
     }
@@ -121,7 +121,7 @@ pin_project! {
         deadline: Option<Instant>,
         #[pin]
         sleep: Option<Sleep>,
-        watch: Option<Arc<Watch>>,
+        monitor: Option<Arc<StreamMonitor>>,
         guard: Option<CallGuard>,
         refusal: Option<Error>,
     }
@@ -137,8 +137,8 @@ where
         let mut this = self.project();
         if let Some(inner) = this.inner.as_mut().as_pin_mut() {
             if let Poll::Ready(Ok(response)) = inner.poll(cx) {
-                let (watch, guard) = (this.watch.take(), this.guard.take());
-                let body = |body| CallBody::new(body, *this.deadline, watch, guard);
+                let (monitor, guard) = (this.monitor.take(), this.guard.take());
+                let body = |body| CallBody::new(body, *this.deadline, monitor, guard);
                 return Poll::Ready(Ok(response.map(body)));
             }
             if poll_deadline(*this.deadline, this.sleep, cx).is_pending() {
@@ -202,12 +202,12 @@ mod tests {
 
     #[test]
     fn the_callers_deadline_counts_where_the_message_names_none() {
-        for (named, asked, taken) in [(0, false, 0..=0), (7, true, 7..=7), (0, true, 50_000..=60_000)] {
+        for (named, requested, taken) in [(0, false, 0..=0), (7, true, 7..=7), (0, true, 50_000..=60_000)] {
             let mut request = tonic::Request::new(named);
-            if asked {
-                request.extensions_mut().insert(Asked(Instant::now() + Duration::from_secs(60)));
+            if requested {
+                request.extensions_mut().insert(ClientDeadline(Instant::now() + Duration::from_secs(60)));
             }
-            assert!(taken.contains(&timed(request, |limit_ms| limit_ms)), "{named} {asked}");
+            assert!(taken.contains(&timed(request, |limit_ms| limit_ms)), "{named} {requested}");
         }
     }
 

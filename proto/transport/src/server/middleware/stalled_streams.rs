@@ -17,10 +17,10 @@ use tokio::time::Instant;
 use super::body::deadline_exceeded;
 
 /// The longest time between two looks.
-const LOOK_MAX: Duration = Duration::from_secs(1);
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The streams of one connection. In the extensions of its requests as `Arc<Watch>`.
-pub(crate) struct Watch {
+/// The streams of one connection. In the extensions of its requests as `Arc<StreamMonitor>`.
+pub(crate) struct StreamMonitor {
     stall_timeout: Duration,
     streams: Mutex<Vec<Weak<Stream>>>,
     first: Notify,
@@ -42,7 +42,7 @@ pub(crate) struct State {
     last_frame: Instant,
 }
 
-impl Watch {
+impl StreamMonitor {
     pub(crate) fn new(stall_timeout: Duration) -> Self {
         Self { stall_timeout, streams: Mutex::default(), first: Notify::new() }
     }
@@ -63,20 +63,20 @@ impl Watch {
             if lock(&self.streams).is_empty() {
                 self.first.notified().await;
             }
-            tokio::time::sleep((self.stall_timeout / 4).min(LOOK_MAX)).await;
-            self.look(Instant::now());
+            tokio::time::sleep((self.stall_timeout / 4).min(MAX_CHECK_INTERVAL)).await;
+            self.check(Instant::now());
         }
     }
 
     /// Ends what is over; linear in the streams of the connection.
-    fn look(&self, now: Instant) {
+    fn check(&self, now: Instant) {
         let streams: Vec<Arc<Stream>> = {
             let mut streams = lock(&self.streams);
             streams.retain(|stream| stream.strong_count() > 0);
             streams.iter().filter_map(Weak::upgrade).collect()
         };
         for stream in streams {
-            stream.look(now, self.stall_timeout);
+            stream.check(now, self.stall_timeout);
         }
     }
 }
@@ -95,7 +95,7 @@ impl Stream {
         }
     }
 
-    fn look(&self, now: Instant, stall_timeout: Duration) {
+    fn check(&self, now: Instant, stall_timeout: Duration) {
         let mut state = self.state();
         let late = self.deadline.is_some_and(|deadline| deadline <= now);
         let stalled = self.handed_over.load(Ordering::Relaxed)

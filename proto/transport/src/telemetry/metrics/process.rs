@@ -17,35 +17,35 @@ use super::{Metrics, Report};
 pub(crate) fn add(metrics: &Metrics) {
     let started = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     metrics.add(move |report| {
-        report.tell(&START_TIME, &[], started);
-        tell(report);
+        report.record(&START_TIME, &[], started);
+        record(report);
     });
 }
 
-fn tell(report: &mut Report) {
+fn record(report: &mut Report) {
     let cpu = clock_gettime(ClockId::ProcessCPUTime);
     let cpu = Duration::new(cpu.tv_sec.unsigned_abs(), u32::try_from(cpu.tv_nsec).unwrap_or_default());
-    report.tell(&CPU_SECONDS, &[], cpu.as_secs_f64());
+    report.record(&CPU_SECONDS, &[], cpu.as_secs_f64());
     if let Some(bytes) = resident_bytes() {
-        report.tell(&MEMORY, &[], bytes);
+        report.record(&MEMORY, &[], bytes);
     }
     if let Ok(files) = fs::read_dir("/proc/self/fd") {
         // The folder itself is open while it is read.
-        report.tell(&OPEN_FILES, &[], files.count().saturating_sub(1));
+        report.record(&OPEN_FILES, &[], files.count().saturating_sub(1));
     }
     if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-        report.tell(&TASKS, &[], runtime.metrics().num_alive_tasks());
+        report.record(&TASKS, &[], runtime.metrics().num_alive_tasks());
     }
     if let Some(most) = getrlimit(Resource::Nofile).current {
-        report.tell(&MAX_FILES, &[], most);
+        report.record(&MAX_FILES, &[], most);
     }
 }
 
 /// Tells how full the file system is where `path` lies; nothing where that cannot be told.
-pub fn tell_disk(report: &mut Report, path: &Path) {
+pub fn record_disk(report: &mut Report, path: &Path) {
     if let Ok(disk) = statvfs(path) {
-        report.tell(&DISK_FREE, &[], disk.f_bavail * disk.f_frsize);
-        report.tell(&DISK_SIZE, &[], disk.f_blocks * disk.f_frsize);
+        report.record(&DISK_FREE, &[], disk.f_bavail * disk.f_frsize);
+        report.record(&DISK_SIZE, &[], disk.f_blocks * disk.f_frsize);
     }
 }
 
