@@ -12,10 +12,14 @@ use crate::telemetry::metrics::{Durations, Report};
 pub use crate::auth::{access, identity};
 pub use crate::client::{connect, segments};
 pub use crate::process::{runtime, tasks};
+#[cfg(feature = "server")]
 pub use crate::server::{BufferedRequests as Inlet, health};
 pub use crate::telemetry::writer::NonBlockingWriter as Outlet;
-pub use crate::tls::{authority, certificate};
+#[cfg(feature = "ca")]
+pub use crate::tls::authority;
+pub use crate::tls::certificate;
 
+#[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod inlet {
     pub use crate::server::{Backlog, BufferedRequests as Inlet};
@@ -23,10 +27,10 @@ pub mod inlet {
 
 #[doc(hidden)]
 pub mod metrics {
+    #[cfg(feature = "server")]
+    pub use crate::telemetry::metrics::record_disk as tell_disk;
     pub use crate::telemetry::metrics::*;
-    pub use crate::telemetry::metrics::{
-        record_caches as tell_upkeep, record_disk as tell_disk, record_storage as tell_storage,
-    };
+    pub use crate::telemetry::metrics::{record_caches as tell_upkeep, record_storage as tell_storage};
 }
 
 #[doc(hidden)]
@@ -46,6 +50,7 @@ pub mod settings {
 #[doc(hidden)]
 pub mod transactions {
     pub use crate::client::Transactions;
+    #[cfg(feature = "server")]
     pub use crate::server::{Outcomes, outcomes};
 }
 
@@ -76,6 +81,7 @@ impl Settings {
     }
 }
 
+#[cfg(feature = "server")]
 #[doc(hidden)]
 impl health::Readiness {
     pub async fn lacks(&self, component: &'static str, reason: Option<String>) {

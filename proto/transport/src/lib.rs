@@ -13,11 +13,17 @@
 //! | [`tls`] | Certificates, keys and the built-in CA |
 //! | [`client`] | Channels, retry backoff, multiplexed transactions and segment fetches |
 //! | [`server`] | The listener, its middleware and health checks |
+//!
+//! The default features `server` and `ca` enable the server half and the built-in CA. The thin client turns both off.
+
+// Some crate-private items of the lower layers are used only by the server.
+#![cfg_attr(not(feature = "server"), allow(dead_code))]
 
 pub mod auth;
 pub mod client;
 mod compat;
 pub mod process;
+#[cfg(feature = "server")]
 pub mod server;
 pub mod telemetry;
 pub mod tls;
@@ -31,12 +37,16 @@ pub use client::{Backoff, Connections, Transactions};
 pub use compat::*;
 pub use process::settings::Settings;
 pub use process::tasks::Tasks;
+#[cfg(feature = "server")]
 pub use server::health::{Readiness, State};
+#[cfg(feature = "server")]
 pub use server::{Backlog, BufferedRequests, Deadline, Handle, Limits, RemoteAddr, Server, timed};
 pub use telemetry::metrics::Metrics;
 pub use telemetry::writer::NonBlockingWriter;
+#[cfg(feature = "ca")]
 pub use tls::authority::{Authority, machine_name};
 pub use tls::{TlsFiles, TlsIdentity};
 pub use tokio_util::sync::CancellationToken;
+#[cfg(feature = "server")]
 pub use tonic::service::Routes;
 pub use tonic::transport::Channel;

@@ -5,6 +5,7 @@
 //! content changes, so that the list of trusted authorities rotates too; a set that fails its own check is never
 //! taken into use.
 
+#[cfg(feature = "ca")]
 pub mod authority;
 pub mod certificate;
 mod private_key;

@@ -51,7 +51,16 @@ const CORE: &[&str] = &["annals-edn", "annals-db", "annals-query"];
 const CORE_ABSENT: &[&str] = &["tokio", "tonic", "moka", "rand", "chrono", "time", "jiff"];
 
 /// What the thin client must not contain, at any depth.
-const CLIENT_ABSENT: &[&str] = &["annals-db", "annals-query", "annals-store", "openraft"];
+const CLIENT_ABSENT: &[&str] = &[
+    "annals-db",
+    "annals-query",
+    "annals-store",
+    "openraft",
+    "axum",
+    "rcgen",
+    "tonic-reflection",
+    "tracing-subscriber",
+];
 
 /// Licences that a dependency may offer.
 const LICENCES: &[&str] = &[

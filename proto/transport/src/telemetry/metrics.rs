@@ -8,6 +8,7 @@
 
 mod counts;
 pub mod definitions;
+#[cfg(feature = "server")]
 pub(crate) mod process;
 
 use std::collections::HashMap;
@@ -16,6 +17,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 pub use counts::{Counter, Durations};
 use definitions::{Kind, Metric};
+#[cfg(feature = "server")]
 pub use process::record_disk;
 
 /// Databases that are told of one by one; the others count in sums only.
