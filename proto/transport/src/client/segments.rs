@@ -41,7 +41,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 const SEGMENT_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long nodes that do not answer are asked again.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
-const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1)).with_jitter();
 
 /// Other nodes, as places to fetch segments from.
 pub struct SegmentSource {
