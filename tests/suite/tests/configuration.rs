@@ -1,7 +1,5 @@
-//! docs/configuration.md beside the code: every key of the configuration files with its default, and every fixed limit.
-//!
-//! A key is a row `` | `key` | default | … ``; it belongs to the table that the last heading ``### `[table]` `` names. A
-//! default is `required`, `none`, or begins with a literal in backticks.
+//! Compares the configuration key definitions with the types that the processes deserialize, and the fixed limits in
+//! docs/configuration.md with the constants in the source.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -10,11 +8,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use annals_edn::Error;
 use annals_transactor::config::RaftTimes;
 use annals_transport::process::settings;
+use annals_transport::process::settings::definitions::{DefaultValue, Table};
 
 /// One kind of file.
 struct Kind {
-    /// Its heading on the page.
-    section: &'static str,
+    /// Selects its key definitions.
+    kind: settings::Kind,
     /// The least that such a file says.
     least: &'static [&'static str],
     /// What a file comes to.
@@ -23,7 +22,7 @@ struct Kind {
 
 const KINDS: [Kind; 3] = [
     Kind {
-        section: "Transactor",
+        kind: settings::Kind::Transactor,
         least: &[
             "cluster_id = 'music'",
             "node_id = 1",
@@ -39,7 +38,7 @@ const KINDS: [Kind; 3] = [
         },
     },
     Kind {
-        section: "Peer server",
+        kind: settings::Kind::PeerServer,
         least: &[
             "cluster_id = 'music'",
             "id = 'peer-1'",
@@ -52,7 +51,7 @@ const KINDS: [Kind; 3] = [
         read: |file| annals_peer_server::Config::load(file).map(|config| format!("{config:?}")),
     },
     Kind {
-        section: "Profile",
+        kind: settings::Kind::Profile,
         least: &["endpoints = ['127.0.0.1:7071']", "ca = 'ca.pem'", "cert = 'me.pem'", "key = 'me.key'"],
         read: |file| annals_client::Profile::load(file).map(|profile| format!("{profile:?}")),
     },
@@ -77,7 +76,7 @@ impl Kind {
 
     /// The keys that `table` may have: the refusal of one that no table has lists them.
     fn known(&self, table: &Table) -> BTreeSet<String> {
-        let line = match (table.name.as_str(), table.list) {
+        let line = match (table.name, table.is_array) {
             ("", _) => "unheard-of = 1".to_owned(),
             (name, false) => format!("{name}.unheard-of = 1"),
             (name, true) => format!("{name} = [{{ unheard-of = 1 }}]"),
@@ -85,20 +84,10 @@ impl Kind {
         let lines: Vec<String> = std::iter::once(line).chain(self.least_without("")).collect();
         let refusal = self.of(&lines).expect_err("unknown keys are refused");
         let (_, list) = refusal.split_once("unknown field `unheard-of`, expected ").unwrap_or_else(|| {
-            panic!("{}: no table [{}] is known: {refusal}", self.section, table.name);
+            panic!("{:?} has no table [{}]: {refusal}", self.kind, table.name);
         });
         list.split('`').skip(1).step_by(2).map(ToOwned::to_owned).collect()
     }
-}
-
-/// A table of a file as the page has it.
-struct Table {
-    /// Empty for the keys before the first table.
-    name: String,
-    /// Whether it is a list of tables.
-    list: bool,
-    /// Key and default.
-    rows: Vec<(String, String)>,
 }
 
 fn root() -> PathBuf {
@@ -111,55 +100,33 @@ fn section(name: &str) -> String {
     found.unwrap_or_else(|| panic!("the page has no section '{name}'")).to_owned()
 }
 
-fn tables(text: &str) -> Vec<Table> {
-    let mut tables = vec![Table { name: String::new(), list: false, rows: Vec::new() }];
-    for line in text.lines() {
-        if let Some(name) = line.strip_prefix("### `[") {
-            let list = name.starts_with('[');
-            let name = name.trim_matches(['[', ']', '`']).to_owned();
-            tables.push(Table { name, list, rows: Vec::new() });
-        } else if let Some((key, rest)) = line.strip_prefix("| `").and_then(|row| row.split_once("` | ")) {
-            let default = rest.split(" | ").next().unwrap_or_default();
-            let table = tables.last_mut().expect("the first is there");
-            table.rows.push((key.to_owned(), default.to_owned()));
-        }
-    }
-    tables
-}
-
 #[test]
-fn the_page_has_every_key_and_no_other() {
+fn the_definitions_have_every_key_and_no_other() {
     for kind in &KINDS {
-        let tables = tables(&section(kind.section));
-        for table in &tables {
-            let mut on_page: BTreeSet<String> = table.rows.iter().map(|(key, _)| key.clone()).collect();
+        let tables = kind.kind.tables();
+        for table in tables {
+            let mut defined: BTreeSet<String> = table.keys.iter().map(|key| key.name.to_owned()).collect();
             if table.name.is_empty() {
-                on_page.extend(tables.iter().skip(1).map(|inner| inner.name.clone()));
+                defined.extend(tables.iter().skip(1).map(|inner| inner.name.to_owned()));
             }
-            let known = kind.known(table);
-            let place = format!("docs/configuration.md, {} [{}]", kind.section, table.name);
-            let lacking: Vec<_> = known.difference(&on_page).collect();
-            assert!(lacking.is_empty(), "{place} lacks {lacking:?}");
-            let unknown: Vec<_> = on_page.difference(&known).collect();
-            assert!(unknown.is_empty(), "{place} has {unknown:?}, which no file may have");
+            assert_eq!(defined, kind.known(table), "{:?} [{}]", kind.kind, table.name);
         }
     }
 }
 
 #[test]
-fn the_page_has_the_defaults() {
+fn the_definitions_have_the_actual_defaults() {
     for kind in &KINDS {
         let least = kind.of(&kind.least_without("")).expect("the least is enough");
-        for table in tables(&section(kind.section)).iter().filter(|table| !table.list) {
-            for (key, default) in &table.rows {
-                let key = format!("{}.{key}", table.name).trim_start_matches('.').to_owned();
+        for table in kind.kind.tables().iter().filter(|table| !table.is_array) {
+            for definition in table.keys {
+                let key = format!("{}.{}", table.name, definition.name).trim_start_matches('.').to_owned();
                 let mut lines = kind.least_without(&key);
-                let place = format!("docs/configuration.md, {}: {key}", kind.section);
                 let required = kind.of(&lines).is_err();
-                assert_eq!(required, default == "required", "{place} is {default}");
-                if let Some((value, _)) = default.strip_prefix('`').and_then(|rest| rest.split_once('`')) {
+                assert_eq!(required, definition.default == DefaultValue::Required, "{:?}: {key}", kind.kind);
+                if let DefaultValue::Toml(value) = definition.default {
                     lines.push(format!("{key} = {value}"));
-                    assert_eq!(kind.of(&lines).as_ref(), Ok(&least), "{place} is not {value} by default");
+                    assert_eq!(kind.of(&lines).as_ref(), Ok(&least), "{:?}: {key} = {value}", kind.kind);
                 }
             }
         }
@@ -188,8 +155,8 @@ fn the_page_has_the_fixed_limits() {
 
 #[test]
 fn a_file_with_every_key_reads_and_says_the_defaults() {
-    for (kind, name) in KINDS.iter().zip(settings::Kind::ALL) {
-        let sample = settings::sample(name);
+    for kind in &KINDS {
+        let sample = settings::sample(kind.kind);
         kind.of(std::slice::from_ref(&sample)).unwrap_or_else(|error| panic!("{error}\n{sample}"));
         // Without the marks before them, those that are commented out are legal too.
         let said = sample.lines().map(|line| match line.strip_prefix("# ") {

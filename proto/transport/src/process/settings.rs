@@ -1,13 +1,14 @@
-//! Where the values of a configuration come from: a file, the environment over it, flags over both.
+//! Layered configuration: flags override environment variables, which override the TOML file.
 //!
-//! A key `tls.cert` is `ANNALS_TLS__CERT` in the environment, and `--set tls.cert=…` as a flag. `ANNALS_TLS__CERT_FILE`
-//! names a file that holds the value: so secrets stay out of the environment. Which keys there are says the manual
-//! ([`manual`]), which a test holds to the types that are read. What else begins with `ANNALS_` is none of ours, unless
-//! it is nearly a key: [`Settings::warnings`].
+//! The key `tls.cert` is `ANNALS_TLS__CERT` in the environment, and `--set tls.cert=…` as a flag. `ANNALS_TLS__CERT_FILE`
+//! names a file that contains the value, which keeps secrets out of the environment. [`definitions`] lists the keys.
+//! Other variables that start with `ANNALS_` are ignored, with a warning if they resemble a key
+//! ([`Settings::warnings`]).
 //!
-//! The processes read [`Settings`] into types of their own, and know neither files nor variables.
+//! Each process deserializes [`Settings`] into its own types, and does not read files or variables itself.
 
-mod manual;
+pub mod definitions;
+mod keys;
 mod value;
 
 use std::collections::BTreeMap;
@@ -17,7 +18,8 @@ use std::path::{Path, PathBuf};
 use annals_edn::{Code, Error};
 use serde::de::DeserializeOwned;
 
-pub use manual::{Key, Kind, keys, nearest, sample, variable};
+pub use keys::{Key, Kind, keys, nearest, sample, variable};
+use keys::{canonical, spellings};
 use value::{ReadError, Value};
 
 /// The parts of a key's name that say that its value is a secret.
@@ -86,15 +88,17 @@ impl Settings {
     ) -> Result<Self, Error> {
         let ours = variables.filter(|(name, value)| name.starts_with("ANNALS_") && !value.is_empty());
         let ours: BTreeMap<String, String> = ours.collect();
-        for key in manual::keys(kind) {
-            let name = key.variable();
-            let in_file = format!("{name}_FILE");
-            let value = match (ours.get(&name), ours.get(&in_file)) {
-                (Some(value), _) => (value.clone(), Origin::Variable(name)),
-                (None, Some(path)) => (read_value_file(&in_file, path)?, Origin::Variable(in_file)),
-                (None, None) => continue,
-            };
-            self.overrides.insert(key.path, value);
+        for key in keys(kind) {
+            for name in spellings(&key.path).map(variable) {
+                let in_file = format!("{name}_FILE");
+                let value = match (ours.get(&name), ours.get(&in_file)) {
+                    (Some(value), _) => (value.clone(), Origin::Variable(name)),
+                    (None, Some(path)) => (read_value_file(&in_file, path)?, Origin::Variable(in_file)),
+                    (None, None) => continue,
+                };
+                self.overrides.insert(key.path.clone(), value);
+                break;
+            }
         }
         self.variables = ours.into_keys().collect();
         Ok(self)
@@ -105,11 +109,12 @@ impl Settings {
     /// # Errors
     /// [`Code::Config`] for one that names no key.
     pub fn with_flags(mut self, kind: Kind, sets: &[String]) -> Result<Self, Error> {
-        let keys = manual::keys(kind);
+        let keys = keys(kind);
         for set in sets {
             let (name, value) = set.split_once('=').ok_or_else(|| {
                 Error::new(Code::Config, format!("--set {set} has no value")).hint("write --set KEY=VALUE")
             })?;
+            let name = canonical(name);
             if !keys.iter().any(|key| key.path == name) {
                 return Err(unknown(kind, name));
             }
@@ -143,12 +148,13 @@ impl Settings {
     /// Variables that no key has, and that are nearly one's, each with what may be meant.
     #[must_use]
     pub fn warnings(&self, kind: Kind) -> Vec<String> {
-        let known: Vec<String> = manual::keys(kind).iter().map(Key::variable).collect();
+        let known: Vec<String> =
+            keys(kind).iter().flat_map(|key| spellings(&key.path)).map(variable).collect();
         let is_known =
             |name: &String| known.iter().any(|known| name.strip_suffix("_FILE").unwrap_or(name) == known);
         let unknown = self.variables.iter().filter(|name| !known.contains(name) && !is_known(name));
         let warning = |name: &String| {
-            let near = manual::nearest(name, known.iter().map(String::as_str))?;
+            let near = nearest(name, known.iter().map(String::as_str))?;
             Some(format!("{name} is no setting; is {near} meant?"))
         };
         unknown.filter_map(warning).collect()
@@ -174,7 +180,8 @@ impl Settings {
             toml::Value::String(text) => toml::Value::String(without_password(text)).to_string(),
             value => value.to_string(),
         };
-        Ok(found.map(|value| (hidden(shown(value)), Origin::File(file.line_of(key).unwrap_or(1)))))
+        let line = spellings(key).find_map(|spelling| file.line_of(spelling));
+        Ok(found.map(|value| (hidden(shown(value)), Origin::File(line.unwrap_or(1)))))
     }
 
     /// Where the file is, if one is read.
@@ -214,7 +221,24 @@ impl Settings {
 }
 
 impl File {
+    /// The contents of the file, with each alias replaced by its key.
     fn table(&self) -> Result<toml::Table, Error> {
+        let mut document = self.parse()?;
+        for (alias, key) in definitions::ALIASES {
+            let (table, alias_name) = alias.split_once('.').expect("an alias is in a table");
+            let (_, key_name) = key.split_once('.').expect("its key is in the same table");
+            if let Some(toml::Value::Table(table)) = document.get_mut(table)
+                && let Some(value) = table.remove(alias_name)
+                && table.insert(key_name.to_owned(), value).is_some()
+            {
+                let message = format!("{}: both {key} and its alias {alias} are set", self.path.display());
+                return Err(Error::new(Code::Config, message).hint("remove one of them").with("field", key));
+            }
+        }
+        Ok(document)
+    }
+
+    fn parse(&self) -> Result<toml::Table, Error> {
         toml::from_str(&self.text).map_err(|error| {
             let shown = match is_secret(&error.to_string()) {
                 true => format!(
@@ -263,8 +287,8 @@ impl fmt::Display for Origin {
 #[must_use]
 pub fn unknown(kind: Kind, name: &str) -> Error {
     let error = Error::new(Code::Config, format!("{} has no key {name}", kind.title())).with("field", name);
-    let keys = manual::keys(kind);
-    match manual::nearest(name, keys.iter().map(|key| key.path.as_str())) {
+    let keys = keys(kind);
+    match nearest(canonical(name), keys.iter().map(|key| key.path.as_str())) {
         Some(near) => error.hint(format!("did you mean {near}?")),
         None => error.hint("'annals config init' lists every key"),
     }
@@ -280,10 +304,9 @@ fn hinted(error: Error, cause: &ReadError) -> Error {
     let (Some(name), message) = (quoted.next(), &cause.message) else { return error };
     if message.starts_with("missing field") {
         let key = in_table(name);
-        return error
-            .hint(format!("say it in the file, as {}, or with --set {key}=…", manual::variable(&key)));
+        return error.hint(format!("say it in the file, as {}, or with --set {key}=…", variable(&key)));
     }
-    match manual::nearest(name, quoted) {
+    match nearest(name, quoted) {
         Some(near) if message.starts_with("unknown field") => error.hint(format!("did you mean {near}?")),
         _ => error,
     }

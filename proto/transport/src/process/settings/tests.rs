@@ -130,13 +130,35 @@ fn passwords_are_not_shown() {
 }
 
 #[test]
-fn the_manual_has_every_key() {
-    let keys = manual::keys(Kind::Transactor);
-    let key = |path: &str| keys.iter().find(|key| key.path == path).unwrap_or_else(|| panic!("no {path}"));
+fn keys_have_defaults_and_descriptions() {
+    let all = keys(Kind::Transactor);
+    let key = |path: &str| all.iter().find(|key| key.path == path).unwrap_or_else(|| panic!("no {path}"));
     assert_eq!(key("tls.cert").variable(), "ANNALS_TLS__CERT");
     assert!(key("listen").is_required());
     assert_eq!(key("index.max_bytes").default, "268435456");
-    assert!(key("members").meaning.contains("where the others reach it"), "{:?}", key("members"));
-    let documented = |kind| manual::keys(kind).iter().all(|key| !key.meaning.is_empty());
+    assert!(key("members").meaning.contains("the other members reach it"), "{:?}", key("members"));
+    let documented = |kind| keys(kind).iter().all(|key| !key.meaning.is_empty());
     assert!(Kind::ALL.into_iter().all(documented));
+}
+
+#[test]
+fn an_alias_sets_its_key_in_every_layer() {
+    let file = "[cache]\ndir = 'a'\n";
+    let directory = |settings: Result<Settings, Error>| {
+        let settings = settings.unwrap();
+        assert!(settings.warnings(Kind::Transactor).is_empty());
+        let read: BTreeMap<String, BTreeMap<String, String>> = settings.read().unwrap();
+        assert_eq!(read["cache"].len(), 1, "{read:?}");
+        let (_, origin) = settings.lookup("cache.folder").unwrap().unwrap();
+        format!("{} from {origin}", read["cache"]["folder"])
+    };
+    assert_eq!(directory(with(of_text(file), &[], &[])), "a from line 2");
+    assert_eq!(
+        directory(with(of_text(file), &[("ANNALS_CACHE__DIR", "b")], &[])),
+        "b from ANNALS_CACHE__DIR"
+    );
+    assert_eq!(directory(with(of_text(file), &[], &["cache.folder=c"])), "c from --set");
+    assert_eq!(directory(with(of_text("cache.folder = 'a'"), &[], &["cache.dir=d"])), "d from --set");
+    let error = of_text("[cache]\ndir = 'a'\nfolder = 'b'").read::<toml::Table>().unwrap_err();
+    assert!(error.message().contains("both cache.folder and its alias cache.dir"), "{error}");
 }

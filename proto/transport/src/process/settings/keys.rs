@@ -1,19 +1,15 @@
-//! What docs/configuration.md says of each key: the one list of them, for people and for programs.
-//!
-//! A key is a row `` | `key` | default | … | `` below `## Transactor` and so on; it belongs to the table that the last
-//! heading ``### `[table]` `` names. ``### `[[table]]` `` is a list of tables, which is one key.
+//! Configuration keys by their full path: environment variable names, sample files and spelling suggestions.
 
-/// The page as it was when this was built.
-const PAGE: &str = include_str!("../../../../../docs/configuration.md");
+use super::definitions::{self, ALIASES, DefaultValue, Definition, Table};
 
-/// The kinds of configurations.
+/// The kinds of configuration file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Of a transactor.
+    /// A transactor's configuration.
     Transactor,
-    /// Of a peer server.
+    /// A peer server's configuration.
     PeerServer,
-    /// Of a client.
+    /// A client's profile.
     Profile,
 }
 
@@ -21,7 +17,7 @@ impl Kind {
     /// Every kind.
     pub const ALL: [Kind; 3] = [Kind::Transactor, Kind::PeerServer, Kind::Profile];
 
-    /// What to call it in a sentence.
+    /// The name of this kind in a message.
     #[must_use]
     pub fn title(self) -> &'static str {
         match self {
@@ -31,77 +27,92 @@ impl Kind {
         }
     }
 
-    fn heading(self) -> &'static str {
+    /// The tables of this kind of file, starting with the top-level keys.
+    #[must_use]
+    pub fn tables(self) -> &'static [Table] {
         match self {
-            Kind::Transactor => "Transactor",
-            Kind::PeerServer => "Peer server",
-            Kind::Profile => "Profile",
+            Kind::Transactor => definitions::TRANSACTOR,
+            Kind::PeerServer => definitions::PEER_SERVER,
+            Kind::Profile => definitions::PROFILE,
         }
     }
 }
 
-/// A key as the page has it.
+/// A configuration key, described in plain text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Key {
-    /// With its table: `tls.cert`.
+    /// The full path, including the table: `tls.cert`.
     pub path: String,
     /// `required`, `none`, or a value.
     pub default: String,
-    /// The other cells of its row, as plain text.
+    /// The unit, the description and, for a limit, the result of exceeding it.
     pub meaning: String,
 }
 
 impl Key {
-    /// The variable of the environment that says it.
+    fn new(table: &Table, key: &Definition) -> Self {
+        let path =
+            if table.name.is_empty() { key.name.to_owned() } else { format!("{}.{}", table.name, key.name) };
+        let default = match key.default {
+            DefaultValue::Required => "required",
+            DefaultValue::Unset => "none",
+            DefaultValue::Toml(literal) => literal,
+        };
+        let parts: Vec<&str> =
+            [key.unit, Some(key.description), key.when_exceeded].into_iter().flatten().collect();
+        Self { path, default: default.to_owned(), meaning: plain(&parts.join("; ")) }
+    }
+
+    fn of_array(table: &Table) -> Self {
+        let fields: String =
+            table.keys.iter().map(|key| format!(" {}: {};", key.name, key.description)).collect();
+        let meaning = plain(&format!("{}{fields}", table.description));
+        Self { path: table.name.to_owned(), default: "[]".to_owned(), meaning }
+    }
+
+    /// The environment variable that sets this key.
     #[must_use]
     pub fn variable(&self) -> String {
         variable(&self.path)
     }
 
-    /// Whether there is no configuration without it.
+    /// Whether the key must be set.
     #[must_use]
     pub fn is_required(&self) -> bool {
         self.default == "required"
     }
 }
 
-/// The variable of the environment that says `path`.
+/// The environment variable that sets the key `path`.
 #[must_use]
 pub fn variable(path: &str) -> String {
     format!("ANNALS_{}", path.to_ascii_uppercase().replace('.', "__"))
 }
 
-/// Every key of a kind, in the order of the page.
-#[must_use]
-pub fn keys(kind: Kind) -> Vec<Key> {
-    let section = PAGE.split("\n## ").find(|part| part.lines().next() == Some(kind.heading()));
-    let (mut table, mut in_list, mut keys) = (String::new(), false, Vec::<Key>::new());
-    for line in section.unwrap_or_default().lines() {
-        if let Some(name) = line.strip_prefix("### `[") {
-            in_list = name.starts_with('[');
-            let name = name.trim_matches(['[', ']', '`']);
-            table = if in_list { String::new() } else { format!("{name}.") };
-            if in_list {
-                keys.push(Key { path: name.to_owned(), default: "[]".to_owned(), meaning: String::new() });
-            }
-        } else if let Some((name, rest)) = line.strip_prefix("| `").and_then(|row| row.split_once("` | ")) {
-            let (default, meaning) = rest.split_once(" | ").unwrap_or((rest, ""));
-            match keys.last_mut().filter(|_| in_list) {
-                Some(list) => list.meaning = format!("{} {name}: {};", list.meaning, plain(meaning)),
-                None => keys.push(Key {
-                    path: format!("{table}{name}"),
-                    default: plain(default).split(", ").next().unwrap_or_default().to_owned(),
-                    meaning: plain(meaning),
-                }),
-            }
-        } else if let Some(list) = keys.last_mut().filter(|list| in_list && list.meaning.is_empty()) {
-            list.meaning = plain(line);
-        }
-    }
-    keys
+/// Returns the key for which `path` is an alias, or else `path` itself.
+pub(super) fn canonical(path: &str) -> &str {
+    ALIASES.iter().find(|(alias, _)| *alias == path).map_or(path, |(_, key)| key)
 }
 
-/// A file of a kind with every key explained; those that are not required are commented out.
+/// Returns `path`, followed by its aliases.
+pub(super) fn spellings(path: &str) -> impl Iterator<Item = &str> {
+    let aliases = ALIASES.iter().filter(move |(_, key)| *key == path).map(|(alias, _)| *alias);
+    std::iter::once(path).chain(aliases)
+}
+
+/// Returns every key of a kind of configuration, in the order of the manual.
+#[must_use]
+pub fn keys(kind: Kind) -> Vec<Key> {
+    let keys_of = |table: &Table| -> Vec<Key> {
+        match table.is_array {
+            true => vec![Key::of_array(table)],
+            false => table.keys.iter().map(|key| Key::new(table, key)).collect(),
+        }
+    };
+    kind.tables().iter().flat_map(keys_of).collect()
+}
+
+/// Returns a sample file that describes every key. Optional keys are commented out.
 #[must_use]
 pub fn sample(kind: Kind) -> String {
     let mut text = format!("# This is {}. Paths are relative to this file.\n", kind.title());
@@ -123,7 +134,7 @@ pub fn sample(kind: Kind) -> String {
     text
 }
 
-/// Something to replace.
+/// A placeholder value for a required key.
 fn example(kind: Kind, path: &str) -> &'static str {
     match (path, kind) {
         ("cluster_id", _) => "\"music\"",
@@ -140,12 +151,12 @@ fn example(kind: Kind, path: &str) -> &'static str {
     }
 }
 
-/// Cells without Markdown's marks.
-fn plain(cells: &str) -> String {
-    let cells = cells.trim_end_matches(['|', ' ']).replace('`', "").replace(" | ", "; ");
+/// Strips the Markdown syntax from a description.
+fn plain(markdown: &str) -> String {
+    let markdown = markdown.replace('`', "");
     let mut text = String::new();
-    let mut rest = cells.as_str();
-    // A link is what it is called.
+    let mut rest = markdown.as_str();
+    // Replace each link with its text.
     while let Some((before, (name, behind))) = rest.split_once('[').and_then(|(before, behind)| {
         let (name, link) = behind.split_once("](")?;
         Some((before, (name, link.split_once(')')?.1)))
@@ -156,7 +167,7 @@ fn plain(cells: &str) -> String {
     text + rest
 }
 
-/// The one of `known` that `name` is nearly, if there is one.
+/// Returns the entry of `known` that `name` is a likely misspelling of, if any.
 pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let name = name.to_ascii_lowercase();
     let letters = name.strip_prefix("annals_").unwrap_or(&name).len();
