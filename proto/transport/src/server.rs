@@ -1,8 +1,8 @@
-//! A listener: TLS, HTTP/2 and every service of a process on one port.
+//! The listener: TLS, HTTP/2 and all services of a process on one port.
 //!
-//! What it is: accept loop, handshakes, connections, drain. What it is not: it knows no service; they come as
-//! [`Routes`]. Called by the `main` of each process. Owns the socket and a task a connection. A connection fails
-//! alone; binding is the only step that fails as a whole. Stops by [`Handle::drain`], with a hard limit.
+//! It owns the socket, the accept loop and one task per connection. It does not know any service: each process passes
+//! its own as [`Routes`]. A failed connection does not affect the others, and only binding can fail as a whole.
+//! [`Handle::drain`] stops the server within a time limit.
 
 mod accept;
 mod buffered_requests;
@@ -43,10 +43,10 @@ pub use limits::Limits;
 pub use middleware::deadline::{Deadline, timed};
 pub use outcomes::{Outcomes, outcomes};
 
-/// From the end of the last call to the closing of connections that did not close by themselves.
+/// How long connections have to close after the last call, before the server closes them.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A bound socket that does not accept yet.
+/// A bound socket that is not yet accepting connections.
 pub struct Server {
     listener: TcpListener,
     local_addr: SocketAddr,
@@ -58,14 +58,14 @@ pub struct Server {
     bulk: Option<SideRuntime>,
 }
 
-/// What the accept loop and all connections share.
+/// State shared by the accept loop and all connections.
 struct Shared {
     identity: TlsIdentity,
     limits: Limits,
     connections: Arc<Semaphore>,
     handshakes: Semaphore,
     middleware: Middleware,
-    /// where connections for segments are served
+    /// The runtime that serves segment transfers.
     bulk: Option<SideRuntime>,
     readiness: Readiness,
     metrics: Metrics,
@@ -74,7 +74,7 @@ struct Shared {
     stop: CancellationToken,
 }
 
-/// A listener at work. Dropping it stops nothing.
+/// A handle to a running server. Dropping it does not stop the server.
 #[derive(Clone)]
 pub struct Handle {
     local_addr: SocketAddr,
@@ -84,19 +84,20 @@ pub struct Handle {
     stop: CancellationToken,
 }
 
-/// Lets the process open as many files, which connections are too, as the system would: 1,024 is the usual first limit.
+/// Raises the soft limit on open files to the hard limit. The usual soft limit of 1,024 also caps connections.
 fn raise_open_file_limit() {
     let limit = getrlimit(Resource::Nofile);
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
-        tracing::warn!(%error, limit = ?limit.current, "the limit of open files stays as it is");
+        tracing::warn!(%error, limit = ?limit.current, "cannot raise the open file limit");
     }
 }
 
 impl Server {
-    /// Binds `listen`, a host and port; port 0 takes any free one. Processes bind everything before they do work.
+    /// Binds `listen`, a host and port. Port 0 selects any free port. Processes bind all sockets before they start
+    /// work.
     ///
     /// # Errors
-    /// [`Code::Config`] if the address is not free or not ours, or `identity` is not fit for a server.
+    /// [`Code::Config`] if the address is in use or not local, or `identity` is not valid for a server.
     pub fn bind(listen: &str, identity: TlsIdentity, limits: Limits) -> Result<Self, Error> {
         identity.server_config()?;
         raise_open_file_limit();
@@ -105,48 +106,49 @@ impl Server {
         Ok(Self { listener, local_addr, identity, limits, readiness, metrics, plain: None, bulk: None })
     }
 
-    /// Binds a second port, which answers `/health`, `/livez`, `/readyz` and `/metrics` over plain HTTP to probes that
-    /// cannot speak TLS. Returns its address too.
+    /// Binds a second port that serves `/health`, `/livez`, `/readyz` and `/metrics` over plain HTTP, for probes that
+    /// do not support TLS. Also returns its address.
     ///
     /// # Errors
-    /// [`Code::Config`] if the address is not free or not ours.
+    /// [`Code::Config`] if the address is in use or not local.
     pub fn with_plain_health(self, listen: &str) -> Result<(Self, SocketAddr), Error> {
         let plain = Plain::bind(listen)?;
         let address = plain.local_addr;
         Ok((Self { plain: Some(plain), ..self }, address))
     }
 
-    /// Serves the connections of a [`SegmentSource`](crate::SegmentSource) on a runtime of their own, so that filling a
-    /// member or a cache takes no thread from other calls.
+    /// Serves the connections of a [`SegmentSource`](crate::SegmentSource) on a separate runtime, so that a member that
+    /// catches up or a cache that fills does not take threads from other calls.
     ///
     /// # Errors
-    /// [`Code::Internal`] if a thread cannot be had.
+    /// [`Code::Internal`] if a thread cannot be started.
     pub fn with_bulk_runtime(self) -> Result<Self, Error> {
         Ok(Self { bulk: Some(SideRuntime::start("annals-bulk").map_err(internal)?), ..self })
     }
 
-    /// Where it listens.
+    /// The address that the server listens on.
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
         self.local_addr
     }
 
-    /// What probes are told. Starts as [`State::Starting`].
+    /// The state that health checks report. It starts as [`State::Starting`].
     #[must_use]
     pub fn readiness(&self) -> Readiness {
         self.readiness.clone()
     }
 
-    /// What is told at `/metrics`; add to it what the process counts.
+    /// The registry behind `/metrics`, to which the process adds its own sources.
     #[must_use]
     pub fn metrics(&self) -> Metrics {
         self.metrics.clone()
     }
 
-    /// Accepts on the current runtime. Health and reflection are added to `services`, and speak for those alone.
+    /// Accepts connections on the current runtime. Adds health and reflection services, which report only on
+    /// `services`.
     ///
     /// # Errors
-    /// [`Code::Internal`] if the runtime refuses the socket.
+    /// [`Code::Internal`] if the socket cannot be registered with the runtime.
     pub fn serve(mut self, services: Routes) -> Result<Handle, Error> {
         let listener = tokio::net::TcpListener::from_std(self.listener.try_clone().map_err(internal)?)
             .map_err(internal)?;
@@ -157,11 +159,11 @@ impl Server {
         Ok(handle)
     }
 
-    /// Accepts on `threads` threads, each with a runtime of its own: a call stays on one thread from socket to
-    /// socket, which costs less than handing it over. Services must not block; heavy work belongs elsewhere.
+    /// Accepts connections on `threads` threads, each with its own runtime. A call stays on one thread from request to
+    /// response, which is cheaper than moving it. Services must not block, and must run heavy work elsewhere.
     ///
     /// # Errors
-    /// [`Code::Internal`] if a thread or runtime cannot be had.
+    /// [`Code::Internal`] if a thread or runtime cannot be started.
     pub fn serve_on_threads(mut self, services: Routes, threads: usize) -> Result<Handle, Error> {
         let listeners = (0..threads.max(1))
             .map(|_| self.listener.try_clone())
@@ -211,7 +213,7 @@ impl Server {
         (Arc::new(shared), handle)
     }
 
-    /// Adds what the listener knows to the metrics.
+    /// Registers the listener's metrics.
     fn record(&self, connections: &Arc<Semaphore>, call_metrics: &Arc<CallMetrics>) {
         process::add(&self.metrics);
         let (connections, call_metrics, most) =
@@ -274,31 +276,31 @@ impl Shared {
 }
 
 impl Handle {
-    /// Where it listens.
+    /// The address that the server listens on.
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
         self.local_addr
     }
 
-    /// What probes are told.
+    /// The state that health checks report.
     #[must_use]
     pub fn readiness(&self) -> Readiness {
         self.readiness.clone()
     }
 
-    /// Waits until the server can accept no more although nobody stopped it, and says why. A process that goes on then
-    /// is deaf.
+    /// Waits until the server stops accepting connections unexpectedly, and returns the cause. The process is then
+    /// unreachable and should exit.
     pub async fn lost(&self) -> Error {
         self.tasks.lost().await
     }
 
-    /// Refuses new calls, asks connections to go elsewhere, waits for running calls at most `limit`, then closes
-    /// everything. True if no call was cut off. Health answers until the end.
+    /// Rejects new calls, asks clients to reconnect elsewhere, waits up to `limit` for calls in flight, and then closes
+    /// all connections. Returns true if no call was cut off. Health checks are served until the end.
     pub async fn drain(&self, limit: Duration) -> bool {
         self.readiness.set(State::Draining).await;
         let finished = tokio::time::timeout(limit, self.readiness.idle()).await.is_ok();
         if finished {
-            // The last answers may still lie in buffers; connections close by themselves once those are sent.
+            // The last responses may still be buffered. Connections close once those are sent.
             self.running.close();
             let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.running.wait()).await;
         }
@@ -328,5 +330,5 @@ fn strip_fallback(routes: Routes) -> axum::Router {
 }
 
 fn internal(error: std::io::Error) -> Error {
-    Error::new(Code::Internal, format!("cannot serve: {error}"))
+    Error::new(Code::Internal, format!("cannot start the server: {error}"))
 }

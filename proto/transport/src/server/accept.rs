@@ -1,4 +1,4 @@
-//! The accept loop, and its patience when the machine has nothing left to accept with.
+//! The accept loop, which backs off when the host runs out of file descriptors or memory.
 
 use std::io;
 use std::net::SocketAddr;
@@ -14,7 +14,7 @@ use crate::client::Backoff;
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Accepts until `stop`; one task a connection, at most as many as `permits`.
+/// Accepts connections until `stop`, with one task per connection and at most `permits` at a time.
 pub(super) async fn run<F>(
     listener: TcpListener,
     permits: Arc<Semaphore>,
@@ -53,7 +53,7 @@ async fn accept<F>(
     }
 }
 
-/// Lack of resources to accept with: growing pauses, and a log line now and then.
+/// Tracks accept failures caused by resource exhaustion, for backoff and rate-limited logging.
 struct AcceptFailures {
     backoff: Backoff,
     logged: Option<Instant>,
@@ -66,7 +66,7 @@ impl Default for AcceptFailures {
 }
 
 impl AcceptFailures {
-    /// How long to wait after `error`; not at all if only that one connection failed.
+    /// How long to wait after `error`. `None` if only one connection failed.
     fn after(&mut self, error: &io::Error, now: Instant) -> Option<Duration> {
         if is_connection_error(error) {
             return None;
@@ -79,7 +79,7 @@ impl AcceptFailures {
     }
 }
 
-/// True if the peer is at fault; everything else is want of file descriptors or memory.
+/// True if only this connection failed. Any other error indicates a lack of file descriptors or memory.
 fn is_connection_error(error: &io::Error) -> bool {
     matches!(
         error.kind(),

@@ -1,10 +1,10 @@
-//! What a client sends on a stream, read as it comes.
+//! Reads a client's request stream eagerly into a bounded queue.
 //!
-//! HTTP/2 holds a sender back by bytes alone, and our stack closes a connection, with every call on it, over some thousand
-//! small frames that lie unread. So a call that may pause between messages does not read them itself: a task reads on,
-//! into a queue with a bound. A stream of large messages then waits until there is room, and HTTP/2 holds its sender
-//! back. A stream of small ones is refused as busy, behind what was taken. What comes after the last message that is
-//! wanted is read and forgotten.
+//! HTTP/2 flow control counts only bytes, and the HTTP/2 library closes a connection, with all of its calls, once a few
+//! thousand small frames are unread. A call that may pause between messages therefore leaves reading to a background
+//! task. When the queue is full, a stream of large messages waits, and flow control applies backpressure to its sender.
+//! A stream of small messages is rejected as overloaded, after the messages already queued. Messages that arrive after
+//! the consumer has finished are read and discarded.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,16 +17,16 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_stream::{Stream, StreamExt};
 use tonic::Status;
 
-/// What the messages of one stream may take while they wait.
+/// The maximum size of the queued messages of one stream.
 const STREAM_BYTES: usize = 16 << 20;
-/// The same of all streams that share a [`Backlog`].
+/// The maximum size of the queued messages of all streams that share a [`Backlog`].
 const BACKLOG_BYTES: usize = 256 << 20;
-/// What a message takes beside its own bytes; smaller ones are small.
+/// The overhead charged per message. Messages below this size count as small.
 const MESSAGE_BYTES: usize = 256;
-/// For a client to notice that its call has ended.
+/// How long to keep discarding messages, so that the client can notice that its call has ended.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The room for waiting messages that the streams of a service share. Clones are one.
+/// The memory budget for queued messages, shared by the streams of a service. Clones share the budget.
 #[derive(Clone)]
 pub struct Backlog(Arc<Semaphore>);
 
@@ -36,17 +36,17 @@ impl Default for Backlog {
     }
 }
 
-/// The messages of one stream, in order. A refusal is the last of them. Dropping it forgets what still comes.
+/// The messages of one stream, in order. An error is always the last item. Dropping this discards further messages.
 pub struct BufferedRequests<T>(mpsc::UnboundedReceiver<QueuedMessage<T>>);
 
-/// A message and the room that it takes, which bounds the queue.
+/// A message and its share of the budget, which bounds the queue.
 struct QueuedMessage<T> {
     message: Result<T, Status>,
     _room: Option<[OwnedSemaphorePermit; 2]>,
 }
 
 impl<T: Message + 'static> BufferedRequests<T> {
-    /// Begins to read `requests`. Call on a runtime.
+    /// Starts reading `requests`. Must be called inside a tokio runtime.
     #[must_use]
     pub fn open(
         requests: impl Stream<Item = Result<T, Status>> + Send + Unpin + 'static,
@@ -57,7 +57,7 @@ impl<T: Message + 'static> BufferedRequests<T> {
         Self(waiting)
     }
 
-    /// The next message; `None` when the client has sent all. May be dropped and called again.
+    /// Returns the next message, or `None` at the end of the stream. Cancellation safe.
     pub async fn message(&mut self) -> Option<Result<T, Status>> {
         self.0.recv().await.map(|waiting| waiting.message)
     }
@@ -111,7 +111,7 @@ async fn read<T: Message>(
     }
     drop(queue);
     let discard = async { while let Some(Ok(_)) = requests.next().await {} };
-    // Who sends on for longer has not noticed, or does not care.
+    // A client that is still sending after the timeout is ignoring the end of the call.
     let _ = tokio::time::timeout(DISCARD_TIMEOUT, discard).await;
 }
 
@@ -127,10 +127,10 @@ async fn wait(own: &Arc<Semaphore>, backlog: &Backlog, size: u32) -> [OwnedSemap
 }
 
 fn overloaded() -> Status {
-    let message = "more small messages than can wait were sent ahead of the answers";
+    let message = "too many small messages are awaiting a response on this stream";
     to_status(
         &Error::new(Code::Overloaded, message)
-            .hint("send what has no answer again, and at most some thousand messages ahead of their answers")
+            .hint("resend the messages that have no response, and keep at most a few thousand in flight")
             .with("retry-after-ms", 100),
     )
 }

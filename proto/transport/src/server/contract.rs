@@ -1,4 +1,4 @@
-//! Which services of the contract a process has. Its router is asked, so that nobody keeps a list beside it.
+//! Determines which API services a process implements by probing its router, so that no separate list is needed.
 
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
@@ -10,19 +10,20 @@ use http::{Request, StatusCode};
 use tonic::service::Routes;
 use tower::Service;
 
-/// The services beside those of the contract, which every process has.
+/// The standard services that every process has in addition to those of the API.
 const BUILT_IN: [&str; 3] = [
     "grpc.health.v1.Health",
     "grpc.reflection.v1.ServerReflection",
     "grpc.reflection.v1alpha.ServerReflection",
 ];
 
-/// The names of the contract's services that `router`, which has no fallback, answers for.
+/// The names of the API services that `router` implements. The router must not have a fallback.
 pub(super) fn served(router: &Router) -> Vec<String> {
     annals_wire::service_names().into_iter().filter(|name| answers(router, name)).collect()
 }
 
-/// Calls a method that no service has: the service says so in gRPC's way, and where there is none the router says 404.
+/// Calls a method that does not exist. A service responds with a gRPC status, and a router without that service with
+/// 404.
 fn answers(router: &Router, service: &str) -> bool {
     let request = Request::builder().uri(format!("/{service}/-")).body(Body::empty());
     let mut router = router.clone();

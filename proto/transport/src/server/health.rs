@@ -1,7 +1,7 @@
-//! Whether a process may be sent work, and why not: told to `/health`, `/livez`, `/readyz` ([`probes`]) and to
+//! Liveness and readiness of a process, reported at `/health`, `/livez` and `/readyz` ([`probes`]) and by
 //! grpc.health.v1 ([`grpc`]).
 //!
-//! A process is ready when it has said so ([`State::Ready`]) and lacks nothing. Each of its parts reports for itself.
+//! A process is ready when it has set [`State::Ready`] and none of its components reports a problem.
 
 pub(crate) mod grpc;
 pub(crate) mod probes;
@@ -15,23 +15,23 @@ use annals_edn::{Code, Error};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
-/// The life of a process, as its probes see it.
+/// The lifecycle state of a process, as health checks report it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// Not yet fit for work.
+    /// Not yet able to serve requests.
     Starting,
     /// Serving.
     Ready,
-    /// Finishing what it has; new calls are refused.
+    /// Finishing calls in flight. New calls are rejected.
     Draining,
 }
 
-/// Shared by the server, which answers probes from it, and the process, which sets it. Clones are one.
+/// The health of a process: the process sets it, and the server reports it. Clones share the state.
 #[derive(Clone)]
 pub struct Readiness(Arc<Inner>);
 
 struct Inner {
-    /// Read by every call, therefore apart from the rest.
+    /// Atomic and outside the lock, because every call reads it.
     state: AtomicU8,
     faults: Mutex<Faults>,
     serving: watch::Sender<bool>,
@@ -40,18 +40,18 @@ struct Inner {
     draining: CancellationToken,
 }
 
-/// What is wrong with a process.
+/// The problems that a process has reported.
 #[derive(Default)]
 struct Faults {
-    /// Every part that was ever spoken of, and what it lacks now.
+    /// Every component that has ever reported, with its current problem.
     components: BTreeMap<&'static str, Option<String>>,
-    /// What is told of parts that lack nothing.
+    /// Notes on components that do not affect readiness.
     notes: BTreeMap<&'static str, String>,
-    /// Why only a restart helps.
+    /// The error that requires a restart.
     fatal: Option<String>,
 }
 
-/// A thing that a probe looks at, and what is wrong with it.
+/// The name of a check, and the reason if it fails.
 pub(crate) type Check = (&'static str, Option<String>);
 
 impl Readiness {
@@ -66,7 +66,7 @@ impl Readiness {
         }))
     }
 
-    /// The state now.
+    /// The current state.
     #[must_use]
     pub fn state(&self) -> State {
         match self.0.state.load(Ordering::Acquire) {
@@ -76,12 +76,12 @@ impl Readiness {
         }
     }
 
-    /// Changes the state; a process that drains stays so.
+    /// Changes the state. [`State::Draining`] is final.
     pub async fn set(&self, state: State) {
         let before = self.0.state.fetch_max(state as u8, Ordering::AcqRel);
         if state == State::Starting && before == State::Ready as u8 {
             let (from, to) = (State::Ready as u8, State::Starting as u8);
-            // Losing this race means that draining has begun, which is what then stands.
+            // Losing this race means that draining has begun, which takes precedence.
             let _ = self.0.state.compare_exchange(from, to, Ordering::AcqRel, Ordering::Acquire);
         }
         if self.state() == State::Draining {
@@ -90,8 +90,8 @@ impl Readiness {
         self.change(|_| {});
     }
 
-    /// Says what the part `component` lacks to be fit for work, in words that stand alone, or with `None` that it lacks
-    /// nothing now. While any part lacks something the process is not ready, and its probes are told why.
+    /// Sets the problem that prevents `component` from working, or clears it with `None`. While any component has a
+    /// problem, the process is not ready. Health checks print `reason` without context, so it must be self-contained.
     pub async fn report_problem(&self, component: &'static str, reason: Option<String>) {
         self.change(|faults| {
             faults.components.insert(component, reason);
@@ -127,7 +127,7 @@ impl Readiness {
         }
     }
 
-    /// Says something of the part `component` that does not keep the process from work: probes that want every check are told.
+    /// Sets or clears a note on `component` that does not affect readiness. Verbose health checks print it.
     pub async fn report_note(&self, component: &'static str, note: Option<String>) {
         self.change(|faults| match note {
             Some(note) => drop(faults.notes.insert(component, note)),
@@ -135,15 +135,15 @@ impl Readiness {
         });
     }
 
-    /// Says that only a restart helps, and why, in words that stand alone. From now on the process is neither alive
-    /// nor ready to its probes. The first reason stands.
+    /// Reports an error that requires a restart. From now on, both liveness and readiness checks fail with `reason`,
+    /// which must be self-contained. Only the first reason is kept.
     pub async fn report_fatal(&self, reason: String) {
         self.change(|faults| {
             faults.fatal.get_or_insert(reason);
         });
     }
 
-    /// Changes what is wrong, and tells those who watch. Under one lock, so that the last change is told last.
+    /// Applies a change and notifies watchers under one lock, so that notifications stay in order.
     fn change(&self, change: impl FnOnce(&mut Faults)) {
         let mut faults = self.faults();
         change(&mut faults);
@@ -156,17 +156,17 @@ impl Readiness {
         self.0.faults.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether the process may be sent work, now and with each change.
+    /// Subscribes to whether the process is ready.
     pub(crate) fn serving(&self) -> watch::Receiver<bool> {
         self.0.serving.subscribe()
     }
 
-    /// What decides whether the process should live on.
+    /// The checks behind `/livez`.
     pub(crate) fn liveness_checks(&self) -> Vec<Check> {
         vec![("process", self.faults().fatal.clone())]
     }
 
-    /// What decides whether the process may be sent work.
+    /// The checks behind `/readyz`.
     pub(crate) fn readiness_checks(&self) -> Vec<Check> {
         let phase = match self.state() {
             State::Starting => Some("starting".to_owned()),
@@ -178,12 +178,12 @@ impl Readiness {
         [("process", faults.fatal.clone()), ("service", phase)].into_iter().chain(components).collect()
     }
 
-    /// What is told beside that.
+    /// The notes that verbose readiness checks print.
     pub(crate) fn notes(&self) -> BTreeMap<&'static str, String> {
         self.faults().notes.clone()
     }
 
-    /// Cancelled when draining begins: streams without an end of their own should end then.
+    /// A token that is cancelled when draining begins. Unbounded streams should end then.
     #[must_use]
     pub fn draining(&self) -> CancellationToken {
         self.0.draining.clone()

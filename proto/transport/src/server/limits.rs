@@ -1,53 +1,53 @@
-//! The limits of a listener. tonic's own defaults leave several of these off.
+//! The limits of a listener. tonic's defaults leave several of them disabled.
 
 use std::time::Duration;
 
-/// Connections of clients at once.
+/// The maximum number of client connections.
 const CONNECTIONS: usize = 10_000;
-/// Calls at once on one of them.
+/// The maximum number of concurrent calls on one connection.
 const CALLS_PER_CONNECTION: u32 = 128;
 
-/// Every limit of a listener, with its unit in its name or type.
+/// The limits of a listener. Each has its unit in its name or type.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Connections at once; further ones wait in the kernel's queue.
+    /// The maximum number of connections. Additional ones wait in the kernel's accept queue.
     pub connections: usize,
-    /// TLS handshakes at once.
+    /// The maximum number of concurrent TLS handshakes.
     pub handshakes: usize,
-    /// From accept to the end of the handshake.
+    /// The time allowed from accept to the end of the handshake.
     pub handshake_timeout: Duration,
-    /// For the head of an HTTP/1 request.
+    /// The time allowed for reading the headers of an HTTP/1 request.
     pub header_read_timeout: Duration,
-    /// Calls at once on one connection.
+    /// The maximum number of concurrent calls on one connection.
     pub streams_per_connection: u32,
-    /// Streams that we reset for the client's errors before the connection is closed.
+    /// How many streams the server resets because of client errors before it closes the connection.
     pub local_error_resets: usize,
-    /// Streams that the client reset before we took them up.
+    /// The maximum number of streams that the client has reset before the server accepted them.
     pub pending_accept_resets: usize,
-    /// Size of a request's headers.
+    /// The maximum size of a request's headers.
     pub header_list_bytes: u32,
-    /// Unsent bytes of one stream.
+    /// The size of each stream's send buffer.
     pub send_buffer_bytes: usize,
-    /// What a client may send on one stream ahead of our reading.
+    /// The HTTP/2 receive window of each stream.
     pub stream_window_bytes: u32,
-    /// What a client may send on all streams ahead of our reading.
+    /// The HTTP/2 receive window of the connection.
     pub connection_window_bytes: u32,
-    /// Between pings on a silent connection.
+    /// The interval between pings on an idle connection.
     pub keepalive_interval: Duration,
-    /// For the answer to a ping.
+    /// The time allowed for the response to a ping.
     pub keepalive_timeout: Duration,
-    /// After this, give or take a tenth, the client is asked to connect anew, so that load spreads.
+    /// The age, with 10% jitter, at which the client is asked to reconnect, so that load is rebalanced.
     pub connection_age: Option<Duration>,
-    /// From that request to the cut.
+    /// The time from that request until the connection is closed.
     pub connection_age_grace: Duration,
-    /// A stream is ended when its client has read nothing for so long.
+    /// A stream is terminated when its client has not read from it for this long.
     pub stream_stall_timeout: Duration,
-    /// The longest deadline of a call; the deadline of calls that bring none.
+    /// The maximum timeout of a call, and the default for calls that set none.
     pub call_timeout_max: Duration,
 }
 
 impl Limits {
-    /// For a port that clients reach.
+    /// The limits for a port that serves clients.
     #[must_use]
     pub fn clients() -> Self {
         Self {
@@ -71,7 +71,7 @@ impl Limits {
         }
     }
 
-    /// For a port that nodes reach: replication must not trip the protections against strangers.
+    /// The limits for a port that serves nodes, where replication traffic must not trigger the abuse protections.
     #[must_use]
     pub fn nodes() -> Self {
         Self {

@@ -1,4 +1,4 @@
-//! `/metrics` over HTTP, on the probe port for everybody who reaches it, on the main port for readers.
+//! The `/metrics` endpoint. It is open on the health port, and requires the `reader` role on the main port.
 
 use std::future::ready;
 
@@ -9,7 +9,7 @@ use http::header::CONTENT_TYPE;
 use crate::auth::access::METRICS_PATH;
 use crate::telemetry::metrics::Metrics;
 
-/// The one route.
+/// Returns the router for `/metrics`.
 pub(crate) fn routes(metrics: Metrics) -> Router {
     let answer =
         move || ready(([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], metrics.text()));

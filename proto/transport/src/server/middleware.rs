@@ -1,15 +1,15 @@
-//! What every call passes on its way to a service, from the outside in.
+//! The middleware that every call passes through, from the outermost layer to the innermost.
 //!
-//! 1. [`count`]: outside of all that may refuse a call.
-//! 2. [`authorize`]: nothing of a call from a caller without the right runs, not even its decoding.
-//! 3. [`deadline`]: holds a drain up, refuses calls while draining, and ends them when their time is up, body included.
-//!    Inside of 2, so that refusals cost no timer; outside of 4, so that its own statuses need no tidying.
-//! 4. [`statuses`]: panics and tonic's own statuses become ours, next to where they are made.
-//! 5. the router of all services.
+//! 1. [`count`] records metrics. It is outside every layer that can reject a call.
+//! 2. [`authorize`] rejects unauthorized calls before any work is done, including decoding.
+//! 3. [`deadline`] tracks calls for draining, rejects new ones while draining, and enforces deadlines.
+//! 4. [`statuses`] converts panics and tonic's statuses into Annals errors, next to where they arise.
+//! 5. The router dispatches to the services.
 //!
-//! Beside it, [`stalled_streams`] ends streams whose client does not read.
+//! Layer 3 is inside 2 so that rejected calls need no timer, and outside 4 because its statuses need no conversion.
+//! Separately, [`stalled_streams`] terminates streams whose client has stopped reading.
 //!
-//! No layer spawns or moves a call to another thread.
+//! No layer spawns a task or moves a call to another thread.
 
 pub(crate) mod authorize;
 pub(crate) mod body;
@@ -29,10 +29,10 @@ use count::{CallMetrics, Count};
 use deadline::Deadlines;
 use statuses::Statuses;
 
-/// The whole stack; cheap to clone, once a call.
+/// All layers. Cloned for each call, which is cheap.
 pub(crate) type Middleware = Count<Authorize<Deadlines<Statuses<Router>>>>;
 
-/// Puts the stack together.
+/// Wraps `router` in the layers.
 pub(crate) fn build(
     router: Router,
     readiness: Readiness,

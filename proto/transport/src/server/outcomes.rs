@@ -1,4 +1,4 @@
-//! The server's end of a call that transactions share.
+//! The server side of `TransactMany`, the call that multiplexes transactions.
 
 use std::panic::AssertUnwindSafe;
 
@@ -16,14 +16,14 @@ use tonic::{Request, Status, Streaming};
 use crate::client::transactions::{ANSWER_BYTES, Answer, MAX_PENDING};
 use crate::server::buffered_requests::{Backlog, BufferedRequests};
 
-/// Outcomes travel together up to so many bytes; a larger one alone, so that its client can take it.
+/// Outcomes are batched up to this size. A larger one is sent alone, so that it fits the client's message limit.
 const MESSAGE_BYTES: usize = 256 << 10;
 
-/// What a shared call answers.
+/// The response stream of a `TransactMany` call.
 pub type Outcomes = BoxStream<'static, Result<v1::TransactManyResponse, Status>>;
 
-/// The outcomes of the transactions of `request`, each as soon as `transact` has decided it. Ends when the client has
-/// sent all, or no more may be read (`draining`), and what was read is answered.
+/// Runs `transact` on each transaction of `request`, and streams the outcomes as they complete. Stops reading at the
+/// end of the request stream or when `draining` is cancelled, and ends once every transaction read has an outcome.
 pub fn outcomes<F>(
     request: Request<Streaming<v1::TransactManyRequest>>,
     backlog: &Backlog,
@@ -54,7 +54,7 @@ where
 
 struct Call<T> {
     requests: BufferedRequests<v1::TransactManyRequest>,
-    /// What the client takes where a transaction does not say.
+    /// The maximum response size for transactions that do not specify one.
     answer_bytes: u32,
     draining: CancellationToken,
     transact: T,
@@ -63,7 +63,7 @@ struct Call<T> {
     decided: Option<v1::NumberedOutcome>,
     /// More may come from the client.
     reads: bool,
-    /// Of what could not be read, told behind all outcomes.
+    /// The error that ended reading. It is sent after all outcomes.
     refusal: Option<Status>,
 }
 
@@ -130,7 +130,7 @@ where
         }
     }
 
-    /// One message of all that is decided by now.
+    /// Batches the outcomes that are ready into one message.
     fn gather(&mut self, first: v1::NumberedOutcome) -> v1::TransactManyResponse {
         let mut bytes = first.encoded_len();
         let mut outcomes = vec![first];
@@ -149,11 +149,11 @@ where
 }
 
 fn too_many(seen: usize) -> Status {
-    let message = format!("a message has {seen} transactions, and may have {MAX_PENDING}");
+    let message = format!("message contains {seen} transactions, which exceeds the maximum of {MAX_PENDING}");
     to_status(&Error::new(Code::InvalidArgument, message).with("limit", MAX_PENDING).with("seen", seen))
 }
 
 fn internal_error() -> Status {
     tracing::error!("a transaction panicked");
-    to_status(&Error::new(Code::Internal, "the call failed by a defect of ours"))
+    to_status(&Error::new(Code::Internal, "the call failed because of an internal error"))
 }

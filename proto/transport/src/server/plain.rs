@@ -1,4 +1,4 @@
-//! A second port for probes that cannot speak TLS: health and metrics over plain HTTP, nothing else.
+//! A second port that serves only health checks and metrics over plain HTTP, for probes that do not support TLS.
 
 use std::convert::Infallible;
 use std::net::{SocketAddr, TcpListener};
@@ -21,7 +21,7 @@ use crate::process::tasks::Tasks;
 use crate::server::health::{self, Readiness};
 use crate::telemetry::metrics::Metrics;
 
-/// Probes at once.
+/// The maximum number of concurrent connections.
 const CONNECTIONS: usize = 64;
 
 /// A bound plain port.
@@ -54,7 +54,7 @@ impl Plain {
             let router = router.clone();
             async move {
                 let service = service_fn(move |request| answer(router.clone(), request));
-                // A probe that hangs up early is no event.
+                // A probe that disconnects early is not worth logging.
                 let _ = http.serve_connection(TokioIo::new(stream), service).await;
                 drop(permit);
             }

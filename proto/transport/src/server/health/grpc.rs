@@ -1,4 +1,4 @@
-//! grpc.health.v1, for the services that the process has and for the process as a whole (the empty name).
+//! The grpc.health.v1 service, for each service of the process and for the process as a whole (the empty name).
 
 use std::pin::Pin;
 
@@ -12,7 +12,7 @@ use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
 use super::Readiness;
 
-/// Answers for `services` from `readiness`.
+/// Reports `readiness` for each of `services`.
 pub(crate) fn service(readiness: &Readiness, services: Vec<String>) -> HealthServer<impl Health> {
     HealthServer::new(Probes { serving: readiness.serving(), services })
 }
@@ -35,7 +35,7 @@ impl Health for Probes {
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<HealthCheckResponse>, Status> {
         if !self.knows(&request.get_ref().service) {
-            return Err(Status::not_found("this process has no such service"));
+            return Err(Status::not_found("unknown service"));
         }
         Ok(Response::new(response(status(*self.serving.borrow()))))
     }
@@ -50,7 +50,7 @@ impl Health for Probes {
             let changes = WatchStream::new(self.serving.clone());
             return Ok(Response::new(Box::pin(changes.map(|serving| Ok(response(status(serving)))))));
         }
-        // The protocol wants the stream to stay open: elsewhere a service may come later. Here none does.
+        // The protocol requires the stream to stay open, in case the service is added later. That never happens here.
         let unknown = tokio_stream::once(Ok(response(ServingStatus::ServiceUnknown)));
         Ok(Response::new(Box::pin(unknown.chain(tokio_stream::pending()))))
     }

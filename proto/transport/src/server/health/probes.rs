@@ -1,5 +1,5 @@
-//! The HTTP side of health. A probe reads `ok`, or the reasons why not, a line each; with `?verbose` every check, as
-//! Kubernetes' API server lists them.
+//! Health checks over HTTP. The response is `ok`, or one failure reason per line. With `?verbose` it lists every check,
+//! in the format of the Kubernetes API server.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -11,10 +11,10 @@ use http::{StatusCode, Uri};
 
 use super::{Check, Readiness};
 
-/// What is told of parts that lack nothing.
+/// Notes on components that do not affect readiness.
 type Notes = BTreeMap<&'static str, String>;
 
-/// `/health` and `/livez` (should it live on?), `/readyz` (may it be sent work?).
+/// Routes for liveness (`/health` and `/livez`) and readiness (`/readyz`).
 pub(crate) fn routes(readiness: Readiness) -> Router {
     let alive = readiness.clone();
     let livez = move |uri: Uri| ready(answer("livez", &alive.liveness_checks(), &BTreeMap::new(), &uri));

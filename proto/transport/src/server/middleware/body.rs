@@ -1,4 +1,4 @@
-//! The body of an answer: the service's, ended when the call's time is up.
+//! A response body that wraps the service's body and enforces the call's deadline.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ enum Source {
         body: Body,
         frames: u8,
     },
-    /// A stream, which the connection looks after.
+    /// A stream that the connection monitors.
     Watched(Arc<Stream>),
     Ended,
 }
@@ -55,18 +55,18 @@ impl CallBody {
         }
     }
 
-    /// A whole answer that says no.
+    /// A complete gRPC error response.
     pub(crate) fn refusal(error: &Error) -> Response<CallBody> {
         let (parts, ()) = annals_wire::to_status(error).into_http::<()>().into_parts();
         Response::from_parts(parts, CallBody::new(Body::empty(), None, None, None))
     }
 
-    /// Lets `counted` see how the call ends, and end with it.
+    /// Attaches `counted`, which records the final status when the body is dropped.
     pub(super) fn count(&mut self, counted: Counted) {
         self.count = Some(counted);
     }
 
-    /// What an HTTP client that speaks no gRPC is told.
+    /// An error response for a plain HTTP client.
     pub(super) fn plain_refusal(status: StatusCode, error: &Error) -> Response<CallBody> {
         let text = Body::from(format!("{}\n", error.message()));
         let mut response = Response::new(CallBody::new(text, None, None, None));
@@ -74,7 +74,7 @@ impl CallBody {
         response
     }
 
-    /// Hands the body over to the connection's watch if it turned out to be a stream.
+    /// Registers the body with the connection's monitor once it turns out to be a stream.
     fn monitor_if_stream(&mut self, pending: bool) {
         let is_stream = |frames: u8| pending || frames > 2;
         match (&mut self.source, &self.monitor) {
@@ -141,8 +141,8 @@ impl CallBody {
 
 /// The error of a call whose time is up.
 pub(crate) fn deadline_exceeded() -> Error {
-    Error::new(Code::DeadlineExceeded, "the call's deadline has passed")
-        .hint("allow more time, or ask for less at once")
+    Error::new(Code::DeadlineExceeded, "the call exceeded its deadline")
+        .hint("increase the timeout, or request less data per call")
 }
 
 impl http_body::Body for CallBody {

@@ -1,7 +1,8 @@
-//! The outermost layer: counts calls by method, status, code of error and time, refusals included.
+//! The outermost layer: counts calls by method, status and error code, and records their latency. Rejected calls are
+//! included.
 //!
-//! A call costs a look-up of its path and three atomic additions; only errors are looked into. What is not in the
-//! contract (probes, reflection) is not counted.
+//! A call costs one path lookup and three atomic additions, and only errors are decoded. Calls outside the API, such as
+//! health checks and reflection, are not counted.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -39,10 +40,10 @@ const STATUSES: [&str; 17] = [
     "DATA_LOSS",
     "UNAUTHENTICATED",
 ];
-/// The status of a call whose client went before its end.
+/// The status of a call whose client disconnected before it ended.
 const CANCELLED: usize = 1;
 
-/// The calls of a process.
+/// The call metrics of a process.
 pub(crate) struct CallMetrics {
     /// Where each path is in `methods`.
     places: HashMap<String, usize>,
@@ -89,10 +90,10 @@ impl CallMetrics {
     }
 }
 
-/// A call that is under way; counted when it is dropped.
+/// A call in flight. It is counted when dropped.
 pub(crate) struct Counted {
     call_metrics: Arc<CallMetrics>,
-    /// Its method's place.
+    /// The index of its method.
     at: usize,
     begun: Instant,
     status: usize,
@@ -154,7 +155,7 @@ where
 }
 
 pin_project! {
-    /// The inner answer, whose body goes on counting.
+    /// The inner response future. Its body takes over the measurement.
     pub(crate) struct Counting<F> {
         #[pin]
         inner: F,

@@ -1,8 +1,8 @@
-//! Counts calls, refuses them while draining, and holds each to its deadline.
+//! Tracks calls in flight, rejects new calls while draining, and enforces deadlines.
 //!
-//! The deadline is the client's `grpc-timeout`, at most [`crate::Limits::call_timeout_max`]; services find it as
-//! [`Deadline`] in the request's extensions and may set themselves a nearer one. It covers the body too: a stream that
-//! overruns ends with DEADLINE_EXCEEDED in its trailers, and its producer is dropped.
+//! The deadline is the client's `grpc-timeout`, capped at [`crate::Limits::call_timeout_max`]. Services find it as
+//! [`Deadline`] in the request's extensions, and may apply an earlier one. It also covers the response body: a stream
+//! that exceeds it ends with DEADLINE_EXCEEDED in its trailers, and its producer is dropped.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -24,7 +24,7 @@ use crate::server::health::{CallGuard, Readiness, State};
 
 const TIMEOUT_HEADER: &str = "grpc-timeout";
 
-/// When the call that carries it must be answered.
+/// The time by which a call must complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Deadline(pub Instant);
 
@@ -32,7 +32,7 @@ pub struct Deadline(pub Instant);
 #[derive(Clone, Copy)]
 struct ClientDeadline(Instant);
 
-/// The message of a call. Where it leaves its own limit of time at 0, what the caller's deadline leaves is put there.
+/// Unwraps a request. If the message's own timeout is 0, sets it to the time that remains until the caller's deadline.
 pub fn timed<M>(request: tonic::Request<M>, limit_ms: impl FnOnce(&mut M) -> &mut u32) -> M {
     let requested = request.extensions().get::<ClientDeadline>().copied();
     let mut message = request.into_inner();
@@ -64,11 +64,11 @@ impl<S> Deadlines<S> {
         if access::between_nodes(path) {
             return Ok((requested.map(|timeout| Instant::now() + timeout), None));
         }
-        // Whoever watches a process wants to see its end.
+        // Health checks and metrics stay available during shutdown.
         let open = access::required(path) == access::Access::Open || path == access::METRICS_PATH;
         if !open && self.readiness.state() == State::Draining {
             return Err(Error::new(Code::Draining, "this process is shutting down")
-                .hint("call another endpoint, or this one again when it is back"));
+                .hint("retry on another endpoint, or on this one after it restarts"));
         }
         let timeout = requested.unwrap_or(self.timeout_max).min(self.timeout_max);
         let guard = (!open).then(|| self.readiness.begin_call());
@@ -114,7 +114,7 @@ where
 }
 
 pin_project! {
-    /// The inner answer, or a refusal, or too late.
+    /// The inner response future, a rejection, or a deadline error.
     pub(crate) struct Timed<F> {
         #[pin]
         inner: Option<F>,
@@ -186,7 +186,7 @@ fn parse_timeout(headers: &HeaderMap) -> Result<Option<Duration>, Error> {
     match parsed {
         Some(timeout) => Ok(Some(timeout.min(Duration::from_secs(365 * 86_400)))),
         None => Err(Error::new(Code::InvalidArgument, "malformed grpc-timeout header")
-            .hint("up to eight digits and one of H, M, S, m, u, n")),
+            .hint("use up to eight digits followed by one of H, M, S, m, u or n")),
     }
 }
 

@@ -1,9 +1,9 @@
-//! Streams whose client does not read.
+//! Terminates response streams whose client has stopped reading.
 //!
-//! HTTP/2 asks a body for more only while the client has room, so a body cannot end itself when its client stops
-//! reading: nobody polls it. The connection looks after them instead. A stream past its deadline, or one whose client
-//! took nothing for [`crate::Limits::stream_stall_timeout`], loses its producer at once; the client, should it read
-//! on, finds the reason in the trailers.
+//! HTTP/2 polls a body only while the client's window has space, so a stalled body cannot terminate itself. The
+//! connection monitors its streams instead. When a stream passes its deadline, or its client reads nothing for
+//! [`crate::Limits::stream_stall_timeout`], its producer is dropped immediately. If the client resumes reading, it
+//! finds the reason in the trailers.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::body::deadline_exceeded;
 
-/// The longest time between two looks.
+/// The maximum interval between checks.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The streams of one connection. In the extensions of its requests as `Arc<StreamMonitor>`.
@@ -47,7 +47,7 @@ impl StreamMonitor {
         Self { stall_timeout, streams: Mutex::default(), first: Notify::new() }
     }
 
-    /// Takes a body into care.
+    /// Starts monitoring a body.
     pub(crate) fn add(&self, body: Body, deadline: Option<Instant>) -> Arc<Stream> {
         let state = State { body: Some(body), reason: None, last_frame: Instant::now() };
         let handed_over = AtomicBool::new(false);
@@ -57,7 +57,7 @@ impl StreamMonitor {
         stream
     }
 
-    /// Looks after the streams for ever. Run beside the connection.
+    /// Monitors the streams forever. Run it concurrently with the connection.
     pub(crate) async fn run(&self) {
         loop {
             if lock(&self.streams).is_empty() {
@@ -68,7 +68,7 @@ impl StreamMonitor {
         }
     }
 
-    /// Ends what is over; linear in the streams of the connection.
+    /// Terminates expired and stalled streams. Linear in the number of streams on the connection.
     fn check(&self, now: Instant) {
         let streams: Vec<Arc<Stream>> = {
             let mut streams = lock(&self.streams);
@@ -114,7 +114,7 @@ fn stream_stalled(timeout: Duration) -> Error {
         Code::StreamStalled,
         format!("nothing was read from the stream for {} s", timeout.as_secs_f32()),
     )
-    .hint("read faster, or continue with the last resume token")
+    .hint("read the stream faster, or resume from the last resume token")
 }
 
 /// Nothing panics while these are held; a poisoned lock is as good as any.

@@ -1,7 +1,7 @@
-//! The innermost layer: what tonic or a panic says becomes an error of ours.
+//! The innermost layer: converts tonic's statuses and panics into Annals errors.
 //!
-//! tonic answers OUT_OF_RANGE to a message over the limit and INTERNAL to one that does not decode; both would read as
-//! our fault. A panic in a service becomes INTERNAL instead of a broken stream.
+//! tonic returns OUT_OF_RANGE for an oversized message and INTERNAL for one that cannot be decoded, and both would look
+//! like server faults. A panic in a service becomes INTERNAL instead of a broken stream.
 
 use std::convert::Infallible;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -44,7 +44,7 @@ where
 }
 
 pin_project! {
-    /// The inner answer, tidied.
+    /// The inner response future, with its status converted.
     pub(crate) struct Tidied<F> {
         #[pin]
         inner: F,
@@ -63,7 +63,10 @@ where
             Ok(poll) => poll.map(|answer| answer.map(tidy)),
             Err(_) => {
                 tracing::error!("a service panicked");
-                Poll::Ready(Ok(refusal(&Error::new(Code::Internal, "the call failed by a defect of ours"))))
+                Poll::Ready(Ok(refusal(&Error::new(
+                    Code::Internal,
+                    "the call failed because of an internal error",
+                ))))
             }
         }
     }
@@ -76,7 +79,7 @@ fn tidy(response: Response<Body>) -> Response<Body> {
     }
 }
 
-/// Our error for a status that tonic made before a service saw the call.
+/// The Annals error for a status that tonic produced before the call reached a service.
 fn foreign_error(headers: &HeaderMap) -> Option<Error> {
     let code = headers.get("grpc-status")?.as_bytes();
     if headers.contains_key("grpc-status-details-bin") {
@@ -88,19 +91,21 @@ fn foreign_error(headers: &HeaderMap) -> Option<Error> {
         b"11" if message.contains("message length too large") => {
             let limit = message.rsplit(": ").next().unwrap_or("unknown");
             Some(
-                Error::new(Code::MessageTooLarge, format!("the message is over the limit of {limit}"))
+                Error::new(Code::MessageTooLarge, format!("the message exceeds the maximum size of {limit}"))
                     .hint("split the request"),
             )
         }
-        b"13" if message.contains("decode Protobuf") => {
-            Some(Error::new(Code::InvalidArgument, "the message is not valid protobuf of this call's type"))
-        }
+        b"13" if message.contains("decode Protobuf") => Some(Error::new(
+            Code::InvalidArgument,
+            "the request is not a valid protobuf message for this method",
+        )),
         b"13" if message.contains("protocol error") || message.contains("Unexpected EOF") => {
-            Some(Error::new(Code::InvalidArgument, "the message is not framed as gRPC demands"))
+            Some(Error::new(Code::InvalidArgument, "the request has invalid gRPC framing"))
         }
-        b"12" if message.is_empty() => {
-            Some(Error::new(Code::Unsupported, "no such service or method").hint("list them with reflection"))
-        }
+        b"12" if message.is_empty() => Some(
+            Error::new(Code::Unsupported, "no such service or method")
+                .hint("use gRPC reflection to list the available methods"),
+        ),
         _ => None,
     }
 }
