@@ -1,9 +1,9 @@
-//! Certificates and keys as TLS settings, for both ends, replaced while connections live.
+//! TLS settings for clients and servers, loaded from certificate files and reloaded without closing connections.
 //!
-//! TLS 1.3 only, ring. A server asks for a client certificate and verifies it if one comes; that calls need one is
-//! decided per call ([`crate::auth::access`]), so that health answers without. Settings are rebuilt whole when a file's
-//! content changes, so that the list of trusted authorities rotates too; a set that fails its own check is never
-//! taken into use.
+//! Only TLS 1.3 is supported, with the ring provider. A server requests a client certificate and verifies it if one is
+//! presented. Whether a call requires one is decided per call ([`crate::auth`]), so health checks work without. When
+//! any file changes, all settings are rebuilt, so the trusted CAs rotate too. Files that fail validation are never
+//! used.
 
 #[cfg(feature = "ca")]
 pub mod authority;
@@ -30,18 +30,18 @@ use crate::telemetry::metrics::definitions::{CERTIFICATE_END, RELOADS_FAILED};
 use crate::telemetry::metrics::{Counter, Report};
 use certificate::Facts;
 
-/// HTTP/2 under another name in ALPN, by which a node says that it comes for segments. It offers `h2` too, for servers and
-/// proxies that do not know it.
+/// An ALPN alias of HTTP/2 that marks a connection for segment transfers. The client also offers `h2`, for servers and
+/// proxies that do not know the alias.
 pub(crate) const BULK_PROTOCOL: &[u8] = b"annals-bulk";
 
-/// Where the certificates of one process are.
+/// The certificate and key files of a process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// PEM, the authorities to trust.
+    /// The trusted CA certificates, in PEM format.
     pub ca: PathBuf,
-    /// PEM, our certificate and what lies between it and the authority.
+    /// The process's certificate and any intermediate certificates, in PEM format.
     pub cert: PathBuf,
-    /// PEM, our private key.
+    /// The private key, in PEM format.
     pub key: PathBuf,
 }
 
@@ -57,7 +57,7 @@ struct Inner {
 
 enum Source {
     Files(TlsFiles),
-    /// Trusts an authority, presents nothing.
+    /// Trusts a CA and presents no certificate.
     Anonymous(PathBuf),
 }
 
@@ -69,12 +69,13 @@ struct Material {
     identity: Option<Identity>,
     /// What our own certificate says.
     facts: Option<Facts>,
-    /// When the first of the authorities ends, seconds since 1970.
+    /// The earliest expiry of the CA certificates, in seconds since the Unix epoch.
     ca_end_s: i64,
 }
 
 impl TlsIdentity {
-    /// Reads and checks the files: the key fits the certificate, which is valid now and leads to the authority.
+    /// Reads and validates the files: the key must match the certificate, which must be currently valid and chain to
+    /// the CA.
     ///
     /// # Errors
     /// [`Code::FileNotFound`] or [`Code::Config`], naming the file.
@@ -82,7 +83,7 @@ impl TlsIdentity {
         Self::from_source(Source::Files(files))
     }
 
-    /// Trusts the authorities in `ca` and presents no certificate: enough for health, nothing else.
+    /// Trusts the CAs in `ca` and presents no certificate. This is sufficient only for health checks.
     ///
     /// # Errors
     /// As [`TlsIdentity::load`].
@@ -96,10 +97,10 @@ impl TlsIdentity {
         Ok(Self(Arc::new(Inner { source, current, failed_reloads: Counter::default() })))
     }
 
-    /// Takes changed files into use; `false` if none changed. Connections that exist keep what they began with.
+    /// Reloads the files. Returns `false` if none has changed. Existing connections keep their settings.
     ///
     /// # Errors
-    /// As [`TlsIdentity::load`]; the settings in use stay.
+    /// As [`TlsIdentity::load`]. The current settings remain in use.
     pub fn reload(&self) -> Result<bool, Error> {
         self.try_reload().inspect_err(|_| self.0.failed_reloads.add(1))
     }
@@ -113,25 +114,27 @@ impl TlsIdentity {
         Ok(true)
     }
 
-    /// Reloads every `interval` until dropped, and tells the log what came of it. Run it as a task.
+    /// Reloads every `interval` until dropped, and logs the result. Run it as a task.
     pub async fn watch(self, interval: Duration) {
         loop {
             tokio::time::sleep(interval).await;
             match self.reload() {
                 Ok(true) => tracing::info!("certificates reloaded"),
                 Ok(false) => {}
-                Err(error) => tracing::error!(%error, "certificates not reloaded, the old ones stay in use"),
+                Err(error) => {
+                    tracing::error!(%error, "cannot reload certificates; the previous ones remain in use")
+                }
             }
         }
     }
 
-    /// What our own certificate says, if we have one.
+    /// The names and expiry of the process's certificate, if it has one.
     #[must_use]
     pub fn facts(&self) -> Option<Facts> {
         self.0.current.load().facts.clone()
     }
 
-    /// Our own identity, if the certificate carries one of this product.
+    /// The Annals identity in the process's certificate, if it has one.
     #[must_use]
     pub fn identity(&self) -> Option<Identity> {
         self.0.current.load().identity.clone()
@@ -146,12 +149,15 @@ impl TlsIdentity {
         report.record(&RELOADS_FAILED, &[], self.0.failed_reloads.get());
     }
 
-    /// The settings for a new connection, from the files as they are now: an application has no task that watches them.
+    /// The settings for a new connection. Reloads the files first, because an application has no task that watches
+    /// them.
     pub(crate) fn client_config(&self) -> Arc<ClientConfig> {
         match self.try_reload() {
             Ok(true) => tracing::info!("certificates reloaded"),
             Ok(false) => {}
-            Err(error) => tracing::debug!(%error, "certificates not reloaded, the old ones stay in use"),
+            Err(error) => {
+                tracing::debug!(%error, "cannot reload certificates; the previous ones remain in use")
+            }
         }
         self.0.current.load().client.clone()
     }
@@ -161,10 +167,9 @@ impl TlsIdentity {
         let current = self.0.current.load();
         match (&current.server, &current.identity) {
             (Some(server), Some(identity)) => Ok((server.clone(), identity.cluster.clone())),
-            _ => Err(Error::new(Code::Config, "a server needs a certificate with an identity of a cluster")
-                .hint(
-                    "make one with `annals cert node`, or name it ID.node.CLUSTER.annals.internal as well",
-                )),
+            _ => Err(Error::new(Code::Config, "the server certificate has no cluster identity").hint(
+                "issue one with `annals cert node`, or add the DNS name ID.node.CLUSTER.annals.internal",
+            )),
         }
     }
 }
@@ -222,7 +227,8 @@ fn certificates(Text { path, bytes }: &Text) -> Result<Vec<CertificateDer<'stati
     let certificates: Vec<CertificateDer<'static>> =
         CertificateDer::pem_slice_iter(bytes).collect::<Result<_, _>>().map_err(|error| bad(path, error))?;
     match certificates.is_empty() {
-        true => Err(bad(path, "no certificate in it").hint("a PEM file with BEGIN CERTIFICATE is expected")),
+        true => Err(bad(path, "the file contains no certificate")
+            .hint("specify a PEM file with a BEGIN CERTIFICATE block")),
         false => Ok(certificates),
     }
 }
@@ -280,13 +286,13 @@ impl OwnCertificate {
 
     fn check(&self, verifier: &dyn ClientCertVerifier) -> Result<(), Error> {
         if self.facts.remaining(SystemTime::now()).is_zero() {
-            return Err(bad(&self.path, "the certificate has expired")
-                .hint("make a new one with `annals cert`; `annals dev` renews its own at start"));
+            return Err(bad(&self.path, "the certificate has expired").hint(
+                "issue a new one with `annals cert`; `annals dev` renews its certificates at startup",
+            ));
         }
-        verifier
-            .verify_client_cert(&self.chain[0], &self.chain[1..], UnixTime::now())
-            .map(|_| ())
-            .map_err(|error| bad(&self.path, format!("not a certificate of the authority: {error}")))
+        verifier.verify_client_cert(&self.chain[0], &self.chain[1..], UnixTime::now()).map(|_| ()).map_err(
+            |error| bad(&self.path, format!("the certificate cannot be verified against the CA: {error}")),
+        )
     }
 }
 

@@ -1,4 +1,4 @@
-//! docs/metrics.md, made from the definitions. `ANNALS_REGENERATE=1` writes it anew.
+//! Generates docs/metrics.md from the definitions. `ANNALS_REGENERATE=1` rewrites it.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -11,22 +11,25 @@ fn page() -> String {
         "\
 # Metrics
 
-`/metrics` answers in Prometheus' text format on the probe port (`health_listen`, plain HTTP), and on the main port
-whoever has a certificate with the role `reader` for all databases:
+Every process serves `/metrics` in the Prometheus text format. The health port (`health_listen`) serves it over plain
+HTTP. The main port requires a client certificate with the `reader` role for all databases:
 
     curl http://127.0.0.1:7072/metrics
     curl --cacert ca.pem --cert client-me.pem --key client-me.key https://127.0.0.1:7071/metrics
 
-Labels have few values. Of databases, the first {DATABASES} by name are told one by one. What has not happened yet has no
-line: a method that nobody called, an error that nobody met.
+Labels have low cardinality. Only the first {DATABASES} databases, in name order, have their own series. A series appears
+after its first event, so there is none for a method that was never called or an error that never occurred.
 
-This page is made from proto/transport/src/metrics/definitions.rs:
+This page is generated from proto/transport/src/telemetry/metrics/definitions.rs by
 `ANNALS_REGENERATE=1 cargo test -p annals-transport --test metrics_page`.
 "
     );
     for group in GROUPS {
-        let _ =
-            write!(text, "\n## {}\n\n| metric | type | labels | meaning |\n|---|---|---|---|\n", group.title);
+        let _ = write!(
+            text,
+            "\n## {}\n\n| Metric | Type | Labels | Description |\n|---|---|---|---|\n",
+            group.title
+        );
         for metric in group.metrics {
             let kind = match metric.kind {
                 Kind::Counter => "counter",
@@ -48,8 +51,5 @@ fn the_page_is_current() {
         std::fs::write(&file, page()).expect("the folder is there");
     }
     let there = std::fs::read_to_string(&file).unwrap_or_default();
-    assert!(
-        there == page(),
-        "docs/metrics.md is not what the definitions say: run this test with ANNALS_REGENERATE=1"
-    );
+    assert!(there == page(), "docs/metrics.md is out of date: run this test with ANNALS_REGENERATE=1");
 }

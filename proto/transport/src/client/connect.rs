@@ -1,8 +1,9 @@
-//! The client's end: a channel to one endpoint, over TLS with our certificate, made anew by itself when it breaks.
+//! Opens a channel to one endpoint over mutual TLS. The channel reconnects automatically.
 //!
-//! The endpoint's host name is checked against the server's certificate. Certificates are read at each connect, so a
-//! renewed one is used from the next connection on. All addresses of a name are tried ([`dial`]), and HTTP/2 begins as
-//! soon as TLS is there, though the server may still object ([`opening`]).
+//! The endpoint's host name is verified against the server's certificate. Certificate files are read for each
+//! connection, so a renewed certificate applies from the next one. All addresses of the host are tried ([`dial`]).
+//! HTTP/2 starts as soon as the client has completed the handshake, although the server may still reject the
+//! certificate ([`opening`]).
 
 mod dial;
 mod opening;
@@ -24,23 +25,23 @@ use tower::service_fn;
 use crate::tls::{BULK_PROTOCOL, TlsIdentity};
 use opening::Opening;
 
-/// How a channel behaves.
+/// The timeouts and flow control settings of a channel.
 #[derive(Clone, Debug)]
 pub struct ConnectOptions {
-    /// For the host's name, TCP and TLS together.
+    /// The total time allowed for name resolution, the TCP connection and the TLS handshake.
     pub connect_timeout: Duration,
-    /// Between pings, idle or not.
+    /// The interval between pings, whether or not the connection is idle.
     pub keepalive_interval: Duration,
-    /// For the answer to a ping.
+    /// The time allowed for the response to a ping.
     pub keepalive_timeout: Duration,
-    /// What the server may send on one stream ahead of our reading.
+    /// The HTTP/2 receive window of each stream.
     pub stream_window_bytes: u32,
-    /// What the server may send on all streams ahead of our reading.
+    /// The HTTP/2 receive window of the connection.
     pub connection_window_bytes: u32,
 }
 
 impl ConnectOptions {
-    /// For clients.
+    /// The options for clients.
     #[must_use]
     pub fn client() -> Self {
         Self {
@@ -52,7 +53,7 @@ impl ConnectOptions {
         }
     }
 
-    /// Between nodes: failures show sooner, replication gets a wider window.
+    /// The options for connections between nodes: faster failure detection, and larger windows for replication.
     #[must_use]
     pub fn node() -> Self {
         Self {
@@ -69,15 +70,15 @@ impl ConnectOptions {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Traffic {
     Calls,
-    /// Megabytes, which a server may encrypt and send apart from its calls.
+    /// Large transfers, which a server may encrypt and send on a separate thread.
     Bulk,
 }
 
-/// A channel to `endpoint` (`host:port` or `https://host:port`). Connects at the first call; cheap to clone. Must be
-/// called inside a tokio runtime.
+/// Returns a channel to `endpoint` (`host:port` or `https://host:port`). It connects on the first call, and is cheap to
+/// clone. Must be called inside a tokio runtime.
 ///
 /// # Errors
-/// [`Code::Config`] if the endpoint is not one. A server that cannot be reached shows at the first call.
+/// [`Code::Config`] if the endpoint is invalid. An unreachable server is reported by the first call.
 pub fn connect(endpoint: &str, identity: &TlsIdentity, options: &ConnectOptions) -> Result<Channel, Error> {
     connect_for(Traffic::Calls, endpoint, identity, options)
 }
@@ -103,7 +104,7 @@ pub(crate) fn connect_for(
         async move {
             tokio::time::timeout(timeout, open(&address, &identity, traffic))
                 .await
-                .unwrap_or_else(|_| Err(named(&address, io::ErrorKind::TimedOut, "no connection in time")))
+                .unwrap_or_else(|_| Err(named(&address, io::ErrorKind::TimedOut, "connection timed out")))
                 .map(TokioIo::new)
         }
     })))
@@ -118,8 +119,8 @@ struct Address {
 
 fn parse(endpoint: &str) -> Result<(Uri, Address), Error> {
     let bad = || {
-        Error::new(Code::Config, format!("not an endpoint: {endpoint:?}"))
-            .hint("write host:port, for example localhost:4400")
+        Error::new(Code::Config, format!("invalid endpoint {endpoint:?}"))
+            .hint("use host:port, for example localhost:4400")
             .with("endpoint", endpoint)
     };
     let authority = endpoint.strip_prefix("https://").unwrap_or(endpoint).trim_end_matches('/');
@@ -152,7 +153,7 @@ async fn open(
     Ok(Opening::new(tls, address.clone()))
 }
 
-/// The error with the endpoint's name in it: "connection refused" alone helps nobody.
+/// Adds the endpoint to an error, because "connection refused" alone does not identify the server.
 fn named(address: &Address, kind: io::ErrorKind, error: impl std::fmt::Display) -> io::Error {
     io::Error::new(kind, format!("{}:{}: {error}", address.host, address.port))
 }

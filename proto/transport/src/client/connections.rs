@@ -1,4 +1,4 @@
-//! The channels of a process to others, each opened on first use and then shared by all calls.
+//! A cache of channels by endpoint. Each is opened on first use and shared by all calls.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -25,13 +25,13 @@ struct Connection {
 }
 
 impl Connections {
-    /// None yet.
+    /// Creates an empty cache.
     #[must_use]
     pub fn new(identity: TlsIdentity, options: ConnectOptions) -> Self {
         Self { identity, options, traffic: Traffic::Calls, open: Mutex::default() }
     }
 
-    /// The same for [`Traffic::Bulk`].
+    /// Marks the connections as [`Traffic::Bulk`].
     pub(crate) fn for_bulk(self) -> Self {
         Self { traffic: Traffic::Bulk, ..self }
     }
@@ -39,12 +39,12 @@ impl Connections {
     /// The channel to `endpoint`. Must be called inside a tokio runtime.
     ///
     /// # Errors
-    /// [`Code::Config`](annals_edn::Code::Config) if the endpoint is not one.
+    /// [`Code::Config`](annals_edn::Code::Config) if the endpoint is invalid.
     pub fn to(&self, endpoint: &str) -> Result<Channel, Error> {
         self.connection(endpoint).map(|connection| connection.channel)
     }
 
-    /// The way of transactions to `endpoint`. Must be called inside a tokio runtime.
+    /// The transaction multiplexer for `endpoint`. Must be called inside a tokio runtime.
     ///
     /// # Errors
     /// As [`Connections::to`].

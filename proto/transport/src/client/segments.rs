@@ -1,8 +1,8 @@
-//! Segments that other nodes have, for threads that may block.
+//! Fetches segments from other nodes, with a blocking API.
 //!
-//! A question goes to one node after another until nothing is missing, first to the one that could help last. What comes
-//! is verified here, so that a node with a damaged copy counts as one without. All of it runs on a thread of its own: the
-//! callers wait, and must not be the workers of the runtime that would answer them.
+//! Nodes are tried in turn until no segment is missing, starting with the last one that returned data. Each segment is
+//! verified against its hash, so a corrupt copy counts as missing. Requests run on a dedicated thread, because the
+//! blocked callers may be workers of the process's main runtime.
 
 use std::collections::HashSet;
 use std::io;
@@ -23,27 +23,28 @@ use crate::client::connections::Connections;
 use crate::process::runtime::SideRuntime;
 use crate::tls::TlsIdentity;
 
-/// The name of a segment.
+/// The name of a segment: the hash of its bytes.
 pub type Name = [u8; 32];
 
-/// In the metadata of a leader's answers. Its network is for transactions, so the next question goes to a follower.
+/// The response metadata key that marks the leader. The next request goes to a follower, to leave the leader's
+/// bandwidth for transactions.
 pub const LEADS: &str = "annals-leads";
-/// No more often: the followers may be out of reach, which takes long to find out.
+/// The minimum interval between moves away from the leader. Followers may be unreachable, which is slow to detect.
 const LEADER_SKIP_INTERVAL: Duration = Duration::from_secs(60);
 
-/// As the contract has it.
+/// The maximum number of names per request that the API allows.
 const MAX_NAMES: usize = 1_024;
 /// The largest segment is a log leaf with one transaction.
 const MESSAGE_BYTES: usize = 64 << 20;
-/// For an answer to begin.
+/// The time allowed for a response to start.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// For the next segment of an answer: a node may spread them over time, and one that is gone shows by its pings.
+/// The time allowed for the next segment. It is long because a node may throttle transfers; pings detect a dead node.
 const SEGMENT_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long nodes that do not answer are asked again.
+/// How long unresponsive nodes are retried.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1)).with_jitter();
 
-/// Other nodes, as places to fetch segments from.
+/// A source of segments backed by other nodes.
 pub struct SegmentSource {
     fetcher: Arc<Fetcher>,
     runtime: SideRuntime,
@@ -52,17 +53,17 @@ pub struct SegmentSource {
 struct Fetcher {
     connections: Connections,
     nodes: watch::Receiver<Vec<String>>,
-    /// the node that could help last
+    /// The index of the node that last returned data.
     last: AtomicUsize,
-    /// when the leader was last left for another node
+    /// When the fetcher last moved away from the leader.
     leader_skipped: Mutex<Option<Instant>>,
 }
 
 impl SegmentSource {
-    /// Asks `nodes`, `host:port` each, whoever they are at the time.
+    /// Fetches from the current value of `nodes`, a list of `host:port` addresses.
     ///
     /// # Errors
-    /// The system gives no thread.
+    /// Fails if a thread cannot be started.
     pub fn new(identity: TlsIdentity, nodes: watch::Receiver<Vec<String>>) -> io::Result<SegmentSource> {
         let runtime = SideRuntime::start("annals-segments")?;
         let connections = Connections::new(identity, ConnectOptions::node()).for_bulk();
@@ -75,10 +76,10 @@ impl SegmentSource {
         Ok(SegmentSource { fetcher, runtime })
     }
 
-    /// The stored bytes of those of `names` that a node has, each with its name, in no order.
+    /// Returns the name and stored bytes of each of `names` that some node has, in no particular order.
     ///
     /// # Errors
-    /// `SEGMENT_UNAVAILABLE` when some are missing and not every node has answered.
+    /// `SEGMENT_UNAVAILABLE` if segments are missing and some node did not respond.
     pub fn fetch(&self, names: &[Name]) -> Result<Vec<(Name, Bytes)>, Error> {
         let ended = || Error::new(Code::SegmentUnavailable, "this process is stopping");
         let mut found = Vec::with_capacity(names.len());
@@ -113,8 +114,7 @@ impl Fetcher {
             match failure {
                 None => return Ok(found),
                 Some(error) if begun.elapsed() >= RETRY_TIMEOUT => {
-                    let message =
-                        format!("no node that answers has a segment that is needed: {}", error.message());
+                    let message = format!("no reachable node has a required segment: {}", error.message());
                     return Err(Error::new(Code::SegmentUnavailable, message));
                 }
                 Some(_) => tokio::time::sleep(backoff.pause()).await,
@@ -131,14 +131,14 @@ impl Fetcher {
         is_due
     }
 
-    /// Answers whether that node leads its group.
+    /// Returns whether the node is the leader.
     async fn fetch_from(
         &self,
         node: &str,
         wanted: &mut HashSet<Name>,
         found: &mut Vec<(Name, Bytes)>,
     ) -> Result<bool, Error> {
-        let silent = |_| Error::new(Code::Unreachable, format!("{node} does not answer"));
+        let silent = |_| Error::new(Code::Unreachable, format!("{node} is not responding"));
         let failed = |status| annals_wire::from_status(&status);
         let mut client =
             SegmentServiceClient::new(self.connections.to(node)?).max_decoding_message_size(MESSAGE_BYTES);

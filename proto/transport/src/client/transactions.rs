@@ -1,8 +1,8 @@
-//! Transactions on their way to one endpoint.
+//! Sends transactions to one endpoint.
 //!
-//! Those under way at the same time share a call of `TransactMany`: what a call costs on both sides, in headers, tasks
-//! and system calls, is most of what a small transaction does. Where there is no such call, or no room on it, each is a
-//! call of its own.
+//! Concurrent transactions share one `TransactMany` call, because the per-call overhead of headers, tasks and system
+//! calls is most of the cost of a small transaction. If the server does not support that call, or the call is full,
+//! each transaction uses its own.
 
 use std::collections::HashMap;
 use std::mem;
@@ -22,27 +22,28 @@ use tokio_stream::Stream;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
-/// The most bytes of one answer: a report holds a transaction's datoms.
+/// The maximum size of one response, which contains the transaction's datoms.
 pub(crate) const ANSWER_BYTES: usize = 64 << 20;
-/// What stands around the answers of a message.
+/// The allowance for the framing around the responses in a message.
 const ENVELOPE_BYTES: usize = 1 << 20;
-/// A larger transaction is a call of its own: it would hold up the small ones behind it.
+/// A larger transaction uses its own call, so that it does not delay small ones.
 const MAX_SHARED_BYTES: usize = 64 << 10;
-/// Transactions without an answer on one call.
+/// The maximum number of transactions in flight on one call.
 pub(crate) const MAX_PENDING: usize = 1024;
-/// Transactions of one message.
+/// The maximum number of transactions per message.
 const MAX_PER_MESSAGE: usize = 128;
-/// A call takes no more after this time, so that load spreads, and a server that closes a connection is not held up.
+/// A call accepts no new transactions after this time, so that load is rebalanced and the server can close the
+/// connection.
 const CALL_LIFETIME: Duration = Duration::from_secs(30);
 
-/// The way of transactions to one endpoint. Clones are one.
+/// Multiplexes transactions to one endpoint. Clones share the same call.
 #[derive(Clone)]
 pub struct Transactions(Arc<Endpoint>);
 
 struct Endpoint {
     channel: Channel,
     shared: Mutex<Arc<Shared>>,
-    /// the server is older than the shared call
+    /// Set if the server does not support `TransactMany`.
     alone: AtomicBool,
 }
 
@@ -52,29 +53,29 @@ struct Shared(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    /// takes transactions
+    /// Whether the call accepts new transactions.
     is_open: bool,
     sent: u64,
     /// not yet in a message
     queue: Vec<v1::NumberedTransaction>,
     waiting: HashMap<u64, oneshot::Sender<Answer>>,
-    /// of who sends the queue
+    /// Wakes the task that sends the queue.
     sender: Option<Waker>,
 }
 
 pub(crate) type Answer = Result<v1::TransactResponse, Status>;
 
 impl Transactions {
-    /// Over `channel`.
+    /// Creates a multiplexer on `channel`.
     #[must_use]
     pub fn over(channel: Channel) -> Self {
         Self(Arc::new(Endpoint { channel, shared: Mutex::default(), alone: AtomicBool::new(false) }))
     }
 
-    /// Sends a transaction and waits for its answer. Call on a runtime.
+    /// Sends a transaction and waits for its response. Must be called inside a tokio runtime.
     ///
     /// # Errors
-    /// The refusal. As with any call, a broken connection says nothing about what became of the transaction.
+    /// The server's rejection. As with any call, the outcome of the transaction is unknown after a connection failure.
     pub async fn transact(
         &self,
         request: Request<v1::TransactRequest>,
@@ -113,7 +114,7 @@ impl Transactions {
     }
 }
 
-/// A transaction without an answer; nobody waits for it when this is dropped.
+/// A transaction that awaits its response. Dropping it abandons the wait.
 struct PendingTransaction {
     shared: Arc<Shared>,
     number: u64,
@@ -197,13 +198,13 @@ impl Shared {
         Some(PendingTransaction { shared: self.clone(), number, answer })
     }
 
-    /// Hands out the answers until there are no more. What ends them is about the call, and about no transaction on it.
+    /// Dispatches responses until the stream ends. A stream error applies to the call, not to any one transaction.
     async fn receive(&self, mut answers: Streaming<v1::TransactManyResponse>) {
         loop {
             match answers.message().await {
                 Ok(Some(message)) => self.answer(message.outcomes),
                 Ok(None) => return,
-                Err(status) => return tracing::debug!(%status, "a shared call broke off"),
+                Err(status) => return tracing::debug!(%status, "a TransactMany call failed"),
             }
         }
     }
@@ -214,18 +215,19 @@ impl Shared {
             let answer = match outcome {
                 Some(Outcome::Committed(response)) => Ok(response),
                 Some(Outcome::Refused(status)) => Err(decode_status(status)),
-                None => {
-                    Err(to_status(&Error::new(Code::UnknownOutcome, "the answer says nothing that we know")))
-                }
+                None => Err(to_status(&Error::new(
+                    Code::UnknownOutcome,
+                    "the response contains an unrecognized outcome",
+                ))),
             };
             if let Some(waiting) = state.waiting.remove(&number) {
-                // Who has given up does not hear it.
+                // The caller may have stopped waiting.
                 let _ = waiting.send(answer);
             }
         }
     }
 
-    /// Takes no more.
+    /// Stops accepting transactions.
     fn close(&self) {
         let waker = {
             let mut state = self.state();
@@ -237,7 +239,7 @@ impl Shared {
         }
     }
 
-    /// Tells those who still wait that it has ended, and how.
+    /// Closes the call and notifies the pending transactions.
     fn end(&self, status: Option<&Status>) {
         self.close();
         let waiting = mem::take(&mut self.state().waiting);
@@ -270,8 +272,8 @@ impl Stream for Outbound {
     }
 }
 
-/// Of a transaction on a call that ended without an answer to it.
+/// The error for a transaction whose call ended without a response to it.
 fn ended() -> Status {
-    let message = "the call ended before the transaction was answered";
-    to_status(&Error::new(Code::Unreachable, message).hint("send it again under the same id"))
+    let message = "the call ended before the transaction received a response";
+    to_status(&Error::new(Code::Unreachable, message).hint("retry the transaction with the same id"))
 }

@@ -1,4 +1,4 @@
-//! A server process from outside: its log lines, its runtime, the signals that stop it, its exit code.
+//! The lifecycle of a server process: logging, runtime, shutdown signals and exit code.
 
 use std::future::Future;
 use std::io;
@@ -13,7 +13,7 @@ use crate::process::runtime;
 use crate::telemetry::writer::{LastLines, NonBlockingWriter};
 use crate::telemetry::{self, LogFormat};
 
-/// The signals that mean: stop cleanly. Once listened for they do not kill the process.
+/// The signals that request a graceful shutdown. Once handled, they no longer kill the process.
 pub struct Signals {
     interrupt: Signal,
     terminate: Signal,
@@ -23,7 +23,7 @@ impl Signals {
     /// Catches Ctrl-C and SIGTERM from now on.
     ///
     /// # Errors
-    /// The system's, when it lets no handler be set.
+    /// Fails if a signal handler cannot be installed.
     pub fn listen() -> io::Result<Signals> {
         Ok(Signals {
             interrupt: signal(SignalKind::interrupt())?,
@@ -31,7 +31,7 @@ impl Signals {
         })
     }
 
-    /// Waits for either.
+    /// Waits for either signal.
     pub async fn received(&mut self) {
         tokio::select! {
             _ = self.interrupt.recv() => {}
@@ -40,8 +40,9 @@ impl Signals {
     }
 }
 
-/// The whole of a server's `main`: sets logging up, starts a runtime, and runs `body`, which is to end when the future
-/// that it gets resolves: at Ctrl-C or SIGTERM. Exits with 0, or prints the error and exits with the code of its kind.
+/// The body of a server's `main`: sets up logging, starts a runtime and runs `body`. `body` must return once its
+/// [`Stop`] future resolves, on Ctrl-C or SIGTERM. Returns exit code 0, or prints the error and returns the code of its
+/// kind.
 pub fn run<F>(format: LogFormat, level: &str, body: impl FnOnce(Stop) -> F) -> ExitCode
 where
     F: Future<Output = Result<(), Error>>,
@@ -50,7 +51,7 @@ where
     ended(try_run(format, level, body))
 }
 
-/// The exit code of a server that ended so; an error is told as well, without waiting for whoever should read it.
+/// Returns the exit code for `outcome`. Also writes an error to standard error, without blocking.
 #[must_use]
 pub fn ended(outcome: Result<(), Error>) -> ExitCode {
     let Err(error) = outcome else { return ExitCode::SUCCESS };
@@ -58,7 +59,7 @@ pub fn ended(outcome: Result<(), Error>) -> ExitCode {
     ExitCode::from(error.kind().exit_code())
 }
 
-/// Resolves when the process is told to stop.
+/// Resolves when the process receives a shutdown signal.
 pub type Stop = std::pin::Pin<Box<dyn Future<Output = ()> + Send>>;
 
 fn try_run<F>(format: LogFormat, level: &str, body: impl FnOnce(Stop) -> F) -> Result<(), Error>
@@ -73,7 +74,7 @@ where
         let mut signals = Signals::listen().map_err(internal)?;
         body(Box::pin(async move { signals.received().await })).await
     });
-    // What still runs on threads that block, an index build that was given up, ends with the process.
+    // Work still running on blocking threads, such as an abandoned index job, ends with the process.
     runtime.shutdown_background();
     done
 }

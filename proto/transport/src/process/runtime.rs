@@ -1,7 +1,7 @@
-//! Runtimes that go on while the system gives the process no further thread.
+//! tokio runtimes that keep working when the process cannot start more threads.
 //!
-//! Work that blocks takes a thread of its runtime's pool, and tokio panics when the pool is empty and no thread can be
-//! started. So one thread stays in every pool, and such work waits for it then.
+//! tokio panics if blocking work finds the pool empty and no thread can be started. Each runtime therefore keeps one
+//! thread in its pool, for which such work can wait.
 
 use std::cell::Cell;
 use std::io;
@@ -11,22 +11,23 @@ use annals_edn::{Code, Error};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
 
-/// A thread that has had nothing to do for so long ends.
+/// An idle thread exits after this time.
 const THREAD_KEEP_ALIVE: Duration = Duration::from_secs(60);
 
-/// Threads of a server beside those that there are one a core of: for Raft, its log, indexes, segments, output, blocking.
+/// The threads that a server needs in addition to one per core: for Raft, its log, indexing, segments, output and
+/// blocking work.
 const SERVER_THREADS: usize = 13;
 
-/// Lets threads go first that wait for this core; for long work to call often. The system would let one that has just
-/// woken wait for the end of a time slice, which is as long as ten small calls take.
+/// Yields to threads that are waiting for this core. Long computations should call it often. Otherwise a thread that
+/// has just woken waits for the end of a time slice, which is as long as ten small calls.
 ///
-/// Unlike a low priority this starves nobody: a thread gives away four fifths of its time at most.
+/// Unlike a low priority, this cannot starve the caller: it yields at most four fifths of its time.
 pub fn give_way() {
-    /// Work between two offers, at least.
+    /// The minimum work time between two yields.
     const TURN: Duration = Duration::from_micros(30);
-    /// How many times its work it may wait.
+    /// The maximum ratio of wait time to work time.
     const MAX_WAIT_RATIO: u32 = 4;
-    /// What may be given away at once, before work is due.
+    /// The wait time that is allowed before the ratio applies.
     const CREDIT: Duration = Duration::from_millis(10);
     thread_local! {
         /// When this thread got its core back, and how much more it has waited than that.
@@ -41,11 +42,10 @@ pub fn give_way() {
     }
 }
 
-/// Makes sure that the system gives this process the threads that a server starts: libraries below us panic where it
-/// does not.
+/// Checks that this process can start as many threads as a server needs. Some dependencies panic if it cannot.
 ///
 /// # Errors
-/// `CONFIG`, with the number of threads that there are.
+/// `CONFIG`, with the number of threads available.
 pub fn need_threads() -> Result<(), Error> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let needed = cores + SERVER_THREADS;
@@ -65,7 +65,7 @@ pub fn need_threads() -> Result<(), Error> {
         thread.thread().unpark();
         drop(thread.join());
     }
-    // One counts for a moment after it has ended.
+    // A thread still counts toward the limit for a moment after it exits.
     for _ in 0..100 {
         if running() <= before {
             break;
@@ -73,9 +73,9 @@ pub fn need_threads() -> Result<(), Error> {
         std::thread::sleep(Duration::from_micros(100));
     }
     let Some(error) = refusal else { return Ok(()) };
-    let message = format!("the system gives this process {given} threads, and it needs {needed}: {error}");
+    let message = format!("this process can start only {given} threads, but requires {needed}: {error}");
     let hint =
-        "raise the limit of tasks: `pids.max` of the control group, `TasksMax` of the unit, `ulimit -u`";
+        "raise the task limit: `pids.max` of the cgroup, `TasksMax` of the systemd unit, or `ulimit -u`";
     Err(Error::new(Code::Config, message).hint(hint).with("limit", given).with("seen", needed))
 }
 
@@ -87,14 +87,14 @@ fn running() -> usize {
 /// Builds the runtime with all drivers.
 ///
 /// # Errors
-/// The system gives no thread, or no descriptor.
+/// Fails if a thread or file descriptor cannot be allocated.
 pub fn start(builder: &mut Builder) -> io::Result<Runtime> {
     let runtime = builder.enable_all().thread_keep_alive(THREAD_KEEP_ALIVE).build()?;
     runtime.spawn(keep_one_thread());
     Ok(runtime)
 }
 
-/// One thread for work that is not to hold up that of the process's own runtime. It ends when dropped.
+/// A single-threaded runtime for work that must not delay the main runtime. It shuts down when dropped.
 pub(crate) struct SideRuntime(Option<Runtime>);
 
 impl SideRuntime {

@@ -22,27 +22,27 @@ pub use keys::{Key, Kind, keys, nearest, sample, variable};
 use keys::{canonical, spellings};
 use value::{ReadError, Value};
 
-/// The parts of a key's name that say that its value is a secret.
+/// A key whose name contains one of these words holds a secret.
 const SECRET: [&str; 5] = ["secret", "password", "token", "credential", "access_key"];
 
-/// Where a value was said.
+/// The source of a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// In the file, at this line.
+    /// This line of the file.
     File(usize),
-    /// In this variable of the environment.
+    /// This environment variable.
     Variable(String),
-    /// In `--set`.
+    /// A `--set` flag.
     Flag,
 }
 
-/// What a configuration is read from.
+/// The sources of a configuration: an optional file, and overrides from the environment and flags.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
     file: Option<File>,
-    /// By key, in the order in which they count.
+    /// The override with the highest precedence for each key.
     overrides: BTreeMap<String, (String, Origin)>,
-    /// Variables that begin as ours do.
+    /// The names of all variables that start with `ANNALS_`.
     variables: Vec<String>,
 }
 
@@ -53,23 +53,23 @@ struct File {
 }
 
 impl Settings {
-    /// What the file at `path` says, and nothing else.
+    /// Reads the file at `path`, without overrides.
     ///
     /// # Errors
     /// [`Code::FileNotFound`].
     pub fn file(path: &Path) -> Result<Self, Error> {
         let text = std::fs::read_to_string(path).map_err(|error| {
-            let message = format!("{} cannot be read: {error}", path.display());
+            let message = format!("cannot read {}: {error}", path.display());
             Error::new(Code::FileNotFound, message).with("file", path.display())
         })?;
         Ok(Self { file: Some(File { path: path.to_owned(), text }), ..Self::default() })
     }
 
-    /// What a process of `kind` is told: by the file if one is named, this process's environment, and `sets`, each
-    /// `KEY=VALUE`.
+    /// Reads the settings for a process of `kind` from an optional file, this process's environment, and `sets`, each
+    /// of the form `KEY=VALUE`.
     ///
     /// # Errors
-    /// [`Code::FileNotFound`]; [`Code::Config`] for a flag that names no key.
+    /// [`Code::FileNotFound`]; [`Code::Config`] for a flag with an unknown key.
     pub fn of_process(kind: Kind, file: Option<&Path>, sets: &[String]) -> Result<Self, Error> {
         let settings = file.map_or_else(|| Ok(Self::default()), Self::file)?;
         let variables = std::env::vars_os()
@@ -77,10 +77,10 @@ impl Settings {
         settings.with_variables(kind, variables)?.with_flags(kind, sets)
     }
 
-    /// The same with these variables over it. Empty ones say nothing.
+    /// Applies environment variables as overrides. Empty variables are ignored.
     ///
     /// # Errors
-    /// [`Code::FileNotFound`] for a variable that names a file that is not there.
+    /// [`Code::FileNotFound`] if a `_FILE` variable names a file that cannot be read.
     pub fn with_variables(
         mut self,
         kind: Kind,
@@ -104,15 +104,15 @@ impl Settings {
         Ok(self)
     }
 
-    /// The same with these flags over it, each `KEY=VALUE`.
+    /// Applies flags of the form `KEY=VALUE` as overrides.
     ///
     /// # Errors
-    /// [`Code::Config`] for one that names no key.
+    /// [`Code::Config`] for a flag with an unknown key.
     pub fn with_flags(mut self, kind: Kind, sets: &[String]) -> Result<Self, Error> {
         let keys = keys(kind);
         for set in sets {
             let (name, value) = set.split_once('=').ok_or_else(|| {
-                Error::new(Code::Config, format!("--set {set} has no value")).hint("write --set KEY=VALUE")
+                Error::new(Code::Config, format!("--set {set} has no value")).hint("use --set KEY=VALUE")
             })?;
             let name = canonical(name);
             if !keys.iter().any(|key| key.path == name) {
@@ -123,29 +123,29 @@ impl Settings {
         Ok(self)
     }
 
-    /// Reads them as `T`.
+    /// Deserializes the merged settings as `T`.
     ///
     /// # Errors
-    /// [`Code::Config`], with the place where it is wrong.
+    /// [`Code::Config`], naming the line, variable or flag at fault.
     pub fn read<T: DeserializeOwned>(&self) -> Result<T, Error> {
         let merged = self.merged()?;
         T::deserialize(merged).map_err(|cause| self.locate::<T>(&cause))
     }
 
-    /// Makes the path that `key` has relative to the file, if the file says it.
+    /// Resolves `path`, the value of `key`, relative to the file, unless a variable or flag set it.
     pub fn resolve_path(&self, key: &str, path: &mut PathBuf) {
         if let (Some(file), false) = (&self.file, self.overrides.contains_key(key)) {
             *path = file.path.parent().unwrap_or(Path::new(".")).join(&*path);
         }
     }
 
-    /// Whether anything is said at all.
+    /// True if there is no file and no override.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.file.is_none() && self.overrides.is_empty()
     }
 
-    /// Variables that no key has, and that are nearly one's, each with what may be meant.
+    /// Returns a warning with a suggestion for each unknown variable that resembles a key.
     #[must_use]
     pub fn warnings(&self, kind: Kind) -> Vec<String> {
         let known: Vec<String> =
@@ -155,15 +155,15 @@ impl Settings {
         let unknown = self.variables.iter().filter(|name| !known.contains(name) && !is_known(name));
         let warning = |name: &String| {
             let near = nearest(name, known.iter().map(String::as_str))?;
-            Some(format!("{name} is no setting; is {near} meant?"))
+            Some(format!("unknown environment variable {name}; did you mean {near}?"))
         };
         unknown.filter_map(warning).collect()
     }
 
-    /// What is said for `key`, and where. A secret is not shown.
+    /// Returns the value of `key` as TOML, and its source. Secrets are redacted.
     ///
     /// # Errors
-    /// [`Code::Config`] if the file is no TOML.
+    /// [`Code::Config`] if the file is not valid TOML.
     pub fn lookup(&self, key: &str) -> Result<Option<(String, Origin)>, Error> {
         let hidden = |shown: String| if is_secret(key) { "\"(not shown)\"".to_owned() } else { shown };
         if let Some((value, origin)) = self.overrides.get(key) {
@@ -184,7 +184,7 @@ impl Settings {
         Ok(found.map(|value| (hidden(shown(value)), Origin::File(line.unwrap_or(1)))))
     }
 
-    /// Where the file is, if one is read.
+    /// The path of the file, if there is one.
     #[must_use]
     pub fn path(&self) -> Option<&Path> {
         self.file.as_ref().map(|file| file.path.as_path())
@@ -202,7 +202,7 @@ impl Settings {
     /// An error that names the variable, the flag or the line at fault.
     fn locate<T: DeserializeOwned>(&self, cause: &ReadError) -> Error {
         let key = cause.key();
-        let message = if is_secret(&key) { "not a value of this key" } else { cause.message.as_str() };
+        let message = if is_secret(&key) { "invalid value for this key" } else { cause.message.as_str() };
         let error = |message: String| Error::new(Code::Config, message).with("field", &key);
         match (self.overrides.get(&key), &self.file) {
             (Some((_, Origin::Variable(name))), _) => error(format!("{name}: {message}")),
@@ -257,7 +257,7 @@ impl File {
         self.text.bytes().take(offset).filter(|byte| *byte == b'\n').count() + 1
     }
 
-    /// The line that says `key`.
+    /// The line that sets `key`.
     fn line_of(&self, key: &str) -> Option<usize> {
         let document = toml::de::DeTable::parse(&self.text).ok()?;
         let (mut table, mut line) = (document.get_ref(), None);
@@ -283,7 +283,7 @@ impl fmt::Display for Origin {
     }
 }
 
-/// The refusal of a key that `kind` does not have.
+/// The error for a key that `kind` does not have.
 #[must_use]
 pub fn unknown(kind: Kind, name: &str) -> Error {
     let error = Error::new(Code::Config, format!("{} has no key {name}", kind.title())).with("field", name);
@@ -294,7 +294,7 @@ pub fn unknown(kind: Kind, name: &str) -> Error {
     }
 }
 
-/// What to do about it, where that is known.
+/// Adds a hint for a missing or misspelled key.
 fn hinted(error: Error, cause: &ReadError) -> Error {
     let in_table = |name: &str| match cause.key() {
         table if table.is_empty() => name.to_owned(),
@@ -304,7 +304,8 @@ fn hinted(error: Error, cause: &ReadError) -> Error {
     let (Some(name), message) = (quoted.next(), &cause.message) else { return error };
     if message.starts_with("missing field") {
         let key = in_table(name);
-        return error.hint(format!("say it in the file, as {}, or with --set {key}=…", variable(&key)));
+        return error
+            .hint(format!("set it in the file, in the variable {}, or with --set {key}=…", variable(&key)));
     }
     match nearest(name, quoted) {
         Some(near) if message.starts_with("unknown field") => error.hint(format!("did you mean {near}?")),
@@ -317,7 +318,7 @@ fn is_secret(text: &str) -> bool {
     SECRET.iter().any(|part| text.contains(part))
 }
 
-/// A URL without what stands before `@` in it.
+/// Removes the user name and password from a URL.
 fn without_password(text: &str) -> String {
     match text.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.split_once('@')?.1))) {
         Some((scheme, host)) => format!("{scheme}://{host}"),
@@ -325,11 +326,10 @@ fn without_password(text: &str) -> String {
     }
 }
 
-/// What the file holds that a variable names.
+/// Reads the value from the file that a `_FILE` variable names.
 fn read_value_file(variable: &str, path: &str) -> Result<String, Error> {
     let text = std::fs::read_to_string(path).map_err(|error| {
-        Error::new(Code::FileNotFound, format!("{variable}: {path} cannot be read: {error}"))
-            .with("file", path)
+        Error::new(Code::FileNotFound, format!("{variable}: cannot read {path}: {error}")).with("file", path)
     })?;
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }

@@ -1,8 +1,8 @@
-//! The tasks and threads that a process cannot do without.
+//! Supervision of the tasks and threads that a process depends on.
 //!
-//! A task that panics ends alone: its process would go on without it, answer probes, and do half of its work. So whatever
-//! must run as long as the process does is entered here, and the process ends, with the name of the task, as soon as one
-//! of them ends before [`Tasks::stop`] says that they may.
+//! A panic ends only its own task, so the process would keep passing health checks while doing part of its work. Every
+//! task that must run for the lifetime of the process is therefore registered here. If one ends before [`Tasks::stop`],
+//! the process exits with an error that names it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,14 +12,14 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// The vital tasks of a process, or of a part of it. Clones are one.
+/// The supervised tasks of a process or component. Clones share the same set.
 #[derive(Clone, Default)]
 pub struct Tasks(Arc<Inner>);
 
 struct Inner {
     stopping: AtomicBool,
     cancel: CancellationToken,
-    /// The first that ended although nobody asked it to.
+    /// The error for the first task that ended unexpectedly.
     lost: watch::Sender<Option<Error>>,
     alive: watch::Sender<usize>,
 }
@@ -37,7 +37,7 @@ impl Tasks {
         self.spawn_on(&Handle::current(), name, task);
     }
 
-    /// The same on another runtime.
+    /// Runs `task` on `runtime` until [`Tasks::stop`].
     pub fn spawn_on(
         &self,
         runtime: &Handle,
@@ -54,14 +54,15 @@ impl Tasks {
         });
     }
 
-    /// Enters something that runs elsewhere, a thread for example: it has ended when the guard is dropped.
+    /// Supervises work that runs elsewhere, such as a thread. It counts as ended when the guard is dropped.
     #[must_use]
     pub fn vital(&self, name: &'static str) -> Vital {
         self.0.alive.send_modify(|alive| *alive += 1);
         Vital { tasks: self.clone(), name }
     }
 
-    /// `task` as one of them, to be run by whoever calls. It ends by itself once [`Tasks::stop`] has said that it may.
+    /// Wraps `task` for supervision, and leaves running it to the caller. [`Tasks::stop`] does not cancel it, but
+    /// allows it to end.
     pub fn entered(
         &self,
         name: &'static str,
@@ -74,7 +75,7 @@ impl Tasks {
         }
     }
 
-    /// Waits until one of them ends although it must not; names it.
+    /// Waits until a task ends unexpectedly, and returns an error that names it.
     pub async fn lost(&self) -> Error {
         let mut lost = self.0.lost.subscribe();
         match lost.wait_for(Option::is_some).await.as_deref() {
@@ -83,20 +84,20 @@ impl Tasks {
         }
     }
 
-    /// Ends the tasks; from now on each may end.
+    /// Cancels the spawned tasks. From now on, any task may end.
     pub fn stop(&self) {
         self.0.stopping.store(true, Ordering::Release);
         self.0.cancel.cancel();
     }
 
-    /// Waits until all have ended, and what they held is free.
+    /// Waits until all tasks have ended and released their resources.
     pub async fn ended(&self) {
         // The sender lives as long as this does.
         let _ = self.0.alive.subscribe().wait_for(|alive| *alive == 0).await;
     }
 }
 
-/// Something vital, as long as it lives.
+/// A guard that supervised work holds while it runs.
 pub struct Vital {
     tasks: Tasks,
     name: &'static str,
@@ -110,8 +111,8 @@ impl Drop for Vital {
         }
         let how = if std::thread::panicking() { "panicked" } else { "ended" };
         let error =
-            Error::new(Code::Internal, format!("the {} {how}, and nothing goes on without it", self.name))
-                .hint("start the process again; what it said before tells why");
+            Error::new(Code::Internal, format!("the {} {how}, and the process cannot continue", self.name))
+                .hint("restart the process; earlier log messages show the cause");
         self.tasks.0.lost.send_if_modified(|lost| {
             let first = lost.is_none();
             lost.get_or_insert(error);

@@ -1,6 +1,6 @@
-//! Where log lines go and what they look like. Called once, by `main`.
+//! Log output and format. `main` sets it up once.
 //!
-//! Nobody who logs waits for the line to be written, or fails with it: see [`NonBlockingWriter`].
+//! Logging never blocks or fails the caller: see [`NonBlockingWriter`].
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::IsTerminal;
@@ -11,12 +11,12 @@ use tracing_subscriber::EnvFilter;
 
 use crate::telemetry::writer::NonBlockingWriter;
 
-/// How a log line is written.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
@@ -27,25 +27,27 @@ impl std::str::FromStr for LogFormat {
         match text {
             "text" => Ok(LogFormat::Text),
             "json" => Ok(LogFormat::Json),
-            _ => Err(Error::new(Code::Config, format!("no log format {text:?}")).hint("text or json")),
+            _ => {
+                Err(Error::new(Code::Config, format!("invalid log format {text:?}")).hint("use text or json"))
+            }
         }
     }
 }
 
-/// Sends log lines, panics among them, to stderr. `level` is `error`, `warn`, `info`, `debug` or `trace` for our own crates, the libraries
-/// below then speak from `warn` up (openraft from `error` up: it warns of every message that an election outdates); or
-/// directives such as `info,h2=debug` for full control.
+/// Sends logs, including panics, to standard error. `level` is `error`, `warn`, `info`, `debug` or `trace`, and applies
+/// to the Annals crates. Dependencies then log from `warn` up, and openraft from `error` up, because it warns about
+/// every message that an election makes obsolete. For full control, pass directives such as `info,h2=debug`.
 ///
 /// # Errors
-/// [`Code::Config`] if `level` is not legal or logging was set up before.
+/// [`Code::Config`] if `level` is invalid or logging is already initialized.
 pub fn init(format: LogFormat, level: &str) -> Result<(), Error> {
     let directives = match level.parse::<tracing::Level>() {
         Ok(tracing::Level::ERROR) | Err(_) => level.to_owned(),
         Ok(own) => format!("warn,openraft=error,annals={own}"),
     };
     let filter = EnvFilter::try_new(directives).map_err(|error| {
-        Error::new(Code::Config, format!("no log level {level:?}: {error}"))
-            .hint("error, warn, info, debug or trace")
+        Error::new(Code::Config, format!("invalid log level {level:?}: {error}"))
+            .hint("use error, warn, info, debug or trace")
     })?;
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
@@ -55,8 +57,8 @@ pub fn init(format: LogFormat, level: &str) -> Result<(), Error> {
         LogFormat::Text => builder.with_ansi(std::io::stderr().is_terminal()).try_init(),
         LogFormat::Json => builder.json().flatten_event(true).try_init(),
     };
-    done.map_err(|error| Error::new(Code::Config, format!("logging is set up already: {error}")))?;
-    // Its thread is there before the system has none to give.
+    done.map_err(|error| Error::new(Code::Config, format!("logging is already initialized: {error}")))?;
+    // Start the writer thread now, before the process can run out of threads.
     let _ = NonBlockingWriter::stderr();
     std::panic::set_hook(Box::new(log_panic));
     Ok(())

@@ -1,10 +1,10 @@
-//! What a process tells of itself in numbers, in Prometheus' text format at `/metrics`.
+//! The metrics of a process, served at `/metrics` in the Prometheus text format.
 //!
-//! A metric is defined once, with its help, in [`definitions`]; docs/metrics.md is made from there. Whoever has a
-//! number keeps it as it likes, in a [`Counter`] or a [`Durations`] of its own where it must be counted, and a *source*
-//! tells it when somebody asks: [`Metrics::add`]. So counting costs an atomic addition, and the rest costs nothing.
+//! Each metric is defined once in [`definitions`], from which docs/metrics.md is generated. A component keeps its own
+//! values, typically in a [`Counter`] or [`Durations`], and registers a *source* that records them on each scrape
+//! ([`Metrics::add`]). Counting therefore costs one atomic addition, and other metrics cost nothing between scrapes.
 //!
-//! Labels have few values: methods, codes, members, and the first [`DATABASES`] databases by name.
+//! Labels have low cardinality: methods, codes, members, and the first [`DATABASES`] databases by name.
 
 mod counts;
 pub mod definitions;
@@ -20,22 +20,22 @@ use definitions::{Kind, Metric};
 #[cfg(feature = "server")]
 pub use process::record_disk;
 
-/// Databases that are told of one by one; the others count in sums only.
+/// The maximum number of databases with their own series. The others appear only in totals.
 pub const DATABASES: usize = 100;
 
 type Source = Box<dyn Fn(&mut Report) + Send + Sync>;
 
-/// The sources of one process. Clones are one.
+/// The metric sources of a process. Clones share the same registry.
 #[derive(Clone, Default)]
 pub struct Metrics(Arc<Mutex<Vec<Source>>>);
 
 impl Metrics {
-    /// Adds a source, which is asked with each report. It must not wait.
+    /// Registers a source, which is called on each scrape. It must not block.
     pub fn add(&self, source: impl Fn(&mut Report) + Send + Sync + 'static) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).push(Box::new(source));
     }
 
-    /// What all sources say now.
+    /// Collects all sources and formats their samples.
     #[must_use]
     pub fn text(&self) -> String {
         let mut report = Report::default();
@@ -46,8 +46,8 @@ impl Metrics {
     }
 }
 
-/// Tells what was read of segments, by origin with count and bytes, and asked of buckets, by request with how many were
-/// done, how many failed, and their bytes.
+/// Records segment reads (count and bytes, by origin) and bucket requests (succeeded, failed and bytes, by request
+/// type).
 pub fn record_storage(
     report: &mut Report,
     segments: &[(&'static str, u64, u64)],
@@ -64,8 +64,8 @@ pub fn record_storage(
     }
 }
 
-/// Tells what became of segments, by event; what caches hold and may hold, by tier; the seconds that were spent on fetching
-/// segments and on buckets; and how often a bucket was asked anew.
+/// Records segment events, the size and capacity of each cache tier, the seconds spent on segment fetches and bucket
+/// requests, and the number of bucket retries.
 pub fn record_caches(
     report: &mut Report,
     events: &[(&'static str, u64)],
@@ -85,20 +85,20 @@ pub fn record_caches(
     report.record(&definitions::BUCKET_RETRIES, &[], retries);
 }
 
-/// What is told at one moment.
+/// The samples of one scrape.
 #[derive(Default)]
 pub struct Report {
     samples: HashMap<&'static str, String>,
 }
 
 impl Report {
-    /// Tells a value, with one text for each label of the metric.
+    /// Records a sample. `labels` has one value for each label of the metric.
     pub fn record(&mut self, metric: &Metric, labels: &[&str], value: impl Display) {
         let line = Line { metric, labels, suffix: "", bound: None };
         let _ = writeln!(self.samples.entry(metric.name).or_default(), "{line} {value}");
     }
 
-    /// Tells how long things took.
+    /// Records a latency histogram.
     pub fn record_durations(&mut self, metric: &Metric, labels: &[&str], durations: &Durations) {
         let samples = self.samples.entry(metric.name).or_default();
         let line = |suffix, bound| Line { metric, labels, suffix, bound };

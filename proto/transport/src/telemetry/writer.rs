@@ -1,19 +1,19 @@
-//! Lines for standard error and standard output that nobody waits for.
+//! Non-blocking output to standard error and standard output.
 //!
-//! A stopped terminal and a pipe that nobody reads block whoever writes to them, and std's print macros panic when the
-//! stream is gone. Neither may touch a server, so its lines wait in a bounded queue for a thread that does nothing but
-//! write. A line that finds the queue full or cannot be written is lost, and the log says how many were as soon as it
-//! can. [`LastLines`] is for the end of the process, when the last lines tell why.
+//! A suspended terminal or an unread pipe blocks its writer, and std's print macros panic if the stream is closed.
+//! Neither may affect a server, so lines go through a bounded queue to a dedicated thread. A line is dropped if the
+//! queue is full or the write fails, and the number of dropped lines is logged as soon as possible. [`LastLines`]
+//! flushes the queues at exit, so that the final error is not lost.
 
 use std::io::{self, Write};
 use std::sync::{Arc, Condvar, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// What may wait for the thread.
+/// The capacity of the queue.
 const MAX_QUEUED_BYTES: usize = 1 << 20;
-/// Between two tries of a stream that somebody else made non-blocking.
+/// The retry interval for a stream that another process has made non-blocking.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
-/// How long the end of a process waits for its last lines.
+/// How long an exiting process waits for its queued output.
 const EXIT_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 static STDERR: LazyLock<NonBlockingWriter> =
@@ -34,20 +34,20 @@ struct Shared {
 #[derive(Default)]
 struct Queue {
     text: Vec<u8>,
-    /// lines that found no room since the thread last looked
+    /// Lines dropped since the thread last took the queue.
     dropped: usize,
     /// the thread has taken text that is not all written yet
     writing: bool,
 }
 
 impl NonBlockingWriter {
-    /// Standard error: the log, and why a server ended.
+    /// Standard error, for logs and fatal errors.
     #[must_use]
     pub fn stderr() -> &'static NonBlockingWriter {
         &STDERR
     }
 
-    /// Standard output: what a server announces.
+    /// Standard output, for a server's announcements.
     #[must_use]
     pub fn stdout() -> &'static NonBlockingWriter {
         &STDOUT
@@ -58,12 +58,12 @@ impl NonBlockingWriter {
         let shared = Arc::new(Shared { name, queue, filled: Condvar::new(), written: Condvar::new() });
         let output = NonBlockingWriter(shared.clone());
         let writer = std::thread::Builder::new().name("annals-output".to_owned());
-        // Without a thread the lines are lost: whoever has something to say is not to end for it.
+        // If the thread cannot start, output is lost. That must not terminate the caller.
         let _ = writer.spawn(move || shared.run(stream));
         output
     }
 
-    /// Hands over whole lines. Never waits, never fails.
+    /// Queues complete lines. Never blocks and never fails.
     pub fn send(&self, lines: &[u8]) {
         let mut queue = self.0.queue();
         if queue.text.len() + lines.len() > MAX_QUEUED_BYTES {
@@ -81,7 +81,7 @@ impl NonBlockingWriter {
     }
 }
 
-/// Held by `main`: when it is dropped the last lines are written, unless nobody takes them.
+/// A guard for `main` that flushes the queued output when dropped, with a timeout.
 pub struct LastLines;
 
 impl Drop for LastLines {
@@ -119,14 +119,14 @@ impl Shared {
                 reported = lost;
                 tracing::warn!(
                     lines = lost,
-                    "{} was blocked or full: lines were lost since the start",
+                    "{} was blocked or full; lines have been dropped since startup",
                     self.name
                 );
             }
         }
     }
 
-    /// Waits for text and takes all of it. Answers how many lines found no room.
+    /// Waits for output and takes all of it. Returns the number of dropped lines.
     fn take(&self, text: &mut Vec<u8>) -> usize {
         text.clear();
         let mut queue = self.queue();
@@ -140,7 +140,7 @@ impl Shared {
     }
 }
 
-/// Writes what can be written, for as long as it takes; the rest comes back.
+/// Writes as much as possible, without a timeout, and returns the unwritten remainder.
 fn write<'a>(stream: &mut impl Write, mut text: &'a [u8]) -> &'a [u8] {
     while !text.is_empty() {
         match stream.write(text) {

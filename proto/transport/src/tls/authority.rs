@@ -1,8 +1,8 @@
-//! A certificate authority in a directory: `ca.pem` and `ca.key`. `annals dev` mints one at first start; `annals cert`
-//! uses the same functions by hand.
+//! A certificate authority (CA) stored in a directory as `ca.pem` and `ca.key`. `annals dev` creates one on its first
+//! start, and `annals cert` exposes the same functions.
 //!
-//! Keys are ECDSA P-256, written with mode 0600 before anything else can read them. Renewing the authority keeps its
-//! key, so certificates it signed stay good.
+//! Keys are ECDSA P-256, and their files are created with mode 0600. Renewing the CA certificate keeps its key, so the
+//! certificates that it has signed remain valid.
 
 use std::fs;
 use std::io::Write;
@@ -22,34 +22,34 @@ use crate::auth::identity::{Identity, Subject};
 use crate::tls::certificate::Facts;
 use crate::tls::{TlsFiles, TlsIdentity};
 
-/// How long issued certificates live.
+/// The default validity period of issued certificates.
 pub const CERTIFICATE_LIFE: Duration = Duration::from_secs(30 * 86_400);
-/// Certificates with less life than this left are renewed at the next occasion.
+/// Certificates that expire within this time are renewed at the next opportunity.
 pub const RENEW_BEFORE: Duration = Duration::from_secs(10 * 86_400);
-/// How long an authority lives.
+/// The validity period of a CA certificate.
 pub const AUTHORITY_LIFE: Duration = Duration::from_secs(10 * 365 * 86_400);
-/// Between looks at a certificate's remaining life.
+/// The interval between checks of a certificate's expiry.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(6 * 3600);
-/// Certificates are valid from a little before they are made, for clocks that disagree.
+/// Certificates are backdated by this much, to tolerate clock skew.
 const BACKDATE: Duration = Duration::from_secs(3_600);
 
 const CA_CERT: &str = "ca.pem";
 const CA_KEY: &str = "ca.key";
 
-/// An authority that can issue certificates for one cluster.
+/// A CA that issues certificates for one cluster.
 pub struct Authority {
     folder: PathBuf,
     cluster: String,
     issuer: Issuer<'static, KeyPair>,
-    /// how long what it issues lives
+    /// The validity period of the certificates that it issues.
     life: Duration,
 }
 
 impl Authority {
-    /// The authority in `folder`, made if there is none, renewed if its end is near.
+    /// Opens the CA in `folder`. Creates it if there is none, and renews it if it expires soon.
     ///
     /// # Errors
-    /// [`Code::Config`] if the files are damaged or belong to another cluster, [`Code::Storage`] if writing fails.
+    /// [`Code::Config`] if the files are corrupt or belong to another cluster, [`Code::Storage`] if writing fails.
     pub fn open_or_create(folder: &Path, cluster: &str) -> Result<Self, Error> {
         if !folder.join(CA_CERT).exists() && !folder.join(CA_KEY).exists() {
             return Self::create(folder, cluster);
@@ -62,15 +62,15 @@ impl Authority {
         Ok(authority)
     }
 
-    /// Makes a new authority; refuses to replace one.
+    /// Creates a new CA. Never replaces an existing one.
     ///
     /// # Errors
-    /// [`Code::Config`] if there is one already or the cluster's name is not legal, [`Code::Storage`].
+    /// [`Code::Config`] if a CA exists or the cluster name is invalid, [`Code::Storage`] if writing fails.
     pub fn create(folder: &Path, cluster: &str) -> Result<Self, Error> {
         Identity::node(cluster, "1")?;
         if folder.join(CA_KEY).exists() {
-            return Err(Error::new(Code::Config, format!("there is an authority in {}", folder.display()))
-                .hint("replacing it would cut off every certificate it has issued; choose another folder"));
+            return Err(Error::new(Code::Config, format!("a CA already exists in {}", folder.display()))
+                .hint("choose another directory; a new CA would invalidate all issued certificates"));
         }
         fs::create_dir_all(folder).map_err(|error| storage(folder, &error))?;
         let key = KeyPair::generate().map_err(made)?;
@@ -78,10 +78,10 @@ impl Authority {
         Self::certify_itself(folder, cluster, key)
     }
 
-    /// The authority in `folder`.
+    /// Opens the existing CA in `folder`.
     ///
     /// # Errors
-    /// [`Code::FileNotFound`], [`Code::Config`] if the files are damaged, [`Code::Storage`] if it cannot be renewed.
+    /// [`Code::FileNotFound`], [`Code::Config`] if the files are corrupt, [`Code::Storage`] if it cannot be renewed.
     pub fn open(folder: &Path) -> Result<Self, Error> {
         let pem = read(&folder.join(CA_CERT))?;
         let key_file = folder.join(CA_KEY);
@@ -91,7 +91,7 @@ impl Authority {
         let facts = facts(&folder.join(CA_CERT), &pem)?;
         let identity = facts.uris.iter().find_map(|uri| Identity::parse(uri));
         let Some(Identity { cluster, subject: Subject::Authority }) = identity else {
-            let message = format!("{} is not an authority of this product", folder.join(CA_CERT).display());
+            let message = format!("{} is not an Annals CA certificate", folder.join(CA_CERT).display());
             return Err(Error::new(Code::Config, message));
         };
         if facts.remaining(SystemTime::now()) < RENEW_BEFORE {
@@ -113,7 +113,7 @@ impl Authority {
         Ok(Self { folder: folder.to_owned(), cluster: cluster.to_owned(), issuer, life: CERTIFICATE_LIFE })
     }
 
-    /// The same, whose certificates live so long; [`CERTIFICATE_LIFE`] otherwise.
+    /// Sets the validity period of issued certificates. The default is [`CERTIFICATE_LIFE`].
     #[must_use]
     pub fn lasting(self, life: Duration) -> Self {
         Self { life, ..self }
@@ -128,24 +128,24 @@ impl Authority {
         known.hosts.into_iter().chain(known.addresses.iter().map(IpAddr::to_string)).collect()
     }
 
-    /// The authority's own certificate, PEM.
+    /// The path of the CA certificate, in PEM format.
     #[must_use]
     pub fn certificate(&self) -> PathBuf {
         self.folder.join(CA_CERT)
     }
 
-    /// The cluster it certifies.
+    /// The name of the cluster.
     #[must_use]
     pub fn cluster(&self) -> &str {
         &self.cluster
     }
 
-    /// Writes `STEM.pem` and `STEM.key` for `identity` into `folder`, a new key each time. Nodes are certified as
-    /// servers and clients for `hosts`, `localhost`, the loopback addresses and this machine's name; clients as
-    /// clients only.
+    /// Issues a certificate and a new key for `identity`, as `STEM.pem` and `STEM.key` in `folder`. A node certificate
+    /// is valid for client and server authentication, with the names `hosts`, `localhost`, the loopback addresses and
+    /// this host's name. A client certificate is valid only for client authentication.
     ///
     /// # Errors
-    /// [`Code::Config`] for another cluster's identity or an illegal host name, [`Code::Storage`].
+    /// [`Code::Config`] for another cluster's identity or an invalid host name, [`Code::Storage`].
     pub fn issue(
         &self,
         identity: &Identity,
@@ -154,7 +154,7 @@ impl Authority {
         stem: &str,
     ) -> Result<TlsFiles, Error> {
         if identity.cluster != self.cluster {
-            let message = format!("{identity} is not of cluster {}", self.cluster);
+            let message = format!("{identity} does not belong to cluster {}", self.cluster);
             return Err(Error::new(Code::Config, message).with("cluster", &self.cluster));
         }
         fs::create_dir_all(folder).map_err(|error| storage(folder, &error))?;
@@ -166,8 +166,8 @@ impl Authority {
         Ok(files)
     }
 
-    /// As [`Authority::issue`], but keeps what is there if it is of this authority and identity, names the hosts,
-    /// and has [`RENEW_BEFORE`] left.
+    /// Like [`Authority::issue`], but keeps an existing certificate if it has this CA and identity, covers `hosts`, and
+    /// remains valid for at least [`RENEW_BEFORE`].
     ///
     /// # Errors
     /// As [`Authority::issue`].
@@ -185,8 +185,7 @@ impl Authority {
         }
     }
 
-    /// Renews a certificate of this authority before it ends, for as long as the process lives, and takes it into use.
-    /// Run it as a task.
+    /// Renews a certificate before it expires and reloads `in_use`, for the lifetime of the process. Run it as a task.
     pub async fn keep_fresh(
         self,
         identity: Identity,
@@ -199,7 +198,7 @@ impl Authority {
             tokio::time::sleep(RENEWAL_INTERVAL).await;
             let renewed = self.ensure(&identity, &hosts, &folder, &stem).and_then(|_| in_use.reload());
             if let Err(error) = renewed {
-                tracing::error!(%error, %identity, "certificate not renewed");
+                tracing::error!(%error, %identity, "cannot renew the certificate");
             }
         }
     }
@@ -240,7 +239,7 @@ fn leaf(identity: &Identity, hosts: &[String], life: Duration) -> Result<Certifi
 fn params(common_name: &str, life: Duration) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = rcgen::DistinguishedName::new();
-    // Common names are limited to 64 characters; nobody reads this one but people.
+    // Common names are limited to 64 characters; this one is only for display.
     let shown = &common_name[..common_name.floor_char_boundary(64)];
     params.distinguished_name.push(DnType::CommonName, shown);
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -262,11 +261,11 @@ fn host_name(name: &str) -> Result<SanType, Error> {
     if let Ok(address) = name.parse::<IpAddr>() {
         return Ok(SanType::IpAddress(address));
     }
-    let illegal = |_| Error::new(Code::Config, format!("not a host name: {name:?}")).with("host", name);
+    let illegal = |_| Error::new(Code::Config, format!("invalid host name {name:?}")).with("host", name);
     Ok(SanType::DnsName(name.try_into().map_err(illegal)?))
 }
 
-/// This machine's or container's name, where it is a legal host name.
+/// The name of this host or container, if it is a valid host name.
 #[must_use]
 pub fn machine_name() -> Option<String> {
     let text = fs::read_to_string("/proc/sys/kernel/hostname").or_else(|_| std::env::var("HOSTNAME")).ok()?;
@@ -277,8 +276,10 @@ pub fn machine_name() -> Option<String> {
 
 fn uri(identity: &Identity) -> Result<SanType, Error> {
     let text = identity.to_string();
-    let uri =
-        text.as_str().try_into().map_err(|_| Error::new(Code::Config, format!("not an identity: {text}")))?;
+    let uri = text
+        .as_str()
+        .try_into()
+        .map_err(|_| Error::new(Code::Config, format!("invalid identity {text:?}")))?;
     Ok(SanType::URI(uri))
 }
 
@@ -291,13 +292,14 @@ fn facts(path: &Path, pem: &str) -> Result<Facts, Error> {
 fn read(path: &Path) -> Result<String, Error> {
     fs::read_to_string(path).map_err(|error| match error.kind() {
         std::io::ErrorKind::NotFound => {
-            Error::new(Code::FileNotFound, format!("no file {}", path.display())).with("file", path.display())
+            Error::new(Code::FileNotFound, format!("file {} does not exist", path.display()))
+                .with("file", path.display())
         }
         _ => storage(path, &error),
     })
 }
 
-/// Writes beside the file and renames, so that nobody reads half a file.
+/// Writes a temporary file and renames it, so that readers never see a partial file.
 fn write_public(path: &Path, text: &str) -> Result<(), Error> {
     write(path, text, 0o644)
 }
@@ -328,7 +330,7 @@ fn storage(path: &Path, error: &std::io::Error) -> Error {
 }
 
 fn made(error: rcgen::Error) -> Error {
-    Error::new(Code::Internal, format!("cannot make a certificate: {error}"))
+    Error::new(Code::Internal, format!("cannot generate a certificate: {error}"))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What a certificate says about its holder: names and validity, read from DER.
+//! Reads the subject alternative names and the expiry time from a DER certificate.
 
 use std::net::IpAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -10,7 +10,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 /// Names beyond this number are not read.
 const NAMES_MAX: usize = 64;
 
-/// The parts of a certificate that the product reads.
+/// The fields of a certificate that Annals uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Facts {
     /// URIs of the subject alternative names.
@@ -19,16 +19,15 @@ pub struct Facts {
     pub hosts: Vec<String>,
     /// IP addresses of the subject alternative names.
     pub addresses: Vec<IpAddr>,
-    /// Seconds since 1970 at which it ends.
+    /// The expiry time, in seconds since the Unix epoch.
     pub not_after_s: i64,
 }
 
 impl Facts {
     /// Reads a DER certificate; linear in its length.
     pub(crate) fn read(der: &[u8]) -> Result<Self, Error> {
-        let unreadable = |error: &dyn std::fmt::Display| {
-            Error::new(Code::Config, format!("unreadable certificate: {error}"))
-        };
+        let unreadable =
+            |error: &dyn std::fmt::Display| Error::new(Code::Config, format!("invalid certificate: {error}"));
         let (_, certificate) = X509Certificate::from_der(der).map_err(|error| unreadable(&error))?;
         let names = certificate.subject_alternative_name().map_err(|error| unreadable(&error))?;
         let mut facts = Self { not_after_s: certificate.validity().not_after.timestamp(), ..Self::default() };
@@ -43,7 +42,7 @@ impl Facts {
         Ok(facts)
     }
 
-    /// Whether it is good for a server that is reached by this host name or address.
+    /// Whether the certificate is valid for this host name or IP address.
     #[must_use]
     pub fn is_for(&self, host: &str) -> bool {
         let matches = |known: &String| match known.strip_prefix("*.") {
@@ -56,7 +55,7 @@ impl Facts {
         }
     }
 
-    /// How long it is still valid; zero if it has ended.
+    /// The remaining validity period. Zero if the certificate has expired.
     #[must_use]
     pub fn remaining(&self, now: SystemTime) -> Duration {
         let end = UNIX_EPOCH + Duration::from_secs(self.not_after_s.max(0).unsigned_abs());

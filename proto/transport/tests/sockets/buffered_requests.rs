@@ -1,4 +1,4 @@
-//! A client that streams small messages, a frame each as grpc-go sends them, faster than they are taken.
+//! A client that streams small messages faster than the server consumes them, one per frame as grpc-go does.
 
 use annals_wire::v1;
 use annals_wire::v1::transact_service_client::TransactServiceClient;

@@ -1,4 +1,4 @@
-//! Deadlines, sizes, and requests that are not what they should be.
+//! Deadlines, size limits and malformed requests.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! Servers that begin otherwise than ours.
+//! Connecting to servers whose handshake differs from that of Annals.
 
 use std::convert::Infallible;
 use std::io::Cursor;

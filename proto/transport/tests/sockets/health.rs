@@ -1,4 +1,4 @@
-//! What probes are told, over HTTPS, plain HTTP and gRPC.
+//! Health checks over HTTPS, plain HTTP and gRPC.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The transport over real sockets on the loopback: who gets in, what a call may do, how it ends.
+//! Transport tests over loopback sockets: authentication, authorization, limits and shutdown.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,4 +1,4 @@
-//! Who gets in without a certificate, and who with the wrong role.
+//! Authorization of callers without a certificate or with an insufficient role.
 
 use annals_edn::{Code, Error};
 use annals_transport::{Channel, Identity, Role, TlsIdentity};

@@ -1,4 +1,4 @@
-//! Whom a node asks for segments, and where they are served.
+//! Node selection for segment fetches, and the runtime that serves them.
 
 use std::sync::{Arc, Mutex};
 

@@ -1,4 +1,4 @@
-//! A server with a small query service, and certificates to call it with.
+//! A test server with a small query service, and client certificates for it.
 
 use std::path::{Path, PathBuf};
 use std::pin::Pin;

@@ -1,4 +1,4 @@
-//! Handshakes: whose certificate is good, and how certificates change while connections live.
+//! Certificate verification, and certificate rotation with open connections.
 
 use annals_edn::Code;
 use annals_transport::{Authority, ConnectOptions, Identity, Role, TlsFiles, TlsIdentity, connect};

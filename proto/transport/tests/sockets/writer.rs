@@ -1,4 +1,4 @@
-//! A server that takes transactions, and does with them what their text says.
+//! A test server whose handling of each transaction is scripted by the transaction's text.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,8 +1,8 @@
-//! TCP to a host by name, which may have several addresses, of which some may be silent.
+//! Opens a TCP connection to a host that may have several addresses, some of them unresponsive.
 //!
-//! They are tried side by side, each a little after the one before, as RFC 8305 (happy eyeballs) has it: a firewall that
-//! drops one family, or a machine that is gone, costs a moment and not the connection. There is no limit here; the caller
-//! has one for everything.
+//! Attempts run concurrently with staggered starts, as in RFC 8305 (Happy Eyeballs). A firewall that drops one address
+//! family, or a host that is down, then causes a short delay instead of a failure. The caller applies the overall
+//! timeout.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::task::JoinSet;
 
-/// What an address has before the next is tried too.
+/// The delay before the next address is also tried.
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 /// Connects to whichever address answers first.
@@ -20,14 +20,15 @@ pub(super) async fn dial(host: &str, port: u16) -> io::Result<TcpStream> {
     race(interleaved(shuffled(lookup_host((host, port)).await?.collect()))).await
 }
 
-/// The family that the system prefers first, and each at random: the clients of one name spread over its servers.
+/// Puts the system's preferred family first and shuffles each family, so that clients spread over the servers of a
+/// name.
 fn shuffled(mut addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let (first_is_ipv6, random) = (addresses.first().is_some_and(SocketAddr::is_ipv6), RandomState::new());
     addresses.sort_by_key(|address| (address.is_ipv6() != first_is_ipv6, random.hash_one(address)));
     addresses
 }
 
-/// The same order, but with the families taking turns.
+/// Alternates between the address families, keeping the order within each.
 fn interleaved(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let first_is_ipv6 = addresses.first().is_some_and(SocketAddr::is_ipv6);
     let (first, second): (Vec<_>, Vec<_>) =
@@ -38,7 +39,7 @@ fn interleaved(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
 
 async fn race(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
     let mut addresses = addresses.into_iter();
-    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host name has no addresses");
     // Dropping the set ends the tries that lost.
     let mut tries = JoinSet::new();
     loop {

@@ -1,8 +1,9 @@
-//! The first moments of a connection, in which a refusal comes late.
+//! Preserves the server's TLS alert when it rejects the client certificate.
 //!
-//! In TLS 1.3 a server judges the client's certificate when the client has ended its handshake and speaks HTTP/2 already.
-//! Its alert would get lost: a write fails before it is read, or the connection ends while its first call is on the way.
-//! So until the server's first byte only reading tells what is wrong, a moment late, when the call is there to hear it.
+//! In TLS 1.3, the server verifies the certificate after the client has finished its handshake and started HTTP/2. The
+//! alert could be lost: a write may fail before the alert is read, or the connection may close before its first call is
+//! attached. So until the server sends its first byte, only reads report errors, and after a short delay, so that the
+//! call receives them.
 
 use std::io;
 use std::pin::Pin;
@@ -15,14 +16,14 @@ use tokio::time::{Sleep, sleep};
 
 use super::{Address, named};
 
-/// From a refusal to its telling. A connection is made for a call, which follows within microseconds.
+/// The delay before a rejection is reported. The call that opened the connection follows within microseconds.
 const REPORT_DELAY: Duration = Duration::from_millis(100);
 
-/// A stream that begins so.
+/// A stream that defers errors until the server has sent data.
 pub(super) struct Opening<S> {
     stream: S,
     address: Arc<Address>,
-    /// the server has spoken: from then on this only passes on
+    /// Whether the server has sent data. From then on, all results pass through unchanged.
     established: bool,
     refusal: Option<(io::Error, Pin<Box<Sleep>>)>,
 }
@@ -32,7 +33,7 @@ impl<S> Opening<S> {
         Self { stream, address, established: false, refusal: None }
     }
 
-    /// What a write came to: as if it had worked, until the server has spoken.
+    /// Reports a failed write as successful until the server has sent data.
     fn written<T>(&self, outcome: Poll<io::Result<T>>, as_if: T) -> Poll<io::Result<T>> {
         match outcome {
             Poll::Ready(Err(_)) if !self.established => Poll::Ready(Ok(as_if)),

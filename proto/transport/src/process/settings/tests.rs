@@ -1,4 +1,4 @@
-//! Files, variables and flags, and what is told when they are wrong.
+//! Tests of files, variables and flags, and of their error messages.
 
 use serde::Deserialize;
 
@@ -95,7 +95,10 @@ fn mistakes_are_told_where_they_are() {
         (with(of_text(TEXT), &[], &["nodeid=1"]), &["no key nodeid", "did you mean node_id?"]),
         (with(of_text(&TEXT.replace("cert", "crt")), &[], &[]), &["t.toml", "line 5", "`crt`", "mean cert?"]),
         (with(of_text(&TEXT.replace("cert", "crt")), &[], &["node_id=2"]), &["line 5", "mean cert?"]),
-        (with(Settings::default(), &[("ANNALS_CLUSTER_ID", "a")], &[]), &["`node_id`", "as ANNALS_NODE_ID"]),
+        (
+            with(Settings::default(), &[("ANNALS_CLUSTER_ID", "a")], &[]),
+            &["`node_id`", "variable ANNALS_NODE_ID"],
+        ),
         (with(of_text("a = = 1"), &[], &[]), &["t.toml", "line 1"]),
     ] {
         let told = told(settings);
@@ -116,7 +119,10 @@ fn only_near_misses_are_doubtful() {
     ];
     let warnings = with(Settings::default(), &variables, &[]).unwrap().warnings(Kind::Transactor);
     assert_eq!(warnings.len(), 2, "{warnings:?}");
-    assert!(warnings.iter().any(|warning| warning.contains("is ANNALS_TLS__CERT meant?")), "{warnings:?}");
+    assert!(
+        warnings.iter().any(|warning| warning.contains("did you mean ANNALS_TLS__CERT?")),
+        "{warnings:?}"
+    );
 }
 
 #[test]

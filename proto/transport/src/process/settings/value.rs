@@ -1,7 +1,7 @@
-//! A configuration as it lies before it is read: TOML, with texts over it that are what the reader wants them to be.
+//! The merged configuration before deserialization: TOML values, overridden by untyped strings.
 //!
-//! A variable and a flag hold text alone. `7` is a number where one is wanted and a name where a text is; a list is
-//! separated by commas or written as TOML, a table is written as TOML.
+//! Variables and flags are strings, which are parsed as the type of their key. `7` is a number for a numeric key and a
+//! string for a string key. A list is comma-separated or TOML, and a table is TOML.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::IntoIter;
@@ -10,7 +10,7 @@ use std::fmt::{self, Display};
 use serde::de::value::StrDeserializer;
 use serde::de::{self, DeserializeSeed, Deserializer, IntoDeserializer, MapAccess, Visitor};
 
-/// A value, perhaps with texts somewhere in it.
+/// A value that may contain untyped strings.
 #[derive(Clone, Debug)]
 pub(super) enum Value {
     Toml(toml::Value),
@@ -30,7 +30,7 @@ impl From<toml::Value> for Value {
 }
 
 impl Value {
-    /// Says `text` for a key such as `tls.cert`.
+    /// Sets a key such as `tls.cert` to `text`.
     pub(super) fn put(&mut self, key: &str, text: &str) {
         if !matches!(self, Value::Table(_)) {
             *self = Value::Table(BTreeMap::new());
@@ -45,7 +45,7 @@ impl Value {
     }
 }
 
-/// What is wrong, and where.
+/// A deserialization error and the key that caused it.
 #[derive(Debug)]
 pub(super) struct ReadError {
     pub(super) message: String,
@@ -81,10 +81,10 @@ impl From<toml::de::Error> for ReadError {
     }
 }
 
-/// A text that stands for a TOML value.
+/// Parses a string as a TOML value.
 fn written(text: &str) -> Result<toml::Value, ReadError> {
     let mut table: toml::Table = toml::from_str(&format!("value = {text}"))?;
-    table.remove("value").ok_or_else(|| de::Error::custom("no value"))
+    table.remove("value").ok_or_else(|| de::Error::custom("missing value"))
 }
 
 macro_rules! numbers {
@@ -195,7 +195,7 @@ impl IntoDeserializer<'_, ReadError> for Value {
     }
 }
 
-/// The entries of a table; an error in one says whose it is.
+/// The entries of a table. Adds the entry's key to any error.
 struct Entries {
     rest: IntoIter<String, Value>,
     value: Option<(String, Value)>,

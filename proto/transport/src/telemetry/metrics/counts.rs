@@ -1,19 +1,19 @@
-//! Numbers that are counted where things happen. An addition is one or two atomic ones, and orders nothing.
+//! Counters and histograms for hot paths. An update is one or two relaxed atomic additions.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// A number that only grows.
+/// A monotonically increasing counter.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
 
 impl Counter {
-    /// Counts `more` of what it counts.
+    /// Increments the counter by `more`.
     pub fn add(&self, more: u64) {
         self.0.fetch_add(more, Ordering::Relaxed);
     }
 
-    /// How many there were.
+    /// The current value.
     #[must_use]
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
@@ -26,7 +26,7 @@ const BOUNDS_US: [u64; 18] = [
     2_500_000, 5_000_000, 10_000_000, 30_000_000, 60_000_000,
 ];
 
-/// How long things took, in buckets.
+/// A latency histogram.
 #[derive(Debug, Default)]
 pub struct Durations {
     /// One for each bound, and one for what took longer.
@@ -35,7 +35,7 @@ pub struct Durations {
 }
 
 impl Durations {
-    /// Counts one thing that took so long.
+    /// Records one observation.
     pub fn add(&self, took: Duration) {
         let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         self.buckets[BOUNDS_US.partition_point(|bound| *bound < us)].add(1);

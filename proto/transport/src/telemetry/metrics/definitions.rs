@@ -1,37 +1,37 @@
-//! Every metric of the product: the one place where a metric gets its name, its labels and its help.
+//! The name, labels and help text of every metric.
 //!
-//! To add one, write it into its group and tell it from a source ([`super::Metrics::add`]): those of a process are in
-//! `metrics/process.rs`, those of its calls in `stack/count.rs`, those of a transactor in `transactor/src/metrics.rs`,
-//! those of a peer server in `peer-server/src/metrics.rs`. A test asks that each moves.
+//! To add a metric, define it in its group and record it from a source ([`super::Metrics::add`]). The sources are in
+//! `telemetry/metrics/process.rs` (the process), `server/middleware/count.rs` (calls), and the `metrics.rs` files of
+//! the transactor and the peer server. A test checks that every metric changes.
 
-/// A metric as it is defined.
+/// The definition of a metric.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Metric {
-    /// Its name.
+    /// The metric name.
     pub name: &'static str,
-    /// How its values behave.
+    /// The metric type.
     pub kind: Kind,
-    /// What tells its samples apart.
+    /// The label names.
     pub labels: &'static [&'static str],
-    /// What it says, for those who read graphs.
+    /// The help text.
     pub help: &'static str,
 }
 
-/// How the values of a metric behave.
+/// The type of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Grows, and begins at 0 with the process.
+    /// A counter that starts at 0 when the process starts.
     Counter,
-    /// Goes up and down.
+    /// A value that can increase and decrease.
     Gauge,
     /// A histogram of seconds.
     Durations,
 }
 
-/// Metrics that the same processes have.
+/// A group of metrics that the same processes export.
 #[derive(Debug)]
 pub struct Group {
-    /// Who has them.
+    /// The processes that export them.
     pub title: &'static str,
     /// The metrics.
     pub metrics: &'static [Metric],
@@ -50,7 +50,7 @@ macro_rules! metrics {
                 Metric { name: $name, kind: Kind::$kind, labels: &[$($label),*], help: $help };
         )*)*
 
-        /// Every metric by who has it.
+        /// All metrics, grouped by the processes that export them.
         pub const GROUPS: &[Group] = &[$(Group { title: $title, metrics: &[$($constant),*] }),*];
     };
 }
@@ -58,93 +58,100 @@ macro_rules! metrics {
 metrics! {
     "Every process" {
         BUILD_INFO = Gauge "annals_build_info" ["version", "role"]
-            "always 1: the version that runs, and whether it is a transactor or a peer server";
-        READY = Gauge "annals_ready" [] "1 while the process may be sent work, as /readyz says";
-        START_TIME = Gauge "annals_start_time_seconds" [] "when the process began, seconds since 1970";
-        CPU_SECONDS = Counter "annals_cpu_seconds_total" [] "processor time that the process has used";
-        MEMORY = Gauge "annals_resident_memory_bytes" [] "memory that the process holds";
-        OPEN_FILES = Gauge "annals_open_files" [] "open files, connections among them";
-        MAX_FILES = Gauge "annals_open_files_max" [] "how many the system allows";
+            "Always 1. The labels give the version and the role (transactor or peer server) of the process";
+        READY = Gauge "annals_ready" [] "1 if the process is ready to serve requests, as reported by /readyz";
+        START_TIME = Gauge "annals_start_time_seconds" [] "Start time of the process, in seconds since the Unix epoch";
+        CPU_SECONDS = Counter "annals_cpu_seconds_total" [] "CPU time used by the process";
+        MEMORY = Gauge "annals_resident_memory_bytes" [] "Resident memory of the process";
+        OPEN_FILES = Gauge "annals_open_files" [] "Open file descriptors, including connections";
+        MAX_FILES = Gauge "annals_open_files_max" [] "Maximum number of open file descriptors";
         CERTIFICATE_END = Gauge "annals_certificate_end_seconds" ["certificate"]
-            "when a certificate ends, seconds since 1970: own, or ca for the authority's that ends first";
+            "Certificate expiry time, in seconds since the Unix epoch: own for this process, ca for the earliest CA expiry";
         RELOADS_FAILED = Counter "annals_certificate_reloads_failed_total" []
-            "changed certificate files that were not taken into use, because they do not fit";
-        CONNECTIONS = Gauge "annals_connections" [] "open connections";
-        TASKS = Gauge "annals_tasks" [] "tasks of the runtime that answers here; they are connections and calls, mostly";
-        CALLS = Counter "annals_calls_total" ["method", "status"] "calls that have ended, by gRPC status";
+            "Certificate reloads that failed because the changed files were invalid";
+        CONNECTIONS = Gauge "annals_connections" [] "Open connections";
+        TASKS = Gauge "annals_tasks" []
+            "Live tasks, mostly connections and calls, in the runtime that served this scrape";
+        CALLS = Counter "annals_calls_total" ["method", "status"] "Completed calls, by method and gRPC status";
         CALL_SECONDS = Durations "annals_call_seconds" ["method"]
-            "from the head of a call to the end of its answer; for a stream that includes the client's own pace";
-        ERRORS = Counter "annals_errors_total" ["code"] "calls that ended with an error, by its code in docs/errors";
+            "Call latency from the request headers to the end of the response. For streams, it includes time spent waiting for the client";
+        ERRORS = Counter "annals_errors_total" ["code"] "Failed calls, by error code (see docs/errors)";
     }
     "Transactors" {
-        HAS_LEADER = Gauge "annals_raft_has_leader" [] "1 while this member knows who leads the group";
-        IS_LEADER = Gauge "annals_raft_is_leader" [] "1 on the member that leads, so that a sum over all is 1";
-        TERM = Gauge "annals_raft_term" [] "the term: grows with each election";
-        LEADER_CHANGES = Counter "annals_raft_leader_changes_total" [] "leaders that this member has seen come";
-        VOTERS = Gauge "annals_raft_voters" [] "members with a vote";
-        COMMITTED = Gauge "annals_raft_committed_entries" []
-            "end of the log that the group has committed, as far as this member knows";
-        APPLIED = Gauge "annals_raft_applied_entries" [] "end of the log that this member has applied";
+        HAS_LEADER = Gauge "annals_raft_has_leader" [] "1 if this member knows the current leader";
+        IS_LEADER = Gauge "annals_raft_is_leader" []
+            "1 if this member is the leader. The sum over all members should be 1";
+        TERM = Gauge "annals_raft_term" [] "Current Raft term, which increases with each election";
+        LEADER_CHANGES = Counter "annals_raft_leader_changes_total" [] "Leader changes observed by this member";
+        VOTERS = Gauge "annals_raft_voters" [] "Number of voting members";
+        COMMITTED = Gauge "annals_raft_committed_entries" [] "End of the committed log, as known to this member";
+        APPLIED = Gauge "annals_raft_applied_entries" [] "End of the log applied by this member";
         FOLLOWER_LAG = Gauge "annals_raft_follower_lag_entries" ["node"]
-            "on the leader: entries that a member has not confirmed yet";
+            "Entries that a follower has not yet acknowledged. Reported by the leader";
         FOLLOWER_SILENCE = Gauge "annals_raft_follower_silence_seconds" ["node"]
-            "on the leader: since a member has answered last; more than a few heartbeats say that it is away";
+            "Time since a follower last responded. More than a few heartbeats means that it is unreachable. Reported by the leader";
         LOG_SYNC_SECONDS = Durations "annals_raft_log_sync_seconds" []
-            "from a write to the log until it is on this member's disk; each commit waits for one";
-        SNAPSHOT_SECONDS = Durations "annals_raft_snapshot_seconds" [] "writing a snapshot to the disk";
-        REPLAY_SECONDS = Gauge "annals_raft_replay_seconds" [] "what it took at the start to read the log and apply it";
+            "Latency from a log write until it is durable on this member's disk. Every commit waits for one sync";
+        SNAPSHOT_SECONDS = Durations "annals_raft_snapshot_seconds" [] "Time taken to write a snapshot to disk";
+        REPLAY_SECONDS = Gauge "annals_raft_replay_seconds" [] "Time taken to read and apply the log at startup";
         TRANSACTION_SECONDS = Durations "annals_transaction_seconds" []
-            "from a transaction's arrival at the writer to its commit on a majority";
-        TRANSACTION_DATOMS = Counter "annals_transaction_datoms_total" [] "datoms of committed transactions";
-        TRANSACTION_BYTES = Counter "annals_transaction_bytes_total" [] "encoded bytes of committed transactions";
+            "Transaction latency from arrival at the writer to commit on a majority";
+        TRANSACTION_DATOMS = Counter "annals_transaction_datoms_total" [] "Datoms in committed transactions";
+        TRANSACTION_BYTES = Counter "annals_transaction_bytes_total" [] "Encoded size of committed transactions";
         TRANSACTIONS_REFUSED = Counter "annals_transactions_refused_total" []
-            "transactions that the writer has refused, for what they ask or for want of room";
+            "Transactions rejected by the writer, because of their content or because of overload";
         SLOWED_SECONDS = Counter "annals_transactions_slowed_seconds_total" []
-            "pauses that writers were given because index jobs are behind";
-        QUEUED_BYTES = Gauge "annals_transaction_queue_bytes" [] "text of transactions that wait for the writer";
-        NOVELTY = Gauge "annals_novelty_bytes" [] "facts in memory that no index covers yet, over all databases";
-        NOVELTY_THRESHOLD = Gauge "annals_novelty_threshold_bytes" [] "novelty at which an index job starts";
+            "Total delay imposed on writing clients because indexing is behind";
+        QUEUED_BYTES = Gauge "annals_transaction_queue_bytes" []
+            "Size of the text of the transactions queued for the writer";
+        NOVELTY = Gauge "annals_novelty_bytes" []
+            "Size of the in-memory facts that are not yet indexed, across all databases";
+        NOVELTY_THRESHOLD = Gauge "annals_novelty_threshold_bytes" [] "Amount of novelty that starts an index job";
         NOVELTY_MAX = Gauge "annals_novelty_max_bytes" []
-            "novelty at which transactions are refused; from a quarter of it on they are slowed down";
-        INDEX_JOB_SECONDS = Durations "annals_index_job_seconds" [] "index jobs of this leader that were published";
-        INDEX_JOBS_FAILED = Counter "annals_index_jobs_failed_total" [] "index jobs of this leader that failed";
+            "Amount of novelty at which transactions are rejected. Throttling starts at a quarter of this amount";
+        INDEX_JOB_SECONDS = Durations "annals_index_job_seconds" []
+            "Duration of the index jobs published by this leader";
+        INDEX_JOBS_FAILED = Counter "annals_index_jobs_failed_total" [] "Failed index jobs of this leader";
         INDEX_WRITTEN = Counter "annals_index_written_bytes_total" []
-            "what index jobs have written here: a follower does them for the leader where one can";
-        INDEXED_T = Gauge "annals_database_indexed_t" ["database"] "the t up to which the published index goes";
-        PEERS = Gauge "annals_peers_connected" [] "peer servers and embedded peers that follow this member";
-        DISK_FREE = Gauge "annals_disk_free_bytes" [] "what the process may still write where data_dir is";
-        DISK_SIZE = Gauge "annals_disk_size_bytes" [] "size of the file system where data_dir is";
+            "Bytes written by index jobs on this member. The leader delegates jobs to a follower when possible";
+        INDEXED_T = Gauge "annals_database_indexed_t" ["database"] "Latest t covered by the published index";
+        PEERS = Gauge "annals_peers_connected" [] "Peer servers and embedded peers subscribed to this member";
+        DISK_FREE = Gauge "annals_disk_free_bytes" [] "Space available to the process on the file system of data_dir";
+        DISK_SIZE = Gauge "annals_disk_size_bytes" [] "Size of the file system of data_dir";
     }
     "Transactors and peer servers" {
-        DATABASES = Gauge "annals_databases" [] "databases that the process has";
-        DATABASE_T = Gauge "annals_database_t" ["database"] "the newest t that the process knows";
+        DATABASES = Gauge "annals_databases" [] "Number of databases in this process";
+        DATABASE_T = Gauge "annals_database_t" ["database"] "Latest t known to this process";
         SEGMENTS_READ = Counter "annals_segments_read_total" ["from"]
-            "segments that were read: from memory, disk (the cache there), the store, or others who have them";
-        SEGMENT_BYTES = Counter "annals_segment_read_bytes_total" ["from"] "bytes that were moved for that";
+            "Segments read, by source: memory, disk (the disk cache), store, or others (other nodes)";
+        SEGMENT_BYTES = Counter "annals_segment_read_bytes_total" ["from"]
+            "Bytes transferred to read segments, by source";
         FETCH_SECONDS = Counter "annals_segment_fetch_seconds_total" []
-            "what it took to get segments that were not in memory";
+            "Time spent fetching segments that were not in memory";
         SEGMENTS_CHANGED = Counter "annals_segments_total" ["event"]
-            "segments that index jobs and restores have written, that were collected as garbage, or found damaged";
-        CACHE_BYTES = Gauge "annals_cache_bytes" ["tier"] "what the cache of segments holds, in memory or on disk";
-        CACHE_MAX = Gauge "annals_cache_max_bytes" ["tier"] "what it may hold";
+            "Segments written by index jobs and restores, removed by garbage collection, or found to be corrupt";
+        CACHE_BYTES = Gauge "annals_cache_bytes" ["tier"] "Size of the segment cache, by tier (memory or disk)";
+        CACHE_MAX = Gauge "annals_cache_max_bytes" ["tier"] "Capacity of the segment cache, by tier";
         BUCKET_REQUESTS = Counter "annals_bucket_requests_total" ["request", "outcome"]
-            "requests to object stores: get, put, list or delete, each done or failed";
-        BUCKET_BYTES = Counter "annals_bucket_bytes_total" ["request"] "bytes that they carried";
+            "Object store requests, by type (get, put, list or delete) and outcome (done or failed)";
+        BUCKET_BYTES = Counter "annals_bucket_bytes_total" ["request"] "Bytes transferred by object store requests";
         BUCKET_SECONDS = Counter "annals_bucket_seconds_total" []
-            "what gets and puts took until their answers began, with the repetitions of refused ones";
-        BUCKET_RETRIES = Counter "annals_bucket_retries_total" [] "requests that were begun anew after they had failed";
+            "Time until the response started for object store gets and puts, including retries of rejected requests";
+        BUCKET_RETRIES = Counter "annals_bucket_retries_total" []
+            "Object store requests that were restarted after a failure";
     }
     "Peer servers" {
-        FOLLOWS = Gauge "annals_peer_follows" [] "1 while a transactor tells this peer what is committed";
+        FOLLOWS = Gauge "annals_peer_follows" []
+            "1 if this peer is subscribed to a transactor's feed of committed transactions";
         LAG = Gauge "annals_peer_lag_transactions" ["database"]
-            "transactions that the group has committed and this peer has not taken yet";
+            "Committed transactions that this peer has not yet applied";
         QUERY_SECONDS = Durations "annals_query_seconds" []
-            "work on a result that is answered in parts: queries, datoms, index pulls, the log";
-        QUERY_ROWS = Counter "annals_query_rows_total" [] "rows sent";
-        QUERIES_RUNNING = Gauge "annals_queries_running" [] "results that are being made";
-        QUERIES_MAX = Gauge "annals_queries_running_max" [] "how many may be made at one time";
-        CURSORS = Gauge "annals_cursors_kept" [] "results that wait for their client to ask for the next part";
+            "Execution time of requests with streamed results: queries, datoms, index pulls and log reads";
+        QUERY_ROWS = Counter "annals_query_rows_total" [] "Result rows sent";
+        QUERIES_RUNNING = Gauge "annals_queries_running" [] "Results currently being computed";
+        QUERIES_MAX = Gauge "annals_queries_running_max" [] "Maximum number of results computed concurrently";
+        CURSORS = Gauge "annals_cursors_kept" [] "Cached cursors waiting for their client to request the next page";
         RESUMED = Counter "annals_cursors_resumed_total" ["from"]
-            "parts of results that were asked for by a token: kept, or anew where another server or none had it";
+            "Requests resumed from a token, by whether the cursor was cached here (kept) or the query was run again (anew)";
     }
 }

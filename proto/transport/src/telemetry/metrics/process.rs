@@ -1,4 +1,4 @@
-//! What the system knows of this process. Where `/proc` is absent, those numbers are too.
+//! Operating system metrics of this process. Those that come from `/proc` are omitted if it is unavailable.
 
 use std::fs;
 use std::path::Path;
@@ -13,7 +13,7 @@ use super::definitions::{
 };
 use super::{Metrics, Report};
 
-/// Adds the numbers of this process.
+/// Registers the metrics of this process.
 pub(crate) fn add(metrics: &Metrics) {
     let started = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     metrics.add(move |report| {
@@ -30,7 +30,7 @@ fn record(report: &mut Report) {
         report.record(&MEMORY, &[], bytes);
     }
     if let Ok(files) = fs::read_dir("/proc/self/fd") {
-        // The folder itself is open while it is read.
+        // The directory itself is open while it is read.
         report.record(&OPEN_FILES, &[], files.count().saturating_sub(1));
     }
     if let Ok(runtime) = tokio::runtime::Handle::try_current() {
@@ -41,7 +41,7 @@ fn record(report: &mut Report) {
     }
 }
 
-/// Tells how full the file system is where `path` lies; nothing where that cannot be told.
+/// Records the size and free space of the file system that contains `path`, if they are available.
 pub fn record_disk(report: &mut Report, path: &Path) {
     if let Ok(disk) = statvfs(path) {
         report.record(&DISK_FREE, &[], disk.f_bavail * disk.f_frsize);
