@@ -52,7 +52,7 @@ use annals_store::config::bytes;
 use annals_transport::{Settings, TlsFiles};
 use serde::Deserialize;
 
-use crate::engine_db::MAX_BODY_BYTES;
+use crate::engine::db::MAX_BODY_BYTES;
 use crate::raft::{Member, NodeId};
 
 /// Everything a transactor is told.

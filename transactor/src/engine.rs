@@ -1,6 +1,11 @@
 //! What the transactor asks of the database engine: values that advance by transactions. The product's engine stands
 //! behind it; tests put a simpler one there.
 
+pub mod db;
+pub mod job_progress;
+#[cfg(test)]
+pub(crate) mod testing;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,8 +16,8 @@ use annals_transport::SegmentSource;
 use annals_wire::{Message, v1};
 use bytes::Bytes;
 
-use crate::job_progress::JobProgress;
 use crate::machine::{Lineage, RootHash, RootRef, Tx};
+use job_progress::JobProgress;
 
 /// One client's transaction as it arrived.
 #[derive(Clone, Debug)]

@@ -2,6 +2,8 @@
 //!
 //! It owns nothing; it joins the Raft host, the writer and the committed databases. Everything with a deadline.
 
+pub(crate) mod member_calls;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,16 +13,16 @@ use annals_transport::metrics::{Counter, Durations};
 use annals_wire::db::not_found;
 use tokio::time::Instant;
 
-use crate::collector::Collector;
-use crate::committed::{Committed, DatabaseSlot};
 use crate::engine::{Engine, Request};
-use crate::feed::Subscribers;
+use crate::indexing::collector::Collector;
 use crate::intake::{Answer, Intake, unknown_outcome};
 use crate::machine::{Command, CommandResult, CreateDb, Refusal};
-use crate::member_calls::{GrpcCalls, MemberCalls};
 use crate::raft::{Channels, Member, NodeId, Outcome, RaftHandle};
 use crate::replica::Replica;
+use crate::replica::committed::{Committed, DatabaseSlot};
+use crate::replica::subscribers::Subscribers;
 use crate::service::ProcessInfo;
+use member_calls::{GrpcCalls, MemberCalls};
 
 /// For a majority to say whether there is a database that this member does not know.
 const FIND_LIMIT: Duration = Duration::from_secs(5);

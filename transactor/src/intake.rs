@@ -36,9 +36,9 @@ use annals_edn::{Code, Error};
 use annals_transport::Tasks;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::committed::Committed;
 use crate::engine::{Engine, Request};
 use crate::raft::RaftHandle;
+use crate::replica::committed::Committed;
 
 use actor::Actor;
 use gate::Gate;

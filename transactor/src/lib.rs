@@ -1,43 +1,53 @@
-//! The transactors: the Raft group that decides transactions, and the feed that tells peers of them.
+//! The transactor: a member of the Raft group that commits transactions and streams them to peers.
 //!
-//! Reading order: [`machine`] the rules of what is committed, [`raft`] how entries get there, [`engine`] what evaluates,
-//! [`replica`] one member's copy, [`committed`] what it reads, [`intake`] the writer, [`feed`] what peers hear,
-//! [`group`] what a member offers, [`service`] its gRPC face, `admission` and [`membership`] who belongs to the group,
-//! `readiness` whether it may be sent work, [`indexer`] novelty into segments, `holding` who has them, `restoring`
-//! databases made of roots, `metrics` what it tells in numbers, [`node`] the whole in a process,
-//! [`process`] the process by itself.
+//! The modules form layers, listed from lowest to highest. A module uses only the layers before it.
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | `encoding`, `clock` | Binary record encoding; the wall clock |
+//! | [`machine`] | The deterministic state machine that defines what is committed |
+//! | [`raft`] | Log replication, log storage and the data directory |
+//! | [`config`] | Configuration and limits |
+//! | [`engine`] | Interfaces to the database engine and the segment store |
+//! | [`replica`] | This member's copy of the committed databases |
+//! | [`intake`] | The write path on the leader |
+//! | [`group`] | The operations of one member |
+//! | [`feed`] | Subscriptions of peers to committed transactions |
+//! | [`indexing`] | Index jobs, restore and garbage collection |
+//! | [`membership`] | Bootstrap, and adding, replacing and removing members |
+//! | [`service`] | The gRPC services |
+//! | [`node`] | Startup, shutdown, readiness and metrics |
 
-pub mod committed;
+mod clock;
+mod encoding;
+
 pub mod config;
 pub mod engine;
-pub mod engine_db;
 pub mod feed;
 pub mod group;
-pub mod indexer;
+pub mod indexing;
 pub mod intake;
-pub mod job_progress;
 pub mod machine;
 pub mod membership;
 pub mod node;
-pub mod process;
 pub mod raft;
 pub mod replica;
 pub mod service;
 
-mod admission;
-mod adoption;
-mod clock;
-pub mod collector;
-mod encoding;
-mod holding;
-mod index_job;
-mod member_calls;
-mod metrics;
-mod rate_limiter;
-mod readiness;
-mod restoring;
-
 #[cfg(test)]
 mod simulation;
-#[cfg(test)]
-mod testing;
+
+// Module paths of earlier releases. An item that moved out of a module that still exists, or was renamed, has a hidden
+// re-export in that module.
+#[doc(hidden)]
+pub use {engine::job_progress, indexing::indexer, node::process, replica::committed};
+
+#[doc(hidden)]
+pub mod collector {
+    pub use crate::indexing::collector::Collector;
+}
+
+#[doc(hidden)]
+pub mod engine_db {
+    pub use crate::engine::db::{DbEngine, MAX_BODY_BYTES};
+}

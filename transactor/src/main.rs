@@ -44,6 +44,6 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let (format, level) = (arguments.log_format, arguments.log_level.clone());
     process::run(format, &level, |stop| async move {
-        annals_transactor::process::run_as(&config(&arguments)?, stop, |_| {}).await
+        annals_transactor::node::process::run_as(&config(&arguments)?, stop, |_| {}).await
     })
 }

@@ -3,16 +3,18 @@
 //! Nothing of a change is kept beside the membership itself. A leader that takes over reads from it what is left to do: a
 //! joint membership must be settled, and a learner with the number of a voter is to take that voter's place.
 
+pub(crate) mod admission;
+
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
 use tokio::sync::MutexGuard;
 
-use crate::admission::member;
 use crate::engine::Engine;
 use crate::group::GroupMember;
 use crate::raft::{Change, Member, NodeId, RaftHandle, no_member, not_leader, number_of};
+use admission::member;
 
 /// The detail of an error about the member that is being added, rather than about the group. Its value is the address.
 pub(crate) const NEW_MEMBER: &str = "new_member";

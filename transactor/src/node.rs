@@ -3,6 +3,10 @@
 //! [`Node::start`] binds first and works after; [`Node::stop`] hands leadership over, drains, and leaves durable state
 //! whole. `annals dev`, `annals transactor` and the binary of its own all run this.
 
+mod metrics;
+pub mod process;
+mod readiness;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,19 +18,21 @@ use annals_transport::{
 };
 use tokio::sync::watch;
 
-use crate::admission::{self, Admission, member};
-use crate::collector::Collector;
-use crate::committed::Committed;
 use crate::config::Config;
 use crate::engine::Engine;
-use crate::feed::{Subscribers, contact};
+use crate::feed::contact;
 use crate::group::{GroupMember, Parts};
+use crate::indexing::collector::Collector;
+use crate::indexing::{collector, indexer};
 use crate::intake::Intake;
+use crate::membership;
+use crate::membership::admission::{self, Admission, member};
 use crate::raft::{Channels, Member, RaftConfig, RaftHandle};
-use crate::readiness::Watcher;
 use crate::replica::Replica;
+use crate::replica::committed::Committed;
+use crate::replica::subscribers::Subscribers;
 use crate::service::{ProcessInfo, routes};
-use crate::{collector, indexer, membership, metrics};
+use readiness::Watcher;
 
 /// For calls that run when a stop begins.
 const DRAIN_LIMIT: Duration = Duration::from_secs(3);

@@ -12,6 +12,8 @@ mod log_store;
 mod membership;
 mod memory_log;
 mod place;
+#[cfg(test)]
+mod seeded_runtime;
 mod server;
 mod standing;
 mod start;

@@ -3,23 +3,28 @@
 //! Called by the Raft host, in log order, on one thread. What it performs is local and repeatable: replay after a
 //! restart performs it again from the newest snapshot. A body that does not apply is damage, and stops the member.
 
-use annals_wire::db::incarnation_to_wire;
+pub(crate) mod changes;
+pub mod committed;
+pub mod ring;
+pub mod subscribers;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use annals_db::{Incarnation, Options};
 use annals_edn::{Code, Error};
+use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1;
 use bytes::Bytes;
 
-use crate::committed::{Committed, DatabaseSlot, Tip};
 use crate::engine::Engine;
-use crate::feed::{Read, RingFrame};
 use crate::machine::{
     Action, CommandResult, CommittedTx, Database, LogPosition, Machine, RetireRoots, RootHash, RootRef, State,
 };
 use crate::raft::Replicated;
+use committed::{Committed, DatabaseSlot, Tip};
+use ring::{Read, RingFrame};
 
 /// How often a member looks for the root of a restored database before it ends.
 const OPENING_ATTEMPTS: u32 = 60;

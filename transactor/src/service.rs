@@ -24,11 +24,11 @@ use annals_wire::v1::transact_service_server::TransactServiceServer;
 use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
-use crate::committed::DatabaseSlot;
 use crate::engine::Engine;
 use crate::group::GroupMember;
 use crate::intake::MAX_REQUEST_BYTES;
 use crate::raft::RaftServer;
+use crate::replica::committed::DatabaseSlot;
 
 /// For calls that bring no timeout of their own.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);

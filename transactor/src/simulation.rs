@@ -23,11 +23,7 @@ mod net;
 mod node;
 mod planted;
 mod process;
-mod runtime;
-mod watch;
 mod world;
-
-pub(crate) use runtime::Seeded;
 
 use planted::Planted;
 

@@ -18,11 +18,11 @@ use annals_wire::v1;
 use annals_wire::v1::subscribe_response::Message;
 use bytes::Bytes;
 
-use super::changes::Changed;
-use super::ring::Read;
-use crate::committed::{Committed, DatabaseSlot};
 use crate::engine::Engine;
 use crate::machine::{Lineage, RootRef};
+use crate::replica::changes::Changed;
+use crate::replica::committed::{Committed, DatabaseSlot};
+use crate::replica::ring::Read;
 use crate::service::database_info;
 
 /// Frames sent as one message.

@@ -19,10 +19,10 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
 use super::cursors::{Cursors, message, position_of};
-use super::subscribers::Entry;
 use crate::engine::Engine;
 use crate::group::GroupMember;
 use crate::raft::{RaftStatus, number_of};
+use crate::replica::subscribers::Entry;
 
 const HEARTBEAT: Duration = Duration::from_millis(500);
 /// A subscriber that takes nothing for so long is cut off.

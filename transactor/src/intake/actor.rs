@@ -15,9 +15,9 @@ use super::Answer;
 use super::chain::RequestChain;
 use super::gate::Epoch;
 use super::pending::Pending;
-use crate::committed::DatabaseSlot;
 use crate::engine::{Engine, Request};
 use crate::machine::Lineage;
+use crate::replica::committed::DatabaseSlot;
 
 /// A request in its place in line.
 pub(super) struct Work {

@@ -10,10 +10,10 @@ use annals_db::Options;
 use bytes::Bytes;
 
 use super::*;
+use crate::engine::testing::Sums;
 use crate::machine::{Command, CommandResult, CreateDb};
 use crate::raft::{Member, Outcome, RaftConfig};
 use crate::replica::Replica;
-use crate::testing::Sums;
 
 const DB: Incarnation = Incarnation(7);
 const DEADLINE: Duration = Duration::from_secs(10);

@@ -19,8 +19,8 @@ use tokio::task::JoinHandle;
 use tonic::transport::Channel;
 
 use super::*;
+use crate::engine::testing::Sums;
 use crate::machine::Lineage;
-use crate::testing::Sums;
 
 mod members;
 

@@ -266,7 +266,7 @@ impl SnapshotStore {
             SnapshotPlace::File(path) => {
                 let begun = std::time::Instant::now();
                 write_durably(path, &snapshot_to_bytes(snapshot)).map_err(|error| storage(path, &error))?;
-                crate::metrics::DISK_TIMES.snapshots.add(begun.elapsed());
+                crate::node::metrics::DISK_TIMES.snapshots.add(begun.elapsed());
             }
             SnapshotPlace::Memory => {}
             #[cfg(test)]

@@ -17,11 +17,11 @@ use tonic::{Request, Response, Status};
 use super::garbage;
 use super::led::{forwarded, led, was_forwarded};
 use super::{database_info, incarnation_of, timeout};
-use crate::committed::DatabaseSlot;
 use crate::engine::Engine;
 use crate::group::GroupMember;
 use crate::machine::RootHash;
 use crate::raft::{Member, NodeId, Purpose, Role, no_member, number_of};
+use crate::replica::committed::DatabaseSlot;
 
 /// How long another member may take to tell its status.
 const ASK_TIMEOUT: Duration = Duration::from_millis(800);

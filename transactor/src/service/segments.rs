@@ -15,11 +15,11 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
 use crate::engine::Engine;
-use crate::feed::Read;
+use crate::engine::job_progress::JobProgress;
 use crate::group::{GroupMember, blocking};
-use crate::index_job::build_for_leader;
-use crate::job_progress::JobProgress;
+use crate::indexing::index_job::build_for_leader;
 use crate::machine::{Lineage, RootHash, RootRef};
+use crate::replica::ring::Read;
 
 use super::incarnation_of;
 

@@ -22,11 +22,11 @@ use tonic::{Status, Streaming};
 
 use super::incarnation_of;
 use super::transact::{reported, request_of};
-use crate::committed::DatabaseSlot;
 use crate::engine::{Engine, Request};
 use crate::group::GroupMember;
 use crate::intake::{Answer, Phase, RequestChain, Submitted, unknown_outcome};
 use crate::raft::not_leader;
+use crate::replica::committed::DatabaseSlot;
 
 /// Transactions without an answer.
 const MAX_IN_FLIGHT: usize = 1024;

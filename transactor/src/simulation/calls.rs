@@ -10,10 +10,10 @@ use super::history::History;
 use super::net::{Id, Net};
 use super::node::Node;
 use crate::engine::Engine;
-use crate::index_job::build_for_leader;
-use crate::job_progress::JobProgress;
+use crate::engine::job_progress::JobProgress;
+use crate::group::member_calls::MemberCalls;
+use crate::indexing::index_job::build_for_leader;
 use crate::machine::{RootHash, RootRef};
-use crate::member_calls::MemberCalls;
 
 /// What takes longer is given up, and done by the leader.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);

@@ -16,8 +16,8 @@ use super::history::{Following, History};
 use super::net::{CLIENTS, Id, Net};
 use crate::encoding::Reader;
 use crate::engine::{Engine, Request};
-use crate::feed;
 use crate::raft::number_of;
+use crate::replica::ring;
 
 /// The databases of a run.
 pub(super) const DATABASES: [Incarnation; 2] = [Incarnation(1), Incarnation(2)];
@@ -152,10 +152,10 @@ impl Clients {
             });
             match timeout(ANSWER_TIMEOUT, call).await {
                 // From one that is no member any more, nothing would ever come.
-                Ok(Some(Some((feed::Read::Frames(frames), _)))) if frames.is_empty() => {
+                Ok(Some(Some((ring::Read::Frames(frames), _)))) if frames.is_empty() => {
                     member = self.any(&mut rng)
                 }
-                Ok(Some(Some((feed::Read::Frames(frames), _)))) => {
+                Ok(Some(Some((ring::Read::Frames(frames), _)))) => {
                     for frame in &frames {
                         assert_eq!(
                             (frame.t, frame.prev_lineage),
@@ -165,7 +165,7 @@ impl Clients {
                         (at.t, at.lineage, at.sum) = (frame.t, frame.lineage, sum_after(&frame.body));
                     }
                 }
-                Ok(Some(Some((feed::Read::Behind, Some((root, value)))))) => {
+                Ok(Some(Some((ring::Read::Behind, Some((root, value)))))) => {
                     (at.t, at.lineage, at.sum) = (root.covers_t, root.lineage, value.total);
                 }
                 // Ahead of a member that lags, or at one that is gone: another knows more.

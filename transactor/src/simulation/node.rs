@@ -17,13 +17,11 @@ use super::history::History;
 use super::links::Links;
 use super::net::{Id, Net};
 use super::planted::{Planted, Tested, made_to_fit};
-use crate::collector::Collector;
-use crate::committed::Committed;
 use crate::config::IndexConfig;
 use crate::engine::Request;
-use crate::feed::Subscribers;
 use crate::group::{GroupMember, Parts};
-use crate::indexer;
+use crate::indexing::collector::Collector;
+use crate::indexing::indexer;
 use crate::intake::{Evaluators, Intake};
 use crate::machine::{CommandResult, LogPosition};
 use crate::membership::look_after;
@@ -32,6 +30,8 @@ use crate::raft::{
     Channels, Foundation, Member, RaftConfig, RaftHandle, Replicated, SnapshotPlace, Threads, number_of,
 };
 use crate::replica::Replica;
+use crate::replica::committed::Committed;
+use crate::replica::subscribers::Subscribers;
 use crate::service::ProcessInfo;
 
 /// Raft's times, milliseconds: a fast network's, so that much happens in little simulated time.

@@ -10,9 +10,9 @@ use annals_wire::v1;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::engine::Receipt;
+use crate::engine::testing::{Sum, Sums};
 use crate::engine::{Decision, Engine, IndexJob, Known, Request};
 use crate::machine::{Command, RootRef, State};
-use crate::testing::{Sum, Sums};
 
 /// What is broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

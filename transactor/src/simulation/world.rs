@@ -20,8 +20,8 @@ use super::node::{Node, Seat};
 use super::planted::{Planted, Tested};
 use super::process::Process;
 use crate::clock::HANDS;
+use crate::engine::testing::Sums;
 use crate::raft::{Member, RaftHandle};
-use crate::testing::Sums;
 
 /// 2026-01-01, when every run begins.
 const BEGIN_MS: i64 = 1_767_225_600_000;

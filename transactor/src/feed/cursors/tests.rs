@@ -8,12 +8,12 @@ use annals_db::Options;
 use annals_wire::Message as _;
 
 use super::*;
+use crate::engine::testing::Sums;
 use crate::engine::{IndexJob, Request};
 use crate::machine::{BuildStart, Command, CommandResult, CreateDb, LogPosition, OpenEpoch};
 use crate::machine::{PublishRoot, Section};
 use crate::raft::Replicated;
 use crate::replica::Replica;
-use crate::testing::Sums;
 
 /// Chance, repeatable.
 struct Dice(u64);
@@ -164,7 +164,7 @@ impl Group {
 struct Subscriber {
     member: usize,
     cursors: Cursors<Sums>,
-    changes: crate::feed::ChangeReader,
+    changes: crate::replica::changes::ChangeReader,
     held: HashMap<Incarnation, DatabasePosition>,
     sent: VecDeque<FeedItem>,
     said: VecDeque<Incarnation>,

@@ -1,7 +1,7 @@
 //! Transactions are numbered without a hole, and each does to its predecessor's value what it says.
 
+use crate::engine::testing::Sum;
 use crate::simulation::history::Book;
-use crate::testing::Sum;
 
 pub(super) fn check(book: &Book) -> Result<(), String> {
     for log in book.logs.values() {

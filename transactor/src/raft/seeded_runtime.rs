@@ -1,5 +1,7 @@
 //! The runtime that Raft is given in this crate's tests: tokio, with random numbers that a seed repeats.
 
+mod watch;
+
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -7,7 +9,7 @@ use openraft_rt::deterministic_rng::DeterministicRng;
 use openraft_rt::{AsyncRuntime, OptionalSend};
 use openraft_rt_tokio::TokioRuntime;
 
-use super::watch::InTurn;
+use watch::InTurn;
 
 /// Tokio. Random numbers are drawn from the thread's `fastrand`: repeatable after `fastrand::seed` on a thread that runs
 /// all there is, and as random as ever elsewhere.

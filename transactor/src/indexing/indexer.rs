@@ -1,6 +1,6 @@
 //! Turns novelty into segments, and lets the log before them go.
 //!
-//! The leader decides when; an [index job](crate::index_job) then writes the segments of what is committed. Every member
+//! The leader decides when; an [index job](crate::indexing::index_job) then writes the segments of what is committed. Every member
 //! *adopts* the published root by itself: reads it, drops the novelty it covers, takes a snapshot and purges its log, to
 //! the last byte where something was excised. A job that fails or loses its leader leaves garbage in the store and
 //! nothing else.
@@ -15,14 +15,14 @@ use annals_db::Incarnation;
 use annals_edn::Error;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::adoption::adopt_published;
-use crate::committed::DatabaseSlot;
+use super::adoption::adopt_published;
+use super::holding::{self, CompleteRoots};
+use super::index_job::build;
 use crate::config::IndexConfig;
 use crate::engine::Engine;
 use crate::group::GroupMember;
-use crate::holding::{self, CompleteRoots};
-use crate::index_job::build;
 use crate::machine::RootRef;
+use crate::replica::committed::DatabaseSlot;
 
 const TICK: Duration = Duration::from_millis(200);
 /// How often an idle member asks whether a read has missed a segment.

@@ -1,6 +1,7 @@
 //! The product's own engine behind [`Engine`].
 
 mod index_jobs;
+mod rate_limiter;
 mod store_place;
 
 use std::collections::HashMap;
@@ -24,13 +25,13 @@ use annals_wire::v1::transaction_data::Data;
 use annals_wire::{Message, v1};
 use bytes::Bytes;
 
+use super::Receipt;
+use super::job_progress::JobProgress;
+use super::{DataFormat, Decision, Engine, IndexJob, Known, Request, Restored};
 use crate::config::Config;
-use crate::engine::Receipt;
-use crate::engine::{DataFormat, Decision, Engine, IndexJob, Known, Request, Restored};
-use crate::job_progress::JobProgress;
 use crate::machine::{RootHash, RootRef, Tx};
-use crate::rate_limiter::RateLimiter;
 use index_jobs::{Followed, IndexJobs};
+use rate_limiter::RateLimiter;
 use store_place::StorePlace;
 
 /// The most that a transaction may take in the log, the values that it supersedes included. With what is beside it, it

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::transport::Channel;
 
-use crate::job_progress::JobProgress;
+use crate::engine::job_progress::JobProgress;
 use crate::machine::{RootHash, RootRef};
 use crate::raft::{Channels, NodeId, Purpose, RaftHandle};
 

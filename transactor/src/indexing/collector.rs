@@ -23,9 +23,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval, interval_at, sleep, tim
 
 use crate::config::IndexConfig;
 use crate::engine::Engine;
+use crate::group::member_calls::GrpcCalls;
 use crate::group::{GroupMember, Parts, blocking};
 use crate::machine::{Command, RootHash};
-use crate::member_calls::GrpcCalls;
 
 /// How often roots are looked at, at most.
 const LOOK_EVERY: Duration = Duration::from_secs(30);
@@ -267,7 +267,7 @@ mod tests {
 
     use super::*;
     use crate::engine::Request;
-    use crate::engine_db::DbEngine;
+    use crate::engine::db::DbEngine;
 
     #[test]
     fn garbage_that_was_too_young_is_looked_at_again_though_nothing_happens() {

@@ -12,8 +12,9 @@ use annals_db::{Incarnation, Options};
 use annals_edn::{Code, Error};
 use tokio::sync::watch;
 
+use super::changes::{ChangeReader, Changes};
+use super::ring::Ring;
 use crate::engine::Engine;
-use crate::feed::{ChangeReader, Changes, Ring};
 use crate::machine::{Lineage, RootRef};
 
 /// Where a database stands.

@@ -8,7 +8,7 @@ use annals_db::build::{Pace, SegmentSink};
 use annals_db::segment::Hash;
 use annals_edn::{Code, Error};
 
-use crate::job_progress::JobProgress;
+use crate::engine::job_progress::JobProgress;
 
 /// The jobs under way, here or at another member, by database.
 #[derive(Default)]
@@ -69,7 +69,7 @@ impl SegmentSink for Followed<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::job_progress::Waiting;
+    use crate::engine::job_progress::Waiting;
 
     struct Nowhere;
 

@@ -8,11 +8,11 @@ use annals_db::Incarnation;
 use annals_edn::{Code, Error};
 use annals_wire::db::not_found;
 
-use crate::committed::DatabaseSlot;
+use super::index_job::build;
 use crate::engine::{Engine, Restored};
 use crate::group::{GroupMember, blocking, check_name};
-use crate::index_job::build;
 use crate::machine::{Command, CommandResult, Refusal, RestoreDb, RootHash};
+use crate::replica::committed::DatabaseSlot;
 
 /// For a new leader to apply what the last one had committed.
 const CATCH_UP: Duration = Duration::from_secs(60);

@@ -12,13 +12,13 @@ use annals_db::Incarnation;
 use annals_edn::{Code, Error};
 use tokio::time::Instant;
 
-use crate::adoption::adopt_published;
-use crate::committed::DatabaseSlot;
+use super::adoption::adopt_published;
+use crate::engine::job_progress::{JobProgress, Waiting};
 use crate::engine::{Engine, IndexJob};
 use crate::group::{GroupMember, blocking};
-use crate::job_progress::{JobProgress, Waiting};
 use crate::machine::{BuildStart, Command, CommandResult, PublishRoot, RootRef};
 use crate::raft::NodeId;
+use crate::replica::committed::DatabaseSlot;
 
 /// For a follower to apply what the leader has committed.
 const CATCH_UP: Duration = Duration::from_secs(5);

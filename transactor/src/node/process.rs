@@ -8,9 +8,9 @@ use annals_edn::Error;
 use annals_transport::machine_name;
 use futures_util::future::BoxFuture;
 
+use super::Node;
 use crate::config::Config;
-use crate::engine_db::DbEngine;
-use crate::node::Node;
+use crate::engine::db::DbEngine;
 use crate::raft::{set_aside, was_let_go};
 
 /// Runs the transactor that the file `config` describes; see [`run_as`].

@@ -7,7 +7,7 @@ use annals_db::Incarnation;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1;
 
-use crate::committed::Committed;
+use super::committed::Committed;
 use crate::engine::Engine;
 use crate::machine::RootHash;
 
@@ -34,7 +34,7 @@ struct Subscriber {
 
 impl Subscribers {
     /// Lists a subscriber until the guard is dropped.
-    pub(super) fn enter(&self, info: v1::SubscriberInfo) -> Entry {
+    pub(crate) fn enter(&self, info: v1::SubscriberInfo) -> Entry {
         let mut known = self.lock();
         let key = known.next;
         known.next += 1;
@@ -85,21 +85,21 @@ impl Subscribers {
 }
 
 /// One subscriber's place in the list.
-pub(super) struct Entry {
+pub(crate) struct Entry {
     subscribers: Subscribers,
     key: u64,
 }
 
 impl Entry {
     /// Notes its leases in the place of those before.
-    pub(super) fn leases(&self, leases: &[v1::RootLease]) {
+    pub(crate) fn leases(&self, leases: &[v1::RootLease]) {
         if let Some(subscriber) = self.subscribers.lock().subscribers.get_mut(&self.key) {
             subscriber.leases =
                 leases.iter().filter_map(|lease| lease.root_hash[..].try_into().ok()).collect();
         }
     }
     /// Notes what it has applied since the last time, and the newest term it has heard of.
-    pub(super) fn applied(&self, term: u64, databases: impl Iterator<Item = (Incarnation, u64)>) {
+    pub(crate) fn applied(&self, term: u64, databases: impl Iterator<Item = (Incarnation, u64)>) {
         if let Some(subscriber) = self.subscribers.lock().subscribers.get_mut(&self.key) {
             subscriber.status.term = term;
             subscriber.applied.extend(databases);

@@ -8,18 +8,18 @@ use annals_db::EntityId;
 use tokio::time::Instant;
 
 use super::*;
-use crate::collector::{Collector, check_all, unname_dropped};
-use crate::committed::Committed;
 use crate::config::IndexConfig;
-use crate::feed::Subscribers;
 use crate::group::{GroupMember, Parts};
-use crate::holding::{self, CompleteRoots};
+use crate::indexing::collector::{Collector, check_all, unname_dropped};
+use crate::indexing::holding::{self, CompleteRoots};
 use crate::intake::{Answer, Intake, Phase};
 use crate::machine::{
     BuildStart, Command, CommandResult, LogPosition, OpenEpoch, PublishRoot, RestoreDb, Section,
 };
 use crate::raft::{Channels, Member, RaftConfig, RaftHandle, Replicated as _};
 use crate::replica::Replica;
+use crate::replica::committed::Committed;
+use crate::replica::subscribers::Subscribers;
 use crate::service::ProcessInfo;
 
 const DEADLINE: Duration = Duration::from_secs(10);

@@ -11,9 +11,9 @@ use annals_edn::{Code, Error};
 use annals_wire::v1;
 use bytes::{BufMut, Bytes, BytesMut};
 
+use super::Receipt;
+use super::{Decision, Engine, IndexJob, Known, Request};
 use crate::encoding::{Reader, put_bytes};
-use crate::engine::Receipt;
-use crate::engine::{Decision, Engine, IndexJob, Known, Request};
 use crate::machine::{RootHash, RootRef, Tx};
 
 /// The engine. Clones share their store, which stands for a disk.
