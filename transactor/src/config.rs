@@ -52,8 +52,12 @@ use annals_store::config::bytes;
 use annals_transport::{Settings, TlsFiles};
 use serde::Deserialize;
 
-use crate::engine::db::MAX_BODY_BYTES;
 use crate::raft::{Member, NodeId};
+
+/// The most that a transaction may take in the log, the values that it supersedes included. With what is beside it, it
+/// must fit a message between members, a frame of the feed and a log leaf, 64 MiB each: the group could not get past
+/// it.
+pub const MAX_BODY_BYTES: usize = 48 << 20;
 
 /// Everything a transactor is told.
 #[derive(Clone, Debug, Deserialize)]

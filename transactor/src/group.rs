@@ -2,6 +2,7 @@
 //!
 //! It owns nothing; it joins the Raft host, the writer and the committed databases. Everything with a deadline.
 
+mod collector_state;
 pub(crate) mod member_calls;
 
 use std::sync::Arc;
@@ -14,15 +15,15 @@ use annals_wire::db::not_found;
 use tokio::time::Instant;
 
 use crate::engine::{Engine, Request};
-use crate::indexing::collector::Collector;
-use crate::intake::{Answer, Intake, unknown_outcome};
+use crate::intake::{Answer, Intake};
 use crate::machine::{Command, CommandResult, CreateDb, Refusal};
-use crate::raft::{Channels, Member, NodeId, Outcome, RaftHandle};
+use crate::raft::{Channels, Member, NodeId, Outcome, RaftHandle, unknown_outcome};
 use crate::replica::Replica;
 use crate::replica::committed::{Committed, DatabaseSlot};
 use crate::replica::subscribers::Subscribers;
-use crate::service::ProcessInfo;
 use member_calls::{GrpcCalls, MemberCalls};
+
+pub use collector_state::CollectorState;
 
 /// For a majority to say whether there is a database that this member does not know.
 const FIND_LIMIT: Duration = Duration::from_secs(5);
@@ -64,9 +65,18 @@ pub struct Parts<E: Engine> {
     /// Who follows the feed here.
     pub subscribers: Subscribers,
     /// Keeps order in its store.
-    pub collector: Collector,
+    pub collector: CollectorState,
     /// What it is called in status lists.
     pub process: ProcessInfo,
+}
+
+/// What this process is called in status lists.
+#[derive(Clone, Debug)]
+pub struct ProcessInfo {
+    /// Where others reach it.
+    pub endpoint: String,
+    /// Its version.
+    pub version: &'static str,
 }
 
 impl<E: Engine> Clone for GroupMember<E> {

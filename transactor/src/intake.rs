@@ -50,7 +50,6 @@ use workers::Workers;
 pub use crate::engine::Receipt;
 pub use chain::RequestChain;
 pub use gate::{Epoch, Phase};
-pub(crate) use settle::unknown_outcome;
 pub use workers::Evaluators;
 
 /// The longest request text, in bytes. What it expands to has limits of its own.

@@ -44,10 +44,11 @@ pub use {engine::job_progress, indexing::indexer, node::process, replica::commit
 
 #[doc(hidden)]
 pub mod collector {
-    pub use crate::indexing::collector::Collector;
+    pub use crate::group::CollectorState as Collector;
 }
 
 #[doc(hidden)]
 pub mod engine_db {
-    pub use crate::engine::db::{DbEngine, MAX_BODY_BYTES};
+    pub use crate::config::MAX_BODY_BYTES;
+    pub use crate::engine::db::DbEngine;
 }

@@ -21,8 +21,7 @@ use tokio::sync::watch;
 use crate::config::Config;
 use crate::engine::Engine;
 use crate::feed::contact;
-use crate::group::{GroupMember, Parts};
-use crate::indexing::collector::Collector;
+use crate::group::{CollectorState, GroupMember, Parts, ProcessInfo};
 use crate::indexing::{collector, indexer};
 use crate::intake::Intake;
 use crate::membership;
@@ -31,7 +30,7 @@ use crate::raft::{Channels, Member, RaftConfig, RaftHandle};
 use crate::replica::Replica;
 use crate::replica::committed::Committed;
 use crate::replica::subscribers::Subscribers;
-use crate::service::{ProcessInfo, routes};
+use crate::service::routes;
 use readiness::Watcher;
 
 /// For calls that run when a stop begins.
@@ -231,7 +230,7 @@ async fn build<E: Engine>(
     let intake = Intake::start(Arc::clone(&engine), committed, raft.clone(), evaluators(), admission);
     let process = ProcessInfo { endpoint: endpoint.to_owned(), version: env!("CARGO_PKG_VERSION") };
     let subscribers = Subscribers::default();
-    let collector = Collector::new(config.index);
+    let collector = CollectorState::new(config.index);
     Ok(GroupMember::new(Parts { engine, replica, raft, intake, channels, subscribers, collector, process }))
 }
 

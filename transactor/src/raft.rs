@@ -11,6 +11,7 @@ mod identity;
 mod log_store;
 mod membership;
 mod memory_log;
+pub(crate) mod metrics;
 mod place;
 #[cfg(test)]
 mod seeded_runtime;
@@ -27,8 +28,8 @@ mod wire;
 pub(crate) use {host::Threads, start::Foundation, state_machine::SnapshotPlace};
 
 pub use grpc::{Channels, Connect, Purpose};
-pub(crate) use host::not_leader;
 pub use host::{Outcome, RaftHandle};
+pub(crate) use host::{not_leader, unknown_outcome};
 pub use identity::{DATA_FORMAT, number_of, set_aside};
 pub(crate) use membership::no_member;
 pub use membership::{Change, Follower};

@@ -9,41 +9,32 @@ mod segments;
 mod stream;
 mod transact;
 
-use annals_wire::db::{incarnation_from_wire, incarnation_to_wire};
 use std::time::Duration;
 
-use annals_db::{Incarnation, Options};
+use annals_db::Incarnation;
 use annals_edn::{Code, Error};
 use annals_transport::Routes;
-use annals_wire::v1;
+use annals_wire::db::incarnation_from_wire;
 use annals_wire::v1::admin_service_server::AdminServiceServer;
 use annals_wire::v1::database_service_server::DatabaseServiceServer;
 use annals_wire::v1::raft_service_server::RaftServiceServer;
 use annals_wire::v1::segment_service_server::SegmentServiceServer;
 use annals_wire::v1::transact_service_server::TransactServiceServer;
-use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
 use crate::engine::Engine;
 use crate::group::GroupMember;
 use crate::intake::MAX_REQUEST_BYTES;
 use crate::raft::RaftServer;
-use crate::replica::committed::DatabaseSlot;
+
+#[doc(hidden)]
+pub use crate::group::ProcessInfo;
 
 /// For calls that bring no timeout of their own.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_RAFT_MESSAGE_BYTES: usize = 64 << 20;
 /// Above the request limit, so that an oversized transaction is refused by its own error.
 const MAX_CALL_BYTES: usize = 2 * MAX_REQUEST_BYTES;
-
-/// What this process is called in status lists.
-#[derive(Clone, Debug)]
-pub struct ProcessInfo {
-    /// Where others reach it.
-    pub endpoint: String,
-    /// Its version.
-    pub version: &'static str,
-}
 
 /// All services of a member. `draining` ends the feeds and the streams of transactions.
 #[must_use]
@@ -75,23 +66,4 @@ fn incarnation_of(bytes: &[u8]) -> Result<Option<Incarnation>, Error> {
     }
     let malformed = || Error::new(Code::InvalidArgument, "an incarnation has 16 bytes");
     incarnation_from_wire(bytes).ok_or_else(malformed).map(Some)
-}
-
-fn options_to_wire(options: Options) -> v1::DatabaseOptions {
-    let flexibility =
-        if options.schema_on_write { v1::SchemaFlexibility::Write } else { v1::SchemaFlexibility::Read };
-    v1::DatabaseOptions { schema_flexibility: flexibility.into(), keep_history: Some(options.keep_history) }
-}
-
-pub(crate) fn database_info<E: Engine>(slot: &DatabaseSlot<E>) -> v1::DatabaseInfo {
-    let tip = slot.tip();
-    v1::DatabaseInfo {
-        name: slot.name.clone(),
-        incarnation: incarnation_to_wire(slot.incarnation),
-        options: Some(options_to_wire(slot.options)),
-        t: tip.t,
-        lineage: Bytes::copy_from_slice(&tip.lineage.0),
-        root_hash: tip.root.map_or_else(Bytes::new, |root| Bytes::copy_from_slice(&root.hash)),
-        root_t: tip.root.map_or(0, |root| root.covers_t),
-    }
 }

@@ -28,16 +28,11 @@ use bytes::Bytes;
 use super::Receipt;
 use super::job_progress::JobProgress;
 use super::{DataFormat, Decision, Engine, IndexJob, Known, Request, Restored};
-use crate::config::Config;
+use crate::config::{Config, MAX_BODY_BYTES};
 use crate::machine::{RootHash, RootRef, Tx};
 use index_jobs::{Followed, IndexJobs};
 use rate_limiter::RateLimiter;
 use store_place::StorePlace;
-
-/// The most that a transaction may take in the log, the values that it supersedes included. With what is beside it, it
-/// must fit a message between members, a frame of the feed and a log leaf, 64 MiB each: the group could not get past
-/// it.
-pub const MAX_BODY_BYTES: usize = 48 << 20;
 
 /// What a cache keeps of excised facts goes when it can: nothing waits for it.
 fn tidied(done: Result<(), Error>) {

@@ -23,7 +23,6 @@ use crate::machine::{Lineage, RootRef};
 use crate::replica::changes::Changed;
 use crate::replica::committed::{Committed, DatabaseSlot};
 use crate::replica::ring::Read;
-use crate::service::database_info;
 
 /// Frames sent as one message.
 const BATCH_BYTES: usize = 1 << 20;
@@ -177,7 +176,7 @@ impl<E: Engine> Cursors<E> {
 
     /// A database that the subscriber follows from now on: from where it is, or from the root that it is told of here.
     fn take_up(&mut self, slot: Arc<DatabaseSlot<E>>) -> v1::DatabaseInfo {
-        let (id, info) = (slot.incarnation, database_info(&slot));
+        let (id, info) = (slot.incarnation, slot.info());
         let at = self.brought.remove(&id).unwrap_or_else(|| {
             let root = slot.tip().root.filter(|root| root.hash[..] == info.root_hash[..]);
             root.map_or_else(DatabasePosition::default, |root| (root.covers_t, root.lineage))

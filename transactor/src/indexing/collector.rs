@@ -1,7 +1,7 @@
 //! Lets roots go that newer ones have replaced, and the segments that only they needed.
 //!
 //! The leader retires a replaced root at once, through the log. Its segments stay for as long as readers may be at it:
-//! a member removes what no root has needed that counted within [`IndexConfig::retain_seconds`]. Where all share a
+//! a member removes what no root has needed that counted within `index.retain_seconds`. Where all share a
 //! store, the leader alone does so. Nothing is removed by a process that does not run for that long, for it has not
 //! seen what counted.
 //!
@@ -10,7 +10,7 @@
 //!
 //! What stays is checked: a member with segments of its own reads them all now and again.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::time::Duration;
 
 use annals_db::Incarnation;
@@ -18,10 +18,8 @@ use annals_db::segment::{Hash, Segment};
 use annals_edn::{Code, Error};
 use annals_store::{Collected, Walk};
 use futures_util::future::join_all;
-use tokio::sync::Mutex;
 use tokio::time::{Instant, MissedTickBehavior, interval, interval_at, sleep, timeout};
 
-use crate::config::IndexConfig;
 use crate::engine::Engine;
 use crate::group::member_calls::GrpcCalls;
 use crate::group::{GroupMember, Parts, blocking};
@@ -42,97 +40,61 @@ const CHECKED_BYTES: f64 = 4e6;
 /// After something that could not be read.
 const CHECK_PAUSE: Duration = Duration::from_secs(1);
 
-/// Which roots have counted here, and until when.
-pub struct Collector {
-    retain: Duration,
-    began: Instant,
-    seen: Mutex<HashMap<RootHash, Instant>>,
-    /// Those that came and went between two looks. They may never have been here; if they are, the store has claimed them.
-    missed: Mutex<HashMap<RootHash, Instant>>,
-}
-
-impl Collector {
-    pub(crate) fn new(config: IndexConfig) -> Self {
-        Self {
-            retain: Duration::from_secs(config.retain_seconds),
-            began: Instant::now(),
-            seen: Mutex::default(),
-            missed: Mutex::default(),
-        }
-    }
-
-    /// Removes what nothing needs any more from this member's store, or counts it.
-    ///
-    /// # Errors
-    /// `NOT_READY` while this process is too young to know, or gets segments; of the store.
-    pub(crate) async fn collect<E: Engine>(
-        &self,
-        group: &GroupMember<E>,
-        dry_run: bool,
-    ) -> Result<Collected, Error> {
-        let not_yet = |why: String| Error::new(Code::NotReady, why).hint("it will be done by itself");
-        if self.began.elapsed() < self.retain && !dry_run {
-            let left = (self.retain - self.began.elapsed()).as_secs() + 1;
-            return Err(not_yet(format!("this member runs for too short a time to collect; {left} s more")));
-        }
-        let (roots, _) = self.look(group).await;
-        let engine = group.parts().engine.clone();
-        let quiet = if engine.keeps_own() { self.retain } else { self.retain.max(SHARED_QUIET) };
-        let collected = blocking(group, move || engine.collect(&roots, quiet, dry_run)).await?;
-        collected.ok_or_else(|| not_yet("segments are on their way here".to_owned()))
-    }
-
-    /// Lets roots count on that a reader has leased. One that has ceased to may be gone in part, and stays so.
-    pub(crate) async fn renew<E: Engine>(&self, group: &GroupMember<E>, roots: &[RootHash]) {
-        for &root in roots {
-            if let Some(last) = self.seen.lock().await.get_mut(&root) {
-                *last = Instant::now();
-                continue;
-            }
-            // It may have counted unseen: for a moment, or before this process began, which has removed nothing yet.
-            let is_spared =
-                self.began.elapsed() < self.retain || self.missed.lock().await.contains_key(&root);
-            let engine = group.parts().engine.clone();
-            if is_spared && matches!(blocking(group, move || engine.segment(&root)).await, Ok(Some(_))) {
-                self.seen.lock().await.insert(root, Instant::now());
-            }
-        }
-    }
-
-    /// The roots that have counted of late, and whether one has begun or ceased to since the last look: a store holds
-    /// on to what is new until a collection has seen that it counts.
-    async fn look<E: Engine>(&self, group: &GroupMember<E>) -> (Vec<RootHash>, bool) {
-        let (mut seen, now) = (self.seen.lock().await, Instant::now());
-        let (known, published) = (seen.len(), group.parts().replica.take_published());
-        seen.extend(group.parts().replica.roots().into_iter().map(|root| (root, now)));
-        let begins = seen.len() > known;
-        let mut missed = self.missed.lock().await;
-        missed.extend(published.into_iter().filter(|root| !seen.contains_key(root)).map(|root| (root, now)));
-        let is_over = |_: &RootHash, last: &mut Instant| now.duration_since(*last) > self.retain;
-        let ceased: Vec<RootHash> =
-            seen.extract_if(is_over).chain(missed.extract_if(is_over)).map(|(root, _)| root).collect();
-        group.parts().engine.release(&ceased);
-        (seen.keys().copied().collect(), begins || !ceased.is_empty())
-    }
-}
-
 /// Runs until dropped.
 pub(crate) async fn run<E: Engine>(group: GroupMember<E>) {
     if !group.parts().engine.indexes() {
         return std::future::pending().await;
     }
-    tokio::join!(collect(&group), renew_leases(&group), check(&group));
+    tokio::join!(collect_periodically(&group), renew_leases(&group), check(&group));
+}
+
+/// Deletes unreferenced segments from this member's store, or only counts them in a dry run.
+///
+/// # Errors
+/// `NOT_READY` until this process has run for the retention period, and while it receives segments; store errors.
+pub(crate) async fn collect<E: Engine>(group: &GroupMember<E>, dry_run: bool) -> Result<Collected, Error> {
+    let state = &group.parts().collector;
+    let not_yet = |why: String| Error::new(Code::NotReady, why).hint("it will be done by itself");
+    if !dry_run && let Some(left) = state.warm_up_left() {
+        let left = left.as_secs() + 1;
+        return Err(not_yet(format!("this member runs for too short a time to collect; {left} s more")));
+    }
+    let (roots, _) = refresh(group).await;
+    let engine = group.parts().engine.clone();
+    let quiet = if engine.keeps_own() { state.retention } else { state.retention.max(SHARED_QUIET) };
+    let collected = blocking(group, move || engine.collect(&roots, quiet, dry_run)).await?;
+    collected.ok_or_else(|| not_yet("segments are on their way here".to_owned()))
+}
+
+/// Extends the retention of leased roots. An expired root may be partly deleted, so it is not revived.
+pub(crate) async fn renew<E: Engine>(group: &GroupMember<E>, roots: &[RootHash]) {
+    let state = &group.parts().collector;
+    for &root in roots {
+        if state.renew(&root).await || !state.is_spared(&root).await {
+            continue;
+        }
+        let engine = group.parts().engine.clone();
+        if matches!(blocking(group, move || engine.segment(&root)).await, Ok(Some(_))) {
+            state.track(root).await;
+        }
+    }
+}
+
+/// Returns the retained roots, and whether they have changed since the last call.
+async fn refresh<E: Engine>(group: &GroupMember<E>) -> (Vec<RootHash>, bool) {
+    let Parts { collector, replica, .. } = group.parts();
+    collector.refresh(replica, |expired| group.parts().engine.release(expired)).await
 }
 
 /// Tells every member what the subscribers of this one still read, several times within the retention.
 async fn renew_leases<E: Engine>(group: &GroupMember<E>) {
     let Parts { collector, subscribers, raft, channels, .. } = group.parts();
     let calls = GrpcCalls { raft: raft.clone(), channels: channels.clone() };
-    let every = (collector.retain / 4).clamp(Duration::from_millis(250), LOOK_EVERY);
+    let every = (collector.retention / 4).clamp(Duration::from_millis(250), LOOK_EVERY);
     loop {
         sleep(every).await;
         let roots = subscribers.leases();
-        collector.renew(group, &roots).await;
+        renew(group, &roots).await;
         let others: Vec<_> =
             raft.status().borrow().members.keys().copied().filter(|id| *id != raft.node_id()).collect();
         // Who does not hear it now does the next time.
@@ -140,25 +102,25 @@ async fn renew_leases<E: Engine>(group: &GroupMember<E>) {
     }
 }
 
-async fn collect<E: Engine>(group: &GroupMember<E>) {
+async fn collect_periodically<E: Engine>(group: &GroupMember<E>) {
     let (engine, collector) = (&group.parts().engine, &group.parts().collector);
-    let mut ticks = interval(LOOK_EVERY.min(collector.retain.max(Duration::from_secs(1))));
+    let mut ticks = interval(LOOK_EVERY.min(collector.retention.max(Duration::from_secs(1))));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut has_changed, mut collected, mut living) = (false, None, HashSet::new());
     loop {
         ticks.tick().await;
         let leads = group.parts().raft.leadership().borrow().is_some();
         // Each root is seen before it goes.
-        has_changed |= collector.look(group).await.1;
+        has_changed |= refresh(group).await.1;
         unname_dropped(group, &mut living).await;
         if leads {
             retire(group).await;
         }
         let is_due = has_changed || is_long_ago(collected, Instant::now());
-        if !is_due || collector.began.elapsed() < collector.retain || !(leads || engine.keeps_own()) {
+        if !is_due || collector.warm_up_left().is_some() || !(leads || engine.keeps_own()) {
             continue;
         }
-        match collector.collect(group, false).await {
+        match collect(group, false).await {
             Ok(Collected { removed, removed_bytes, kept, .. }) => {
                 (has_changed, collected) = (false, Some(Instant::now()));
                 if removed > 0 {
@@ -199,7 +161,7 @@ async fn check<E: Engine>(group: &GroupMember<E>) {
     if !group.parts().engine.keeps_own() {
         return;
     }
-    let mut rounds = interval_at(Instant::now() + group.parts().collector.retain, CHECK_EVERY);
+    let mut rounds = interval_at(Instant::now() + group.parts().collector.retention, CHECK_EVERY);
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         rounds.tick().await;

@@ -3,7 +3,6 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
-use annals_edn::{Code, Error};
 use annals_wire::db::not_found;
 use tokio::sync::mpsc;
 
@@ -14,7 +13,7 @@ use super::submit::{MAX_ENTRIES_IN_FLIGHT, Permits};
 use super::turn::Job;
 use crate::engine::Engine;
 use crate::machine::{CommandResult, SectionResult};
-use crate::raft::{Outcome, RaftHandle};
+use crate::raft::{Outcome, RaftHandle, unknown_outcome};
 
 /// An entry in flight.
 pub(super) struct Flight<E: Engine> {
@@ -98,9 +97,4 @@ fn settle<E: Engine>(shared: &Shared<E>, job: Job<E>, fate: &SectionOutcome) {
     };
     actor.settle(settled);
     shared.workers.schedule(&actor);
-}
-
-pub(crate) fn unknown_outcome() -> Error {
-    Error::new(Code::UnknownOutcome, "the transaction may or may not have been committed")
-        .hint("send it again under the same transaction id: it is committed at most once")
 }

@@ -3,29 +3,19 @@
 //! Most numbers are there anyway and are read when somebody asks; the writer and the indexer count the rest.
 
 use std::path::Path;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use annals_store::{cache, traffic};
 use annals_transport::Metrics;
 use annals_transport::metrics::definitions as metric;
-use annals_transport::metrics::{
-    Counter, DATABASES, Durations, Report, tell_disk, tell_storage, tell_upkeep,
-};
+use annals_transport::metrics::{Counter, DATABASES, Report, tell_disk, tell_storage, tell_upkeep};
 
 use crate::config::Config;
 use crate::engine::Engine;
 use crate::group::GroupMember;
+use crate::raft::metrics::DISK_TIMES;
 use crate::raft::{RaftHandle, Role, number_of};
-
-/// What the disk of this process has taken.
-#[derive(Default)]
-pub(crate) struct DiskTimes {
-    pub(crate) log_syncs: Durations,
-    pub(crate) snapshots: Durations,
-}
-
-pub(crate) static DISK_TIMES: LazyLock<DiskTimes> = LazyLock::new(DiskTimes::default);
 
 /// Adds the numbers of a member, whose log took `replay` at its start. Answers what counts the leaders that it sees.
 pub(crate) fn add<E: Engine>(

@@ -13,7 +13,7 @@ use openraft::errors::{ClientWriteError, RaftError};
 use openraft::{ChangeMembers, Instant as _};
 use tokio::time::Instant;
 
-use super::host::{RaftHandle, not_leader, stopped};
+use super::host::{RaftHandle, not_leader, stopped, unknown_outcome};
 use super::identity::number_of;
 use super::types::{Member, NodeId, Types};
 
@@ -251,6 +251,6 @@ fn refused(error: &ClientWriteError<Types>) -> Error {
         ClientWriteError::ChangeMembershipError(error) => {
             Error::new(Code::MembershipChanging, error.to_string())
         }
-        _ => crate::intake::unknown_outcome(),
+        _ => unknown_outcome(),
     }
 }

@@ -16,6 +16,7 @@ use openraft::{EntryPayload, RaftSnapshotBuilder};
 
 use super::codec;
 use super::identity::{storage, write_durably};
+use super::metrics::DISK_TIMES;
 use super::trouble::{Trouble, aside, may_pass};
 use super::types::{LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, Types};
 use crate::encoding::{Malformed, Reader, put_bytes};
@@ -266,7 +267,7 @@ impl SnapshotStore {
             SnapshotPlace::File(path) => {
                 let begun = std::time::Instant::now();
                 write_durably(path, &snapshot_to_bytes(snapshot)).map_err(|error| storage(path, &error))?;
-                crate::node::metrics::DISK_TIMES.snapshots.add(begun.elapsed());
+                DISK_TIMES.snapshots.add(begun.elapsed());
             }
             SnapshotPlace::Memory => {}
             #[cfg(test)]

@@ -10,6 +10,9 @@ use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuar
 
 use annals_db::{Incarnation, Options};
 use annals_edn::{Code, Error};
+use annals_wire::db::incarnation_to_wire;
+use annals_wire::v1;
+use bytes::Bytes;
 use tokio::sync::watch;
 
 use super::changes::{ChangeReader, Changes};
@@ -100,6 +103,20 @@ impl<E: Engine> DatabaseSlot<E> {
         self.reached.subscribe()
     }
 
+    /// Describes the database at its latest committed state.
+    pub(crate) fn info(&self) -> v1::DatabaseInfo {
+        let tip = self.tip();
+        v1::DatabaseInfo {
+            name: self.name.clone(),
+            incarnation: incarnation_to_wire(self.incarnation),
+            options: Some(options_to_wire(self.options)),
+            t: tip.t,
+            lineage: Bytes::copy_from_slice(&tip.lineage.0),
+            root_hash: tip.root.map_or_else(Bytes::new, |root| Bytes::copy_from_slice(&root.hash)),
+            root_t: tip.root.map_or(0, |root| root.covers_t),
+        }
+    }
+
     /// The feed's frames. Held for a copy of some pointers at most.
     pub(crate) fn ring(&self) -> MutexGuard<'_, Ring> {
         self.ring.lock().expect("no holder of the ring panics")
@@ -153,6 +170,12 @@ impl<E: Engine> DatabaseSlot<E> {
     fn lock_expected(&self) -> MutexGuard<'_, VecDeque<Expected<E::Value>>> {
         self.expected.lock().expect("no holder of the expectations panics")
     }
+}
+
+fn options_to_wire(options: Options) -> v1::DatabaseOptions {
+    let flexibility =
+        if options.schema_on_write { v1::SchemaFlexibility::Write } else { v1::SchemaFlexibility::Read };
+    v1::DatabaseOptions { schema_flexibility: flexibility.into(), keep_history: Some(options.keep_history) }
 }
 
 /// All databases of this process.

@@ -16,7 +16,7 @@ use tonic::{Request, Response, Status};
 
 use super::garbage;
 use super::led::{forwarded, led, was_forwarded};
-use super::{database_info, incarnation_of, timeout};
+use super::{incarnation_of, timeout};
 use crate::engine::Engine;
 use crate::group::GroupMember;
 use crate::machine::RootHash;
@@ -242,7 +242,7 @@ impl<E: Engine> AdminService for Service<E> {
         let call = request.into_inner();
         let local = || async {
             let slot = self.group.checkpoint(&call.database).await?;
-            Ok(v1::CheckpointResponse { database: Some(database_info(&slot)) })
+            Ok(v1::CheckpointResponse { database: Some(slot.info()) })
         };
         self.as_leader(pass_on, call.timeout_ms, local, |mut client, deadline| {
             let call = call.clone();
@@ -265,7 +265,7 @@ impl<E: Engine> AdminService for Service<E> {
         call.incarnation = incarnation_to_wire(incarnation);
         let local = || async {
             let slot = self.group.restore(&call.name, root, incarnation).await?;
-            Ok(v1::RestoreDatabaseResponse { database: Some(database_info(&slot)) })
+            Ok(v1::RestoreDatabaseResponse { database: Some(slot.info()) })
         };
         self.as_leader(pass_on, call.timeout_ms, local, |mut client, deadline| {
             let call = call.clone();

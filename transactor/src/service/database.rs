@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use super::led::{forwarded, led, outside, was_forwarded};
-use super::{database_info, timeout};
+use super::timeout;
 use crate::engine::Engine;
 use crate::group::{GroupMember, check_name};
 
@@ -32,15 +32,13 @@ impl<E: Engine> Service<E> {
         incarnation: Incarnation,
     ) -> Result<v1::CreateDatabaseResponse, Error> {
         match self.group.create(&call.name, options, incarnation).await {
-            Ok(slot) => {
-                Ok(v1::CreateDatabaseResponse { database: Some(database_info(&slot)), created: true })
-            }
+            Ok(slot) => Ok(v1::CreateDatabaseResponse { database: Some(slot.info()), created: true }),
             Err(error) if error.code() == Code::DbExists && call.if_not_exists => {
                 let slot = self.group.database(&call.name, None)?;
                 if slot.options != options {
                     return Err(error.hint("it was created with other options"));
                 }
-                Ok(v1::CreateDatabaseResponse { database: Some(database_info(&slot)), created: false })
+                Ok(v1::CreateDatabaseResponse { database: Some(slot.info()), created: false })
             }
             Err(error) => Err(error),
         }
@@ -119,7 +117,7 @@ impl<E: Engine> DatabaseService for Service<E> {
         }
         let (scope, slots) = (Scope::of(&request), self.group.committed().all());
         let visible = slots.iter().filter(|slot| scope.includes(&slot.name));
-        let mut databases: Vec<_> = visible.map(|slot| database_info(slot)).collect();
+        let mut databases: Vec<_> = visible.map(|slot| slot.info()).collect();
         databases.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(Response::new(v1::ListDatabasesResponse { databases }))
     }
@@ -128,7 +126,7 @@ impl<E: Engine> DatabaseService for Service<E> {
         Scope::of(&request).check(&request.get_ref().database).map_err(|error| to_status(&error))?;
         let slot =
             self.group.database(&request.into_inner().database, None).map_err(|error| to_status(&error))?;
-        Ok(Response::new(v1::BasisResponse { database: Some(database_info(&slot)) }))
+        Ok(Response::new(v1::BasisResponse { database: Some(slot.info()) }))
     }
 
     async fn sync(&self, request: Request<v1::SyncRequest>) -> Result<Response<v1::SyncResponse>, Status> {

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::led::forwarded;
 use crate::engine::Engine;
 use crate::group::GroupMember;
+use crate::indexing::collector;
 use crate::raft::{Member, NodeId, Purpose, number_of};
 
 /// For a member to look at all that it has.
@@ -19,7 +20,7 @@ pub(super) const TIMEOUT_MS: u32 = 600_000;
 /// What this member finds.
 pub(super) async fn here<E: Engine>(group: &GroupMember<E>, dry_run: bool) -> v1::CollectedGarbage {
     let id = group.parts().raft.number().to_string();
-    match group.parts().collector.collect(group, dry_run).await {
+    match collector::collect(group, dry_run).await {
         Ok(Collected { kept, kept_bytes, removed, removed_bytes }) => v1::CollectedGarbage {
             id,
             kept_segments: kept,

@@ -17,6 +17,7 @@ use tonic::{Request, Response, Status};
 use crate::engine::Engine;
 use crate::engine::job_progress::JobProgress;
 use crate::group::{GroupMember, blocking};
+use crate::indexing::collector;
 use crate::indexing::index_job::build_for_leader;
 use crate::machine::{Lineage, RootHash, RootRef};
 use crate::replica::ring::Read;
@@ -141,7 +142,7 @@ impl<E: Engine> SegmentService for Service<E> {
         request: Request<v1::RenewLeasesRequest>,
     ) -> Result<Response<v1::RenewLeasesResponse>, Status> {
         let roots = names(&request.get_ref().roots).map_err(|error| to_status(&error))?;
-        self.group.parts().collector.renew(&self.group, &roots).await;
+        collector::renew(&self.group, &roots).await;
         Ok(Response::new(v1::RenewLeasesResponse {}))
     }
 

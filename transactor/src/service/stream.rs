@@ -24,8 +24,8 @@ use super::incarnation_of;
 use super::transact::{reported, request_of};
 use crate::engine::{Engine, Request};
 use crate::group::GroupMember;
-use crate::intake::{Answer, Phase, RequestChain, Submitted, unknown_outcome};
-use crate::raft::not_leader;
+use crate::intake::{Answer, Phase, RequestChain, Submitted};
+use crate::raft::{not_leader, unknown_outcome};
 use crate::replica::committed::DatabaseSlot;
 
 /// Transactions without an answer.

@@ -19,8 +19,7 @@ use super::net::{Id, Net};
 use super::planted::{Planted, Tested, made_to_fit};
 use crate::config::IndexConfig;
 use crate::engine::Request;
-use crate::group::{GroupMember, Parts};
-use crate::indexing::collector::Collector;
+use crate::group::{CollectorState, GroupMember, Parts, ProcessInfo};
 use crate::indexing::indexer;
 use crate::intake::{Evaluators, Intake};
 use crate::machine::{CommandResult, LogPosition};
@@ -32,7 +31,6 @@ use crate::raft::{
 use crate::replica::Replica;
 use crate::replica::committed::Committed;
 use crate::replica::subscribers::Subscribers;
-use crate::service::ProcessInfo;
 
 /// Raft's times, milliseconds: a fast network's, so that much happens in little simulated time.
 const HEARTBEAT_MS: u64 = 25;
@@ -98,7 +96,7 @@ impl Node {
         let process = ProcessInfo { endpoint: format!("member-{id}"), version: "simulated" };
         let channels = Channels::new(Arc::new(|_, _| unreachable!("simulated members open no sockets")));
         let subscribers = Subscribers::default();
-        let collector = Collector::new(INDEX);
+        let collector = CollectorState::new(INDEX);
         let parts =
             Parts { engine, replica, raft: raft.clone(), intake, channels, subscribers, collector, process };
         let group = GroupMember::with_calls(parts, Arc::new(Calls { net: net.clone(), from: id, history }));

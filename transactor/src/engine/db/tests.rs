@@ -9,8 +9,8 @@ use tokio::time::Instant;
 
 use super::*;
 use crate::config::IndexConfig;
-use crate::group::{GroupMember, Parts};
-use crate::indexing::collector::{Collector, check_all, unname_dropped};
+use crate::group::{CollectorState, GroupMember, Parts, ProcessInfo};
+use crate::indexing::collector::{check_all, unname_dropped};
 use crate::indexing::holding::{self, CompleteRoots};
 use crate::intake::{Answer, Intake, Phase};
 use crate::machine::{
@@ -20,7 +20,6 @@ use crate::raft::{Channels, Member, RaftConfig, RaftHandle, Replicated as _};
 use crate::replica::Replica;
 use crate::replica::committed::Committed;
 use crate::replica::subscribers::Subscribers;
-use crate::service::ProcessInfo;
 
 const DEADLINE: Duration = Duration::from_secs(10);
 const DB: Incarnation = Incarnation(7);
@@ -44,7 +43,7 @@ async fn group_with(store: Option<Store>, dir: Option<&Path>) -> GroupMember<DbE
     let intake = Intake::start(Arc::clone(&engine), committed, raft.clone(), 1, None);
     let process = ProcessInfo { endpoint: String::new(), version: "" };
     let subscribers = Subscribers::default();
-    let collector = Collector::new(IndexConfig::default());
+    let collector = CollectorState::new(IndexConfig::default());
     let group =
         GroupMember::new(Parts { engine, replica, raft, intake, channels, subscribers, collector, process });
     let mut phase = group.parts().intake.phase();

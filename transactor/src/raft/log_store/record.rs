@@ -21,7 +21,7 @@ use tokio::sync::oneshot;
 
 use super::super::codec;
 use super::super::types::{IoFlushed, Vote};
-use crate::node::metrics::DISK_TIMES;
+use crate::raft::metrics::DISK_TIMES;
 
 /// (term, index)
 pub(super) type LogKey = (u64, u64);
