@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 /// Milliseconds since 1970-01-01T00:00:00Z.
 pub(crate) fn now_ms() -> i64 {
     #[cfg(test)]
-    if let Some(now) = HANDS.get() {
+    if let Some(now) = MOCK_NOW_MS.get() {
         return now;
     }
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -15,5 +15,5 @@ pub(crate) fn now_ms() -> i64 {
 #[cfg(test)]
 thread_local! {
     /// What the clock shows on this thread, where a test has set it by hand.
-    pub(crate) static HANDS: std::cell::Cell<Option<i64>> = const { std::cell::Cell::new(None) };
+    pub(crate) static MOCK_NOW_MS: std::cell::Cell<Option<i64>> = const { std::cell::Cell::new(None) };
 }

@@ -19,6 +19,9 @@ use bytes::Bytes;
 use crate::machine::{Lineage, RootHash, RootRef, Tx};
 use job_progress::JobProgress;
 
+#[doc(hidden)]
+pub use CommittedRequest as Known;
+
 /// One client's transaction as it arrived.
 #[derive(Clone, Debug)]
 pub struct Request {
@@ -94,7 +97,7 @@ pub struct Decision<V> {
 
 /// A committed transaction found by its client's id.
 #[derive(Clone, Debug)]
-pub struct Known {
+pub struct CommittedRequest {
     /// Its number.
     pub t: u64,
     /// The hash of the bytes that it was made from.
@@ -173,7 +176,7 @@ pub trait Engine: Send + Sync + 'static {
     ///
     /// # Errors
     /// Only of the store.
-    fn find(&self, value: &Self::Value, tx_id: u128) -> Result<Option<Known>, Error>;
+    fn find(&self, value: &Self::Value, tx_id: u128) -> Result<Option<CommittedRequest>, Error>;
 
     /// Whether there is a store to build an index in. Without, the log is all there is, and is never cut.
     fn indexes(&self) -> bool {

@@ -1,12 +1,12 @@
 //! The life cycle of indexes: building, publishing, adopting and garbage collection.
 //!
-//! [`indexer`] schedules index jobs and [`index_job`] runs one. [`holding`] ensures that a majority stores a
+//! [`indexer`] schedules index jobs and [`index_job`] runs one. [`segment_quorum`] ensures that a majority stores a
 //! root before it is published, and [`adoption`] switches a member to a published root. [`collector`] deletes
-//! unreferenced segments. [`restoring`] creates a database from an existing root.
+//! unreferenced segments. [`restore`] creates a database from an existing root.
 
 mod adoption;
 pub(crate) mod collector;
-pub(crate) mod holding;
 pub(crate) mod index_job;
 pub mod indexer;
-mod restoring;
+mod restore;
+pub(crate) mod segment_quorum;

@@ -15,14 +15,14 @@
 
 mod actor;
 mod chain;
+mod completion;
 mod gate;
 mod leadership;
 mod opener;
 mod pending;
-mod settle;
 mod submit;
 mod tally;
-mod toll;
+mod throttle;
 mod turn;
 mod workers;
 
@@ -44,7 +44,7 @@ use actor::Actor;
 use gate::Gate;
 use leadership::Leadership;
 use tally::Tally;
-use toll::Toll;
+use throttle::Throttle;
 use workers::Workers;
 
 pub use crate::engine::Receipt;
@@ -93,7 +93,7 @@ pub(crate) struct Shared<E: Engine> {
     queued_bytes: AtomicUsize,
     /// Novelty beyond it is not added to; none where nothing turns novelty into segments.
     max_novelty_bytes: Option<u64>,
-    toll: Toll,
+    throttle: Throttle,
     tally: Tally,
     /// What evaluates, proposes, settles: without one of them the rest would take requests and answer none.
     tasks: Tasks,
@@ -120,13 +120,13 @@ impl<E: Engine> Intake<E> {
             workers: Workers::new(sections, evaluators),
             queued_bytes: AtomicUsize::new(0),
             max_novelty_bytes,
-            toll: Toll::default(),
+            throttle: Throttle::default(),
             tally: Tally::default(),
             tasks: Tasks::default(),
         });
         workers::spawn(&shared, evaluators, &raft);
         // On Raft's own threads: the way from the evaluator to the log and back takes no further hop.
-        let settlements = settle::spawn(Arc::clone(&shared), &raft);
+        let settlements = completion::spawn(Arc::clone(&shared), &raft);
         submit::spawn(Arc::clone(&shared), &raft, sections_rx, settlements);
         leadership::spawn(Arc::clone(&shared), &raft);
         opener::spawn(Arc::clone(&shared), raft);
@@ -206,7 +206,7 @@ impl<E: Engine> Intake<E> {
     #[must_use]
     pub fn pause(&self) -> Option<Duration> {
         let pause =
-            self.shared.toll.take(self.shared.committed.novelty_bytes(), self.shared.max_novelty_bytes?);
+            self.shared.throttle.take(self.shared.committed.novelty_bytes(), self.shared.max_novelty_bytes?);
         pause.inspect(|pause| self.tally().slowed_us.add(pause.as_micros() as u64))
     }
 

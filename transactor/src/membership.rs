@@ -19,15 +19,15 @@ use admission::member;
 /// The detail of an error about the member that is being added, rather than about the group. Its value is the address.
 pub(crate) const NEW_MEMBER: &str = "new_member";
 /// How often the leader looks whether something is left to do.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often it measures the way to the others.
-const MEASURE_EVERY: Duration = Duration::from_secs(30);
+const MEASURE_INTERVAL: Duration = Duration::from_secs(30);
 /// Greetings by which the way to a member is measured.
 const GREETINGS: usize = 4;
 /// Clocks that are set by the network are nearer to one another.
-const CLOCKS_APART_MS: i64 = 2_000;
+const MAX_CLOCK_SKEW_MS: i64 = 2_000;
 /// How long the leader gives a learner before it looks after other things.
-const FILL_STEP: Duration = Duration::from_secs(2);
+const CATCH_UP_STEP: Duration = Duration::from_secs(2);
 /// A member that spoke within this time is not lost.
 const ALIVE: Duration = Duration::from_secs(2);
 
@@ -71,7 +71,7 @@ impl<E: Engine> GroupMember<E> {
                 .hint(format!("give the new one another number, or run 'annals cluster replace {number}' if that one is lost")));
         }
         self.knows_others(addr)?;
-        self.let_in(number, addr).await.map(drop)
+        self.admit_learner(number, addr).await.map(drop)
     }
 
     /// # Errors
@@ -138,19 +138,19 @@ impl<E: Engine> GroupMember<E> {
         let lost = known.first().ok_or_else(|| no_member(number))?;
         if known.len() == 1 {
             let addr = if addr.is_empty() { &lost.1.addr } else { addr };
-            if lost.0 == self.raft().node_id() || !self.has_gone(lost).await {
+            if lost.0 == self.raft().node_id() || !self.is_lost(lost).await {
                 let message = format!("node {number} is there, and takes part");
                 return Err(Error::new(Code::MemberAlive, message)
                     .hint("stop it and move its data directory away first, if it shall begin anew"));
             }
-            self.let_in(number, addr).await?;
+            self.admit_learner(number, addr).await?;
         }
-        self.take_places(timeout).await
+        self.finish_replacements(timeout).await
     }
 
     /// Whether a member takes part no more: another process answers in its place, or it has been silent for a while. One
     /// that was lost this moment is waited for so long.
-    async fn has_gone(&self, (id, member, _): &(NodeId, Member, bool)) -> bool {
+    async fn is_lost(&self, (id, member, _): &(NodeId, Member, bool)) -> bool {
         loop {
             match self.raft().greet_one(NodeId::MAX, member).await {
                 Ok(answer) => return answer.node_id != *id,
@@ -160,12 +160,12 @@ impl<E: Engine> GroupMember<E> {
             if silence.is_none_or(|silence| silence >= ALIVE) {
                 return true;
             }
-            tokio::time::sleep(LOOK_EVERY / 5).await;
+            tokio::time::sleep(POLL_INTERVAL / 5).await;
         }
     }
 
     /// Greets the process at `addr` and makes it a learner.
-    async fn let_in(&self, number: u64, addr: &str) -> Result<NodeId, Error> {
+    async fn admit_learner(&self, number: u64, addr: &str) -> Result<NodeId, Error> {
         let (raft, member) = (self.raft(), member(number, addr));
         let greeted = raft.greet_one(NodeId::MAX, &member).await;
         let answer = greeted.map_err(|error| {
@@ -198,13 +198,13 @@ impl<E: Engine> GroupMember<E> {
         let voters = self.raft().voters();
         let after = change.voters_after(&voters);
         if after != voters && self.parts().engine.keeps_own() {
-            self.held_by_majority(&after, &self.newest_roots(), false).await?;
+            self.store_on_majority(&after, &self.newest_roots(), false).await?;
         }
         self.raft().change(change).await
     }
 
     /// Every learner that has the number of another member takes its place once it is filled.
-    async fn take_places(&self, timeout: Duration) -> Result<(), Error> {
+    async fn finish_replacements(&self, timeout: Duration) -> Result<(), Error> {
         let begun = Instant::now();
         let members = self.raft().status().borrow().members.clone();
         for id in members.iter().filter(|(_, (_, votes))| !votes).map(|(id, _)| id) {
@@ -228,15 +228,15 @@ impl<E: Engine> GroupMember<E> {
 
 /// Finishes, while this member leads, what changes of members left open, and watches the way to the others. Runs until
 /// dropped.
-pub(crate) async fn look_after<E: Engine>(group: GroupMember<E>) {
+pub(crate) async fn maintain<E: Engine>(group: GroupMember<E>) {
     let (raft, mut measured) = (group.raft().clone(), None::<Instant>);
     let mut warned = 0;
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let Ok(turn) = group.turn() else { continue };
         let done = async {
             raft.settle().await?;
-            group.take_places(FILL_STEP).await
+            group.finish_replacements(CATCH_UP_STEP).await
         };
         if let Err(error) = done.await
             && error.code() != Code::DeadlineExceeded
@@ -244,7 +244,7 @@ pub(crate) async fn look_after<E: Engine>(group: GroupMember<E>) {
             tracing::warn!(%error, "a change of the members is not finished yet");
         }
         drop(turn);
-        if measured.is_none_or(|at| at.elapsed() >= MEASURE_EVERY) {
+        if measured.is_none_or(|at| at.elapsed() >= MEASURE_INTERVAL) {
             measured = Some(Instant::now());
             warned = measure(&raft, warned).await;
         }
@@ -271,7 +271,7 @@ async fn measure(raft: &RaftHandle, warned: u64) -> u64 {
         longest = longest.max(quickest.map_or(Duration::ZERO, |(taken, _)| taken));
         ahead.extend(quickest.map(|(_, ahead)| ahead));
     }
-    if let Some(seconds) = astray(&mut ahead) {
+    if let Some(seconds) = clock_skew_seconds(&mut ahead) {
         tracing::warn!(
             "the clock of this member, which writes, is {seconds} s ahead of most others: transactions get its time \
              for good; set it right, or hand over with 'annals cluster transfer'"
@@ -291,11 +291,11 @@ async fn measure(raft: &RaftHandle, warned: u64) -> u64 {
 
 /// By how many seconds a clock is wrong that is `ahead` of the others by so many milliseconds; negative if it is behind.
 /// None while it is near enough to most.
-fn astray(ahead: &mut [i64]) -> Option<i64> {
+fn clock_skew_seconds(ahead: &mut [i64]) -> Option<i64> {
     ahead.sort_unstable();
     let middle = [ahead.len().checked_sub(1)? / 2, ahead.len() / 2];
     let median = middle.into_iter().map(|at| ahead[at]).min_by_key(|ahead| ahead.abs())?;
-    (median.abs() > CLOCKS_APART_MS).then_some(median / 1000)
+    (median.abs() > MAX_CLOCK_SKEW_MS).then_some(median / 1000)
 }
 
 /// The heartbeat that a round trip needs, if the one that is set is too short for it: its answer must come before the next.
@@ -310,15 +310,15 @@ mod tests {
 
     #[test]
     fn a_clock_is_wrong_that_most_others_contradict() {
-        assert_eq!(astray(&mut []), None);
+        assert_eq!(clock_skew_seconds(&mut []), None);
         assert_eq!(
-            astray(&mut [15, 90_000]),
+            clock_skew_seconds(&mut [15, 90_000]),
             None,
             "one of two others is wrong, or this one is: nobody can tell"
         );
-        assert_eq!(astray(&mut [89_000, 90_000]), Some(89));
-        assert_eq!(astray(&mut [-3_000, -2_900, 5]), Some(-2));
-        assert_eq!(astray(&mut [90_000, 1_900, -40]), None);
+        assert_eq!(clock_skew_seconds(&mut [89_000, 90_000]), Some(89));
+        assert_eq!(clock_skew_seconds(&mut [-3_000, -2_900, 5]), Some(-2));
+        assert_eq!(clock_skew_seconds(&mut [90_000, 1_900, -40]), None);
     }
 
     #[test]

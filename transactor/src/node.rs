@@ -39,7 +39,7 @@ const DRAIN_LIMIT: Duration = Duration::from_secs(3);
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(1);
 const TLS_RELOAD_INTERVAL: Duration = Duration::from_secs(30);
 /// How long a member whose log has failed tells its callers why, before its process ends.
-const LAST_WORDS: Duration = Duration::from_secs(5);
+const FAULT_REPORT_PERIOD: Duration = Duration::from_secs(5);
 
 /// A running transactor.
 pub struct Node<E: Engine> {
@@ -120,7 +120,7 @@ impl<E: Engine> Node<E> {
                 error.clone().expect("waited for")
             }
             Ok(_) = status.wait_for(|status| status.fault.is_some()) => {
-                tokio::time::sleep(LAST_WORDS).await;
+                tokio::time::sleep(FAULT_REPORT_PERIOD).await;
                 self.group.sound().err().unwrap_or_else(|| Error::new(Code::Storage, "the log has failed"))
             }
         }
@@ -192,7 +192,7 @@ fn begin<E: Engine>(
         expelled.send_replace(Some(admission.run().await));
         std::future::pending().await
     });
-    tasks.spawn("care for the members", membership::look_after(group.clone()));
+    tasks.spawn("care for the members", membership::maintain(group.clone()));
     let watcher = Watcher { group: group.clone(), waits: waits_rx, goal: None };
     tasks.spawn("contact with the group", contact::keep(group.clone()));
     let engine = group.parts().engine.clone();

@@ -9,34 +9,37 @@ mod grpc;
 mod host;
 mod identity;
 mod log_store;
+mod member_check;
 mod membership;
 mod memory_log;
 pub(crate) mod metrics;
-mod place;
+mod participation;
 #[cfg(test)]
 mod seeded_runtime;
 mod server;
-mod standing;
 mod start;
 mod state_machine;
 mod status;
-mod trouble;
+mod storage_retry;
 pub(crate) mod types;
 mod wire;
 
 #[cfg(test)]
-pub(crate) use {host::Threads, start::Foundation, state_machine::SnapshotPlace};
+pub(crate) use {host::Threads, start::RaftResources, state_machine::SnapshotLocation};
 
 pub use grpc::{Channels, Connect, Purpose};
 pub use host::{Outcome, RaftHandle};
 pub(crate) use host::{not_leader, unknown_outcome};
 pub use identity::{DATA_FORMAT, number_of, set_aside};
+pub use member_check::was_removed;
 pub(crate) use membership::no_member;
 pub use membership::{Change, Follower};
 pub use server::RaftServer;
-pub use standing::was_let_go;
 pub use start::RaftConfig;
 pub use state_machine::Replicated;
 pub use status::{RaftStatus, Role};
-pub(crate) use trouble::aside;
+pub(crate) use storage_retry::run_blocking;
 pub use types::{Member, NodeId};
+
+#[doc(hidden)]
+pub use member_check::was_removed as was_let_go;

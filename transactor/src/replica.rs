@@ -280,7 +280,7 @@ impl<E: Engine> Replica<E> {
         };
         let (name, options, root) = (database.name, database.options, database.roots.last().copied());
         let value = match &root {
-            Some(root) => self.open_patiently(incarnation, options, root)?,
+            Some(root) => self.open_with_retries(incarnation, options, root)?,
             None => Some(self.engine.empty(incarnation, options)),
         };
         let stranded = value.is_none();
@@ -298,7 +298,7 @@ impl<E: Engine> Replica<E> {
     }
 
     /// A majority has all below the root, and this member may not be of it. None of a root that is gone.
-    fn open_patiently(
+    fn open_with_retries(
         &self,
         incarnation: Incarnation,
         options: Options,

@@ -4,7 +4,7 @@ mod admin;
 mod database;
 mod feed;
 mod garbage;
-mod led;
+mod leader_forward;
 mod segments;
 mod stream;
 mod transact;

@@ -2,7 +2,7 @@
 
 mod index_jobs;
 mod rate_limiter;
-mod store_place;
+mod store_marker;
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -27,15 +27,15 @@ use bytes::Bytes;
 
 use super::Receipt;
 use super::job_progress::JobProgress;
-use super::{DataFormat, Decision, Engine, IndexJob, Known, Request, Restored};
+use super::{CommittedRequest, DataFormat, Decision, Engine, IndexJob, Request, Restored};
 use crate::config::{Config, MAX_BODY_BYTES};
 use crate::machine::{RootHash, RootRef, Tx};
-use index_jobs::{Followed, IndexJobs};
+use index_jobs::{IndexJobs, ProgressSink};
 use rate_limiter::RateLimiter;
-use store_place::StorePlace;
+use store_marker::StoreMarker;
 
 /// What a cache keeps of excised facts goes when it can: nothing waits for it.
-fn tidied(done: Result<(), Error>) {
+fn log_purge_failure(done: Result<(), Error>) {
     if let Err(error) = done {
         tracing::warn!(%error, "a cache on disk may still have what was excised");
     }
@@ -51,7 +51,7 @@ pub struct DbEngine {
     pub store: Option<Store>,
     /// The other nodes, for a member with a store of its own.
     others: Arc<OnceLock<SegmentSource>>,
-    place: StorePlace,
+    marker: StoreMarker,
     probe: Option<Probe>,
     rate_limiter: RateLimiter,
     index_jobs: IndexJobs,
@@ -64,7 +64,7 @@ impl Default for DbEngine {
             functions: Arc::new(annals_query::Datalog::default()),
             store: None,
             others: Arc::default(),
-            place: StorePlace::default(),
+            marker: StoreMarker::default(),
             probe: None,
             rate_limiter: RateLimiter::default(),
             index_jobs: IndexJobs::default(),
@@ -84,12 +84,12 @@ impl DbEngine {
             ..Self::default()
         };
         if let Some(dir) = &config.data_dir {
-            engine.place = StorePlace::of(dir, config.store.as_deref());
+            engine.marker = StoreMarker::of(dir, config.store.as_deref());
         }
         let caches = config.cache.caches(config.data_dir.as_deref().unwrap_or(Path::new(".")));
         engine.store = match (&config.store, &config.data_dir) {
             (Some(url), dir) => {
-                let store = Store::shared_with(url, engine.lenders(), &caches)?;
+                let store = Store::shared_with(url, engine.remote_segments(), &caches)?;
                 // Whoever has a snapshot has read roots in a store: if there is none, it is not mounted.
                 match dir.as_ref().is_some_and(|dir| dir.join("snapshot").exists()) {
                     true => store.expect(url)?,
@@ -102,7 +102,9 @@ impl DbEngine {
                 }
                 Some(store)
             }
-            (None, Some(dir)) => Some(Store::own_with(&dir.join("store"), engine.lenders(), &caches)?),
+            (None, Some(dir)) => {
+                Some(Store::own_with(&dir.join("store"), engine.remote_segments(), &caches)?)
+            }
             (None, None) => None,
         };
         let location = config.store.as_deref().unwrap_or("the data directory");
@@ -119,7 +121,7 @@ impl DbEngine {
     }
 
     /// Asks the other nodes, once they are known.
-    fn lenders(&self) -> Arc<Others> {
+    fn remote_segments(&self) -> Arc<Others> {
         let others = self.others.clone();
         Arc::new(move |names| others.get().map_or(Ok(Vec::new()), |others| others.fetch(names)))
     }
@@ -154,7 +156,7 @@ impl Engine for DbEngine {
     fn open(&self, incarnation: Incarnation, _options: Options, root: &RootRef) -> Result<Db, Error> {
         let store = self.store()?;
         let (base, _) = store.open_root(incarnation, Hash(root.hash))?;
-        tidied(store.tidy(&base));
+        log_purge_failure(store.tidy(&base));
         Ok(Db::open(base))
     }
 
@@ -163,7 +165,7 @@ impl Engine for DbEngine {
     }
 
     fn evaluate(&self, value: &Db, request: &Request, now_ms: i64) -> Result<Decision<Db>, Error> {
-        let place = |error| self.index_jobs.told(placed(error, request), value.incarnation());
+        let place = |error| self.index_jobs.with_progress(locate(error, request), value.incarnation());
         let tx_data = tx_data(value, request).map_err(place)?;
         let context = Context {
             now: now_ms,
@@ -187,9 +189,9 @@ impl Engine for DbEngine {
         Ok(Decision { after, t: body.t.0, tx, datoms: body.datoms.len() + 1 })
     }
 
-    fn find(&self, value: &Db, tx_id: u128) -> Result<Option<Known>, Error> {
+    fn find(&self, value: &Db, tx_id: u128) -> Result<Option<CommittedRequest>, Error> {
         let found = value.transaction_by_client_id(tx_id)?;
-        Ok(found.map(|body| Known {
+        Ok(found.map(|body| CommittedRequest {
             t: body.t.0,
             request_hash: body.request_hash,
             body: body.encode().into(),
@@ -224,7 +226,7 @@ impl Engine for DbEngine {
         }
         let build = Build { incarnation: job.incarnation, raft_index: job.build };
         let mut sink = store.sink();
-        let mut followed = Followed { sink: &mut sink, progress: &job.progress };
+        let mut followed = ProgressSink { sink: &mut sink, progress: &job.progress };
         let built = annals_db::build::build(value, build, job.lineage, &mut followed);
         let hash = built.map_err(|error| self.write_failed(error))?;
         store.claim(hash);
@@ -234,7 +236,7 @@ impl Engine for DbEngine {
     fn rebase(&self, value: &Db, root: &RootRef, name: &str) -> Result<Db, Error> {
         let base = self.published(value.incarnation(), root)?;
         if value.has_excised() {
-            tidied(self.store()?.tidy(&base));
+            log_purge_failure(self.store()?.tidy(&base));
         }
         let value = value.adopt(base)?;
         self.name(value.incarnation(), root, name)?;
@@ -260,18 +262,18 @@ impl Engine for DbEngine {
     }
 
     fn is_moving(&self) -> bool {
-        self.place.is_moving()
+        self.marker.is_migrating()
     }
 
     fn look_for_store(&self, is_missed: bool) {
         let is_absent = |store: &Store| !store.is_own() && matches!(store.is_there(), Ok(false));
-        self.place
+        self.marker
             .is_absent
             .store(is_missed && self.store.as_ref().is_some_and(is_absent), Ordering::Relaxed);
     }
 
     fn lacks_store(&self) -> bool {
-        self.place.is_absent.load(Ordering::Relaxed)
+        self.marker.is_absent.load(Ordering::Relaxed)
     }
 
     fn check_store(&self) -> Result<(), Error> {
@@ -279,7 +281,7 @@ impl Engine for DbEngine {
     }
 
     fn settle(&self) {
-        self.place.settle();
+        self.marker.finish_migration();
     }
 
     fn is_named(&self, incarnation: Incarnation, root: &RootRef) -> Result<bool, Error> {
@@ -389,7 +391,7 @@ fn tx_data(value: &Db, request: &Request) -> Result<Edn, Error> {
 }
 
 /// The error with the field of the request that it is about.
-fn placed(error: Error, request: &Request) -> Error {
+fn locate(error: Error, request: &Request) -> Error {
     let form = error.details().iter().find(|(name, _)| name == "form").map(|(_, form)| form.clone());
     match (request.format, form) {
         (DataFormat::Text, _) => in_field(error, "tx_data", std::str::from_utf8(&request.tx_data).ok()),

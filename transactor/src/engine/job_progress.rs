@@ -11,12 +11,12 @@ use annals_edn::{Code, Error};
 pub struct JobProgress {
     begun: Instant,
     written: AtomicU64,
-    given_up: AtomicBool,
+    cancelled: AtomicBool,
 }
 
 impl Default for JobProgress {
     fn default() -> Self {
-        Self { begun: Instant::now(), written: AtomicU64::new(0), given_up: AtomicBool::new(false) }
+        Self { begun: Instant::now(), written: AtomicU64::new(0), cancelled: AtomicBool::new(false) }
     }
 }
 
@@ -43,7 +43,7 @@ impl JobProgress {
     /// # Errors
     /// `CANCELLED`: nobody waits for it any more.
     pub fn add(&self, bytes: usize) -> Result<(), Error> {
-        if self.given_up.load(Ordering::Relaxed) {
+        if self.cancelled.load(Ordering::Relaxed) {
             return Err(Error::new(Code::Cancelled, "nobody waits for this index job any more"));
         }
         self.written.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -52,16 +52,16 @@ impl JobProgress {
 }
 
 /// Ends a job when dropped: whoever waits for it holds this.
-pub(crate) struct Waiting(Arc<JobProgress>);
+pub(crate) struct CancelOnDrop(Arc<JobProgress>);
 
-impl Waiting {
+impl CancelOnDrop {
     pub(crate) fn for_job(progress: &Arc<JobProgress>) -> Self {
         Self(Arc::clone(progress))
     }
 }
 
-impl Drop for Waiting {
+impl Drop for CancelOnDrop {
     fn drop(&mut self) {
-        self.0.given_up.store(true, Ordering::Relaxed);
+        self.0.cancelled.store(true, Ordering::Relaxed);
     }
 }

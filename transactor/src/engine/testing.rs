@@ -12,7 +12,7 @@ use annals_wire::v1;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::Receipt;
-use super::{Decision, Engine, IndexJob, Known, Request};
+use super::{CommittedRequest, Decision, Engine, IndexJob, Request};
 use crate::encoding::{Reader, put_bytes};
 use crate::machine::{RootHash, RootRef, Tx};
 
@@ -153,12 +153,12 @@ impl Engine for Sums {
         Ok(Decision { after, t, tx: Tx { instant, next_counter: t, body }, datoms: 1 })
     }
 
-    fn find(&self, value: &Sum, tx_id: u128) -> Result<Option<Known>, Error> {
+    fn find(&self, value: &Sum, tx_id: u128) -> Result<Option<CommittedRequest>, Error> {
         let Some((t, body)) = value.find(tx_id) else { return Ok(None) };
         let mut reader = Reader::new(body.slice(32..));
         let request_hash =
             reader.u64().map_err(|_| Error::new(Code::DataLoss, "not a transaction of sums"))?;
-        Ok(Some(Known { t, request_hash, body }))
+        Ok(Some(CommittedRequest { t, request_hash, body }))
     }
 
     fn report(&self, _: &Sum, receipt: &Receipt, _: bool) -> Result<v1::TransactionReport, Error> {

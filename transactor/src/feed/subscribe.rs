@@ -84,8 +84,8 @@ fn not_here(message: &str) -> Status {
 /// over.
 fn in_touch<E: Engine>(group: &GroupMember<E>) -> Option<Instant> {
     let raft = &group.parts().raft;
-    let patience = SILENCE.max(Duration::from_millis(2 * raft.config().election_max_ms));
-    Some(Instant::now() + patience.checked_sub(raft.group_silence()?)?)
+    let max_silence = SILENCE.max(Duration::from_millis(2 * raft.config().election_max_ms));
+    Some(Instant::now() + max_silence.checked_sub(raft.group_silence()?)?)
 }
 
 /// Waits until everything committed before this call is applied here.

@@ -26,26 +26,26 @@ use crate::group::{GroupMember, Parts, blocking};
 use crate::machine::{Command, RootHash};
 
 /// How often roots are looked at, at most.
-const LOOK_EVERY: Duration = Duration::from_secs(30);
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// Retired at a time.
 const BATCH: usize = 256;
 /// What is written to a store that several use may be on its way for longer than its collector knows.
-const SHARED_QUIET: Duration = Duration::from_secs(86_400);
+const SHARED_STORE_MIN_AGE: Duration = Duration::from_secs(86_400);
 /// A collection spares what is young, so that another one is due after so long, even if nothing happens meanwhile.
-const COLLECT_EVERY: Duration = Duration::from_secs(86_400);
+const MAX_COLLECT_INTERVAL: Duration = Duration::from_secs(86_400);
 /// How often a member checks all that it keeps.
-const CHECK_EVERY: Duration = Duration::from_secs(7 * 86_400);
+const SCRUB_INTERVAL: Duration = Duration::from_secs(7 * 86_400);
 /// How much of it in a second: the disk is there for commits.
-const CHECKED_BYTES: f64 = 4e6;
+const SCRUB_BYTES_PER_SECOND: f64 = 4e6;
 /// After something that could not be read.
-const CHECK_PAUSE: Duration = Duration::from_secs(1);
+const SCRUB_ERROR_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Runs until dropped.
 pub(crate) async fn run<E: Engine>(group: GroupMember<E>) {
     if !group.parts().engine.indexes() {
         return std::future::pending().await;
     }
-    tokio::join!(collect_periodically(&group), renew_leases(&group), check(&group));
+    tokio::join!(collect_periodically(&group), renew_leases(&group), scrub_periodically(&group));
 }
 
 /// Deletes unreferenced segments from this member's store, or only counts them in a dry run.
@@ -61,8 +61,9 @@ pub(crate) async fn collect<E: Engine>(group: &GroupMember<E>, dry_run: bool) ->
     }
     let (roots, _) = refresh(group).await;
     let engine = group.parts().engine.clone();
-    let quiet = if engine.keeps_own() { state.retention } else { state.retention.max(SHARED_QUIET) };
-    let collected = blocking(group, move || engine.collect(&roots, quiet, dry_run)).await?;
+    let min_age =
+        if engine.keeps_own() { state.retention } else { state.retention.max(SHARED_STORE_MIN_AGE) };
+    let collected = blocking(group, move || engine.collect(&roots, min_age, dry_run)).await?;
     collected.ok_or_else(|| not_yet("segments are on their way here".to_owned()))
 }
 
@@ -90,7 +91,7 @@ async fn refresh<E: Engine>(group: &GroupMember<E>) -> (Vec<RootHash>, bool) {
 async fn renew_leases<E: Engine>(group: &GroupMember<E>) {
     let Parts { collector, subscribers, raft, channels, .. } = group.parts();
     let calls = GrpcCalls { raft: raft.clone(), channels: channels.clone() };
-    let every = (collector.retention / 4).clamp(Duration::from_millis(250), LOOK_EVERY);
+    let every = (collector.retention / 4).clamp(Duration::from_millis(250), MAX_POLL_INTERVAL);
     loop {
         sleep(every).await;
         let roots = subscribers.leases();
@@ -104,7 +105,7 @@ async fn renew_leases<E: Engine>(group: &GroupMember<E>) {
 
 async fn collect_periodically<E: Engine>(group: &GroupMember<E>) {
     let (engine, collector) = (&group.parts().engine, &group.parts().collector);
-    let mut ticks = interval(LOOK_EVERY.min(collector.retention.max(Duration::from_secs(1))));
+    let mut ticks = interval(MAX_POLL_INTERVAL.min(collector.retention.max(Duration::from_secs(1))));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut has_changed, mut collected, mut living) = (false, None, HashSet::new());
     loop {
@@ -112,7 +113,7 @@ async fn collect_periodically<E: Engine>(group: &GroupMember<E>) {
         let leads = group.parts().raft.leadership().borrow().is_some();
         // Each root is seen before it goes.
         has_changed |= refresh(group).await.1;
-        unname_dropped(group, &mut living).await;
+        unregister_dropped(group, &mut living).await;
         if leads {
             retire(group).await;
         }
@@ -135,7 +136,7 @@ async fn collect_periodically<E: Engine>(group: &GroupMember<E>) {
 /// Takes the names from databases in a shared store that were `living` at the last call, and are gone: a process that
 /// is started later does not know them, and would take them for another group's. Their segments stay for as long as any
 /// that have counted.
-pub(crate) async fn unname_dropped<E: Engine>(group: &GroupMember<E>, living: &mut HashSet<Incarnation>) {
+pub(crate) async fn unregister_dropped<E: Engine>(group: &GroupMember<E>, living: &mut HashSet<Incarnation>) {
     if group.parts().engine.keeps_own() {
         return;
     }
@@ -153,38 +154,38 @@ pub(crate) async fn unname_dropped<E: Engine>(group: &GroupMember<E>, living: &m
 
 /// Whether garbage is due though nothing has changed: it was collected too long ago, or never by this process.
 fn is_long_ago(collected: Option<Instant>, now: Instant) -> bool {
-    collected.is_none_or(|collected| now - collected >= COLLECT_EVERY)
+    collected.is_none_or(|collected| now - collected >= MAX_COLLECT_INTERVAL)
 }
 
 /// Checks all that a member keeps now and again.
-async fn check<E: Engine>(group: &GroupMember<E>) {
+async fn scrub_periodically<E: Engine>(group: &GroupMember<E>) {
     if !group.parts().engine.keeps_own() {
         return;
     }
-    let mut rounds = interval_at(Instant::now() + group.parts().collector.retention, CHECK_EVERY);
+    let mut rounds = interval_at(Instant::now() + group.parts().collector.retention, SCRUB_INTERVAL);
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         rounds.tick().await;
-        check_all(group).await;
+        scrub(group).await;
     }
 }
 
 /// One round, slowly: what nobody reads could be damaged or lost on one disk after another, until nobody has it. What
 /// is damaged is fetched anew, as after any read that finds it so.
-pub(crate) async fn check_all<E: Engine>(group: &GroupMember<E>) {
+pub(crate) async fn scrub<E: Engine>(group: &GroupMember<E>) {
     let engine = &group.parts().engine;
     let mut walk = Walk::new(group.parts().replica.roots().into_iter().map(Hash));
     loop {
         let engine = engine.clone();
-        let checked = blocking(group, move || Ok((check_next(&*engine, &mut walk), walk))).await;
+        let checked = blocking(group, move || Ok((scrub_next(&*engine, &mut walk), walk))).await;
         let Ok((read, rest)) = checked else { break };
         walk = rest;
         match read {
             Ok(None) => break,
-            Ok(Some(bytes)) => sleep(Duration::from_secs_f64(bytes as f64 / CHECKED_BYTES)).await,
+            Ok(Some(bytes)) => sleep(Duration::from_secs_f64(bytes as f64 / SCRUB_BYTES_PER_SECOND)).await,
             Err(error) => {
                 tracing::warn!(%error, "this member keeps something that cannot be read");
-                sleep(CHECK_PAUSE).await;
+                sleep(SCRUB_ERROR_BACKOFF).await;
             }
         }
     }
@@ -198,7 +199,7 @@ pub(crate) async fn check_all<E: Engine>(group: &GroupMember<E>) {
 }
 
 /// Reads the next segment of `walk`; answers with its size, or nothing when all were read.
-fn check_next<E: Engine>(engine: &E, walk: &mut Walk) -> Result<Option<usize>, Error> {
+fn scrub_next<E: Engine>(engine: &E, walk: &mut Walk) -> Result<Option<usize>, Error> {
     let Some((hash, height)) = walk.step(1).pop() else { return Ok(None) };
     // One that is not here has been let go since, or is on its way.
     let Some(stored) = engine.segment(&hash.0)? else { return Ok(Some(0)) };
@@ -235,8 +236,8 @@ mod tests {
     fn garbage_that_was_too_young_is_looked_at_again_though_nothing_happens() {
         let now = Instant::now();
         assert!(is_long_ago(None, now));
-        assert!(!is_long_ago(Some(now), now + COLLECT_EVERY / 2));
-        assert!(is_long_ago(Some(now), now + COLLECT_EVERY));
+        assert!(!is_long_ago(Some(now), now + MAX_COLLECT_INTERVAL / 2));
+        assert!(is_long_ago(Some(now), now + MAX_COLLECT_INTERVAL));
     }
 
     #[test]
@@ -252,7 +253,7 @@ mod tests {
         let all = store.open_root(incarnation, root).unwrap().0.reachable().unwrap();
         let flaws = || {
             let mut walk = Walk::new([root]);
-            let read = std::iter::from_fn(|| check_next(&engine, &mut walk).transpose());
+            let read = std::iter::from_fn(|| scrub_next(&engine, &mut walk).transpose());
             let read: Vec<_> = read.collect();
             assert_eq!(read.len(), all.len());
             read.into_iter().filter_map(Result::err).map(|error| error.code()).collect::<Vec<_>>()

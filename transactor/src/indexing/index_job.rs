@@ -13,7 +13,7 @@ use annals_edn::{Code, Error};
 use tokio::time::Instant;
 
 use super::adoption::adopt_published;
-use crate::engine::job_progress::{JobProgress, Waiting};
+use crate::engine::job_progress::{CancelOnDrop, JobProgress};
 use crate::engine::{Engine, IndexJob};
 use crate::group::{GroupMember, blocking};
 use crate::machine::{BuildStart, Command, CommandResult, PublishRoot, RootRef};
@@ -56,7 +56,7 @@ async fn try_build<E: Engine>(group: &GroupMember<E>, slot: &Arc<DatabaseSlot<E>
         let term = *leadership.borrow();
         let built = tokio::select! {
             biased;
-            built = carry_out(group, slot, build, follower) => built,
+            built = run(group, slot, build, follower) => built,
             // Its root would not be let in.
             _ = leadership.wait_for(|now| *now != term) => {
                 Err(Error::new(Code::NotLeader, "this member leads no more"))
@@ -74,7 +74,7 @@ async fn try_build<E: Engine>(group: &GroupMember<E>, slot: &Arc<DatabaseSlot<E>
         }
         tracing::info!(%error, database = slot.name, "no follower builds this index");
     };
-    let holders = group.spread(root.hash, false).await?;
+    let holders = group.replicate_root(root.hash, false).await?;
     let publish = PublishRoot { incarnation, build, base, root, holders };
     match group.command(&Command::PublishRoot(publish)).await? {
         CommandResult::Done => {}
@@ -85,7 +85,7 @@ async fn try_build<E: Engine>(group: &GroupMember<E>, slot: &Arc<DatabaseSlot<E>
 }
 
 /// Has the index written that was announced as `build`, by a follower or here.
-async fn carry_out<E: Engine>(
+async fn run<E: Engine>(
     group: &GroupMember<E>,
     slot: &DatabaseSlot<E>,
     build: u64,
@@ -131,7 +131,7 @@ async fn write<E: Engine>(
     slot.readable()?;
     let tip = slot.tip();
     let number = tip.root.map_or(0, |root| root.number) + 1;
-    let _waiting = Waiting::for_job(&progress);
+    let _cancel = CancelOnDrop::for_job(&progress);
     let (incarnation, lineage) = (slot.incarnation, tip.lineage);
     let job = IndexJob { incarnation, build, base: tip.root, number, lineage, progress };
     let (engine, jobs) = (Arc::clone(&group.parts().engine), Arc::clone(group.index_jobs()));

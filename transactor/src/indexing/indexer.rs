@@ -16,8 +16,8 @@ use annals_edn::Error;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::adoption::adopt_published;
-use super::holding::{self, CompleteRoots};
 use super::index_job::build;
+use super::segment_quorum::{self, CompleteRoots};
 use crate::config::IndexConfig;
 use crate::engine::Engine;
 use crate::group::GroupMember;
@@ -26,7 +26,7 @@ use crate::replica::committed::DatabaseSlot;
 
 const TICK: Duration = Duration::from_millis(200);
 /// How often an idle member asks whether a read has missed a segment.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Between two attempts to build an index that a database waits for.
 const RETRY_AFTER: Duration = Duration::from_secs(30);
 /// The others have adopted what this member has by then, and ended their files of the log.
@@ -45,7 +45,7 @@ pub async fn run<E: Engine>(group: GroupMember<E>, config: IndexConfig) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut leadership = group.parts().raft.leadership();
     // Of each database whether it waits for an index.
-    let mut asked = HashMap::new();
+    let mut demand = HashMap::new();
     let (mut idle, mut whole, mut complete) = (false, CompleteRoots::new(), true);
     // Since when the log has something that must leave the disk.
     let mut unswept: Option<Instant> = None;
@@ -58,7 +58,7 @@ pub async fn run<E: Engine>(group: GroupMember<E>, config: IndexConfig) {
             let woken = tokio::select! {
                 changed = changes.changed() => changed,
                 changed = leadership.changed() => changed,
-                () = lacks(&group, complete, dropped) => Ok(()),
+                () = wait_for_maintenance(&group, complete, dropped) => Ok(()),
             };
             if woken.is_err() {
                 return;
@@ -67,7 +67,7 @@ pub async fn run<E: Engine>(group: GroupMember<E>, config: IndexConfig) {
         // Both are seen before anything is looked at: what comes meanwhile wakes the next round.
         drop((changes.take(), leadership.borrow_and_update()));
         let settled = adopt_published(&group).await;
-        complete = holding::complete(&group, &mut whole).await;
+        complete = segment_quorum::complete(&group, &mut whole).await;
         let keeps = group.parts().replica.keeps_dropped();
         dropped = dropped.filter(|_| keeps).or_else(|| keeps.then(Instant::now));
         if is_due(dropped) {
@@ -85,8 +85,8 @@ pub async fn run<E: Engine>(group: GroupMember<E>, config: IndexConfig) {
             false => drop(unswept.get_or_insert_with(Instant::now)),
         }
         let sweeps = unswept.is_some_and(|since| since.elapsed() > SWEEP_PAUSE);
-        let next = if leads(&group) { next(&group, config, &mut asked, sweeps) } else { None };
-        let waits = leads(&group) && asked.values().any(|asked| asked.waits);
+        let next = if leads(&group) { next(&group, config, &mut demand, sweeps) } else { None };
+        let waits = leads(&group) && demand.values().any(|demand| demand.waits);
         idle = settled && unswept.is_none() && next.is_none() && !waits;
         if let Some(slot) = next {
             tracing::info!(database = slot.name, "index build starts");
@@ -102,14 +102,14 @@ pub async fn run<E: Engine>(group: GroupMember<E>, config: IndexConfig) {
 fn next<E: Engine>(
     group: &GroupMember<E>,
     config: IndexConfig,
-    asked: &mut HashMap<Incarnation, Asked>,
+    demand: &mut HashMap<Incarnation, IndexDemand>,
     sweeps: bool,
 ) -> Option<Arc<DatabaseSlot<E>>> {
     let (replica, slots) = (&group.parts().replica, group.committed().all());
-    if asked.len() > slots.len() {
-        asked.retain(|id, _| group.committed().get(*id).is_some());
+    if demand.len() > slots.len() {
+        demand.retain(|id, _| group.committed().get(*id).is_some());
     }
-    if let Some(slot) = slots.into_iter().find(|slot| awaits_index(group, slot, asked)) {
+    if let Some(slot) = slots.into_iter().find(|slot| awaits_index(group, slot, demand)) {
         return Some(slot);
     }
     if group.committed().novelty_bytes() >= config.threshold_bytes {
@@ -119,7 +119,7 @@ fn next<E: Engine>(
 }
 
 /// Whether a database waits for its index, as was seen last.
-struct Asked {
+struct IndexDemand {
     t: u64,
     at: Instant,
     waits: bool,
@@ -129,17 +129,18 @@ struct Asked {
 fn awaits_index<E: Engine>(
     group: &GroupMember<E>,
     slot: &DatabaseSlot<E>,
-    asked: &mut HashMap<Incarnation, Asked>,
+    demand: &mut HashMap<Incarnation, IndexDemand>,
 ) -> bool {
     let t = slot.t();
-    let is_known = |asked: &Asked| asked.t == t && (!asked.waits || asked.at.elapsed() < RETRY_AFTER);
-    if asked.get(&slot.incarnation).is_some_and(is_known) {
+    let is_known =
+        |demand: &IndexDemand| demand.t == t && (!demand.waits || demand.at.elapsed() < RETRY_AFTER);
+    if demand.get(&slot.incarnation).is_some_and(is_known) {
         return false;
     }
     let tip = slot.tip();
     let is_behind = tip.root.map_or(0, |root| root.covers_t) < t;
     let waits = is_behind && slot.readable().is_ok() && group.parts().engine.awaits_index(&tip.value);
-    asked.insert(slot.incarnation, Asked { t, at: Instant::now(), waits });
+    demand.insert(slot.incarnation, IndexDemand { t, at: Instant::now(), waits });
     waits
 }
 
@@ -150,9 +151,9 @@ fn is_due(dropped: Option<Instant>) -> bool {
 /// Waits until there is something to do that no change tells of: a segment that this member should have may be had, at
 /// once if a read has missed it, after a while if nobody could give it the last time; or a checkpoint has carried out
 /// an excision, and the log has to follow.
-async fn lacks<E: Engine>(group: &GroupMember<E>, complete: bool, dropped: Option<Instant>) {
+async fn wait_for_maintenance<E: Engine>(group: &GroupMember<E>, complete: bool, dropped: Option<Instant>) {
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(IDLE_POLL_INTERVAL).await;
         if !complete
             || group.parts().engine.is_lacking()
             || group.parts().raft.is_sweeping()

@@ -86,7 +86,7 @@ pub(crate) struct Actor<E: Engine> {
     pub(super) slot: Arc<DatabaseSlot<E>>,
     pub(super) pending: Pending,
     inbox: Mutex<Inbox>,
-    desk: Mutex<EvaluatorState<E>>,
+    state: Mutex<EvaluatorState<E>>,
     /// In the ready queue or having a turn.
     scheduled: AtomicBool,
     /// Something happened since its last turn began: a request, a settled section, another phase.
@@ -95,7 +95,7 @@ pub(crate) struct Actor<E: Engine> {
 
 impl<E: Engine> Actor<E> {
     pub(super) fn new(slot: Arc<DatabaseSlot<E>>) -> Self {
-        let desk = EvaluatorState {
+        let state = EvaluatorState {
             queue: VecDeque::new(),
             speculation: None,
             deferred: VecDeque::new(),
@@ -107,7 +107,7 @@ impl<E: Engine> Actor<E> {
             slot,
             pending: Pending::default(),
             inbox: Mutex::default(),
-            desk: Mutex::new(desk),
+            state: Mutex::new(state),
             scheduled: AtomicBool::new(false),
             woken: AtomicBool::new(false),
         }
@@ -146,16 +146,16 @@ impl<E: Engine> Actor<E> {
     }
 
     /// Empties the inbox onto the desk.
-    pub(super) fn collect(&self, desk: &mut EvaluatorState<E>) {
+    pub(super) fn collect(&self, state: &mut EvaluatorState<E>) {
         let mut inbox = self.inbox();
-        desk.queue.append(&mut inbox.arrivals);
+        state.queue.append(&mut inbox.arrivals);
         let settled = std::mem::take(&mut inbox.settled);
         drop(inbox);
-        settled.into_iter().for_each(|settled| desk.settle(settled));
+        settled.into_iter().for_each(|settled| state.settle(settled));
     }
 
-    pub(super) fn desk(&self) -> MutexGuard<'_, EvaluatorState<E>> {
-        self.desk.lock().expect("an evaluator that panicked has left the desk in an unknown state")
+    pub(super) fn state(&self) -> MutexGuard<'_, EvaluatorState<E>> {
+        self.state.lock().expect("an evaluator that panicked has left the desk in an unknown state")
     }
 
     /// True if the caller must put it into the ready queue.

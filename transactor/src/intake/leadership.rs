@@ -17,35 +17,35 @@ use crate::raft::RaftHandle;
 const RETRY: Duration = Duration::from_millis(20);
 
 /// What waits for the next round.
-struct Asked<E: Engine> {
+struct ConfirmationRequests<E: Engine> {
     tickets: u64,
     by: Vec<Arc<Actor<E>>>,
 }
 
 /// The confirmations, counted.
 pub(super) struct Leadership<E: Engine> {
-    asked: Mutex<Asked<E>>,
+    requests: Mutex<ConfirmationRequests<E>>,
     confirmed: AtomicU64,
     news: Notify,
 }
 
 impl<E: Engine> Default for Leadership<E> {
     fn default() -> Self {
-        let asked = Mutex::new(Asked { tickets: 0, by: Vec::new() });
-        Self { asked, confirmed: AtomicU64::new(0), news: Notify::new() }
+        let requests = Mutex::new(ConfirmationRequests { tickets: 0, by: Vec::new() });
+        Self { requests, confirmed: AtomicU64::new(0), news: Notify::new() }
     }
 }
 
 impl<E: Engine> Leadership<E> {
     /// Asks for leadership to be confirmed from now on; `actor` gets a turn when it is.
     pub(super) fn ask(&self, actor: &Arc<Actor<E>>) -> u64 {
-        let mut asked = self.lock();
-        if !asked.by.iter().any(|other| Arc::ptr_eq(other, actor)) {
-            asked.by.push(Arc::clone(actor));
+        let mut requests = self.lock();
+        if !requests.by.iter().any(|other| Arc::ptr_eq(other, actor)) {
+            requests.by.push(Arc::clone(actor));
         }
-        asked.tickets += 1;
+        requests.tickets += 1;
         self.news.notify_one();
-        asked.tickets
+        requests.tickets
     }
 
     /// Whether it has been confirmed since.
@@ -53,8 +53,8 @@ impl<E: Engine> Leadership<E> {
         ticket <= self.confirmed.load(Ordering::Acquire)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Asked<E>> {
-        self.asked.lock().expect("no holder of the questions panics")
+    fn lock(&self) -> MutexGuard<'_, ConfirmationRequests<E>> {
+        self.requests.lock().expect("no holder of the questions panics")
     }
 }
 
@@ -71,8 +71,8 @@ pub(super) fn spawn<E: Engine>(shared: Arc<Shared<E>>, raft: &RaftHandle) {
 /// One round for all that ask at its beginning.
 async fn confirm<E: Engine>(shared: &Shared<E>, raft: &RaftHandle) {
     let (tickets, actors) = {
-        let mut asked = shared.leadership.lock();
-        (asked.tickets, std::mem::take(&mut asked.by))
+        let mut requests = shared.leadership.lock();
+        (requests.tickets, std::mem::take(&mut requests.by))
     };
     while let Err(error) = raft.read_index_as_leader().await {
         // Who follows turns its requests away, whatever became of them here.

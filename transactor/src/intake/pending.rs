@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::Answer;
 
-struct Waiting {
+struct Waiters {
     request_hash: u64,
     callers: Vec<oneshot::Sender<Answer>>,
 }
@@ -18,7 +18,7 @@ struct Waiting {
 /// The calls under way of one database.
 #[derive(Default)]
 pub(super) struct Pending {
-    ids: Mutex<HashMap<u128, Waiting>>,
+    ids: Mutex<HashMap<u128, Waiters>>,
 }
 
 impl Pending {
@@ -34,7 +34,7 @@ impl Pending {
     ) -> Result<bool, Error> {
         match self.lock().entry(tx_id) {
             Entry::Vacant(entry) => {
-                entry.insert(Waiting { request_hash, callers: vec![caller] });
+                entry.insert(Waiters { request_hash, callers: vec![caller] });
                 Ok(true)
             }
             Entry::Occupied(entry) if entry.get().request_hash != request_hash => Err(reused()),
@@ -61,7 +61,7 @@ impl Pending {
         !self.lock().is_empty()
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<u128, Waiting>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<u128, Waiters>> {
         self.ids.lock().expect("no holder of the pending calls panics")
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::Shared;
-use super::settle::Flight;
+use super::completion::Flight;
 use super::turn::{Job, SECTION_BYTES};
 use crate::engine::Engine;
 use crate::machine::Command;

@@ -14,7 +14,7 @@ use super::chain::not_applied;
 use super::gate::{Epoch, Phase};
 use super::pending::reused;
 use super::{Receipt, Shared};
-use crate::engine::{Decision, Engine, Known, Request};
+use crate::engine::{CommittedRequest, Decision, Engine, Request};
 use crate::machine::{Lineage, Section, Tx};
 use crate::raft::not_leader;
 
@@ -55,61 +55,61 @@ pub(super) struct Turn<E: Engine> {
 
 /// Takes a turn. Evaluates nothing unless the member serves and the database's speculation is sound.
 pub(super) fn take<E: Engine>(shared: &Shared<E>, actor: &Arc<Actor<E>>) -> Turn<E> {
-    let mut desk = actor.desk();
+    let mut state = actor.state();
     // The inbox first, then the phase: a request that came in after an epoch closed must not see the epoch as open.
-    actor.collect(&mut desk);
+    actor.collect(&mut state);
     let epoch = match shared.gate.phase() {
         Phase::Serving(epoch) => epoch,
         Phase::Opening => {
-            desk.forget();
+            state.forget();
             return Turn { job: None, more: false };
         }
         Phase::Following { leader } => {
-            desk.forget();
-            turn_away(shared, actor, &mut desk, &not_leader(leader));
+            state.forget();
+            reject_all(shared, actor, &mut state, &not_leader(leader));
             return Turn { job: None, more: false };
         }
     };
     if shared.committed.get(actor.slot.incarnation).is_none() {
-        desk.forget();
-        turn_away(shared, actor, &mut desk, &not_found(&actor.slot.name));
+        state.forget();
+        reject_all(shared, actor, &mut state, &not_found(&actor.slot.name));
         return Turn { job: None, more: false };
     }
-    release_gated(shared, actor, &mut desk);
-    if !make_sound(actor, &mut desk, epoch) {
+    release_gated(shared, actor, &mut state);
+    if !make_sound(actor, &mut state, epoch) {
         return Turn { job: None, more: false };
     }
-    let job = evaluate(shared, actor, &mut desk, epoch);
-    desk.unsettled += usize::from(job.is_some());
-    Turn { job, more: !desk.queue.is_empty() }
+    let job = evaluate(shared, actor, &mut state, epoch);
+    state.unsettled += usize::from(job.is_some());
+    Turn { job, more: !state.queue.is_empty() }
 }
 
 /// Makes sure that there is a value to evaluate on. False while sections of doubtful fate are out.
-fn make_sound<E: Engine>(actor: &Actor<E>, desk: &mut EvaluatorState<E>, epoch: Epoch) -> bool {
-    if desk.speculation.as_ref().is_some_and(|speculation| speculation.epoch != epoch) {
-        desk.forget();
+fn make_sound<E: Engine>(actor: &Actor<E>, state: &mut EvaluatorState<E>, epoch: Epoch) -> bool {
+    if state.speculation.as_ref().is_some_and(|speculation| speculation.epoch != epoch) {
+        state.forget();
     }
-    if desk.speculation.as_ref().is_some_and(|speculation| speculation.line != actor.slot.line()) {
-        desk.poisoned = true;
+    if state.speculation.as_ref().is_some_and(|speculation| speculation.line != actor.slot.line()) {
+        state.poisoned = true;
     }
-    if desk.poisoned {
-        desk.forget();
-        if desk.unsettled > 0 {
+    if state.poisoned {
+        state.forget();
+        if state.unsettled > 0 {
             return false;
         }
-        desk.poisoned = false;
+        state.poisoned = false;
     }
-    if desk.speculation.is_none() {
+    if state.speculation.is_none() {
         // Everything before the epoch's opening is applied, and nothing of this database is under way behind it.
-        if desk.unsettled > 0 {
-            desk.poisoned = true;
+        if state.unsettled > 0 {
+            state.poisoned = true;
             return false;
         }
         actor.slot.expect_nothing();
         // The line first: a value newer than its line is only rebased once more.
         let line = actor.slot.line();
         let tip = actor.slot.tip();
-        desk.speculation =
+        state.speculation =
             Some(Speculation { epoch, line, value: tip.value, t: tip.t, lineage: tip.lineage });
     }
     true
@@ -118,11 +118,11 @@ fn make_sound<E: Engine>(actor: &Actor<E>, desk: &mut EvaluatorState<E>, epoch: 
 fn evaluate<E: Engine>(
     shared: &Shared<E>,
     actor: &Arc<Actor<E>>,
-    desk: &mut EvaluatorState<E>,
+    state: &mut EvaluatorState<E>,
     epoch: Epoch,
 ) -> Option<Job<E>> {
     let started = Instant::now();
-    let speculation = desk.speculation.as_ref()?;
+    let speculation = state.speculation.as_ref()?;
     let mut section = Section {
         incarnation: actor.slot.incarnation,
         first_t: speculation.t + 1,
@@ -135,9 +135,9 @@ fn evaluate<E: Engine>(
         {
             break;
         }
-        let Some(mut work) = desk.queue.pop_front() else { break };
+        let Some(mut work) = state.queue.pop_front() else { break };
         uncount(shared, &mut work);
-        if let Some((tx, one)) = one(shared, actor, desk, work) {
+        if let Some((tx, one)) = one(shared, actor, state, work) {
             bytes += tx.body.len();
             section.txs.push(tx);
             accepted.push(one);
@@ -150,14 +150,14 @@ fn evaluate<E: Engine>(
 fn one<E: Engine>(
     shared: &Shared<E>,
     actor: &Arc<Actor<E>>,
-    desk: &mut EvaluatorState<E>,
+    state: &mut EvaluatorState<E>,
     work: Work,
 ) -> Option<(Tx, Accepted)> {
-    if desk.is_cut(&work) {
-        follow(shared, actor, desk, work);
+    if state.is_cut(&work) {
+        follow(shared, actor, state, work);
         return None;
     }
-    let speculation = desk.speculation.as_mut()?;
+    let speculation = state.speculation.as_mut()?;
     match shared.engine.find(&speculation.value, work.request.tx_id) {
         Ok(None) => {}
         Ok(Some(known)) => {
@@ -182,7 +182,7 @@ fn one<E: Engine>(
             Some((tx, Accepted { work, receipt, datoms: datoms as u64 }))
         }
         Err(error) => {
-            refuse(shared, actor, desk, work, error);
+            refuse(shared, actor, state, work, error);
             None
         }
     }
@@ -210,7 +210,7 @@ fn receipt<E: Engine>(actor: &Actor<E>, t: u64, tx: &Tx, lineage: Lineage) -> Re
     Receipt { incarnation, t, body: tx.body.clone(), lineage: Some(lineage), replayed: false }
 }
 
-fn replay<E: Engine>(actor: &Actor<E>, work: &Work, known: Known) -> Result<Receipt, Error> {
+fn replay<E: Engine>(actor: &Actor<E>, work: &Work, known: CommittedRequest) -> Result<Receipt, Error> {
     if known.request_hash != work.request.request_hash {
         return Err(reused());
     }
@@ -222,27 +222,27 @@ fn replay<E: Engine>(actor: &Actor<E>, work: &Work, known: Known) -> Result<Rece
 fn refuse<E: Engine>(
     shared: &Shared<E>,
     actor: &Arc<Actor<E>>,
-    desk: &mut EvaluatorState<E>,
+    state: &mut EvaluatorState<E>,
     work: Work,
     error: Error,
 ) {
-    let Some(Speculation { epoch, t: basis, .. }) = desk.speculation else { return };
+    let Some(Speculation { epoch, t: basis, .. }) = state.speculation else { return };
     shared.tally.refused.add(1);
-    desk.cut.extend(work.chain.clone().filter(|_| !desk.is_cut(&work)));
+    state.cut.extend(work.chain.clone().filter(|_| !state.is_cut(&work)));
     let ticket = shared.leadership.ask(actor);
-    desk.deferred.push_back(DeferredRefusal { epoch, basis, ticket, work: counted(shared, work), error });
+    state.deferred.push_back(DeferredRefusal { epoch, basis, ticket, work: counted(shared, work), error });
 }
 
 /// Refuses what stands behind a refused transaction in its stream, together with that one.
-fn follow<E: Engine>(shared: &Shared<E>, actor: &Actor<E>, desk: &mut EvaluatorState<E>, work: Work) {
+fn follow<E: Engine>(shared: &Shared<E>, actor: &Actor<E>, state: &mut EvaluatorState<E>, work: Work) {
     let same = |deferred: &&DeferredRefusal| match (&deferred.work.chain, &work.chain) {
         (Some(one), Some(other)) => one.is(other),
         _ => false,
     };
-    match desk.deferred.iter().rfind(same).map(|first| (first.epoch, first.basis, first.ticket)) {
+    match state.deferred.iter().rfind(same).map(|first| (first.epoch, first.basis, first.ticket)) {
         Some((epoch, basis, ticket)) => {
             let work = counted(shared, work);
-            desk.deferred.push_back(DeferredRefusal { epoch, basis, ticket, work, error: not_applied() });
+            state.deferred.push_back(DeferredRefusal { epoch, basis, ticket, work, error: not_applied() });
         }
         None => actor.answer(&work, Err(not_applied())),
     }
@@ -255,7 +255,7 @@ fn counted<E: Engine>(shared: &Shared<E>, mut work: Work) -> Work {
     work
 }
 
-fn release_gated<E: Engine>(shared: &Shared<E>, actor: &Actor<E>, desk: &mut EvaluatorState<E>) {
+fn release_gated<E: Engine>(shared: &Shared<E>, actor: &Actor<E>, state: &mut EvaluatorState<E>) {
     // Void sections leave the basis uncommitted, and what was judged on it is judged again. So is what was judged in another
     // epoch: the same t may be another leader's transaction, which this member can apply before it hears that it leads no
     // more. The t comes first: who sees one of another epoch sees that epoch too.
@@ -264,15 +264,15 @@ fn release_gated<E: Engine>(shared: &Shared<E>, actor: &Actor<E>, desk: &mut Eva
             && deferred.epoch.epoch == shared.committed.epoch()
             && shared.leadership.is_confirmed(deferred.ticket)
     };
-    while let Some(mut deferred) = desk.deferred.pop_front_if(is_due) {
+    while let Some(mut deferred) = state.deferred.pop_front_if(is_due) {
         uncount(shared, &mut deferred.work);
         actor.answer(&deferred.work, Err(deferred.error));
     }
-    desk.cut.retain(|chain| !chain.is_ended());
+    state.cut.retain(|chain| !chain.is_ended());
 }
 
-fn turn_away<E: Engine>(shared: &Shared<E>, actor: &Actor<E>, desk: &mut EvaluatorState<E>, error: &Error) {
-    for mut work in desk.queue.drain(..) {
+fn reject_all<E: Engine>(shared: &Shared<E>, actor: &Actor<E>, state: &mut EvaluatorState<E>, error: &Error) {
+    for mut work in state.queue.drain(..) {
         uncount(shared, &mut work);
         actor.answer(&work, Err(error.clone()));
     }

@@ -40,25 +40,25 @@ struct Ready<E: Engine> {
 /// Who is ready, and where finished sections go.
 pub(super) struct Workers<E: Engine> {
     ready: Mutex<Ready<E>>,
-    bell: Notifier,
+    notifier: Notifier,
     sections: mpsc::Sender<Job<E>>,
 }
 
 impl<E: Engine> Workers<E> {
     pub(super) fn new(sections: mpsc::Sender<Job<E>>, evaluators: Evaluators) -> Self {
         let ready = Mutex::new(Ready { actors: VecDeque::new(), stopped: false });
-        let bell = match evaluators {
+        let notifier = match evaluators {
             Evaluators::Threads(_) => Notifier::Thread(Condvar::new()),
             Evaluators::Task => Notifier::Task(Notify::new()),
         };
-        Self { ready, bell, sections }
+        Self { ready, notifier, sections }
     }
 
     /// Gives the actor a turn soon; at most one place in the queue an actor.
     pub(super) fn schedule(&self, actor: &Arc<Actor<E>>) {
         if actor.claim() {
             self.lock().actors.push_back(Arc::clone(actor));
-            match &self.bell {
+            match &self.notifier {
                 Notifier::Thread(news) => news.notify_one(),
                 Notifier::Task(news) => news.notify_one(),
             }
@@ -72,7 +72,7 @@ impl<E: Engine> Workers<E> {
 
     pub(super) fn stop(&self) {
         self.lock().stopped = true;
-        match &self.bell {
+        match &self.notifier {
             Notifier::Thread(news) => news.notify_all(),
             Notifier::Task(news) => news.notify_one(),
         }
@@ -118,7 +118,7 @@ fn spawn_thread<E: Engine>(shared: &Arc<Shared<E>>, number: usize) {
     let (shared, vital) = (Arc::clone(shared), shared.tasks.vital("evaluator"));
     let run = move || {
         let _vital = vital;
-        let Notifier::Thread(news) = &shared.workers.bell else { return };
+        let Notifier::Thread(news) = &shared.workers.notifier else { return };
         while let Some(actor) = shared.workers.wait(news) {
             actor.begin();
             let turn = turn::take(&shared, &actor);
@@ -136,7 +136,7 @@ fn spawn_thread<E: Engine>(shared: &Arc<Shared<E>>, number: usize) {
 }
 
 async fn run<E: Engine>(shared: Arc<Shared<E>>) {
-    let Notifier::Task(news) = &shared.workers.bell else { return };
+    let Notifier::Task(news) = &shared.workers.notifier else { return };
     while let Some(actor) = shared.workers.next(news).await {
         actor.begin();
         let turn = turn::take(&shared, &actor);

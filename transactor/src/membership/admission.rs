@@ -19,7 +19,7 @@ use tonic::transport::Channel;
 use crate::config::Config;
 use crate::engine::Engine;
 use crate::group::GroupMember;
-use crate::raft::{Member, NodeId, Purpose, RaftHandle, Role, number_of, was_let_go};
+use crate::raft::{Member, NodeId, Purpose, RaftHandle, Role, number_of, was_removed};
 
 const PAUSE: Duration = Duration::from_millis(100);
 /// For a member that waits for an operator or a leader.
@@ -27,7 +27,7 @@ const LONG_PAUSE: Duration = Duration::from_secs(1);
 /// A leader that is silent for so long may be one that does not know this member any more.
 const SILENCE: Duration = Duration::from_secs(2);
 /// How long the group may take for what a member asks of it; then it asks again.
-const ASKING_MS: u32 = 5_000;
+const REQUEST_TIMEOUT_MS: u32 = 5_000;
 
 /// What a member of several must know to find its place.
 pub(crate) struct Admission<E: Engine> {
@@ -58,13 +58,13 @@ impl<E: Engine> Admission<E> {
     /// Runs as long as the member does; ends with the reason why it has no place.
     pub(crate) async fn run(self) -> Error {
         let raft = &self.group.parts().raft;
-        let (mut let_in, mut outside) = (None, raft.outside());
+        let (mut since_admitted, mut outside) = (None, raft.outside());
         while !raft.has_begun() {
             // Seen before it is looked round: what comes meanwhile wakes the next step at once.
             if *outside.borrow_and_update() {
-                let_in = None;
+                since_admitted = None;
             }
-            let since = let_in.get_or_insert_with(Instant::now).elapsed();
+            let since = since_admitted.get_or_insert_with(Instant::now).elapsed();
             let pause = self.step(since).await.unwrap_or_else(|error| {
                 self.wait_for(error.message().to_owned());
                 LONG_PAUSE
@@ -83,7 +83,7 @@ impl<E: Engine> Admission<E> {
                 && raft.leader_silence().is_none_or(|silence| silence > SILENCE)
                 && let Err(error) = raft.check_standing().await
             {
-                if !self.enroll || !was_let_go(&error) || raft.leader_silence().is_none() {
+                if !self.enroll || !was_removed(&error) || raft.leader_silence().is_none() {
                     return error;
                 }
                 // Its process is about to be stopped. One that ended here would be started again, and ask to come back.
@@ -92,18 +92,18 @@ impl<E: Engine> Admission<E> {
             }
             if self.enroll
                 && raft.status().borrow().role == Role::Learner
-                && let Err(error) = self.ask_for_vote().await
+                && let Err(error) = self.request_promotion().await
             {
                 tracing::debug!(%error, "no vote yet");
             }
         }
     }
 
-    async fn ask_for_vote(&self) -> Result<(), Error> {
+    async fn request_promotion(&self) -> Result<(), Error> {
         let raft = &self.group.parts().raft;
         let Some((id, leader)) = self.group.leader_elsewhere() else { return Ok(()) };
         let channel = self.group.parts().channels.get(id, &leader, Purpose::Forward);
-        let request = v1::PromoteMemberRequest { node_id: raft.number(), timeout_ms: ASKING_MS };
+        let request = v1::PromoteMemberRequest { node_id: raft.number(), timeout_ms: REQUEST_TIMEOUT_MS };
         let asked = AdminServiceClient::new(channel).promote_member(request).await;
         asked.map(drop).map_err(|status| from_status(&status))
     }
@@ -121,16 +121,16 @@ impl<E: Engine> Admission<E> {
     }
 
     /// Looks round once; answers when to look again. It was let in so long ago, if it was.
-    async fn step(&self, let_in: Duration) -> Result<Duration, Error> {
+    async fn step(&self, since_admitted: Duration) -> Result<Duration, Error> {
         let raft = &self.group.parts().raft;
-        if !raft.is_outside() && !raft.config().founds && let_in < SILENCE {
+        if !raft.is_outside() && !raft.config().founds && since_admitted < SILENCE {
             // The leader will speak to it. One that was lost meanwhile has to be asked again.
             self.wait_for("the group has let this member in, and begins to fill it".to_owned());
             return Ok(PAUSE);
         }
         let answers = raft.greet(self.others.clone()).await;
         if let Some((at, answer)) = answers.iter().find(|(_, answer)| !answer.outside) {
-            return self.knock(&self.others[at], answer, &answers).await;
+            return self.request_admission(&self.others[at], answer, &answers).await;
         }
         if !raft.config().founds {
             self.wait_for("no group has let this member in yet".to_owned());
@@ -151,13 +151,13 @@ impl<E: Engine> Admission<E> {
         }
         let founder = |answer: &v1::GreetResponse| answer.founds && number_of(answer.node_id) < raft.number();
         if !answers.values().any(founder) {
-            found(raft, &self.addr, &self.others, &answers).await?;
+            bootstrap(raft, &self.addr, &self.others, &answers).await?;
         }
         Ok(PAUSE)
     }
 
     /// There is a group already: asks to be let in, or says how that is done.
-    async fn knock(
+    async fn request_admission(
         &self,
         first: &Member,
         answer: &v1::GreetResponse,
@@ -166,9 +166,11 @@ impl<E: Engine> Admission<E> {
         let raft = &self.group.parts().raft;
         let (number, addr) = (raft.number(), &self.addr);
         let channel = || self.group.parts().channels.get(answer.node_id, first, Purpose::Forward);
-        let leader = match judgement(answers) {
+        let leader = match leader_verdict(answers) {
             // The leader may be one that the configuration does not name.
-            None if raft.is_outside() => judgement(&raft.greet(members_known_to(channel()).await?).await),
+            None if raft.is_outside() => {
+                leader_verdict(&raft.greet(members_known_to(channel()).await?).await)
+            }
             told => told,
         };
         match leader {
@@ -187,8 +189,11 @@ impl<E: Engine> Admission<E> {
                 self.wait_for(format!(
                     "node {number} has lost its data, and asks the group to be filled again"
                 ));
-                let request =
-                    v1::ReplaceMemberRequest { node_id: number, addr: addr.clone(), timeout_ms: ASKING_MS };
+                let request = v1::ReplaceMemberRequest {
+                    node_id: number,
+                    addr: addr.clone(),
+                    timeout_ms: REQUEST_TIMEOUT_MS,
+                };
                 let asked = AdminServiceClient::new(channel()).replace_member(request).await;
                 asked.map_err(|status| from_status(&status))?;
             }
@@ -205,7 +210,7 @@ impl<E: Engine> Admission<E> {
 }
 
 /// What the leader says of this member, if it is among those that answered.
-fn judgement(answers: &BTreeMap<NodeId, v1::GreetResponse>) -> Option<MemberStanding> {
+fn leader_verdict(answers: &BTreeMap<NodeId, v1::GreetResponse>) -> Option<MemberStanding> {
     answers.values().map(v1::GreetResponse::caller).find(|standing| *standing != MemberStanding::Unspecified)
 }
 
@@ -220,7 +225,7 @@ async fn members_known_to(member: Channel) -> Result<BTreeMap<NodeId, Member>, E
 }
 
 /// Founds the group of this member and `others`, all of them new. May be repeated until it succeeds.
-async fn found(
+async fn bootstrap(
     raft: &RaftHandle,
     addr: &str,
     others: &BTreeMap<NodeId, Member>,

@@ -31,9 +31,9 @@ pub(crate) fn add<E: Engine>(
         report.tell(&metric::BUILD_INFO, &[group.parts().process.version, "transactor"], 1);
         report.tell(&metric::LEADER_CHANGES, &[], seen.get());
         report.tell(&metric::REPLAY_SECONDS, &[], replay.as_secs_f64());
-        tell_raft(report, &group.parts().raft);
-        tell_writer(report, &group);
-        tell_databases(report, &group);
+        report_raft(report, &group.parts().raft);
+        report_writer(report, &group);
+        report_databases(report, &group);
         if group.parts().engine.indexes() {
             report.tell(&metric::NOVELTY_THRESHOLD, &[], index.threshold_bytes);
             report.tell(&metric::NOVELTY_MAX, &[], index.max_bytes);
@@ -65,7 +65,7 @@ pub(crate) async fn count_leaders(raft: RaftHandle, leaders: Arc<Counter>) {
     }
 }
 
-fn tell_raft(report: &mut Report, raft: &RaftHandle) {
+fn report_raft(report: &mut Report, raft: &RaftHandle) {
     let status = raft.status();
     let status = status.borrow();
     report.tell(&metric::HAS_LEADER, &[], u8::from(status.leader.is_some()));
@@ -86,7 +86,7 @@ fn tell_raft(report: &mut Report, raft: &RaftHandle) {
     report.tell_durations(&metric::SNAPSHOT_SECONDS, &[], &DISK_TIMES.snapshots);
 }
 
-fn tell_writer<E: Engine>(report: &mut Report, group: &GroupMember<E>) {
+fn report_writer<E: Engine>(report: &mut Report, group: &GroupMember<E>) {
     let (intake, jobs) = (&group.parts().intake, group.index_jobs());
     let done = intake.tally();
     report.tell_durations(&metric::TRANSACTION_SECONDS, &[], &done.committed);
@@ -102,7 +102,7 @@ fn tell_writer<E: Engine>(report: &mut Report, group: &GroupMember<E>) {
     report.tell(&metric::PEERS, &[], group.parts().subscribers.count());
 }
 
-fn tell_databases<E: Engine>(report: &mut Report, group: &GroupMember<E>) {
+fn report_databases<E: Engine>(report: &mut Report, group: &GroupMember<E>) {
     let mut slots = group.committed().all();
     report.tell(&metric::DATABASES, &[], slots.len());
     slots.sort_by(|a, b| a.name.cmp(&b.name));

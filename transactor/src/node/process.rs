@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 use super::Node;
 use crate::config::Config;
 use crate::engine::db::DbEngine;
-use crate::raft::{set_aside, was_let_go};
+use crate::raft::{set_aside, was_removed};
 
 /// Runs the transactor that the file `config` describes; see [`run_as`].
 ///
@@ -38,7 +38,7 @@ pub async fn run_as(
     let config = config.clone().of_host(&machine_name().unwrap_or_default())?;
     let outcome = serve(&config, stop, ready).await;
     match (outcome, &config.data_dir) {
-        (Err(error), Some(dir)) if config.enroll && was_let_go(&error) => {
+        (Err(error), Some(dir)) if config.enroll && was_removed(&error) => {
             let former = set_aside(dir)?;
             let hint = format!(
                 "it is in {} now: started again, this process joins as a new member",

@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use super::grpc::{Channels, Purpose};
 use super::identity::{DataDir, number_of};
 use super::log_store::DiskLog;
-use super::place::Place;
+use super::participation::Participation;
 use super::start::RaftConfig;
 use super::status::{self, RaftStatus};
 use super::types::{CommandBytes, LogId, Member, NodeId, Raft};
@@ -68,7 +68,7 @@ struct Inner {
     /// Until the member has stopped.
     data_dir: Mutex<Option<DataDir>>,
     /// Whether it takes part in its group.
-    place: Place,
+    participation: Participation,
     /// One change of the group's members at a time.
     changing: tokio::sync::Mutex<()>,
 }
@@ -130,10 +130,20 @@ impl RaftHandle {
     ) -> Self {
         let id = *raft.node_id();
         let (leadership, status) = status::watch(threads.handle(), &raft, id);
-        let place = Place::of(&config, data_dir.as_ref());
+        let participation = Participation::of(&config, data_dir.as_ref());
         let (data_dir, changing) = (Mutex::new(data_dir), tokio::sync::Mutex::default());
-        let inner =
-            Inner { raft, id, config, channels, leadership, status, threads, data_dir, place, changing };
+        let inner = Inner {
+            raft,
+            id,
+            config,
+            channels,
+            leadership,
+            status,
+            threads,
+            data_dir,
+            participation,
+            changing,
+        };
         Self { inner: Arc::new(inner) }
     }
 
@@ -166,8 +176,8 @@ impl RaftHandle {
         &self.inner.changing
     }
 
-    pub(super) fn place(&self) -> &Place {
-        &self.inner.place
+    pub(super) fn participation(&self) -> &Participation {
+        &self.inner.participation
     }
 
     pub(super) fn channels(&self) -> Option<&Channels> {

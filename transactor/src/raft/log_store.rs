@@ -23,7 +23,7 @@ use raft_log::{RaftLog, RaftWalTypes};
 use tokio::sync::oneshot;
 
 use super::codec;
-use super::trouble::aside;
+use super::storage_retry::run_blocking;
 use super::types::{Entry, IoFlushed, LogId, Types, Vote, log_id};
 use record::{Caller, Flushed, LogKey, LogTypes, PayloadRecord, VoteRecord};
 
@@ -221,7 +221,7 @@ impl RaftLogStorage<Types> for DiskLog {
         })?;
         if is_replaced {
             // A snapshot came in the place of entries, and one of them may have excised what lies in this log.
-            aside(|| self.begin_sweep())?;
+            run_blocking(|| self.begin_sweep())?;
         }
         Ok(())
     }

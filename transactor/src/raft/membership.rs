@@ -162,7 +162,7 @@ impl RaftHandle {
         let voters = self.voters();
         let followers = self.followers().into_iter().filter(|(id, _)| voters.contains(id));
         followers
-            .filter(|(_, follower)| follower.silence.is_some_and(|silence| silence < self.patience()))
+            .filter(|(_, follower)| follower.silence.is_some_and(|silence| silence < self.silence_timeout()))
             .min_by_key(|(_, follower)| follower.lag)
             .map(|(id, _)| id)
     }
@@ -185,7 +185,7 @@ impl RaftHandle {
     }
 
     /// After such a silence a member is taken for lost.
-    fn patience(&self) -> Duration {
+    fn silence_timeout(&self) -> Duration {
         Duration::from_millis(2 * self.config().election_max_ms)
     }
 
@@ -201,7 +201,7 @@ impl RaftHandle {
         let begun = Instant::now();
         loop {
             match self.check_quorum(voters) {
-                Err(_) if begun.elapsed() < self.patience() => tokio::time::sleep(LOOK_EVERY).await,
+                Err(_) if begun.elapsed() < self.silence_timeout() => tokio::time::sleep(LOOK_EVERY).await,
                 checked => return checked,
             }
         }
@@ -212,7 +212,7 @@ impl RaftHandle {
         let is_there = |id: &&NodeId| {
             **id == self.node_id()
                 || followers.get(id).is_some_and(|follower| {
-                    follower.silence.is_some_and(|silence| silence < self.patience())
+                    follower.silence.is_some_and(|silence| silence < self.silence_timeout())
                         && follower.lag <= NEAR_ENTRIES
                 })
         };

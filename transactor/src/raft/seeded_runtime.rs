@@ -9,14 +9,14 @@ use openraft_rt::deterministic_rng::DeterministicRng;
 use openraft_rt::{AsyncRuntime, OptionalSend};
 use openraft_rt_tokio::TokioRuntime;
 
-use watch::InTurn;
+use watch::FifoWatch;
 
 /// Tokio. Random numbers are drawn from the thread's `fastrand`: repeatable after `fastrand::seed` on a thread that runs
 /// all there is, and as random as ever elsewhere.
 #[derive(Debug)]
-pub(crate) struct Seeded(TokioRuntime);
+pub(crate) struct SeededRuntime(TokioRuntime);
 
-impl AsyncRuntime for Seeded {
+impl AsyncRuntime for SeededRuntime {
     type JoinError = <TokioRuntime as AsyncRuntime>::JoinError;
     type JoinHandle<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::JoinHandle<T>;
     type Sleep = <TokioRuntime as AsyncRuntime>::Sleep;
@@ -25,7 +25,7 @@ impl AsyncRuntime for Seeded {
     type Timeout<R, T: Future<Output = R> + OptionalSend> = <TokioRuntime as AsyncRuntime>::Timeout<R, T>;
     type ThreadLocalRng = <DeterministicRng<TokioRuntime> as AsyncRuntime>::ThreadLocalRng;
     type Mpsc = <TokioRuntime as AsyncRuntime>::Mpsc;
-    type Watch = InTurn;
+    type Watch = FifoWatch;
     type Oneshot = <TokioRuntime as AsyncRuntime>::Oneshot;
     type Mutex<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::Mutex<T>;
 
@@ -70,7 +70,7 @@ impl AsyncRuntime for Seeded {
     }
 
     fn new(threads: usize) -> Self {
-        Seeded(TokioRuntime::new(threads))
+        SeededRuntime(TokioRuntime::new(threads))
     }
 
     fn block_on<F, T>(&mut self, future: F) -> T

@@ -170,7 +170,7 @@ impl RaftService for RaftServer {
         let caller = caller(&request);
         let request = request.into_inner();
         self.know(caller.as_deref(), request.envelope.as_ref())?;
-        let (standing, addr) = self.handle.judge(&request);
+        let (standing, addr) = self.handle.check_member(&request);
         Ok(Response::new(v1::GreetResponse {
             node_id: self.handle.node_id(),
             group: self.handle.group().unwrap_or_default(),

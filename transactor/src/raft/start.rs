@@ -18,8 +18,8 @@ use super::host::{RaftHandle, Threads, stopped};
 use super::identity::{DataDir, replace_hint, storage};
 use super::log_store::DiskLog;
 use super::memory_log::MemoryLog;
-use super::state_machine::{Adapter, Replicated, SnapshotPlace};
-use super::trouble::Trouble;
+use super::state_machine::{Adapter, Replicated, SnapshotLocation};
+use super::storage_retry::StorageRetry;
 use super::types::{NodeId, Raft, Types};
 
 /// Worker threads of the Raft runtime. Its tasks take short steps in turns, and a step on another thread begins later
@@ -97,7 +97,7 @@ impl RaftConfig {
 }
 
 /// What a member stands on: its ways to the others, what it keeps, and its threads.
-pub(crate) struct Foundation<N, L> {
+pub(crate) struct RaftResources<N, L> {
     /// What Raft knows it by.
     pub(crate) id: NodeId,
     /// How Raft speaks to the other members.
@@ -107,7 +107,7 @@ pub(crate) struct Foundation<N, L> {
     /// Votes and entries.
     pub(crate) log: L,
     /// Where the newest snapshot lies.
-    pub(crate) snapshots: SnapshotPlace,
+    pub(crate) snapshots: SnapshotLocation,
     /// Held for as long as the member runs.
     pub(crate) data_dir: Option<DataDir>,
     /// What it runs on.
@@ -161,19 +161,19 @@ impl RaftHandle {
             .map_err(|error| Error::new(Code::Internal, format!("raft runtime: {error}")))?;
         match store {
             Store::Disk(log) => {
-                let ground = Foundation { id, network, channels, log, snapshots, data_dir, threads };
-                Self::start_on(ground, config, options, machine).await
+                let resources = RaftResources { id, network, channels, log, snapshots, data_dir, threads };
+                Self::start_on(resources, config, options, machine).await
             }
             Store::Memory(log) => {
-                let ground = Foundation { id, network, channels, log, snapshots, data_dir, threads };
-                Self::start_on(ground, config, options, machine).await
+                let resources = RaftResources { id, network, channels, log, snapshots, data_dir, threads };
+                Self::start_on(resources, config, options, machine).await
             }
         }
     }
 
     /// Starts a member on what it is given, whatever that is.
     pub(crate) async fn start_on<N, L>(
-        ground: Foundation<N, L>,
+        resources: RaftResources<N, L>,
         config: RaftConfig,
         options: Arc<openraft::Config>,
         machine: Box<dyn Replicated>,
@@ -182,9 +182,9 @@ impl RaftHandle {
         N: RaftNetworkFactory<Types, Network: NetSnapshot<Types, SnapshotData = Bytes>>,
         L: RaftLogStorage<Types>,
     {
-        let Foundation { id, network, channels, log, snapshots, data_dir, threads } = ground;
-        let trouble = Trouble::default();
-        let adapter = Adapter::new(machine, snapshots, trouble.clone());
+        let RaftResources { id, network, channels, log, snapshots, data_dir, threads } = resources;
+        let retry = StorageRetry::default();
+        let adapter = Adapter::new(machine, snapshots, retry.clone());
         let adapter = adapter.map_err(|error| unreadable(&config, "snapshot", &error))?;
         let started =
             threads.handle().spawn(async move { Raft::new(id, options, network, log, adapter).await });
@@ -193,10 +193,10 @@ impl RaftHandle {
             failed => {
                 threads.end().await;
                 let reason = failed.map(Result::err);
-                return Err(trouble.last().unwrap_or_else(|| cannot_recover(config.node_id, reason)));
+                return Err(retry.fatal().unwrap_or_else(|| cannot_recover(config.node_id, reason)));
             }
         };
-        trouble.runs();
+        retry.mark_started();
         let this = Self::of(raft, config, channels, threads, data_dir);
         this.stand_if_alone().await?;
         Ok(this)
@@ -221,13 +221,13 @@ struct OpenedStore {
     id: NodeId,
     store: Store,
     data_dir: Option<DataDir>,
-    snapshots: SnapshotPlace,
+    snapshots: SnapshotLocation,
 }
 
 /// Opens the data directory. A process that is about to end may hold it a moment longer.
 async fn open_store(config: &RaftConfig) -> Result<OpenedStore, Error> {
     let held = |error: &Error| error.code() == Code::DataDirLocked;
-    Trouble::default().outlast("opening the data directory", held, || try_open(config)).await
+    StorageRetry::default().run("opening the data directory", held, || try_open(config)).await
 }
 
 fn try_open(config: &RaftConfig) -> Result<OpenedStore, Error> {
@@ -237,7 +237,7 @@ fn try_open(config: &RaftConfig) -> Result<OpenedStore, Error> {
             id: config.node_id,
             store,
             data_dir: None,
-            snapshots: SnapshotPlace::Memory,
+            snapshots: SnapshotLocation::Memory,
         });
     };
     let mut data_dir = DataDir::open(dir, &config.cluster_id, config.node_id)?;
@@ -246,7 +246,7 @@ fn try_open(config: &RaftConfig) -> Result<OpenedStore, Error> {
     let log = DiskLog::open(&log_dir, data_dir.has_begun());
     let log = log.map_err(|error| unreadable(config, "raft log", &error))?;
     data_dir.log = Some(log.clone());
-    let snapshots = SnapshotPlace::File(data_dir.snapshot_path());
+    let snapshots = SnapshotLocation::File(data_dir.snapshot_path());
     Ok(OpenedStore { id: data_dir.raft_id(), store: Store::Disk(log), data_dir: Some(data_dir), snapshots })
 }
 

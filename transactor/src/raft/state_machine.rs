@@ -17,7 +17,7 @@ use openraft::{EntryPayload, RaftSnapshotBuilder};
 use super::codec;
 use super::identity::{storage, write_durably};
 use super::metrics::DISK_TIMES;
-use super::trouble::{Trouble, aside, may_pass};
+use super::storage_retry::{StorageRetry, is_transient, run_blocking};
 use super::types::{LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, Types};
 use crate::encoding::{Malformed, Reader, put_bytes};
 use crate::machine::{Command, CommandResult, LogPosition};
@@ -45,7 +45,7 @@ pub trait Replicated: Send + Sync + 'static {
 }
 
 /// Where the newest snapshot lies.
-pub(crate) enum SnapshotPlace {
+pub(crate) enum SnapshotLocation {
     File(PathBuf),
     Memory,
     /// In memory that outlives the member.
@@ -66,7 +66,7 @@ pub(crate) struct Adapter {
     /// Memberships in force, oldest first; the first is in force at the newest snapshot.
     memberships: Vec<StoredMembership>,
     snapshots: Arc<SnapshotStore>,
-    trouble: Trouble,
+    retry: StorageRetry,
     /// Bytes of commands applied since other tasks had a turn.
     turn: usize,
 }
@@ -76,11 +76,11 @@ impl Adapter {
     /// `InvalidData` for a damaged snapshot; those of the disk.
     pub(super) fn new(
         machine: Box<dyn Replicated>,
-        place: SnapshotPlace,
-        trouble: Trouble,
+        location: SnapshotLocation,
+        retry: StorageRetry,
     ) -> io::Result<Self> {
-        let snapshots = Arc::new(SnapshotStore::open(place)?);
-        Ok(Self { machine, last_applied: None, memberships: Vec::new(), snapshots, trouble, turn: 0 })
+        let snapshots = Arc::new(SnapshotStore::open(location)?);
+        Ok(Self { machine, last_applied: None, memberships: Vec::new(), snapshots, retry, turn: 0 })
     }
 
     fn apply_one(&mut self, id: LogId, payload: Payload) -> io::Result<CommandResult> {
@@ -89,8 +89,8 @@ impl Adapter {
             EntryPayload::Normal(command) => {
                 let mut apply = || self.machine.apply(position, &command.0);
                 let quick = command.0.len() < TURN_BYTES && !Command::reads_segments(&command.0);
-                let applied = if quick { apply() } else { aside(apply) };
-                applied.map_err(|error| self.trouble.stops(error))?
+                let applied = if quick { apply() } else { run_blocking(apply) };
+                applied.map_err(|error| self.retry.record_fatal(error))?
             }
             EntryPayload::Blank => {
                 self.machine.skip(position);
@@ -107,7 +107,7 @@ impl Adapter {
     }
 
     fn builder(&self, snapshot: Option<Snapshot>) -> Builder {
-        Builder { snapshot, store: Arc::clone(&self.snapshots), trouble: self.trouble.clone() }
+        Builder { snapshot, store: Arc::clone(&self.snapshots), retry: self.retry.clone() }
     }
 
     fn membership_at(&self, index: u64) -> StoredMembership {
@@ -119,7 +119,7 @@ impl Adapter {
     fn next_snapshot(&mut self) -> Option<Snapshot> {
         let stored = self.snapshots.newest();
         // It goes through all entries since the last one.
-        let fresh = aside(|| self.machine.checkpoint()).map(|(position, snapshot)| {
+        let fresh = run_blocking(|| self.machine.checkpoint()).map(|(position, snapshot)| {
             let last_log_id = Some(super::types::log_id(position.term, position.index));
             let last_membership = self.membership_at(position.index);
             Snapshot { meta: SnapshotMeta { last_log_id, last_membership }, snapshot }
@@ -177,11 +177,11 @@ impl RaftStateMachine<Types> for Adapter {
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: Bytes) -> io::Result<()> {
         let position = meta.last_log_id.as_ref().map(position_of);
         let install = || self.machine.install(position, &snapshot);
-        let installed = self.trouble.outlast("reading what a snapshot names", may_pass, install).await;
-        installed.map_err(|error| self.trouble.stops(error))?;
+        let installed = self.retry.run("reading what a snapshot names", is_transient, install).await;
+        installed.map_err(|error| self.retry.record_fatal(error))?;
         self.last_applied = meta.last_log_id;
         self.memberships = vec![meta.last_membership.clone()];
-        self.snapshots.keep(&Snapshot { meta: meta.clone(), snapshot }, &self.trouble).await
+        self.snapshots.keep(&Snapshot { meta: meta.clone(), snapshot }, &self.retry).await
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
@@ -193,7 +193,7 @@ impl RaftStateMachine<Types> for Adapter {
 pub(crate) struct Builder {
     snapshot: Option<Snapshot>,
     store: Arc<SnapshotStore>,
-    trouble: Trouble,
+    retry: StorageRetry,
 }
 
 impl RaftSnapshotBuilder<Types> for Builder {
@@ -204,7 +204,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
             .snapshot
             .take()
             .ok_or_else(|| io::Error::other("no index is covered by published roots yet"))?;
-        self.store.keep(&snapshot, &self.trouble).await?;
+        self.store.keep(&snapshot, &self.retry).await?;
         Ok(snapshot)
     }
 }
@@ -223,7 +223,7 @@ fn position_of(id: &LogId) -> LogPosition {
 
 /// The newest snapshot, in memory and (unless the member keeps nothing) in a file.
 struct SnapshotStore {
-    place: SnapshotPlace,
+    location: SnapshotLocation,
     newest: Mutex<Option<Snapshot>>,
 }
 
@@ -231,12 +231,12 @@ const SNAPSHOT_MAGIC: &[u8; 8] = b"ANNLSNAP";
 const SNAPSHOT_VERSION: u8 = 1;
 
 impl SnapshotStore {
-    fn open(place: SnapshotPlace) -> io::Result<Self> {
-        let newest = match &place {
-            SnapshotPlace::Memory => None,
+    fn open(location: SnapshotLocation) -> io::Result<Self> {
+        let newest = match &location {
+            SnapshotLocation::Memory => None,
             #[cfg(test)]
-            SnapshotPlace::Kept(kept) => kept.lock().expect("no holder of a kept snapshot panics").clone(),
-            SnapshotPlace::File(path) => match std::fs::read(path) {
+            SnapshotLocation::Kept(kept) => kept.lock().expect("no holder of a kept snapshot panics").clone(),
+            SnapshotLocation::File(path) => match std::fs::read(path) {
                 Ok(bytes) => Some(
                     snapshot_from_bytes(bytes.into())
                         .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?,
@@ -245,7 +245,7 @@ impl SnapshotStore {
                 Err(error) => return Err(error),
             },
         };
-        Ok(Self { place, newest: Mutex::new(newest) })
+        Ok(Self { location, newest: Mutex::new(newest) })
     }
 
     fn newest(&self) -> Option<Snapshot> {
@@ -253,9 +253,9 @@ impl SnapshotStore {
     }
 
     /// Keeps the newer of the stored snapshot and this one.
-    async fn keep(&self, snapshot: &Snapshot, trouble: &Trouble) -> io::Result<()> {
-        let kept = trouble.outlast("writing a snapshot", may_pass, || self.save(snapshot)).await;
-        kept.map_err(|error| trouble.stops(error))
+    async fn keep(&self, snapshot: &Snapshot, retry: &StorageRetry) -> io::Result<()> {
+        let kept = retry.run("writing a snapshot", is_transient, || self.save(snapshot)).await;
+        kept.map_err(|error| retry.record_fatal(error))
     }
 
     fn save(&self, snapshot: &Snapshot) -> Result<(), Error> {
@@ -263,15 +263,15 @@ impl SnapshotStore {
         if newest.as_ref().is_some_and(|kept| kept.meta.last_log_id >= snapshot.meta.last_log_id) {
             return Ok(());
         }
-        match &self.place {
-            SnapshotPlace::File(path) => {
+        match &self.location {
+            SnapshotLocation::File(path) => {
                 let begun = std::time::Instant::now();
                 write_durably(path, &snapshot_to_bytes(snapshot)).map_err(|error| storage(path, &error))?;
                 DISK_TIMES.snapshots.add(begun.elapsed());
             }
-            SnapshotPlace::Memory => {}
+            SnapshotLocation::Memory => {}
             #[cfg(test)]
-            SnapshotPlace::Kept(kept) => {
+            SnapshotLocation::Kept(kept) => {
                 *kept.lock().expect("no holder of a kept snapshot panics") = Some(snapshot.clone());
             }
         }

@@ -39,7 +39,7 @@ impl fmt::Display for CommandBytes {
 type Runtime = openraft_rt_tokio::TokioRuntime;
 /// The same, but a simulation can repeat its election times.
 #[cfg(test)]
-type Runtime = super::seeded_runtime::Seeded;
+type Runtime = super::seeded_runtime::SeededRuntime;
 
 openraft::declare_raft_types!(
     pub(crate) Types:

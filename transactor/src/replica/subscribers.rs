@@ -14,11 +14,11 @@ use crate::machine::RootHash;
 /// The subscribers of one process. Clones share them.
 #[derive(Clone, Default)]
 pub struct Subscribers {
-    known: Arc<Mutex<Known>>,
+    registry: Arc<Mutex<Registry>>,
 }
 
 #[derive(Default)]
-struct Known {
+struct Registry {
     next: u64,
     subscribers: BTreeMap<u64, Subscriber>,
 }
@@ -35,9 +35,9 @@ struct Subscriber {
 impl Subscribers {
     /// Lists a subscriber until the guard is dropped.
     pub(crate) fn enter(&self, info: v1::SubscriberInfo) -> Entry {
-        let mut known = self.lock();
-        let key = known.next;
-        known.next += 1;
+        let mut registry = self.lock();
+        let key = registry.next;
+        registry.next += 1;
         let status = v1::ProcessStatus {
             id: info.id,
             role: v1::ProcessRole::Peer.into(),
@@ -47,7 +47,7 @@ impl Subscribers {
             reachable: true,
             ..v1::ProcessStatus::default()
         };
-        known.subscribers.insert(key, Subscriber { status, ..Subscriber::default() });
+        registry.subscribers.insert(key, Subscriber { status, ..Subscriber::default() });
         Entry { subscribers: self.clone(), key }
     }
 
@@ -79,8 +79,8 @@ impl Subscribers {
         self.lock().subscribers.values_mut().map(status).collect()
     }
 
-    fn lock(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().expect("no holder of the subscribers panics")
+    fn lock(&self) -> MutexGuard<'_, Registry> {
+        self.registry.lock().expect("no holder of the subscribers panics")
     }
 }
 

@@ -15,7 +15,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use super::garbage;
-use super::led::{forwarded, led, was_forwarded};
+use super::leader_forward::{forwarded, on_leader, was_forwarded};
 use super::{incarnation_of, timeout};
 use crate::engine::Engine;
 use crate::group::GroupMember;
@@ -127,7 +127,7 @@ impl<E: Engine> Service<E> {
         R: Future<Output = Result<Response<T>, Status>>,
     {
         let deadline = Instant::now() + timeout(timeout_ms);
-        let answer = led(&self.group, deadline, pass_on, local, |channel| {
+        let answer = on_leader(&self.group, deadline, pass_on, local, |channel| {
             remote(AdminServiceClient::new(channel), deadline)
         });
         answer.await.map(Response::new).map_err(|error| to_status(&error))

@@ -10,7 +10,7 @@ use annals_wire::{to_status, v1};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
-use super::led::{forwarded, led, outside, was_forwarded};
+use super::leader_forward::{forwarded, on_leader, outside, was_forwarded};
 use super::timeout;
 use crate::engine::Engine;
 use crate::group::{GroupMember, check_name};
@@ -71,7 +71,7 @@ impl<E: Engine> DatabaseService for Service<E> {
         check_name(&call.name).map_err(|error| to_status(&error))?;
         // Drawn once a call, so that a second attempt knows its own database.
         let incarnation = Incarnation(uuid::Uuid::now_v7().as_u128());
-        let answer = led(
+        let answer = on_leader(
             &self.group,
             deadline,
             pass_on,
@@ -92,7 +92,7 @@ impl<E: Engine> DatabaseService for Service<E> {
         let pass_on = !was_forwarded(&request);
         let call = timed(request, |call| &mut call.timeout_ms);
         let deadline = Instant::now() + timeout(call.timeout_ms);
-        let answer = led(
+        let answer = on_leader(
             &self.group,
             deadline,
             pass_on,

@@ -8,7 +8,7 @@ use annals_wire::{from_status, v1};
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
-use super::led::forwarded;
+use super::leader_forward::forwarded;
 use crate::engine::Engine;
 use crate::group::GroupMember;
 use crate::indexing::collector;

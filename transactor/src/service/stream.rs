@@ -76,7 +76,7 @@ struct Session<E: Engine> {
     rests_until: Option<Instant>,
     chain: RequestChain,
     /// Handed in and not answered, oldest first.
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<InFlightTransaction>,
     bytes: usize,
     /// Read, and refused for want of room: to be handed in again.
     held: Option<Request>,
@@ -86,7 +86,7 @@ struct Session<E: Engine> {
     reads: bool,
 }
 
-struct Waiting {
+struct InFlightTransaction {
     answer: oneshot::Receiver<Answer>,
     size: usize,
 }
@@ -194,7 +194,7 @@ impl<E: Engine> Session<E> {
             Err(error) => return self.refuse(error),
         };
         self.bytes += size;
-        self.waiting.push_back(Waiting { answer, size });
+        self.waiting.push_back(InFlightTransaction { answer, size });
     }
 
     fn go_on(&mut self) {
@@ -209,7 +209,7 @@ impl<E: Engine> Session<E> {
         let (sender, answer) = oneshot::channel();
         // The receiver is right here.
         let _ = sender.send(Err(error));
-        self.waiting.push_back(Waiting { answer, size: 0 });
+        self.waiting.push_back(InFlightTransaction { answer, size: 0 });
         self.reads = false;
     }
 
@@ -236,7 +236,7 @@ impl<E: Engine> Session<E> {
 }
 
 /// The answer of the oldest; never where nothing waits.
-async fn oldest(waiting: &mut VecDeque<Waiting>) -> Answer {
+async fn oldest(waiting: &mut VecDeque<InFlightTransaction>) -> Answer {
     match waiting.front_mut() {
         Some(oldest) => (&mut oldest.answer).await.unwrap_or_else(|_| Err(unknown_outcome())),
         None => std::future::pending().await,

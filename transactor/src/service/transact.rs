@@ -14,13 +14,13 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::led::{forwarded, led, was_forwarded};
+use super::leader_forward::{forwarded, on_leader, was_forwarded};
 use super::stream;
 use super::{MAX_CALL_BYTES, MAX_RAFT_MESSAGE_BYTES, incarnation_of, timeout};
 use crate::engine::Receipt;
 use crate::engine::{self, Engine};
 use crate::group::GroupMember;
-use crate::raft::aside;
+use crate::raft::run_blocking;
 
 /// The service of one member.
 pub(super) struct Service<E: Engine> {
@@ -48,7 +48,7 @@ async fn decide<E: Engine>(
     let request = request_of(&call.tx_id, call.tx_data.clone(), call.data.as_ref())?;
     let told = (!call.omit_datoms, limit(call.answer_bytes));
     let local = || commit(group, &call.database, incarnation, request.clone(), told, deadline);
-    led(group, deadline, pass_on, local, |channel| {
+    on_leader(group, deadline, pass_on, local, |channel| {
         let call = forwarded(call.clone(), deadline);
         async move {
             TransactServiceClient::new(channel)
@@ -83,7 +83,7 @@ pub(super) fn reported<E: Engine>(
     datoms: bool,
 ) -> Result<v1::TransactionReport, Error> {
     let report = || group.parts().engine.report(value, receipt, datoms);
-    if receipt.replayed { aside(report) } else { report() }
+    if receipt.replayed { run_blocking(report) } else { report() }
 }
 
 #[tonic::async_trait]
@@ -127,7 +127,7 @@ impl<E: Engine> TransactService for Service<E> {
             self.group.parts().raft.read_index(timeout(0)).await?;
             let engine = &self.group.parts().engine;
             slot.readable()?;
-            let known = aside(|| engine.find(&slot.tip().value, tx_id))?;
+            let known = run_blocking(|| engine.find(&slot.tip().value, tx_id))?;
             Ok(v1::TxStatusResponse {
                 t: known.map(|known| known.t),
                 incarnation: incarnation_to_wire(slot.incarnation),

@@ -23,10 +23,10 @@ use crate::group::{CollectorState, GroupMember, Parts, ProcessInfo};
 use crate::indexing::indexer;
 use crate::intake::{Evaluators, Intake};
 use crate::machine::{CommandResult, LogPosition};
-use crate::membership::look_after;
+use crate::membership::maintain;
 use crate::raft::types::Snapshot;
 use crate::raft::{
-    Channels, Foundation, Member, RaftConfig, RaftHandle, Replicated, SnapshotPlace, Threads, number_of,
+    Channels, Member, RaftConfig, RaftHandle, RaftResources, Replicated, SnapshotLocation, Threads, number_of,
 };
 use crate::replica::Replica;
 use crate::replica::committed::Committed;
@@ -81,12 +81,12 @@ impl Node {
         if planted == Some(Planted::RestoredLeader) {
             given.enable_leader_restore = Some(true);
         }
-        let ground = Foundation {
+        let ground = RaftResources {
             id,
             network: Links { net: net.clone(), from: id },
             channels: None,
             log: disk.open(),
-            snapshots: SnapshotPlace::Kept(snapshot),
+            snapshots: SnapshotLocation::Kept(snapshot),
             data_dir: None,
             threads: Threads::shared(Handle::current()),
         };
@@ -101,7 +101,7 @@ impl Node {
             Parts { engine, replica, raft: raft.clone(), intake, channels, subscribers, collector, process };
         let group = GroupMember::with_calls(parts, Arc::new(Calls { net: net.clone(), from: id, history }));
         tokio::spawn(indexer::run(group.clone(), INDEX));
-        tokio::spawn(look_after(group.clone()));
+        tokio::spawn(maintain(group.clone()));
         Ok(Self { id, raft, group, net, planted })
     }
 

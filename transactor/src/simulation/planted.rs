@@ -11,7 +11,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::engine::Receipt;
 use crate::engine::testing::{Sum, Sums};
-use crate::engine::{Decision, Engine, IndexJob, Known, Request};
+use crate::engine::{CommittedRequest, Decision, Engine, IndexJob, Request};
 use crate::machine::{Command, RootRef, State};
 
 /// What is broken.
@@ -94,7 +94,7 @@ impl Engine for Tested {
         Ok(decision)
     }
 
-    fn find(&self, value: &Sum, tx_id: u128) -> Result<Option<Known>, Error> {
+    fn find(&self, value: &Sum, tx_id: u128) -> Result<Option<CommittedRequest>, Error> {
         if self.planted == Some(Planted::NoDedupe) { Ok(None) } else { self.sums.find(value, tx_id) }
     }
 

@@ -19,7 +19,7 @@ use super::net::{CLIENTS, Id, Net};
 use super::node::{Node, Seat};
 use super::planted::{Planted, Tested};
 use super::process::Process;
-use crate::clock::HANDS;
+use crate::clock::MOCK_NOW_MS;
 use crate::engine::testing::Sums;
 use crate::raft::{Member, RaftHandle};
 
@@ -210,7 +210,7 @@ impl World {
         let Some(place) = self.places.get_mut(&id) else { return };
         // Killed in the meantime, it is not the process that was frozen.
         if let Some(process) = place.process.as_mut().filter(|_| std::mem::take(&mut place.frozen)) {
-            HANDS.set(Some(wall_ms(self.now_ms) + place.skew_ms));
+            MOCK_NOW_MS.set(Some(wall_ms(self.now_ms) + place.skew_ms));
             process.miss(missed_ms);
         }
     }
@@ -257,17 +257,17 @@ impl World {
         let now = wall_ms(self.now_ms);
         for (id, place) in &mut self.places {
             let Some(process) = place.process.as_mut().filter(|_| !place.frozen) else { continue };
-            HANDS.set(Some(now + place.skew_ms));
+            MOCK_NOW_MS.set(Some(now + place.skew_ms));
             let node = place.node.get().and_then(|node| node.as_ref().ok());
             let arrivals = self.net.arrivals(*id, self.now_ms);
             process.enter(|| arrivals.into_iter().for_each(|deliver| deliver(node)));
             process.run(1);
         }
-        HANDS.set(Some(now));
+        MOCK_NOW_MS.set(Some(now));
         let arrivals = self.net.arrivals(CLIENTS, self.now_ms);
         self.clients.enter(|| arrivals.into_iter().for_each(|deliver| deliver(None)));
         self.clients.run(1);
-        HANDS.set(None);
+        MOCK_NOW_MS.set(None);
     }
 
     /// Every client has its answer, and every member and reader all that is committed.

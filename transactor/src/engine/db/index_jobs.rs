@@ -23,7 +23,7 @@ impl IndexJobs {
     }
 
     /// The refusal of a transaction, with the progress of the job that it has to wait for.
-    pub(super) fn told(&self, error: Error, incarnation: Incarnation) -> Error {
+    pub(super) fn with_progress(&self, error: Error, incarnation: Incarnation) -> Error {
         let waits =
             error.code() == Code::Overloaded && error.details().iter().any(|(name, _)| name == "attribute");
         if !waits {
@@ -46,12 +46,12 @@ impl IndexJobs {
 }
 
 /// Where a job writes, which is told of each segment.
-pub(super) struct Followed<'j> {
+pub(super) struct ProgressSink<'j> {
     pub(super) sink: &'j mut dyn SegmentSink,
     pub(super) progress: &'j JobProgress,
 }
 
-impl SegmentSink for Followed<'_> {
+impl SegmentSink for ProgressSink<'_> {
     fn put(&mut self, hash: Hash, stored: &[u8]) -> Result<(), Error> {
         self.progress.add(stored.len())?;
         self.sink.put(hash, stored)
@@ -69,7 +69,7 @@ impl SegmentSink for Followed<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::job_progress::Waiting;
+    use crate::engine::job_progress::CancelOnDrop;
 
     struct Nowhere;
 
@@ -86,14 +86,14 @@ mod tests {
         let hint = |error: Error| error.hint_text().map(str::to_owned).unwrap_or_default();
         let job = Arc::new(JobProgress::default());
         jobs.follow(database, &job);
-        let mut followed = Followed { sink: &mut Nowhere, progress: &job };
+        let mut followed = ProgressSink { sink: &mut Nowhere, progress: &job };
         followed.put(Hash([0; 32]), &[0; 3 << 20]).expect("it takes all");
-        assert!(hint(jobs.told(refusal(), database)).ends_with("written 3 MiB"));
-        assert!(hint(jobs.told(refusal(), Incarnation(8))).contains("not under way yet"));
-        drop(Waiting::for_job(&job));
+        assert!(hint(jobs.with_progress(refusal(), database)).ends_with("written 3 MiB"));
+        assert!(hint(jobs.with_progress(refusal(), Incarnation(8))).contains("not under way yet"));
+        drop(CancelOnDrop::for_job(&job));
         assert_eq!(followed.put(Hash([1; 32]), &[1]).unwrap_err().code(), Code::Cancelled);
         drop(job);
-        assert!(hint(jobs.told(refusal(), database)).contains("not under way yet"));
-        assert_eq!(hint(jobs.told(Error::new(Code::Overloaded, "too much"), database)), "");
+        assert!(hint(jobs.with_progress(refusal(), database)).contains("not under way yet"));
+        assert_eq!(hint(jobs.with_progress(Error::new(Code::Overloaded, "too much"), database)), "");
     }
 }

@@ -10,8 +10,8 @@ use tokio::time::Instant;
 use super::*;
 use crate::config::IndexConfig;
 use crate::group::{CollectorState, GroupMember, Parts, ProcessInfo};
-use crate::indexing::collector::{check_all, unname_dropped};
-use crate::indexing::holding::{self, CompleteRoots};
+use crate::indexing::collector::{scrub, unregister_dropped};
+use crate::indexing::segment_quorum::{self, CompleteRoots};
 use crate::intake::{Answer, Intake, Phase};
 use crate::machine::{
     BuildStart, Command, CommandResult, LogPosition, OpenEpoch, PublishRoot, RestoreDb, Section,
@@ -115,7 +115,7 @@ async fn a_member_names_the_roots_that_it_reads_and_holds_what_they_need() {
 
     let lose_names = || std::fs::remove_dir_all(dir.path().join("store/roots")).unwrap();
     lose_names();
-    assert!(holding::complete(&running, &mut CompleteRoots::new()).await);
+    assert!(segment_quorum::complete(&running, &mut CompleteRoots::new()).await);
     assert_eq!(store.newest_root(DB, 1).unwrap(), Some((1, Hash(root))));
     // The second call finds what a first one has left that was cut off.
     for _ in 0..2 {
@@ -129,7 +129,7 @@ async fn a_member_names_the_roots_that_it_reads_and_holds_what_they_need() {
     let lost = all.iter().find(|hash| hash.0 != root).unwrap();
     let hex = lost.to_hex();
     std::fs::remove_file(dir.path().join("store/seg").join(&hex[..2]).join(&hex)).unwrap();
-    check_all(&running).await;
+    scrub(&running).await;
     assert!(store.stored(lost).unwrap().is_some(), "it is fetched though nobody reads it");
     stop(running).await;
 }
@@ -142,10 +142,10 @@ async fn a_deleted_database_is_garbage_of_a_shared_store_for_processes_that_neve
     transact(&running, 1, SCHEMA).await.unwrap();
     running.checkpoint("people").await.unwrap();
     let mut living = HashSet::new();
-    unname_dropped(&running, &mut living).await;
+    unregister_dropped(&running, &mut living).await;
     assert_eq!(store.databases().unwrap().len(), 1);
     running.drop_database("people").await.unwrap();
-    unname_dropped(&running, &mut living).await;
+    unregister_dropped(&running, &mut living).await;
     assert_eq!(store.databases().unwrap(), []);
     stop(running).await;
 }

@@ -11,8 +11,8 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
 
 use super::super::memory_log::MemoryLog;
-use super::super::state_machine::{Adapter, Replicated, SnapshotPlace};
-use super::super::trouble::Trouble;
+use super::super::state_machine::{Adapter, Replicated, SnapshotLocation};
+use super::super::storage_retry::StorageRetry;
 use super::super::types::CommandBytes;
 use super::*;
 use crate::machine::{CommandResult, LogPosition};
@@ -46,8 +46,8 @@ struct OnDisk;
 impl StoreBuilder<Types, DiskLog, Adapter, TempDir> for OnDisk {
     async fn build(&self) -> Result<(TempDir, DiskLog, Adapter), StorageError<Types>> {
         let dir = tempfile::tempdir().unwrap();
-        let place = SnapshotPlace::File(dir.path().join("snapshot"));
-        let adapter = Adapter::new(Box::new(Plain::default()), place, Trouble::default()).unwrap();
+        let place = SnapshotLocation::File(dir.path().join("snapshot"));
+        let adapter = Adapter::new(Box::new(Plain::default()), place, StorageRetry::default()).unwrap();
         fs::create_dir(dir.path().join("log")).unwrap();
         let log = DiskLog::open(&dir.path().join("log"), false).unwrap();
         Ok((dir, log, adapter))
@@ -61,7 +61,8 @@ impl StoreBuilder<Types, MemoryLog, Adapter, ()> for InMemory {
         Ok((
             (),
             MemoryLog::default(),
-            Adapter::new(Box::new(Plain::default()), SnapshotPlace::Memory, Trouble::default()).unwrap(),
+            Adapter::new(Box::new(Plain::default()), SnapshotLocation::Memory, StorageRetry::default())
+                .unwrap(),
         ))
     }
 }
@@ -195,9 +196,9 @@ async fn a_log_that_is_gone_is_refused_again_and_again() {
 #[tokio::test]
 async fn snapshots_are_kept_in_a_file_and_read_again() {
     let dir = tempfile::tempdir().unwrap();
-    let place = || SnapshotPlace::File(dir.path().join("snapshot"));
+    let place = || SnapshotLocation::File(dir.path().join("snapshot"));
     let machine = Plain(Some(LogPosition { term: 1, index: 9 }));
-    let adapter = |machine| Adapter::new(Box::new(machine), place(), Trouble::default());
+    let adapter = |machine| Adapter::new(Box::new(machine), place(), StorageRetry::default());
     let mut first = adapter(machine).unwrap();
     let mut builder = first.try_create_snapshot_builder(true).await.unwrap();
     let built = openraft::RaftSnapshotBuilder::build_snapshot(&mut builder).await.unwrap();

@@ -8,7 +8,7 @@ use openraft_rt::{OptionalSend, OptionalSync};
 use tokio::sync::{Notify, watch};
 
 /// The kind of channel.
-pub(crate) struct InTurn;
+pub(crate) struct FifoWatch;
 
 /// Sends. Clones share the channel.
 pub(crate) struct Sender<T> {
@@ -44,7 +44,7 @@ impl<T> Clone for Receiver<T> {
     }
 }
 
-impl Watch for InTurn {
+impl Watch for FifoWatch {
     type Sender<T: OptionalSend + OptionalSync> = Sender<T>;
     type Receiver<T: OptionalSend + OptionalSync> = Receiver<T>;
     type Ref<'a, T: OptionalSend + 'a> = watch::Ref<'a, T>;
@@ -57,7 +57,7 @@ impl Watch for InTurn {
     }
 }
 
-impl<T: OptionalSend + OptionalSync> WatchSender<InTurn, T> for Sender<T> {
+impl<T: OptionalSend + OptionalSync> WatchSender<FifoWatch, T> for Sender<T> {
     fn send(&self, value: T) -> Result<(), SendError<T>> {
         self.value.send(value).map_err(|error| SendError(error.0))?;
         self.bell.0.notify_waiters();
@@ -81,7 +81,7 @@ impl<T: OptionalSend + OptionalSync> WatchSender<InTurn, T> for Sender<T> {
     }
 }
 
-impl<T: OptionalSend + OptionalSync> WatchReceiver<InTurn, T> for Receiver<T> {
+impl<T: OptionalSend + OptionalSync> WatchReceiver<FifoWatch, T> for Receiver<T> {
     async fn changed(&mut self) -> Result<(), RecvError> {
         loop {
             // Before the look at the value: what comes in between is heard.

@@ -30,7 +30,7 @@ impl<F: FnMut() -> Result<(), Error> + Send + Sync + 'static> Replicated for Doi
 }
 
 fn adapter(doing: impl FnMut() -> Result<(), Error> + Send + Sync + 'static) -> Adapter {
-    Adapter::new(Box::new(Doing(doing)), SnapshotPlace::Memory, Trouble::default()).unwrap()
+    Adapter::new(Box::new(Doing(doing)), SnapshotLocation::Memory, StorageRetry::default()).unwrap()
 }
 
 fn commands(

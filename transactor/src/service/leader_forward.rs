@@ -37,7 +37,7 @@ pub(super) fn forwarded<T>(message: T, deadline: Instant) -> Request<T> {
 ///
 /// # Errors
 /// The call's own; at the deadline the last reason why nothing was decided.
-pub(super) async fn led<E, T, L, R>(
+pub(super) async fn on_leader<E, T, L, R>(
     group: &GroupMember<E>,
     deadline: Instant,
     pass_on: bool,

@@ -37,17 +37,17 @@ pub(super) fn spawn<E: Engine>(shared: Arc<Shared<E>>, raft: &RaftHandle) -> mps
     raft.spawn(tasks.entered("settler of transactions", async move {
         while let Some(flight) = flights.recv().await {
             let outcome = flight.outcome.await;
-            land(&shared, flight.epoch, flight.jobs, outcome);
+            complete_entry(&shared, flight.epoch, flight.jobs, outcome);
             drop(flight.permits);
         }
     }));
     tx
 }
 
-fn land<E: Engine>(shared: &Shared<E>, epoch: Epoch, jobs: Vec<Job<E>>, outcome: Outcome) {
-    let fates: Vec<SectionOutcome> = match outcome {
+fn complete_entry<E: Engine>(shared: &Shared<E>, epoch: Epoch, jobs: Vec<Job<E>>, outcome: Outcome) {
+    let outcomes: Vec<SectionOutcome> = match outcome {
         Outcome::Applied { result: CommandResult::Batch(results), .. } => {
-            results.into_iter().map(fate_of).collect()
+            results.into_iter().map(outcome_of).collect()
         }
         Outcome::Applied { .. } | Outcome::NotAppended { .. } => {
             shared.gate.poison(epoch);
@@ -59,12 +59,12 @@ fn land<E: Engine>(shared: &Shared<E>, epoch: Epoch, jobs: Vec<Job<E>>, outcome:
             jobs.iter().map(|_| SectionOutcome::Unknown).collect()
         }
     };
-    for (job, fate) in jobs.into_iter().zip(fates) {
-        settle(shared, job, &fate);
+    for (job, outcome) in jobs.into_iter().zip(outcomes) {
+        settle(shared, job, &outcome);
     }
 }
 
-fn fate_of(result: SectionResult) -> SectionOutcome {
+fn outcome_of(result: SectionResult) -> SectionOutcome {
     match result {
         SectionResult::Applied(_) => SectionOutcome::Committed,
         SectionResult::Stale => SectionOutcome::Void,
@@ -72,9 +72,9 @@ fn fate_of(result: SectionResult) -> SectionOutcome {
     }
 }
 
-fn settle<E: Engine>(shared: &Shared<E>, job: Job<E>, fate: &SectionOutcome) {
+fn settle<E: Engine>(shared: &Shared<E>, job: Job<E>, outcome: &SectionOutcome) {
     let Job { actor, accepted, .. } = job;
-    let settled = match fate {
+    let settled = match outcome {
         SectionOutcome::Committed => {
             for one in accepted {
                 shared.tally.note(&one);
@@ -84,7 +84,7 @@ fn settle<E: Engine>(shared: &Shared<E>, job: Job<E>, fate: &SectionOutcome) {
         }
         SectionOutcome::Void => Settled::Void(accepted.into_iter().map(|one| one.work).collect()),
         SectionOutcome::Gone | SectionOutcome::Unknown => {
-            let error = if matches!(fate, SectionOutcome::Gone) {
+            let error = if matches!(outcome, SectionOutcome::Gone) {
                 not_found(&actor.slot.name)
             } else {
                 unknown_outcome()

@@ -17,7 +17,7 @@ use super::host::RaftHandle;
 use super::identity::DataDir;
 use super::start::RaftConfig;
 
-pub(super) struct Place {
+pub(super) struct Participation {
     outside: watch::Sender<bool>,
     group: Mutex<Option<String>>,
     /// The data directory says that it takes part.
@@ -31,7 +31,7 @@ pub(super) struct Place {
     confirmed: AtomicU64,
 }
 
-impl Place {
+impl Participation {
     pub(super) fn of(config: &RaftConfig, data_dir: Option<&DataDir>) -> Self {
         let group = data_dir.and_then(DataDir::group).map(str::to_owned);
         let has_begun = data_dir.is_none_or(DataDir::has_begun);
@@ -62,25 +62,25 @@ impl RaftHandle {
     /// True while no group has let this member in.
     #[must_use]
     pub fn is_outside(&self) -> bool {
-        *self.place().outside.borrow()
+        *self.participation().outside.borrow()
     }
 
     /// The same as it changes.
     #[must_use]
     pub fn outside(&self) -> watch::Receiver<bool> {
-        self.place().outside.subscribe()
+        self.participation().outside.subscribe()
     }
 
     /// True once this member has voted, followed or led: its log counts.
     #[must_use]
     pub fn has_begun(&self) -> bool {
-        self.place().begun.load(Ordering::Acquire)
+        self.participation().begun.load(Ordering::Acquire)
     }
 
     /// The group that it belongs to, where that has a name.
     #[must_use]
     pub fn group(&self) -> Option<String> {
-        self.place().group.lock().expect("no holder of the group's name panics").clone()
+        self.participation().group.lock().expect("no holder of the group's name panics").clone()
     }
 
     /// Lets this member into `group`; for good, once this returns.
@@ -95,8 +95,9 @@ impl RaftHandle {
             ));
         }
         self.record(|data_dir| data_dir.join(group))?;
-        *self.place().group.lock().expect("no holder of the group's name panics") = Some(group.to_owned());
-        self.place().outside.send_replace(false);
+        *self.participation().group.lock().expect("no holder of the group's name panics") =
+            Some(group.to_owned());
+        self.participation().outside.send_replace(false);
         Ok(())
     }
 
@@ -113,20 +114,20 @@ impl RaftHandle {
         }
         if !self.has_begun() {
             self.record(DataDir::begin)?;
-            self.place().begun.store(true, Ordering::Release);
+            self.participation().begun.store(true, Ordering::Release);
         }
         Ok(())
     }
 
     /// Notes that a leader has called for another process of this number here.
     pub(super) fn claim(&self) {
-        self.place().claimed.store(true, Ordering::Relaxed);
+        self.participation().claimed.store(true, Ordering::Relaxed);
     }
 
     /// # Errors
     /// `DATA_DIR_INVALID`: this member has founded a group by itself, and belongs to one that has grown since it was begun.
     pub fn check_alone(&self) -> Result<(), Error> {
-        if self.config().of_several || !self.place().claimed.load(Ordering::Relaxed) {
+        if self.config().of_several || !self.participation().claimed.load(Ordering::Relaxed) {
             return Ok(());
         }
         let number = self.number();
@@ -141,15 +142,15 @@ impl RaftHandle {
 
     /// Notes that a leader has spoken, and was accepted.
     pub(super) fn hear_leader(&self) {
-        let now = u64::try_from(self.place().uptime().as_millis()).unwrap_or(u64::MAX - 1);
-        self.place().heard.store(now + 1, Ordering::Relaxed);
+        let now = u64::try_from(self.participation().uptime().as_millis()).unwrap_or(u64::MAX - 1);
+        self.participation().heard.store(now + 1, Ordering::Relaxed);
     }
 
     /// How long ago a leader spoke to this member; none since the start.
     #[must_use]
     pub fn leader_silence(&self) -> Option<Duration> {
-        let heard = self.place().heard().checked_sub(1)?;
-        Some(self.place().uptime().saturating_sub(Duration::from_millis(heard)))
+        let heard = self.participation().heard().checked_sub(1)?;
+        Some(self.participation().uptime().saturating_sub(Duration::from_millis(heard)))
     }
 
     /// How long ago this member, which leads, was answered by a majority; none while it does not lead.
@@ -164,15 +165,15 @@ impl RaftHandle {
 
     /// Notes that all that the group had committed at `asked` is applied here, as a majority has confirmed since.
     pub fn confirm(&self, asked: Instant) {
-        let since = asked.saturating_duration_since(self.place().started);
+        let since = asked.saturating_duration_since(self.participation().started);
         let at = u64::try_from(since.as_millis()).unwrap_or(u64::MAX - 1);
-        self.place().confirmed.fetch_max(at + 1, Ordering::Relaxed);
+        self.participation().confirmed.fetch_max(at + 1, Ordering::Relaxed);
     }
 
     /// How long ago this member certainly had all that the group had committed by then; none since the start.
     #[must_use]
     pub fn group_silence(&self) -> Option<Duration> {
-        let confirmed = self.place().confirmed.load(Ordering::Relaxed).checked_sub(1)?;
-        Some(self.place().uptime().saturating_sub(Duration::from_millis(confirmed)))
+        let confirmed = self.participation().confirmed.load(Ordering::Relaxed).checked_sub(1)?;
+        Some(self.participation().uptime().saturating_sub(Duration::from_millis(confirmed)))
     }
 }

@@ -16,70 +16,76 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 /// How long a start waits for what may pass.
-const START_PATIENCE: Duration = Duration::from_secs(5);
+const STARTUP_RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The trouble of one member. Clones share it.
 #[derive(Clone)]
-pub(super) struct Trouble {
+pub(super) struct StorageRetry {
     inner: Arc<Inner>,
 }
 
 struct Inner {
     /// How long a start waits.
-    patience: Duration,
-    runs: AtomicBool,
+    startup_timeout: Duration,
+    started: AtomicBool,
     /// What stopped it.
-    last: Mutex<Option<Error>>,
+    fatal: Mutex<Option<Error>>,
 }
 
-impl Default for Trouble {
+impl Default for StorageRetry {
     fn default() -> Self {
-        Self::with_patience(START_PATIENCE)
+        Self::with_startup_timeout(STARTUP_RETRY_TIMEOUT)
     }
 }
 
-impl Trouble {
-    fn with_patience(patience: Duration) -> Self {
-        Self { inner: Arc::new(Inner { patience, runs: AtomicBool::new(false), last: Mutex::default() }) }
+impl StorageRetry {
+    fn with_startup_timeout(startup_timeout: Duration) -> Self {
+        Self {
+            inner: Arc::new(Inner {
+                startup_timeout,
+                started: AtomicBool::new(false),
+                fatal: Mutex::default(),
+            }),
+        }
     }
 
     /// The member has started: from now on what may pass is waited for without end.
-    pub(super) fn runs(&self) {
-        self.inner.runs.store(true, Ordering::Relaxed);
+    pub(super) fn mark_started(&self) {
+        self.inner.started.store(true, Ordering::Relaxed);
     }
 
     /// What stopped the member, if it was told here.
-    pub(super) fn last(&self) -> Option<Error> {
-        self.inner.last.lock().ok().and_then(|mut last| last.take())
+    pub(super) fn fatal(&self) -> Option<Error> {
+        self.inner.fatal.lock().ok().and_then(|mut fatal| fatal.take())
     }
 
     /// Notes what stops the member, and hands it to openraft.
-    pub(super) fn stops(&self, error: Error) -> io::Error {
+    pub(super) fn record_fatal(&self, error: Error) -> io::Error {
         let told = io::Error::other(error.to_string());
-        if let Ok(mut last) = self.inner.last.lock() {
-            *last = Some(error);
+        if let Ok(mut fatal) = self.inner.fatal.lock() {
+            *fatal = Some(error);
         }
         told
     }
 
-    /// Repeats `attempt`, which may block, as long as its error `passes`.
+    /// Repeats `attempt`, which may block, as long as its error `is_retryable`.
     ///
     /// # Errors
     /// The last one.
-    pub(super) async fn outlast<T>(
+    pub(super) async fn run<T>(
         &self,
         what: &str,
-        passes: impl Fn(&Error) -> bool,
+        is_retryable: impl Fn(&Error) -> bool,
         mut attempt: impl FnMut() -> Result<T, Error>,
     ) -> Result<T, Error> {
         let (mut backoff, mut waited) = (BACKOFF, Duration::ZERO);
         loop {
-            let error = match aside(&mut attempt) {
+            let error = match run_blocking(&mut attempt) {
                 Ok(done) => return Ok(done),
                 Err(error) => error,
             };
-            let patient = self.inner.runs.load(Ordering::Relaxed) || waited < self.inner.patience;
-            if !patient || !passes(&error) {
+            let may_retry = self.inner.started.load(Ordering::Relaxed) || waited < self.inner.startup_timeout;
+            if !may_retry || !is_retryable(&error) {
                 return Err(error);
             }
             tracing::warn!(%error, hint = error.hint_text(), "{what} has to wait; it is tried again");
@@ -91,12 +97,12 @@ impl Trouble {
 }
 
 /// Whether the trouble of a disk or a store may be over later.
-pub(super) fn may_pass(error: &Error) -> bool {
+pub(super) fn is_transient(error: &Error) -> bool {
     matches!(error.code(), Code::SegmentUnavailable | Code::Storage | Code::DiskFull)
 }
 
 /// Runs what may take long without holding up the tasks that wait for this thread, Raft's own among them.
-pub(crate) fn aside<T>(work: impl FnOnce() -> T) -> T {
+pub(crate) fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
         _ => work(),
@@ -113,28 +119,28 @@ mod tests {
 
     #[tokio::test]
     async fn a_running_member_outlasts_a_hiccup_and_a_starting_one_gives_up() {
-        let trouble = Trouble::with_patience(Duration::ZERO);
-        let failed = trouble.outlast("it", may_pass, || Err::<(), _>(hiccup(Code::Storage))).await;
+        let retry = StorageRetry::with_startup_timeout(Duration::ZERO);
+        let failed = retry.run("it", is_transient, || Err::<(), _>(hiccup(Code::Storage))).await;
         assert_eq!(failed.unwrap_err().code(), Code::Storage);
-        trouble.runs();
+        retry.mark_started();
         let mut left = 2;
         let attempt = || {
             left -= 1;
             if left == 0 { Ok(()) } else { Err(hiccup(Code::SegmentUnavailable)) }
         };
-        trouble.outlast("it", may_pass, attempt).await.unwrap();
+        retry.run("it", is_transient, attempt).await.unwrap();
     }
 
     #[tokio::test]
     async fn damage_is_not_waited_for() {
-        let trouble = Trouble::default();
-        trouble.runs();
+        let retry = StorageRetry::default();
+        retry.mark_started();
         let mut attempts = 0;
         let attempt = || {
             attempts += 1;
             Err::<(), _>(hiccup(Code::DataLoss))
         };
-        assert!(trouble.outlast("it", may_pass, attempt).await.is_err());
+        assert!(retry.run("it", is_transient, attempt).await.is_err());
         assert_eq!(attempts, 1);
     }
 }

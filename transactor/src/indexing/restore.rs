@@ -66,7 +66,7 @@ impl<E: Engine> GroupMember<E> {
         let engine = self.parts().engine.clone();
         let restored = blocking(self, move || engine.restore(incarnation, &root)).await?;
         let Restored { root, options, next_counter, last_instant } = restored;
-        self.spread(root.hash, true).await?;
+        self.replicate_root(root.hash, true).await?;
         let restore =
             RestoreDb { incarnation, name: name.to_owned(), options, root, next_counter, last_instant };
         match self.command(&Command::RestoreDb(restore)).await? {

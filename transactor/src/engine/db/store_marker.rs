@@ -13,37 +13,37 @@ const OWN: &str = "own";
 
 /// Where nothing is kept no store is ever changed.
 #[derive(Default)]
-pub(super) struct StorePlace {
+pub(super) struct StoreMarker {
     file: PathBuf,
     url: String,
     /// what the file says; none before all was there for the first time
-    noted: Mutex<Option<String>>,
+    recorded: Mutex<Option<String>>,
     /// the group has published something, and there is no store where it should be
     pub(super) is_absent: AtomicBool,
 }
 
-impl StorePlace {
+impl StoreMarker {
     /// Of the member with this data directory, whose configuration names the store `url`.
-    pub(super) fn of(dir: &Path, url: Option<&str>) -> StorePlace {
+    pub(super) fn of(dir: &Path, url: Option<&str>) -> StoreMarker {
         let file = dir.join(FILE);
-        let noted = Mutex::new(fs::read_to_string(&file).ok());
-        StorePlace { file, url: url.unwrap_or(OWN).to_owned(), noted, is_absent: false.into() }
+        let recorded = Mutex::new(fs::read_to_string(&file).ok());
+        StoreMarker { file, url: url.unwrap_or(OWN).to_owned(), recorded, is_absent: false.into() }
     }
 
-    pub(super) fn is_moving(&self) -> bool {
-        let noted = self.noted.lock().unwrap_or_else(PoisonError::into_inner);
-        noted.as_ref().is_some_and(|noted| *noted != self.url)
+    pub(super) fn is_migrating(&self) -> bool {
+        let recorded = self.recorded.lock().unwrap_or_else(PoisonError::into_inner);
+        recorded.as_ref().is_some_and(|recorded| *recorded != self.url)
     }
 
     /// All that this member reads is in the store.
-    pub(super) fn settle(&self) {
-        let mut noted = self.noted.lock().unwrap_or_else(PoisonError::into_inner);
-        if self.url.is_empty() || noted.as_ref() == Some(&self.url) {
+    pub(super) fn finish_migration(&self) {
+        let mut recorded = self.recorded.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.url.is_empty() || recorded.as_ref() == Some(&self.url) {
             return;
         }
         if let Err(error) = fs::write(&self.file, &self.url) {
             tracing::warn!(%error, file = %self.file.display(), "the store in use cannot be noted");
         }
-        *noted = Some(self.url.clone());
+        *recorded = Some(self.url.clone());
     }
 }

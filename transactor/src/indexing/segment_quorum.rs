@@ -25,7 +25,7 @@ impl<E: Engine> GroupMember<E> {
     ///
     /// # Errors
     /// `QUORUM_AT_RISK`, with what went wrong at one of them.
-    pub(crate) async fn held_by_majority(
+    pub(crate) async fn store_on_majority(
         &self,
         voters: &BTreeSet<NodeId>,
         roots: &[RootHash],
@@ -36,13 +36,13 @@ impl<E: Engine> GroupMember<E> {
         }
         // Whoever asks has looked at each segment of a shared store.
         let thorough = thorough && self.parts().engine.keeps_own();
-        let asked = voters.iter().map(|id| async move { (*id, self.held_by(*id, roots, thorough).await) });
+        let asked = voters.iter().map(|id| async move { (*id, self.store_on(*id, roots, thorough).await) });
         let (mut asked, mut holders): (FuturesUnordered<_>, _) = (asked.collect(), Vec::new());
-        let mut trouble = None;
+        let mut last_error = None;
         while let Some((id, held)) = asked.next().await {
             match held {
                 Ok(()) => holders.push(id),
-                Err(error) => trouble = Some(format!("node {}: {error}", number_of(id))),
+                Err(error) => last_error = Some(format!("node {}: {error}", number_of(id))),
             }
             if 2 * holders.len() > voters.len() {
                 // The others go on by themselves.
@@ -51,11 +51,11 @@ impl<E: Engine> GroupMember<E> {
         }
         let (held, voters) = (holders.len(), voters.len());
         let message =
-            format!("only {held} of {voters} voters hold the index: {}", trouble.unwrap_or_default());
+            format!("only {held} of {voters} voters hold the index: {}", last_error.unwrap_or_default());
         Err(Error::new(Code::QuorumAtRisk, message))
     }
 
-    async fn held_by(&self, id: NodeId, roots: &[RootHash], thorough: bool) -> Result<(), Error> {
+    async fn store_on(&self, id: NodeId, roots: &[RootHash], thorough: bool) -> Result<(), Error> {
         let parts = self.parts();
         if id == parts.raft.node_id() {
             let (engine, roots) = (parts.engine.clone(), roots.to_vec());
@@ -70,12 +70,12 @@ impl<E: Engine> GroupMember<E> {
     ///
     /// # Errors
     /// `NOT_LEADER`.
-    pub(crate) async fn spread(&self, root: RootHash, thorough: bool) -> Result<Vec<NodeId>, Error> {
+    pub(crate) async fn replicate_root(&self, root: RootHash, thorough: bool) -> Result<Vec<NodeId>, Error> {
         let raft = &self.parts().raft;
         let term = *raft.leadership().borrow();
         let mut rounds = 0_u32;
         while term.is_some() && *raft.leadership().borrow() == term {
-            match self.held_by_majority(&raft.voters(), &[root], thorough).await {
+            match self.store_on_majority(&raft.voters(), &[root], thorough).await {
                 Ok(holders) => return Ok(holders),
                 Err(error) => {
                     rounds += 1;

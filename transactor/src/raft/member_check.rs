@@ -63,7 +63,7 @@ impl RaftHandle {
         // Asked of Raft itself: its metrics may not have been told yet.
         let last =
             self.raft().with_raft_state(|state| state.log_ids.last().copied()).await.map_err(stopped)?;
-        let silent = self.leader_silence().unwrap_or_else(|| self.place().uptime());
+        let silent = self.leader_silence().unwrap_or_else(|| self.participation().uptime());
         Ok(v1::GreetRequest {
             envelope: Some(v1::RaftEnvelope {
                 group: self.group().unwrap_or_default(),
@@ -90,7 +90,7 @@ impl RaftHandle {
 
     /// What this member says of a caller: nothing unless it leads. One that has lost touch with its majority may be deposed
     /// and know too little.
-    pub(super) fn judge(&self, caller: &v1::GreetRequest) -> (MemberStanding, String) {
+    pub(super) fn check_member(&self, caller: &v1::GreetRequest) -> (MemberStanding, String) {
         let id = caller.envelope.as_ref().map_or(0, |envelope| envelope.from_node_id);
         let lease = Duration::from_millis(self.config().election_max_ms);
         let leads = self.majority_silence().is_some_and(|silence| silence < lease);
@@ -127,9 +127,9 @@ impl RaftHandle {
     pub async fn check_standing(&self) -> Result<(), Error> {
         let members = self.status().borrow().members.clone();
         let others = members.into_iter().filter(|(id, _)| *id != self.node_id());
-        let heard = self.place().heard();
+        let heard = self.participation().heard();
         let answers = self.greet(others.map(|(id, (member, _))| (id, member)).collect()).await;
-        if self.place().heard() != heard {
+        if self.participation().heard() != heard {
             // The leader speaks to this process again: it judged a greeting that was out of date by then.
             return Ok(());
         }
@@ -172,7 +172,7 @@ fn accept(number: u64, answer: &v1::GreetResponse) -> Result<(), Error> {
 
 /// Whether `error` says that the group has let this member go.
 #[must_use]
-pub fn was_let_go(error: &Error) -> bool {
+pub fn was_removed(error: &Error) -> bool {
     error.details().iter().any(|(name, value)| name == "standing" && value == REMOVED)
 }
 

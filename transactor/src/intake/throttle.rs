@@ -13,17 +13,17 @@ const LEAST_SLEEP: Duration = Duration::from_millis(5);
 
 /// The pauses that nobody has slept yet, in nanoseconds.
 #[derive(Default)]
-pub(super) struct Toll(AtomicU64);
+pub(super) struct Throttle(AtomicU64);
 
-impl Toll {
+impl Throttle {
     /// Takes the pause of one request, with `novelty` bytes of at most `max`; answers with what is to be slept now.
     pub(super) fn take(&self, novelty: u64, max: u64) -> Option<Duration> {
-        let owed = owed(novelty, max);
-        if owed >= LEAST_SLEEP {
-            return Some(owed);
+        let delay = delay(novelty, max);
+        if delay >= LEAST_SLEEP {
+            return Some(delay);
         }
-        let owed = u64::try_from(owed.as_nanos()).expect("less than a second");
-        let sum = Duration::from_nanos(self.0.fetch_add(owed, Ordering::Relaxed) + owed);
+        let delay = u64::try_from(delay.as_nanos()).expect("less than a second");
+        let sum = Duration::from_nanos(self.0.fetch_add(delay, Ordering::Relaxed) + delay);
         if sum < LEAST_SLEEP {
             return None;
         }
@@ -33,7 +33,7 @@ impl Toll {
 }
 
 /// Nothing up to a quarter of the most novelty there may be, then growing with the square of what is beyond.
-fn owed(novelty: u64, max: u64) -> Duration {
+fn delay(novelty: u64, max: u64) -> Duration {
     let over = novelty.saturating_sub(max / 4);
     let share = over as f64 / (max - max / 4).max(1) as f64;
     MAX_PAUSE.mul_f64(share.min(1.0).powi(2))
@@ -47,8 +47,8 @@ mod tests {
 
     /// What a thousand requests sleep together.
     fn of_a_thousand(novelty: u64) -> Duration {
-        let toll = Toll::default();
-        (0..1000).filter_map(|_| toll.take(novelty, MAX)).sum()
+        let throttle = Throttle::default();
+        (0..1000).filter_map(|_| throttle.take(novelty, MAX)).sum()
     }
 
     #[test]
@@ -57,7 +57,7 @@ mod tests {
         let mut before = Duration::ZERO;
         for mib in 65..=256 {
             let slept = of_a_thousand(mib << 20);
-            let exact = owed(mib << 20, MAX) * 1000;
+            let exact = delay(mib << 20, MAX) * 1000;
             assert!(slept <= exact && exact - slept < LEAST_SLEEP, "{mib} MiB: {slept:?}, not {exact:?}");
             assert!(
                 slept >= before && slept - before < Duration::from_secs(3),
