@@ -3,6 +3,8 @@
 
 pub mod db;
 pub mod job_progress;
+mod segment_store;
+mod store_adapter;
 #[cfg(test)]
 pub(crate) mod testing;
 
@@ -18,6 +20,10 @@ use bytes::Bytes;
 
 use crate::machine::{Lineage, RootHash, RootRef, Tx};
 use job_progress::JobProgress;
+use segment_store::NoStore;
+
+pub use segment_store::SegmentStore;
+pub(crate) use store_adapter::store_of;
 
 #[doc(hidden)]
 pub use CommittedRequest as Known;
@@ -146,6 +152,11 @@ pub trait Engine: Send + Sync + 'static {
         Limits::default()
     }
 
+    /// The store that holds the segments of this engine. By default there is none.
+    fn segment_store(&self) -> &dyn SegmentStore {
+        &NoStore
+    }
+
     /// A database at t 0.
     fn empty(&self, incarnation: Incarnation, options: Options) -> Self::Value;
 
@@ -240,139 +251,6 @@ pub trait Engine: Send + Sync + 'static {
         self.open(incarnation, options, root)
     }
 
-    /// Names a published root of the database `name` in the store, where those find it who have nothing but the store.
-    /// Blocks.
-    ///
-    /// # Errors
-    /// Of the store.
-    fn name(&self, incarnation: Incarnation, root: &RootRef, name: &str) -> Result<(), Error> {
-        let _ = (incarnation, root, name);
-        Ok(())
-    }
-
-    /// Whether this member was given another store, to which it has yet to bring all that it reads: until then it is not
-    /// ready, so that the others do not leave the old store too early.
-    fn is_moving(&self) -> bool {
-        false
-    }
-
-    /// Looks whether the store is there at all, if a published root `is_missed`. Blocks then.
-    fn look_for_store(&self, is_missed: bool) {
-        let _ = is_missed;
-    }
-
-    /// Whether it was not: it is not mounted, or another one is meant.
-    fn lacks_store(&self) -> bool {
-        false
-    }
-
-    /// Checks that the store can be read and written. Blocks.
-    ///
-    /// # Errors
-    /// Why it cannot.
-    fn check_store(&self) -> Result<(), Error> {
-        Ok(())
-    }
-
-    /// Notes that the store has all of it. Blocks for a moment.
-    fn settle(&self) {}
-
-    /// Whether the store has this root under its number. Only one that is whole there is named. Blocks.
-    ///
-    /// # Errors
-    /// Of the store.
-    fn is_named(&self, incarnation: Incarnation, root: &RootRef) -> Result<bool, Error> {
-        let _ = (incarnation, root);
-        Ok(true)
-    }
-
-    /// Takes those names, and its own, from a database that is gone. Blocks.
-    ///
-    /// # Errors
-    /// Of the store.
-    fn unname(&self, incarnation: Incarnation) -> Result<(), Error> {
-        let _ = incarnation;
-        Ok(())
-    }
-
-    /// Lets go of roots that counted, and count no more.
-    fn release(&self, roots: &[RootHash]) {
-        let _ = roots;
-    }
-
-    /// Removes the segments that none of `roots` needs and that are older than `quiet`; only counts them in a dry run.
-    /// `None` when there is nothing to keep order in, or no time for it. Runs where it may block.
-    ///
-    /// # Errors
-    /// Of the store.
-    fn collect(
-        &self,
-        roots: &[RootHash],
-        quiet: Duration,
-        dry_run: bool,
-    ) -> Result<Option<Collected>, Error> {
-        let _ = (roots, quiet, dry_run);
-        Ok(None)
-    }
-
-    /// Told once, before anything is opened: how this member fetches segments that others have.
-    fn meet(&self, others: SegmentSource) {
-        drop(others);
-    }
-
-    /// Whether each member keeps segments of its own.
-    fn keeps_own(&self) -> bool {
-        false
-    }
-
-    /// Brings all below a root to this member, durable when it returns. `thorough` looks at each segment. Blocks.
-    ///
-    /// # Errors
-    /// Nobody who answers has it; those of the disk.
-    fn hold(&self, root: &RootHash, thorough: bool) -> Result<(), Error> {
-        let _ = (root, thorough);
-        Ok(())
-    }
-
-    /// Puts stored segments into this member's store, durable when it returns. Blocks.
-    ///
-    /// # Errors
-    /// There is no store; those of the disk.
-    fn keep(&self, segments: Vec<Bytes>) -> Result<(), Error> {
-        drop(segments);
-        Err(Error::new(Code::Unsupported, "this engine keeps no segments"))
-    }
-
-    /// Makes the first root of a new database of one whose segments the group has. Blocks.
-    ///
-    /// # Errors
-    /// A segment is missing; it is no root.
-    fn restore(&self, incarnation: Incarnation, root: &RootHash) -> Result<Restored, Error> {
-        let _ = (incarnation, root);
-        Err(Error::new(Code::Unsupported, "this engine keeps no segments"))
-    }
-
-    /// Whether a read has missed a segment that this member should have; a thorough [`Engine::hold`] mends it.
-    fn is_lacking(&self) -> bool {
-        false
-    }
-
-    /// Whether a segment is here.
-    fn has_segment(&self, name: &RootHash) -> bool {
-        let _ = name;
-        false
-    }
-
-    /// The stored bytes of a segment for another node, if it is here. Blocks, for as long as the node is to be slowed
-    /// down.
-    ///
-    /// # Errors
-    /// Those of the disk.
-    fn segment(&self, name: &RootHash) -> Result<Option<Bytes>, Error> {
-        let _ = name;
-        Ok(None)
-    }
-
     /// What a client is told of a committed transaction, with its datoms if asked for; `value` is any later value of
     /// the same database.
     ///
@@ -384,4 +262,101 @@ pub trait Engine: Send + Sync + 'static {
         receipt: &Receipt,
         datoms: bool,
     ) -> Result<v1::TransactionReport, Error>;
+
+    // The store methods of earlier releases; see `store_adapter`. New code uses `SegmentStore`.
+
+    #[doc(hidden)]
+    fn meet(&self, source: SegmentSource) {
+        self.segment_store().set_remote_source(source);
+    }
+
+    #[doc(hidden)]
+    fn keeps_own(&self) -> bool {
+        self.segment_store().is_local()
+    }
+
+    #[doc(hidden)]
+    fn check_store(&self) -> Result<(), Error> {
+        self.segment_store().check_health()
+    }
+
+    #[doc(hidden)]
+    fn look_for_store(&self, root_missing: bool) {
+        self.segment_store().update_presence(root_missing);
+    }
+
+    #[doc(hidden)]
+    fn lacks_store(&self) -> bool {
+        self.segment_store().is_absent()
+    }
+
+    #[doc(hidden)]
+    fn is_moving(&self) -> bool {
+        self.segment_store().is_migrating()
+    }
+
+    #[doc(hidden)]
+    fn settle(&self) {
+        self.segment_store().finish_migration();
+    }
+
+    #[doc(hidden)]
+    fn has_segment(&self, hash: &RootHash) -> bool {
+        self.segment_store().contains(hash)
+    }
+
+    #[doc(hidden)]
+    fn segment(&self, hash: &RootHash) -> Result<Option<Bytes>, Error> {
+        self.segment_store().get(hash)
+    }
+
+    #[doc(hidden)]
+    fn keep(&self, segments: Vec<Bytes>) -> Result<(), Error> {
+        self.segment_store().put(segments)
+    }
+
+    #[doc(hidden)]
+    fn hold(&self, root: &RootHash, thorough: bool) -> Result<(), Error> {
+        self.segment_store().fetch_missing(root, thorough)
+    }
+
+    #[doc(hidden)]
+    fn is_lacking(&self) -> bool {
+        self.segment_store().has_missing_segments()
+    }
+
+    #[doc(hidden)]
+    fn name(&self, incarnation: Incarnation, root: &RootRef, name: &str) -> Result<(), Error> {
+        self.segment_store().register_root(incarnation, root, name)
+    }
+
+    #[doc(hidden)]
+    fn is_named(&self, incarnation: Incarnation, root: &RootRef) -> Result<bool, Error> {
+        self.segment_store().is_registered(incarnation, root)
+    }
+
+    #[doc(hidden)]
+    fn unname(&self, incarnation: Incarnation) -> Result<(), Error> {
+        self.segment_store().unregister_database(incarnation)
+    }
+
+    #[doc(hidden)]
+    fn restore(&self, incarnation: Incarnation, root: &RootHash) -> Result<Restored, Error> {
+        self.segment_store().restore_root(incarnation, root)
+    }
+
+    #[doc(hidden)]
+    fn release(&self, roots: &[RootHash]) {
+        self.segment_store().release_roots(roots);
+    }
+
+    #[doc(hidden)]
+    fn collect(
+        &self,
+        roots: &[RootHash],
+        min_age: Duration,
+        dry_run: bool,
+    ) -> Result<Option<Collected>, Error> {
+        self.segment_store().collect_garbage(roots, min_age, dry_run)
+    }
 }

@@ -14,7 +14,7 @@ use annals_transport::metrics::{Counter, Durations};
 use annals_wire::db::not_found;
 use tokio::time::Instant;
 
-use crate::engine::{Engine, Request};
+use crate::engine::{Engine, Request, SegmentStore, store_of};
 use crate::intake::{Answer, Intake};
 use crate::machine::{Command, CommandResult, CreateDb, Refusal};
 use crate::raft::{Channels, Member, NodeId, Outcome, RaftHandle, unknown_outcome};
@@ -36,6 +36,7 @@ pub struct GroupMember<E: Engine> {
     inner: Arc<Parts<E>>,
     jobs: Arc<IndexJobs>,
     calls: Arc<dyn MemberCalls>,
+    store: Arc<dyn SegmentStore>,
 }
 
 /// The index jobs of one member.
@@ -81,7 +82,12 @@ pub struct ProcessInfo {
 
 impl<E: Engine> Clone for GroupMember<E> {
     fn clone(&self) -> Self {
-        Self { inner: Arc::clone(&self.inner), jobs: Arc::clone(&self.jobs), calls: Arc::clone(&self.calls) }
+        Self {
+            inner: Arc::clone(&self.inner),
+            jobs: Arc::clone(&self.jobs),
+            calls: Arc::clone(&self.calls),
+            store: Arc::clone(&self.store),
+        }
     }
 }
 
@@ -95,13 +101,19 @@ impl<E: Engine> GroupMember<E> {
 
     /// The same with another way to the other members.
     pub(crate) fn with_calls(parts: Parts<E>, calls: Arc<dyn MemberCalls>) -> Self {
-        Self { inner: Arc::new(parts), jobs: Arc::default(), calls }
+        let store = store_of(&parts.engine);
+        Self { inner: Arc::new(parts), jobs: Arc::default(), calls, store }
     }
 
     /// The parts.
     #[must_use]
     pub fn parts(&self) -> &Parts<E> {
         &self.inner
+    }
+
+    /// The segment store of this member.
+    pub(crate) fn store(&self) -> &Arc<dyn SegmentStore> {
+        &self.store
     }
 
     /// The turn to build an index.

@@ -197,7 +197,7 @@ impl<E: Engine> GroupMember<E> {
     async fn change(&self, change: &Change) -> Result<(), Error> {
         let voters = self.raft().voters();
         let after = change.voters_after(&voters);
-        if after != voters && self.parts().engine.keeps_own() {
+        if after != voters && self.store().is_local() {
             self.store_on_majority(&after, &self.newest_roots(), false).await?;
         }
         self.raft().change(change).await

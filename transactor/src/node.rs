@@ -19,7 +19,7 @@ use annals_transport::{
 use tokio::sync::watch;
 
 use crate::config::Config;
-use crate::engine::Engine;
+use crate::engine::{Engine, store_of};
 use crate::feed::contact;
 use crate::group::{CollectorState, GroupMember, Parts, ProcessInfo};
 use crate::indexing::{collector, indexer};
@@ -67,8 +67,9 @@ impl<E: Engine> Node<E> {
         let configured = admission::others(config).into_values().map(|member| member.addr).collect();
         let (others, nodes) = watch::channel(configured);
         let source = SegmentSource::new(tls.clone(), nodes);
-        engine
-            .meet(source.map_err(|error| Error::new(Code::Storage, format!("no thread to spare: {error}")))?);
+        let source =
+            source.map_err(|error| Error::new(Code::Storage, format!("no thread to spare: {error}")))?;
+        store_of(&engine).set_remote_source(source);
         let begun = Instant::now();
         let group = build(config, engine, &tls, &endpoint).await?;
         let replay = begun.elapsed();
@@ -195,10 +196,10 @@ fn begin<E: Engine>(
     tasks.spawn("care for the members", membership::maintain(group.clone()));
     let watcher = Watcher { group: group.clone(), waits: waits_rx, goal: None };
     tasks.spawn("contact with the group", contact::keep(group.clone()));
-    let engine = group.parts().engine.clone();
+    let store = group.store().clone();
     tasks.spawn(
         "store check",
-        readiness.clone().monitor("store", Probe::INTERVAL, move || engine.check_store()),
+        readiness.clone().monitor("store", Probe::INTERVAL, move || store.check_health()),
     );
     tasks.spawn("readiness", watcher.run(readiness, ready));
     tasks.spawn("indexer", indexer::run(group.clone(), config.index));

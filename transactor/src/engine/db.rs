@@ -2,22 +2,20 @@
 
 mod index_jobs;
 mod rate_limiter;
+mod segment_store;
 mod store_marker;
 
 use std::collections::HashMap;
 use std::path::Path;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use annals_db::schema::built_in::attr;
 use annals_db::segment::{Base, Build, Hash};
 use annals_db::{
-    AttrId, Attribute, Context, Db, EntityId, Functions, Incarnation, Limits, Lineage, Options, TxBody,
-    transact,
+    AttrId, Attribute, Context, Db, EntityId, Functions, Incarnation, Limits, Options, TxBody, transact,
 };
 use annals_edn::{Code, Edn, Error};
-use annals_store::{Collected, Others, Probe, Store};
+use annals_store::{Others, Probe, Store};
 use annals_transport::SegmentSource;
 use annals_wire::db::{datoms_of, incarnation_to_wire};
 use annals_wire::place::in_field;
@@ -27,9 +25,9 @@ use bytes::Bytes;
 
 use super::Receipt;
 use super::job_progress::JobProgress;
-use super::{CommittedRequest, DataFormat, Decision, Engine, IndexJob, Request, Restored};
+use super::{CommittedRequest, DataFormat, Decision, Engine, IndexJob, Request, SegmentStore};
 use crate::config::{Config, MAX_BODY_BYTES};
-use crate::machine::{RootHash, RootRef, Tx};
+use crate::machine::{RootRef, Tx};
 use index_jobs::{IndexJobs, ProgressSink};
 use rate_limiter::RateLimiter;
 use store_marker::StoreMarker;
@@ -149,6 +147,10 @@ impl Engine for DbEngine {
         self.limits
     }
 
+    fn segment_store(&self) -> &dyn SegmentStore {
+        self
+    }
+
     fn empty(&self, incarnation: Incarnation, options: Options) -> Db {
         Db::empty(incarnation, options)
     }
@@ -239,7 +241,7 @@ impl Engine for DbEngine {
             log_purge_failure(self.store()?.tidy(&base));
         }
         let value = value.adopt(base)?;
-        self.name(value.incarnation(), root, name)?;
+        self.register_root(value.incarnation(), root, name)?;
         Ok(value)
     }
 
@@ -251,105 +253,8 @@ impl Engine for DbEngine {
         name: &str,
     ) -> Result<Db, Error> {
         let value = Db::open(self.published(incarnation, root)?);
-        self.name(incarnation, root, name)?;
+        self.register_root(incarnation, root, name)?;
         Ok(value)
-    }
-
-    /// Only published roots get a number that readers of the store go by; every member names it alike.
-    fn name(&self, incarnation: Incarnation, root: &RootRef, name: &str) -> Result<(), Error> {
-        self.store()?.take_for_cluster()?;
-        self.store()?.put_named_root(incarnation, name, root.number, &Hash(root.hash))
-    }
-
-    fn is_moving(&self) -> bool {
-        self.marker.is_migrating()
-    }
-
-    fn look_for_store(&self, is_missed: bool) {
-        let is_absent = |store: &Store| !store.is_own() && matches!(store.is_there(), Ok(false));
-        self.marker
-            .is_absent
-            .store(is_missed && self.store.as_ref().is_some_and(is_absent), Ordering::Relaxed);
-    }
-
-    fn lacks_store(&self) -> bool {
-        self.marker.is_absent.load(Ordering::Relaxed)
-    }
-
-    fn check_store(&self) -> Result<(), Error> {
-        self.probe.as_ref().map_or(Ok(()), Probe::check)
-    }
-
-    fn settle(&self) {
-        self.marker.finish_migration();
-    }
-
-    fn is_named(&self, incarnation: Incarnation, root: &RootRef) -> Result<bool, Error> {
-        Ok(self.store()?.root(incarnation, root.number)? == Some(Hash(root.hash)))
-    }
-
-    fn unname(&self, incarnation: Incarnation) -> Result<(), Error> {
-        self.store()?.unname(incarnation)
-    }
-
-    fn release(&self, roots: &[RootHash]) {
-        if let Some(store) = &self.store {
-            store.release(&roots.iter().map(|root| Hash(*root)).collect::<Vec<_>>());
-        }
-    }
-
-    fn collect(
-        &self,
-        roots: &[RootHash],
-        quiet: Duration,
-        dry_run: bool,
-    ) -> Result<Option<Collected>, Error> {
-        let roots: Vec<Hash> = roots.iter().copied().map(Hash).collect();
-        self.store()?.collect(&roots, quiet, dry_run)
-    }
-
-    fn meet(&self, others: SegmentSource) {
-        // Whoever asks a second time keeps the first: they are the same nodes.
-        let _ = self.others.set(others);
-    }
-
-    fn keeps_own(&self) -> bool {
-        self.store.as_ref().is_some_and(Store::is_own)
-    }
-
-    fn hold(&self, root: &RootHash, thorough: bool) -> Result<(), Error> {
-        self.store()?.fill(Hash(*root), thorough)
-    }
-
-    fn keep(&self, segments: Vec<Bytes>) -> Result<(), Error> {
-        self.store()?.keep(segments).map_err(|error| self.write_failed(error))
-    }
-
-    fn restore(&self, incarnation: Incarnation, root: &RootHash) -> Result<Restored, Error> {
-        let (store, root) = (self.store()?, Hash(*root));
-        store.fill(root, true)?;
-        let (hash, said) = store.put_root_of(Build { incarnation, raft_index: 0 }, root)?;
-        let lineage = Lineage(said.lineage);
-        Ok(Restored {
-            root: RootRef { number: 1, hash: hash.0, covers_t: said.t.0, lineage },
-            options: said.options,
-            next_counter: said.next_counter,
-            last_instant: said.last_instant,
-        })
-    }
-
-    fn is_lacking(&self) -> bool {
-        self.store.as_ref().is_some_and(Store::is_lacking)
-    }
-
-    fn has_segment(&self, name: &RootHash) -> bool {
-        self.store.as_ref().is_some_and(|store| store.has(&Hash(*name)))
-    }
-
-    fn segment(&self, name: &RootHash) -> Result<Option<Bytes>, Error> {
-        let stored = self.store()?.stored(&Hash(*name))?;
-        self.rate_limiter.wait(stored.as_ref().map_or(0, Bytes::len));
-        Ok(stored)
     }
 
     fn report(&self, value: &Db, receipt: &Receipt, datoms: bool) -> Result<v1::TransactionReport, Error> {

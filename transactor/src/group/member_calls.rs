@@ -26,7 +26,7 @@ const HOLD_WITHIN: Duration = Duration::from_secs(600);
 /// Calls to other members.
 #[tonic::async_trait]
 pub(crate) trait MemberCalls: Send + Sync + 'static {
-    /// Makes a member have all below `roots`; `thorough` as in [`crate::engine::Engine::hold`].
+    /// Makes a member have all below `roots`; `thorough` as in [`crate::engine::SegmentStore::fetch_missing`].
     ///
     /// # Errors
     /// Its own, and `UNREACHABLE`.

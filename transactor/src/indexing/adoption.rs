@@ -28,10 +28,10 @@ pub(crate) async fn adopt_published<E: Engine>(group: &GroupMember<E>) -> bool {
             }
         }
     }
-    let engine = group.parts().engine.clone();
-    if !all || engine.lacks_store() {
+    let store = group.store().clone();
+    if !all || store.is_absent() {
         let look = move || {
-            engine.look_for_store(!all);
+            store.update_presence(!all);
             Ok(())
         };
         drop(blocking(group, look).await);

@@ -20,7 +20,7 @@ use annals_store::{Collected, Walk};
 use futures_util::future::join_all;
 use tokio::time::{Instant, MissedTickBehavior, interval, interval_at, sleep, timeout};
 
-use crate::engine::Engine;
+use crate::engine::{Engine, SegmentStore};
 use crate::group::member_calls::GrpcCalls;
 use crate::group::{GroupMember, Parts, blocking};
 use crate::machine::{Command, RootHash};
@@ -60,10 +60,9 @@ pub(crate) async fn collect<E: Engine>(group: &GroupMember<E>, dry_run: bool) ->
         return Err(not_yet(format!("this member runs for too short a time to collect; {left} s more")));
     }
     let (roots, _) = refresh(group).await;
-    let engine = group.parts().engine.clone();
-    let min_age =
-        if engine.keeps_own() { state.retention } else { state.retention.max(SHARED_STORE_MIN_AGE) };
-    let collected = blocking(group, move || engine.collect(&roots, min_age, dry_run)).await?;
+    let store = group.store().clone();
+    let min_age = if store.is_local() { state.retention } else { state.retention.max(SHARED_STORE_MIN_AGE) };
+    let collected = blocking(group, move || store.collect_garbage(&roots, min_age, dry_run)).await?;
     collected.ok_or_else(|| not_yet("segments are on their way here".to_owned()))
 }
 
@@ -74,8 +73,8 @@ pub(crate) async fn renew<E: Engine>(group: &GroupMember<E>, roots: &[RootHash])
         if state.renew(&root).await || !state.is_spared(&root).await {
             continue;
         }
-        let engine = group.parts().engine.clone();
-        if matches!(blocking(group, move || engine.segment(&root)).await, Ok(Some(_))) {
+        let store = group.store().clone();
+        if matches!(blocking(group, move || store.get(&root)).await, Ok(Some(_))) {
             state.track(root).await;
         }
     }
@@ -84,7 +83,7 @@ pub(crate) async fn renew<E: Engine>(group: &GroupMember<E>, roots: &[RootHash])
 /// Returns the retained roots, and whether they have changed since the last call.
 async fn refresh<E: Engine>(group: &GroupMember<E>) -> (Vec<RootHash>, bool) {
     let Parts { collector, replica, .. } = group.parts();
-    collector.refresh(replica, |expired| group.parts().engine.release(expired)).await
+    collector.refresh(replica, |expired| group.store().release_roots(expired)).await
 }
 
 /// Tells every member what the subscribers of this one still read, several times within the retention.
@@ -104,7 +103,7 @@ async fn renew_leases<E: Engine>(group: &GroupMember<E>) {
 }
 
 async fn collect_periodically<E: Engine>(group: &GroupMember<E>) {
-    let (engine, collector) = (&group.parts().engine, &group.parts().collector);
+    let (store, collector) = (group.store(), &group.parts().collector);
     let mut ticks = interval(MAX_POLL_INTERVAL.min(collector.retention.max(Duration::from_secs(1))));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut has_changed, mut collected, mut living) = (false, None, HashSet::new());
@@ -118,7 +117,7 @@ async fn collect_periodically<E: Engine>(group: &GroupMember<E>) {
             retire(group).await;
         }
         let is_due = has_changed || is_long_ago(collected, Instant::now());
-        if !is_due || collector.warm_up_left().is_some() || !(leads || engine.keeps_own()) {
+        if !is_due || collector.warm_up_left().is_some() || !(leads || store.is_local()) {
             continue;
         }
         match collect(group, false).await {
@@ -137,15 +136,15 @@ async fn collect_periodically<E: Engine>(group: &GroupMember<E>) {
 /// is started later does not know them, and would take them for another group's. Their segments stay for as long as any
 /// that have counted.
 pub(crate) async fn unregister_dropped<E: Engine>(group: &GroupMember<E>, living: &mut HashSet<Incarnation>) {
-    if group.parts().engine.keeps_own() {
+    if group.store().is_local() {
         return;
     }
     living.extend(group.committed().all().iter().map(|slot| slot.incarnation));
     let dropped: Vec<Incarnation> =
         living.iter().copied().filter(|known| group.committed().get(*known).is_none()).collect();
     for incarnation in dropped {
-        let engine = group.parts().engine.clone();
-        match blocking(group, move || engine.unname(incarnation)).await {
+        let store = group.store().clone();
+        match blocking(group, move || store.unregister_database(incarnation)).await {
             Ok(()) => drop(living.remove(&incarnation)),
             Err(error) => tracing::info!(%error, "a deleted database keeps its name in the store for now"),
         }
@@ -159,7 +158,7 @@ fn is_long_ago(collected: Option<Instant>, now: Instant) -> bool {
 
 /// Checks all that a member keeps now and again.
 async fn scrub_periodically<E: Engine>(group: &GroupMember<E>) {
-    if !group.parts().engine.keeps_own() {
+    if !group.store().is_local() {
         return;
     }
     let mut rounds = interval_at(Instant::now() + group.parts().collector.retention, SCRUB_INTERVAL);
@@ -173,11 +172,11 @@ async fn scrub_periodically<E: Engine>(group: &GroupMember<E>) {
 /// One round, slowly: what nobody reads could be damaged or lost on one disk after another, until nobody has it. What
 /// is damaged is fetched anew, as after any read that finds it so.
 pub(crate) async fn scrub<E: Engine>(group: &GroupMember<E>) {
-    let engine = &group.parts().engine;
+    let store = group.store();
     let mut walk = Walk::new(group.parts().replica.roots().into_iter().map(Hash));
     loop {
-        let engine = engine.clone();
-        let checked = blocking(group, move || Ok((scrub_next(&*engine, &mut walk), walk))).await;
+        let store = store.clone();
+        let checked = blocking(group, move || Ok((scrub_next(&*store, &mut walk), walk))).await;
         let Ok((read, rest)) = checked else { break };
         walk = rest;
         match read {
@@ -191,18 +190,18 @@ pub(crate) async fn scrub<E: Engine>(group: &GroupMember<E>) {
     }
     // The walk passes over what is missing. Below the newest roots nothing may be.
     for root in group.newest_roots() {
-        let engine = engine.clone();
-        if let Err(error) = blocking(group, move || engine.hold(&root, true)).await {
+        let store = store.clone();
+        if let Err(error) = blocking(group, move || store.fetch_missing(&root, true)).await {
             tracing::warn!(%error, "this member lacks a part of the index");
         }
     }
 }
 
 /// Reads the next segment of `walk`; answers with its size, or nothing when all were read.
-fn scrub_next<E: Engine>(engine: &E, walk: &mut Walk) -> Result<Option<usize>, Error> {
+fn scrub_next(store: &dyn SegmentStore, walk: &mut Walk) -> Result<Option<usize>, Error> {
     let Some((hash, height)) = walk.step(1).pop() else { return Ok(None) };
     // One that is not here has been let go since, or is on its way.
-    let Some(stored) = engine.segment(&hash.0)? else { return Ok(Some(0)) };
+    let Some(stored) = store.get(&hash.0)? else { return Ok(Some(0)) };
     if height > 0 {
         walk.descend(&Segment::decode(&hash, &stored)?, height);
     }
@@ -262,6 +261,6 @@ mod tests {
         let hex = all.iter().find(|hash| **hash != root).unwrap().to_hex();
         std::fs::write(dir.path().join("seg").join(&hex[..2]).join(&hex), "damaged").unwrap();
         assert_eq!(flaws(), [Code::DataLoss]);
-        assert!(engine.is_lacking(), "it is fetched anew");
+        assert!(engine.has_missing_segments(), "it is fetched anew");
     }
 }

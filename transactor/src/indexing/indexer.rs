@@ -155,7 +155,7 @@ async fn wait_for_maintenance<E: Engine>(group: &GroupMember<E>, complete: bool,
     loop {
         tokio::time::sleep(IDLE_POLL_INTERVAL).await;
         if !complete
-            || group.parts().engine.is_lacking()
+            || group.store().has_missing_segments()
             || group.parts().raft.is_sweeping()
             || is_due(dropped)
         {

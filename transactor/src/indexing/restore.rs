@@ -63,8 +63,8 @@ impl<E: Engine> GroupMember<E> {
             Some(_) => return Err(exists()),
             None => {}
         }
-        let engine = self.parts().engine.clone();
-        let restored = blocking(self, move || engine.restore(incarnation, &root)).await?;
+        let store = self.store().clone();
+        let restored = blocking(self, move || store.restore_root(incarnation, &root)).await?;
         let Restored { root, options, next_counter, last_instant } = restored;
         self.replicate_root(root.hash, true).await?;
         let restore =
@@ -82,8 +82,8 @@ impl<E: Engine> GroupMember<E> {
     /// then.
     async fn named(&self, slot: Arc<DatabaseSlot<E>>) -> Arc<DatabaseSlot<E>> {
         let Some(root) = slot.tip().root else { return slot };
-        let (engine, restored) = (self.parts().engine.clone(), slot.clone());
-        let name = move || engine.name(restored.incarnation, &root, &restored.name);
+        let (store, restored) = (self.store().clone(), slot.clone());
+        let name = move || store.register_root(restored.incarnation, &root, &restored.name);
         if let Err(error) = blocking(self, name).await {
             tracing::warn!(%error, "a restored database has no name in the store yet");
         }

@@ -35,7 +35,7 @@ impl<E: Engine> GroupMember<E> {
             return Ok(Vec::new());
         }
         // Whoever asks has looked at each segment of a shared store.
-        let thorough = thorough && self.parts().engine.keeps_own();
+        let thorough = thorough && self.store().is_local();
         let asked = voters.iter().map(|id| async move { (*id, self.store_on(*id, roots, thorough).await) });
         let (mut asked, mut holders): (FuturesUnordered<_>, _) = (asked.collect(), Vec::new());
         let mut last_error = None;
@@ -58,8 +58,8 @@ impl<E: Engine> GroupMember<E> {
     async fn store_on(&self, id: NodeId, roots: &[RootHash], thorough: bool) -> Result<(), Error> {
         let parts = self.parts();
         if id == parts.raft.node_id() {
-            let (engine, roots) = (parts.engine.clone(), roots.to_vec());
-            let hold = move || roots.iter().try_for_each(|root| engine.hold(root, thorough));
+            let (store, roots) = (self.store().clone(), roots.to_vec());
+            let hold = move || roots.iter().try_for_each(|root| store.fetch_missing(root, thorough));
             return blocking(self, hold).await;
         }
         self.calls().hold(id, roots, thorough).await
@@ -102,12 +102,12 @@ pub(crate) type CompleteRoots = HashMap<Incarnation, RootHash>;
 /// snapshot has none of it at first, disks lose things, and a store that all share may be a new one. False if something
 /// is still missing.
 pub(crate) async fn complete<E: Engine>(group: &GroupMember<E>, whole: &mut CompleteRoots) -> bool {
-    let (engine, replica) = (&group.parts().engine, &group.parts().replica);
-    if !engine.indexes() {
+    let (store, replica) = (group.store(), &group.parts().replica);
+    if !group.parts().engine.indexes() {
         return true;
     }
-    let owns = engine.keeps_own();
-    let is_lacking = engine.is_lacking();
+    let owns = store.is_local();
+    let is_lacking = store.has_missing_segments();
     if is_lacking {
         whole.clear();
     }
@@ -118,13 +118,13 @@ pub(crate) async fn complete<E: Engine>(group: &GroupMember<E>, whole: &mut Comp
         if known == Some(&root.hash) {
             continue;
         }
-        let (engine, thorough, held) = (engine.clone(), known.is_none(), slot.clone());
+        let (store, thorough, held) = (store.clone(), known.is_none(), slot.clone());
         let hold = move || {
-            if !owns && !is_lacking && engine.is_named(held.incarnation, &root)? {
+            if !owns && !is_lacking && store.is_registered(held.incarnation, &root)? {
                 return Ok(());
             }
-            engine.hold(&root.hash, if owns { thorough } else { is_lacking })?;
-            engine.name(held.incarnation, &root, &held.name)
+            store.fetch_missing(&root.hash, if owns { thorough } else { is_lacking })?;
+            store.register_root(held.incarnation, &root, &held.name)
         };
         match blocking(group, hold).await {
             Ok(()) => drop(whole.insert(slot.incarnation, root.hash)),
@@ -135,7 +135,7 @@ pub(crate) async fn complete<E: Engine>(group: &GroupMember<E>, whole: &mut Comp
         }
     }
     if all && group.committed().all().iter().all(|slot| !slot.is_stranded()) {
-        engine.settle();
+        store.finish_migration();
     }
     all
 }

@@ -65,10 +65,10 @@ impl<E: Engine> Watcher<E> {
         if let Some(what) = self.waits.borrow().clone() {
             return Some(what);
         }
-        if self.group.parts().engine.lacks_store() {
+        if self.group.store().is_absent() {
             return Some("there is no store where its configuration says: is it mounted?".to_owned());
         }
-        if self.group.parts().engine.is_moving() {
+        if self.group.store().is_migrating() {
             return Some("it brings its indexes to another store".to_owned());
         }
         let status = self.group.parts().raft.status().borrow().clone();

@@ -280,7 +280,7 @@ impl<E: Engine> AdminService for Service<E> {
     ) -> Result<Response<v1::CollectGarbageResponse>, Status> {
         let pass_on = !was_forwarded(&request);
         let call = request.into_inner();
-        if self.group.parts().engine.keeps_own() {
+        if self.group.store().is_local() {
             let places = garbage::everywhere(&self.group, call, pass_on).await;
             return Ok(Response::new(v1::CollectGarbageResponse { places }));
         }

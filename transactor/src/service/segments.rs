@@ -79,12 +79,12 @@ impl<E: Engine> SegmentService for Service<E> {
     async fn fetch(&self, request: Request<v1::FetchRequest>) -> Result<Response<Self::FetchStream>, Status> {
         let v1::FetchRequest { hashes, names_only } = request.into_inner();
         let hashes = names(&hashes).map_err(|error| to_status(&error))?;
-        let (engine, (send, receive)) = (self.group.parts().engine.clone(), mpsc::channel(AHEAD));
+        let (store, (send, receive)) = (self.group.store().clone(), mpsc::channel(AHEAD));
         tokio::task::spawn_blocking(move || {
             for name in hashes {
                 let found = match names_only {
-                    true => engine.has_segment(&name).then(Bytes::new),
-                    false => engine.segment(&name).unwrap_or_else(|error| {
+                    true => store.contains(&name).then(Bytes::new),
+                    false => store.get(&name).unwrap_or_else(|error| {
                         tracing::warn!(%error, "a segment cannot be read for another node");
                         None
                     }),
@@ -117,8 +117,8 @@ impl<E: Engine> SegmentService for Service<E> {
                 some.push(next.data);
             }
             if last || bytes >= BATCH_BYTES {
-                let (engine, batch) = (self.group.parts().engine.clone(), std::mem::take(&mut some));
-                let kept = blocking(&self.group, move || engine.keep(batch)).await;
+                let (store, batch) = (self.group.store().clone(), std::mem::take(&mut some));
+                let kept = blocking(&self.group, move || store.put(batch)).await;
                 kept.map_err(|error| to_status(&error))?;
                 bytes = 0;
             }
@@ -131,9 +131,10 @@ impl<E: Engine> SegmentService for Service<E> {
     async fn hold(&self, request: Request<v1::HoldRequest>) -> Result<Response<v1::HoldResponse>, Status> {
         let v1::HoldRequest { roots, thorough } = request.into_inner();
         let roots = names(&roots).map_err(|error| to_status(&error))?;
-        let engine = self.group.parts().engine.clone();
-        let held =
-            blocking(&self.group, move || roots.iter().try_for_each(|root| engine.hold(root, thorough)));
+        let store = self.group.store().clone();
+        let held = blocking(&self.group, move || {
+            roots.iter().try_for_each(|root| store.fetch_missing(root, thorough))
+        });
         held.await.map(|()| Response::new(v1::HoldResponse {})).map_err(|error| to_status(&error))
     }
 

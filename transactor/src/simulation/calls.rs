@@ -9,7 +9,6 @@ use annals_edn::{Code, Error};
 use super::history::History;
 use super::net::{Id, Net};
 use super::node::Node;
-use crate::engine::Engine;
 use crate::engine::job_progress::JobProgress;
 use crate::group::member_calls::MemberCalls;
 use crate::indexing::index_job::build_for_leader;
@@ -45,7 +44,7 @@ impl MemberCalls for Calls {
     async fn hold(&self, id: Id, roots: &[RootHash], thorough: bool) -> Result<(), Error> {
         let roots = roots.to_vec();
         let serve = move |node: Arc<Node>| {
-            let held = roots.iter().try_for_each(|root| node.group.parts().engine.hold(root, thorough));
+            let held = roots.iter().try_for_each(|root| node.group.store().fetch_missing(root, thorough));
             async move { held }
         };
         self.ask(id, serve).await

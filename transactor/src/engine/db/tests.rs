@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
 use std::time::Duration;
 
-use annals_db::EntityId;
+use annals_db::{EntityId, Lineage};
 use tokio::time::Instant;
 
 use super::*;

@@ -1,0 +1,114 @@
+//! [`SegmentStore`] for [`DbEngine`], on top of [`Store`].
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use annals_db::segment::{Build, Hash};
+use annals_db::{Incarnation, Lineage};
+use annals_edn::Error;
+use annals_store::{Collected, Probe, Store};
+use annals_transport::SegmentSource;
+use bytes::Bytes;
+
+use super::DbEngine;
+use crate::engine::{Restored, SegmentStore};
+use crate::machine::{RootHash, RootRef};
+
+impl SegmentStore for DbEngine {
+    fn set_remote_source(&self, source: SegmentSource) {
+        // Whoever asks a second time keeps the first: they are the same nodes.
+        let _ = self.others.set(source);
+    }
+
+    fn is_local(&self) -> bool {
+        self.store.as_ref().is_some_and(Store::is_own)
+    }
+
+    fn check_health(&self) -> Result<(), Error> {
+        self.probe.as_ref().map_or(Ok(()), Probe::check)
+    }
+
+    fn update_presence(&self, root_missing: bool) {
+        let is_absent = |store: &Store| !store.is_own() && matches!(store.is_there(), Ok(false));
+        self.marker
+            .is_absent
+            .store(root_missing && self.store.as_ref().is_some_and(is_absent), Ordering::Relaxed);
+    }
+
+    fn is_absent(&self) -> bool {
+        self.marker.is_absent.load(Ordering::Relaxed)
+    }
+
+    fn is_migrating(&self) -> bool {
+        self.marker.is_migrating()
+    }
+
+    fn finish_migration(&self) {
+        self.marker.finish_migration();
+    }
+
+    fn contains(&self, hash: &RootHash) -> bool {
+        self.store.as_ref().is_some_and(|store| store.has(&Hash(*hash)))
+    }
+
+    fn get(&self, hash: &RootHash) -> Result<Option<Bytes>, Error> {
+        let stored = self.store()?.stored(&Hash(*hash))?;
+        self.rate_limiter.wait(stored.as_ref().map_or(0, Bytes::len));
+        Ok(stored)
+    }
+
+    fn put(&self, segments: Vec<Bytes>) -> Result<(), Error> {
+        self.store()?.keep(segments).map_err(|error| self.write_failed(error))
+    }
+
+    fn fetch_missing(&self, root: &RootHash, thorough: bool) -> Result<(), Error> {
+        self.store()?.fill(Hash(*root), thorough)
+    }
+
+    fn has_missing_segments(&self) -> bool {
+        self.store.as_ref().is_some_and(Store::is_lacking)
+    }
+
+    /// Only published roots get a number that readers of the store go by; every member names it alike.
+    fn register_root(&self, incarnation: Incarnation, root: &RootRef, name: &str) -> Result<(), Error> {
+        self.store()?.take_for_cluster()?;
+        self.store()?.put_named_root(incarnation, name, root.number, &Hash(root.hash))
+    }
+
+    fn is_registered(&self, incarnation: Incarnation, root: &RootRef) -> Result<bool, Error> {
+        Ok(self.store()?.root(incarnation, root.number)? == Some(Hash(root.hash)))
+    }
+
+    fn unregister_database(&self, incarnation: Incarnation) -> Result<(), Error> {
+        self.store()?.unname(incarnation)
+    }
+
+    fn restore_root(&self, incarnation: Incarnation, root: &RootHash) -> Result<Restored, Error> {
+        let (store, root) = (self.store()?, Hash(*root));
+        store.fill(root, true)?;
+        let (hash, said) = store.put_root_of(Build { incarnation, raft_index: 0 }, root)?;
+        let lineage = Lineage(said.lineage);
+        Ok(Restored {
+            root: RootRef { number: 1, hash: hash.0, covers_t: said.t.0, lineage },
+            options: said.options,
+            next_counter: said.next_counter,
+            last_instant: said.last_instant,
+        })
+    }
+
+    fn release_roots(&self, roots: &[RootHash]) {
+        if let Some(store) = &self.store {
+            store.release(&roots.iter().map(|root| Hash(*root)).collect::<Vec<_>>());
+        }
+    }
+
+    fn collect_garbage(
+        &self,
+        roots: &[RootHash],
+        min_age: Duration,
+        dry_run: bool,
+    ) -> Result<Option<Collected>, Error> {
+        let roots: Vec<Hash> = roots.iter().copied().map(Hash).collect();
+        self.store()?.collect(&roots, min_age, dry_run)
+    }
+}

@@ -1,0 +1,179 @@
+//! The interface to a member's segment store: the I/O that [`Engine`](super::Engine) leaves out.
+
+use std::time::Duration;
+
+use annals_db::Incarnation;
+use annals_edn::{Code, Error};
+use annals_store::Collected;
+use annals_transport::SegmentSource;
+use bytes::Bytes;
+
+use super::Restored;
+use crate::machine::{RootHash, RootRef};
+
+/// Stores, replicates and garbage-collects the segments and roots of one member.
+pub trait SegmentStore: Send + Sync {
+    /// Sets the source of the segments that other nodes store. Called once, before any database is opened.
+    fn set_remote_source(&self, source: SegmentSource);
+
+    /// Whether each member has its own store, as opposed to one that all members share.
+    fn is_local(&self) -> bool;
+
+    /// Checks that the store is readable and writable. Blocks.
+    ///
+    /// # Errors
+    /// The reason why it is not.
+    fn check_health(&self) -> Result<(), Error>;
+
+    /// Updates [`SegmentStore::is_absent`]. If a published root is missing, blocks to check that the store exists.
+    fn update_presence(&self, root_missing: bool);
+
+    /// Whether the last check found no store at the configured location, for example because it is not mounted.
+    fn is_absent(&self) -> bool;
+
+    /// Whether the member was configured with a new store and has not copied all its indexes there yet. It is not
+    /// ready until then, so that the other members do not leave the old store too early.
+    fn is_migrating(&self) -> bool;
+
+    /// Records that the store contains every index that the member reads. Blocks briefly.
+    fn finish_migration(&self);
+
+    /// Whether the store contains a segment.
+    fn contains(&self, hash: &RootHash) -> bool;
+
+    /// Returns the stored bytes of a segment, if the store contains it. Blocks, also to enforce the rate limit for
+    /// serving segments.
+    ///
+    /// # Errors
+    /// Storage errors.
+    fn get(&self, hash: &RootHash) -> Result<Option<Bytes>, Error>;
+
+    /// Stores segments durably. Blocks.
+    ///
+    /// # Errors
+    /// There is no store; storage errors.
+    fn put(&self, segments: Vec<Bytes>) -> Result<(), Error>;
+
+    /// Fetches the missing segments under `root` and stores them durably. With `thorough`, checks every segment.
+    /// Blocks.
+    ///
+    /// # Errors
+    /// No reachable node has a segment; storage errors.
+    fn fetch_missing(&self, root: &RootHash, thorough: bool) -> Result<(), Error>;
+
+    /// Whether a read did not find a segment that the store should contain. A thorough
+    /// [`SegmentStore::fetch_missing`] repairs this.
+    fn has_missing_segments(&self) -> bool;
+
+    /// Registers a published root of the database `name`, for readers that have access to the store only. Blocks.
+    ///
+    /// # Errors
+    /// Storage errors.
+    fn register_root(&self, incarnation: Incarnation, root: &RootRef, name: &str) -> Result<(), Error>;
+
+    /// Whether `root` is registered under its number. A root is registered only once it is complete. Blocks.
+    ///
+    /// # Errors
+    /// Storage errors.
+    fn is_registered(&self, incarnation: Incarnation, root: &RootRef) -> Result<bool, Error>;
+
+    /// Removes the name and the registered roots of a deleted database. Blocks.
+    ///
+    /// # Errors
+    /// Storage errors.
+    fn unregister_database(&self, incarnation: Incarnation) -> Result<(), Error>;
+
+    /// Writes the first root of a new database from an existing root whose segments the cluster has. Blocks.
+    ///
+    /// # Errors
+    /// A segment is missing, or `root` is not a root.
+    fn restore_root(&self, incarnation: Incarnation, root: &RootHash) -> Result<Restored, Error>;
+
+    /// Unpins roots that are no longer live, so that their segments can be collected.
+    fn release_roots(&self, roots: &[RootHash]);
+
+    /// Deletes the segments that are older than `min_age` and unreachable from `roots`, or only counts them in a dry
+    /// run. Returns `None` if there is no store, or if it cannot be collected at the moment. Blocks.
+    ///
+    /// # Errors
+    /// Storage errors.
+    fn collect_garbage(
+        &self,
+        roots: &[RootHash],
+        min_age: Duration,
+        dry_run: bool,
+    ) -> Result<Option<Collected>, Error>;
+}
+
+/// The store of an engine that keeps no segments.
+pub(super) struct NoStore;
+
+impl SegmentStore for NoStore {
+    fn set_remote_source(&self, _: SegmentSource) {}
+
+    fn is_local(&self) -> bool {
+        false
+    }
+
+    fn check_health(&self) -> Result<(), Error> {
+        Ok(())
+    }
+
+    fn update_presence(&self, _: bool) {}
+
+    fn is_absent(&self) -> bool {
+        false
+    }
+
+    fn is_migrating(&self) -> bool {
+        false
+    }
+
+    fn finish_migration(&self) {}
+
+    fn contains(&self, _: &RootHash) -> bool {
+        false
+    }
+
+    fn get(&self, _: &RootHash) -> Result<Option<Bytes>, Error> {
+        Ok(None)
+    }
+
+    fn put(&self, _: Vec<Bytes>) -> Result<(), Error> {
+        Err(no_store())
+    }
+
+    fn fetch_missing(&self, _: &RootHash, _: bool) -> Result<(), Error> {
+        Ok(())
+    }
+
+    fn has_missing_segments(&self) -> bool {
+        false
+    }
+
+    fn register_root(&self, _: Incarnation, _: &RootRef, _: &str) -> Result<(), Error> {
+        Ok(())
+    }
+
+    fn is_registered(&self, _: Incarnation, _: &RootRef) -> Result<bool, Error> {
+        Ok(true)
+    }
+
+    fn unregister_database(&self, _: Incarnation) -> Result<(), Error> {
+        Ok(())
+    }
+
+    fn restore_root(&self, _: Incarnation, _: &RootHash) -> Result<Restored, Error> {
+        Err(no_store())
+    }
+
+    fn release_roots(&self, _: &[RootHash]) {}
+
+    fn collect_garbage(&self, _: &[RootHash], _: Duration, _: bool) -> Result<Option<Collected>, Error> {
+        Ok(None)
+    }
+}
+
+fn no_store() -> Error {
+    Error::new(Code::Unsupported, "this engine has no segment store")
+}
