@@ -1,6 +1,7 @@
 //! Transactors over mTLS: in this process, and as processes that are killed.
 
 use std::collections::BTreeSet;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command as Process, Stdio};
 use std::sync::Mutex;
@@ -482,7 +483,9 @@ async fn a_full_disk_is_told_and_loses_nothing() {
     let cluster = Cluster::new(1);
     let mut config = Config::read(&cluster.path(1)).unwrap();
     let Some(disk) = Disk::mount(&cluster.dir.path().join("disk"), "1m") else {
-        println!("SKIPPED a_full_disk_is_told_and_loses_nothing");
+        // Written directly, because the test harness captures `eprintln!`.
+        let skipped = b"\nSKIPPED a_full_disk_is_told_and_loses_nothing: cannot mount a tmpfs\n";
+        std::io::stderr().write_all(skipped).unwrap();
         return;
     };
     config.data_dir = Some(disk.0.join("data"));
