@@ -200,24 +200,29 @@ impl RaftTimes {
         let (heartbeat, least, most) = self.resolved();
         let (field, message) = if !HEARTBEAT_MS.contains(&heartbeat) {
             let (from, to) = (HEARTBEAT_MS.start(), HEARTBEAT_MS.end());
-            ("raft.heartbeat_ms", format!("heartbeat_ms is {heartbeat}, and may be {from} to {to}"))
+            ("raft.heartbeat_ms", format!("heartbeat_ms is {heartbeat}, but must be between {from} and {to}"))
         } else if least < 2 * heartbeat {
-            let message =
-                format!("election_min_ms is {least}: a single late heartbeat would start an election");
+            let message = format!(
+                "election_min_ms is {least}, but must be at least twice heartbeat_ms: a single late \
+                 heartbeat would start an election"
+            );
             ("raft.election_min_ms", message)
         } else if most > ELECTION_MAX_MS {
-            let message = format!("election_max_ms is {most}, and may be at most {ELECTION_MAX_MS}");
+            let message = format!("election_max_ms is {most}, but must be at most {ELECTION_MAX_MS}");
             ("raft.election_max_ms", message)
         } else if most <= least {
             (
                 "raft.election_max_ms",
-                format!("election_max_ms is {most}, and must be over {least}, the least"),
+                format!("election_max_ms is {most}, but must be greater than election_min_ms ({least})"),
             )
         } else {
             return Ok(());
         };
-        let hint =
-            format!("election_min_ms = {}, election_max_ms = {} go with it", 3 * heartbeat, 6 * heartbeat);
+        let hint = format!(
+            "for this heartbeat interval, use election_min_ms = {}, election_max_ms = {}",
+            3 * heartbeat,
+            6 * heartbeat
+        );
         Err(Error::new(Code::Config, message).hint(hint).with("field", field))
     }
 }
@@ -290,21 +295,25 @@ impl Config {
             return Err(Error::new(Code::Config, message).with("field", "node_id"));
         }
         if self.limits.nesting > MAX_NESTING {
-            let message = format!("nesting is {}, and may be {MAX_NESTING}", self.limits.nesting);
+            let message = format!("nesting is {}, but must be at most {MAX_NESTING}", self.limits.nesting);
             return Err(Error::new(Code::Config, message).with("field", "limits.nesting"));
         }
         let bytes = self.limits.transaction_bytes;
         if bytes > MAX_BODY_BYTES {
-            let message =
-                format!("transaction_bytes is {bytes}, and may be {MAX_BODY_BYTES}: followers take no more");
+            let message = format!(
+                "transaction_bytes is {bytes}, but must be at most {MAX_BODY_BYTES}, the maximum that \
+                 followers accept"
+            );
             return Err(Error::new(Code::Config, message).with("field", "limits.transaction_bytes"));
         }
         if self.of_several() && self.data_dir.is_none() {
-            let message = "a member of a group of several needs a data_dir: what it confirms must outlast it";
+            let message =
+                "data_dir is required in a multi-member cluster: acknowledged writes must survive a restart";
             return Err(Error::new(Code::Config, message).with("field", "data_dir"));
         }
         if !self.join.is_empty() && (self.bootstrap || !members.is_empty()) {
-            let message = "join is for a member of a group that is there; members and bootstrap found one";
+            let message = "join cannot be combined with members or bootstrap: join is for an existing cluster, and they \
+             create a new one";
             return Err(Error::new(Code::Config, message).with("field", "join"));
         }
         self.raft.check()
@@ -332,7 +341,7 @@ impl Config {
         if self.node_id == 0 {
             self.node_id = number_after(host).ok_or_else(|| {
                 let message =
-                    format!("node_id is not given, and the host's name '{host}' does not end with a number");
+                    format!("node_id is not set, and the host name '{host}' does not end with a number");
                 Error::new(Code::Config, message).with("field", "node_id")
             })?;
         }
@@ -399,10 +408,10 @@ mod tests {
         assert!(message(&TEXT.replace("listen", "lisen")).contains("lisen"));
         assert!(message(&TEXT.replace("node_id = 2", "node_id = 3")).contains("not among the members"));
         assert!(message(&TEXT.replace("id = 2, addr", "id = 1, addr")).contains("same id"));
-        assert!(message(&format!("{TEXT}[limits]\nnesting = 5000")).contains("may be 1024"));
+        assert!(message(&format!("{TEXT}[limits]\nnesting = 5000")).contains("at most 1024"));
         assert!(
             message(&format!("{TEXT}[limits]\ntransaction_bytes = 99000000"))
-                .contains("followers take no more")
+                .contains("the maximum that followers accept")
         );
     }
 

@@ -7,7 +7,7 @@ use bytes::{Buf, BufMut, Bytes};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
     /// The record ends before its last field.
-    #[error("record ends early")]
+    #[error("record is truncated")]
     Short,
     /// A tag that this version does not know.
     #[error("unknown {what} {tag}")]
@@ -21,7 +21,7 @@ pub enum Malformed {
     #[error("{0} bytes after the end of a record")]
     Trailing(usize),
     /// A text field is not UTF-8.
-    #[error("text is not utf-8")]
+    #[error("string is not valid UTF-8")]
     Text,
 }
 

@@ -223,7 +223,7 @@ pub trait Engine: Send + Sync + 'static {
     /// Of the store; what was written is garbage then.
     fn build(&self, value: &Self::Value, job: &IndexJob) -> Result<RootRef, Error> {
         let _ = (value, job);
-        Err(Error::new(Code::Unsupported, "this engine builds no index"))
+        Err(Error::new(Code::Unsupported, "this engine does not build indexes"))
     }
 
     /// `value`, of the database `name`, as it is, read from `root` with the transactions after it as novelty. Runs
@@ -233,7 +233,7 @@ pub trait Engine: Send + Sync + 'static {
     /// The store does not have the root, or not whole.
     fn rebase(&self, value: &Self::Value, root: &RootRef, name: &str) -> Result<Self::Value, Error> {
         let _ = (value, root, name);
-        Err(Error::new(Code::Unsupported, "this engine builds no index"))
+        Err(Error::new(Code::Unsupported, "this engine does not build indexes"))
     }
 
     /// The database `name` at a published root, for a member that has nothing to go on from. Runs where it may block.

@@ -194,8 +194,11 @@ impl<E: Engine> GroupMember<E> {
         // ENOSPC or EDQUOT: openraft passes on only the text of an error.
         let full = fault.contains("(os error 28)") || fault.contains("(os error 122)");
         let code = if full { Code::DiskFull } else { Code::Storage };
-        let hint =
-            if full { "make room and start it again" } else { "look at its disk, then start it again" };
+        let hint = if full {
+            "free up disk space and restart the member"
+        } else {
+            "check the disk, then restart the member"
+        };
         Err(Error::new(code, format!("this member cannot write its log: {fault}")).hint(hint))
     }
 
@@ -230,7 +233,7 @@ impl<E: Engine> GroupMember<E> {
             CommandResult::Created(_) => {}
             CommandResult::Refused(Refusal::Exists(existing)) if existing == incarnation => {}
             _ => {
-                let message = format!("a database called {name} exists");
+                let message = format!("database '{name}' already exists");
                 return Err(Error::new(Code::DbExists, message).with("database", name));
             }
         }
@@ -256,10 +259,12 @@ impl<E: Engine> GroupMember<E> {
     pub async fn command(&self, command: &Command) -> Result<CommandResult, Error> {
         self.sound()?;
         let term = *self.inner.raft.leadership().borrow();
-        let Some(term) = term else { return Err(Error::new(Code::NotLeader, "this member does not lead")) };
+        let Some(term) = term else {
+            return Err(Error::new(Code::NotLeader, "this member is not the leader"));
+        };
         match self.inner.raft.propose(command.encode(), term).await.await {
             Outcome::Applied { result, .. } => Ok(result),
-            Outcome::NotAppended { .. } => Err(Error::new(Code::NotLeader, "this member does not lead")),
+            Outcome::NotAppended { .. } => Err(Error::new(Code::NotLeader, "this member is not the leader")),
             Outcome::Unknown => Err(unknown_outcome()),
         }
     }
@@ -273,9 +278,10 @@ impl<E: Engine> GroupMember<E> {
         let reached = tokio::time::timeout(timeout, reached.wait_for(|known| *known >= t)).await;
         match reached {
             Ok(Ok(_)) => Ok(()),
-            _ => {
-                Err(Error::new(Code::BasisNotReached, format!("{} has not reached t {t} in time", slot.name)))
-            }
+            _ => Err(Error::new(
+                Code::BasisNotReached,
+                format!("timed out waiting for database '{}' to reach t {t}", slot.name),
+            )),
         }
     }
 }
@@ -289,7 +295,7 @@ pub(crate) async fn blocking<E: Engine, T: Send + 'static>(
         return work();
     }
     let done = tokio::task::spawn_blocking(work).await;
-    done.unwrap_or_else(|panic| Err(Error::new(Code::Internal, format!("index work failed: {panic}"))))
+    done.unwrap_or_else(|panic| Err(Error::new(Code::Internal, format!("index task failed: {panic}"))))
 }
 
 /// # Errors
@@ -300,7 +306,7 @@ pub fn check_name(name: &str) -> Result<(), Error> {
         return Ok(());
     }
     let shown: String = name.chars().take(MAX_NAME).collect();
-    Err(Error::new(Code::DbName, format!("{shown:?} is not a database name"))
+    Err(Error::new(Code::DbName, format!("invalid database name {shown:?}"))
         .hint("use up to 128 letters, digits and hyphens")
         .with("database", shown))
 }

@@ -179,16 +179,20 @@ impl<E: Engine> Intake<E> {
     ) -> Result<(oneshot::Receiver<Answer>, bool), Error> {
         let size = request.tx_data.len();
         if size > MAX_REQUEST_BYTES {
-            let message = format!("transaction of {size} bytes is over the limit of {MAX_REQUEST_BYTES}");
+            let message =
+                format!("transaction of {size} bytes exceeds the maximum size of {MAX_REQUEST_BYTES} bytes");
             return Err(
-                Error::new(Code::TransactionTooLarge, message).hint("send it as several transactions")
+                Error::new(Code::TransactionTooLarge, message).hint("split it into several transactions")
             );
         }
         // Counted before it can be evaluated, so that the count never falls below what waits.
         let waiting = Counted::new(&self.shared.queued_bytes, size)?;
         if self.shared.max_novelty_bytes.is_some_and(|max| self.shared.committed.novelty_bytes() > max) {
-            let error = Error::new(Code::Overloaded, "the index is behind; transactions wait for it");
-            return Err(error.hint("try again in a moment").with("retry-after-ms", 200));
+            let error = Error::new(
+                Code::Overloaded,
+                "indexing is behind; new transactions are rejected until it catches up",
+            );
+            return Err(error.hint("try again shortly").with("retry-after-ms", 200));
         }
         let actor = self.shared.actor(incarnation)?;
         actor.slot.readable()?;
@@ -246,8 +250,8 @@ impl<E: Engine> Shared<E> {
         let slot = self
             .committed
             .get(incarnation)
-            .ok_or_else(|| Error::new(Code::DbNotFound, "the database is gone"))?;
-        let mut actors = self.actors.lock().expect("no holder of the actors panics");
+            .ok_or_else(|| Error::new(Code::DbNotFound, "the database no longer exists"))?;
+        let mut actors = self.actors.lock().expect("the actors lock is not poisoned");
         if actors.len() > self.committed.count() {
             // Some are of databases that are gone.
             actors.retain(|id, actor| actor.pending.is_awaited() || self.committed.get(*id).is_some());
@@ -258,7 +262,7 @@ impl<E: Engine> Shared<E> {
     /// Lets every actor look at the phase again.
     fn wake_all(&self) {
         let actors: Vec<_> =
-            self.actors.lock().expect("no holder of the actors panics").values().cloned().collect();
+            self.actors.lock().expect("the actors lock is not poisoned").values().cloned().collect();
         actors.iter().for_each(|actor| self.workers.schedule(actor));
     }
 }
@@ -274,7 +278,7 @@ impl<'a> Counted<'a> {
         let this = Self { total, size };
         if total.fetch_add(size, Ordering::Relaxed) + size > MAX_QUEUED_BYTES {
             return Err(
-                Error::new(Code::Overloaded, "too many transactions are waiting").with("retry-after-ms", 100)
+                Error::new(Code::Overloaded, "too many transactions are queued").with("retry-after-ms", 100)
             );
         }
         Ok(this)

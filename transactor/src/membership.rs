@@ -49,8 +49,8 @@ impl<E: Engine> GroupMember<E> {
             return Err(not_leader(self.raft().status().borrow().leader));
         }
         self.raft().changing().try_lock().map_err(|_| {
-            Error::new(Code::MembershipChanging, "another change of the members is under way")
-                .hint("wait until 'annals cluster status' shows none, then ask again")
+            Error::new(Code::MembershipChanging, "another membership change is in progress")
+                .hint("wait until 'annals cluster status' shows no change in progress, then try again")
         })
     }
 
@@ -66,9 +66,11 @@ impl<E: Engine> GroupMember<E> {
             return Ok(());
         }
         if let Some((_, member, _)) = known.first() {
-            let message = format!("there is a member {number}, at {}", member.addr);
-            return Err(Error::new(Code::MemberAlive, message)
-                .hint(format!("give the new one another number, or run 'annals cluster replace {number}' if that one is lost")));
+            let message = format!("member {number} already exists, at {}", member.addr);
+            return Err(Error::new(Code::MemberAlive, message).hint(format!(
+                "give the new member another number, or run 'annals cluster replace {number}' if the \
+                 existing one is lost"
+            )));
         }
         self.knows_others(addr)?;
         self.admit_learner(number, addr).await.map(drop)
@@ -82,11 +84,13 @@ impl<E: Engine> GroupMember<E> {
             return Ok(());
         }
         let message = format!(
-            "node {} is configured to be a group by itself, and would found another one if it lost its data",
+            "node {} is configured as a single-member cluster and would bootstrap a second cluster if it \
+             lost its data",
             self.raft().number()
         );
         let hint = format!(
-            "put join = [{newcomer:?}] into its configuration, in the place of members and bootstrap, restart it, and ask again"
+            "in its configuration, replace members and bootstrap with join = [{newcomer:?}], restart it, \
+             and try again"
         );
         Err(Error::new(Code::Config, message).with("field", "join").hint(hint))
     }
@@ -118,7 +122,7 @@ impl<E: Engine> GroupMember<E> {
         }
         if leaving.contains(&self.raft().node_id()) {
             let next = self.raft().successor().ok_or_else(|| {
-                Error::new(Code::QuorumAtRisk, "no other voter is there to lead the group")
+                Error::new(Code::QuorumAtRisk, "no other voter is available to become the leader")
                     .hint("add a member and promote it first")
             })?;
             self.raft().transfer_leader(next).await?;
@@ -139,9 +143,9 @@ impl<E: Engine> GroupMember<E> {
         if known.len() == 1 {
             let addr = if addr.is_empty() { &lost.1.addr } else { addr };
             if lost.0 == self.raft().node_id() || !self.is_lost(lost).await {
-                let message = format!("node {number} is there, and takes part");
+                let message = format!("node {number} is still an active member");
                 return Err(Error::new(Code::MemberAlive, message)
-                    .hint("stop it and move its data directory away first, if it shall begin anew"));
+                    .hint("to replace it, first stop it and move its data directory away"));
             }
             self.admit_learner(number, addr).await?;
         }
@@ -154,7 +158,7 @@ impl<E: Engine> GroupMember<E> {
         loop {
             match self.raft().greet_one(NodeId::MAX, member).await {
                 Ok(answer) => return answer.node_id != *id,
-                Err(error) => tracing::debug!(%error, "a member that shall be replaced does not answer"),
+                Err(error) => tracing::debug!(%error, "the member to be replaced does not respond"),
             }
             let silence = self.raft().followers().get(id).and_then(|follower| follower.silence);
             if silence.is_none_or(|silence| silence >= ALIVE) {
@@ -176,19 +180,21 @@ impl<E: Engine> GroupMember<E> {
                 .with(NEW_MEMBER, addr)
         })?;
         if number_of(answer.node_id) != number {
-            let message = format!("at {addr} is node {}, not {number}", number_of(answer.node_id));
+            let message =
+                format!("the process at {addr} is node {}, not node {number}", number_of(answer.node_id));
             return Err(Error::new(Code::InvalidArgument, message));
         }
         // Groups of old have no name of their own.
         let group = raft.group().unwrap_or_else(|| raft.cluster_id().to_owned());
         if !answer.outside {
-            let message = format!("the data directory of the process at {addr} is not new");
-            return Err(Error::new(Code::DataDirInvalid, message)
-                .hint("start it with an empty one: nobody comes back with what may be out of date"));
+            let message = format!("the data directory of the process at {addr} has been used before");
+            return Err(Error::new(Code::DataDirInvalid, message).hint(
+                "start it with an empty data directory: a member cannot join with data that may be stale",
+            ));
         }
         raft.admit(answer.node_id, &member, &group).await?;
         raft.introduce(answer.node_id, member).await?;
-        tracing::info!(number, addr, "member taken in; it is being filled");
+        tracing::info!(number, addr, "member added as a learner; it is catching up");
         Ok(answer.node_id)
     }
 
@@ -241,7 +247,7 @@ pub(crate) async fn maintain<E: Engine>(group: GroupMember<E>) {
         if let Err(error) = done.await
             && error.code() != Code::DeadlineExceeded
         {
-            tracing::warn!(%error, "a change of the members is not finished yet");
+            tracing::warn!(%error, "could not complete a membership change; will retry");
         }
         drop(turn);
         if measured.is_none_or(|at| at.elapsed() >= MEASURE_INTERVAL) {
@@ -273,16 +279,17 @@ async fn measure(raft: &RaftHandle, warned: u64) -> u64 {
     }
     if let Some(seconds) = clock_skew_seconds(&mut ahead) {
         tracing::warn!(
-            "the clock of this member, which writes, is {seconds} s ahead of most others: transactions get its time \
-             for good; set it right, or hand over with 'annals cluster transfer'"
+            "the leader's clock is {seconds} s ahead of most other members, and transactions record its \
+             time permanently; correct the clock, or transfer leadership with 'annals cluster transfer'"
         );
     }
     let heartbeat = raft.config().heartbeat_ms;
     let Some(needed) = heartbeat_for(longest, heartbeat) else { return 0 };
     if needed != warned {
         tracing::warn!(
-            "a message to the other members and back takes {} ms, too long for heartbeats of {heartbeat} ms: set \
-             heartbeat_ms = {needed} in [raft] of every member, and restart them one after another",
+            "the round-trip time to the other members is {} ms, too long for a heartbeat interval of \
+             {heartbeat} ms: set heartbeat_ms = {needed} in [raft] on every member, and restart them one \
+             at a time",
             longest.as_millis()
         );
     }

@@ -67,8 +67,8 @@ impl<E: Engine> Node<E> {
         let configured = admission::others(config).into_values().map(|member| member.addr).collect();
         let (others, nodes) = watch::channel(configured);
         let source = SegmentSource::new(tls.clone(), nodes);
-        let source =
-            source.map_err(|error| Error::new(Code::Storage, format!("no thread to spare: {error}")))?;
+        let source = source
+            .map_err(|error| Error::new(Code::Storage, format!("could not start a thread: {error}")))?;
         store_of(&engine).set_remote_source(source);
         let begun = Instant::now();
         let group = build(config, engine, &tls, &endpoint).await?;
@@ -85,9 +85,9 @@ impl<E: Engine> Node<E> {
             raft.initialize([(raft.node_id(), alone)].into()).await?;
         }
         let (tasks, ready, expelled) = begin(config, &group, &endpoint, readiness);
-        tasks.spawn("addresses of the others", name_others(group.parts().raft.clone(), others));
-        tasks.spawn("count of leaders", metrics::count_leaders(group.parts().raft.clone(), leaders));
-        tasks.spawn("watch over certificates", async move { tls.watch(TLS_RELOAD_INTERVAL).await });
+        tasks.spawn("member address updater", name_others(group.parts().raft.clone(), others));
+        tasks.spawn("leader change counter", metrics::count_leaders(group.parts().raft.clone(), leaders));
+        tasks.spawn("certificate watcher", async move { tls.watch(TLS_RELOAD_INTERVAL).await });
         tracing::info!(node = config.node_id, %endpoint, "transactor started");
         Ok(Self { group, server, tasks, ready, expelled })
     }
@@ -122,7 +122,7 @@ impl<E: Engine> Node<E> {
             }
             Ok(_) = status.wait_for(|status| status.fault.is_some()) => {
                 tokio::time::sleep(FAULT_REPORT_PERIOD).await;
-                self.group.sound().err().unwrap_or_else(|| Error::new(Code::Storage, "the log has failed"))
+                self.group.sound().err().unwrap_or_else(|| Error::new(Code::Storage, "the raft log has failed"))
             }
         }
     }
@@ -131,7 +131,7 @@ impl<E: Engine> Node<E> {
     pub async fn stop(self) {
         hand_over(&self.group).await;
         if !self.server.drain(DRAIN_LIMIT).await {
-            tracing::warn!("calls were cut off after {DRAIN_LIMIT:?}");
+            tracing::warn!("aborted requests that were still running after {DRAIN_LIMIT:?}");
         }
         self.tasks.stop();
         self.group.parts().intake.stop();
@@ -193,9 +193,9 @@ fn begin<E: Engine>(
         expelled.send_replace(Some(admission.run().await));
         std::future::pending().await
     });
-    tasks.spawn("care for the members", membership::maintain(group.clone()));
+    tasks.spawn("membership maintenance", membership::maintain(group.clone()));
     let watcher = Watcher { group: group.clone(), waits: waits_rx, goal: None };
-    tasks.spawn("contact with the group", contact::keep(group.clone()));
+    tasks.spawn("quorum contact check", contact::keep(group.clone()));
     let store = group.store().clone();
     tasks.spawn(
         "store check",
@@ -203,7 +203,7 @@ fn begin<E: Engine>(
     );
     tasks.spawn("readiness", watcher.run(readiness, ready));
     tasks.spawn("indexer", indexer::run(group.clone(), config.index));
-    tasks.spawn("collector of garbage", collector::run(group.clone()));
+    tasks.spawn("garbage collector", collector::run(group.clone()));
     (tasks, ready_rx, expelled_rx)
 }
 
@@ -245,7 +245,7 @@ fn channels(tls: TlsIdentity) -> Channels {
     Channels::new(Arc::new(move |id, member: &Member| {
         connect(&member.addr, &tls, &options).unwrap_or_else(|error| {
             // Addresses are checked when a group is founded; one that is none now is a member that never answers.
-            tracing::error!(%error, id, addr = member.addr, "a member's address is not one");
+            tracing::error!(%error, id, addr = member.addr, "invalid member address");
             tonic::transport::Endpoint::from_static("https://address.invalid:1").connect_lazy()
         })
     }))
@@ -260,10 +260,10 @@ async fn hand_over<E: Engine>(group: &GroupMember<E>) {
         Ok(()) => {
             let let_go = leadership.wait_for(Option::is_none);
             if tokio::time::timeout(HAND_OVER_LIMIT, let_go).await.is_err() {
-                tracing::warn!("nobody has taken over leadership; the others elect");
+                tracing::warn!("leadership transfer timed out; the other members will hold an election");
             }
         }
-        Err(error) => tracing::debug!(%error, "nothing to hand over"),
+        Err(error) => tracing::debug!(%error, "leadership was not transferred"),
     }
 }
 

@@ -163,7 +163,10 @@ impl<E: Engine> Replica<E> {
         let mut tip = slot.tip();
         let missed = slot.ring().read(t, lineage, (tip.t, tip.lineage), usize::MAX);
         let Read::Frames(missed) = missed else {
-            return Err(Error::new(Code::Internal, "the ring lost what no root covers"));
+            return Err(Error::new(
+                Code::Internal,
+                "the feed buffer is missing transactions that no root covers",
+            ));
         };
         for frame in missed {
             value = self.engine.apply(&value, &frame.body)?;
@@ -247,7 +250,9 @@ impl<E: Engine> Replica<E> {
             std::collections::btree_map::Entry::Occupied(entry) => entry.into_mut(),
             std::collections::btree_map::Entry::Vacant(entry) => {
                 let slot = self.committed.get(frame.incarnation);
-                let slot = slot.ok_or_else(|| Error::new(Code::Internal, "a transaction of no database"))?;
+                let slot = slot.ok_or_else(|| {
+                    Error::new(Code::Internal, "committed transaction refers to an unknown database")
+                })?;
                 let tip = slot.tip();
                 entry.insert((slot, tip))
             }
@@ -260,7 +265,8 @@ impl<E: Engine> Replica<E> {
                 Some(value) => value,
                 None if slot.is_stranded() => tip.value.clone(),
                 None => self.engine.apply(&tip.value, &frame.body).map_err(|error| {
-                    let message = format!("transaction {} of {} does not apply: ", frame.t, slot.name);
+                    let message =
+                        format!("cannot apply transaction {} of database '{}': ", frame.t, slot.name);
                     Error::new(error.code(), message + error.message())
                 })?,
             };
@@ -307,7 +313,7 @@ impl<E: Engine> Replica<E> {
         for _ in 1..OPENING_ATTEMPTS {
             match self.open_if_there(incarnation, options, root) {
                 Err(error) if matches!(error.code(), Code::SegmentUnavailable | Code::Storage) => {
-                    tracing::warn!(%error, "a restored database cannot be read yet");
+                    tracing::warn!(%error, "cannot read a restored database yet; retrying");
                     std::thread::sleep(OPENING_PAUSE);
                 }
                 opened => return opened,
@@ -326,7 +332,7 @@ impl<E: Engine> Replica<E> {
     ) -> Result<Option<E::Value>, Error> {
         match self.engine.open(incarnation, options, root) {
             Err(error) if is_gone(&error) => {
-                tracing::info!(%error, "a database is read from a newer root");
+                tracing::info!(%error, "root no longer exists; the database will be read from a newer root");
                 Ok(None)
             }
             opened => opened.map(Some),
@@ -420,7 +426,7 @@ fn is_gone(error: &Error) -> bool {
 
 /// Bytes whose checksum is right and whose meaning is not known: a newer version wrote them.
 fn unknown(message: String) -> Error {
-    Error::new(Code::FormatUnsupported, message).hint("start the version that wrote it, or a newer one")
+    Error::new(Code::FormatUnsupported, message).hint("run the version that wrote it, or a newer one")
 }
 
 fn ring_frame(frame: &CommittedTx) -> RingFrame {

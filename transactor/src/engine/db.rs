@@ -35,7 +35,7 @@ use store_marker::StoreMarker;
 /// What a cache keeps of excised facts goes when it can: nothing waits for it.
 fn log_purge_failure(done: Result<(), Error>) {
     if let Err(error) = done {
-        tracing::warn!(%error, "a cache on disk may still have what was excised");
+        tracing::warn!(%error, "could not remove excised data from the disk cache");
     }
 }
 
@@ -133,8 +133,8 @@ impl DbEngine {
 
     fn store(&self) -> Result<&Store, Error> {
         let none = || {
-            Error::new(Code::Unsupported, "this member keeps nothing, and so has no indexes")
-                .hint("start it with a data_dir, or 'annals dev' without --memory")
+            Error::new(Code::Unsupported, "this member runs in memory and has no indexes")
+                .hint("set data_dir, or run 'annals dev' without --memory")
         };
         self.store.as_ref().ok_or_else(none)
     }
@@ -179,7 +179,10 @@ impl Engine for DbEngine {
         let body = transact(value, &tx_data, &context).map_err(place)?;
         let encoded = body.encode();
         if encoded.len() > MAX_BODY_BYTES {
-            let message = format!("the transaction takes {} bytes with what it replaces", encoded.len());
+            let message = format!(
+                "the transaction is too large: {} bytes, including the values that it replaces",
+                encoded.len()
+            );
             return Err(Error::new(Code::TransactionTooLarge, message)
                 .hint("split it into several transactions")
                 .with("limit", MAX_BODY_BYTES)
@@ -284,7 +287,7 @@ fn tx_data(value: &Db, request: &Request) -> Result<Edn, Error> {
     match request.format {
         DataFormat::Text => {
             let text = std::str::from_utf8(&request.tx_data);
-            let no_text = |_| Error::new(Code::EdnInvalidToken, "transaction data is not utf-8 text");
+            let no_text = |_| Error::new(Code::EdnInvalidToken, "transaction data is not valid UTF-8");
             annals_edn::read_one(text.map_err(no_text)?)
         }
         DataFormat::Values => {

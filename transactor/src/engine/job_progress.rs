@@ -44,7 +44,7 @@ impl JobProgress {
     /// `CANCELLED`: nobody waits for it any more.
     pub fn add(&self, bytes: usize) -> Result<(), Error> {
         if self.cancelled.load(Ordering::Relaxed) {
-            return Err(Error::new(Code::Cancelled, "nobody waits for this index job any more"));
+            return Err(Error::new(Code::Cancelled, "the index job was cancelled"));
         }
         self.written.fetch_add(bytes as u64, Ordering::Relaxed);
         Ok(())

@@ -167,7 +167,7 @@ impl<E: Engine> Cursors<E> {
                 tracing::warn!(
                     database = cursor.slot.name,
                     t = cursor.at.0,
-                    "a subscriber has another history and reads this one anew"
+                    "subscriber has a divergent history and will reload the database"
                 );
                 Some(self.forget(id))
             }

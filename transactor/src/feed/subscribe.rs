@@ -49,12 +49,17 @@ pub(crate) async fn start<E: Engine>(
     mut requests: Streaming<v1::SubscribeRequest>,
 ) -> Result<BoxStream<'static, Out>, Status> {
     let greeting = tokio::time::timeout(GREETING, requests.message()).await;
-    let first = greeting.map_err(|_| Status::deadline_exceeded("the subscriber said nothing"))??;
+    let first = greeting.map_err(|_| {
+        Status::deadline_exceeded("timed out waiting for the first message of the subscription")
+    })??;
     let Some(Ask::Start(start)) = first.and_then(|request| request.request) else {
-        return Err(to_status(&Error::new(Code::InvalidArgument, "a subscription opens with a start")));
+        return Err(to_status(&Error::new(
+            Code::InvalidArgument,
+            "the first message of a subscription must be a start message",
+        )));
     };
     if group.parts().raft.is_outside() {
-        return Err(not_here("this member is in no group yet"));
+        return Err(not_here("this member has not joined a cluster yet"));
     }
     let limits = limits_to_wire(&group.parts().engine.limits());
     let mut cursors = Cursors::new(group.committed().clone(), limits, &start);
@@ -62,10 +67,10 @@ pub(crate) async fn start<E: Engine>(
         Ok(()) => cursors.confirm(),
         // Its catalog would lack databases that the group has.
         Err(error) if error.code() == Code::BasisNotReached || cursors.knows_more() => {
-            return Err(not_here(&format!("this member does not know yet what the group has: {error}")));
+            return Err(not_here(&format!("this member has not caught up with the cluster yet: {error}")));
         }
         // Nobody leads: what is known here is the best there is.
-        Err(error) => tracing::debug!(%error, "a subscriber starts without a leader"),
+        Err(error) => tracing::debug!(%error, "subscription started without a leader"),
     }
     let (out, out_rx) = mpsc::channel(1);
     let entry = group.parts().subscribers.enter(start.subscriber.unwrap_or_default());
@@ -77,7 +82,7 @@ pub(crate) async fn start<E: Engine>(
 }
 
 fn not_here(message: &str) -> Status {
-    to_status(&Error::new(Code::NotReady, message).hint("ask another member"))
+    to_status(&Error::new(Code::NotReady, message).hint("connect to another member"))
 }
 
 /// Until when this member may count as one that hears what the group commits, unless it is heard again; none if that is
@@ -96,7 +101,7 @@ async fn caught_up<E: Engine>(group: &GroupMember<E>) -> Result<(), Error> {
         let left = until.saturating_duration_since(begun);
         // Later than its own, which tells a member that lags from a group without a quorum.
         let asked = tokio::time::timeout(left + GRACE, group.parts().raft.read_index(left)).await;
-        match asked.unwrap_or_else(|_| Err(Error::new(Code::Unreachable, "no quorum answers"))) {
+        match asked.unwrap_or_else(|_| Err(Error::new(Code::Unreachable, "no response from a quorum"))) {
             Ok(_) => {
                 group.parts().raft.confirm(begun);
                 return Ok(());
@@ -188,7 +193,7 @@ impl<E: Engine> Subscription<E> {
     async fn heartbeat(&mut self) -> Result<(), End> {
         self.until = in_touch(&self.group).unwrap_or(self.until);
         if self.until < Instant::now() {
-            return Err(End::Told(not_here("this member has lost touch with its group")));
+            return Err(End::Told(not_here("this member has lost contact with the cluster")));
         }
         // Before what is known here is looked at: it holds at least what was confirmed by then.
         let silence = self.group.parts().raft.group_silence();
@@ -223,9 +228,10 @@ impl<E: Engine> Subscription<E> {
         match tokio::time::timeout_at(deadline, self.out.send(Ok(item))).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) => Err(End::Gone),
-            Err(_) => {
-                Err(End::Told(to_status(&Error::new(Code::StreamStalled, "the subscriber reads nothing"))))
-            }
+            Err(_) => Err(End::Told(to_status(&Error::new(
+                Code::StreamStalled,
+                "the subscriber has stopped reading",
+            )))),
         }
     }
 }

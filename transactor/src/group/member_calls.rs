@@ -54,7 +54,8 @@ pub(crate) struct GrpcCalls {
 impl GrpcCalls {
     fn client(&self, id: NodeId) -> Result<SegmentServiceClient<Channel>, Error> {
         let member = self.raft.status().borrow().members.get(&id).map(|(member, _)| member.clone());
-        let member = member.ok_or_else(|| Error::new(Code::MemberNotFound, "it is no member"))?;
+        let member = member
+            .ok_or_else(|| Error::new(Code::MemberNotFound, "the node is not a member of the cluster"))?;
         Ok(SegmentServiceClient::new(self.channels.get(id, &member, Purpose::Forward)))
     }
 
@@ -76,8 +77,9 @@ impl MemberCalls for GrpcCalls {
         for some in roots.chunks(MOST_ROOTS) {
             let roots = some.iter().map(|root| Bytes::copy_from_slice(root)).collect();
             let answer = timeout(HOLD_WITHIN, client.hold(v1::HoldRequest { roots, thorough })).await;
-            let answer =
-                answer.map_err(|_| Error::new(Code::Unreachable, "it does not have the index yet"))?;
+            let answer = answer.map_err(|_| {
+                Error::new(Code::Unreachable, "timed out waiting for the member to fetch the index")
+            })?;
             answer.map_err(|status| annals_wire::from_status(&status))?;
         }
         Ok(())
@@ -93,13 +95,13 @@ impl MemberCalls for GrpcCalls {
         let refused = |status| annals_wire::from_status(&status);
         let request = v1::BuildIndexRequest { incarnation: incarnation_to_wire(incarnation), build };
         let (mut client, mut deadline) = (self.client(id)?, Instant::now() + STALLED_AFTER);
-        let stalled = |_| Error::new(Code::Unreachable, "its index job does not go on");
+        let stalled = |_| Error::new(Code::Unreachable, "the member's index job has stalled");
         let opened = timeout_at(deadline, client.build_index(request)).await;
         let mut answers = opened.map_err(stalled)?.map_err(refused)?.into_inner();
         loop {
             let answer = timeout_at(deadline, answers.message()).await;
             let Some(answer) = answer.map_err(stalled)?.map_err(refused)? else {
-                return Err(Error::new(Code::Unreachable, "it has given up its index job"));
+                return Err(Error::new(Code::Unreachable, "the member aborted its index job"));
             };
             if answer.written_bytes > progress.written() {
                 deadline = Instant::now() + STALLED_AFTER;
@@ -113,7 +115,7 @@ impl MemberCalls for GrpcCalls {
 }
 
 fn root_of(answer: &v1::BuildIndexResponse) -> Result<RootRef, Error> {
-    let malformed = |_| Error::new(Code::InvalidArgument, "its answer names no root");
+    let malformed = |_| Error::new(Code::InvalidArgument, "the member's response contains an invalid root");
     Ok(RootRef {
         number: answer.root_number,
         hash: answer.root_hash[..].try_into().map_err(malformed)?,

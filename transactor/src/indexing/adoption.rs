@@ -24,7 +24,7 @@ pub(crate) async fn adopt_published<E: Engine>(group: &GroupMember<E>) -> bool {
             Ok(()) => (any, excised) = (true, excised | excises),
             Err(error) => {
                 all = false;
-                tracing::warn!(database = slot.name, %error, "root not adopted yet");
+                tracing::warn!(database = slot.name, %error, "could not adopt root; will retry");
             }
         }
     }

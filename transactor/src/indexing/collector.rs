@@ -54,16 +54,19 @@ pub(crate) async fn run<E: Engine>(group: GroupMember<E>) {
 /// `NOT_READY` until this process has run for the retention period, and while it receives segments; store errors.
 pub(crate) async fn collect<E: Engine>(group: &GroupMember<E>, dry_run: bool) -> Result<Collected, Error> {
     let state = &group.parts().collector;
-    let not_yet = |why: String| Error::new(Code::NotReady, why).hint("it will be done by itself");
+    let not_yet =
+        |why: String| Error::new(Code::NotReady, why).hint("garbage collection will run automatically");
     if !dry_run && let Some(left) = state.warm_up_left() {
         let left = left.as_secs() + 1;
-        return Err(not_yet(format!("this member runs for too short a time to collect; {left} s more")));
+        return Err(not_yet(format!(
+            "this member started too recently to collect garbage; {left} s remaining"
+        )));
     }
     let (roots, _) = refresh(group).await;
     let store = group.store().clone();
     let min_age = if store.is_local() { state.retention } else { state.retention.max(SHARED_STORE_MIN_AGE) };
     let collected = blocking(group, move || store.collect_garbage(&roots, min_age, dry_run)).await?;
-    collected.ok_or_else(|| not_yet("segments are on their way here".to_owned()))
+    collected.ok_or_else(|| not_yet("this member is still receiving segments".to_owned()))
 }
 
 /// Extends the retention of leased roots. An expired root may be partly deleted, so it is not revived.
@@ -124,10 +127,10 @@ async fn collect_periodically<E: Engine>(group: &GroupMember<E>) {
             Ok(Collected { removed, removed_bytes, kept, .. }) => {
                 (has_changed, collected) = (false, Some(Instant::now()));
                 if removed > 0 {
-                    tracing::info!(removed, removed_bytes, kept, "segments that nothing needs are gone");
+                    tracing::info!(removed, removed_bytes, kept, "deleted unreferenced segments");
                 }
             }
-            Err(error) => tracing::info!(%error, "garbage stays for now"),
+            Err(error) => tracing::info!(%error, "garbage collection postponed"),
         }
     }
 }
@@ -146,7 +149,9 @@ pub(crate) async fn unregister_dropped<E: Engine>(group: &GroupMember<E>, living
         let store = group.store().clone();
         match blocking(group, move || store.unregister_database(incarnation)).await {
             Ok(()) => drop(living.remove(&incarnation)),
-            Err(error) => tracing::info!(%error, "a deleted database keeps its name in the store for now"),
+            Err(error) => {
+                tracing::info!(%error, "could not remove the name of a deleted database from the store; will retry")
+            }
         }
     }
 }
@@ -183,7 +188,7 @@ pub(crate) async fn scrub<E: Engine>(group: &GroupMember<E>) {
             Ok(None) => break,
             Ok(Some(bytes)) => sleep(Duration::from_secs_f64(bytes as f64 / SCRUB_BYTES_PER_SECOND)).await,
             Err(error) => {
-                tracing::warn!(%error, "this member keeps something that cannot be read");
+                tracing::warn!(%error, "a stored segment cannot be read");
                 sleep(SCRUB_ERROR_BACKOFF).await;
             }
         }
@@ -192,7 +197,7 @@ pub(crate) async fn scrub<E: Engine>(group: &GroupMember<E>) {
     for root in group.newest_roots() {
         let store = store.clone();
         if let Err(error) = blocking(group, move || store.fetch_missing(&root, true)).await {
-            tracing::warn!(%error, "this member lacks a part of the index");
+            tracing::warn!(%error, "part of the index is missing on this member");
         }
     }
 }

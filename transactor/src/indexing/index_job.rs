@@ -50,7 +50,7 @@ async fn try_build<E: Engine>(group: &GroupMember<E>, slot: &Arc<DatabaseSlot<E>
     let (build, root) = loop {
         let start = Command::BuildStart(BuildStart { incarnation, base });
         let CommandResult::Build(build) = group.command(&start).await? else {
-            return Err(Error::new(Code::Internal, "the build was not let in"));
+            return Err(Error::new(Code::Internal, "the index build was rejected"));
         };
         let mut leadership = group.parts().raft.leadership();
         let term = *leadership.borrow();
@@ -59,7 +59,7 @@ async fn try_build<E: Engine>(group: &GroupMember<E>, slot: &Arc<DatabaseSlot<E>
             built = run(group, slot, build, follower) => built,
             // Its root would not be let in.
             _ = leadership.wait_for(|now| *now != term) => {
-                Err(Error::new(Code::NotLeader, "this member leads no more"))
+                Err(Error::new(Code::NotLeader, "this member is no longer the leader"))
             }
         };
         let error = match built {
@@ -72,7 +72,7 @@ async fn try_build<E: Engine>(group: &GroupMember<E>, slot: &Arc<DatabaseSlot<E>
         if follower.take().is_none() {
             return Err(error);
         }
-        tracing::info!(%error, database = slot.name, "no follower builds this index");
+        tracing::info!(%error, database = slot.name, "the follower did not build the index; building it on the leader");
     };
     let holders = group.replicate_root(root.hash, false).await?;
     let publish = PublishRoot { incarnation, build, base, root, holders };
@@ -109,7 +109,7 @@ pub(crate) async fn build_for_leader<E: Engine>(
     build: u64,
     progress: Arc<JobProgress>,
 ) -> Result<RootRef, Error> {
-    let busy = || Error::new(Code::NotReady, "this member builds another index");
+    let busy = || Error::new(Code::NotReady, "this member is building another index");
     let _turn = group.try_build_turn().ok_or_else(busy)?;
     group.parts().raft.wait_applied(build, CATCH_UP).await?;
     let unknown = || Error::new(Code::DbNotFound, "this member does not have the database");
@@ -117,7 +117,7 @@ pub(crate) async fn build_for_leader<E: Engine>(
     adopt_published(group).await;
     let adopted = group.parts().replica.adopted(incarnation).map(|root| root.hash);
     if adopted != slot.tip().root.map(|root| root.hash) {
-        return Err(Error::new(Code::NotReady, "this member does not read the last index yet"));
+        return Err(Error::new(Code::NotReady, "this member has not adopted the latest index yet"));
     }
     write(group, &slot, build, progress).await
 }

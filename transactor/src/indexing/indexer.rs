@@ -89,7 +89,7 @@ pub async fn run<E: Engine>(group: GroupMember<E>, config: IndexConfig) {
         let waits = leads(&group) && demand.values().any(|demand| demand.waits);
         idle = settled && unswept.is_none() && next.is_none() && !waits;
         if let Some(slot) = next {
-            tracing::info!(database = slot.name, "index build starts");
+            tracing::info!(database = slot.name, "index build started");
             let turn = group.build_turn().await;
             report(&slot, build(&group, &slot).await);
             drop(turn);

@@ -29,7 +29,7 @@ impl<E: Engine> GroupMember<E> {
         let slot = self.database(name, None)?;
         let t = slot.t();
         if t == 0 {
-            let message = format!("nothing has ever been written to the database '{name}'");
+            let message = format!("database '{name}' has no transactions");
             return Err(Error::new(Code::InvalidArgument, message).with("database", name));
         }
         let _turn = self.build_turn().await;
@@ -52,8 +52,8 @@ impl<E: Engine> GroupMember<E> {
     ) -> Result<Arc<DatabaseSlot<E>>, Error> {
         check_name(name)?;
         let exists = || {
-            let hint = "delete it first, or give the new one another name";
-            Error::new(Code::DbExists, format!("a database called {name} exists"))
+            let hint = "delete the existing database first, or choose another name";
+            Error::new(Code::DbExists, format!("database '{name}' already exists"))
                 .hint(hint)
                 .with("database", name)
         };
@@ -85,7 +85,7 @@ impl<E: Engine> GroupMember<E> {
         let (store, restored) = (self.store().clone(), slot.clone());
         let name = move || store.register_root(restored.incarnation, &root, &restored.name);
         if let Err(error) = blocking(self, name).await {
-            tracing::warn!(%error, "a restored database has no name in the store yet");
+            tracing::warn!(%error, "could not register the restored database in the store; will retry");
         }
         slot
     }

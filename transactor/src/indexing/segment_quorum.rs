@@ -51,7 +51,7 @@ impl<E: Engine> GroupMember<E> {
         }
         let (held, voters) = (holders.len(), voters.len());
         let message =
-            format!("only {held} of {voters} voters hold the index: {}", last_error.unwrap_or_default());
+            format!("only {held} of {voters} voters have the index: {}", last_error.unwrap_or_default());
         Err(Error::new(Code::QuorumAtRisk, message))
     }
 
@@ -80,13 +80,13 @@ impl<E: Engine> GroupMember<E> {
                 Err(error) => {
                     rounds += 1;
                     if rounds.is_power_of_two() {
-                        tracing::warn!(%error, rounds, "a new index waits until a majority holds it");
+                        tracing::warn!(%error, rounds, "waiting for a majority to store the new index");
                     }
                     tokio::time::sleep(PAUSE).await;
                 }
             }
         }
-        Err(Error::new(Code::NotLeader, "this member leads no more"))
+        Err(Error::new(Code::NotLeader, "this member is no longer the leader"))
     }
 
     /// The newest root of every database.
@@ -130,7 +130,7 @@ pub(crate) async fn complete<E: Engine>(group: &GroupMember<E>, whole: &mut Comp
             Ok(()) => drop(whole.insert(slot.incarnation, root.hash)),
             Err(error) => {
                 all = false;
-                tracing::warn!(database = slot.name, %error, "this member lacks a part of the index");
+                tracing::warn!(database = slot.name, %error, "part of the index is missing on this member");
             }
         }
     }

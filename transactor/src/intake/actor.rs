@@ -155,7 +155,7 @@ impl<E: Engine> Actor<E> {
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, EvaluatorState<E>> {
-        self.state.lock().expect("an evaluator that panicked has left the desk in an unknown state")
+        self.state.lock().expect("the evaluator state lock is not poisoned")
     }
 
     /// True if the caller must put it into the ready queue.
@@ -177,7 +177,7 @@ impl<E: Engine> Actor<E> {
     }
 
     fn inbox(&self) -> MutexGuard<'_, Inbox> {
-        self.inbox.lock().expect("no holder of the inbox panics")
+        self.inbox.lock().expect("the inbox lock is not poisoned")
     }
 }
 

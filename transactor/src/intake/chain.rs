@@ -31,6 +31,6 @@ impl RequestChain {
 
 /// What a request is told that stood behind a refused one.
 pub(super) fn not_applied() -> Error {
-    Error::new(Code::NotApplied, "a transaction before it in its stream was not committed")
-        .hint("send it again, under the same id, once that one is dealt with")
+    Error::new(Code::NotApplied, "an earlier transaction in the stream was not committed")
+        .hint("resolve the earlier transaction, then resend this one with the same id")
 }

@@ -34,7 +34,7 @@ enum SectionOutcome {
 pub(super) fn spawn<E: Engine>(shared: Arc<Shared<E>>, raft: &RaftHandle) -> mpsc::Sender<Flight<E>> {
     let (tx, mut flights) = mpsc::channel::<Flight<E>>(MAX_ENTRIES_IN_FLIGHT);
     let tasks = shared.tasks.clone();
-    raft.spawn(tasks.entered("settler of transactions", async move {
+    raft.spawn(tasks.entered("transaction completion", async move {
         while let Some(flight) = flights.recv().await {
             let outcome = flight.outcome.await;
             complete_entry(&shared, flight.epoch, flight.jobs, outcome);

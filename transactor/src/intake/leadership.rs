@@ -54,13 +54,13 @@ impl<E: Engine> Leadership<E> {
     }
 
     fn lock(&self) -> MutexGuard<'_, ConfirmationRequests<E>> {
-        self.requests.lock().expect("no holder of the questions panics")
+        self.requests.lock().expect("the confirmation lock is not poisoned")
     }
 }
 
 pub(super) fn spawn<E: Engine>(shared: Arc<Shared<E>>, raft: &RaftHandle) {
     let (host, tasks) = (raft.clone(), shared.tasks.clone());
-    raft.spawn(tasks.entered("confirmation of leadership", async move {
+    raft.spawn(tasks.entered("leadership confirmation", async move {
         while !shared.workers.is_stopped() {
             shared.leadership.news.notified().await;
             confirm(&shared, &host).await;
@@ -79,7 +79,7 @@ async fn confirm<E: Engine>(shared: &Shared<E>, raft: &RaftHandle) {
         if !matches!(shared.gate.phase(), Phase::Serving(_)) || shared.workers.is_stopped() {
             return;
         }
-        tracing::debug!(%error, "refusals wait until a majority confirms leadership");
+        tracing::debug!(%error, "delaying rejections until a majority confirms leadership");
         tokio::time::sleep(RETRY).await;
     }
     shared.leadership.confirmed.store(tickets, Ordering::Release);

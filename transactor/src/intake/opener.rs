@@ -16,7 +16,7 @@ const RETRY: Duration = Duration::from_millis(5);
 
 pub(super) fn spawn<E: Engine>(shared: Arc<Shared<E>>, raft: RaftHandle) {
     let tasks = shared.tasks.clone();
-    tokio::spawn(tasks.entered("opener of epochs", async move {
+    tokio::spawn(tasks.entered("epoch opener", async move {
         let mut opener = Opener {
             leadership: raft.leadership(),
             status: raft.status(),
@@ -76,7 +76,7 @@ impl<E: Engine> Opener<E> {
             match self.raft.propose(open.encode(), term).await.await {
                 Outcome::Applied { result: CommandResult::Epoch(epoch), .. } => {
                     if self.shared.committed.epoch() == epoch {
-                        tracing::info!(term, epoch, "epoch open: this member writes");
+                        tracing::info!(term, epoch, "epoch opened; this member accepts writes");
                         self.shared.gate.serve(Epoch { term, epoch });
                         self.shared.wake_all();
                         return;

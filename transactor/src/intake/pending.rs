@@ -62,11 +62,11 @@ impl Pending {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<u128, Waiters>> {
-        self.ids.lock().expect("no holder of the pending calls panics")
+        self.ids.lock().expect("the pending calls lock is not poisoned")
     }
 }
 
 pub(super) fn reused() -> Error {
-    Error::new(Code::TransactionIdReused, "this transaction id belongs to another transaction")
-        .hint("draw a new id for each transaction; repeat one only to send the same bytes again")
+    Error::new(Code::TransactionIdReused, "this transaction id was already used for a different transaction")
+        .hint("use a new id for each transaction; reuse an id only to resend identical data")
 }

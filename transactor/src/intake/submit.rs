@@ -44,7 +44,7 @@ pub(super) fn spawn<E: Engine>(
         kib: Arc::new(Semaphore::new(MAX_KIB_IN_FLIGHT)),
     };
     let tasks = shared.tasks.clone();
-    raft.spawn(tasks.entered("submitter of transactions", async move {
+    raft.spawn(tasks.entered("transaction submitter", async move {
         // The shared state outlives its tasks, so that a late answer finds its caller.
         let _shared = shared;
         submitter.run().await;

@@ -199,9 +199,9 @@ fn evaluated<E: Engine>(
     catch_unwind(AssertUnwindSafe(evaluate)).unwrap_or_else(|_| {
         Err(Error::new(
             Code::Internal,
-            "this transaction cannot be evaluated: it meets a defect of the transactor",
+            "internal error while evaluating the transaction",
         )
-        .hint("the transactor's log has the place; please report it with the transaction"))
+        .hint("this is a bug; please report it with the transaction and the panic message in the transactor's log"))
     })
 }
 

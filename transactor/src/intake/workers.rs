@@ -81,7 +81,7 @@ impl<E: Engine> Workers<E> {
     /// Waits on a thread for the next actor; none after [`Workers::stop`].
     fn wait(&self, news: &Condvar) -> Option<Arc<Actor<E>>> {
         let idle = |ready: &mut Ready<E>| ready.actors.is_empty() && !ready.stopped;
-        let mut ready = news.wait_while(self.lock(), idle).expect("no holder of the ready queue panics");
+        let mut ready = news.wait_while(self.lock(), idle).expect("the ready queue lock is not poisoned");
         if ready.stopped { None } else { ready.actors.pop_front() }
     }
 
@@ -102,7 +102,7 @@ impl<E: Engine> Workers<E> {
     }
 
     fn lock(&self) -> MutexGuard<'_, Ready<E>> {
-        self.ready.lock().expect("no holder of the ready queue panics")
+        self.ready.lock().expect("the ready queue lock is not poisoned")
     }
 }
 
@@ -149,7 +149,7 @@ async fn run<E: Engine>(shared: Arc<Shared<E>>) {
 
 fn handed_over(taken: bool) {
     if !taken {
-        tracing::debug!("the submitter has stopped; sections are dropped");
+        tracing::debug!("the submitter has stopped; dropping sections");
     }
 }
 

@@ -87,14 +87,16 @@ impl<E: Engine> Admission<E> {
                     return error;
                 }
                 // Its process is about to be stopped. One that ended here would be started again, and ask to come back.
-                self.wait_for("the group has let this member go: it waits to be stopped".to_owned());
+                self.wait_for(
+                    "this member was removed from the cluster and is waiting to be stopped".to_owned(),
+                );
                 return std::future::pending().await;
             }
             if self.enroll
                 && raft.status().borrow().role == Role::Learner
                 && let Err(error) = self.request_promotion().await
             {
-                tracing::debug!(%error, "no vote yet");
+                tracing::debug!(%error, "not promoted to voter yet");
             }
         }
     }
@@ -125,7 +127,7 @@ impl<E: Engine> Admission<E> {
         let raft = &self.group.parts().raft;
         if !raft.is_outside() && !raft.config().founds && since_admitted < SILENCE {
             // The leader will speak to it. One that was lost meanwhile has to be asked again.
-            self.wait_for("the group has let this member in, and begins to fill it".to_owned());
+            self.wait_for("this member was admitted to the cluster and is waiting to catch up".to_owned());
             return Ok(PAUSE);
         }
         let answers = raft.greet(self.others.clone()).await;
@@ -133,7 +135,7 @@ impl<E: Engine> Admission<E> {
             return self.request_admission(&self.others[at], answer, &answers).await;
         }
         if !raft.config().founds {
-            self.wait_for("no group has let this member in yet".to_owned());
+            self.wait_for("this member has not been admitted to a cluster yet".to_owned());
             return Ok(PAUSE);
         }
         let missing: Vec<&str> = self
@@ -144,7 +146,7 @@ impl<E: Engine> Admission<E> {
             .collect();
         if !missing.is_empty() {
             self.wait_for(format!(
-                "a group is founded when all its members are there; missing: {}",
+                "waiting for all members to bootstrap the cluster; missing: {}",
                 missing.join(", ")
             ));
             return Ok(PAUSE);
@@ -177,17 +179,17 @@ impl<E: Engine> Admission<E> {
             // Let in: the leader will speak to it.
             Some(MemberStanding::Member) => {}
             Some(MemberStanding::Stranger) if self.enroll => {
-                self.wait_for(format!("node {number} is new, and asks the group to be added"));
+                self.wait_for(format!("node {number} is new and is requesting to join the cluster"));
                 let request = v1::AddMemberRequest { node_id: number, addr: addr.clone() };
                 let asked = AdminServiceClient::new(channel()).add_member(request).await;
                 asked.map_err(|status| from_status(&status))?;
             }
             Some(MemberStanding::Stranger) => self.wait_for(format!(
-                "this member is not in the group yet: run 'annals cluster add {number} {addr}'"
+                "this member is not in the cluster yet: run 'annals cluster add {number} {addr}'"
             )),
             Some(_) if self.rejoin => {
                 self.wait_for(format!(
-                    "node {number} has lost its data, and asks the group to be filled again"
+                    "node {number} has lost its data and is requesting to rejoin the cluster"
                 ));
                 let request = v1::ReplaceMemberRequest {
                     node_id: number,
@@ -198,10 +200,10 @@ impl<E: Engine> Admission<E> {
                 asked.map_err(|status| from_status(&status))?;
             }
             Some(_) => self.wait_for(format!(
-                "node {number} has lost its data, and has no vote: run 'annals cluster replace {number}'"
+                "node {number} has lost its data and cannot vote: run 'annals cluster replace {number}'"
             )),
             None if raft.is_outside() => {
-                self.wait_for("the group is there, and has no leader at the moment".to_owned());
+                self.wait_for("the cluster exists but currently has no leader".to_owned());
             }
             None => {}
         }
@@ -241,7 +243,7 @@ async fn bootstrap(
         members.insert(answer.node_id, member);
     }
     raft.initialize(members).await?;
-    tracing::info!(group, members = answers.len() + 1, "group founded");
+    tracing::info!(group, members = answers.len() + 1, "cluster bootstrapped");
     Ok(())
 }
 

@@ -41,7 +41,7 @@ pub async fn run_as(
         (Err(error), Some(dir)) if config.enroll && was_removed(&error) => {
             let former = set_aside(dir)?;
             let hint = format!(
-                "it is in {} now: started again, this process joins as a new member",
+                "the old data was moved to {}; restart this process to join as a new member",
                 former.display()
             );
             Err(error.hint(hint))

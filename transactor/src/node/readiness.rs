@@ -66,10 +66,10 @@ impl<E: Engine> Watcher<E> {
             return Some(what);
         }
         if self.group.store().is_absent() {
-            return Some("there is no store where its configuration says: is it mounted?".to_owned());
+            return Some("no store found at the configured location; check that it is mounted".to_owned());
         }
         if self.group.store().is_migrating() {
-            return Some("it brings its indexes to another store".to_owned());
+            return Some("this member is copying its indexes to a new store".to_owned());
         }
         let status = self.group.parts().raft.status().borrow().clone();
         match status.role {
@@ -78,9 +78,12 @@ impl<E: Engine> Watcher<E> {
                 let serving = matches!(*self.group.parts().intake.phase().borrow(), Phase::Serving(_));
                 let answered =
                     self.group.parts().raft.majority_silence().is_some_and(|silence| silence <= SILENCE);
-                (!serving || !answered).then(|| "it leads, and waits for a majority".to_owned())
+                (!serving || !answered)
+                    .then(|| "this member is the leader and is waiting for a majority".to_owned())
             }
-            Role::Learner => Some("it has no vote: it is being filled, or waits to be promoted".to_owned()),
+            Role::Learner => {
+                Some("this member is a learner: it is catching up or waiting to be promoted".to_owned())
+            }
             Role::Follower => self.follower(status.votes),
         }
     }
@@ -88,17 +91,17 @@ impl<E: Engine> Watcher<E> {
     fn follower(&mut self, votes: bool) -> Option<String> {
         let raft = &self.group.parts().raft;
         let Some(silence) = raft.leader_silence() else {
-            return Some("no leader has spoken to it yet".to_owned());
+            return Some("no contact with a leader yet".to_owned());
         };
         if silence > SILENCE {
             self.goal = None;
-            return Some(format!("no leader has spoken to it for over {} s", SILENCE.as_secs()));
+            return Some(format!("no contact with a leader for more than {} s", SILENCE.as_secs()));
         }
         if !votes {
-            return Some("its vote does not count yet".to_owned());
+            return Some("this member's promotion to voter is not committed yet".to_owned());
         }
         let is_late = Goal::is_late(&mut self.goal, raft.progress());
-        is_late.then(|| "what the group has committed is being applied".to_owned())
+        is_late.then(|| "this member is applying committed log entries".to_owned())
     }
 }
 

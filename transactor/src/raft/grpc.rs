@@ -66,7 +66,7 @@ impl Channels {
     /// The channel to a member for one purpose.
     #[must_use]
     pub fn get(&self, id: NodeId, member: &Member, purpose: Purpose) -> Channel {
-        let mut open = self.open.lock().expect("no holder of the channels panics");
+        let mut open = self.open.lock().expect("the channels lock is not poisoned");
         let key = (id, member.addr.clone(), purpose);
         open.entry(key).or_insert_with(|| (self.connect)(id, member)).clone()
     }
@@ -135,7 +135,7 @@ impl RaftNetworkV2<Types> for GrpcLink {
         option: RPCOption,
     ) -> RpcResult<AppendEntriesResponse<Types>> {
         let mut answers = self.stream_append(stream::iter([rpc]), option).await?;
-        let answer = answers.next().await.ok_or_else(|| network_error("the peer ended the stream"))?;
+        let answer = answers.next().await.ok_or_else(|| network_error("the peer closed the stream"))?;
         answer.map(AppendEntriesResponse::from)
     }
 
@@ -236,7 +236,7 @@ async fn next_answer(
             Ok(Ok(Some(message))) => return Some(wire::get_append_result(message).map_err(network_error)),
             Ok(Ok(None)) => return None,
             Ok(Err(status)) => return Some(Err(rpc_error(&status))),
-            Err(_) if outstanding => return Some(Err(network_error("the peer stopped answering"))),
+            Err(_) if outstanding => return Some(Err(network_error("the peer stopped responding"))),
             Err(_) => outstanding = sent.load(Ordering::Relaxed) > received,
         }
     }
@@ -245,7 +245,7 @@ async fn next_answer(
 async fn within<T>(limit: Duration, call: impl Future<Output = Result<T, tonic::Status>>) -> RpcResult<T> {
     match tokio::time::timeout(limit, call).await {
         Ok(answer) => answer.map_err(|status| rpc_error(&status)),
-        Err(_) => Err(network_error(format!("no answer within {} ms", limit.as_millis()))),
+        Err(_) => Err(network_error(format!("no response within {} ms", limit.as_millis()))),
     }
 }
 
@@ -275,7 +275,7 @@ pub(super) async fn ask_read_index(
     let request = v1::ReadIndexRequest { envelope: Some(envelope(cluster_id, from, to)) };
     let answer = tokio::time::timeout(timeout, client.read_index(request)).await;
     let answer =
-        answer.map_err(|_| Error::new(Code::Unreachable, format!("node {to} did not answer in time")))?;
+        answer.map_err(|_| Error::new(Code::Unreachable, format!("node {to} did not respond in time")))?;
     let answer = answer.map_err(|status| annals_wire::error::from_status(&status))?.into_inner();
     let id = answer.read_log_id.unwrap_or_default();
     Ok(LogPosition { term: id.term, index: id.index })

@@ -186,7 +186,7 @@ impl RaftHandle {
 
     /// Changes what the data directory says of this member; nothing to change where none is kept.
     pub(super) fn record(&self, change: impl FnOnce(&mut DataDir) -> Result<(), Error>) -> Result<(), Error> {
-        let mut data_dir = self.inner.data_dir.lock().expect("no holder of the data directory panics");
+        let mut data_dir = self.inner.data_dir.lock().expect("the data directory lock is not poisoned");
         data_dir.as_mut().map_or(Ok(()), change)
     }
 
@@ -239,7 +239,7 @@ impl RaftHandle {
         match self.inner.raft.initialize(members).await {
             Ok(()) => Ok(()),
             Err(RaftError::APIError(openraft::errors::InitializeError::NotAllowed(_))) => Ok(()),
-            Err(error) => Err(Error::new(Code::Config, format!("cannot found the group: {error}"))),
+            Err(error) => Err(Error::new(Code::Config, format!("cannot bootstrap the cluster: {error}"))),
         }
     }
 
@@ -304,7 +304,10 @@ impl RaftHandle {
         let wait =
             self.inner.raft.wait(Some(timeout)).applied_index_at_least(Some(index), "read index").await;
         wait.map(drop).map_err(|_| {
-            Error::new(Code::BasisNotReached, format!("log index {index} is not applied in time"))
+            Error::new(
+                Code::BasisNotReached,
+                format!("timed out waiting for log index {index} to be applied"),
+            )
         })
     }
 
@@ -320,7 +323,7 @@ impl RaftHandle {
         let taken =
             async { while metrics.borrow_watched().snapshot <= before && metrics.changed().await.is_ok() {} };
         if tokio::time::timeout(SNAPSHOT_WAIT, taken).await.is_err() {
-            tracing::debug!("no newer index is covered");
+            tracing::debug!("no snapshot taken: roots cover no newer log index");
         }
     }
 
@@ -329,7 +332,7 @@ impl RaftHandle {
         let Some(log) = self.disk_log() else { return };
         match tokio::task::spawn_blocking(move || log.begin_sweep()).await {
             Ok(Ok(())) => {}
-            failed => tracing::warn!(?failed, "what was excised stays in the raft log for now"),
+            failed => tracing::warn!(?failed, "could not start removing excised data from the raft log"),
         }
     }
 
@@ -363,7 +366,7 @@ impl RaftHandle {
     /// Stops taking part. Durable state stays behind, whole.
     pub async fn shutdown(&self) {
         if let Err(error) = self.inner.raft.shutdown().await {
-            tracing::warn!(?error, "raft stopped badly");
+            tracing::warn!(?error, "raft did not shut down cleanly");
         }
         self.inner.threads.end().await;
         drop(self.inner.data_dir.lock().ok().and_then(|mut data_dir| data_dir.take()));
@@ -388,7 +391,7 @@ impl RaftHandle {
 }
 
 pub(crate) fn not_leader(leader: Option<NodeId>) -> Error {
-    let error = Error::new(Code::NotLeader, "this member does not lead");
+    let error = Error::new(Code::NotLeader, "this member is not the leader");
     match leader {
         Some(leader) => error.with("leader", number_of(leader)),
         None => error,
@@ -397,7 +400,7 @@ pub(crate) fn not_leader(leader: Option<NodeId>) -> Error {
 
 pub(crate) fn unknown_outcome() -> Error {
     Error::new(Code::UnknownOutcome, "the transaction may or may not have been committed")
-        .hint("send it again under the same transaction id: it is committed at most once")
+        .hint("resend it with the same transaction id; it is committed at most once")
 }
 
 pub(super) fn stopped(error: impl std::fmt::Display) -> Error {

@@ -171,8 +171,8 @@ pub fn set_aside(dir: &Path) -> Result<PathBuf, Error> {
 /// The way back for a member that has lost its log. It keeps its number, its certificate and its configuration.
 pub(crate) fn replace_hint(number: u64) -> String {
     format!(
-        "in a group of several, move its data directory away, start it with an empty one, and run \
-         'annals cluster replace {number}': the others fill it again"
+        "in a multi-member cluster, move the data directory away, start the member with an empty one, and \
+         run 'annals cluster replace {number}'; it then catches up from the other members"
     )
 }
 
@@ -207,7 +207,7 @@ fn read_identity(dir: &Path) -> Result<Option<Identity>, Error> {
 fn checked(identity: Identity, dir: &Path, cluster_id: &str, node_id: u64) -> Result<Identity, Error> {
     if identity.format > DATA_FORMAT {
         let message = format!(
-            "{} has data format {}, this version knows those up to {DATA_FORMAT}",
+            "{} has data format {}, but this version supports formats up to {DATA_FORMAT}",
             dir.display(),
             identity.format
         );

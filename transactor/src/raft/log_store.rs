@@ -69,7 +69,7 @@ impl DiskLog {
         let lock = ChunkedWal::<RaftWalTypes<LogTypes>>::acquire_lock(&config.wal)?;
         let end = recovery::settle(dir)?;
         if end == 0 && has_begun {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "it is gone"));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "the log is missing"));
         }
         drop(lock);
         let mut log = RaftLog::open(Arc::new(config)).map_err(as_damage)?;
@@ -88,11 +88,11 @@ impl DiskLog {
     }
 
     fn read(&self) -> RwLockReadGuard<'_, RaftLog<LogTypes>> {
-        self.log.read().expect("no holder of the log lock panics")
+        self.log.read().expect("the log lock is not poisoned")
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, RaftLog<LogTypes>> {
-        self.log.write().expect("no holder of the log lock panics")
+        self.log.write().expect("the log lock is not poisoned")
     }
 
     /// Changes the log. After its writer thread has failed, the log only reports a closed channel; this returns the
@@ -237,7 +237,7 @@ fn end_of(
     match written {
         Ok(record) => Ok(record.offset + record.size),
         Err(error) if holds(log) => {
-            tracing::warn!(%error, "no new file of the raft log can be begun; the last one goes on");
+            tracing::warn!(%error, "could not create a new raft log file; continuing with the current one");
             Ok(log.stat().open_chunk.global_end)
         }
         Err(error) => Err(error),

@@ -45,7 +45,7 @@ impl RaftHandle {
         let mut client = self.client(id, member)?;
         let call = client.greet(self.greeting().await?);
         let answer = tokio::time::timeout(GREETING_TIMEOUT, call).await;
-        let silent = |_| Error::new(Code::Unreachable, format!("{} does not answer", member.addr));
+        let silent = |_| Error::new(Code::Unreachable, format!("{} does not respond", member.addr));
         Ok(answer.map_err(silent)?.map_err(|status| annals_wire::from_status(&status))?.into_inner())
     }
 
@@ -54,8 +54,9 @@ impl RaftHandle {
         id: NodeId,
         member: &Member,
     ) -> Result<RaftServiceClient<tonic::transport::Channel>, Error> {
-        let channels =
-            self.channels().ok_or_else(|| Error::new(Code::Internal, "a member without a network"))?;
+        let channels = self
+            .channels()
+            .ok_or_else(|| Error::new(Code::Internal, "this member has no network connections"))?;
         Ok(RaftServiceClient::new(channels.get(id, member, Purpose::Forward)))
     }
 
@@ -84,7 +85,7 @@ impl RaftHandle {
         let request = v1::AdmitRequest { envelope, group: group.to_owned() };
         let mut client = self.client(id, member)?;
         let answer = tokio::time::timeout(GREETING_TIMEOUT * 4, client.admit(request)).await;
-        let silent = |_| Error::new(Code::Unreachable, format!("{} does not answer", member.addr));
+        let silent = |_| Error::new(Code::Unreachable, format!("{} does not respond", member.addr));
         answer.map_err(silent)?.map(drop).map_err(|status| annals_wire::from_status(&status))
     }
 
@@ -136,9 +137,9 @@ impl RaftHandle {
         let own = self.group().unwrap_or_default();
         answers.values().try_for_each(|answer| {
             if !own.is_empty() && !answer.group.is_empty() && answer.group != own && !answer.outside {
-                let message = format!("node {} belongs to another group of this name", self.number());
+                let message = format!("node {} belongs to another cluster with the same name", self.number());
                 return Err(Error::new(Code::DataDirInvalid, message)
-                    .hint("give each cluster a cluster_id and an authority of its own"));
+                    .hint("give each cluster its own cluster_id and CA"));
             }
             accept(self.number(), answer)
         })
@@ -151,17 +152,20 @@ fn accept(number: u64, answer: &v1::GreetResponse) -> Result<(), Error> {
     let (code, message, hint) = match answer.caller() {
         MemberStanding::Removed => (
             Code::DataDirInvalid,
-            format!("this data directory is of a member {number} that the group has let go"),
-            "to take it in again start it with an empty one, and run 'annals cluster add'".to_owned(),
+            format!("this data directory belongs to member {number}, which was removed from the cluster"),
+            "to add the member again, start it with an empty data directory and run 'annals cluster add'"
+                .to_owned(),
         ),
         MemberStanding::Elsewhere => (
             Code::DataDirLocked,
-            format!("node {number} takes part already, at {}: this data directory is a copy", answer.addr),
-            "stop this process; a new member starts with an empty data directory".to_owned(),
+            format!("node {number} is already running at {}: this data directory is a copy", answer.addr),
+            "stop this process; a new member must start with an empty data directory".to_owned(),
         ),
         MemberStanding::Outdated => (
             Code::DataDirInvalid,
-            format!("this data directory is older than what node {number} has confirmed to its group"),
+            format!(
+                "this data directory is older than the log that node {number} has acknowledged to the cluster"
+            ),
             replace_hint(number),
         ),
         _ => return Ok(()),

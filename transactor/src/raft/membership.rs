@@ -117,9 +117,9 @@ impl RaftHandle {
                 goal = None;
             }
             if begun.elapsed() >= timeout {
-                let message = format!("node {} is still being filled", number_of(id));
+                let message = format!("node {} is still catching up", number_of(id));
                 return Err(Error::new(Code::DeadlineExceeded, message)
-                    .hint("the group goes on filling it; ask again, or see 'annals cluster status'"));
+                    .hint("it continues to catch up; try again, or check 'annals cluster status'"));
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }
@@ -179,7 +179,7 @@ impl RaftHandle {
         if to == self.node_id() || !self.voters().contains(&to) {
             let message = format!("node {} cannot take over leadership", number_of(to));
             return Err(Error::new(Code::InvalidArgument, message)
-                .hint("name another member that votes; 'annals cluster status' shows them"));
+                .hint("specify another voter; 'annals cluster status' lists them"));
         }
         self.raft().trigger().transfer_leader(to).await.map_err(stopped)
     }
@@ -223,12 +223,12 @@ impl RaftHandle {
         let missing: Vec<String> =
             voters.iter().filter(|id| !is_there(id)).map(|id| number_of(*id).to_string()).collect();
         let message = format!(
-            "of {} voters only {there} would be there and up to date; missing: {}",
+            "only {there} of {} voters would be reachable and up to date; missing: {}",
             voters.len(),
             missing.join(", ")
         );
         Err(Error::new(Code::QuorumAtRisk, message)
-            .hint("bring those back or replace them first; 'annals cluster status' shows how they are"))
+            .hint("restart or replace those members first; 'annals cluster status' shows their state"))
     }
 
     async fn change_members(&self, change: ChangeMembers<NodeId, Member>) -> Result<(), Error> {
@@ -241,7 +241,7 @@ impl RaftHandle {
 }
 
 pub(crate) fn no_member(number: u64) -> Error {
-    Error::new(Code::MemberNotFound, format!("the group has no member {number}"))
+    Error::new(Code::MemberNotFound, format!("the cluster has no member {number}"))
         .hint("'annals cluster status' shows the members")
 }
 

@@ -28,7 +28,7 @@ pub(crate) struct MemoryLog {
 
 impl MemoryLog {
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("no holder of the log lock panics")
+        self.inner.lock().expect("the log lock is not poisoned")
     }
 }
 

@@ -80,7 +80,7 @@ impl RaftHandle {
     /// The group that it belongs to, where that has a name.
     #[must_use]
     pub fn group(&self) -> Option<String> {
-        self.participation().group.lock().expect("no holder of the group's name panics").clone()
+        self.participation().group.lock().expect("the group id lock is not poisoned").clone()
     }
 
     /// Lets this member into `group`; for good, once this returns.
@@ -91,11 +91,11 @@ impl RaftHandle {
         if self.group().is_some_and(|own| own != group) && self.has_begun() {
             return Err(Error::new(
                 Code::DataDirInvalid,
-                format!("node {} belongs to another group of the same name", self.number()),
+                format!("node {} belongs to another cluster with the same name", self.number()),
             ));
         }
         self.record(|data_dir| data_dir.join(group))?;
-        *self.participation().group.lock().expect("no holder of the group's name panics") =
+        *self.participation().group.lock().expect("the group id lock is not poisoned") =
             Some(group.to_owned());
         self.participation().outside.send_replace(false);
         Ok(())
@@ -109,7 +109,10 @@ impl RaftHandle {
         if self.is_outside() {
             return Err(Error::new(
                 Code::NotReady,
-                format!("node {} has a new data directory, and no group has let it in", self.number()),
+                format!(
+                    "node {} has a new data directory and has not been admitted to a cluster",
+                    self.number()
+                ),
             ));
         }
         if !self.has_begun() {
@@ -132,11 +135,12 @@ impl RaftHandle {
         }
         let number = self.number();
         let message = format!(
-            "node {number} has lost its data and founded a new group, while the group that it belongs to goes on without it"
+            "node {number} lost its data and bootstrapped a new cluster, but its original cluster is \
+             still running"
         );
         Err(Error::new(Code::DataDirInvalid, message).hint(format!(
-            "put `join` with an address of the others into its configuration, start it with an empty data directory, and \
-             run 'annals cluster replace {number}'"
+            "set `join` to the address of another member, start this member with an empty data directory, \
+             and run 'annals cluster replace {number}'"
         )))
     }
 

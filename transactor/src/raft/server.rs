@@ -33,13 +33,13 @@ impl RaftServer {
     /// Says why a stream is refused, unless the one before was for the same reason.
     fn note_refusal(&self, status: &Status) {
         if annals_wire::is_broken(status) {
-            tracing::debug!(%status, "a leader's stream broke off");
+            tracing::debug!(%status, "the leader's append stream was interrupted");
             return;
         }
         let mut last = self.refusal.lock().unwrap_or_else(PoisonError::into_inner);
         if *last != status.message() {
             status.message().clone_into(&mut last);
-            tracing::warn!(%status, "raft append stream refused");
+            tracing::warn!(%status, "raft append stream rejected");
         }
     }
 
@@ -65,12 +65,12 @@ impl RaftServer {
         envelope: Option<&'a v1::RaftEnvelope>,
     ) -> Result<&'a v1::RaftEnvelope, Status> {
         let envelope =
-            envelope.ok_or_else(|| Status::invalid_argument("raft message without an envelope"))?;
+            envelope.ok_or_else(|| Status::invalid_argument("raft message is missing its envelope"))?;
         let certified = || caller.into_iter().flat_map(Principal::node_ids);
         if !certified().any(|id| names(id, envelope.from_node_id)) {
             let ids: Vec<&str> = certified().collect();
             let (ids, id) = (ids.join(", "), envelope.from_node_id);
-            let message = format!("a certificate of node {ids} cannot speak for node {id}");
+            let message = format!("a certificate for node {ids} is not valid for node {id}");
             return Err(Status::permission_denied(message));
         }
         if envelope.cluster_id != self.handle.cluster_id() {
@@ -187,7 +187,7 @@ impl RaftService for RaftServer {
         let request = request.into_inner();
         let envelope = self.know(caller.as_deref(), request.envelope.as_ref())?;
         if envelope.to_node_id != self.handle.node_id() {
-            return Err(Status::failed_precondition("the data directory is another one than was greeted"));
+            return Err(Status::failed_precondition("the data directory has changed since the handshake"));
         }
         self.handle.enter(&request.group).map_err(|error| to_status(&error))?;
         Ok(Response::new(v1::AdmitResponse {}))

@@ -276,5 +276,5 @@ fn cannot_recover(number: u64, failed: Result<Option<Fatal<Types>>, JoinError>) 
 }
 
 fn damaged(number: u64, what: String) -> Error {
-    Error::new(Code::DamagedLog, format!("node {number} is damaged: {what}")).hint(replace_hint(number))
+    Error::new(Code::DamagedLog, format!("node {number} has corrupt data: {what}")).hint(replace_hint(number))
 }

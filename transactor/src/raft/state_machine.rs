@@ -177,7 +177,7 @@ impl RaftStateMachine<Types> for Adapter {
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: Bytes) -> io::Result<()> {
         let position = meta.last_log_id.as_ref().map(position_of);
         let install = || self.machine.install(position, &snapshot);
-        let installed = self.retry.run("reading what a snapshot names", is_transient, install).await;
+        let installed = self.retry.run("reading the roots of a snapshot", is_transient, install).await;
         installed.map_err(|error| self.retry.record_fatal(error))?;
         self.last_applied = meta.last_log_id;
         self.memberships = vec![meta.last_membership.clone()];
@@ -203,7 +203,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
         let snapshot = self
             .snapshot
             .take()
-            .ok_or_else(|| io::Error::other("no index is covered by published roots yet"))?;
+            .ok_or_else(|| io::Error::other("no log index is covered by published roots yet"))?;
         self.store.keep(&snapshot, &self.retry).await?;
         Ok(snapshot)
     }
@@ -235,7 +235,9 @@ impl SnapshotStore {
         let newest = match &location {
             SnapshotLocation::Memory => None,
             #[cfg(test)]
-            SnapshotLocation::Kept(kept) => kept.lock().expect("no holder of a kept snapshot panics").clone(),
+            SnapshotLocation::Kept(kept) => {
+                kept.lock().expect("the kept snapshot lock is not poisoned").clone()
+            }
             SnapshotLocation::File(path) => match std::fs::read(path) {
                 Ok(bytes) => Some(
                     snapshot_from_bytes(bytes.into())
@@ -249,7 +251,7 @@ impl SnapshotStore {
     }
 
     fn newest(&self) -> Option<Snapshot> {
-        self.newest.lock().expect("no holder of the snapshot lock panics").clone()
+        self.newest.lock().expect("the snapshot lock is not poisoned").clone()
     }
 
     /// Keeps the newer of the stored snapshot and this one.
@@ -259,7 +261,7 @@ impl SnapshotStore {
     }
 
     fn save(&self, snapshot: &Snapshot) -> Result<(), Error> {
-        let mut newest = self.newest.lock().expect("no holder of the snapshot lock panics");
+        let mut newest = self.newest.lock().expect("the snapshot lock is not poisoned");
         if newest.as_ref().is_some_and(|kept| kept.meta.last_log_id >= snapshot.meta.last_log_id) {
             return Ok(());
         }
@@ -272,7 +274,7 @@ impl SnapshotStore {
             SnapshotLocation::Memory => {}
             #[cfg(test)]
             SnapshotLocation::Kept(kept) => {
-                *kept.lock().expect("no holder of a kept snapshot panics") = Some(snapshot.clone());
+                *kept.lock().expect("the kept snapshot lock is not poisoned") = Some(snapshot.clone());
             }
         }
         *newest = Some(snapshot.clone());

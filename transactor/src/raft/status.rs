@@ -74,10 +74,7 @@ pub(super) fn watch(
             Err(fatal) => Some(fatal.to_string()),
         };
         if let Some(fault) = &fault {
-            tracing::error!(
-                fault,
-                "raft has stopped; this member takes no more part until it is started again"
-            );
+            tracing::error!(fault, "raft has stopped; this member is out of service until it is restarted");
         }
         leadership.send_replace(None);
         status.send_modify(|known| {

@@ -88,7 +88,7 @@ impl StorageRetry {
             if !may_retry || !is_retryable(&error) {
                 return Err(error);
             }
-            tracing::warn!(%error, hint = error.hint_text(), "{what} has to wait; it is tried again");
+            tracing::warn!(%error, hint = error.hint_text(), "{what} failed; retrying");
             let pause = backoff.pause();
             tokio::time::sleep(pause).await;
             waited += pause;

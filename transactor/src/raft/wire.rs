@@ -17,7 +17,7 @@ pub(super) type AppendResult = Result<Option<LogId>, StreamAppendError<Types>>;
 
 /// A message lacks a field that its sender always sets.
 #[derive(Debug, thiserror::Error)]
-#[error("raft message without {0}")]
+#[error("raft message is missing {0}")]
 pub(super) struct Missing(&'static str);
 
 pub(super) fn put_log_id(id: &LogId) -> v1::RaftLogId {

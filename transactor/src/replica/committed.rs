@@ -76,7 +76,7 @@ impl<E: Engine> DatabaseSlot<E> {
         if !self.is_stranded() {
             return Ok(());
         }
-        let message = format!("the index of the database '{}' cannot be read here yet", self.name);
+        let message = format!("the index of database '{}' is not available on this member yet", self.name);
         Err(Error::new(Code::SegmentUnavailable, message).with("database", &self.name))
     }
 
@@ -119,12 +119,12 @@ impl<E: Engine> DatabaseSlot<E> {
 
     /// The feed's frames. Held for a copy of some pointers at most.
     pub(crate) fn ring(&self) -> MutexGuard<'_, Ring> {
-        self.ring.lock().expect("no holder of the ring panics")
+        self.ring.lock().expect("the ring lock is not poisoned")
     }
 
     pub(crate) fn set_tip(&self, tip: Tip<E::Value>) {
         let t = tip.t;
-        *self.tip.write().expect("no holder of the tip panics") = tip;
+        *self.tip.write().expect("the tip lock is not poisoned") = tip;
         self.reached.send_if_modified(|known| std::mem::replace(known, t) != t);
     }
 
@@ -164,11 +164,11 @@ impl<E: Engine> DatabaseSlot<E> {
     }
 
     fn read_tip(&self) -> RwLockReadGuard<'_, Tip<E::Value>> {
-        self.tip.read().expect("no holder of the tip panics")
+        self.tip.read().expect("the tip lock is not poisoned")
     }
 
     fn lock_expected(&self) -> MutexGuard<'_, VecDeque<Expected<E::Value>>> {
-        self.expected.lock().expect("no holder of the expectations panics")
+        self.expected.lock().expect("the expected values lock is not poisoned")
     }
 }
 
@@ -303,10 +303,10 @@ impl<E: Engine> Committed<E> {
     }
 
     fn read(&self) -> RwLockReadGuard<'_, Catalog<E>> {
-        self.catalog.read().expect("no holder of the catalog panics")
+        self.catalog.read().expect("the catalog lock is not poisoned")
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, Catalog<E>> {
-        self.catalog.write().expect("no holder of the catalog panics")
+        self.catalog.write().expect("the catalog lock is not poisoned")
     }
 }

@@ -80,7 +80,7 @@ impl Subscribers {
     }
 
     fn lock(&self) -> MutexGuard<'_, Registry> {
-        self.registry.lock().expect("no holder of the subscribers panics")
+        self.registry.lock().expect("the subscribers lock is not poisoned")
     }
 }
 

@@ -31,14 +31,14 @@ impl IndexJobs {
         }
         let jobs = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(job) = jobs.get(&incarnation).and_then(Weak::upgrade) else {
-            return error
-                .hint("try again in a moment: an index job starts by itself, and is not under way yet");
+            return error.hint("try again shortly: an index job will start automatically");
         };
         let (seconds, bytes) = (job.elapsed().as_secs(), job.written());
         let mebibytes = bytes >> 20;
         error
             .hint(format!(
-                "try again when the index job has ended: it has run for {seconds} s and written {mebibytes} MiB"
+                "try again when the index job has finished: it has run for {seconds} s and written \
+                 {mebibytes} MiB"
             ))
             .with("index_job_seconds", seconds)
             .with("index_job_bytes", bytes)
@@ -89,11 +89,11 @@ mod tests {
         let mut followed = ProgressSink { sink: &mut Nowhere, progress: &job };
         followed.put(Hash([0; 32]), &[0; 3 << 20]).expect("it takes all");
         assert!(hint(jobs.with_progress(refusal(), database)).ends_with("written 3 MiB"));
-        assert!(hint(jobs.with_progress(refusal(), Incarnation(8))).contains("not under way yet"));
+        assert!(hint(jobs.with_progress(refusal(), Incarnation(8))).contains("will start automatically"));
         drop(CancelOnDrop::for_job(&job));
         assert_eq!(followed.put(Hash([1; 32]), &[1]).unwrap_err().code(), Code::Cancelled);
         drop(job);
-        assert!(hint(jobs.with_progress(refusal(), database)).contains("not under way yet"));
+        assert!(hint(jobs.with_progress(refusal(), database)).contains("will start automatically"));
         assert_eq!(hint(jobs.with_progress(Error::new(Code::Overloaded, "too much"), database)), "");
     }
 }

@@ -42,7 +42,7 @@ impl StoreMarker {
             return;
         }
         if let Err(error) = fs::write(&self.file, &self.url) {
-            tracing::warn!(%error, file = %self.file.display(), "the store in use cannot be noted");
+            tracing::warn!(%error, file = %self.file.display(), "could not record the store in use");
         }
         *recorded = Some(self.url.clone());
     }

@@ -72,7 +72,7 @@ pub(super) struct PayloadRecord {
 impl Encode for PayloadRecord {
     fn encode<W: io::Write>(&self, mut w: W) -> io::Result<usize> {
         let length = u32::try_from(self.payload.len()).ok().filter(|length| length & WITNESSED == 0);
-        let length = length.ok_or_else(|| io::Error::other("an entry of 2 GiB"))?;
+        let length = length.ok_or_else(|| io::Error::other("log entry exceeds the maximum size of 2 GiB"))?;
         let head = match self.settled {
             None => w.write_all(&length.to_le_bytes()).map(|()| 4)?,
             Some(settled) => {
@@ -94,7 +94,10 @@ impl Decode for PayloadRecord {
             None
         } else {
             if u32::from_le_bytes(array(&mut r)?) != !length {
-                return Err(io::Error::new(io::ErrorKind::InvalidData, "an entry's length is damaged"));
+                return Err(io::Error::new(
+                    io::ErrorKind::InvalidData,
+                    "the length of a log entry is corrupt",
+                ));
             }
             Some(u64::from_le_bytes(array(&mut r)?))
         };

@@ -43,7 +43,7 @@ pub(super) fn settle(dir: &Path) -> io::Result<u64> {
         let whole = WholeRecords::of(&bytes, start)?;
         if whole.end < bytes.len() {
             let cut = bytes.len() - whole.end;
-            tracing::warn!(file = %path.display(), bytes = cut, "the end of the raft log was never written whole: cut off");
+            tracing::warn!(file = %path.display(), bytes = cut, "truncating an incomplete write at the end of the raft log");
         }
         if whole.end > 0 {
             let from = usize::try_from(whole.settled.saturating_sub(start)).map_err(io::Error::other)?;
@@ -97,7 +97,8 @@ impl WholeRecords {
                 }
                 Err(error) if is_torn(bytes, whole.end, start, error.kind()) => break,
                 Err(error) => {
-                    let message = format!("the record at {} is damaged: {error}", start + whole.end as u64);
+                    let message =
+                        format!("the record at offset {} is corrupt: {error}", start + whole.end as u64);
                     return Err(io::Error::new(io::ErrorKind::InvalidData, message));
                 }
             }
