@@ -1,4 +1,4 @@
-//! The one door to the wall clock.
+//! The crate's only access to the wall clock, which tests can override.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -14,6 +14,6 @@ pub(crate) fn now_ms() -> i64 {
 
 #[cfg(test)]
 thread_local! {
-    /// What the clock shows on this thread, where a test has set it by hand.
+    /// Overrides the time on this thread.
     pub(crate) static MOCK_NOW_MS: std::cell::Cell<Option<i64>> = const { std::cell::Cell::new(None) };
 }

@@ -1,46 +1,45 @@
-//! A transactor's configuration, as its TOML file says it.
+//! The configuration of a transactor. `docs/configuration.md` describes every key.
 //!
 //! ```toml
 //! cluster_id = "music"
-//! node_id = 1                  # left out: one more than the number at the end of the host's name
+//! node_id = 1                  # default: the number at the end of the host name, plus one
 //! listen = "0.0.0.0:4401"
-//! health_listen = "0.0.0.0:4402" # probes over plain HTTP; left out: none
-//! data_dir = "data"            # left out: nothing is kept
-//! store = "file:///srv/annals" # segments that all processes share, s3://bucket too; left out: each keeps its own in data_dir
-//! serve_bytes_per_second = 0   # how much of them other nodes may fetch from this one; 0: no bound
-//! bootstrap = true             # founds the group once all members are there and new; on one or on all of them
+//! health_listen = "0.0.0.0:4402" # health probes over plain HTTP; default: none
+//! data_dir = "data"            # default: nothing is persisted
+//! store = "file:///srv/annals" # shared segment store, or s3://bucket; default: a local store in data_dir
+//! serve_bytes_per_second = 0   # rate limit for serving segments to other nodes; 0: unlimited
+//! bootstrap = true             # bootstrap once all members are reachable and new; set on one or all members
 //! members = [{ id = 1, addr = "a.example:4401" }, { id = 2, addr = "b.example:4401" }]
 //!
-//! # instead of members, for one that joins a group that is there:
+//! # instead of members, to join an existing cluster:
 //! join = ["a.example:4401"]    # any of its members
-//! advertise = "c.example:4401" # where the others reach this one; left out: localhost and the port of listen.
-//!                              # `{host}` in it stands for the host's name
+//! advertise = "c.example:4401" # this member's address; default: localhost and the port of listen.
+//!                              # `{host}` is replaced by the host name
 //!
-//! rejoin = false               # true: with an empty data directory it asks the group by itself to be filled again
-//! enroll = false               # true: a new member asks the group by itself to be added and given a vote
+//! rejoin = false               # true: automatically rejoin after starting with an empty data directory
+//! enroll = false               # true: a new member automatically requests to be added and promoted
 //!
-//! [raft]                        # left out: for members that reach one another within 20 ms
-//! heartbeat_ms = 75             # how often a leader speaks, and the longest that an answer may take
-//! election_min_ms = 225         # a leader's silence after which the others elect, at least; left out: 3 heartbeats
-//! election_max_ms = 450         # at most, and how long a leader may write without hearing a majority; left out: 6
+//! [raft]                        # the defaults suit members within 20 ms of each other
+//! heartbeat_ms = 75             # heartbeat interval and response timeout
+//! election_min_ms = 225         # minimum election timeout; default: 3 heartbeats
+//! election_max_ms = 450         # maximum election timeout and the leader's lease; default: 6 heartbeats
 //!
 //! [tls]
 //! ca = "ca.pem"
 //! cert = "node-1.pem"
 //! key = "node-1.key"
 //!
-//! [limits]                      # what one transaction may be; left out: these
+//! [limits]                      # transaction limits, with their defaults
 //! transaction_datoms = 200000   # assertions and retractions, after expansion
 //! transaction_bytes = 4194304   # bytes, after expansion
 //! string_bytes = 1048576        # bytes of a string, uri, keyword or symbol
 //! blob_bytes = 1048576          # bytes of a value of type bytes
-//! nesting = 128                 # maps and calls within one another; at most 1024
-//! fuel = 1000000                # units of work of stored functions: rows read or made, parts of forms
+//! nesting = 128                 # nesting depth of maps and calls; at most 1024
+//! fuel = 1000000                # units of work of stored functions: rows read or produced, parts of forms
 //! ```
 //!
-//! Members with different limits decide differently as they lead: give all of them the same.
-//!
-//! Relative paths are relative to the file.
+//! Give all members the same limits, because the current leader's limits apply. Relative paths are resolved against the
+//! directory of the file.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -54,92 +53,91 @@ use serde::Deserialize;
 
 use crate::raft::{Member, NodeId};
 
-/// The most that a transaction may take in the log, the values that it supersedes included. With what is beside it, it
-/// must fit a message between members, a frame of the feed and a log leaf, 64 MiB each: the group could not get past
-/// it.
+/// The maximum size of a transaction in the log, including the values that it supersedes. With its framing, it must fit
+/// in a Raft message, a feed frame and a log leaf, each limited to 64 MiB; a larger entry would block the cluster.
 pub const MAX_BODY_BYTES: usize = 48 << 20;
 
-/// Everything a transactor is told.
+/// The configuration of a transactor.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// The cluster; certificates carry it too.
+    /// The cluster id, which certificates also contain.
     pub cluster_id: String,
-    /// This member. Never given to another member, ever. 0 until [`Config::of_host`] names it after its host.
+    /// This member's number, which must never be reused. 0 until [`Config::of_host`] derives it from the host name.
     #[serde(default)]
     pub node_id: NodeId,
-    /// Host and port; port 0 takes any free one.
+    /// The host and port to listen on. Port 0 selects a free port.
     pub listen: String,
-    /// Host and port for probes over plain HTTP; none where absent.
+    /// The host and port for health probes over plain HTTP, if any.
     #[serde(default)]
     pub health_listen: Option<String>,
-    /// Where log and snapshot are kept; nothing is kept without.
+    /// The directory for the log and the snapshot. Without it, nothing is persisted.
     #[serde(default)]
     pub data_dir: Option<PathBuf>,
-    /// The store that all processes share: the URL of a folder or a bucket. Without it each member keeps its own
-    /// segments in its data directory, and one that keeps nothing builds no index.
+    /// The URL of the directory or bucket that all processes share as their store. Without it, each member stores
+    /// segments in its data directory, and a member without a data directory builds no indexes.
     #[serde(default)]
     pub store: Option<String>,
-    /// The most that other nodes may fetch of segments from this one; 0 for no bound.
+    /// The rate limit for serving segments to other nodes; 0 means unlimited.
     #[serde(default, deserialize_with = "bytes")]
     pub serve_bytes_per_second: u64,
-    /// How much it keeps of the segments that it reads.
+    /// The sizes of the segment caches.
     #[serde(default)]
     pub cache: CacheConfig,
-    /// Founds the group once all its members are there and new.
+    /// Bootstraps the cluster once all its members are reachable and new.
     #[serde(default)]
     pub bootstrap: bool,
-    /// The members of a new group. Empty: this one alone.
+    /// The members of a new cluster. If empty, this is the only member.
     #[serde(default)]
     pub members: Vec<MemberConfig>,
-    /// Members of the group that this one is to be added to.
+    /// Addresses of members of an existing cluster to join.
     #[serde(default)]
     pub join: Vec<String>,
-    /// Host and port where the others reach this member, if no list of members says so.
+    /// The host and port at which other members reach this one, unless `members` specifies them.
     #[serde(default)]
     pub advertise: Option<String>,
-    /// With an empty data directory it asks the group by itself to put it in its old place.
+    /// Automatically replaces its former self when it starts with an empty data directory.
     #[serde(default)]
     pub rejoin: bool,
-    /// A new member asks the group by itself to be added and given a vote. One that `members` does not list joins
-    /// those.
+    /// Automatically requests to be added and promoted to voter. A member that `members` does not list joins the listed
+    /// ones.
     #[serde(default)]
     pub enroll: bool,
-    /// How the group keeps time.
+    /// Raft timeouts.
     #[serde(default)]
     pub raft: RaftTimes,
-    /// Where the certificates are.
+    /// Certificate files.
     pub tls: TlsConfig,
-    /// When the index is built.
+    /// Indexing thresholds.
     #[serde(default)]
     pub index: IndexConfig,
-    /// What one transaction may be.
+    /// Transaction limits.
     #[serde(default)]
     pub limits: LimitsConfig,
 }
 
-/// The most that one transaction may be, and a value of it.
+/// The limits on a transaction and its values.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LimitsConfig {
-    /// Assertions and retractions, after expansion.
+    /// The maximum number of assertions and retractions, after expansion.
     pub transaction_datoms: usize,
-    /// Bytes, after expansion.
+    /// The maximum size after expansion.
     #[serde(deserialize_with = "bytes")]
     pub transaction_bytes: usize,
-    /// Bytes of a string, uri, keyword or symbol.
+    /// The maximum size of a string, URI, keyword or symbol.
     #[serde(deserialize_with = "bytes")]
     pub string_bytes: usize,
-    /// Bytes of a value of type bytes.
+    /// The maximum size of a value of type bytes.
     #[serde(deserialize_with = "bytes")]
     pub blob_bytes: usize,
-    /// Maps and calls within one another; at most [`MAX_NESTING`].
+    /// The maximum nesting depth of maps and calls; at most [`MAX_NESTING`].
     pub nesting: usize,
-    /// Units of work that stored functions may do.
+    /// The maximum units of work for stored functions.
     pub fuel: u64,
 }
 
-/// Deeper nesting would need more stack than evaluation has.
+/// The upper bound of [`LimitsConfig::nesting`]. Deeper nesting would overflow the evaluator's stack.
 pub const MAX_NESTING: usize = 1024;
 
 impl Default for LimitsConfig {
@@ -150,7 +148,7 @@ impl Default for LimitsConfig {
 }
 
 impl LimitsConfig {
-    /// As evaluation takes them.
+    /// Converts to the limits that evaluation uses.
     #[must_use]
     pub fn limits(&self) -> Limits {
         let Self { transaction_datoms: datoms, transaction_bytes: bytes, string_bytes, blob_bytes, .. } =
@@ -163,32 +161,33 @@ impl LimitsConfig {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MemberConfig {
-    /// Its number.
+    /// The member number.
     pub id: NodeId,
-    /// Host and port where the others reach it.
+    /// The host and port at which other members reach it.
     pub addr: String,
 }
 
-/// How the group keeps time; every member should have the same.
+/// Raft timeouts, which should be the same on every member.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct RaftTimes {
-    /// Between two heartbeats of a leader, and the longest that their answers may take.
+    /// The interval between heartbeats, and the timeout for their responses.
     pub heartbeat_ms: Option<u64>,
-    /// The least silence of a leader after which others stand for election.
+    /// The minimum time without contact from a leader before a follower starts an election.
     pub election_min_ms: Option<u64>,
-    /// The most; also how long a leader may write without hearing a majority.
+    /// The maximum election timeout, and how long a leader may accept writes without contact from a majority.
     pub election_max_ms: Option<u64>,
 }
 
-/// The shortest and the longest heartbeat.
+/// The valid range of the heartbeat interval.
 const HEARTBEAT_MS: std::ops::RangeInclusive<u64> = 10..=10_000;
 
-/// The longest silence of a leader: nobody writes meanwhile.
+/// The upper bound of the election timeout, during which writes are unavailable.
 const ELECTION_MAX_MS: u64 = 600_000;
 
 impl RaftTimes {
-    /// Heartbeat, least and most silence, milliseconds.
+    /// Returns the heartbeat interval and the minimum and maximum election timeouts in milliseconds, with defaults
+    /// applied.
     #[must_use]
     pub fn resolved(&self) -> (u64, u64, u64) {
         let heartbeat = self.heartbeat_ms.unwrap_or(75);
@@ -231,25 +230,25 @@ impl RaftTimes {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TlsConfig {
-    /// The authorities to trust.
+    /// The trusted CA certificates.
     pub ca: PathBuf,
     /// This member's certificate.
     pub cert: PathBuf,
-    /// Its key.
+    /// This member's private key.
     pub key: PathBuf,
 }
 
-/// When novelty becomes segments, and when writers have to wait for that.
+/// The thresholds for indexing and write backpressure.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct IndexConfig {
-    /// An index job starts at so many bytes of novelty.
+    /// The amount of novelty that starts an index job.
     #[serde(deserialize_with = "bytes")]
     pub threshold_bytes: u64,
-    /// Beyond it new transactions are refused as busy.
+    /// The amount of novelty above which new transactions are rejected as busy.
     #[serde(deserialize_with = "bytes")]
     pub max_bytes: u64,
-    /// How long the segments of an index stay that a newer one has replaced.
+    /// How long the segments of a superseded index are retained.
     pub retain_seconds: u64,
 }
 
@@ -260,18 +259,18 @@ impl Default for IndexConfig {
 }
 
 impl Config {
-    /// Reads the file at `path`, and nothing else.
+    /// Reads the file at `path`, ignoring the environment and flags.
     ///
     /// # Errors
-    /// `FILE_NOT_FOUND`; `CONFIG`, naming line and field.
+    /// `FILE_NOT_FOUND`; `CONFIG`, with the line and field.
     pub fn read(path: &Path) -> Result<Self, Error> {
         Self::of(&Settings::file(path)?)
     }
 
-    /// Reads what a process is told.
+    /// Reads the configuration from the combined settings of a process.
     ///
     /// # Errors
-    /// `CONFIG`, naming the place and the field.
+    /// `CONFIG`, with the source and the field.
     pub fn of(settings: &Settings) -> Result<Self, Error> {
         let mut config: Config = settings.read()?;
         let tls = &mut config.tls;
@@ -283,8 +282,10 @@ impl Config {
         Ok(config)
     }
 
+    /// Validates the configuration.
+    ///
     /// # Errors
-    /// `CONFIG`, naming the field that is wrong or does not go with another.
+    /// `CONFIG`, with the field that is invalid or conflicts with another.
     pub fn check(&self) -> Result<(), Error> {
         let members = self.members();
         if members.len() != self.members.len() {
@@ -319,24 +320,24 @@ impl Config {
         self.raft.check()
     }
 
-    /// True unless this member is a group by itself.
+    /// Whether the configuration refers to other members.
     #[must_use]
     pub fn of_several(&self) -> bool {
         self.members.iter().any(|member| member.id != self.node_id) || !self.join.is_empty()
     }
 
-    /// Whether it founds a group with the others that are configured, once all are there and new.
+    /// Whether this member bootstraps a cluster with the configured members, once all are reachable and new.
     #[must_use]
     pub fn founds(&self) -> bool {
         self.bootstrap
             && (self.members.is_empty() || self.members.iter().any(|member| member.id == self.node_id))
     }
 
-    /// Fills in what the file leaves to the name of the host: this member's number, and `{host}` in `advertise`. So all
-    /// members of a group can have the same file.
+    /// Derives this member's number, if unset, and `{host}` in `advertise` from the host name, so that all members can
+    /// share one file.
     ///
     /// # Errors
-    /// `CONFIG`: there is no number in the name either; those of [`Config::check`].
+    /// `CONFIG` if the number is unset and the host name has none; errors of [`Config::check`].
     pub fn of_host(mut self, host: &str) -> Result<Self, Error> {
         if self.node_id == 0 {
             self.node_id = number_after(host).ok_or_else(|| {
@@ -366,7 +367,7 @@ impl Config {
     }
 }
 
-/// One more than the number at the end of a host's name, whose first is 0.
+/// Returns the ordinal at the end of a host name plus one, because ordinals start at 0.
 fn number_after(host: &str) -> Option<NodeId> {
     let name = host.split('.').next()?;
     let digits = name.trim_start_matches(|character: char| !character.is_ascii_digit());

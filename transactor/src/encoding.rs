@@ -1,9 +1,9 @@
-//! The byte layout that the transactor's own records share: fixed little-endian integers and length-prefixed bytes.
-//! Entries, snapshots and the log store are written with it; nothing here knows what the bytes mean.
+//! The binary encoding of the transactor's records: fixed-width little-endian integers and length-prefixed byte
+//! strings. Log entries, snapshots and the log store use it.
 
 use bytes::{Buf, BufMut, Bytes};
 
-/// What was wrong with bytes that should have been a record.
+/// The reason why a record could not be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
     /// The record ends before its last field.
@@ -62,7 +62,7 @@ impl Reader {
         Ok(out)
     }
 
-    /// A byte string behind its u32 length; shares the record's memory.
+    /// Reads a byte string with a u32 length prefix, sharing the record's memory.
     pub(crate) fn bytes(&mut self) -> Result<Bytes, Malformed> {
         let length = self.u32()? as usize;
         self.need(length)?;
@@ -89,7 +89,7 @@ impl Reader {
     }
 }
 
-/// Appends `bytes` behind their u32 length.
+/// Appends `bytes` with a u32 length prefix.
 pub(crate) fn put_bytes(out: &mut impl BufMut, bytes: &[u8]) {
     out.put_u32_le(
         u32::try_from(bytes.len()).expect("records are bounded by the entry limit, far below 4 GiB"),

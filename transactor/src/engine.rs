@@ -1,5 +1,7 @@
-//! What the transactor asks of the database engine: values that advance by transactions. The product's engine stands
-//! behind it; tests put a simpler one there.
+//! The interfaces between the transactor and the database engine.
+//!
+//! [`Engine`] computes database values from transactions, and [`SegmentStore`] manages stored segments. [`db`] is the
+//! production implementation of both; tests use a simpler one.
 
 pub mod db;
 pub mod job_progress;
@@ -28,40 +30,41 @@ pub(crate) use store_adapter::store_of;
 #[doc(hidden)]
 pub use CommittedRequest as Known;
 
-/// One client's transaction as it arrived.
+/// A transaction as received from a client.
 #[derive(Clone, Debug)]
 pub struct Request {
     /// The id that the client chose.
     pub tx_id: u128,
-    /// 64-bit hash of `tx_data`, to tell a resend from a reuse of the id.
+    /// A 64-bit hash of `tx_data`, which distinguishes a resend from a reuse of the id.
     pub request_hash: u64,
-    /// What it says, as [`DataFormat`] tells.
+    /// The transaction data.
     pub tx_data: Bytes,
-    /// How it says it.
+    /// The encoding of `tx_data`.
     pub format: DataFormat,
 }
 
-/// What the bytes of a transaction's data are.
+/// The encoding of transaction data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DataFormat {
     /// EDN text.
     Text,
-    /// An encoded `ValueList` of the contract.
+    /// An encoded `annals.v1.ValueList`.
     Values,
 }
 
 impl Request {
-    /// Takes the hash of `tx_data`, which is EDN text.
+    /// Creates a request from EDN text.
     #[must_use]
     pub fn new(tx_id: u128, tx_data: Bytes) -> Self {
         Self { tx_id, request_hash: hash(&tx_data), tx_data, format: DataFormat::Text }
     }
 
-    /// The same of forms given as values. They are encoded anew, so that a resend is told by what it says.
+    /// Creates a request from forms given as values. They are re-encoded, so that the hash depends only on their
+    /// content.
     #[must_use]
     pub fn of_values(tx_id: u128, forms: &v1::ValueList) -> Self {
         let tx_data = Bytes::from(forms.encode_to_vec());
-        // Of another kind than text of the same bytes.
+        // Differs from the hash of text with the same bytes.
         let request_hash = hash(&tx_data).rotate_left(1);
         Self { tx_id, request_hash, tx_data, format: DataFormat::Values }
     }
@@ -73,81 +76,84 @@ fn hash(data: &[u8]) -> u64 {
     u64::from_le_bytes(first)
 }
 
-/// A committed transaction, as its client is told.
+/// A committed transaction, as reported to its client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Receipt {
     /// The database.
     pub incarnation: Incarnation,
-    /// Its number.
+    /// The transaction number.
     pub t: u64,
     /// The encoded `TxBody`: instant, tempids and datoms.
     pub body: Bytes,
-    /// The lineage after it; unknown where an old transaction is told again.
+    /// The lineage after the transaction; `None` for a replayed one.
     pub lineage: Option<Lineage>,
-    /// An earlier call had committed it.
+    /// Whether an earlier request had already committed the transaction.
     pub replayed: bool,
 }
 
-/// A transaction decided on a value: what goes into the log, and the value after it.
+/// The result of evaluating a transaction: its log record and the new database value.
 #[derive(Clone, Debug)]
 pub struct Decision<V> {
-    /// The database after it.
+    /// The database after the transaction.
     pub after: V,
-    /// Its number.
+    /// The transaction number.
     pub t: u64,
-    /// Its entry.
+    /// The record for the log.
     pub tx: Tx,
-    /// Assertions and retractions in it.
+    /// The number of assertions and retractions.
     pub datoms: usize,
 }
 
-/// A committed transaction found by its client's id.
+/// A committed transaction, looked up by the id that its client chose.
 #[derive(Clone, Debug)]
 pub struct CommittedRequest {
-    /// Its number.
+    /// The transaction number.
     pub t: u64,
-    /// The hash of the bytes that it was made from.
+    /// The hash of the original request's data.
     pub request_hash: u64,
     /// The encoded `TxBody`.
     pub body: Bytes,
 }
 
-/// What an index build is told.
+/// The parameters of an index build.
 #[derive(Clone, Debug)]
 pub struct IndexJob {
-    /// Whose index.
+    /// The database to index.
     pub incarnation: Incarnation,
-    /// The build's number: the log index of its start. In every segment's header.
+    /// The build number, which is the log index of the build's start. Every segment header contains it.
     pub build: u64,
-    /// The root to build upon.
+    /// The root to build on.
     pub base: Option<RootRef>,
     /// The number of the new root.
     pub number: u64,
     /// The lineage up to the value's t.
     pub lineage: Lineage,
-    /// Told of each segment; refuses them once nobody waits for the index.
+    /// Counts the bytes of each segment, and fails the build once the job is cancelled.
     pub progress: Arc<JobProgress>,
 }
 
-/// What a database begins with that is made of a root.
+/// The initial state of a database that is restored from a root.
 #[derive(Clone, Copy, Debug)]
 pub struct Restored {
-    /// Its first root.
+    /// The first root.
     pub root: RootRef,
-    /// As the database had them that the root is from.
+    /// The options of the source database.
     pub options: Options,
-    /// The entity counter after it.
+    /// The entity counter at the root.
     pub next_counter: u64,
-    /// `:db/txInstant` of its t, milliseconds.
+    /// The `:db/txInstant` of the root's t, in milliseconds.
     pub last_instant: i64,
 }
 
-/// Database values and what turns one into the next. All calls are pure but for reads of immutable segments.
+/// Database values and the transitions between them.
+///
+/// Evaluation is pure, apart from reads of immutable segments. Only index builds and root adoption write to the store;
+/// [`SegmentStore`] has all other store operations.
 pub trait Engine: Send + Sync + 'static {
     /// A database value: immutable, cheap to clone.
     type Value: Clone + Send + Sync + 'static;
 
-    /// What one transaction may be, for those who speculate.
+    /// The transaction limits, which peers also apply to speculative transactions.
     fn limits(&self) -> Limits {
         Limits::default()
     }
@@ -157,25 +163,25 @@ pub trait Engine: Send + Sync + 'static {
         &NoStore
     }
 
-    /// A database at t 0.
+    /// Returns an empty database at t 0.
     fn empty(&self, incarnation: Incarnation, options: Options) -> Self::Value;
 
-    /// A database at a published root.
+    /// Opens a database at a published root.
     ///
     /// # Errors
-    /// The store does not have it, or not whole.
+    /// The root is missing from the store, or incomplete.
     fn open(&self, incarnation: Incarnation, options: Options, root: &RootRef) -> Result<Self::Value, Error>;
 
-    /// The value after a committed transaction that continues it.
+    /// Applies the next committed transaction to `value`.
     ///
     /// # Errors
-    /// The body is damaged or does not continue `value`.
+    /// The body is corrupt or is not the successor of `value`.
     fn apply(&self, value: &Self::Value, body: &Bytes) -> Result<Self::Value, Error>;
 
-    /// Decides a request on `value` at the clock `now_ms`.
+    /// Evaluates a request against `value` at the time `now_ms`.
     ///
     /// # Errors
-    /// The refusal.
+    /// The reason why the transaction is rejected.
     fn evaluate(
         &self,
         value: &Self::Value,
@@ -183,63 +189,62 @@ pub trait Engine: Send + Sync + 'static {
         now_ms: i64,
     ) -> Result<Decision<Self::Value>, Error>;
 
-    /// The transaction that `tx_id` became in `value`.
+    /// Looks up the transaction with the client id `tx_id`.
     ///
     /// # Errors
-    /// Only of the store.
+    /// Store errors.
     fn find(&self, value: &Self::Value, tx_id: u128) -> Result<Option<CommittedRequest>, Error>;
 
-    /// Whether there is a store to build an index in. Without, the log is all there is, and is never cut.
+    /// Whether there is a store for indexes. Without one, the log holds all data and is never truncated.
     fn indexes(&self) -> bool {
         false
     }
 
-    /// Whether `value` waits for an index to be built: an attribute can be used as its schema says only then, or
-    /// something was excised, and goes with it.
+    /// Whether `value` needs an index job: to make a schema change to an attribute usable, or to remove excised data.
     fn awaits_index(&self, value: &Self::Value) -> bool {
         let _ = value;
         false
     }
 
-    /// Whether something was excised that the next index leaves out.
+    /// Whether `value` has excised data that the next index will omit.
     fn has_excised(&self, value: &Self::Value) -> bool {
         let _ = value;
         false
     }
 
-    /// Whether building and rebasing take long enough to need a thread for themselves.
+    /// Whether building and rebasing are slow enough to need a blocking thread.
     fn blocks(&self) -> bool {
         true
     }
 
-    /// Told of a job that begins, here or at another member: whoever has to wait for it is told how far it is.
+    /// Registers an index job that starts on any member, so that rejections that depend on it can report its progress.
     fn follow_job(&self, incarnation: Incarnation, progress: &Arc<JobProgress>) {
         let _ = (incarnation, progress);
     }
 
-    /// Writes the index of `value` upon the root of `job`, durable before it returns. Runs where it may block.
+    /// Durably writes the index of `value` on top of the base root of `job`. May block.
     ///
     /// # Errors
-    /// Of the store; what was written is garbage then.
+    /// Store errors. Segments that were already written become garbage.
     fn build(&self, value: &Self::Value, job: &IndexJob) -> Result<RootRef, Error> {
         let _ = (value, job);
         Err(Error::new(Code::Unsupported, "this engine does not build indexes"))
     }
 
-    /// `value`, of the database `name`, as it is, read from `root` with the transactions after it as novelty. Runs
-    /// where it may block.
+    /// Returns a value equal to `value` that reads from `root`, with the later transactions as novelty. `name` is the
+    /// database name. May block.
     ///
     /// # Errors
-    /// The store does not have the root, or not whole.
+    /// The root is missing from the store, or incomplete.
     fn rebase(&self, value: &Self::Value, root: &RootRef, name: &str) -> Result<Self::Value, Error> {
         let _ = (value, root, name);
         Err(Error::new(Code::Unsupported, "this engine does not build indexes"))
     }
 
-    /// The database `name` at a published root, for a member that has nothing to go on from. Runs where it may block.
+    /// Opens the database `name` at a published root, on a member that has no value to rebase. May block.
     ///
     /// # Errors
-    /// As [`Engine::rebase`].
+    /// The same as [`Engine::rebase`].
     fn begin_at(
         &self,
         incarnation: Incarnation,
@@ -251,11 +256,11 @@ pub trait Engine: Send + Sync + 'static {
         self.open(incarnation, options, root)
     }
 
-    /// What a client is told of a committed transaction, with its datoms if asked for; `value` is any later value of
+    /// Builds the client's report of a committed transaction, optionally with its datoms. `value` is any later value of
     /// the same database.
     ///
     /// # Errors
-    /// The body is damaged.
+    /// The body is corrupt.
     fn report(
         &self,
         value: &Self::Value,

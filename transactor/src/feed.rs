@@ -1,7 +1,7 @@
-//! The feed: committed transactions to whoever follows them, gapless and in order.
+//! The feed, which streams committed transactions to subscribers in order and without gaps.
 //!
-//! What it is not: it decides nothing and keeps no account that matters; only applied transactions are in it, so every
-//! member's feed is a prefix of the same history and any member may serve it.
+//! The feed makes no decisions and has no durable state. It contains only applied transactions, so every member's feed
+//! is a prefix of the same history and any member can serve it.
 
 pub(crate) mod contact;
 mod cursors;

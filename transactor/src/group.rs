@@ -1,6 +1,7 @@
-//! What one member offers: transactions, the catalog, freshness. Local where it leads; a follower names the leader.
+//! The operations of one member: transactions, the database catalog, and waiting for a basis.
 //!
-//! It owns nothing; it joins the Raft host, the writer and the committed databases. Everything with a deadline.
+//! [`GroupMember`] combines the Raft host, the writer and the committed databases. Writes run locally on the leader; a
+//! follower returns an error that identifies the leader. Every wait has a deadline.
 
 mod collector_state;
 pub(crate) mod member_calls;
@@ -25,10 +26,10 @@ use member_calls::{GrpcCalls, MemberCalls};
 
 pub use collector_state::CollectorState;
 
-/// For a majority to say whether there is a database that this member does not know.
+/// The timeout for confirming with a majority that a database does not exist.
 const FIND_LIMIT: Duration = Duration::from_secs(5);
 
-/// The longest database name, in characters.
+/// The maximum length of a database name, in characters.
 pub const MAX_NAME: usize = 128;
 
 /// One member. Clones share it.
@@ -42,41 +43,41 @@ pub struct GroupMember<E: Engine> {
 /// The index jobs of one member.
 #[derive(Default)]
 pub(crate) struct IndexJobs {
-    /// Held while an index is built: two builds of one database would undo each other.
+    /// Held during a build, because two builds of one database would invalidate each other.
     turn: tokio::sync::Mutex<()>,
-    /// Those that were published.
+    /// The durations of the jobs that published a root.
     pub(crate) published: Durations,
     pub(crate) failed: Counter,
-    /// What was written here, for whichever member led.
+    /// The bytes written by this member, on behalf of any leader.
     pub(crate) written_bytes: Counter,
 }
 
-/// What a member is made of.
+/// The components of a member.
 pub struct Parts<E: Engine> {
-    /// Evaluates.
+    /// Evaluates transactions.
     pub engine: Arc<E>,
-    /// Applies.
+    /// Applies committed entries.
     pub replica: Replica<E>,
-    /// Replicates.
+    /// Replicates the log.
     pub raft: RaftHandle,
-    /// Writes.
+    /// Accepts transactions.
     pub intake: Intake<E>,
-    /// Reaches the other members.
+    /// The connections to the other members.
     pub channels: Channels,
-    /// Who follows the feed here.
+    /// The subscribers of this member's feed.
     pub subscribers: Subscribers,
-    /// Keeps order in its store.
+    /// The state of garbage collection.
     pub collector: CollectorState,
-    /// What it is called in status lists.
+    /// The identity of the process in status output.
     pub process: ProcessInfo,
 }
 
-/// What this process is called in status lists.
+/// The identity of this process in status output.
 #[derive(Clone, Debug)]
 pub struct ProcessInfo {
-    /// Where others reach it.
+    /// The address at which other processes reach it.
     pub endpoint: String,
-    /// Its version.
+    /// The software version.
     pub version: &'static str,
 }
 
@@ -92,20 +93,20 @@ impl<E: Engine> Clone for GroupMember<E> {
 }
 
 impl<E: Engine> GroupMember<E> {
-    /// Joins the parts.
+    /// Assembles a member from its components.
     #[must_use]
     pub fn new(parts: Parts<E>) -> Self {
         let calls = GrpcCalls { raft: parts.raft.clone(), channels: parts.channels.clone() };
         Self::with_calls(parts, Arc::new(calls))
     }
 
-    /// The same with another way to the other members.
+    /// Like [`GroupMember::new`], with a custom transport for calls to other members.
     pub(crate) fn with_calls(parts: Parts<E>, calls: Arc<dyn MemberCalls>) -> Self {
         let store = store_of(&parts.engine);
         Self { inner: Arc::new(parts), jobs: Arc::default(), calls, store }
     }
 
-    /// The parts.
+    /// The components of this member.
     #[must_use]
     pub fn parts(&self) -> &Parts<E> {
         &self.inner
@@ -116,17 +117,17 @@ impl<E: Engine> GroupMember<E> {
         &self.store
     }
 
-    /// The turn to build an index.
+    /// Acquires the lock that allows one index build at a time.
     pub(crate) async fn build_turn(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.jobs.turn.lock().await
     }
 
-    /// The same if nobody has it.
+    /// Acquires the build lock if it is free.
     pub(crate) fn try_build_turn(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
         self.jobs.turn.try_lock().ok()
     }
 
-    /// How this member asks others for its indexes.
+    /// The client for index requests to other members.
     pub(crate) fn calls(&self) -> &dyn MemberCalls {
         &*self.calls
     }
@@ -141,7 +142,7 @@ impl<E: Engine> GroupMember<E> {
         self.inner.replica.committed()
     }
 
-    /// The database of that name, which must be of `incarnation` where one is given.
+    /// Looks up a database by name. If `incarnation` is given, it must match.
     ///
     /// # Errors
     /// `DB_NOT_FOUND`.
@@ -156,7 +157,7 @@ impl<E: Engine> GroupMember<E> {
             .ok_or_else(|| not_found(name))
     }
 
-    /// Another member that leads; `None` while this one does, or nobody.
+    /// Returns the leader, or `None` if this member is the leader or there is none.
     #[must_use]
     pub fn leader_elsewhere(&self) -> Option<(NodeId, Member)> {
         let status = self.inner.raft.status();
@@ -165,11 +166,11 @@ impl<E: Engine> GroupMember<E> {
         Some((leader, status.members.get(&leader)?.0.clone()))
     }
 
-    /// The database of that name as [`GroupMember::database`] knows it; one that it does not know is looked for again behind all
-    /// that the group has committed, for it may have been made under a leader of whom this member has not heard.
+    /// Like [`GroupMember::database`], but catches up with the cluster before reporting that a database does not exist,
+    /// because it may have been created under a leader that this member has not heard from.
     ///
     /// # Errors
-    /// `DB_NOT_FOUND`; why nobody could tell.
+    /// `DB_NOT_FOUND`, or the reason why the member could not catch up.
     pub async fn find(
         &self,
         name: &str,
@@ -184,7 +185,7 @@ impl<E: Engine> GroupMember<E> {
         }
     }
 
-    /// Fails once this member's log has failed: nothing can be written here until it is started again.
+    /// Checks that the log has not failed. After a failure, the member cannot write until it is restarted.
     ///
     /// # Errors
     /// `DISK_FULL`, `STORAGE`.
@@ -202,10 +203,11 @@ impl<E: Engine> GroupMember<E> {
         Err(Error::new(code, format!("this member cannot write its log: {fault}")).hint(hint))
     }
 
-    /// Commits a transaction through this member's own writer.
+    /// Commits a transaction through this member's writer.
     ///
     /// # Errors
-    /// The refusal; `NOT_LEADER` if nothing was written; `UNKNOWN_OUTCOME` if it may have been, also at the deadline.
+    /// The reason for a rejection; `NOT_LEADER` if nothing was written; `UNKNOWN_OUTCOME` if it may have been,
+    /// including at the deadline.
     pub async fn transact(&self, incarnation: Incarnation, request: Request, deadline: Instant) -> Answer {
         if let Some(pause) = self.inner.intake.pause() {
             tokio::time::sleep(pause).await;
@@ -217,7 +219,7 @@ impl<E: Engine> GroupMember<E> {
         }
     }
 
-    /// Brings a database into being. The same call under the same incarnation may be repeated.
+    /// Creates a database. Idempotent for the same incarnation.
     ///
     /// # Errors
     /// `DB_NAME`, `DB_EXISTS`, `NOT_LEADER`, `UNKNOWN_OUTCOME`.
@@ -240,7 +242,7 @@ impl<E: Engine> GroupMember<E> {
         self.committed().get(incarnation).ok_or_else(|| not_found(name))
     }
 
-    /// Ends a database.
+    /// Deletes a database.
     ///
     /// # Errors
     /// `DB_NOT_FOUND`, `NOT_LEADER`, `UNKNOWN_OUTCOME`.
@@ -252,7 +254,7 @@ impl<E: Engine> GroupMember<E> {
         }
     }
 
-    /// Enters a command as the leader and waits until it is applied.
+    /// Proposes a command as the leader and waits until it is applied.
     ///
     /// # Errors
     /// `NOT_LEADER`, `UNKNOWN_OUTCOME`.
@@ -286,7 +288,7 @@ impl<E: Engine> GroupMember<E> {
     }
 }
 
-/// Runs `work`, which may block, where that holds up nobody.
+/// Runs `work` on a blocking thread, if the engine needs one.
 pub(crate) async fn blocking<E: Engine, T: Send + 'static>(
     group: &GroupMember<E>,
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
@@ -298,6 +300,8 @@ pub(crate) async fn blocking<E: Engine, T: Send + 'static>(
     done.unwrap_or_else(|panic| Err(Error::new(Code::Internal, format!("index task failed: {panic}"))))
 }
 
+/// Validates a database name.
+///
 /// # Errors
 /// `DB_NAME`.
 pub fn check_name(name: &str) -> Result<(), Error> {

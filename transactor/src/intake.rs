@@ -1,17 +1,19 @@
-//! The writer: turns requests into entries of the log while this member leads.
+//! The writer, which turns requests into log entries while this member is the leader.
 //!
-//! Requests are evaluated on *speculative* values, ahead of the log, and nothing speculative leaves: a success is told
-//! when its entry is applied, a refusal when the value it was judged on is committed and a majority has confirmed that
-//! this member led. Whatever makes speculation doubtful
-//! (a proposal that was not appended, an unknown fate, lost leadership) closes the epoch: speculation is dropped, what was
-//! not appended is evaluated anew, and a new epoch is opened behind everything that may still be in the log.
+//! Requests are evaluated on *speculative* values, ahead of the log, but no speculative state is exposed. A success is
+//! reported when its entry is applied. A rejection is reported when the value that caused it is committed and a
+//! majority has confirmed that this member is the leader.
+//!
+//! A proposal that was not appended, an unknown outcome or a loss of leadership closes the epoch. Speculative values
+//! are discarded, requests that were not appended are evaluated again, and a new epoch opens after every entry that may
+//! still be in the log.
 //!
 //! ```text
-//! submit -> actor's inbox -> evaluator thread -> section -> submitter -> entry -> settler -> answer
+//! submit -> actor's inbox -> evaluator thread -> section -> submitter -> entry -> completion -> response
 //! ```
 //!
-//! A database is an actor: one evaluator at a time, 64 transactions or a millisecond a turn. All queues are bounded.
-//! It stops with [`Intake::stop`]; requests that have no answer by then get none but `UNKNOWN_OUTCOME`.
+//! Each database is an actor that runs on one evaluator at a time, for up to 64 transactions or one millisecond per
+//! turn. All queues are bounded. After [`Intake::stop`], requests without an outcome get `UNKNOWN_OUTCOME`.
 
 mod actor;
 mod chain;
@@ -52,23 +54,23 @@ pub use chain::RequestChain;
 pub use gate::{Epoch, Phase};
 pub use workers::Evaluators;
 
-/// The longest request text, in bytes. What it expands to has limits of its own.
+/// The maximum size of a request's data, in bytes. The expanded transaction has separate limits.
 pub const MAX_REQUEST_BYTES: usize = 8 << 20;
-/// Requests waiting for evaluation, in bytes over all databases; beyond it new ones are refused as busy.
+/// The maximum total size of the requests that await evaluation, in bytes. Further requests are rejected as busy.
 pub const MAX_QUEUED_BYTES: usize = 64 << 20;
 /// Sections evaluated but not yet in an entry.
 const SECTION_QUEUE: usize = 64;
 
-/// What a request comes to.
+/// The outcome of a request.
 pub type Answer = Result<Receipt, Error>;
 
-/// A request of a stream, handed in.
+/// A submitted request of a stream.
 #[derive(Debug)]
 pub enum Submitted {
-    /// In line behind what its stream handed in before.
+    /// Queued after the stream's earlier requests.
     Queued(oneshot::Receiver<Answer>),
-    /// Under way already by another call, whose answer it shares. It stands in that call's place in line: a stream
-    /// hands in nothing more before the answer is there.
+    /// A duplicate of a request in flight, whose outcome and queue position it shares. The stream must submit nothing
+    /// more until the outcome is known.
     Joined(oneshot::Receiver<Answer>),
 }
 
@@ -91,16 +93,17 @@ pub(crate) struct Shared<E: Engine> {
     actors: Mutex<BTreeMap<Incarnation, Arc<Actor<E>>>>,
     workers: Workers<E>,
     queued_bytes: AtomicUsize,
-    /// Novelty beyond it is not added to; none where nothing turns novelty into segments.
+    /// The novelty above which requests are rejected; `None` if there is no indexing.
     max_novelty_bytes: Option<u64>,
     throttle: Throttle,
     tally: Tally,
-    /// What evaluates, proposes, settles: without one of them the rest would take requests and answer none.
+    /// The writer's tasks. If one ended, the others would accept requests and never complete them.
     tasks: Tasks,
 }
 
 impl<E: Engine> Intake<E> {
-    /// Starts evaluators, submitter, settler and the task that opens epochs. Call on the runtime that shall run that.
+    /// Starts the evaluators and the tasks that submit entries, complete them and open epochs. The epoch task runs on
+    /// the current runtime.
     #[must_use]
     pub fn start(
         engine: Arc<E>,
@@ -125,7 +128,7 @@ impl<E: Engine> Intake<E> {
             tasks: Tasks::default(),
         });
         workers::spawn(&shared, evaluators, &raft);
-        // On Raft's own threads: the way from the evaluator to the log and back takes no further hop.
+        // These run on Raft's threads, which saves a thread switch between the evaluator and the log.
         let settlements = completion::spawn(Arc::clone(&shared), &raft);
         submit::spawn(Arc::clone(&shared), &raft, sections_rx, settlements);
         leadership::spawn(Arc::clone(&shared), &raft);
@@ -133,11 +136,10 @@ impl<E: Engine> Intake<E> {
         Self { shared }
     }
 
-    /// Queues a request for `incarnation`; the receiver resolves to its answer. A resend of a request that is under way
-    /// waits for the same answer.
+    /// Queues a request and returns a receiver for its outcome. A resend of a request in flight gets the same outcome.
     ///
     /// # Errors
-    /// `DB_NOT_FOUND`, `TX_ID_REUSED`, `TX_TOO_LARGE`, `OVERLOADED`; nothing was queued then.
+    /// `DB_NOT_FOUND`, `TX_ID_REUSED`, `TX_TOO_LARGE`, `OVERLOADED`. Nothing is queued in these cases.
     pub fn submit(
         &self,
         incarnation: Incarnation,
@@ -146,11 +148,11 @@ impl<E: Engine> Intake<E> {
         self.enter(incarnation, request, None).map(|(answer, _)| answer)
     }
 
-    /// The same as the next request of a stream: it is evaluated behind those that the stream handed in before, and not
-    /// at all once one of them is answered otherwise than by a commit. One caller a chain, one database a chain.
+    /// Like [`Intake::submit`], for the next request of a stream. It is evaluated after the stream's earlier requests,
+    /// and only if they all commit. A chain has one caller and one database.
     ///
     /// # Errors
-    /// As [`Intake::submit`].
+    /// The same as [`Intake::submit`].
     pub fn submit_in(
         &self,
         chain: &RequestChain,
@@ -161,7 +163,7 @@ impl<E: Engine> Intake<E> {
         Ok(if new { Submitted::Queued(answer) } else { Submitted::Joined(answer) })
     }
 
-    /// The receiver of the answer, and whether the request is new.
+    /// Returns the receiver for the outcome, and whether the request is new.
     fn enter(
         &self,
         incarnation: Incarnation,
@@ -185,7 +187,7 @@ impl<E: Engine> Intake<E> {
                 Error::new(Code::TransactionTooLarge, message).hint("split it into several transactions")
             );
         }
-        // Counted before it can be evaluated, so that the count never falls below what waits.
+        // Counted before it can be evaluated, so that the counter never underflows.
         let waiting = Counted::new(&self.shared.queued_bytes, size)?;
         if self.shared.max_novelty_bytes.is_some_and(|max| self.shared.committed.novelty_bytes() > max) {
             let error = Error::new(
@@ -205,8 +207,7 @@ impl<E: Engine> Intake<E> {
         Ok((answer, new))
     }
 
-    /// How long the caller of a request should hold back, if at all, so that writers slow down before they are refused.
-    /// Ask once a request.
+    /// Returns the backpressure delay, if any, that slows writers down before they are rejected. Call once per request.
     #[must_use]
     pub fn pause(&self) -> Option<Duration> {
         let pause =
@@ -214,25 +215,25 @@ impl<E: Engine> Intake<E> {
         pause.inspect(|pause| self.tally().slowed_us.add(pause.as_micros() as u64))
     }
 
-    /// Whether this member writes now, and if not, who does.
+    /// Watches whether this member accepts writes, and otherwise which member is the leader.
     #[must_use]
     pub fn phase(&self) -> tokio::sync::watch::Receiver<Phase> {
         self.shared.gate.watch()
     }
 
-    /// What was done so far.
+    /// The writer's statistics.
     #[must_use]
     pub fn tally(&self) -> &Tally {
         &self.shared.tally
     }
 
-    /// Text of requests that wait for evaluation, in bytes.
+    /// The total size of the requests that await evaluation, in bytes.
     #[must_use]
     pub fn queued_bytes(&self) -> usize {
         self.shared.queued_bytes.load(Ordering::Relaxed)
     }
 
-    /// Waits until something of it ends although it must not; answers what.
+    /// Waits until one of the writer's tasks ends unexpectedly, and returns the error.
     pub async fn lost(&self) -> Error {
         self.shared.tasks.lost().await
     }
@@ -253,13 +254,13 @@ impl<E: Engine> Shared<E> {
             .ok_or_else(|| Error::new(Code::DbNotFound, "the database no longer exists"))?;
         let mut actors = self.actors.lock().expect("the actors lock is not poisoned");
         if actors.len() > self.committed.count() {
-            // Some are of databases that are gone.
+            // Some actors belong to deleted databases.
             actors.retain(|id, actor| actor.pending.is_awaited() || self.committed.get(*id).is_some());
         }
         Ok(Arc::clone(actors.entry(incarnation).or_insert_with(|| Arc::new(Actor::new(slot)))))
     }
 
-    /// Lets every actor look at the phase again.
+    /// Schedules every actor, so that it observes the current phase.
     fn wake_all(&self) {
         let actors: Vec<_> =
             self.actors.lock().expect("the actors lock is not poisoned").values().cloned().collect();
@@ -267,7 +268,7 @@ impl<E: Engine> Shared<E> {
     }
 }
 
-/// Bytes counted as waiting; taken off again unless kept.
+/// A reservation of queue space, released on drop unless it is kept.
 struct Counted<'a> {
     total: &'a AtomicUsize,
     size: usize,

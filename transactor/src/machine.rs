@@ -1,11 +1,12 @@
-//! The deterministic machine: what the log's entries mean. Same entries, same state, same bytes, on every member.
+//! The deterministic state machine, which defines the meaning of log entries. The same entries produce the same state
+//! and the same bytes on every member.
 //!
-//! What it is not: it reads no clock, opens no file, evaluates no transaction. It performs nothing either: it returns
-//! the [`Action`]s that an entry calls for, and the member's replica performs them. Called by the replica only, in log
-//! order. It owns scalars: a few hundred bytes a database.
+//! It reads no clock, opens no file and evaluates no transaction. It has no side effects: it returns the [`Action`]s
+//! that an entry requires, and the replica performs them. Only the replica calls it, in log order. Its state consists
+//! of scalars, a few hundred bytes per database.
 //!
-//! Reading order: [`Command`] what is in the log, [`State`] what is replicated, `apply` the rules, `checkpoint` which
-//! of its pasts may become a snapshot.
+//! [`Command`] is the content of the log, and [`State`] is the replicated state. `apply` has the transition rules, and
+//! `checkpoint` determines which past state can become a snapshot.
 
 mod apply;
 mod checkpoint;
@@ -20,7 +21,7 @@ pub use command::{
 pub use result::{CommandResult, Refusal, SectionResult};
 pub use state::{Build, Database, Lineage, RootHash, RootRef, State};
 
-/// Where an entry lies in the log.
+/// The position of an entry in the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogPosition {
     /// The term of the leader that wrote it.

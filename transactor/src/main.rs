@@ -1,4 +1,4 @@
-//! `annals-transactor`: one transactor in a process of its own.
+//! The `annals-transactor` binary, which runs one transactor.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -10,30 +10,30 @@ use annals_transport::telemetry::LogFormat;
 use annals_transport::{Settings, process};
 use clap::Parser;
 
-/// Queries take and drop many blocks of a few kilobytes, on which the C library's allocator spends a third of a small
-/// query's time.
+/// Queries allocate and free many blocks of a few kilobytes. With the C library's allocator, that takes a third of a
+/// small query's time.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// A member of the Raft group that decides transactions
+/// Run a transactor: a member of the Raft group that commits transactions
 #[derive(Parser)]
 #[command(name = "annals-transactor", version)]
 struct Arguments {
-    /// The configuration, TOML; may be left out where the environment says enough
+    /// TOML configuration file; optional if environment variables set all required keys
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Sets a key of the configuration, whatever the file and the environment say; may be given several times
+    /// Set a configuration key, overriding the file and the environment; can be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
-    /// How log lines look: text or json
+    /// Log format: text or json
     #[arg(long, default_value = "text")]
     log_format: LogFormat,
-    /// What is logged: error, warn, info, debug, trace
+    /// Log level: error, warn, info, debug or trace
     #[arg(long, default_value = "info")]
     log_level: String,
 }
 
-/// What the process is told: by the file, the environment and flags.
+/// Combines the configuration file, the environment and the flags.
 fn config(arguments: &Arguments) -> Result<Config, Error> {
     let settings = Settings::of_process(Kind::Transactor, arguments.config.as_deref(), &arguments.set)?;
     settings.doubts(Kind::Transactor).iter().for_each(|doubt| tracing::warn!("{doubt}"));

@@ -1,7 +1,7 @@
-//! Who belongs to the group: what an operator asks of the leader, and what the leader finishes by itself.
+//! Cluster membership: the changes that an operator requests, and their automatic completion by the leader.
 //!
-//! Nothing of a change is kept beside the membership itself. A leader that takes over reads from it what is left to do: a
-//! joint membership must be settled, and a learner with the number of a voter is to take that voter's place.
+//! A change has no state other than the Raft membership, from which a new leader derives the remaining work: a joint
+//! membership must be completed, and a learner with the same number as a voter replaces that voter.
 
 pub(crate) mod admission;
 
@@ -18,17 +18,17 @@ use admission::member;
 
 /// The detail of an error about the member that is being added, rather than about the group. Its value is the address.
 pub(crate) const NEW_MEMBER: &str = "new_member";
-/// How often the leader looks whether something is left to do.
+/// How often the leader checks for incomplete changes.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// How often it measures the way to the others.
+/// How often the leader measures the round-trip time to the other members.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(30);
-/// Greetings by which the way to a member is measured.
+/// The number of greetings per measurement.
 const GREETINGS: usize = 4;
-/// Clocks that are set by the network are nearer to one another.
+/// Clocks synchronized by NTP differ by less than this.
 const MAX_CLOCK_SKEW_MS: i64 = 2_000;
-/// How long the leader gives a learner before it looks after other things.
+/// How long the leader waits for a learner in one round of maintenance.
 const CATCH_UP_STEP: Duration = Duration::from_secs(2);
-/// A member that spoke within this time is not lost.
+/// A member that responded within this time is not considered lost.
 const ALIVE: Duration = Duration::from_secs(2);
 
 impl<E: Engine> GroupMember<E> {
@@ -36,7 +36,7 @@ impl<E: Engine> GroupMember<E> {
         &self.parts().raft
     }
 
-    /// The members of that number: one, or two while one takes the place of the other.
+    /// Returns the members with this number: one, or two during a replacement.
     fn of_number(&self, number: u64) -> Vec<(NodeId, Member, bool)> {
         let status = self.raft().status();
         let status = status.borrow();
@@ -54,11 +54,11 @@ impl<E: Engine> GroupMember<E> {
         })
     }
 
-    /// Takes a new member in, without a vote. Asked again it is done already.
+    /// Adds a new member as a learner. Idempotent.
     ///
     /// # Errors
-    /// `MEMBER_ALIVE`: the number is taken. `CONFIG`: this member would found a second group if it lost its data.
-    /// `UNREACHABLE`, `DATA_DIR_INVALID`, `NOT_LEADER`.
+    /// `MEMBER_ALIVE` if the number is in use; `CONFIG` if this member would bootstrap a second cluster after losing
+    /// its data; `UNREACHABLE`, `DATA_DIR_INVALID`, `NOT_LEADER`.
     pub async fn add_member(&self, number: u64, addr: &str) -> Result<(), Error> {
         let _turn = self.turn()?;
         let known = self.of_number(number);
@@ -77,9 +77,9 @@ impl<E: Engine> GroupMember<E> {
     }
 
     /// # Errors
-    /// `CONFIG`: this member's configuration names nobody to ask for its place, should it come back with an empty folder.
+    /// `CONFIG` if this member's configuration lists no other member to contact after losing its data.
     fn knows_others(&self, newcomer: &str) -> Result<(), Error> {
-        // A group that has grown is not kept from growing on.
+        // A cluster that already has several members may keep growing.
         if !self.raft().config().founds_alone || self.raft().status().borrow().members.len() > 1 {
             return Ok(());
         }
@@ -95,7 +95,7 @@ impl<E: Engine> GroupMember<E> {
         Err(Error::new(Code::Config, message).with("field", "join").hint(hint))
     }
 
-    /// Waits until a member has what the group has, then gives it a vote.
+    /// Waits until a learner has caught up, then promotes it to voter.
     ///
     /// # Errors
     /// `MEMBER_NOT_FOUND`, `DEADLINE_EXCEEDED`, `NOT_LEADER`.
@@ -110,7 +110,8 @@ impl<E: Engine> GroupMember<E> {
         self.change(&Change { promote: BTreeSet::from([*id]), ..Change::default() }).await
     }
 
-    /// Takes a member out. A leader that shall go hands over first; whoever asked finds the next one.
+    /// Removes a member. To remove itself, the leader first transfers leadership, and the caller retries with the new
+    /// leader.
     ///
     /// # Errors
     /// `MEMBER_NOT_FOUND`, `QUORUM_AT_RISK`, `NOT_LEADER`.
@@ -131,8 +132,8 @@ impl<E: Engine> GroupMember<E> {
         self.change(&Change { remove: leaving, ..Change::default() }).await
     }
 
-    /// Puts the process at `addr`, which has a new data directory, in the place of a lost member; empty: where that was.
-    /// The group goes on with it if the time is over first.
+    /// Replaces a lost member with the process at `addr`, which must have a new data directory. An empty `addr` means
+    /// the lost member's address. The replacement continues in the background after a timeout.
     ///
     /// # Errors
     /// `MEMBER_ALIVE`, `MEMBER_NOT_FOUND`, `UNREACHABLE`, `DEADLINE_EXCEEDED`, `NOT_LEADER`.
@@ -152,8 +153,8 @@ impl<E: Engine> GroupMember<E> {
         self.finish_replacements(timeout).await
     }
 
-    /// Whether a member takes part no more: another process answers in its place, or it has been silent for a while. One
-    /// that was lost this moment is waited for so long.
+    /// Whether another process responds at the member's address, or the member has been unresponsive for [`ALIVE`].
+    /// Waits up to that long for a member that has only just failed.
     async fn is_lost(&self, (id, member, _): &(NodeId, Member, bool)) -> bool {
         loop {
             match self.raft().greet_one(NodeId::MAX, member).await {
@@ -184,7 +185,7 @@ impl<E: Engine> GroupMember<E> {
                 format!("the process at {addr} is node {}, not node {number}", number_of(answer.node_id));
             return Err(Error::new(Code::InvalidArgument, message));
         }
-        // Groups of old have no name of their own.
+        // Clusters bootstrapped by early versions have no group id.
         let group = raft.group().unwrap_or_else(|| raft.cluster_id().to_owned());
         if !answer.outside {
             let message = format!("the data directory of the process at {addr} has been used before");
@@ -198,8 +199,7 @@ impl<E: Engine> GroupMember<E> {
         Ok(answer.node_id)
     }
 
-    /// Changes the members. The newest indexes must be with a majority of those who vote afterwards; a shared store stays
-    /// whoever leaves.
+    /// Applies a membership change. With local stores, a majority of the new voters must first have the latest indexes.
     async fn change(&self, change: &Change) -> Result<(), Error> {
         let voters = self.raft().voters();
         let after = change.voters_after(&voters);
@@ -209,7 +209,7 @@ impl<E: Engine> GroupMember<E> {
         self.raft().change(change).await
     }
 
-    /// Every learner that has the number of another member takes its place once it is filled.
+    /// Replaces each member that has a learner with the same number, once the learner has caught up.
     async fn finish_replacements(&self, timeout: Duration) -> Result<(), Error> {
         let begun = Instant::now();
         let members = self.raft().status().borrow().members.clone();
@@ -232,8 +232,7 @@ impl<E: Engine> GroupMember<E> {
     }
 }
 
-/// Finishes, while this member leads, what changes of members left open, and watches the way to the others. Runs until
-/// dropped.
+/// While this member is the leader, completes membership changes and monitors round-trip times. Runs until dropped.
 pub(crate) async fn maintain<E: Engine>(group: GroupMember<E>) {
     let (raft, mut measured) = (group.raft().clone(), None::<Instant>);
     let mut warned = 0;
@@ -257,12 +256,13 @@ pub(crate) async fn maintain<E: Engine>(group: GroupMember<E>) {
     }
 }
 
-/// Warns where the way to the others is too long for the times that are set. Answers the heartbeat that was proposed.
+/// Warns about clock skew, and about round-trip times that are too long for the heartbeat interval. Returns the
+/// suggested interval.
 async fn measure(raft: &RaftHandle, warned: u64) -> u64 {
     let members = raft.status().borrow().members.clone();
     let (mut longest, mut ahead) = (Duration::ZERO, Vec::new());
     for (id, (member, _)) in members.iter().filter(|(id, _)| **id != raft.node_id()) {
-        // The first call opens the connection, and any may meet a busy moment: the quickest counts.
+        // The first call opens the connection, and any call may be delayed, so the fastest one is used.
         let mut quickest: Option<(Duration, i64)> = None;
         for _ in 0..GREETINGS {
             let begun = Instant::now();
@@ -296,8 +296,8 @@ async fn measure(raft: &RaftHandle, warned: u64) -> u64 {
     needed
 }
 
-/// By how many seconds a clock is wrong that is `ahead` of the others by so many milliseconds; negative if it is behind.
-/// None while it is near enough to most.
+/// Given how many milliseconds this clock is `ahead` of each other one, returns its skew in seconds (negative if it is
+/// behind), or `None` if it is close to most of them.
 fn clock_skew_seconds(ahead: &mut [i64]) -> Option<i64> {
     ahead.sort_unstable();
     let middle = [ahead.len().checked_sub(1)? / 2, ahead.len() / 2];
@@ -305,7 +305,8 @@ fn clock_skew_seconds(ahead: &mut [i64]) -> Option<i64> {
     (median.abs() > MAX_CLOCK_SKEW_MS).then_some(median / 1000)
 }
 
-/// The heartbeat that a round trip needs, if the one that is set is too short for it: its answer must come before the next.
+/// Returns a suitable heartbeat interval if the configured one is too short: a response must arrive before the next
+/// heartbeat.
 fn heartbeat_for(round_trip: Duration, heartbeat_ms: u64) -> Option<u64> {
     let round_trip = u64::try_from(round_trip.as_millis()).unwrap_or(u64::MAX / 4);
     (heartbeat_ms < 2 * round_trip).then(|| (4 * round_trip).next_multiple_of(50))

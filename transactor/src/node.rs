@@ -1,7 +1,7 @@
-//! A whole transactor in a process: everything bound, started, joined and stopped in order.
+//! A complete transactor, with the startup and shutdown order of its components.
 //!
-//! [`Node::start`] binds first and works after; [`Node::stop`] hands leadership over, drains, and leaves durable state
-//! whole. `annals dev`, `annals transactor` and the binary of its own all run this.
+//! [`Node::start`] binds its sockets before doing any work. [`Node::stop`] transfers leadership, drains requests and
+//! leaves the durable state consistent. `annals dev`, `annals transactor` and the standalone binary all use [`Node`].
 
 mod metrics;
 pub mod process;
@@ -33,12 +33,12 @@ use crate::replica::subscribers::Subscribers;
 use crate::service::routes;
 use readiness::Watcher;
 
-/// For calls that run when a stop begins.
+/// The time for running requests to finish at shutdown.
 const DRAIN_LIMIT: Duration = Duration::from_secs(3);
-/// For another member to take leadership; without an answer in time the others elect by themselves.
+/// The time for a leadership transfer, after which the other members hold an election.
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(1);
 const TLS_RELOAD_INTERVAL: Duration = Duration::from_secs(30);
-/// How long a member whose log has failed tells its callers why, before its process ends.
+/// How long a member whose log has failed reports the cause to callers before it exits.
 const FAULT_REPORT_PERIOD: Duration = Duration::from_secs(5);
 
 /// A running transactor.
@@ -47,15 +47,16 @@ pub struct Node<E: Engine> {
     server: Handle,
     tasks: Tasks,
     ready: watch::Receiver<bool>,
-    /// Why this member has no place in its group any more.
+    /// The reason why this member can no longer participate in its cluster.
     expelled: watch::Receiver<Option<Error>>,
 }
 
 impl<E: Engine> Node<E> {
-    /// Starts a transactor; it is ready once the group has a leader it follows or is.
+    /// Starts a transactor. It is ready once it is the leader or follows one.
     ///
     /// # Errors
-    /// The address is taken, the certificates do not fit, the data directory is locked, another's, a copy or damaged.
+    /// The address is in use; the certificates are invalid; the data directory is locked, belongs to another member, is
+    /// a copy, or is corrupt.
     pub async fn start(config: &Config, engine: Arc<E>) -> Result<Self, Error> {
         config.check()?;
         let tls = TlsIdentity::load(config.tls_files())?;
@@ -92,25 +93,25 @@ impl<E: Engine> Node<E> {
         Ok(Self { group, server, tasks, ready, expelled })
     }
 
-    /// What it offers, for callers in the same process.
+    /// The member's operations, for callers in the same process.
     #[must_use]
     pub fn group(&self) -> &GroupMember<E> {
         &self.group
     }
 
-    /// Where it listens.
+    /// The address that it listens on.
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
         self.server.local_addr()
     }
 
-    /// Waits until this member writes or follows a leader.
+    /// Waits until this member accepts writes or follows a leader.
     pub async fn ready(&self) {
-        // It ends only with the tasks of this member, and then nobody needs the answer.
+        // The channel closes only when the member stops, and then the result does not matter.
         let _ = self.ready.clone().wait_for(|ready| *ready).await;
     }
 
-    /// Waits until this member cannot go on; answers why.
+    /// Waits for a fatal error, and returns it.
     pub async fn failed(&self) -> Error {
         let (mut expelled, mut status) = (self.expelled.clone(), self.group.parts().raft.status());
         tokio::select! {
@@ -127,7 +128,7 @@ impl<E: Engine> Node<E> {
         }
     }
 
-    /// Hands leadership over where somebody can take it, finishes what runs, and stops.
+    /// Transfers leadership if possible, drains running requests, and stops.
     pub async fn stop(self) {
         hand_over(&self.group).await;
         if !self.server.drain(DRAIN_LIMIT).await {
@@ -140,7 +141,7 @@ impl<E: Engine> Node<E> {
     }
 }
 
-/// Keeps `others` current: where the members are that may have what this one lacks.
+/// Keeps `others` up to date with the addresses from which missing segments can be fetched.
 async fn name_others(raft: RaftHandle, others: watch::Sender<Vec<String>>) {
     let mut status = raft.status();
     loop {
@@ -148,7 +149,7 @@ async fn name_others(raft: RaftHandle, others: watch::Sender<Vec<String>>) {
         let addresses =
             members.into_iter().filter(|(id, _)| *id != raft.node_id()).map(|(_, (member, _))| member.addr);
         let addresses: Vec<String> = addresses.collect();
-        // Before the first membership is known, the configuration knows better.
+        // Until the first membership is known, the configured addresses are kept.
         others.send_if_modified(|known| {
             let news = !addresses.is_empty() && *known != addresses;
             if news {
@@ -163,14 +164,15 @@ async fn name_others(raft: RaftHandle, others: watch::Sender<Vec<String>>) {
     }
 }
 
-/// Where others reach this member: as its members list or `advertise` says, else at the port it got.
+/// Returns the address at which others reach this member: from `members` or `advertise`, or else the bound port on
+/// localhost.
 fn endpoint(config: &Config, bound: SocketAddr) -> String {
     let configured = config.members.iter().find(|member| member.id == config.node_id);
     let configured = configured.map(|member| &member.addr).or(config.advertise.as_ref());
     configured.cloned().unwrap_or_else(|| format!("localhost:{}", bound.port()))
 }
 
-/// Starts what runs beside the calls.
+/// Starts the background tasks.
 fn begin<E: Engine>(
     config: &Config,
     group: &GroupMember<E>,
@@ -235,7 +237,7 @@ async fn build<E: Engine>(
     Ok(GroupMember::new(Parts { engine, replica, raft, intake, channels, subscribers, collector, process }))
 }
 
-/// A core is left to Raft and the network.
+/// One core is reserved for Raft and the network.
 fn evaluators() -> usize {
     std::thread::available_parallelism().map_or(1, |cores| cores.get() - 1).max(1)
 }
@@ -244,14 +246,14 @@ fn channels(tls: TlsIdentity) -> Channels {
     let options = ConnectOptions::node();
     Channels::new(Arc::new(move |id, member: &Member| {
         connect(&member.addr, &tls, &options).unwrap_or_else(|error| {
-            // Addresses are checked when a group is founded; one that is none now is a member that never answers.
+            // Addresses are validated at bootstrap. An invalid one is treated as a member that never responds.
             tracing::error!(%error, id, addr = member.addr, "invalid member address");
             tonic::transport::Endpoint::from_static("https://address.invalid:1").connect_lazy()
         })
     }))
 }
 
-/// Gives leadership to the member that is best fit for it, and waits until this one has let go.
+/// Transfers leadership to the best successor, and waits until this member has stepped down.
 async fn hand_over<E: Engine>(group: &GroupMember<E>) {
     let raft = &group.parts().raft;
     let Some(next) = raft.successor() else { return };

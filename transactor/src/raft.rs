@@ -1,8 +1,8 @@
-//! The Raft host: openraft behind a small interface of its own.
+//! The Raft host: openraft behind a small interface.
 //!
-//! What it is not: it knows no transaction and no database; commands are bytes that a [`Replicated`] machine applies.
-//! It owns the member's data directory (log, snapshot, identity), its connections to the other members and its
-//! runtime. It fails as a whole: a log that cannot be written or a command that cannot be applied stops the member.
+//! It knows nothing of transactions or databases; commands are bytes that a [`Replicated`] state machine applies. It
+//! owns the member's data directory (log, snapshot and identity), the connections to other members, and its runtime. If
+//! the log cannot be written or a command cannot be applied, the whole member stops.
 
 mod codec;
 mod grpc;

@@ -1,7 +1,7 @@
-//! One member's copy: the machine, and the database values and rings that its actions call for.
+//! One member's replica: the state machine, and the database values and feed buffers that its actions update.
 //!
-//! Called by the Raft host, in log order, on one thread. What it performs is local and repeatable: replay after a
-//! restart performs it again from the newest snapshot. A body that does not apply is damage, and stops the member.
+//! The Raft host calls it in log order, on one thread. Its effects are local and repeatable: after a restart, they are
+//! replayed from the latest snapshot. A transaction that cannot be applied indicates corruption and stops the member.
 
 pub(crate) mod changes;
 pub mod committed;
@@ -26,25 +26,25 @@ use crate::raft::Replicated;
 use committed::{Committed, DatabaseSlot, Tip};
 use ring::{Read, RingFrame};
 
-/// How often a member looks for the root of a restored database before it ends.
+/// How many times a member tries to open the root of a restored database before it stops.
 const OPENING_ATTEMPTS: u32 = 60;
 const OPENING_PAUSE: Duration = Duration::from_secs(1);
 
-/// The machine with everything that follows from it. Shared between the Raft host and the indexer.
+/// The state machine and all state derived from it. Shared between the Raft host and the indexer.
 pub struct Replica<E: Engine> {
     engine: Arc<E>,
     committed: Arc<Committed<E>>,
     inner: Arc<Mutex<Inner>>,
 }
 
-/// The databases that an entry moves, and how far.
+/// The databases that an entry advances, with their new tips.
 type Tips<E> = BTreeMap<Incarnation, (Arc<DatabaseSlot<E>>, Tip<<E as Engine>::Value>)>;
 
-/// A database of a snapshot: where it goes, and what it is from now on.
+/// A database opened from a snapshot, with its slot and its new tip.
 struct OpenedDatabase<E: Engine> {
     slot: Arc<DatabaseSlot<E>>,
     tip: Tip<E::Value>,
-    /// By its root.
+    /// The t that its root covers.
     covered_t: u64,
     stranded: bool,
 }
@@ -52,11 +52,11 @@ struct OpenedDatabase<E: Engine> {
 #[derive(Default)]
 struct Inner {
     machine: Machine,
-    /// The root that each database is read from here; its newest or an older one.
+    /// The root that this member reads each database from, which may not be the latest.
     adopted: BTreeMap<Incarnation, RootRef>,
-    /// The roots that the two newest snapshots name: one of them may not be on disk yet.
+    /// The roots of the two latest snapshots, because the newer one may not be durable yet.
     snapshots: [Vec<RootHash>; 2],
-    /// The roots that were published since the collector asked last.
+    /// The roots published since the collector last took them.
     published: Vec<RootHash>,
     actions: Vec<Action>,
 }
@@ -76,7 +76,7 @@ impl<E: Engine> Clone for Replica<E> {
 }
 
 impl<E: Engine> Replica<E> {
-    /// A member that has applied nothing yet.
+    /// Creates a replica that has applied nothing.
     #[must_use]
     pub fn new(engine: Arc<E>, committed: Arc<Committed<E>>) -> Self {
         Self { engine, committed, inner: Arc::default() }
@@ -94,13 +94,13 @@ impl<E: Engine> Replica<E> {
         self.lock().machine.state().clone()
     }
 
-    /// The root that `incarnation` is read from here.
+    /// The root that this member reads `incarnation` from.
     #[must_use]
     pub fn adopted(&self, incarnation: Incarnation) -> Option<RootRef> {
         self.lock().adopted.get(&incarnation).copied()
     }
 
-    /// Every root that this member needs: published, read here, or read again after a restart. O(databases).
+    /// Every root that this member needs: published, adopted, or required after a restart. O(databases).
     #[must_use]
     pub fn roots(&self) -> BTreeSet<RootHash> {
         let inner = self.lock();
@@ -109,18 +109,18 @@ impl<E: Engine> Replica<E> {
         read.chain(inner.snapshots.iter().flatten().copied()).collect()
     }
 
-    /// The roots that were published since the last call, those too that are retired already.
+    /// Takes the roots published since the last call, including those already retired.
     pub(crate) fn take_published(&self) -> Vec<RootHash> {
         std::mem::take(&mut self.lock().published)
     }
 
-    /// Whether something is kept of a database that is gone, because a snapshot may still have it. O(databases).
+    /// Whether the root of a deleted database is retained because a snapshot may still reference it. O(databases).
     #[must_use]
     pub fn keeps_dropped(&self) -> bool {
         self.lock().adopted.keys().any(|incarnation| self.committed.get(*incarnation).is_none())
     }
 
-    /// Lets go of roots that only earlier snapshots named. The one on disk must cover all that is adopted.
+    /// Releases the roots that only earlier snapshots reference. The snapshot on disk must cover all adopted roots.
     pub fn forget_snapshots(&self) {
         let mut inner = self.lock();
         let adopted = inner.adopted.clone();
@@ -128,7 +128,7 @@ impl<E: Engine> Replica<E> {
         inner.remember_snapshot(&adopted);
     }
 
-    /// The roots of each database that a newer one has replaced. O(databases).
+    /// The superseded roots of each database. O(databases).
     #[must_use]
     pub fn replaced_roots(&self) -> Vec<RetireRoots> {
         let inner = self.lock();
@@ -141,11 +141,11 @@ impl<E: Engine> Replica<E> {
         replaced.map(retire).collect()
     }
 
-    /// Reads `incarnation` from `root` on. The long part happens beside the log; what was committed meanwhile is
-    /// applied again while it waits.
+    /// Switches `incarnation` to read from `root`. The slow part runs concurrently with the log, and transactions
+    /// committed in the meantime are then reapplied under the lock.
     ///
     /// # Errors
-    /// The root cannot be read, or not whole; nothing has changed then.
+    /// The root is unreadable or incomplete. Nothing has changed in that case.
     pub fn adopt(&self, incarnation: Incarnation, root: RootRef) -> Result<(), Error> {
         let Some(slot) = self.committed.get(incarnation) else { return Ok(()) };
         let (before, stranded) = (slot.tip(), slot.is_stranded());
@@ -157,7 +157,7 @@ impl<E: Engine> Replica<E> {
         };
         let mut inner = self.lock();
         if inner.adopted.get(&incarnation).is_some_and(|adopted| adopted.number >= root.number) {
-            // Somebody else was faster.
+            // A concurrent call already adopted it.
             return Ok(());
         }
         let mut tip = slot.tip();
@@ -183,7 +183,7 @@ impl<E: Engine> Replica<E> {
         Ok(())
     }
 
-    /// The bytes of each database's transactions that its adopted root does not cover, most first. O(frames).
+    /// Each database with the size of its transactions that the adopted root does not cover, largest first. O(frames).
     #[must_use]
     pub fn novelty(&self) -> Vec<(Arc<DatabaseSlot<E>>, u64)> {
         let inner = self.lock();
@@ -193,7 +193,7 @@ impl<E: Engine> Replica<E> {
         all.into_iter().map(|(bytes, slot)| (slot, bytes)).collect()
     }
 
-    /// The database that keeps more than `bytes` of the log from being let go; none while it is less.
+    /// The database that prevents purging the log, if the pinned part exceeds `bytes`.
     #[must_use]
     pub fn pinning(&self, bytes: u64) -> Option<Arc<DatabaseSlot<E>>> {
         let inner = self.lock();
@@ -222,7 +222,7 @@ impl<E: Engine> Replica<E> {
                 Action::Epoch(epoch) => self.committed.set_epoch(epoch),
                 Action::Created(incarnation) => self.create(inner, incarnation)?,
                 Action::Dropped(incarnation) => {
-                    // Its root stays adopted: the next snapshot may be of a state that has the database still.
+                    // Its root stays adopted, because the next snapshot may be of a state that still has the database.
                     tips.remove(&incarnation);
                     if let Some(slot) = self.committed.remove(incarnation) {
                         self.committed.take_novelty_bytes(self.uncovered(inner, &slot));
@@ -258,7 +258,7 @@ impl<E: Engine> Replica<E> {
             }
         };
         let (slot, tip) = (&entry.0, &mut entry.1);
-        // After a restart the log may repeat what the root that is read already holds: chained, not applied.
+        // After a restart, the log may repeat transactions that the adopted root covers. They only advance the lineage.
         let covered = inner.adopted.get(&frame.incarnation).is_some_and(|root| frame.t <= root.covers_t);
         if !covered {
             tip.value = match slot.take_expected(frame.lineage) {
@@ -279,7 +279,7 @@ impl<E: Engine> Replica<E> {
         Ok(())
     }
 
-    /// A new database is empty, or begins as a root has it.
+    /// Creates the slot of a new database, either empty or from a root.
     fn create(&self, inner: &mut Inner, incarnation: Incarnation) -> Result<(), Error> {
         let Some(database) = inner.machine.state().databases.get(&incarnation).cloned() else {
             return Ok(());
@@ -303,7 +303,8 @@ impl<E: Engine> Replica<E> {
         Ok(())
     }
 
-    /// A majority has all below the root, and this member may not be of it. None of a root that is gone.
+    /// Retries, because this member may not be in the majority that stores the root. Returns `None` if the root no
+    /// longer exists.
     fn open_with_retries(
         &self,
         incarnation: Incarnation,
@@ -322,8 +323,8 @@ impl<E: Engine> Replica<E> {
         self.open_if_there(incarnation, options, root)
     }
 
-    /// The database at a root; none if that is gone everywhere. A member that reads its log again, or was away for
-    /// long, meets roots that newer ones have replaced since, and goes on with the newest that the log names.
+    /// Opens a database at a root, or returns `None` if no member has that root. A member that replays its log or was
+    /// down for long encounters superseded roots, and continues from the latest root in the log.
     fn open_if_there(
         &self,
         incarnation: Incarnation,
@@ -339,8 +340,7 @@ impl<E: Engine> Replica<E> {
         }
     }
 
-    /// The databases of a snapshot, each read from its root, and how far that reaches. One that is known already keeps
-    /// its slot.
+    /// Opens each database of a snapshot at its root. A database that is already known keeps its slot.
     fn open_all(
         &self,
         state: &State,
@@ -398,10 +398,10 @@ impl<E: Engine> Replicated for Replica<E> {
     fn install(&mut self, position: Option<LogPosition>, state: &Bytes) -> Result<(), Error> {
         let (state, adopted) = Machine::read_checkpoint(state.clone())
             .map_err(|error| unknown(format!("the snapshot cannot be read by this version: {error}")))?;
-        // All that may fail comes first: until then the member answers from what it had.
+        // All fallible steps come first, so that the member keeps serving its old state on failure.
         let opened = self.open_all(&state, &adopted)?;
         let mut inner = self.lock();
-        // Before any t of it shows: refusals of an older epoch must not be taken for judged on it.
+        // Set before any new t is visible, so that rejections from an older epoch are not released against it.
         self.committed.set_epoch(state.epoch);
         inner.remember_snapshot(&adopted);
         inner.adopted = adopted;
@@ -419,12 +419,12 @@ impl<E: Engine> Replicated for Replica<E> {
     }
 }
 
-/// Whether all who could have a segment have answered, and none has it.
+/// Whether every node that could have a segment has responded that it does not.
 fn is_gone(error: &Error) -> bool {
     error.code() == Code::SegmentUnavailable && error.details().iter().any(|(name, _)| name == "segment")
 }
 
-/// Bytes whose checksum is right and whose meaning is not known: a newer version wrote them.
+/// The error for data with a valid checksum but an unknown format, which a newer version wrote.
 fn unknown(message: String) -> Error {
     Error::new(Code::FormatUnsupported, message).hint("run the version that wrote it, or a newer one")
 }
@@ -439,7 +439,7 @@ fn ring_frame(frame: &CommittedTx) -> RingFrame {
         tx_body: frame.body.clone(),
     };
     let encoded = annals_wire::feed::encode_frame(&message);
-    // The body is the message's last field: sharing it with the encoded frame lets the log entry's memory go.
+    // The body is the message's last field. Sharing the encoded frame's memory allows the log entry to be freed.
     let body = encoded.slice(encoded.len() - frame.body.len()..);
     debug_assert_eq!(body, frame.body);
     RingFrame { t: frame.t, prev_lineage: frame.prev_lineage, lineage: frame.lineage, encoded, body }

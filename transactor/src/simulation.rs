@@ -1,10 +1,9 @@
-//! A whole group in one thread, as often as wanted, each run repeatable from its seed: the product's own machine, replica,
-//! writer, indexer and Raft host, while time, network and disks belong to the test.
+//! A deterministic simulation of a whole cluster on one thread, reproducible from a seed. It runs the production state
+//! machine, replica, writer, indexer and Raft host, with simulated time, network and disks.
 //!
-//! Reading order: [`world`] a run and its steps, [`process`] what can be killed and frozen, [`node`] what runs in it,
-//! [`net`], [`links`] and [`calls`] what passes between, [`disk`] what is left after a crash, [`clients`] who asks,
-//! [`faults`] what goes wrong, [`history`] what is written down, [`invariants`] what must hold of it, [`planted`] faults
-//! that must be found.
+//! [`world`] drives a run. A [`process`] can be killed or frozen, and contains a [`node`]. [`net`], [`links`] and
+//! [`calls`] carry messages, and [`disk`] models crashes. [`clients`] generates load, and [`faults`] injects failures.
+//! [`history`] records events, [`invariants`] checks them, and [`planted`] has bugs that the checks must detect.
 //!
 //! ```text
 //! cargo test --workspace --lib simulation                               # what the gate runs

@@ -1,5 +1,5 @@
-//! Three transactors as processes over one store, killed and started again at any moment while clients write and
-//! indexes are built: nothing acknowledged is lost, nothing is there twice, and all members end alike.
+//! Kills and restarts three transactor processes on one store at random times, while clients write and indexes are
+//! built. No acknowledged transaction may be lost or duplicated, and all members must converge.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking, in its helpers too")]
 

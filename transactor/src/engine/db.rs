@@ -1,4 +1,4 @@
-//! The product's own engine behind [`Engine`].
+//! The production implementation of [`Engine`].
 
 mod index_jobs;
 mod rate_limiter;
@@ -32,7 +32,7 @@ use index_jobs::{IndexJobs, ProgressSink};
 use rate_limiter::RateLimiter;
 use store_marker::StoreMarker;
 
-/// What a cache keeps of excised facts goes when it can: nothing waits for it.
+/// Removing excised data from a cache is best effort, so a failure is only logged.
 fn log_purge_failure(done: Result<(), Error>) {
     if let Err(error) = done {
         tracing::warn!(%error, "could not remove excised data from the disk cache");
@@ -41,13 +41,13 @@ fn log_purge_failure(done: Result<(), Error>) {
 
 /// Evaluates with [`transact`] on [`Db`] values.
 pub struct DbEngine {
-    /// The most a transaction may be.
+    /// The transaction limits.
     pub limits: Limits,
-    /// What stored functions run on.
+    /// The runtime for stored functions.
     pub functions: Arc<dyn Functions + Send + Sync>,
-    /// Where indexes are written and roots are read; without it the log is all there is.
+    /// The store for indexes. Without one, the log holds all data.
     pub store: Option<Store>,
-    /// The other nodes, for a member with a store of its own.
+    /// The source of segments that other nodes store.
     others: Arc<OnceLock<SegmentSource>>,
     marker: StoreMarker,
     probe: Option<Probe>,
@@ -71,10 +71,10 @@ impl Default for DbEngine {
 }
 
 impl DbEngine {
-    /// The engine of a member: its store and its limits.
+    /// Creates an engine with the store and the limits of `config`.
     ///
     /// # Errors
-    /// Those of [`Store::open`].
+    /// Errors of [`Store::open`].
     pub fn of(config: &Config) -> Result<Self, Error> {
         let mut engine = Self {
             limits: config.limits.limits(),
@@ -88,14 +88,14 @@ impl DbEngine {
         engine.store = match (&config.store, &config.data_dir) {
             (Some(url), dir) => {
                 let store = Store::shared_with(url, engine.remote_segments(), &caches)?;
-                // Whoever has a snapshot has read roots in a store: if there is none, it is not mounted.
+                // A snapshot implies that the store had roots, so a missing store is an unmounted one.
                 match dir.as_ref().is_some_and(|dir| dir.join("snapshot").exists()) {
                     true => store.expect(url)?,
                     false => store.try_place()?,
                 }
                 store.refuse_copy().map_err(|error| error.with("store", url))?;
                 if store.is_there()? {
-                    // Else the next root does it.
+                    // If this fails, registering the next root retries it.
                     drop(store.take_for_cluster());
                 }
                 Some(store)
@@ -118,13 +118,13 @@ impl DbEngine {
         error
     }
 
-    /// Asks the other nodes, once they are known.
+    /// Fetches segments from the other nodes, once they are known.
     fn remote_segments(&self) -> Arc<Others> {
         let others = self.others.clone();
         Arc::new(move |names| others.get().map_or(Ok(Vec::new()), |others| others.fetch(names)))
     }
 
-    /// The trees below a published root, whole in this member's store.
+    /// Opens a published root, after fetching any of its segments that the store is missing.
     fn published(&self, incarnation: Incarnation, root: &RootRef) -> Result<Base, Error> {
         let (store, hash) = (self.store()?, Hash(root.hash));
         store.fill(hash, false)?;
@@ -190,7 +190,7 @@ impl Engine for DbEngine {
         }
         let after = value.apply(&body)?;
         let tx = Tx { instant: body.instant, next_counter: body.next_counter, body: encoded.into() };
-        // Its instant is one too.
+        // The transaction's instant is a datom too.
         Ok(Decision { after, t: body.t.0, tx, datoms: body.datoms.len() + 1 })
     }
 
@@ -208,7 +208,7 @@ impl Engine for DbEngine {
     }
 
     fn awaits_index(&self, value: &Db) -> bool {
-        // Client ids are in a table of their own, and in no AVET.
+        // Client ids have their own table and are not in AVET.
         let waits = |attribute: &Arc<Attribute>| {
             attribute.in_avet() && attribute.id != attr::TX_ID && !value.avet_is_whole(attribute.id)
         };
@@ -226,7 +226,7 @@ impl Engine for DbEngine {
     fn build(&self, value: &Db, job: &IndexJob) -> Result<RootRef, Error> {
         let store = self.store()?;
         if let Some(base) = value.base() {
-            // What the new root names again must be where it is: in a store that was just changed it may not be yet.
+            // The new root reuses segments of the old one, which a newly configured store may not have yet.
             store.fill(base.hash, false)?;
         }
         let build = Build { incarnation: job.incarnation, raft_index: job.build };
@@ -276,7 +276,7 @@ impl Engine for DbEngine {
             tempids: head.tempids.iter().map(tempid).collect(),
             datoms: datoms.then(|| datom_chunk(value, body)).transpose()?,
             lineage: receipt.lineage.map_or_else(Bytes::new, |lineage| Bytes::copy_from_slice(&lineage.0)),
-            // The instant is one of them.
+            // The transaction's instant is a datom too.
             datom_count: head.datom_count as u64 + 1,
             ..v1::TransactionReport::default()
         })
@@ -298,7 +298,7 @@ fn tx_data(value: &Db, request: &Request) -> Result<Edn, Error> {
     }
 }
 
-/// The error with the field of the request that it is about.
+/// Adds the request field that caused the error.
 fn locate(error: Error, request: &Request) -> Error {
     let form = error.details().iter().find(|(name, _)| name == "form").map(|(_, form)| form.clone());
     match (request.format, form) {
@@ -315,7 +315,7 @@ fn datom_chunk(value: &Db, body: &Bytes) -> Result<v1::Chunk, Error> {
     Ok(datoms_of(&body, |a| names.get(&a).cloned().unwrap_or_default()))
 }
 
-/// What the attributes of `body` were called when it was decided: a resend answers the report of the first time.
+/// Returns the attribute names as of the transaction, so that a resend gets the same report as the original.
 fn names_at(value: &Db, body: &TxBody) -> Result<HashMap<AttrId, String>, Error> {
     let mut names = HashMap::new();
     for datom in &body.datoms {

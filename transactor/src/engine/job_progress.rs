@@ -1,4 +1,4 @@
-//! How far an index job is, and whether anybody waits for it.
+//! Progress and cancellation of an index job.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
 
-/// Shared between the job and whoever asks for it.
+/// The progress of an index job, shared between the job and its observers.
 #[derive(Debug)]
 pub struct JobProgress {
     begun: Instant,
@@ -21,27 +21,27 @@ impl Default for JobProgress {
 }
 
 impl JobProgress {
-    /// How long it runs.
+    /// The time since the job started.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
         self.begun.elapsed()
     }
 
-    /// Bytes that it has written.
+    /// The number of bytes written.
     #[must_use]
     pub fn written(&self) -> u64 {
         self.written.load(Ordering::Relaxed)
     }
 
-    /// Notes what another member says of it.
+    /// Records the progress that another member reports.
     pub(crate) fn note(&self, written: u64) {
         self.written.store(written, Ordering::Relaxed);
     }
 
-    /// Notes `bytes` more.
+    /// Adds `bytes` to the number of bytes written.
     ///
     /// # Errors
-    /// `CANCELLED`: nobody waits for it any more.
+    /// `CANCELLED` if the job was cancelled.
     pub fn add(&self, bytes: usize) -> Result<(), Error> {
         if self.cancelled.load(Ordering::Relaxed) {
             return Err(Error::new(Code::Cancelled, "the index job was cancelled"));
@@ -51,7 +51,7 @@ impl JobProgress {
     }
 }
 
-/// Ends a job when dropped: whoever waits for it holds this.
+/// Cancels a job when dropped. The task that awaits the job holds it.
 pub(crate) struct CancelOnDrop(Arc<JobProgress>);
 
 impl CancelOnDrop {

@@ -1,7 +1,7 @@
-//! A small engine for tests: a database is a sum and the list of its transactions.
+//! A minimal engine for tests, in which a database is a sum and the list of its transactions.
 //!
-//! `add N` adds; `cas A B` sets the sum to B if it is A and is refused otherwise; anything else is not understood. As in
-//! the product, the log carries what came of it: the body of a transaction holds the text and the new sum.
+//! `add N` adds N. `cas A B` sets the sum to B if it is A, and is rejected otherwise. Any other input is invalid. As in
+//! production, the log contains the result: a transaction body holds the text and the new sum.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};

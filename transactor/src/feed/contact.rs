@@ -1,6 +1,7 @@
-//! Whether this member has what its group commits. While somebody subscribes here, the leader is asked again and again how
-//! far that is, and asks a majority in turn: the word of a leader alone is not enough, for one that has lost its majority
-//! still speaks to those beside it.
+//! Confirms that this member is up to date with the cluster.
+//!
+//! While it has subscribers, the member periodically requests a read index, which the leader confirms with a majority.
+//! Heartbeats are not enough: a leader that has lost its majority still sends them to the members that it can reach.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use crate::engine::Engine;
 use crate::group::GroupMember;
 
 const ASK_EVERY: Duration = Duration::from_millis(500);
-/// For an answer; a leader that is gone has a successor by then.
+/// The timeout of a request. A failed leader has a successor by then.
 const ANSWER: Duration = Duration::from_millis(800);
 const RETRY: Duration = Duration::from_millis(50);
 

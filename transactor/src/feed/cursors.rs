@@ -1,11 +1,11 @@
-//! Where one subscriber stands in each database, and what it is told next. No network and no clock.
+//! Tracks a subscriber's position in each database and chooses its next message, without I/O or a clock.
 //!
-//! A cursor is always at what the subscriber has once it has read all that was sent: behind the last frame, or behind
-//! the root that it was told to read. So nothing has to come back for the feed to go on. A cursor that cannot go on yet
-//! rests, and is looked at again when its database changes.
+//! A cursor is the position that the subscriber will have after reading everything sent so far: the last frame, or the
+//! root that it was directed to. The feed therefore needs no acknowledgments to continue. A cursor that cannot advance
+//! is examined again when its database changes.
 //!
-//! What one heartbeat says is committed has been sent before the next: a subscriber that lacks it then lacks it for
-//! good.
+//! Everything that one heartbeat reports as committed is sent before the next heartbeat. A subscriber that is still
+//! missing it then will not receive it later.
 
 use annals_wire::db::{incarnation_from_wire, incarnation_to_wire};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +24,7 @@ use crate::replica::changes::Changed;
 use crate::replica::committed::{Committed, DatabaseSlot};
 use crate::replica::ring::Read;
 
-/// Frames sent as one message.
+/// The maximum size of the frames in one message.
 const BATCH_BYTES: usize = 1 << 20;
 
 /// A point of one database's lineage.
@@ -36,13 +36,14 @@ pub(super) struct Cursors<E: Engine> {
     wanted: SubscribedNames,
     limits: v1::TransactionLimits,
     cursors: BTreeMap<Incarnation, Cursor<E>>,
-    /// What the subscriber came with, until it is taken up.
+    /// The subscriber's initial positions that have no cursor yet.
     brought: BTreeMap<Incarnation, DatabasePosition>,
-    /// This member has all that was committed when the subscriber came, so that whoever is ahead is of another history.
+    /// This member has everything that was committed when the subscription started, so a subscriber that is ahead has
+    /// diverged.
     confirmed: bool,
-    /// To be looked at, and how far each is to come before others get their turn again.
+    /// The databases to examine, each with the t to reach before it leaves the rotation.
     stirred: BTreeMap<Incarnation, Option<u64>>,
-    /// The last one looked at: turns go round.
+    /// The database examined last, for round-robin order.
     turn: Incarnation,
     /// Changed since the last heartbeat.
     untold: BTreeSet<Incarnation>,
@@ -59,7 +60,7 @@ enum SubscribedNames {
 }
 
 impl<E: Engine> Cursors<E> {
-    /// Of a subscriber that starts so; `limits` are told with the catalog.
+    /// Creates the cursors for a subscription. `limits` are sent with the catalog.
     pub(super) fn new(
         committed: Arc<Committed<E>>,
         limits: v1::TransactionLimits,
@@ -88,12 +89,12 @@ impl<E: Engine> Cursors<E> {
         self.brought.keys().any(|id| self.committed.get(*id).is_none())
     }
 
-    /// From now on this member has all that was committed when the subscriber came.
+    /// Records that this member has everything that was committed when the subscription started.
     pub(super) fn confirm(&mut self) {
         self.confirmed = true;
     }
 
-    /// Notes what has to be looked at.
+    /// Marks databases to be examined.
     pub(super) fn stir(&mut self, changed: Changed) {
         let ids = match changed {
             Changed::These(ids) => ids,
@@ -106,7 +107,7 @@ impl<E: Engine> Cursors<E> {
         self.stirred.extend(ids.into_iter().map(|id| (id, None)));
     }
 
-    /// The first message: every database there is.
+    /// Returns the first message, which lists all subscribed databases.
     pub(super) fn snapshot(&mut self) -> FeedItem {
         let slots: Vec<_> =
             self.committed.all().into_iter().filter(|slot| self.wanted.includes(&slot.name)).collect();
@@ -114,7 +115,7 @@ impl<E: Engine> Cursors<E> {
         self.catalog(true, databases, Vec::new())
     }
 
-    /// The next message; `None` when everything that was stirred has been told.
+    /// Returns the next message, or `None` when all marked databases are up to date.
     pub(super) fn next(&mut self) -> Option<FeedItem> {
         loop {
             let after = self.stirred.range((Excluded(self.turn), Unbounded)).next();
@@ -140,7 +141,7 @@ impl<E: Engine> Cursors<E> {
         }
     }
 
-    /// Reads on in one database. Commits that come meanwhile stir it again, so that it stops at its goal.
+    /// Advances in one database, up to `goal`. Later commits mark the database again.
     fn advance(&mut self, id: Incarnation, goal: Option<u64>) -> Option<FeedItem> {
         let cursor = self.cursors.get_mut(&id)?;
         let tip = cursor.slot.tip();
@@ -157,7 +158,7 @@ impl<E: Engine> Cursors<E> {
                 Some(FeedItem::Frames(frames.into_iter().map(|frame| frame.encoded).collect()))
             }
             Read::Behind => {
-                // Without a newer root the one that covers what the ring has let go is about to be read from the log.
+                // If there is no newer root, the one that covers the evicted frames is about to be read from the log.
                 let root = tip.root.filter(|root| root.covers_t > cursor.at.0)?;
                 cursor.at = (root.covers_t, root.lineage);
                 Some(message(Message::Behind(behind(id, &root))))
@@ -174,7 +175,7 @@ impl<E: Engine> Cursors<E> {
         }
     }
 
-    /// A database that the subscriber follows from now on: from where it is, or from the root that it is told of here.
+    /// Creates a cursor at the subscriber's position, or else at the root in the returned description.
     fn take_up(&mut self, slot: Arc<DatabaseSlot<E>>) -> v1::DatabaseInfo {
         let (id, info) = (slot.incarnation, slot.info());
         let at = self.brought.remove(&id).unwrap_or_else(|| {
@@ -185,7 +186,7 @@ impl<E: Engine> Cursors<E> {
         info
     }
 
-    /// Lets the subscriber forget a database. One that is still there is looked at again, and taken up as a new one.
+    /// Directs the subscriber to drop a database. If it still exists, it is then announced as a new one.
     fn forget(&mut self, id: Incarnation) -> FeedItem {
         self.cursors.remove(&id);
         self.catalog(false, Vec::new(), vec![incarnation_to_wire(id)])
@@ -196,7 +197,7 @@ impl<E: Engine> Cursors<E> {
         message(Message::Catalog(v1::CatalogUpdate { snapshot, databases, dropped, limits }))
     }
 
-    /// Goes on where the subscriber says that it is.
+    /// Moves a cursor to the position that the subscriber reports.
     pub(super) fn resume(&mut self, position: &v1::FeedPosition) {
         if let Some((id, at)) = position_of(position)
             && let Some(cursor) = self.cursors.get_mut(&id)
@@ -206,7 +207,7 @@ impl<E: Engine> Cursors<E> {
         }
     }
 
-    /// Where the databases stand that have changed since the last time, and their newest roots.
+    /// Returns the positions and latest roots of the databases that changed since the last call.
     pub(super) fn news(&mut self) -> (Vec<v1::FeedPosition>, Vec<v1::FeedBehind>) {
         let (mut committed, mut roots) = (Vec::new(), Vec::new());
         for id in std::mem::take(&mut self.untold) {
@@ -215,7 +216,7 @@ impl<E: Engine> Cursors<E> {
             let lineage = Bytes::copy_from_slice(&tip.lineage.0);
             committed.push(v1::FeedPosition { incarnation: incarnation_to_wire(id), t: tip.t, lineage });
             match tip.root {
-                // Of use once the subscriber has what it covers.
+                // Deferred until the subscriber has the transactions that the root covers.
                 Some(root) if root.covers_t > cursor.at.0 => drop(self.untold.insert(id)),
                 Some(root) => roots.push(behind(id, &root)),
                 None => {}

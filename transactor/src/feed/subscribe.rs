@@ -1,7 +1,7 @@
-//! One subscriber: a cursor a database over the rings, read on as fast as its connection takes it.
+//! One subscription: a cursor for each database, advanced as fast as the connection accepts messages.
 //!
-//! A task a subscriber, with one message between it and the connection: a slow one holds its own cursors back and
-//! nothing else. It ends when the subscriber goes or the process drains.
+//! Each subscription is a task with a buffer of one message, so a slow subscriber delays only itself. The task ends
+//! when the subscriber disconnects or the process drains.
 
 use std::time::Duration;
 
@@ -25,19 +25,19 @@ use crate::raft::{RaftStatus, number_of};
 use crate::replica::subscribers::Entry;
 
 const HEARTBEAT: Duration = Duration::from_millis(500);
-/// A subscriber that takes nothing for so long is cut off.
+/// A subscriber that reads nothing for this long is disconnected.
 const STALLED: Duration = Duration::from_secs(30);
-/// For the first message of the subscriber.
+/// The timeout for the subscriber's first message.
 const GREETING: Duration = Duration::from_secs(10);
-/// For this member to come as far as the group is. Subscribers go elsewhere after three seconds of silence.
+/// The time for this member to catch up. Subscribers switch members after three seconds without a message.
 const CATCH_UP: Duration = Duration::from_secs(2);
 const GRACE: Duration = Duration::from_millis(500);
-/// A member that has been out of touch with its group for so long, or twice as long as an election may take, is cut off,
-/// or let go: others may know more.
+/// After this long without contact to the cluster, or twice the maximum election timeout if that is longer, the member
+/// is probably partitioned or removed, and ends its subscriptions.
 const SILENCE: Duration = Duration::from_secs(2);
-/// After so long a subscriber that began where nobody led asks again whether another member knows more.
+/// A subscription that started without a leader ends after this long, so that the subscriber can try other members.
 const WITHOUT_LEADER: Duration = Duration::from_secs(15);
-/// Between attempts to hear how far that is.
+/// The delay between requests for a read index.
 const RETRY: Duration = Duration::from_millis(20);
 
 type Out = Result<FeedItem, Status>;
@@ -65,11 +65,11 @@ pub(crate) async fn start<E: Engine>(
     let mut cursors = Cursors::new(group.committed().clone(), limits, &start);
     match caught_up(&group).await {
         Ok(()) => cursors.confirm(),
-        // Its catalog would lack databases that the group has.
+        // The catalog could be missing databases.
         Err(error) if error.code() == Code::BasisNotReached || cursors.knows_more() => {
             return Err(not_here(&format!("this member has not caught up with the cluster yet: {error}")));
         }
-        // Nobody leads: what is known here is the best there is.
+        // Without a leader, the local state is the best available.
         Err(error) => tracing::debug!(%error, "subscription started without a leader"),
     }
     let (out, out_rx) = mpsc::channel(1);
@@ -85,8 +85,7 @@ fn not_here(message: &str) -> Status {
     to_status(&Error::new(Code::NotReady, message).hint("connect to another member"))
 }
 
-/// Until when this member may count as one that hears what the group commits, unless it is heard again; none if that is
-/// over.
+/// Returns when the last confirmed contact with the cluster expires, or `None` if it has expired.
 fn in_touch<E: Engine>(group: &GroupMember<E>) -> Option<Instant> {
     let raft = &group.parts().raft;
     let max_silence = SILENCE.max(Duration::from_millis(2 * raft.config().election_max_ms));
@@ -99,7 +98,7 @@ async fn caught_up<E: Engine>(group: &GroupMember<E>) -> Result<(), Error> {
     loop {
         let begun = Instant::now();
         let left = until.saturating_duration_since(begun);
-        // Later than its own, which tells a member that lags from a group without a quorum.
+        // Longer than the inner timeout, which distinguishes a lagging member from a cluster without a quorum.
         let asked = tokio::time::timeout(left + GRACE, group.parts().raft.read_index(left)).await;
         match asked.unwrap_or_else(|_| Err(Error::new(Code::Unreachable, "no response from a quorum"))) {
             Ok(_) => {
@@ -119,15 +118,15 @@ struct Subscription<E: Engine> {
     out: mpsc::Sender<Out>,
     entry: Entry,
     cursors: Cursors<E>,
-    /// It ends then, unless this member is in touch with its group.
+    /// When the subscription ends, unless contact with the cluster is confirmed again.
     until: Instant,
 }
 
 /// Why a subscription ends.
 enum End {
-    /// Its subscriber went.
+    /// The subscriber disconnected.
     Gone,
-    /// With this status.
+    /// The server ends it with this status.
     Told(Status),
 }
 
@@ -140,7 +139,7 @@ impl<E: Engine> Subscription<E> {
             }
         };
         if let End::Told(status) = end {
-            // The subscriber may be gone by now, which is as well.
+            // The subscriber may have disconnected already.
             let _ = self.out.send_timeout(Err(status), Duration::from_secs(1)).await;
         }
     }
@@ -155,7 +154,7 @@ impl<E: Engine> Subscription<E> {
             return end;
         }
         loop {
-            // Marked as seen before they are looked at: what comes meanwhile is seen in the next round.
+            // Changes are taken before they are processed, so that concurrent ones trigger another round.
             self.cursors.stir(changes.take());
             while let Some(item) = self.cursors.next() {
                 if let Err(end) = self.send(item).await {
@@ -195,7 +194,7 @@ impl<E: Engine> Subscription<E> {
         if self.until < Instant::now() {
             return Err(End::Told(not_here("this member has lost contact with the cluster")));
         }
-        // Before what is known here is looked at: it holds at least what was confirmed by then.
+        // Read before the local state, which then includes at least everything confirmed by that time.
         let silence = self.group.parts().raft.group_silence();
         let status = self.group.parts().raft.status().borrow().clone();
         let (committed, roots) = self.cursors.news();

@@ -1,5 +1,5 @@
-//! What a leader asks of the other members for its indexes: to have all of one, and to build one. Between processes over
-//! gRPC; the simulation brings a way of its own.
+//! The leader's index requests to other members: store an index, or build one. Production uses gRPC, and the simulation
+//! has its own implementation.
 
 use std::time::Duration;
 
@@ -16,26 +16,26 @@ use crate::engine::job_progress::JobProgress;
 use crate::machine::{RootHash, RootRef};
 use crate::raft::{Channels, NodeId, Purpose, RaftHandle};
 
-/// As the contract has it.
+/// The API's limit on the roots in one request.
 const MOST_ROOTS: usize = 1_024;
-/// A job that has written nothing for so long is given up: the disk may hang.
+/// A job that writes nothing for this long is abandoned, because its disk may be hung.
 const STALLED_AFTER: Duration = Duration::from_secs(120);
-/// For a member to fetch what it lacks. It keeps what it has got by then, so asking again goes on from there.
+/// The time for a member to fetch missing segments. It keeps those already fetched, so a retry resumes.
 const HOLD_WITHIN: Duration = Duration::from_secs(600);
 
 /// Calls to other members.
 #[tonic::async_trait]
 pub(crate) trait MemberCalls: Send + Sync + 'static {
-    /// Makes a member have all below `roots`; `thorough` as in [`crate::engine::SegmentStore::fetch_missing`].
+    /// Has a member run [`crate::engine::SegmentStore::fetch_missing`] for `roots`.
     ///
     /// # Errors
-    /// Its own, and `UNREACHABLE`.
+    /// The member's error, or `UNREACHABLE`.
     async fn hold(&self, id: NodeId, roots: &[RootHash], thorough: bool) -> Result<(), Error>;
 
-    /// Makes a member write the index that was announced as `build`.
+    /// Has a member write the index that was announced as `build`.
     ///
     /// # Errors
-    /// Its own, and `UNREACHABLE`.
+    /// The member's error, or `UNREACHABLE`.
     async fn build(
         &self,
         id: NodeId,
@@ -45,7 +45,7 @@ pub(crate) trait MemberCalls: Send + Sync + 'static {
     ) -> Result<RootRef, Error>;
 }
 
-/// Over gRPC.
+/// The gRPC implementation.
 pub(crate) struct GrpcCalls {
     pub(crate) raft: RaftHandle,
     pub(crate) channels: Channels,
@@ -59,7 +59,7 @@ impl GrpcCalls {
         Ok(SegmentServiceClient::new(self.channels.get(id, &member, Purpose::Forward)))
     }
 
-    /// Tells a member which replaced roots are still read.
+    /// Reports to a member which superseded roots are still in use.
     pub(crate) async fn renew_leases(&self, id: NodeId, roots: &[RootHash]) -> Result<(), Error> {
         for some in roots.chunks(MOST_ROOTS) {
             let roots = some.iter().map(|root| Bytes::copy_from_slice(root)).collect();

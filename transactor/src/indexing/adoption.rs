@@ -1,11 +1,11 @@
-//! Adopting published roots: each member reads the newest ones by itself, and lets go of the novelty and the log that they
-//! cover.
+//! Root adoption: each member independently switches to the latest published roots, and discards the novelty and the
+//! log that they cover.
 
 use crate::engine::Engine;
 use crate::group::{GroupMember, blocking};
 
-/// Adopts every root that is newer than the one read here, then lets the log go as far as roots allow. False if one
-/// could not be adopted yet.
+/// Adopts every newer root, then truncates the log as far as the roots allow. Returns false if a root could not be
+/// adopted yet.
 pub(crate) async fn adopt_published<E: Engine>(group: &GroupMember<E>) -> bool {
     let (mut any, mut all, mut excised) = (false, true, false);
     for slot in group.committed().all() {

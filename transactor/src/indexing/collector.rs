@@ -1,14 +1,14 @@
-//! Lets roots go that newer ones have replaced, and the segments that only they needed.
+//! Garbage collection of superseded roots and the segments that only they reference.
 //!
-//! The leader retires a replaced root at once, through the log. Its segments stay for as long as readers may be at it:
-//! a member removes what no root has needed that counted within `index.retain_seconds`. Where all share a
-//! store, the leader alone does so. Nothing is removed by a process that does not run for that long, for it has not
-//! seen what counted.
+//! The leader retires a superseded root immediately, through the log. Its segments remain while readers may use them: a
+//! member deletes only segments that no live root has referenced within `index.retain_seconds`. With a shared store,
+//! only the leader deletes. A process deletes nothing until it has run for that period, because it does not know which
+//! roots were live before it started.
 //!
-//! A peer that still reads a replaced root has a *lease* on it, and the root counts on. It names its leases to the member
-//! that it follows, which tells the others.
+//! A peer that still reads a superseded root holds a *lease*, which keeps the root live. The peer reports its leases to
+//! the member that it subscribes to, which forwards them to the other members.
 //!
-//! What stays is checked: a member with segments of its own reads them all now and again.
+//! A member with a local store also *scrubs* it: it periodically reads and verifies every segment.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -25,19 +25,19 @@ use crate::group::member_calls::GrpcCalls;
 use crate::group::{GroupMember, Parts, blocking};
 use crate::machine::{Command, RootHash};
 
-/// How often roots are looked at, at most.
+/// The maximum interval between refreshes of the live roots.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(30);
-/// Retired at a time.
+/// The maximum number of retirement commands per round.
 const BATCH: usize = 256;
-/// What is written to a store that several use may be on its way for longer than its collector knows.
+/// In a shared store, another process may be writing segments that the collector does not know about.
 const SHARED_STORE_MIN_AGE: Duration = Duration::from_secs(86_400);
-/// A collection spares what is young, so that another one is due after so long, even if nothing happens meanwhile.
+/// A collection skips recent segments, so another one is due after this long even if nothing changes.
 const MAX_COLLECT_INTERVAL: Duration = Duration::from_secs(86_400);
-/// How often a member checks all that it keeps.
+/// The interval between scrubs.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(7 * 86_400);
-/// How much of it in a second: the disk is there for commits.
+/// The rate limit of a scrub, which leaves the disk available for commits.
 const SCRUB_BYTES_PER_SECOND: f64 = 4e6;
-/// After something that could not be read.
+/// The delay after a segment could not be read.
 const SCRUB_ERROR_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Runs until dropped.
@@ -89,7 +89,7 @@ async fn refresh<E: Engine>(group: &GroupMember<E>) -> (Vec<RootHash>, bool) {
     collector.refresh(replica, |expired| group.store().release_roots(expired)).await
 }
 
-/// Tells every member what the subscribers of this one still read, several times within the retention.
+/// Sends the leases of this member's subscribers to every member, several times per retention period.
 async fn renew_leases<E: Engine>(group: &GroupMember<E>) {
     let Parts { collector, subscribers, raft, channels, .. } = group.parts();
     let calls = GrpcCalls { raft: raft.clone(), channels: channels.clone() };
@@ -100,7 +100,7 @@ async fn renew_leases<E: Engine>(group: &GroupMember<E>) {
         renew(group, &roots).await;
         let others: Vec<_> =
             raft.status().borrow().members.keys().copied().filter(|id| *id != raft.node_id()).collect();
-        // Who does not hear it now does the next time.
+        // A member that misses this round gets the next one.
         join_all(others.into_iter().map(|id| timeout(every, calls.renew_leases(id, &roots)))).await;
     }
 }
@@ -113,7 +113,7 @@ async fn collect_periodically<E: Engine>(group: &GroupMember<E>) {
     loop {
         ticks.tick().await;
         let leads = group.parts().raft.leadership().borrow().is_some();
-        // Each root is seen before it goes.
+        // Every root is recorded before it is retired.
         has_changed |= refresh(group).await.1;
         unregister_dropped(group, &mut living).await;
         if leads {
@@ -135,9 +135,8 @@ async fn collect_periodically<E: Engine>(group: &GroupMember<E>) {
     }
 }
 
-/// Takes the names from databases in a shared store that were `living` at the last call, and are gone: a process that
-/// is started later does not know them, and would take them for another group's. Their segments stay for as long as any
-/// that have counted.
+/// Unregisters the databases in a shared store that were `living` at the last call and have been deleted. A process
+/// that starts later would otherwise treat them as another cluster's. Their segments are retained for the usual period.
 pub(crate) async fn unregister_dropped<E: Engine>(group: &GroupMember<E>, living: &mut HashSet<Incarnation>) {
     if group.store().is_local() {
         return;
@@ -156,12 +155,12 @@ pub(crate) async fn unregister_dropped<E: Engine>(group: &GroupMember<E>, living
     }
 }
 
-/// Whether garbage is due though nothing has changed: it was collected too long ago, or never by this process.
+/// Whether a collection is due without any change: the last one was too long ago, or this process has run none.
 fn is_long_ago(collected: Option<Instant>, now: Instant) -> bool {
     collected.is_none_or(|collected| now - collected >= MAX_COLLECT_INTERVAL)
 }
 
-/// Checks all that a member keeps now and again.
+/// Scrubs a local store at regular intervals.
 async fn scrub_periodically<E: Engine>(group: &GroupMember<E>) {
     if !group.store().is_local() {
         return;
@@ -174,8 +173,8 @@ async fn scrub_periodically<E: Engine>(group: &GroupMember<E>) {
     }
 }
 
-/// One round, slowly: what nobody reads could be damaged or lost on one disk after another, until nobody has it. What
-/// is damaged is fetched anew, as after any read that finds it so.
+/// Slowly verifies every segment. Otherwise, a segment that is never read could be corrupted or lost on one disk after
+/// another. A corrupt segment is fetched again, as after any failed read.
 pub(crate) async fn scrub<E: Engine>(group: &GroupMember<E>) {
     let store = group.store();
     let mut walk = Walk::new(group.parts().replica.roots().into_iter().map(Hash));
@@ -193,7 +192,7 @@ pub(crate) async fn scrub<E: Engine>(group: &GroupMember<E>) {
             }
         }
     }
-    // The walk passes over what is missing. Below the newest roots nothing may be.
+    // The walk skips missing segments, but the latest roots must have none.
     for root in group.newest_roots() {
         let store = store.clone();
         if let Err(error) = blocking(group, move || store.fetch_missing(&root, true)).await {
@@ -202,10 +201,10 @@ pub(crate) async fn scrub<E: Engine>(group: &GroupMember<E>) {
     }
 }
 
-/// Reads the next segment of `walk`; answers with its size, or nothing when all were read.
+/// Reads the next segment of `walk`. Returns its size, or `None` at the end.
 fn scrub_next(store: &dyn SegmentStore, walk: &mut Walk) -> Result<Option<usize>, Error> {
     let Some((hash, height)) = walk.step(1).pop() else { return Ok(None) };
-    // One that is not here has been let go since, or is on its way.
+    // A missing segment has been collected, or is still being fetched.
     let Some(stored) = store.get(&hash.0)? else { return Ok(Some(0)) };
     if height > 0 {
         walk.descend(&Segment::decode(&hash, &stored)?, height);
@@ -213,10 +212,10 @@ fn scrub_next(store: &dyn SegmentStore, walk: &mut Walk) -> Result<Option<usize>
     Ok(Some(stored.len()))
 }
 
-/// Takes roots out of the replicated state that a newer one has replaced.
+/// Removes superseded roots from the replicated state.
 async fn retire<E: Engine>(group: &GroupMember<E>) {
     for replaced in group.parts().replica.replaced_roots().into_iter().take(BATCH) {
-        // The next look finds what was not done.
+        // The next round retries.
         if group.command(&Command::RetireRoots(replaced)).await.is_err() {
             return;
         }

@@ -1,9 +1,9 @@
-//! One index job: announced in the log, carried out by a follower where one can, and published once a majority has what it
-//! wrote.
+//! One index job. It is announced in the log, run by a follower if possible, and published once a majority has stored
+//! its segments.
 //!
-//! The leader decides transactions, sends them on and syncs them; an index job takes a core for seconds, or half a minute
-//! where a large database is written anew. So the member that is best fit to lead next does it. Without one, or when it
-//! fails, the leader does it itself.
+//! The leader evaluates, replicates and syncs transactions, and an index job occupies a core for seconds, or for half a
+//! minute when it rewrites a large database. The job therefore runs on the leader's preferred successor. If there is
+//! none, or it fails, the leader runs the job itself.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,10 +20,10 @@ use crate::machine::{BuildStart, Command, CommandResult, PublishRoot, RootRef};
 use crate::raft::NodeId;
 use crate::replica::committed::DatabaseSlot;
 
-/// For a follower to apply what the leader has committed.
+/// The time for a follower to apply what the leader has committed.
 const CATCH_UP: Duration = Duration::from_secs(5);
 
-/// Builds and publishes an index of all that is committed. The caller has the turn.
+/// Builds and publishes an index of everything committed. The caller holds the build lock.
 pub(crate) async fn build<E: Engine>(
     group: &GroupMember<E>,
     slot: &Arc<DatabaseSlot<E>>,
@@ -57,7 +57,7 @@ async fn try_build<E: Engine>(group: &GroupMember<E>, slot: &Arc<DatabaseSlot<E>
         let built = tokio::select! {
             biased;
             built = run(group, slot, build, follower) => built,
-            // Its root would not be let in.
+            // The root would be rejected.
             _ = leadership.wait_for(|now| *now != term) => {
                 Err(Error::new(Code::NotLeader, "this member is no longer the leader"))
             }
@@ -66,9 +66,9 @@ async fn try_build<E: Engine>(group: &GroupMember<E>, slot: &Arc<DatabaseSlot<E>
             Ok(root) => break (build, root),
             Err(error) => error,
         };
-        // Without effect on anything but the book of running builds; a new epoch clears that anyway.
+        // This only updates the list of running builds, which a new epoch also clears.
         drop(group.command(&Command::BuildAbort(build)).await);
-        // The next one needs a number of its own: what this one has left would pass for a part of it.
+        // A retry needs a new build number, or leftover segments would be mistaken for its own.
         if follower.take().is_none() {
             return Err(error);
         }
@@ -84,7 +84,7 @@ async fn try_build<E: Engine>(group: &GroupMember<E>, slot: &Arc<DatabaseSlot<E>
     Ok(root)
 }
 
-/// Has the index written that was announced as `build`, by a follower or here.
+/// Writes the index that was announced as `build`, on a follower or locally.
 async fn run<E: Engine>(
     group: &GroupMember<E>,
     slot: &DatabaseSlot<E>,
@@ -99,10 +99,10 @@ async fn run<E: Engine>(
     }
 }
 
-/// Writes it for the leader.
+/// Writes an index on behalf of the leader.
 ///
 /// # Errors
-/// `NOT_READY`: this member builds another one, or cannot read the last one yet. Those of the store.
+/// `NOT_READY` if this member is building another index or has not adopted the latest one; store errors.
 pub(crate) async fn build_for_leader<E: Engine>(
     group: &GroupMember<E>,
     incarnation: Incarnation,

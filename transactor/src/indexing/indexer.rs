@@ -1,11 +1,10 @@
-//! Turns novelty into segments, and lets the log before them go.
+//! Schedules the index jobs that turn novelty into segments, and truncates the log that they cover.
 //!
-//! The leader decides when; an [index job](crate::indexing::index_job) then writes the segments of what is committed. Every member
-//! *adopts* the published root by itself: reads it, drops the novelty it covers, takes a snapshot and purges its log, to
-//! the last byte where something was excised. A job that fails or loses its leader leaves garbage in the store and
-//! nothing else.
+//! The leader decides when an [index job](super::index_job) runs. Every member then *adopts* the published root
+//! independently: it opens the root, discards the covered novelty, takes a snapshot and purges its log, completely if
+//! data was excised. A job that fails or loses its leader only leaves garbage in the store.
 //!
-//! A task a member; it stops with the process. Building and adopting run on threads that may block.
+//! Each member runs one indexer task, which stops with the process. Building and adopting run on blocking threads.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -25,15 +24,15 @@ use crate::machine::RootRef;
 use crate::replica::committed::DatabaseSlot;
 
 const TICK: Duration = Duration::from_millis(200);
-/// How often an idle member asks whether a read has missed a segment.
+/// How often an idle member checks for missing segments.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// Between two attempts to build an index that a database waits for.
+/// The delay between attempts to build an index that a database needs.
 const RETRY_AFTER: Duration = Duration::from_secs(30);
-/// The others have adopted what this member has by then, and ended their files of the log.
+/// The time for the other members to adopt the same root and rotate their log files.
 const SWEEP_PAUSE: Duration = Duration::from_secs(10);
-/// After so long what is left of a database that was deleted leaves the disk, for which the others are indexed.
+/// The time until the remains of a deleted database are removed from disk, which requires indexing the others.
 const DROPPED_AFTER: Duration = Duration::from_secs(3_600);
-/// The log may grow to so many times the novelty at which an index is built.
+/// The maximum size of the log, as a multiple of the indexing threshold.
 const LOG_FACTOR: u64 = 4;
 
 /// Runs until dropped.
@@ -44,17 +43,17 @@ pub async fn run<E: Engine>(group: GroupMember<E>, config: IndexConfig) {
     let (mut ticks, mut changes) = (interval(TICK), group.committed().follow());
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut leadership = group.parts().raft.leadership();
-    // Of each database whether it waits for an index.
+    // Whether each database needs an index.
     let mut demand = HashMap::new();
     let (mut idle, mut whole, mut complete) = (false, CompleteRoots::new(), true);
-    // Since when the log has something that must leave the disk.
+    // Since when the log has contained data that must be removed from disk.
     let mut unswept: Option<Instant> = None;
-    // Since when something is kept of a database that is gone.
+    // Since when data of a deleted database has been retained.
     let mut dropped: Option<Instant> = None;
     loop {
         ticks.tick().await;
         if idle {
-            // Ten thousand databases in which nothing happens cost nothing.
+            // Waiting for an event keeps the cost of idle databases at zero.
             let woken = tokio::select! {
                 changed = changes.changed() => changed,
                 changed = leadership.changed() => changed,
@@ -64,7 +63,7 @@ pub async fn run<E: Engine>(group: GroupMember<E>, config: IndexConfig) {
                 return;
             }
         }
-        // Both are seen before anything is looked at: what comes meanwhile wakes the next round.
+        // Both are marked as seen first, so that a concurrent change triggers another round.
         drop((changes.take(), leadership.borrow_and_update()));
         let settled = adopt_published(&group).await;
         complete = segment_quorum::complete(&group, &mut whole).await;
@@ -77,7 +76,7 @@ pub async fn run<E: Engine>(group: GroupMember<E>, config: IndexConfig) {
         let sweeping = group.parts().raft.is_sweeping();
         match group.parts().raft.is_swept().await {
             true if sweeping => {
-                // The snapshot is newer than the root without what was excised.
+                // The snapshot is newer than the root that omits the excised data.
                 group.parts().replica.forget_snapshots();
                 unswept = None;
             }
@@ -97,8 +96,8 @@ pub async fn run<E: Engine>(group: GroupMember<E>, config: IndexConfig) {
     }
 }
 
-/// The database to build next: one that waits for it, then the one with the most novelty once all have
-/// too much of it, then the one that keeps too much of the log, which is any while the log `sweeps`.
+/// Chooses the next database to index: first one that needs an index; then the one with the most novelty, if the total
+/// exceeds the threshold; then one that pins too much of the log, or any of it while the log `sweeps`.
 fn next<E: Engine>(
     group: &GroupMember<E>,
     config: IndexConfig,
@@ -118,14 +117,15 @@ fn next<E: Engine>(
     replica.pinning(if sweeps { 0 } else { config.threshold_bytes.saturating_mul(LOG_FACTOR) })
 }
 
-/// Whether a database waits for its index, as was seen last.
+/// Whether a database needed an index when it was last checked.
 struct IndexDemand {
     t: u64,
     at: Instant,
     waits: bool,
 }
 
-/// Asked once for each t, and again after a while where it waits: a build that fails is not begun again at once.
+/// Checks once for each t. A database that still needs an index is checked again after a delay, so that a failed build
+/// is not retried immediately.
 fn awaits_index<E: Engine>(
     group: &GroupMember<E>,
     slot: &DatabaseSlot<E>,
@@ -148,9 +148,8 @@ fn is_due(dropped: Option<Instant>) -> bool {
     dropped.is_some_and(|since| since.elapsed() > DROPPED_AFTER)
 }
 
-/// Waits until there is something to do that no change tells of: a segment that this member should have may be had, at
-/// once if a read has missed it, after a while if nobody could give it the last time; or a checkpoint has carried out
-/// an excision, and the log has to follow.
+/// Waits for work that no change event signals: a read found a segment missing, an earlier fetch failed, a checkpoint
+/// completed an excision that the log must follow, or a deleted database is due for removal.
 async fn wait_for_maintenance<E: Engine>(group: &GroupMember<E>, complete: bool, dropped: Option<Instant>) {
     loop {
         tokio::time::sleep(IDLE_POLL_INTERVAL).await;

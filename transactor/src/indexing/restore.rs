@@ -1,5 +1,4 @@
-//! Databases that are made of roots: restored from a backup, or forked off another one. What a backup copies is published
-//! here too.
+//! Creates databases from existing roots, for restores and forks, and publishes the roots that backups copy.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,17 +13,16 @@ use crate::group::{GroupMember, blocking, check_name};
 use crate::machine::{Command, CommandResult, Refusal, RestoreDb, RootHash};
 use crate::replica::committed::DatabaseSlot;
 
-/// For a new leader to apply what the last one had committed.
+/// The time for a new leader to apply what its predecessor committed.
 const CATCH_UP: Duration = Duration::from_secs(60);
 
 impl<E: Engine> GroupMember<E> {
-    /// Publishes an index of all that is committed in a database by now.
+    /// Publishes an index of everything committed to a database so far.
     ///
     /// # Errors
-    /// `DB_NOT_FOUND`, `NOT_LEADER`, `UNREACHABLE`; `INVALID_ARGUMENT` of an empty database, which has nothing to
-    /// index.
+    /// `DB_NOT_FOUND`, `NOT_LEADER`, `UNREACHABLE`; `INVALID_ARGUMENT` for an empty database.
     pub async fn checkpoint(&self, name: &str) -> Result<Arc<DatabaseSlot<E>>, Error> {
-        // Whoever leads anew, or no more, may know less: then an earlier backup would seem to be of another history.
+        // A new or deposed leader may be behind, which would make an earlier backup appear to have diverged.
         self.parts().raft.read_index(CATCH_UP).await?;
         let slot = self.database(name, None)?;
         let t = slot.t();
@@ -39,11 +37,10 @@ impl<E: Engine> GroupMember<E> {
         Ok(slot)
     }
 
-    /// Makes the database `name` of a root whose segments the group has. The same call under the same incarnation may be
-    /// repeated.
+    /// Creates the database `name` from a root whose segments the cluster has. Idempotent for the same incarnation.
     ///
     /// # Errors
-    /// `DB_NAME`, `DB_EXISTS`, `NOT_LEADER`, `UNKNOWN_OUTCOME`; `SEGMENT_UNAVAILABLE` when a segment is missing.
+    /// `DB_NAME`, `DB_EXISTS`, `NOT_LEADER`, `UNKNOWN_OUTCOME`; `SEGMENT_UNAVAILABLE` if a segment is missing.
     pub async fn restore(
         &self,
         name: &str,
@@ -58,7 +55,7 @@ impl<E: Engine> GroupMember<E> {
                 .with("database", name)
         };
         match self.committed().named(name) {
-            // The earlier call may have been cut off before it named the root.
+            // The earlier call may have been interrupted before it registered the root.
             Some(slot) if slot.incarnation == incarnation => return Ok(self.named(slot).await),
             Some(_) => return Err(exists()),
             None => {}
@@ -78,8 +75,7 @@ impl<E: Engine> GroupMember<E> {
         Ok(self.named(slot).await)
     }
 
-    /// `slot`, once the store has a name for its root: no other group that is given the same store takes it for garbage
-    /// then.
+    /// Registers the root of `slot` in the store, so that another cluster on the same store does not collect it.
     async fn named(&self, slot: Arc<DatabaseSlot<E>>) -> Arc<DatabaseSlot<E>> {
         let Some(root) = slot.tip().root else { return slot };
         let (store, restored) = (self.store().clone(), slot.clone());

@@ -1,8 +1,8 @@
-//! Who holds the segments of a root.
+//! Ensures that a majority of the voters stores the segments of a root.
 //!
-//! A root counts once a majority of the voters has all of it in the store that it reads, so that it outlives whatever the
-//! log outlives. Members that share a store find it there; while they go to another one, it goes with them. Where each
-//! keeps its own, a majority must also have the newest roots before voters change.
+//! A root is published only once a majority has all its segments, so that it is as durable as the log. Members that
+//! share a store find the segments there, and copy them when they migrate to another store. With local stores, a
+//! majority of the new voters must also have the latest roots before the voters change.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
@@ -17,14 +17,14 @@ use crate::group::{GroupMember, blocking};
 use crate::machine::RootHash;
 use crate::raft::{NodeId, number_of};
 
-/// Between two rounds in which too few members could take a root over.
+/// The delay between rounds in which too few members stored a root.
 const PAUSE: Duration = Duration::from_secs(1);
 
 impl<E: Engine> GroupMember<E> {
-    /// Waits until a majority of `voters` holds all below `roots`; answers who does.
+    /// Waits until a majority of `voters` has all segments under `roots`, and returns those members.
     ///
     /// # Errors
-    /// `QUORUM_AT_RISK`, with what went wrong at one of them.
+    /// `QUORUM_AT_RISK`, with the error of one member.
     pub(crate) async fn store_on_majority(
         &self,
         voters: &BTreeSet<NodeId>,
@@ -34,7 +34,7 @@ impl<E: Engine> GroupMember<E> {
         if !self.parts().engine.indexes() || roots.is_empty() {
             return Ok(Vec::new());
         }
-        // Whoever asks has looked at each segment of a shared store.
+        // In a shared store, the caller has already checked every segment.
         let thorough = thorough && self.store().is_local();
         let asked = voters.iter().map(|id| async move { (*id, self.store_on(*id, roots, thorough).await) });
         let (mut asked, mut holders): (FuturesUnordered<_>, _) = (asked.collect(), Vec::new());
@@ -45,7 +45,7 @@ impl<E: Engine> GroupMember<E> {
                 Err(error) => last_error = Some(format!("node {}: {error}", number_of(id))),
             }
             if 2 * holders.len() > voters.len() {
-                // The others go on by themselves.
+                // The other members continue to fetch.
                 return Ok(holders);
             }
         }
@@ -65,8 +65,8 @@ impl<E: Engine> GroupMember<E> {
         self.calls().hold(id, roots, thorough).await
     }
 
-    /// The same for a root that is new to the group, for as long as this member leads. `thorough` where its segments are
-    /// older than it: some of them may have been let go.
+    /// Retries until a majority stores a new root, while this member is the leader. Set `thorough` if the segments are
+    /// older than the root, because some may have been collected.
     ///
     /// # Errors
     /// `NOT_LEADER`.
@@ -95,12 +95,11 @@ impl<E: Engine> GroupMember<E> {
     }
 }
 
-/// What this process has seen to be whole here, by database.
+/// The latest root of each database that this process has verified to be complete in its store.
 pub(crate) type CompleteRoots = HashMap<Incarnation, RootHash>;
 
-/// Sees to it that this member's store has all below the roots that it reads, and their names: one that was filled by a
-/// snapshot has none of it at first, disks lose things, and a store that all share may be a new one. False if something
-/// is still missing.
+/// Ensures that the store has the segments and registrations of all adopted roots. They can be missing after a snapshot
+/// was installed, after a disk lost data, or in a new shared store. Returns false if anything is still missing.
 pub(crate) async fn complete<E: Engine>(group: &GroupMember<E>, whole: &mut CompleteRoots) -> bool {
     let (store, replica) = (group.store(), &group.parts().replica);
     if !group.parts().engine.indexes() {

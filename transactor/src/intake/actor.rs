@@ -1,7 +1,7 @@
-//! One database's writer: what waits, what it is evaluated on, what is under way.
+//! The writer of one database: its queue, its speculative value and its requests in flight.
 //!
-//! The inbox is written by callers and by the settler, for a moment each; everything else belongs to the evaluator whose
-//! turn it is.
+//! Callers and the completion task briefly lock the inbox. All other state belongs to the evaluator that runs the
+//! actor.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,25 +19,26 @@ use crate::engine::{Engine, Request};
 use crate::machine::Lineage;
 use crate::replica::committed::DatabaseSlot;
 
-/// A request in its place in line.
+/// A queued request.
 pub(super) struct Work {
-    /// Order of arrival; work that comes back goes to where it was.
+    /// The arrival order, which restores the position of a requeued request.
     pub(super) order: u64,
     pub(super) request: Request,
-    /// Its bytes count as waiting: on first arrival, and while its refusal waits. What comes back was admitted already.
+    /// Whether its bytes count as queued: on arrival, and while its rejection is deferred. A requeued request was
+    /// already admitted.
     pub(super) counted: bool,
-    /// The stream whose order it keeps.
+    /// The stream that it belongs to.
     pub(super) chain: Option<RequestChain>,
     pub(super) arrived: Instant,
 }
 
-/// What the settler tells the actor of a section.
+/// The outcome of a section, as reported to the actor.
 pub(super) enum Settled {
-    /// Committed; all of it is answered.
+    /// Committed, and all its callers have been notified.
     Committed,
-    /// Nothing of it happened: to be evaluated again, on what is committed when all sections are settled.
+    /// Not applied. Its requests are evaluated again on the committed value once all sections are settled.
     Void(Vec<Work>),
-    /// Answered otherwise (unknown, database gone).
+    /// Its callers received an error: the outcome is unknown, or the database was deleted.
     Answered,
 }
 
@@ -51,33 +52,33 @@ pub(super) struct Inbox {
 /// The value that the next request is evaluated on.
 pub(super) struct Speculation<V> {
     pub(super) epoch: Epoch,
-    /// The slot's line when it began; an older one is given up as soon as nothing is in flight.
+    /// The slot's line when speculation began. An outdated one is abandoned once nothing is in flight.
     pub(super) line: u64,
     pub(super) value: V,
     pub(super) t: u64,
     pub(super) lineage: Lineage,
 }
 
-/// A refusal that waits for the value it was judged on.
+/// A rejection that is held back until the value that caused it is committed.
 pub(super) struct DeferredRefusal {
     pub(super) epoch: Epoch,
     pub(super) basis: u64,
-    /// of the question whether this member led
+    /// Identifies the leadership confirmation that it waits for.
     pub(super) ticket: u64,
     pub(super) work: Work,
     pub(super) error: Error,
 }
 
-/// What only the evaluator touches.
+/// The state that only the evaluator accesses.
 pub(super) struct EvaluatorState<E: Engine> {
     pub(super) queue: VecDeque<Work>,
     pub(super) speculation: Option<Speculation<E::Value>>,
     pub(super) deferred: VecDeque<DeferredRefusal>,
-    /// Streams of which a request is among the deferred: what follows in them must wait with it.
+    /// The streams that have a deferred rejection. Their later requests are deferred with it.
     pub(super) cut: Vec<RequestChain>,
     /// Sections handed to the submitter and not settled yet.
     pub(super) unsettled: usize,
-    /// A section came back void: evaluate nothing before all are settled.
+    /// A section was not applied, so evaluation pauses until all sections are settled.
     pub(super) poisoned: bool,
 }
 
@@ -113,7 +114,7 @@ impl<E: Engine> Actor<E> {
         }
     }
 
-    /// Takes in a request. True if there is new work.
+    /// Accepts a request. Returns true unless it duplicates one in flight.
     ///
     /// # Errors
     /// `TX_ID_REUSED`.
@@ -133,7 +134,7 @@ impl<E: Engine> Actor<E> {
         Ok(true)
     }
 
-    /// Answers all who wait for `work`. Anything but a commit ends its stream first.
+    /// Notifies all callers that wait for `work`. An error ends its stream first.
     pub(super) fn answer(&self, work: &Work, answer: Answer) {
         if let (Err(_), Some(chain)) = (&answer, &work.chain) {
             chain.end();
@@ -145,7 +146,7 @@ impl<E: Engine> Actor<E> {
         self.inbox().settled.push_back(settled);
     }
 
-    /// Empties the inbox onto the desk.
+    /// Moves the contents of the inbox to the evaluator's state.
     pub(super) fn collect(&self, state: &mut EvaluatorState<E>) {
         let mut inbox = self.inbox();
         state.queue.append(&mut inbox.arrivals);
@@ -160,7 +161,8 @@ impl<E: Engine> Actor<E> {
 
     /// True if the caller must put it into the ready queue.
     pub(super) fn claim(&self) -> bool {
-        // One order for both flags: either this finds the turn over, or the end of the turn finds this.
+        // Both flags are sequentially consistent: either this call sees that the turn has ended, or `release` sees this
+        // call.
         self.woken.store(true, Ordering::SeqCst);
         !self.scheduled.swap(true, Ordering::SeqCst)
     }
@@ -194,20 +196,20 @@ impl<E: Engine> EvaluatorState<E> {
         }
     }
 
-    /// Returns work to its places in line.
+    /// Requeues requests at their original positions.
     pub(super) fn put_back(&mut self, work: Vec<Work>) {
         let mut line: Vec<Work> = work.into_iter().chain(std::mem::take(&mut self.queue)).collect();
         line.sort_by_key(|work| work.order);
         self.queue = line.into();
     }
 
-    /// Whether something before it in its stream was refused, told or not.
+    /// Whether an earlier request of its stream was rejected, even if that is still deferred.
     pub(super) fn is_cut(&self, work: &Work) -> bool {
         let cut = |chain: &RequestChain| chain.is_ended() || self.cut.iter().any(|cut| cut.is(chain));
         work.chain.as_ref().is_some_and(cut)
     }
 
-    /// Forgets everything speculative; deferred refusals will be judged again.
+    /// Discards all speculative state. Requests with deferred rejections are evaluated again.
     pub(super) fn forget(&mut self) {
         self.speculation = None;
         self.cut.clear();

@@ -1,25 +1,25 @@
-//! The order of one stream of transactions: what a refusal, or any other answer but a commit, cuts off.
+//! Ordering within a stream of transactions: a request that does not commit cancels all later ones.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use annals_edn::{Code, Error};
 
-/// What the requests of one stream share. Once one of them is answered otherwise than by a commit, none behind it is
-/// applied. Clones are one.
+/// The state that the requests of one stream share. Once one of them fails to commit, no later one is applied. Clones
+/// share it.
 #[derive(Clone, Debug, Default)]
 pub struct RequestChain {
     ended: Arc<AtomicBool>,
 }
 
 impl RequestChain {
-    /// True once nothing more of it will be applied.
+    /// Whether no further request of the stream will be applied.
     #[must_use]
     pub fn is_ended(&self) -> bool {
         self.ended.load(Ordering::Acquire)
     }
 
-    /// Set before the answer is told, so that whoever hears it finds the chain ended.
+    /// Called before the error is delivered, so that its receiver finds the chain ended.
     pub(super) fn end(&self) {
         self.ended.store(true, Ordering::Release);
     }
@@ -29,7 +29,7 @@ impl RequestChain {
     }
 }
 
-/// What a request is told that stood behind a refused one.
+/// The error for a request that follows a failed one.
 pub(super) fn not_applied() -> Error {
     Error::new(Code::NotApplied, "an earlier transaction in the stream was not committed")
         .hint("resolve the earlier transaction, then resend this one with the same id")

@@ -1,4 +1,4 @@
-//! What became of each entry, told in order: to the callers at once, to the actors for their books.
+//! Delivers the outcome of each log entry, in order, to the waiting callers and then to the actors.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub(super) struct Flight<E: Engine> {
     pub(super) permits: Permits,
 }
 
-/// What became of one section.
+/// The outcome of one section.
 enum SectionOutcome {
     Committed,
     Void,
@@ -54,7 +54,7 @@ fn complete_entry<E: Engine>(shared: &Shared<E>, epoch: Epoch, jobs: Vec<Job<E>>
             jobs.iter().map(|_| SectionOutcome::Void).collect()
         }
         Outcome::Unknown => {
-            // Before any caller hears of it: whoever resends must meet a new epoch.
+            // Closed before any caller is notified, so that a resend is evaluated in a new epoch.
             shared.gate.poison(epoch);
             jobs.iter().map(|_| SectionOutcome::Unknown).collect()
         }

@@ -1,4 +1,5 @@
-//! Whether this member may write. One small state, because everything that doubts speculation must close it at once.
+//! Whether this member may write. This is one shared state, so that any event that invalidates speculation stops all of
+//! it at once.
 
 use tokio::sync::watch;
 
@@ -7,18 +8,18 @@ use crate::raft::NodeId;
 /// The writer's life cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// Another member leads, or nobody does.
+    /// Another member is the leader, or there is none.
     Following {
-        /// Who, if known.
+        /// The leader, if known.
         leader: Option<NodeId>,
     },
-    /// This member leads and waits for its epoch to be applied; requests wait.
+    /// This member is the leader and waits for its epoch to be applied. Requests are queued.
     Opening,
-    /// Speculation is sound.
+    /// This member evaluates requests.
     Serving(Epoch),
 }
 
-/// A stretch of sound speculation.
+/// A period during which speculation is valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Epoch {
     /// The term it was opened in.

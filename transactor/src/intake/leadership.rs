@@ -1,5 +1,7 @@
-//! Whether this member still leads. One that was deposed and has not heard of it judges on an old value, so a refusal waits
-//! until a majority has confirmed leadership behind it. Those that come together share one round.
+//! Confirms that this member is still the leader.
+//!
+//! A deposed leader that does not know it yet evaluates against a stale value. A rejection is therefore deferred until
+//! a majority has confirmed leadership after the evaluation. Concurrent rejections share one round.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -13,16 +15,16 @@ use super::gate::Phase;
 use crate::engine::Engine;
 use crate::raft::RaftHandle;
 
-/// Between attempts while no majority answers.
+/// The delay between attempts while no majority responds.
 const RETRY: Duration = Duration::from_millis(20);
 
-/// What waits for the next round.
+/// The requests for the next round.
 struct ConfirmationRequests<E: Engine> {
     tickets: u64,
     by: Vec<Arc<Actor<E>>>,
 }
 
-/// The confirmations, counted.
+/// Numbers the confirmation requests, and tracks the last one confirmed.
 pub(super) struct Leadership<E: Engine> {
     requests: Mutex<ConfirmationRequests<E>>,
     confirmed: AtomicU64,
@@ -37,7 +39,7 @@ impl<E: Engine> Default for Leadership<E> {
 }
 
 impl<E: Engine> Leadership<E> {
-    /// Asks for leadership to be confirmed from now on; `actor` gets a turn when it is.
+    /// Requests a confirmation and returns its ticket. `actor` is scheduled when it succeeds.
     pub(super) fn ask(&self, actor: &Arc<Actor<E>>) -> u64 {
         let mut requests = self.lock();
         if !requests.by.iter().any(|other| Arc::ptr_eq(other, actor)) {
@@ -48,7 +50,7 @@ impl<E: Engine> Leadership<E> {
         requests.tickets
     }
 
-    /// Whether it has been confirmed since.
+    /// Whether leadership has been confirmed since `ticket` was issued.
     pub(super) fn is_confirmed(&self, ticket: u64) -> bool {
         ticket <= self.confirmed.load(Ordering::Acquire)
     }
@@ -68,14 +70,14 @@ pub(super) fn spawn<E: Engine>(shared: Arc<Shared<E>>, raft: &RaftHandle) {
     }));
 }
 
-/// One round for all that ask at its beginning.
+/// Runs one round for all requests made before it starts.
 async fn confirm<E: Engine>(shared: &Shared<E>, raft: &RaftHandle) {
     let (tickets, actors) = {
         let mut requests = shared.leadership.lock();
         (requests.tickets, std::mem::take(&mut requests.by))
     };
     while let Err(error) = raft.read_index_as_leader().await {
-        // Who follows turns its requests away, whatever became of them here.
+        // A follower rejects its queued requests regardless of how they were evaluated.
         if !matches!(shared.gate.phase(), Phase::Serving(_)) || shared.workers.is_stopped() {
             return;
         }

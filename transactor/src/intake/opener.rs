@@ -1,4 +1,4 @@
-//! Opens an epoch whenever this member leads and none is open.
+//! Opens an epoch whenever this member is the leader and has no open epoch.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::engine::Engine;
 use crate::machine::{Command, CommandResult, OpenEpoch};
 use crate::raft::{Outcome, RaftHandle, RaftStatus};
 
-/// Between attempts while a new leader has no quorum yet.
+/// The delay between attempts while a new leader has no quorum.
 const RETRY: Duration = Duration::from_millis(5);
 
 pub(super) fn spawn<E: Engine>(shared: Arc<Shared<E>>, raft: RaftHandle) {
@@ -39,7 +39,7 @@ struct Opener<E: Engine> {
 }
 
 impl<E: Engine> Opener<E> {
-    /// One reaction to a change; `None` when Raft or the intake has stopped.
+    /// Handles one change. Returns `None` when Raft or the intake has stopped.
     async fn step(&mut self) -> Option<()> {
         if self.shared.workers.is_stopped() {
             return None;

@@ -1,5 +1,7 @@
-//! Who waits for which transaction id. An id is here from the moment its request is accepted until it is answered, so a
-//! resend always meets either its first call under way or its committed transaction.
+//! The callers that wait for each transaction id.
+//!
+//! An id is registered from the acceptance of its request until its outcome is delivered, so a resend always finds
+//! either the request in flight or the committed transaction.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -15,17 +17,17 @@ struct Waiters {
     callers: Vec<oneshot::Sender<Answer>>,
 }
 
-/// The calls under way of one database.
+/// The requests in flight for one database.
 #[derive(Default)]
 pub(super) struct Pending {
     ids: Mutex<HashMap<u128, Waiters>>,
 }
 
 impl Pending {
-    /// Notes a caller. True if its request is new, false if it joined one under way.
+    /// Registers a caller. Returns true for a new request, and false if it joins one in flight.
     ///
     /// # Errors
-    /// `TX_ID_REUSED`: the id is under way with other bytes.
+    /// `TX_ID_REUSED` if the id is in flight with different data.
     pub(super) fn join(
         &self,
         tx_id: u128,
@@ -45,7 +47,7 @@ impl Pending {
         }
     }
 
-    /// Answers all callers of `tx_id`. Those that gave up are passed over.
+    /// Sends the outcome to all callers of `tx_id` that are still waiting.
     pub(super) fn answer(&self, tx_id: u128, answer: Answer) {
         let Some(waiting) = self.lock().remove(&tx_id) else { return };
         let mut callers = waiting.callers.into_iter();
@@ -56,7 +58,7 @@ impl Pending {
         drop(first.send(answer));
     }
 
-    /// Whether somebody waits for an answer.
+    /// Whether any request is in flight.
     pub(super) fn is_awaited(&self) -> bool {
         !self.lock().is_empty()
     }

@@ -1,6 +1,8 @@
-//! Sections into entries, entries into Raft, in order. An entry leaves at once while fewer than two are in flight; else
-//! sections gather until one has landed or the entry is full. So a lone transaction waits for nobody, and many share a
-//! sync. No timer.
+//! Batches sections into log entries and proposes them to Raft in order.
+//!
+//! An entry is proposed immediately while fewer than two are in flight. Otherwise, sections accumulate until an entry
+//! completes or the new one is full. No timer is involved: a single transaction is not delayed, and concurrent ones
+//! share a sync.
 
 use std::sync::Arc;
 
@@ -15,9 +17,9 @@ use crate::raft::RaftHandle;
 
 /// Entries proposed and not settled.
 pub(super) const MAX_ENTRIES_IN_FLIGHT: usize = 8;
-/// Those of them that may be less than full: one that is synced, and one behind it.
+/// The maximum number of partly filled entries in flight: one being synced, and the next.
 const MAX_SMALL_IN_FLIGHT: usize = 2;
-/// From here on an entry is full.
+/// The size at which an entry is full.
 const FULL_BYTES: usize = SECTION_BYTES / 2;
 const MAX_KIB_IN_FLIGHT: usize = 16 << 10;
 
@@ -45,7 +47,7 @@ pub(super) fn spawn<E: Engine>(
     };
     let tasks = shared.tasks.clone();
     raft.spawn(tasks.entered("transaction submitter", async move {
-        // The shared state outlives its tasks, so that a late answer finds its caller.
+        // The shared state outlives its tasks, so that a late outcome still reaches its caller.
         let _shared = shared;
         submitter.run().await;
     }));
@@ -62,7 +64,7 @@ struct Submitter<E: Engine> {
     kib: Arc<Semaphore>,
 }
 
-/// An entry in the making.
+/// An entry that is being assembled.
 struct Gathered<E: Engine> {
     jobs: Vec<Job<E>>,
     bytes: usize,
@@ -96,7 +98,7 @@ impl<E: Engine> Submitter<E> {
         }
     }
 
-    /// Gathers until nothing more fits; for ever if nothing comes.
+    /// Adds sections until the entry is full, waiting indefinitely for more.
     async fn fill(&mut self, gathered: &mut Gathered<E>) {
         while self.held_back.is_none() && !gathered.is_full() {
             match self.sections.recv().await {

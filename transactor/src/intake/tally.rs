@@ -1,21 +1,21 @@
-//! What the writer has done, for metrics.
+//! Statistics of the writer, for metrics.
 
 use annals_transport::metrics::{Counter, Durations};
 
 use super::turn::Accepted;
 
-/// Counts of one member since it started.
+/// Counters of one member since it started.
 #[derive(Default)]
 pub struct Tally {
-    /// Committed transactions, from their arrival on.
+    /// The latency of committed transactions, measured from their arrival.
     pub committed: Durations,
-    /// Their datoms.
+    /// The number of committed datoms.
     pub datoms: Counter,
-    /// Their encoded bytes.
+    /// The encoded size of committed transactions.
     pub bytes: Counter,
-    /// Transactions that were refused, by what they ask or for want of room.
+    /// The number of transactions rejected as invalid or because of overload.
     pub refused: Counter,
-    /// Pauses that writers were given, in microseconds.
+    /// The total backpressure delay, in microseconds.
     pub(crate) slowed_us: Counter,
 }
 

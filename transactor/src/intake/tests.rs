@@ -1,4 +1,5 @@
-//! The writer over a real Raft group of one: order, resends, refusals, poisoned epochs, restarts, kill -9.
+//! Tests of the writer on a single-member Raft group: ordering, resends, rejections, closed epochs, restarts and
+//! `kill -9`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Write};

@@ -1,22 +1,22 @@
-//! What writers owe the index: each request a pause that grows smoothly with the novelty that no index covers.
+//! Write backpressure: delays each request more as unindexed novelty grows.
 //!
-//! Most of these pauses are microseconds, and timers count in milliseconds. So small ones are added up, over all callers,
-//! and whoever makes it some milliseconds sleeps for all of them.
+//! Most delays are microseconds, but timers have millisecond resolution. Short delays are therefore accumulated across
+//! all callers, and the caller that brings the total to a few milliseconds sleeps for all of it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The longest pause of a request.
+/// The maximum delay of a request.
 const MAX_PAUSE: Duration = Duration::from_millis(200);
-/// The least that is slept.
+/// The minimum sleep.
 const LEAST_SLEEP: Duration = Duration::from_millis(5);
 
-/// The pauses that nobody has slept yet, in nanoseconds.
+/// The accumulated delay that no caller has slept yet, in nanoseconds.
 #[derive(Default)]
 pub(super) struct Throttle(AtomicU64);
 
 impl Throttle {
-    /// Takes the pause of one request, with `novelty` bytes of at most `max`; answers with what is to be slept now.
+    /// Adds the delay of one request at `novelty` of at most `max` bytes, and returns how long to sleep now.
     pub(super) fn take(&self, novelty: u64, max: u64) -> Option<Duration> {
         let delay = delay(novelty, max);
         if delay >= LEAST_SLEEP {
@@ -27,12 +27,12 @@ impl Throttle {
         if sum < LEAST_SLEEP {
             return None;
         }
-        // Another may have taken it on itself meanwhile.
+        // Another caller may have taken the accumulated delay.
         Some(Duration::from_nanos(self.0.swap(0, Ordering::Relaxed))).filter(|sum| !sum.is_zero())
     }
 }
 
-/// Nothing up to a quarter of the most novelty there may be, then growing with the square of what is beyond.
+/// Zero up to a quarter of `max`, then quadratic in the excess.
 fn delay(novelty: u64, max: u64) -> Duration {
     let over = novelty.saturating_sub(max / 4);
     let share = over as f64 / (max - max / 4).max(1) as f64;

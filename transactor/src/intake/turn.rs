@@ -1,4 +1,5 @@
-//! A database's turn on an evaluator: what has settled, what is still sound, then requests until the turn is over.
+//! One turn of a database on an evaluator: process settled sections, validate the speculative value, then evaluate
+//! requests until the turn ends.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -23,14 +24,14 @@ const TURN_TIME: Duration = Duration::from_millis(1);
 /// A section is handed over at this size, so that an entry stays near it.
 pub(super) const SECTION_BYTES: usize = 256 << 10;
 
-/// A transaction in a section, and what its caller will be told.
+/// An accepted transaction and the receipt for its caller.
 pub(super) struct Accepted {
     pub(super) work: Work,
     pub(super) receipt: Receipt,
     pub(super) datoms: u64,
 }
 
-/// A section on its way into an entry.
+/// A section that waits to be added to an entry.
 pub(super) struct Job<E: Engine> {
     pub(super) actor: Arc<Actor<E>>,
     pub(super) epoch: Epoch,
@@ -46,14 +47,14 @@ impl<E: Engine> Job<E> {
     }
 }
 
-/// What a turn leaves.
+/// The result of a turn.
 pub(super) struct Turn<E: Engine> {
     pub(super) job: Option<Job<E>>,
-    /// Requests wait that could be evaluated at once.
+    /// More requests are ready for evaluation.
     pub(super) more: bool,
 }
 
-/// Takes a turn. Evaluates nothing unless the member serves and the database's speculation is sound.
+/// Runs a turn. Evaluates nothing unless an epoch is open and the speculative value is valid.
 pub(super) fn take<E: Engine>(shared: &Shared<E>, actor: &Arc<Actor<E>>) -> Turn<E> {
     let mut state = actor.state();
     // The inbox first, then the phase: a request that came in after an epoch closed must not see the epoch as open.
@@ -84,7 +85,8 @@ pub(super) fn take<E: Engine>(shared: &Shared<E>, actor: &Arc<Actor<E>>) -> Turn
     Turn { job, more: !state.queue.is_empty() }
 }
 
-/// Makes sure that there is a value to evaluate on. False while sections of doubtful fate are out.
+/// Ensures that there is a valid speculative value. Returns false while sections with an uncertain outcome are in
+/// flight.
 fn make_sound<E: Engine>(actor: &Actor<E>, state: &mut EvaluatorState<E>, epoch: Epoch) -> bool {
     if state.speculation.as_ref().is_some_and(|speculation| speculation.epoch != epoch) {
         state.forget();
@@ -100,13 +102,13 @@ fn make_sound<E: Engine>(actor: &Actor<E>, state: &mut EvaluatorState<E>, epoch:
         state.poisoned = false;
     }
     if state.speculation.is_none() {
-        // Everything before the epoch's opening is applied, and nothing of this database is under way behind it.
+        // Everything before the epoch is applied, so the tip is current unless sections of this database are in flight.
         if state.unsettled > 0 {
             state.poisoned = true;
             return false;
         }
         actor.slot.expect_nothing();
-        // The line first: a value newer than its line is only rebased once more.
+        // The line is read first: a value that is newer than its line only causes an extra rebase.
         let line = actor.slot.line();
         let tip = actor.slot.tip();
         state.speculation =
@@ -146,7 +148,7 @@ fn evaluate<E: Engine>(
     (!accepted.is_empty()).then(|| Job { actor: Arc::clone(actor), epoch, section, accepted })
 }
 
-/// Judges one request on the speculative value; an accepted one advances it.
+/// Evaluates one request on the speculative value, and advances the value if the request is accepted.
 fn one<E: Engine>(
     shared: &Shared<E>,
     actor: &Arc<Actor<E>>,
@@ -188,8 +190,8 @@ fn one<E: Engine>(
     }
 }
 
-/// A transaction that meets a defect is refused. If its thread ended, so would the process, and the next leader's: its
-/// client sends it again.
+/// Converts a panic into a rejection. Otherwise it would end this process, and also the next leader when the client
+/// resends the transaction.
 fn evaluated<E: Engine>(
     engine: &E,
     value: &E::Value,
@@ -218,7 +220,7 @@ fn replay<E: Engine>(actor: &Actor<E>, work: &Work, known: CommittedRequest) -> 
     Ok(Receipt { incarnation, t: known.t, body: known.body, lineage: None, replayed: true })
 }
 
-/// A refusal tells of the value it was judged on, so it waits until that is committed, and nobody else can have led.
+/// Defers a rejection, which reveals the speculative value, until that value is committed and leadership is confirmed.
 fn refuse<E: Engine>(
     shared: &Shared<E>,
     actor: &Arc<Actor<E>>,
@@ -233,7 +235,7 @@ fn refuse<E: Engine>(
     state.deferred.push_back(DeferredRefusal { epoch, basis, ticket, work: counted(shared, work), error });
 }
 
-/// Refuses what stands behind a refused transaction in its stream, together with that one.
+/// Rejects a request that follows a rejected one in its stream, together with that one.
 fn follow<E: Engine>(shared: &Shared<E>, actor: &Actor<E>, state: &mut EvaluatorState<E>, work: Work) {
     let same = |deferred: &&DeferredRefusal| match (&deferred.work.chain, &work.chain) {
         (Some(one), Some(other)) => one.is(other),
@@ -248,7 +250,7 @@ fn follow<E: Engine>(shared: &Shared<E>, actor: &Actor<E>, state: &mut Evaluator
     }
 }
 
-/// The same work, waiting again.
+/// Counts the request as queued again.
 fn counted<E: Engine>(shared: &Shared<E>, mut work: Work) -> Work {
     shared.queued_bytes.fetch_add(work.request.tx_data.len(), Ordering::Relaxed);
     work.counted = true;
@@ -256,9 +258,9 @@ fn counted<E: Engine>(shared: &Shared<E>, mut work: Work) -> Work {
 }
 
 fn release_gated<E: Engine>(shared: &Shared<E>, actor: &Actor<E>, state: &mut EvaluatorState<E>) {
-    // Void sections leave the basis uncommitted, and what was judged on it is judged again. So is what was judged in another
-    // epoch: the same t may be another leader's transaction, which this member can apply before it hears that it leads no
-    // more. The t comes first: who sees one of another epoch sees that epoch too.
+    // A section that was not applied leaves the basis uncommitted, so requests evaluated on it are evaluated again. The
+    // same holds for another epoch: its t may be another leader's transaction, which this member can apply before it
+    // learns that it was deposed. The t is read first, because a t of another epoch is visible only after that epoch.
     let is_due = |deferred: &mut DeferredRefusal| {
         deferred.basis <= actor.slot.t()
             && deferred.epoch.epoch == shared.committed.epoch()

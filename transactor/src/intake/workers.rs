@@ -1,4 +1,4 @@
-//! The evaluators and the queue of databases that have something to do.
+//! The evaluators, and the queue of databases that have work.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
@@ -11,12 +11,12 @@ use super::turn::{self, Job};
 use crate::engine::Engine;
 use crate::raft::RaftHandle;
 
-/// What requests are evaluated on.
+/// Where requests are evaluated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Evaluators {
-    /// So many threads of their own.
+    /// On this many dedicated threads.
     Threads(usize),
-    /// One task beside Raft's: for a member that has its thread to itself and must not leave it.
+    /// In one task on Raft's runtime, for a member that must run on a single thread.
     Task,
 }
 
@@ -37,7 +37,7 @@ struct Ready<E: Engine> {
     stopped: bool,
 }
 
-/// Who is ready, and where finished sections go.
+/// The queue of ready actors, and the channel for finished sections.
 pub(super) struct Workers<E: Engine> {
     ready: Mutex<Ready<E>>,
     notifier: Notifier,
@@ -54,7 +54,7 @@ impl<E: Engine> Workers<E> {
         Self { ready, notifier, sections }
     }
 
-    /// Gives the actor a turn soon; at most one place in the queue an actor.
+    /// Queues the actor for a turn, unless it is already queued.
     pub(super) fn schedule(&self, actor: &Arc<Actor<E>>) {
         if actor.claim() {
             self.lock().actors.push_back(Arc::clone(actor));
@@ -85,7 +85,7 @@ impl<E: Engine> Workers<E> {
         if ready.stopped { None } else { ready.actors.pop_front() }
     }
 
-    /// The same in a task.
+    /// Like [`Workers::wait`], in a task.
     async fn next(&self, news: &Notify) -> Option<Arc<Actor<E>>> {
         loop {
             {
@@ -123,7 +123,8 @@ fn spawn_thread<E: Engine>(shared: &Arc<Shared<E>>, number: usize) {
             actor.begin();
             let turn = turn::take(&shared, &actor);
             if let Some(job) = turn.job {
-                // Full while as many entries as may be are in flight: that is what holds evaluation back.
+                // This blocks while the maximum number of entries is in flight, which applies backpressure to
+                // evaluation.
                 handed_over(shared.workers.sections.blocking_send(job).is_ok());
             }
             end_turn(&shared, &actor, turn.more);

@@ -1,8 +1,8 @@
-//! The rules: what each command does to the state. The only authority over what is committed.
+//! The effect of each command on the state. These rules alone determine what is committed.
 //!
-//! A batch counts only in the epoch that is open, a section only where it continues its database's lineage: `first_t`
-//! is the next t and `prev_lineage` the lineage's end. So what an old leader left in the log, or what was evaluated on
-//! a value that never came to be, changes nothing, whatever Raft does with it.
+//! A batch applies only in the open epoch. A section applies only if it continues its database's lineage: `first_t`
+//! must be the next t, and `prev_lineage` the current lineage. Entries left by an old leader, and transactions
+//! evaluated on a value that was never committed, therefore have no effect even if Raft commits them.
 
 use annals_db::Incarnation;
 use bytes::Bytes;
@@ -33,18 +33,18 @@ pub struct CommittedTx {
     pub body: Bytes,
 }
 
-/// What an applied entry calls for outside the machine. Performed by every member, in order.
+/// A side effect of an applied entry. Every member performs the actions in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// A leader opened this epoch.
     Epoch(u64),
     /// A transaction is committed.
     Committed(CommittedTx),
-    /// A database exists.
+    /// A database was created.
     Created(Incarnation),
-    /// A database is gone.
+    /// A database was deleted.
     Dropped(Incarnation),
-    /// A root is the newest of its database.
+    /// A root was published.
     Published(Incarnation, RootRef),
 }
 
@@ -62,21 +62,22 @@ impl Machine {
         &self.state
     }
 
-    /// Replaces everything by a snapshot's state.
+    /// Replaces the state with that of a snapshot.
     pub fn install(&mut self, position: LogPosition, state: State) {
         self.journal = Journal::starting_at(position, state.clone());
         self.state = state;
     }
 
-    /// Notes an entry without a command.
+    /// Records an entry that has no command.
     pub fn skip(&mut self, position: LogPosition) {
         self.journal.skip(position);
     }
 
-    /// Applies the command at `position`, appending what it calls for to `actions`.
+    /// Applies the command at `position` and appends its side effects to `actions`.
     ///
     /// # Errors
-    /// A command of an unknown kind or version: this member must stop, for skipping it would fork its state.
+    /// The command has an unknown kind or version. The member must then stop, because skipping it would make its state
+    /// diverge.
     pub fn apply(
         &mut self,
         position: LogPosition,

@@ -1,6 +1,8 @@
-//! Which past state may become a snapshot. A snapshot at index L promises everything up to L, but scalars and root
-//! hashes hold only what roots cover; so the journal keeps the commands since the last checkpoint (transaction bodies
-//! cut away) and finds the newest index at which every database's t lies within its adopted root.
+//! Determines which past state can become a snapshot.
+//!
+//! A snapshot at log index L replaces all entries up to L, but its scalars and root hashes represent only the
+//! transactions that roots cover. The journal therefore keeps the commands since the last checkpoint, without
+//! transaction bodies, and finds the latest index at which every database's t is covered by its adopted root.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -13,7 +15,7 @@ use super::command::{Command, Section};
 use super::state::{Database, Lineage, RootRef, State, get_incarnation, get_root, put_incarnation, put_root};
 use crate::encoding::{Malformed, Reader, put_count};
 
-/// What one entry changed, small enough to keep.
+/// A compact summary of what one entry changed.
 #[derive(Debug)]
 enum Change {
     /// Nothing replicated.
@@ -39,11 +41,11 @@ pub(super) struct Journal {
     base: State,
     base_position: LogPosition,
     changes: VecDeque<Entry>,
-    /// What the entries behind the base take in the log.
+    /// The size of the log entries after the base.
     bytes: usize,
 }
 
-/// One entry behind the base.
+/// One entry after the base.
 #[derive(Debug)]
 struct Entry {
     position: LogPosition,
@@ -93,7 +95,8 @@ impl Journal {
         self.push(position, bytes, Change::Advanced(advanced));
     }
 
-    /// Moves the base to the newest covered index. O(changes + databases), but for the rare commands that are no batch.
+    /// Moves the base to the latest covered index. O(changes + databases), except for the rare commands other than
+    /// batches.
     fn settle(&mut self, adopted: &BTreeMap<Incarnation, RootRef>) {
         let uncovered = |incarnation: &Incarnation, database: &Database| {
             database.t > adopted.get(incarnation).map_or(0, |root| root.covers_t)
@@ -127,7 +130,7 @@ impl Journal {
                 covered = Some(count + 1);
             }
         }
-        // Done once more as far as that: a copy at each covered index would cost databases times changes.
+        // Replayed a second time, because copying the state at each covered index would cost O(databases × changes).
         for Entry { position, bytes, change } in self.changes.drain(..covered.unwrap_or_default()) {
             self.bytes -= bytes;
             redo(&mut self.base, position, &change);
@@ -135,7 +138,7 @@ impl Journal {
         }
     }
 
-    /// The first database with a transaction that its adopted root does not cover: nothing from there on can go.
+    /// Returns the first database with an uncovered transaction, which prevents truncating the log beyond it.
     fn pinned_by(&self, adopted: &BTreeMap<Incarnation, RootRef>) -> Option<Incarnation> {
         let uncovered = |id: &Incarnation, t: u64| t > adopted.get(id).map_or(0, |root| root.covers_t);
         let based = self.base.databases.iter().find(|(id, database)| uncovered(id, database.t));
@@ -169,13 +172,13 @@ fn redo(state: &mut State, position: LogPosition, change: &Change) {
 }
 
 impl Machine {
-    /// What the log behind the last checkpoint takes, in bytes, and the database whose novelty keeps it there.
+    /// Returns the size of the log after the last checkpoint, in bytes, and the database whose novelty pins it.
     pub fn pinned(&self, adopted: &BTreeMap<Incarnation, RootRef>) -> (usize, Option<Incarnation>) {
         (self.journal.bytes, self.journal.pinned_by(adopted))
     }
 
-    /// The newest state that `adopted` roots wholly cover: its position and its bytes, the adopted roots beside it.
-    /// `None` before any entry is covered.
+    /// Returns the position and encoding of the latest state that the `adopted` roots fully cover, including those
+    /// roots. Returns `None` if no entry is covered yet.
     pub fn checkpoint(&mut self, adopted: &BTreeMap<Incarnation, RootRef>) -> Option<(LogPosition, Bytes)> {
         self.journal.settle(adopted);
         if self.journal.base_position == LogPosition::default() {
@@ -192,16 +195,16 @@ impl Machine {
         Some((self.journal.base_position, out.freeze()))
     }
 
-    /// Whether a database is there, or was at the newest checkpoint.
+    /// Whether a database exists now or existed at the latest checkpoint.
     pub(crate) fn remembers(&self, incarnation: Incarnation) -> bool {
         let states = [self.state(), &self.journal.base];
         states.into_iter().any(|state| state.databases.contains_key(&incarnation))
     }
 
-    /// Reads what [`Machine::checkpoint`] wrote: the state and the reading root of each database that has one.
+    /// Decodes the output of [`Machine::checkpoint`]: the state, and the adopted root of each database that has one.
     ///
     /// # Errors
-    /// Damage, or another version's bytes.
+    /// The bytes are corrupt or were written by an unknown version.
     pub fn read_checkpoint(bytes: Bytes) -> Result<(State, BTreeMap<Incarnation, RootRef>), Malformed> {
         let mut reader = Reader::new(bytes);
         let state = State::decode(&mut reader)?;

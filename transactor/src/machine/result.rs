@@ -1,38 +1,38 @@
-//! What an applied entry answers to the leader that proposed it. Nothing of it is stored.
+//! The result that an applied entry returns to the leader that proposed it. Results are not stored.
 
 use annals_db::Incarnation;
 
 use super::state::Lineage;
 
-/// The answer to one command.
+/// The result of one command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CommandResult {
-    /// An entry without a command, or one whose whole answer is that it happened.
+    /// The entry has no command, or its command has no further result.
     Done,
     /// The epoch that an `OpenEpoch` opened: its own index.
     Epoch(u64),
-    /// One verdict a section.
+    /// One result per section.
     Batch(Vec<SectionResult>),
-    /// The batch belongs to a closed epoch: nothing of it happened.
+    /// The batch belongs to a closed epoch and had no effect.
     Stale,
-    /// The database exists now.
+    /// The database was created.
     Created(Incarnation),
-    /// The database is gone now.
+    /// The database was deleted.
     Dropped(Incarnation),
     /// The build that a `BuildStart` opened: its own index.
     Build(u64),
-    /// Nothing happened, for this reason.
+    /// The command was rejected and had no effect.
     Refused(Refusal),
 }
 
-/// The verdict on one section of a batch; a section is atomic.
+/// The result of one section of a batch. A section is atomic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SectionResult {
-    /// Every transaction of it is committed; the lineage now ends here.
+    /// All its transactions are committed, with this resulting lineage.
     Applied(Lineage),
-    /// It does not continue the lineage: nothing of it happened.
+    /// It does not continue the lineage and had no effect.
     Stale,
-    /// Its database is gone.
+    /// Its database does not exist.
     NotFound,
 }
 
@@ -43,10 +43,10 @@ pub enum Refusal {
     Exists(Incarnation),
     /// No such database.
     NotFound,
-    /// The build is over, or an epoch ended it.
+    /// The build has ended, or a new epoch aborted it.
     BuildOver,
-    /// The root was built upon another root than the newest.
+    /// The base root is no longer the latest.
     BaseMoved,
-    /// The root covers nothing new, or what is not committed.
+    /// The root covers no new transactions, or covers uncommitted ones.
     Covers,
 }

@@ -1,4 +1,4 @@
-//! The replicated state and its bytes: what a Raft snapshot holds.
+//! The replicated state and its encoding, which is the content of a Raft snapshot.
 //!
 //! ```text
 //! state     version u8 | epoch u64 | databases u32 { database } | builds u32 { build }
@@ -24,9 +24,9 @@ pub type RootHash = [u8; 32];
 /// A published root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RootRef {
-    /// Its number in the store, dense from 1.
+    /// The root number in the store, consecutive from 1.
     pub number: u64,
-    /// Its name.
+    /// The hash of the root segment.
     pub hash: RootHash,
     /// The newest t it covers.
     pub covers_t: u64,
@@ -37,7 +37,7 @@ pub struct RootRef {
 /// A running index build.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Build {
-    /// Whose index.
+    /// The database being indexed.
     pub incarnation: Incarnation,
     /// The root it builds upon.
     pub base: Option<RootHash>,
@@ -46,7 +46,7 @@ pub struct Build {
 /// One database's scalars.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Database {
-    /// The name people use.
+    /// The database name.
     pub name: String,
     /// Chosen at creation.
     pub options: Options,
@@ -70,21 +70,21 @@ impl Database {
     }
 }
 
-/// Everything that is replicated. Ordered maps, so that its bytes are a function of its value.
+/// The replicated state. Its maps are ordered, so that its encoding is deterministic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct State {
     /// The index of the newest `OpenEpoch`; 0 before the first.
     pub epoch: u64,
     /// Databases by incarnation.
     pub databases: BTreeMap<Incarnation, Database>,
-    /// Their names, which are looked for at each creation.
+    /// An index by name, which every creation checks.
     names: BTreeMap<String, Incarnation>,
     /// Running builds by number.
     pub builds: BTreeMap<u64, Build>,
 }
 
 impl State {
-    /// The incarnation that now bears `name`.
+    /// Returns the incarnation of the database called `name`.
     #[must_use]
     pub fn named(&self, name: &str) -> Option<Incarnation> {
         self.names.get(name).copied()
@@ -101,7 +101,7 @@ impl State {
         Some(database)
     }
 
-    /// The state's bytes; equal states have equal bytes.
+    /// Encodes the state. Equal states have equal encodings.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut out = BytesMut::new();

@@ -1,9 +1,10 @@
-//! How a member with a new data directory comes to a group: it founds one with others that are new, or is let into one
-//! that is there. And how one with an old directory learns that it has no place any more.
+//! Admission of a member to a cluster. A member with a new data directory either bootstraps a cluster with other new
+//! members or joins an existing one. A member with an old directory detects here that it was removed.
 //!
-//! A group is founded when all its members are there and none has ever taken part: the lowest of those that may found it
-//! gives it a name, lets the others in, and only then opens its log. So it is safe to run on all machines at once and
-//! twice, and a member that comes back empty never founds a second one: the others answer that there is a first.
+//! A cluster is bootstrapped only when all its members are reachable and none has participated before. The eligible
+//! member with the lowest number generates the group id, admits the others, and then initializes its log. Bootstrap is
+//! therefore safe to run concurrently and repeatedly on all hosts. A member that restarts with an empty directory never
+//! bootstraps a second cluster, because the others report the existing one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,32 +23,32 @@ use crate::group::GroupMember;
 use crate::raft::{Member, NodeId, Purpose, RaftHandle, Role, number_of, was_removed};
 
 const PAUSE: Duration = Duration::from_millis(100);
-/// For a member that waits for an operator or a leader.
+/// The polling interval while waiting for an operator or a leader.
 const LONG_PAUSE: Duration = Duration::from_secs(1);
-/// A leader that is silent for so long may be one that does not know this member any more.
+/// A leader that sends nothing for this long may have removed this member.
 const SILENCE: Duration = Duration::from_secs(2);
-/// How long the group may take for what a member asks of it; then it asks again.
+/// The timeout of a membership request, after which it is repeated.
 const REQUEST_TIMEOUT_MS: u32 = 5_000;
 
-/// What a member of several must know to find its place.
+/// The state that a member needs to join a multi-member cluster.
 pub(crate) struct Admission<E: Engine> {
     pub(crate) group: GroupMember<E>,
     /// Where others reach this member.
     pub(crate) addr: String,
     /// The other members as configured.
     pub(crate) others: BTreeMap<NodeId, Member>,
-    /// It asks by itself to be put in its old place.
+    /// Automatically request to replace its former self.
     pub(crate) rejoin: bool,
-    /// It asks by itself to be added, and to be given a vote.
+    /// Automatically request to be added and promoted.
     pub(crate) enroll: bool,
-    /// What it waits for, for people.
+    /// A human-readable description of what it is waiting for.
     pub(crate) waits: watch::Sender<Option<String>>,
 }
 
-/// The members that `config` names beside this one.
+/// Returns the other members that `config` lists.
 pub(crate) fn others(config: &Config) -> BTreeMap<NodeId, Member> {
     let joined = (1..).zip(&config.join).map(|(at, addr)| {
-        // Whoever they are: answers tell.
+        // Placeholder ids: the responses contain the real ones.
         (NodeId::MAX - at, Member { addr: addr.clone(), name: String::new() })
     });
     let members = config.members().into_iter().filter(|(id, _)| *id != config.node_id);
@@ -55,12 +56,12 @@ pub(crate) fn others(config: &Config) -> BTreeMap<NodeId, Member> {
 }
 
 impl<E: Engine> Admission<E> {
-    /// Runs as long as the member does; ends with the reason why it has no place.
+    /// Runs for the life of the member. Returns the reason why it can no longer participate.
     pub(crate) async fn run(self) -> Error {
         let raft = &self.group.parts().raft;
         let (mut since_admitted, mut outside) = (None, raft.outside());
         while !raft.has_begun() {
-            // Seen before it is looked round: what comes meanwhile wakes the next step at once.
+            // Marked as seen before the step, so that a concurrent change triggers the next step immediately.
             if *outside.borrow_and_update() {
                 since_admitted = None;
             }
@@ -69,7 +70,7 @@ impl<E: Engine> Admission<E> {
                 self.wait_for(error.message().to_owned());
                 LONG_PAUSE
             });
-            // Whether it was let in meanwhile or not, the next step looks again.
+            // The next step checks again, whether or not the member was admitted.
             let _ = tokio::time::timeout(pause, outside.changed()).await;
         }
         self.waits.send_replace(None);
@@ -86,7 +87,8 @@ impl<E: Engine> Admission<E> {
                 if !self.enroll || !was_removed(&error) || raft.leader_silence().is_none() {
                     return error;
                 }
-                // Its process is about to be stopped. One that ended here would be started again, and ask to come back.
+                // The process is about to be stopped. If it exited here, it would be restarted and request to join
+                // again.
                 self.wait_for(
                     "this member was removed from the cluster and is waiting to be stopped".to_owned(),
                 );
@@ -110,7 +112,7 @@ impl<E: Engine> Admission<E> {
         asked.map(drop).map_err(|status| from_status(&status))
     }
 
-    /// Says what this member waits for: in its log once, and to its probes.
+    /// Reports what this member is waiting for, once in the log and continuously to health probes.
     fn wait_for(&self, what: String) {
         self.waits.send_if_modified(|known| {
             let new = known.as_ref() != Some(&what);
@@ -122,11 +124,11 @@ impl<E: Engine> Admission<E> {
         });
     }
 
-    /// Looks round once; answers when to look again. It was let in so long ago, if it was.
+    /// Polls the other members once, and returns the delay until the next poll.
     async fn step(&self, since_admitted: Duration) -> Result<Duration, Error> {
         let raft = &self.group.parts().raft;
         if !raft.is_outside() && !raft.config().founds && since_admitted < SILENCE {
-            // The leader will speak to it. One that was lost meanwhile has to be asked again.
+            // The leader will contact it. If the leader fails first, the member must ask again.
             self.wait_for("this member was admitted to the cluster and is waiting to catch up".to_owned());
             return Ok(PAUSE);
         }
@@ -158,7 +160,7 @@ impl<E: Engine> Admission<E> {
         Ok(PAUSE)
     }
 
-    /// There is a group already: asks to be let in, or says how that is done.
+    /// Requests admission to an existing cluster, or reports the command that the operator must run.
     async fn request_admission(
         &self,
         first: &Member,
@@ -169,14 +171,14 @@ impl<E: Engine> Admission<E> {
         let (number, addr) = (raft.number(), &self.addr);
         let channel = || self.group.parts().channels.get(answer.node_id, first, Purpose::Forward);
         let leader = match leader_verdict(answers) {
-            // The leader may be one that the configuration does not name.
+            // The configuration may not list the leader.
             None if raft.is_outside() => {
                 leader_verdict(&raft.greet(members_known_to(channel()).await?).await)
             }
             told => told,
         };
         match leader {
-            // Let in: the leader will speak to it.
+            // Already admitted: the leader will contact it.
             Some(MemberStanding::Member) => {}
             Some(MemberStanding::Stranger) if self.enroll => {
                 self.wait_for(format!("node {number} is new and is requesting to join the cluster"));
@@ -211,12 +213,12 @@ impl<E: Engine> Admission<E> {
     }
 }
 
-/// What the leader says of this member, if it is among those that answered.
+/// Returns the leader's verdict on this member, if the leader responded.
 fn leader_verdict(answers: &BTreeMap<NodeId, v1::GreetResponse>) -> Option<MemberStanding> {
     answers.values().map(v1::GreetResponse::caller).find(|standing| *standing != MemberStanding::Unspecified)
 }
 
-/// All members of the group, as one of them tells.
+/// Asks one member for the list of all members.
 async fn members_known_to(member: Channel) -> Result<BTreeMap<NodeId, Member>, Error> {
     let answer = AdminServiceClient::new(member).status(v1::StatusRequest { whole_group: true }).await;
     let members = answer.map_err(|status| from_status(&status))?.into_inner().members;
@@ -226,7 +228,7 @@ async fn members_known_to(member: Channel) -> Result<BTreeMap<NodeId, Member>, E
     Ok((1..).zip(members).map(named).collect())
 }
 
-/// Founds the group of this member and `others`, all of them new. May be repeated until it succeeds.
+/// Bootstraps a cluster of this member and `others`, which are all new. Safe to retry.
 async fn bootstrap(
     raft: &RaftHandle,
     addr: &str,
@@ -247,7 +249,7 @@ async fn bootstrap(
     Ok(())
 }
 
-/// A member as the membership names it.
+/// Returns the membership record of a member.
 pub(crate) fn member(number: u64, addr: &str) -> Member {
     Member { addr: addr.to_owned(), name: format!("transactor-{number}") }
 }

@@ -1,6 +1,6 @@
-//! What a transactor tells of itself at `/metrics`, beside what every process does.
+//! The transactor's metrics at `/metrics`, in addition to those of every process.
 //!
-//! Most numbers are there anyway and are read when somebody asks; the writer and the indexer count the rest.
+//! Most values are read from existing state at scrape time. The writer and the indexer count the rest.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::group::GroupMember;
 use crate::raft::metrics::DISK_TIMES;
 use crate::raft::{RaftHandle, Role, number_of};
 
-/// Adds the numbers of a member, whose log took `replay` at its start. Answers what counts the leaders that it sees.
+/// Registers the metrics of a member whose log replay took `replay`. Returns the counter of leader changes.
 pub(crate) fn add<E: Engine>(
     metrics: &Metrics,
     group: &GroupMember<E>,
@@ -45,7 +45,7 @@ pub(crate) fn add<E: Engine>(
     leaders
 }
 
-/// Counts each leader that this member hears of. Runs until dropped.
+/// Counts the leader changes that this member observes. Runs until dropped.
 pub(crate) async fn count_leaders(raft: RaftHandle, leaders: Arc<Counter>) {
     let (mut status, mut last) = (raft.status(), None);
     loop {

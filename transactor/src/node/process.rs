@@ -1,4 +1,4 @@
-//! The process by itself: a configuration file in, a running member out.
+//! Runs a transactor as a process, from its configuration to its shutdown.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -13,10 +13,10 @@ use crate::config::Config;
 use crate::engine::db::DbEngine;
 use crate::raft::{set_aside, was_removed};
 
-/// Runs the transactor that the file `config` describes; see [`run_as`].
+/// Runs a transactor with the configuration file `config`; see [`run_as`].
 ///
 /// # Errors
-/// Those of [`Config::read`] and [`run_as`].
+/// Errors of [`Config::read`] and [`run_as`].
 pub async fn run(
     config: &Path,
     stop: impl Future<Output = ()>,
@@ -25,11 +25,11 @@ pub async fn run(
     run_as(&Config::read(config)?, stop, ready).await
 }
 
-/// Runs a transactor until `stop` resolves; `ready` hears where it listens once it writes or follows a leader. What the
-/// configuration leaves to the name of the host is taken from there.
+/// Runs a transactor until `stop` resolves. Calls `ready` with the listening address once the member accepts writes or
+/// follows a leader. Settings that depend on the host name are resolved first.
 ///
 /// # Errors
-/// Those of [`Config::of_host`] and [`Node::start`]; what ended the member before it was told to stop.
+/// Errors of [`Config::of_host`] and [`Node::start`]; a fatal error before `stop` resolved.
 pub async fn run_as(
     config: &Config,
     stop: impl Future<Output = ()>,
@@ -50,13 +50,13 @@ pub async fn run_as(
     }
 }
 
-/// Starts a member that keeps databases; see [`Node::start`].
+/// Starts a member with the production engine; see [`Node::start`].
 ///
-/// All that a member does hangs on this future. Behind a pointer it is compiled here, once, and not again into each
-/// program that starts one.
+/// This future reaches all of a member's code. Boxing it compiles that code once, in this crate, instead of in every
+/// program that starts a member.
 ///
 /// # Errors
-/// Those of [`DbEngine::of`] and [`Node::start`].
+/// Errors of [`DbEngine::of`] and [`Node::start`].
 pub fn start(config: &Config) -> BoxFuture<'_, Result<Node<DbEngine>, Error>> {
     Box::pin(async { Node::start(config, Arc::new(DbEngine::of(config)?)).await })
 }

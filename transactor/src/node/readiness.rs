@@ -1,4 +1,4 @@
-//! Whether this member may be sent work, as its probes tell: never a fact of yesterday.
+//! Continuously determines whether this member is ready for requests, and reports it to health probes.
 
 use std::time::Duration;
 
@@ -12,30 +12,30 @@ use crate::intake::Phase;
 use crate::raft::Role;
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// A leader that speaks so rarely is none that a follower can follow; elections take less.
+/// A follower without contact from a leader for this long is not ready. Elections take less time.
 const SILENCE: Duration = Duration::from_secs(3);
-/// How probes call this part.
+/// The name of this component in probe responses.
 const PART: &str = "group";
 
-/// What keeps a member from being ready.
+/// Monitors the conditions for readiness.
 pub(crate) struct Watcher<E: Engine> {
     pub(crate) group: GroupMember<E>,
-    /// What it waits for before it has a place in the group.
+    /// What the member is waiting for before it is admitted.
     pub(crate) waits: watch::Receiver<Option<String>>,
-    /// What is to be applied.
+    /// The log position that the member must apply next.
     pub(crate) goal: Option<Goal>,
 }
 
-/// What the group had committed at some time: to be applied before this member is ready, and soon from then on.
+/// A past commit index, which the member must apply before it becomes ready, and promptly afterwards.
 pub(crate) struct Goal {
     end: u64,
     since: Instant,
-    /// One before it was reached.
+    /// Whether an earlier goal was reached.
     follows: bool,
 }
 
 impl<E: Engine> Watcher<E> {
-    /// Keeps `readiness` and `ready` true. Runs until dropped.
+    /// Keeps `readiness` and `ready` up to date. Runs until dropped.
     pub(crate) async fn run(mut self, readiness: Readiness, ready: watch::Sender<bool>) {
         let (mut known, mut status) = (Some(String::new()), self.group.parts().raft.status());
         loop {
@@ -60,7 +60,7 @@ impl<E: Engine> Watcher<E> {
         }
     }
 
-    /// Why this member is not ready; none if it is.
+    /// Returns why this member is not ready, or `None` if it is.
     fn lacks(&mut self) -> Option<String> {
         if let Some(what) = self.waits.borrow().clone() {
             return Some(what);
@@ -106,7 +106,7 @@ impl<E: Engine> Watcher<E> {
 }
 
 impl Goal {
-    /// Sets the next one when this one is reached.
+    /// Whether the member is too far behind. Sets the next goal when the current one is reached.
     fn is_late(goal: &mut Option<Goal>, (committed, applied): (u64, u64)) -> bool {
         let since = Instant::now();
         let known = goal.get_or_insert(Goal { end: committed, since, follows: false });

@@ -1,4 +1,4 @@
-//! Transactors over mTLS: in this process, and as processes that are killed.
+//! Tests of transactors over mTLS, both in this process and as child processes that are killed.
 
 use std::collections::BTreeSet;
 use std::io::Write;

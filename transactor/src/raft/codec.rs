@@ -1,5 +1,5 @@
-//! The bytes of votes, log ids, memberships and entry payloads, on disk and on the wire. openraft's own serialised
-//! forms are never stored: they change between versions.
+//! The encoding of votes, log ids, memberships and entry payloads, on disk and on the wire. openraft's own serialized
+//! forms are never stored, because they change between versions.
 //!
 //! ```text
 //! log id      term u64 | index u64
@@ -63,7 +63,7 @@ pub(crate) fn vote_from_bytes(bytes: Bytes) -> Result<Vote, Malformed> {
     Ok(if committed { Vote::new_committed(term, node) } else { Vote::new(term, node) })
 }
 
-/// One copy of a command's bytes; everything else is small.
+/// Copies a command's bytes once. Other payloads are small.
 pub(crate) fn payload_to_bytes(payload: &Payload) -> Bytes {
     let mut out = BytesMut::new();
     match payload {

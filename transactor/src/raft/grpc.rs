@@ -1,7 +1,7 @@
-//! Raft between processes: one lazily opened channel a peer and purpose, every call with a deadline.
+//! The Raft transport over gRPC: one lazily opened channel per peer and purpose, and a deadline on every call.
 //!
-//! The append stream waits for its first request before it opens the call: openraft sleeps its back-off inside that
-//! stream, and a call that fails before reading it would be repeated at once, thousands of times a second.
+//! The append stream waits for its first request before it opens the call. openraft applies its backoff inside that
+//! stream, so a call that failed before reading from it would be retried thousands of times per second.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,7 +24,7 @@ use super::types::{Member, NodeId, Snapshot, Types, Vote};
 use super::wire;
 use crate::machine::LogPosition;
 
-/// Opens the channel to a member; lazily, so that it never waits and never fails for an absent peer.
+/// Creates the channel to a member. It must connect lazily, so that it neither waits nor fails if the peer is down.
 pub type Connect = Arc<dyn Fn(NodeId, &Member) -> Channel + Send + Sync>;
 
 /// Both sides accept messages up to this size; an entry is far smaller.
@@ -33,16 +33,16 @@ pub(crate) const MAX_MESSAGE_BYTES: usize = 64 << 20;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What a channel is for. Each purpose has a connection of its own, so that a heartbeat never waits behind a snapshot.
+/// The purpose of a channel. Each purpose has its own connection, so that a snapshot never delays a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Purpose {
-    /// Entries, votes.
+    /// Log entries and votes.
     Append,
     /// Heartbeats.
     Heartbeat,
     /// Snapshots.
     Snapshot,
-    /// Calls passed on to the leader, questions to other members.
+    /// Requests forwarded to the leader, and other calls to members.
     Forward,
 }
 
@@ -53,11 +53,11 @@ pub struct Channels {
     open: Arc<Mutex<HashMap<Target, Channel>>>,
 }
 
-/// Whom, where, what for.
+/// The member, its address, and the purpose.
 type Target = (NodeId, String, Purpose);
 
 impl Channels {
-    /// None open yet; `connect` opens them.
+    /// Creates an empty set of channels that `connect` opens on demand.
     #[must_use]
     pub fn new(connect: Connect) -> Self {
         Self { connect, open: Arc::default() }
@@ -72,7 +72,7 @@ impl Channels {
     }
 }
 
-/// Makes the links of one member to the others.
+/// Creates the links from one member to the others.
 pub(crate) struct GrpcNetwork {
     pub(crate) cluster_id: String,
     pub(crate) node_id: NodeId,
@@ -104,7 +104,7 @@ impl RaftNetworkFactory<Types> for GrpcNetwork {
     }
 }
 
-/// One member's way to another, for one purpose.
+/// A link from one member to another, for one purpose.
 pub(crate) struct GrpcLink {
     client: RaftServiceClient<Channel>,
     cluster_id: String,
@@ -207,8 +207,7 @@ impl RaftNetworkV2<Types> for GrpcLink {
     }
 }
 
-/// The answers of an append stream. While requests are outstanding, silence ends it with an error; an idle stream may
-/// stay silent for ever.
+/// The responses of an append stream. It fails if outstanding requests get no response, but may be idle indefinitely.
 fn watched(
     answers: tonic::Streaming<v1::AppendEntriesResponse>,
     sent: Arc<AtomicU64>,
@@ -229,7 +228,7 @@ async fn next_answer(
     received: u64,
     sent: &AtomicU64,
 ) -> Option<RpcResult<StreamAppendResult<Types>>> {
-    // A request may be sent just before a tick, so only one that was outstanding a whole tick ago counts as silence.
+    // A request may be sent just before a tick, so only one that was outstanding for a whole tick times out.
     let mut outstanding = false;
     loop {
         match tokio::time::timeout(ANSWER_TIMEOUT, answers.message()).await {
@@ -249,7 +248,7 @@ async fn within<T>(limit: Duration, call: impl Future<Output = Result<T, tonic::
     }
 }
 
-/// A peer that is not there, or does not take part, is worth a pause before the next attempt; any other failure is not.
+/// Only a peer that is down or not participating causes a backoff before the next attempt.
 fn rpc_error(status: &tonic::Status) -> RPCError<Types> {
     match status.code() {
         tonic::Code::Unavailable | tonic::Code::FailedPrecondition | tonic::Code::PermissionDenied => {

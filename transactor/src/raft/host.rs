@@ -1,8 +1,8 @@
-//! One member's Raft: started, asked and stopped through [`RaftHandle`]; no openraft type leaves it.
+//! [`RaftHandle`], which starts, queries and stops one member's Raft instance without exposing openraft's types.
 //!
-//! It runs on a runtime of its own, so that no evaluation or query ever delays a heartbeat. It owns the data directory.
-//! It stops by [`RaftHandle::shutdown`]; a fault in the log or in the machine stops it for good, and every proposal
-//! then answers [`Outcome::Unknown`].
+//! Raft has its own runtime, so that evaluation and queries never delay a heartbeat. It owns the data directory, and
+//! runs until [`RaftHandle::shutdown`]. A fault in the log or the state machine stops it permanently, and every
+//! proposal then returns [`Outcome::Unknown`].
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -29,25 +29,25 @@ use crate::machine::{CommandResult, LogPosition};
 /// How long a snapshot of a few kilobytes may take.
 const SNAPSHOT_WAIT: Duration = Duration::from_secs(2);
 
-/// For the tasks beside Raft to end.
+/// The time for the tasks on Raft's runtime to end.
 const STOP_LIMIT: Duration = Duration::from_secs(1);
 
-/// What became of a proposal.
+/// The outcome of a proposal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// Committed and applied here.
     Applied {
         /// Its index.
         index: u64,
-        /// What the machine answered.
+        /// The state machine's result.
         result: CommandResult,
     },
-    /// Never entered the log. The leader to ask, if known; none while this one has lost touch with its quorum.
+    /// Never appended to the log.
     NotAppended {
-        /// Who leads now.
+        /// The current leader, if known; `None` if this member has lost contact with its quorum.
         leader: Option<NodeId>,
     },
-    /// In some log, or was: it may be committed, or may still come to be.
+    /// The entry reached a log, and may be committed now or later.
     Unknown,
 }
 
@@ -65,18 +65,18 @@ struct Inner {
     leadership: watch::Receiver<Option<u64>>,
     status: watch::Receiver<RaftStatus>,
     threads: Threads,
-    /// Until the member has stopped.
+    /// Held until the member has stopped.
     data_dir: Mutex<Option<DataDir>>,
     /// Whether it takes part in its group.
     participation: Participation,
-    /// One change of the group's members at a time.
+    /// Allows one membership change at a time.
     changing: tokio::sync::Mutex<()>,
 }
 
-/// What Raft and the tasks beside it run on.
+/// The runtime of Raft and its related tasks.
 pub(crate) struct Threads {
     handle: Handle,
-    /// Threads of its own, until the member has stopped; none where it shares its caller's.
+    /// The dedicated runtime, until the member has stopped; `None` if it uses its caller's.
     own: Mutex<Option<Runtime>>,
 }
 
@@ -95,12 +95,12 @@ impl Threads {
         &self.handle
     }
 
-    /// Ends the tasks, and returns when they have let go of what they held: the log and its lock.
+    /// Ends the tasks, and returns once they have released the log and its lock.
     pub(super) async fn end(&self) {
         let runtime = self.own.lock().ok().and_then(|mut runtime| runtime.take());
         if let Some(runtime) = runtime {
             let ended = tokio::task::spawn_blocking(move || runtime.shutdown_timeout(STOP_LIMIT));
-            // It does not panic, and a caller that is stopping itself does not wait.
+            // The shutdown does not panic, and a caller that is itself stopping does not wait for it.
             let _ = ended.await;
         }
     }
@@ -113,7 +113,7 @@ impl Threads {
 }
 
 impl Drop for Threads {
-    /// A runtime must not be dropped as it is by a task, as happens when a member cannot start.
+    /// A runtime must not be dropped normally from within a task, which would happen when a member fails to start.
     fn drop(&mut self) {
         self.stop();
     }
@@ -147,31 +147,31 @@ impl RaftHandle {
         Self { inner: Arc::new(inner) }
     }
 
-    /// The cluster.
+    /// The cluster id.
     #[must_use]
     pub fn cluster_id(&self) -> &str {
         &self.inner.config.cluster_id
     }
 
-    /// What Raft knows this member by.
+    /// This member's Raft id.
     #[must_use]
     pub fn node_id(&self) -> NodeId {
         self.inner.id
     }
 
-    /// The number that its configuration and its certificate give it.
+    /// This member's number, as in its configuration and certificate.
     #[must_use]
     pub fn number(&self) -> u64 {
         self.inner.config.node_id
     }
 
-    /// How the group keeps time.
+    /// The Raft configuration.
     #[must_use]
     pub fn config(&self) -> &RaftConfig {
         &self.inner.config
     }
 
-    /// The turn for a change of the members.
+    /// The lock for membership changes.
     pub(crate) fn changing(&self) -> &tokio::sync::Mutex<()> {
         &self.inner.changing
     }
@@ -184,13 +184,13 @@ impl RaftHandle {
         self.inner.channels.as_ref()
     }
 
-    /// Changes what the data directory says of this member; nothing to change where none is kept.
+    /// Updates the identity in the data directory, if there is one.
     pub(super) fn record(&self, change: impl FnOnce(&mut DataDir) -> Result<(), Error>) -> Result<(), Error> {
         let mut data_dir = self.inner.data_dir.lock().expect("the data directory lock is not poisoned");
         data_dir.as_mut().map_or(Ok(()), change)
     }
 
-    /// Runs a task beside Raft, on its threads: short steps only. It ends when the member stops.
+    /// Spawns a task on Raft's runtime, which it must not block. The task ends when the member stops.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.inner.threads.handle.spawn(task);
     }
@@ -199,13 +199,13 @@ impl RaftHandle {
         &self.inner.raft
     }
 
-    /// The term in which this member leads; `None` while it does not.
+    /// Watches the term in which this member is the leader; `None` while it is not.
     #[must_use]
     pub fn leadership(&self) -> watch::Receiver<Option<u64>> {
         self.inner.leadership.clone()
     }
 
-    /// Term, leader, role and members, as they change.
+    /// Watches the term, leader, role and members.
     #[must_use]
     pub fn status(&self) -> watch::Receiver<RaftStatus> {
         self.inner.status.clone()
@@ -218,7 +218,8 @@ impl RaftHandle {
         metrics.borrow_watched().last_applied.map_or(0, |id| id.index())
     }
 
-    /// The ends of what the group has committed, as a leader said, and of what is applied here.
+    /// Returns the number of entries that the cluster has committed, according to the leader, and the number applied
+    /// here.
     #[must_use]
     pub fn progress(&self) -> (u64, u64) {
         let metrics = self.inner.raft.data_metrics();
@@ -227,7 +228,7 @@ impl RaftHandle {
         (end(metrics.cluster_committed), end(metrics.last_applied))
     }
 
-    /// Founds the group with these members. Idempotent.
+    /// Bootstraps the cluster with these members. Idempotent.
     ///
     /// # Errors
     /// This member is not among them, or has stopped.
@@ -243,8 +244,8 @@ impl RaftHandle {
         }
     }
 
-    /// Enters `command` into the log if this member still leads in `term`. Proposals enter in the order of the calls;
-    /// the returned future resolves when the fate is known.
+    /// Appends `command` to the log if this member is still the leader in `term`. Proposals are appended in call order.
+    /// The returned future resolves to the outcome.
     pub async fn propose(&self, command: Bytes, term: u64) -> impl Future<Output = Outcome> + Send + 'static {
         let (responder, answer) = ProgressResponder::complete_only();
         let write = self.inner.raft.write(CommandBytes(command)).with_leader(term).responder(responder);
@@ -263,8 +264,8 @@ impl RaftHandle {
         }
     }
 
-    /// The position up to which everything acknowledged before this call lies, confirmed by a quorum; waits until it
-    /// is applied here. Calls that come together share one round.
+    /// Returns a log position, confirmed by a quorum, that includes everything acknowledged before this call, and waits
+    /// until it is applied here. Concurrent calls share one round.
     ///
     /// # Errors
     /// `NOT_LEADER`, `UNREACHABLE`, or no quorum within the deadline.
@@ -277,10 +278,10 @@ impl RaftHandle {
         Ok(position)
     }
 
-    /// The same, asked of this member as the leader.
+    /// Like [`RaftHandle::read_index`], on the leader, and without waiting for the position to be applied.
     ///
     /// # Errors
-    /// `NOT_LEADER` with the leader's id where known; `UNREACHABLE` without a quorum.
+    /// `NOT_LEADER`, with the leader's id if known; `UNREACHABLE` without a quorum.
     pub async fn read_index_as_leader(&self) -> Result<LogPosition, Error> {
         match self.inner.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
             Ok(linearizer) => {
@@ -299,7 +300,7 @@ impl RaftHandle {
     /// Waits until the entry at `index` is applied here.
     ///
     /// # Errors
-    /// `BASIS_NOT_REACHED` when it is not in time.
+    /// `BASIS_NOT_REACHED` on timeout.
     pub async fn wait_applied(&self, index: u64, timeout: Duration) -> Result<(), Error> {
         let wait =
             self.inner.raft.wait(Some(timeout)).applied_index_at_least(Some(index), "read index").await;
@@ -311,8 +312,8 @@ impl RaftHandle {
         })
     }
 
-    /// Takes a snapshot at the newest covered index and lets the log before it go. Returns when it is taken, or after
-    /// a while if there is nothing new to take.
+    /// Takes a snapshot at the latest covered index, which allows the log before it to be purged. Returns when it is
+    /// taken, or after a timeout if there is nothing new.
     pub async fn snapshot(&self) {
         let mut metrics = self.inner.raft.data_metrics();
         let before = metrics.borrow_watched().snapshot;
@@ -327,7 +328,7 @@ impl RaftHandle {
         }
     }
 
-    /// Sees to it that what the log has now leaves the disk as soon as roots cover it: something in it was excised.
+    /// Starts a sweep after an excision: the current log is removed from disk as soon as roots cover it.
     pub async fn begin_sweep(&self) {
         let Some(log) = self.disk_log() else { return };
         match tokio::task::spawn_blocking(move || log.begin_sweep()).await {
@@ -336,12 +337,12 @@ impl RaftHandle {
         }
     }
 
-    /// True while something has to leave the log's files.
+    /// Whether a sweep is in progress.
     pub fn is_sweeping(&self) -> bool {
         self.disk_log().is_some_and(|log| log.unswept().is_some())
     }
 
-    /// Goes on with it; false while something has to go.
+    /// Advances the sweep. Returns false while it is incomplete.
     pub async fn is_swept(&self) -> bool {
         let Some(log) = self.disk_log() else { return true };
         let Some(due) = log.unswept() else { return true };
@@ -354,7 +355,7 @@ impl RaftHandle {
         let is_purged = |purged: Option<LogId>| purged.is_some_and(|last| last.index() >= due);
         let gone =
             async { while !is_purged(metrics.borrow_watched().purged) && metrics.changed().await.is_ok() {} };
-        // What other members still get of it goes later.
+        // Entries that are still being replicated are purged later.
         let _ = tokio::time::timeout(SNAPSHOT_WAIT, gone).await;
         log.end_sweep().unwrap_or(false)
     }
@@ -363,7 +364,7 @@ impl RaftHandle {
         self.inner.data_dir.lock().ok()?.as_ref()?.log.clone()
     }
 
-    /// Stops taking part. Durable state stays behind, whole.
+    /// Stops this member, leaving its durable state consistent.
     pub async fn shutdown(&self) {
         if let Err(error) = self.inner.raft.shutdown().await {
             tracing::warn!(?error, "raft did not shut down cleanly");

@@ -1,9 +1,9 @@
-//! Who a data directory belongs to. The directory is locked against a second process, and `node.json` in it says which
-//! member of which group wrote it, so that a member whose log vanished is refused instead of voting twice.
+//! The ownership of a data directory. A lock excludes a second process, and `node.json` records the member and group
+//! that wrote it, so that a member that lost its log is rejected instead of voting twice.
 //!
-//! A member has a number, which people give it, and an id, which Raft knows it by. The id belongs to the folder: it is
-//! drawn when the folder is first used, so that a member that comes back with an empty one comes as somebody new, who
-//! has no vote, and no id is ever used again.
+//! A member has a *number*, which the operator assigns, and an *id*, which Raft uses. The id is generated when the
+//! directory is first used. A member that restarts with an empty directory therefore has a new id and cannot vote, and
+//! no id is ever reused.
 //!
 //! ```text
 //! DIR/lock        held for the life of the process
@@ -21,8 +21,8 @@ use serde::{Deserialize, Serialize};
 use super::log_store::DiskLog;
 use super::types::NodeId;
 
-/// The number of this directory layout and of the formats in it. Lower ones are read too; a directory is of this one
-/// from the first start on, for what is written then an older version would misread.
+/// The version of the directory layout and its formats. Earlier versions are readable. A directory is upgraded at the
+/// first start, because an older release would misread what is written from then on.
 pub const DATA_FORMAT: u32 = 2;
 /// The bits of an id that are the member's number.
 const NUMBER_BITS: u32 = 32;
@@ -33,10 +33,10 @@ pub fn number_of(id: NodeId) -> u64 {
     id & ((1 << NUMBER_BITS) - 1)
 }
 
-/// An id of this number that nobody has had.
+/// Generates an unused id for this member number.
 fn draw_id(number: u64) -> NodeId {
-    // The first 32 bits are random throughout. The top bit stays free, and the drawn part is never 0: that is the id of
-    // a member whose number is its id.
+    // The first 32 bits of the UUID are all random. The top bit stays clear, and the random part is never 0, which is
+    // reserved for members whose id is their number.
     let drawn = (uuid::Uuid::new_v4().as_fields().0 >> 1).max(1);
     u64::from(drawn) << NUMBER_BITS | number_of(number)
 }
@@ -47,14 +47,14 @@ pub(crate) struct Identity {
     format: u32,
     cluster_id: String,
     node_id: u64,
-    /// Random, drawn when the directory was first used.
+    /// A random id generated when the directory was first used.
     instance: String,
-    /// Set, durably, before the first vote: from then on an empty log means a lost one.
+    /// Durably set before the first vote. From then on, an empty log means that data was lost.
     initialized: bool,
-    /// What Raft knows it by, where that is not its number.
+    /// The Raft id, if it differs from the member number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     raft_id: Option<NodeId>,
-    /// The group that let it in, random: clusters of one name are told apart by it.
+    /// The random id of the group that admitted it, which distinguishes clusters with the same name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     group: Option<String>,
 }
@@ -65,15 +65,15 @@ pub(crate) struct DataDir {
     identity: Identity,
     /// The log in it, once it is open.
     pub(crate) log: Option<DiskLog>,
-    /// Dropping it lets the next process in.
+    /// Dropping it unlocks the directory.
     _lock: File,
 }
 
 impl DataDir {
-    /// Locks `dir`, creating it if needed, and checks that it is this member's. A new one gets an id of its own.
+    /// Locks `dir`, creating it if needed, and checks that it belongs to this member. A new directory gets a new id.
     ///
     /// # Errors
-    /// `DATA_DIR_LOCKED`, `DATA_DIR_INVALID` (another member's), `FORMAT_UNSUPPORTED`, `STORAGE`.
+    /// `DATA_DIR_LOCKED`, `DATA_DIR_INVALID` (it belongs to another member), `FORMAT_UNSUPPORTED`, `STORAGE`.
     pub(crate) fn open(dir: &Path, cluster_id: &str, number: u64) -> Result<Self, Error> {
         annals_store::make_folder(dir).map_err(|error| storage(dir, &error))?;
         let lock = lock(dir)?;
@@ -102,22 +102,22 @@ impl DataDir {
         self.dir.join("snapshot")
     }
 
-    /// What Raft knows this member by.
+    /// This member's Raft id.
     pub(crate) fn raft_id(&self) -> NodeId {
         self.identity.raft_id.unwrap_or(self.identity.node_id)
     }
 
-    /// The group that it is a member of; none before one has let it in, and none in folders of groups without a name.
+    /// The group id; `None` before admission, and in clusters that have no group id.
     pub(crate) fn group(&self) -> Option<&str> {
         self.identity.group.as_deref()
     }
 
-    /// Whether it has taken part in a group.
+    /// Whether it has participated in a cluster.
     pub(crate) fn has_begun(&self) -> bool {
         self.identity.initialized
     }
 
-    /// Notes the group that it belongs to from now on.
+    /// Records the group that it belongs to.
     ///
     /// # Errors
     /// `STORAGE`.
@@ -126,7 +126,7 @@ impl DataDir {
         self.save()
     }
 
-    /// Notes, durably, that it takes part from now on: to be called before its first vote.
+    /// Durably records that it participates. Must be called before its first vote.
     ///
     /// # Errors
     /// `STORAGE`.
@@ -144,8 +144,8 @@ impl DataDir {
     }
 }
 
-/// Moves what a member that its group has let go kept in `dir` into the folder `former` there, in the place of what an
-/// earlier one left: the next process begins as a new member. Segments stay, for they are the same to everybody.
+/// Moves the state of a removed member into `dir/former`, replacing any earlier content, so that the next process
+/// starts as a new member. Segments stay in place, because they are the same for every member.
 ///
 /// # Errors
 /// `STORAGE`.
@@ -156,7 +156,7 @@ pub fn set_aside(dir: &Path) -> Result<PathBuf, Error> {
             fs::remove_dir_all(&former)?;
         }
         fs::create_dir(&former)?;
-        // The identity last: a log without one would be taken for a new member's.
+        // The identity is moved last, because a log without one would be mistaken for a new member's.
         for name in ["raft", "snapshot", "node.json"] {
             match fs::rename(dir.join(name), former.join(name)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -168,7 +168,7 @@ pub fn set_aside(dir: &Path) -> Result<PathBuf, Error> {
     moved.map(|()| former).map_err(|error| storage(dir, &error))
 }
 
-/// The way back for a member that has lost its log. It keeps its number, its certificate and its configuration.
+/// The recovery hint for a member that has lost its log. It keeps its number, certificate and configuration.
 pub(crate) fn replace_hint(number: u64) -> String {
     format!(
         "in a multi-member cluster, move the data directory away, start the member with an empty one, and \
@@ -222,7 +222,7 @@ fn checked(identity: Identity, dir: &Path, cluster_id: &str, node_id: u64) -> Re
     Ok(Identity { format: DATA_FORMAT, ..identity })
 }
 
-/// Replaces the file at `path` so that after a crash either the old or the new content is there, whole.
+/// Atomically and durably replaces the file at `path`.
 pub(crate) fn write_durably(path: &Path, content: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension("tmp");
     let mut file = File::create(&temporary)?;

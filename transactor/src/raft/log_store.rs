@@ -1,10 +1,11 @@
-//! The Raft log on disk: openraft's log storage over the `raft-log` write-ahead log, which keeps votes, entries and the
-//! commit mark in one ordered file sequence with group commit.
+//! The Raft log on disk. It implements openraft's log storage on the `raft-log` write-ahead log, which keeps votes,
+//! entries and the commit mark in one ordered sequence of files with group commit.
 //!
-//! Appends return when readable and call back when durable. A vote is durable before the call returns. Truncation,
-//! purging and the commit mark ride along unsynced: the log is ordered, so the next synced record carries them. A
-//! failed write stops the log for good; nothing is acknowledged after it. [`record`] has the bytes, [`recovery`] says
-//! what of them counts after a crash, [`sweep`] how they go before their time.
+//! An append returns once it is readable, and calls back once it is durable. A vote is durable before the call returns.
+//! Truncation, purging and the commit mark are not awaited: the log is ordered, so the next synced record makes them
+//! durable. A failed write stops the log permanently, and nothing is acknowledged after it.
+//!
+//! [`record`] defines the format, [`recovery`] handles crashes, and [`sweep`] removes excised data early.
 
 use std::fmt::Debug;
 use std::io;
@@ -31,8 +32,8 @@ mod record;
 mod recovery;
 mod sweep;
 
-/// How long a flush waits for company: not at all. A wait costs every lone commit, with the timer's slack, more than
-/// 100 microseconds. Company comes in entries, which gather sections while two of them are in flight.
+/// A flush does not wait for more writes. With timer slack, waiting would add over 100 microseconds to every single
+/// commit. Batching happens in the intake, which accumulates sections while two entries are in flight.
 const FLUSH_BATCH_WAIT: Duration = Duration::ZERO;
 const CHUNK_MAX_BYTES: usize = 64 << 20;
 const CHUNK_MAX_RECORDS: usize = 1 << 17;
@@ -41,22 +42,23 @@ const CACHE_MAX_BYTES: usize = 256 << 20;
 const READ_BUFFER_BYTES: usize = 4 << 20;
 /// One read for replication takes at most this much, so that no single request grows without bound.
 pub(super) const READ_MAX_BYTES: usize = 1 << 20;
-/// The same in entries.
+/// The same limit, in entries.
 pub(super) const READ_MAX_ENTRIES: u64 = 256;
 
 /// The log of one member. Clones share it.
 #[derive(Clone)]
 pub(crate) struct DiskLog {
     log: Arc<RwLock<RaftLog<LogTypes>>>,
-    /// How far it is known to be on disk.
+    /// The offset up to which the log is known to be durable.
     settled: Arc<AtomicU64>,
 }
 
 impl DiskLog {
-    /// Opens the log in `dir`; makes it unless the member `has_begun` to take part. What it holds then is on disk.
+    /// Opens the log in `dir`, and creates it unless the member `has_begun` to participate. Its content is durable on
+    /// return.
     ///
     /// # Errors
-    /// `InvalidData` for damage and for a log that is gone, `WouldBlock` while another holds it; those of the disk.
+    /// `InvalidData` if the log is corrupt or missing; `WouldBlock` while it is locked; I/O errors.
     pub(crate) fn open(dir: &Path, has_begun: bool) -> io::Result<Self> {
         let mut config = raft_log::Config::new(dir.display());
         config.wal.flush_batch_wait = Some(FLUSH_BATCH_WAIT);
@@ -74,7 +76,7 @@ impl DiskLog {
         drop(lock);
         let mut log = RaftLog::open(Arc::new(config)).map_err(as_damage)?;
         if end == 0 {
-            // Its first record: a log that was never written to is told from one that is gone.
+            // Writing the first record distinguishes an unused log from a lost one.
             log.flush(true, None)?;
             log.wait_worker_idle()?;
         }
@@ -82,7 +84,7 @@ impl DiskLog {
         Ok(Self { log: Arc::new(RwLock::new(log)), settled })
     }
 
-    /// Who hears when everything up to `upto` is on disk.
+    /// Returns a callback that notifies `caller` when everything up to `upto` is durable.
     fn once_on_disk(&self, upto: u64, caller: Caller) -> Option<Flushed> {
         Some(Flushed { upto, settled: Arc::clone(&self.settled), caller, begun: Instant::now() })
     }
@@ -102,7 +104,7 @@ impl DiskLog {
         change(&mut log).map_err(|error| log.wait_worker_idle().err().unwrap_or(error))
     }
 
-    /// Entries of `[start, end)`, at most `max_bytes` of them but never none if there is one.
+    /// Returns the entries in `[start, end)`, up to `max_bytes`, but at least one if there is any.
     fn entries(&self, start: u64, end: u64, max_bytes: usize) -> io::Result<Vec<Entry>> {
         let log = self.read();
         let (mut out, mut bytes) = (Vec::new(), 0);
@@ -215,20 +217,20 @@ impl RaftLogStorage<Types> for DiskLog {
             let is_replaced = log.log_state().committed().is_some_and(|committed| *committed < upto);
             let written = log.purge(upto);
             end_of(log, written, |log| log.log_state().purged() == Some(&upto))?;
-            // Synced, because the log removes purged files only behind a synced mark.
+            // Synced, because the log deletes purged files only after a synced purge record.
             log.flush(true, None)?;
             Ok(is_replaced)
         })?;
         if is_replaced {
-            // A snapshot came in the place of entries, and one of them may have excised what lies in this log.
+            // A snapshot replaced entries, one of which may have excised data that is in this log.
             run_blocking(|| self.begin_sweep())?;
         }
         Ok(())
     }
 }
 
-/// Where the log ends behind a record. One that the log `holds` is written even if no new file can be begun behind it,
-/// for want of a descriptor, say: the file before goes on, and the next record tries again.
+/// Returns the end offset of a record. If the log `holds` the record, it was written even though rotating to a new file
+/// failed, for example for lack of file descriptors. The current file stays in use, and the next record retries.
 fn end_of(
     log: &RaftLog<LogTypes>,
     written: io::Result<Segment>,
@@ -244,7 +246,7 @@ fn end_of(
     }
 }
 
-/// `raft-log` tells records that contradict one another as errors of another kind.
+/// `raft-log` reports inconsistent records with other error kinds than `InvalidData`.
 fn as_damage(error: io::Error) -> io::Error {
     match error.kind() {
         io::ErrorKind::Other | io::ErrorKind::UnexpectedEof => {

@@ -1,8 +1,9 @@
-//! How a member stands to its group. It asks the others before it takes part; only the leader judges.
+//! Checks that a member's data directory is current. The member asks the others before it participates, and only the
+//! leader decides.
 //!
-//! A folder that was copied, restored from a backup, or kept from a member that the group has let go looks sound to its own
-//! process. What gives it away is what the leader knows: who is a member, who answers in its name, and up to which entry
-//! it has confirmed the log.
+//! A directory that was copied, restored from a backup or left by a removed member looks valid to its own process. The
+//! leader can detect these cases, because it knows the members, which process responds for each, and which log entries
+//! each has acknowledged.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,15 +22,16 @@ use super::identity::{number_of, replace_hint};
 use super::types::{Member, NodeId};
 use super::wire;
 
-/// For one member's answer to a greeting.
+/// The timeout for one member's response to a greeting.
 const GREETING_TIMEOUT: Duration = Duration::from_millis(800);
-/// An answer that the leader has had must be so much younger than the caller's last one to be another process's.
+/// A response that the leader received is attributed to another process if it is this much newer than the caller's last
+/// contact.
 const MARGIN: Duration = Duration::from_millis(20);
-/// The detail `standing` of the error of a member that its group has let go.
+/// The value of the error detail `standing` for a removed member.
 const REMOVED: &str = "removed";
 
 impl RaftHandle {
-    /// Greets `members`; those that do not answer in time are left out. By what each is called in `members`.
+    /// Greets `members`, and returns the responses that arrive in time under the same keys.
     pub async fn greet(&self, members: BTreeMap<NodeId, Member>) -> BTreeMap<NodeId, v1::GreetResponse> {
         let calls = members
             .into_iter()
@@ -40,7 +42,7 @@ impl RaftHandle {
     /// Greets the process at a member's address.
     ///
     /// # Errors
-    /// `UNREACHABLE`; what it answers instead: that it is of another cluster, or an old version.
+    /// `UNREACHABLE`, or the process's error if it belongs to another cluster or runs an old version.
     pub async fn greet_one(&self, id: NodeId, member: &Member) -> Result<v1::GreetResponse, Error> {
         let mut client = self.client(id, member)?;
         let call = client.greet(self.greeting().await?);
@@ -61,7 +63,7 @@ impl RaftHandle {
     }
 
     async fn greeting(&self) -> Result<v1::GreetRequest, Error> {
-        // Asked of Raft itself: its metrics may not have been told yet.
+        // Read from Raft's state, because its metrics may lag.
         let last =
             self.raft().with_raft_state(|state| state.log_ids.last().copied()).await.map_err(stopped)?;
         let silent = self.leader_silence().unwrap_or_else(|| self.participation().uptime());
@@ -76,7 +78,7 @@ impl RaftHandle {
         })
     }
 
-    /// Lets the process at `member` into the group of this one.
+    /// Admits the process at `member` to this member's group.
     ///
     /// # Errors
     /// `UNREACHABLE`, `DATA_DIR_INVALID`.
@@ -89,8 +91,8 @@ impl RaftHandle {
         answer.map_err(silent)?.map(drop).map_err(|status| annals_wire::from_status(&status))
     }
 
-    /// What this member says of a caller: nothing unless it leads. One that has lost touch with its majority may be deposed
-    /// and know too little.
+    /// Returns the caller's standing, if this member is the leader and in contact with a majority. Otherwise its
+    /// information may be stale.
     pub(super) fn check_member(&self, caller: &v1::GreetRequest) -> (MemberStanding, String) {
         let id = caller.envelope.as_ref().map_or(0, |envelope| envelope.from_node_id);
         let lease = Duration::from_millis(self.config().election_max_ms);
@@ -120,18 +122,18 @@ impl RaftHandle {
         (standing, addr)
     }
 
-    /// Asks the other members whether this one may take part with what it holds. Nobody's word is as good as consent: the
-    /// group may be starting.
+    /// Asks the other members whether this one may participate with its current data. No response counts as consent,
+    /// because the whole cluster may be starting.
     ///
     /// # Errors
-    /// `DATA_DIR_INVALID`, `DATA_DIR_LOCKED`: the leader knows better.
+    /// `DATA_DIR_INVALID` or `DATA_DIR_LOCKED` if the leader objects.
     pub async fn check_standing(&self) -> Result<(), Error> {
         let members = self.status().borrow().members.clone();
         let others = members.into_iter().filter(|(id, _)| *id != self.node_id());
         let heard = self.participation().heard();
         let answers = self.greet(others.map(|(id, (member, _))| (id, member)).collect()).await;
         if self.participation().heard() != heard {
-            // The leader speaks to this process again: it judged a greeting that was out of date by then.
+            // The leader has contacted this process since, so its verdict was based on an outdated greeting.
             return Ok(());
         }
         let own = self.group().unwrap_or_default();
@@ -147,7 +149,7 @@ impl RaftHandle {
 }
 
 /// # Errors
-/// What the leader has against this member's data directory.
+/// The leader's objection to this member's data directory.
 fn accept(number: u64, answer: &v1::GreetResponse) -> Result<(), Error> {
     let (code, message, hint) = match answer.caller() {
         MemberStanding::Removed => (
@@ -174,7 +176,7 @@ fn accept(number: u64, answer: &v1::GreetResponse) -> Result<(), Error> {
     Err(if answer.caller() == MemberStanding::Removed { error.with("standing", REMOVED) } else { error })
 }
 
-/// Whether `error` says that the group has let this member go.
+/// Whether `error` reports that this member was removed from the cluster.
 #[must_use]
 pub fn was_removed(error: &Error) -> bool {
     error.details().iter().any(|(name, value)| name == "standing" && value == REMOVED)

@@ -1,8 +1,9 @@
-//! Changes of who belongs to the group. The leader makes them, one at a time.
+//! Raft membership changes, which the leader makes one at a time.
 //!
-//! A new member first follows without a vote, a *learner*. It gets its vote once it holds what was committed a moment ago, so
-//! that no majority ever depends on a member that is still being filled. openraft changes voters in two entries, through
-//! a joint membership; a leader that dies between them leaves the second to the next one, see [`RaftHandle::settle`].
+//! A new member starts as a *learner*, which replicates without voting. It is promoted once it has all recently
+//! committed entries, so that no majority depends on a member that is still catching up. openraft changes voters in two
+//! entries, through a joint membership. If the leader fails between them, the next leader completes the change; see
+//! [`RaftHandle::settle`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,39 +18,39 @@ use super::host::{RaftHandle, not_leader, stopped, unknown_outcome};
 use super::identity::number_of;
 use super::types::{Member, NodeId, Types};
 
-/// What a learner must hold to get a vote: all that was committed this long ago.
+/// To be promoted, a learner must have everything that was committed this long ago.
 const FRESHNESS: Duration = Duration::from_secs(1);
-/// Entries that a voter may lack and still count as up to date.
+/// The maximum lag, in entries, of a voter that counts as up to date.
 const NEAR_ENTRIES: u64 = 1_000;
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// A member as the leader knows it.
+/// The leader's view of another member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Follower {
-    /// Since it last answered; none since the leader leads.
+    /// The time since its last response; `None` if it has not responded to this leader.
     pub silence: Option<Duration>,
-    /// Entries of the log that it has not confirmed.
+    /// The number of log entries that it has not acknowledged.
     pub lag: u64,
 }
 
-/// What a change does to the members.
+/// A membership change.
 #[derive(Clone, Debug, Default)]
 pub struct Change {
-    /// Learners that get a vote.
+    /// The learners to promote.
     pub promote: BTreeSet<NodeId>,
-    /// Members that leave.
+    /// The members to remove.
     pub remove: BTreeSet<NodeId>,
 }
 
 impl Change {
-    /// Who votes once it is done.
+    /// Returns the voters after the change.
     pub(crate) fn voters_after(&self, voters: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         voters.union(&self.promote).filter(|id| !self.remove.contains(id)).copied().collect()
     }
 }
 
 impl RaftHandle {
-    /// The other members as this one, which leads, knows them; empty where it does not lead.
+    /// Returns the leader's view of the other members. Empty if this member is not the leader.
     #[must_use]
     pub fn followers(&self) -> BTreeMap<NodeId, Follower> {
         let metrics = self.raft().metrics();
@@ -66,36 +67,36 @@ impl RaftHandle {
         confirmed.iter().filter(|(id, _)| **id != self.node_id()).map(follower).collect()
     }
 
-    /// Adds a member without a vote and waits until it has caught up.
+    /// Adds a learner and waits until it has caught up.
     ///
     /// # Errors
-    /// This member does not lead.
+    /// This member is not the leader.
     pub async fn add_learner(&self, id: NodeId, member: Member) -> Result<(), Error> {
         self.introduce(id, member).await?;
         self.caught_up(id, Duration::MAX).await
     }
 
-    /// Adds a member without a vote; the group begins to fill it.
+    /// Adds a learner, which starts to catch up.
     ///
     /// # Errors
-    /// This member does not lead.
+    /// This member is not the leader.
     pub async fn introduce(&self, id: NodeId, member: Member) -> Result<(), Error> {
         let nodes = ChangeMembers::AddNodes(BTreeMap::from([(id, member)]));
         self.change_members(nodes).await
     }
 
-    /// Makes exactly these members the voters; who was one and is none any more leaves the group.
+    /// Replaces the set of voters. Former voters leave the cluster.
     ///
     /// # Errors
-    /// This member does not lead, one of them is no member, or another change is under way.
+    /// This member is not the leader, a voter is not a member, or another change is in progress.
     pub async fn change_voters(&self, voters: BTreeSet<NodeId>) -> Result<(), Error> {
         self.change_members(ChangeMembers::ReplaceAllVoters(voters)).await
     }
 
-    /// Waits until `id` has confirmed all that was committed a moment ago.
+    /// Waits until `id` has acknowledged all recently committed entries.
     ///
     /// # Errors
-    /// `NOT_LEADER`, `MEMBER_NOT_FOUND` if it leaves meanwhile, `DEADLINE_EXCEEDED`.
+    /// `NOT_LEADER`, `DEADLINE_EXCEEDED`; `MEMBER_NOT_FOUND` if it is removed in the meantime.
     pub async fn caught_up(&self, id: NodeId, timeout: Duration) -> Result<(), Error> {
         let (begun, mut goal) = (Instant::now(), None);
         loop {
@@ -108,7 +109,7 @@ impl RaftHandle {
                 }
                 (confirmed.get(&id).copied().flatten(), metrics.cluster_committed)
             };
-            // What was committed at the time it is measured against, which is taken anew when that was too long ago.
+            // The goal is a past commit index. It is renewed if the member took too long to reach it.
             let (index, set) = *goal.get_or_insert_with(|| (committed, Instant::now()));
             if confirmed >= index && index.is_some() {
                 if set.elapsed() <= FRESHNESS {
@@ -125,7 +126,8 @@ impl RaftHandle {
         }
     }
 
-    /// Changes voters, if afterwards a majority of them is there and up to date. The caller holds the turn.
+    /// Applies `change` if a majority of the new voters is reachable and up to date. The caller holds the membership
+    /// lock.
     ///
     /// # Errors
     /// `QUORUM_AT_RISK`, `NOT_LEADER`, `UNKNOWN_OUTCOME`.
@@ -144,7 +146,7 @@ impl RaftHandle {
         self.change_members(ChangeMembers::RemoveNodes(leaving)).await
     }
 
-    /// Ends a change of voters that a leader before this one began. True if there was one.
+    /// Completes a change of voters that an earlier leader started. Returns whether there was one.
     ///
     /// # Errors
     /// `NOT_LEADER`, `UNKNOWN_OUTCOME`.
@@ -152,11 +154,11 @@ impl RaftHandle {
         if !self.status().borrow().joint {
             return Ok(false);
         }
-        // A change of nothing ends a joint membership with the newer of its two sets of voters.
+        // An empty change ends a joint membership with the newer set of voters.
         self.change_members(ChangeMembers::AddVoterIds(BTreeSet::new())).await.map(|()| true)
     }
 
-    /// The voter that is best fit to lead after this one.
+    /// Returns the responsive voter with the least lag, which is the preferred next leader.
     #[must_use]
     pub fn successor(&self) -> Option<NodeId> {
         let voters = self.voters();
@@ -167,12 +169,13 @@ impl RaftHandle {
             .map(|(id, _)| id)
     }
 
-    /// Hands leadership to another voter.
+    /// Transfers leadership to another voter.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT`: this member itself, or one without a vote. `NOT_LEADER`.
+    /// `INVALID_ARGUMENT` if `to` is this member or not a voter; `NOT_LEADER`.
     pub async fn transfer_leader(&self, to: NodeId) -> Result<(), Error> {
-        // openraft checks nothing, and a leader that waits for somebody who never stands refuses every write until then.
+        // openraft does not validate the target, and rejects all writes while it waits for one that never starts an
+        // election.
         if self.leadership().borrow().is_none() {
             return Err(not_leader(self.status().borrow().leader));
         }
@@ -184,7 +187,7 @@ impl RaftHandle {
         self.raft().trigger().transfer_leader(to).await.map_err(stopped)
     }
 
-    /// After such a silence a member is taken for lost.
+    /// A member that has not responded for this long is considered down.
     fn silence_timeout(&self) -> Duration {
         Duration::from_millis(2 * self.config().election_max_ms)
     }
@@ -196,7 +199,7 @@ impl RaftHandle {
         status.members.iter().filter(|(_, (_, votes))| *votes).map(|(id, _)| *id).collect()
     }
 
-    /// Checks the quorum for as long as a new leader may need to hear of its followers.
+    /// Retries the quorum check for as long as a new leader may need to hear from its followers.
     async fn await_quorum(&self, voters: &BTreeSet<NodeId>) -> Result<(), Error> {
         let begun = Instant::now();
         loop {

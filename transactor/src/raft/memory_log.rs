@@ -1,4 +1,5 @@
-//! The Raft log of a member that keeps nothing: `--memory` and tests. Same contract as the one on disk, "durable" at once.
+//! An in-memory Raft log, for `--memory` and tests. It has the same interface as the log on disk, and reports writes as
+//! durable immediately.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -20,7 +21,7 @@ struct Inner {
     entries: BTreeMap<u64, Entry>,
 }
 
-/// The log of one member, gone with the process. Clones share it.
+/// The log of one member, which is lost when the process exits. Clones share it.
 #[derive(Clone, Default)]
 pub(crate) struct MemoryLog {
     inner: Arc<Mutex<Inner>>,

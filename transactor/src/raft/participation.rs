@@ -1,7 +1,7 @@
-//! Whether a member takes part in its group, and when it last heard a leader.
+//! Whether a member participates in its group, and when it last had contact with a leader.
 //!
-//! A member with a new data directory stands *outside* until the group lets it in: it answers no call of Raft's. So one
-//! that comes back with an empty disk neither votes nor counts.
+//! A member with a new data directory is *outside* until the group admits it, and rejects all Raft calls. A member that
+//! restarts with an empty disk therefore cannot vote or count toward a quorum.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -20,14 +20,14 @@ use super::start::RaftConfig;
 pub(super) struct Participation {
     outside: watch::Sender<bool>,
     group: Mutex<Option<String>>,
-    /// The data directory says that it takes part.
+    /// The data directory records that the member participates.
     begun: AtomicBool,
     started: Instant,
     /// Another group has a member of this one's number, at this address.
     claimed: AtomicBool,
     /// Milliseconds from the start to the last message of a leader, plus one; 0 before the first.
     heard: AtomicU64,
-    /// The same for when a majority was last asked, and answered.
+    /// The same for the start of the last successful confirmation by a majority.
     confirmed: AtomicU64,
 }
 
@@ -47,46 +47,46 @@ impl Participation {
         }
     }
 
-    /// When a leader last spoke, as a number that grows.
+    /// The time of the last message from a leader, as an increasing number.
     pub(super) fn heard(&self) -> u64 {
         self.heard.load(Ordering::Relaxed)
     }
 
-    /// How long this member runs.
+    /// The time since this member started.
     pub(super) fn uptime(&self) -> Duration {
         self.started.elapsed()
     }
 }
 
 impl RaftHandle {
-    /// True while no group has let this member in.
+    /// Whether this member has yet to be admitted to a group.
     #[must_use]
     pub fn is_outside(&self) -> bool {
         *self.participation().outside.borrow()
     }
 
-    /// The same as it changes.
+    /// Watches [`RaftHandle::is_outside`].
     #[must_use]
     pub fn outside(&self) -> watch::Receiver<bool> {
         self.participation().outside.subscribe()
     }
 
-    /// True once this member has voted, followed or led: its log counts.
+    /// Whether this member has ever voted, followed or led, so that the cluster relies on its log.
     #[must_use]
     pub fn has_begun(&self) -> bool {
         self.participation().begun.load(Ordering::Acquire)
     }
 
-    /// The group that it belongs to, where that has a name.
+    /// The id of this member's group, if it has one.
     #[must_use]
     pub fn group(&self) -> Option<String> {
         self.participation().group.lock().expect("the group id lock is not poisoned").clone()
     }
 
-    /// Lets this member into `group`; for good, once this returns.
+    /// Durably admits this member to `group`.
     ///
     /// # Errors
-    /// `DATA_DIR_INVALID`: it belongs to another. `STORAGE`.
+    /// `DATA_DIR_INVALID` if it belongs to another group; `STORAGE`.
     pub fn enter(&self, group: &str) -> Result<(), Error> {
         if self.group().is_some_and(|own| own != group) && self.has_begun() {
             return Err(Error::new(
@@ -101,10 +101,10 @@ impl RaftHandle {
         Ok(())
     }
 
-    /// Must come before this member votes, appends, or founds: notes durably that it does.
+    /// Durably records that this member participates. Must be called before it votes, appends or bootstraps.
     ///
     /// # Errors
-    /// `NOT_READY` while it stands outside; `STORAGE`.
+    /// `NOT_READY` if it has not been admitted; `STORAGE`.
     pub(super) fn take_part(&self) -> Result<(), Error> {
         if self.is_outside() {
             return Err(Error::new(
@@ -122,13 +122,16 @@ impl RaftHandle {
         Ok(())
     }
 
-    /// Notes that a leader has called for another process of this number here.
+    /// Records that a leader has addressed another process with this member's number at this address.
     pub(super) fn claim(&self) {
         self.participation().claimed.store(true, Ordering::Relaxed);
     }
 
+    /// Checks that a single-member cluster is not claimed by another cluster.
+    ///
     /// # Errors
-    /// `DATA_DIR_INVALID`: this member has founded a group by itself, and belongs to one that has grown since it was begun.
+    /// `DATA_DIR_INVALID` if this member bootstrapped a new cluster, although its original one has gained members and
+    /// is still running.
     pub fn check_alone(&self) -> Result<(), Error> {
         if self.config().of_several || !self.participation().claimed.load(Ordering::Relaxed) {
             return Ok(());
@@ -144,20 +147,20 @@ impl RaftHandle {
         )))
     }
 
-    /// Notes that a leader has spoken, and was accepted.
+    /// Records an accepted message from a leader.
     pub(super) fn hear_leader(&self) {
         let now = u64::try_from(self.participation().uptime().as_millis()).unwrap_or(u64::MAX - 1);
         self.participation().heard.store(now + 1, Ordering::Relaxed);
     }
 
-    /// How long ago a leader spoke to this member; none since the start.
+    /// The time since the last message from a leader; `None` if there has been none since startup.
     #[must_use]
     pub fn leader_silence(&self) -> Option<Duration> {
         let heard = self.participation().heard().checked_sub(1)?;
         Some(self.participation().uptime().saturating_sub(Duration::from_millis(heard)))
     }
 
-    /// How long ago this member, which leads, was answered by a majority; none while it does not lead.
+    /// The time since a majority last responded to this member as leader; `None` if it is not the leader.
     #[must_use]
     pub fn majority_silence(&self) -> Option<Duration> {
         let metrics = self.raft().metrics();
@@ -167,14 +170,14 @@ impl RaftHandle {
         if alone && metrics.state.is_leader() { Some(Duration::ZERO) } else { acknowledged }
     }
 
-    /// Notes that all that the group had committed at `asked` is applied here, as a majority has confirmed since.
+    /// Records a majority's confirmation that everything committed at the time `asked` is applied here.
     pub fn confirm(&self, asked: Instant) {
         let since = asked.saturating_duration_since(self.participation().started);
         let at = u64::try_from(since.as_millis()).unwrap_or(u64::MAX - 1);
         self.participation().confirmed.fetch_max(at + 1, Ordering::Relaxed);
     }
 
-    /// How long ago this member certainly had all that the group had committed by then; none since the start.
+    /// The time since this member was last confirmed to be up to date; `None` if it has not been since startup.
     #[must_use]
     pub fn group_silence(&self) -> Option<Duration> {
         let confirmed = self.participation().confirmed.load(Ordering::Relaxed).checked_sub(1)?;

@@ -1,4 +1,4 @@
-//! The runtime that Raft is given in this crate's tests: tokio, with random numbers that a seed repeats.
+//! Raft's runtime in this crate's tests: tokio with seeded random numbers.
 
 mod watch;
 

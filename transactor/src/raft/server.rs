@@ -1,4 +1,4 @@
-//! Raft's calls from other members, checked to be meant for this one.
+//! Serves Raft calls from other members, after checking their sender and recipient.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -19,18 +19,18 @@ use super::wire;
 #[derive(Clone)]
 pub struct RaftServer {
     handle: RaftHandle,
-    /// Why the last stream was refused: a leader comes again ten times a second.
+    /// The reason for the last rejected stream. A leader retries ten times per second.
     refusal: Arc<Mutex<String>>,
 }
 
 impl RaftServer {
-    /// The service over a running host.
+    /// Creates the service for a running member.
     #[must_use]
     pub fn new(handle: RaftHandle) -> Self {
         Self { handle, refusal: Arc::default() }
     }
 
-    /// Says why a stream is refused, unless the one before was for the same reason.
+    /// Logs why a stream was rejected, unless the reason is unchanged.
     fn note_refusal(&self, status: &Status) {
         if annals_wire::is_broken(status) {
             tracing::debug!(%status, "the leader's append stream was interrupted");
@@ -44,7 +44,7 @@ impl RaftServer {
     }
 
     /// # Errors
-    /// As [`RaftServer::know`]; the message is for another member, or this one stands outside of the group.
+    /// Errors of [`RaftServer::know`]; the message is for another member; this member has not been admitted.
     fn check(&self, caller: Option<&Principal>, envelope: Option<&v1::RaftEnvelope>) -> Result<(), Status> {
         let envelope = self.know(caller, envelope)?;
         if envelope.to_node_id != self.handle.node_id() {
@@ -58,7 +58,7 @@ impl RaftServer {
     }
 
     /// # Errors
-    /// The message is of another cluster, or not from the member that its connection's certificate names.
+    /// The message is from another cluster, or its sender does not match the connection's certificate.
     fn know<'a>(
         &self,
         caller: Option<&Principal>,
@@ -91,7 +91,7 @@ impl RaftService for RaftServer {
         request: Request<Streaming<v1::AppendEntriesRequest>>,
     ) -> Result<Response<Self::AppendEntriesStream>, Status> {
         let (this, caller) = (self.clone(), caller(&request));
-        // The first message that is damaged or not for this member ends the stream of requests, and with it the answers.
+        // The first malformed or misaddressed message ends the stream in both directions.
         let requests = request.into_inner().map(move |message| {
             let message = message?;
             this.check(caller.as_deref(), message.envelope.as_ref())?;
@@ -194,7 +194,7 @@ impl RaftService for RaftServer {
     }
 }
 
-/// Certificates name a transactor by its number, alone or behind what it is: `1`, `node-1`, `transactor-1`.
+/// A certificate identifies a transactor by its number, with an optional prefix: `1`, `node-1` or `transactor-1`.
 fn names(certified: &str, id: NodeId) -> bool {
     let number = ["node-", "transactor-"].iter().find_map(|prefix| certified.strip_prefix(prefix));
     number.unwrap_or(certified) == number_of(id).to_string()

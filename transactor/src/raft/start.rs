@@ -1,4 +1,4 @@
-//! Starting one member's Raft: its configuration, its data directory, its threads.
+//! Starts one member's Raft instance: its configuration, data directory and runtime.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -22,39 +22,41 @@ use super::state_machine::{Adapter, Replicated, SnapshotLocation};
 use super::storage_retry::StorageRetry;
 use super::types::{NodeId, Raft, Types};
 
-/// Worker threads of the Raft runtime. Its tasks take short steps in turns, and a step on another thread begins later
-/// than one on the same; what takes long is done aside.
+/// The number of worker threads of the Raft runtime. Its tasks take short, alternating steps, for which a thread switch
+/// only adds latency. Slow work uses `run_blocking`.
 const RAFT_THREADS: usize = 1;
-/// Entries kept behind a snapshot, so that a member that lags a little needs no snapshot.
+/// The number of entries kept before a snapshot, so that a slightly lagging member does not need the snapshot.
 const KEEP_BEHIND_SNAPSHOT: u64 = 20_000;
 const MAX_PAYLOAD_ENTRIES: u64 = 256;
 const BACKOFF: &str = "100ms 200ms 400ms ...2s";
 
-/// What a member needs to know to run Raft.
+/// The Raft configuration of a member.
 #[derive(Clone, Debug)]
 pub struct RaftConfig {
-    /// The cluster; members of another refuse it.
+    /// The cluster id. Members of other clusters reject this member's messages.
     pub cluster_id: String,
-    /// This member.
+    /// This member's number.
     pub node_id: NodeId,
-    /// Where it keeps log and snapshot; `None` keeps nothing.
+    /// The directory for the log and the snapshot; with `None`, nothing is persisted.
     pub data_dir: Option<PathBuf>,
-    /// How often a leader reassures its followers, milliseconds.
+    /// The heartbeat interval, in milliseconds.
     pub heartbeat_ms: u64,
-    /// The least silence after which a follower stands for election, milliseconds.
+    /// The minimum election timeout, in milliseconds.
     pub election_min_ms: u64,
-    /// The most, milliseconds; also the leader's lease.
+    /// The maximum election timeout, in milliseconds, which is also the leader's lease.
     pub election_max_ms: u64,
-    /// The member belongs to a group of several: its id is its folder's own, and it takes part once the group lets it.
+    /// Whether the cluster has several members. If so, the Raft id comes from the data directory, and the member
+    /// participates only after admission.
     pub of_several: bool,
-    /// It founds the group if all members are new.
+    /// Whether it bootstraps the cluster if all members are new.
     pub founds: bool,
-    /// With an empty folder it would found a group by itself, whatever group it had belonged to: nobody is added to it.
+    /// Whether it would bootstrap a single-member cluster with an empty directory, regardless of its earlier cluster.
+    /// No members can be added to such a cluster.
     pub founds_alone: bool,
 }
 
 impl RaftConfig {
-    /// The defaults for a local network.
+    /// Returns the defaults for a local network.
     #[must_use]
     pub fn new(cluster_id: impl Into<String>, node_id: NodeId, data_dir: Option<PathBuf>) -> Self {
         let cluster_id = cluster_id.into();
@@ -96,29 +98,30 @@ impl RaftConfig {
     }
 }
 
-/// What a member stands on: its ways to the others, what it keeps, and its threads.
+/// The network, storage and runtime that a member runs on.
 pub(crate) struct RaftResources<N, L> {
-    /// What Raft knows it by.
+    /// The Raft id.
     pub(crate) id: NodeId,
-    /// How Raft speaks to the other members.
+    /// The transport for Raft messages.
     pub(crate) network: N,
-    /// How questions are passed on to them.
+    /// The channels for other calls to members.
     pub(crate) channels: Option<Channels>,
     /// Votes and entries.
     pub(crate) log: L,
-    /// Where the newest snapshot lies.
+    /// Where the latest snapshot is stored.
     pub(crate) snapshots: SnapshotLocation,
     /// Held for as long as the member runs.
     pub(crate) data_dir: Option<DataDir>,
-    /// What it runs on.
+    /// The runtime.
     pub(crate) threads: Threads,
 }
 
 impl RaftHandle {
-    /// Starts a member over gRPC. It takes part once it is initialised or another member speaks to it.
+    /// Starts a member that communicates over gRPC. It participates once it is initialized or another member contacts
+    /// it.
     ///
     /// # Errors
-    /// The data directory is another's, locked or damaged; the configuration is not one.
+    /// The data directory is locked, corrupt or belongs to another member; the configuration is invalid.
     pub async fn start(
         config: RaftConfig,
         machine: Box<dyn Replicated>,
@@ -171,7 +174,7 @@ impl RaftHandle {
         }
     }
 
-    /// Starts a member on what it is given, whatever that is.
+    /// Starts a member on the given resources.
     pub(crate) async fn start_on<N, L>(
         resources: RaftResources<N, L>,
         config: RaftConfig,
@@ -202,7 +205,7 @@ impl RaftHandle {
         Ok(this)
     }
 
-    /// A sole voter needs nobody's consent and no timeout to pass.
+    /// A sole voter can elect itself without waiting for a timeout.
     async fn stand_if_alone(&self) -> Result<(), Error> {
         if self.raft().voter_ids().eq([self.node_id()]) {
             self.raft().trigger().elect(false).await.map_err(stopped)?;
@@ -216,7 +219,7 @@ enum Store {
     Memory(MemoryLog),
 }
 
-/// A member's data directory, opened; or what stands for it in memory.
+/// A member's open data directory, or its in-memory substitute.
 struct OpenedStore {
     id: NodeId,
     store: Store,
@@ -224,7 +227,7 @@ struct OpenedStore {
     snapshots: SnapshotLocation,
 }
 
-/// Opens the data directory. A process that is about to end may hold it a moment longer.
+/// Opens the data directory, with retries because an exiting process may still hold its lock.
 async fn open_store(config: &RaftConfig) -> Result<OpenedStore, Error> {
     let held = |error: &Error| error.code() == Code::DataDirLocked;
     StorageRetry::default().run("opening the data directory", held, || try_open(config)).await
@@ -250,7 +253,7 @@ fn try_open(config: &RaftConfig) -> Result<OpenedStore, Error> {
     Ok(OpenedStore { id: data_dir.raft_id(), store: Store::Disk(log), data_dir: Some(data_dir), snapshots })
 }
 
-/// Why `what` in the data directory cannot be read: only bytes that are not what was written are damage.
+/// Classifies an error reading `what` in the data directory. Only invalid data counts as corruption.
 fn unreadable(config: &RaftConfig, what: &str, error: &io::Error) -> Error {
     let dir = config.data_dir.as_deref().unwrap_or(Path::new("memory"));
     match error.kind() {
@@ -264,7 +267,7 @@ fn unreadable(config: &RaftConfig, what: &str, error: &io::Error) -> Error {
     }
 }
 
-/// What openraft itself found wrong between log and snapshot, if it is neither a defect nor the disk.
+/// Classifies a startup failure of openraft as an I/O error, an inconsistency between log and snapshot, or a bug.
 fn cannot_recover(number: u64, failed: Result<Option<Fatal<Types>>, JoinError>) -> Error {
     match failed.map(|fatal| fatal.map(|fatal| (fatal.to_string(), fatal))) {
         Ok(Some((text, Fatal::StorageError(_)))) if text.contains("(os error") => {

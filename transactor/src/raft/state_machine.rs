@@ -1,8 +1,9 @@
-//! The replicated state as openraft sees it: entries go in, results come out, snapshots are scalars.
+//! Adapts the replicated state machine to openraft.
 //!
-//! The adapter owns what belongs to Raft (last applied id, membership history, the snapshot file); what commands mean
-//! belongs to the [`Replicated`] behind it. A snapshot is taken at a *covered* index: one whose whole effect published
-//! roots hold. It is older than the last applied entry, and its membership is the one in force there.
+//! The adapter owns Raft's state: the last applied id, the membership history and the snapshot file. The meaning of
+//! commands belongs to the [`Replicated`] implementation. A snapshot contains only scalars, and is taken at a *covered*
+//! index, whose entire effect is contained in published roots. That index is older than the last applied entry, and the
+//! snapshot has the membership that was in force there.
 
 use std::io;
 use std::path::PathBuf;
@@ -22,29 +23,29 @@ use super::types::{LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, Typ
 use crate::encoding::{Malformed, Reader, put_bytes};
 use crate::machine::{Command, CommandResult, LogPosition};
 
-/// What the log's commands act on. Called by one thread at a time, in log order.
+/// The state machine that the log's commands are applied to. Called by one thread at a time, in log order.
 pub trait Replicated: Send + Sync + 'static {
-    /// Applies the command at `position`. An error stops the member: it must be one that no retry mends.
+    /// Applies the command at `position`. An error stops the member, so it must not be a transient one.
     ///
     /// # Errors
-    /// A command this version does not know, or damage.
+    /// The command is unknown to this version, or corrupt.
     fn apply(&mut self, position: LogPosition, command: &Bytes) -> Result<CommandResult, Error>;
 
-    /// Notes an entry without a command (a new leader's blank, a membership).
+    /// Records an entry that has no command: a new leader's blank entry, or a membership.
     fn skip(&mut self, position: LogPosition);
 
-    /// The newest state wholly covered by published roots: its position and bytes. `None` while there is none.
+    /// Returns the position and encoding of the latest state that published roots fully cover, if there is one.
     fn checkpoint(&mut self) -> Option<(LogPosition, Bytes)>;
 
-    /// Replaces the state by a snapshot's. It is called again while the error is one that may pass: a store that cannot be
-    /// reached, a disk that is full.
+    /// Replaces the state with that of a snapshot. The call is retried after a transient error, such as an unreachable
+    /// store or a full disk.
     ///
     /// # Errors
-    /// The bytes are not a snapshot of this version; what the snapshot names cannot be read. Nothing has changed then.
+    /// The snapshot format is unknown, or a root cannot be read. The state is then unchanged.
     fn install(&mut self, position: Option<LogPosition>, state: &Bytes) -> Result<(), Error>;
 }
 
-/// Where the newest snapshot lies.
+/// Where the latest snapshot is stored.
 pub(crate) enum SnapshotLocation {
     File(PathBuf),
     Memory,
@@ -53,10 +54,10 @@ pub(crate) enum SnapshotLocation {
     Kept(Arc<Mutex<Option<Snapshot>>>),
 }
 
-/// After so many bytes of commands the other tasks of the thread have a turn; a command that is as large by itself is
-/// applied beside them. Raft's own task is among them, and must not miss its heartbeats.
+/// After applying this many bytes of commands, the adapter yields, so that Raft's task on the same thread does not miss
+/// heartbeats. A single command of this size is applied with `run_blocking`.
 const TURN_BYTES: usize = 32 << 10;
-/// What any command costs at least, in bytes.
+/// The minimum cost of a command, in bytes.
 const LEAST_BYTES: usize = 256;
 
 /// openraft's state machine and snapshot builder.
@@ -73,7 +74,7 @@ pub(crate) struct Adapter {
 
 impl Adapter {
     /// # Errors
-    /// `InvalidData` for a damaged snapshot; those of the disk.
+    /// `InvalidData` for a corrupt snapshot; I/O errors.
     pub(super) fn new(
         machine: Box<dyn Replicated>,
         location: SnapshotLocation,
@@ -118,7 +119,7 @@ impl Adapter {
     /// The snapshot to build now: the covered state if it is newer than the stored one, else the stored one.
     fn next_snapshot(&mut self) -> Option<Snapshot> {
         let stored = self.snapshots.newest();
-        // It goes through all entries since the last one.
+        // This scans all entries since the last checkpoint.
         let fresh = run_blocking(|| self.machine.checkpoint()).map(|(position, snapshot)| {
             let last_log_id = Some(super::types::log_id(position.term, position.index));
             let last_membership = self.membership_at(position.index);
@@ -165,7 +166,8 @@ impl RaftStateMachine<Types> for Adapter {
             let kept = self.membership_at(id.index());
             self.memberships.retain(|stored| stored.log_id() >= kept.log_id());
         }
-        // Forced when the log before it is gone already: then there must be one, and its absence is damage to report.
+        // openraft forces a snapshot when the log is already purged. Having none then indicates corruption, which the
+        // builder reports.
         (snapshot.is_some() || force).then(|| self.builder(snapshot))
     }
 
@@ -189,7 +191,7 @@ impl RaftStateMachine<Types> for Adapter {
     }
 }
 
-/// Writes the snapshot that was fixed when it was made.
+/// Writes the snapshot that was captured when the builder was created.
 pub(crate) struct Builder {
     snapshot: Option<Snapshot>,
     store: Arc<SnapshotStore>,
@@ -209,7 +211,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
     }
 }
 
-/// What applying it costs, roughly.
+/// The approximate cost of applying an entry.
 fn size_of(payload: &Payload) -> usize {
     match payload {
         EntryPayload::Normal(command) => command.0.len().max(LEAST_BYTES),
@@ -221,7 +223,7 @@ fn position_of(id: &LogId) -> LogPosition {
     LogPosition { term: id.committed_leader_id().term, index: id.index() }
 }
 
-/// The newest snapshot, in memory and (unless the member keeps nothing) in a file.
+/// The latest snapshot, in memory and, if the member has a data directory, in a file.
 struct SnapshotStore {
     location: SnapshotLocation,
     newest: Mutex<Option<Snapshot>>,
@@ -296,7 +298,7 @@ pub(crate) fn snapshot_to_bytes(snapshot: &Snapshot) -> Bytes {
 }
 
 /// # Errors
-/// The bytes are damaged or of another version.
+/// The bytes are corrupt or were written by an unknown version.
 pub(crate) fn snapshot_from_bytes(bytes: Bytes) -> Result<Snapshot, Malformed> {
     let body_length = bytes.len().checked_sub(blake3::OUT_LEN).ok_or(Malformed::Short)?;
     if blake3::hash(&bytes[..body_length]).as_bytes()[..] != bytes[body_length..] {

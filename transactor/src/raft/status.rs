@@ -1,4 +1,4 @@
-//! What a member knows of its group: term, leader, members, and its own part.
+//! A member's view of its group: term, leader, members and its own role.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,40 +10,40 @@ use tokio::sync::watch;
 
 use super::types::{Member, NodeId, Raft, Types};
 
-/// A member's part at this moment.
+/// A member's current role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Leads.
+    /// The leader.
     Leader,
-    /// Votes and follows, or stands for election.
+    /// A voter that follows a leader or is a candidate.
     Follower,
-    /// Follows without a vote.
+    /// A member that replicates without voting.
     Learner,
     /// Stopped.
     Stopped,
 }
 
-/// What a member knows of its group.
+/// A member's view of its group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RaftStatus {
     /// The newest term it has seen.
     pub term: u64,
-    /// The leader it follows or is.
+    /// The current leader, which may be this member.
     pub leader: Option<NodeId>,
-    /// Its own part.
+    /// This member's role.
     pub role: Role,
-    /// All members: what they are and whether they vote.
+    /// All members, and whether each is a voter.
     pub members: BTreeMap<NodeId, (Member, bool)>,
-    /// Voters change: a joint membership is in force.
+    /// Whether a joint membership is in force, during a change of voters.
     pub joint: bool,
-    /// It votes, by every set of voters that is in force and committed.
+    /// Whether this member is a voter in every voter set of the committed membership.
     pub votes: bool,
-    /// Why it has stopped although nobody asked it to: a disk that is full or failing, damage.
+    /// The reason for an unrequested stop, such as a full or failing disk, or corruption.
     pub fault: Option<String>,
 }
 
-/// Follows openraft's own account of itself. The saved vote alone would not do: after a restart it still names this
-/// member as the leader of a term that is over.
+/// Follows openraft's metrics. The saved vote is not sufficient: after a restart, it still identifies this member as
+/// the leader of a term that has ended.
 pub(super) fn watch(
     threads: &Handle,
     raft: &Raft,
@@ -82,7 +82,7 @@ pub(super) fn watch(
             known.leader = None;
             known.fault = fault;
         });
-        // Kept, so that those who watch see a member that has stopped and not a watch that has ended.
+        // The senders are kept, so that watchers see a stopped member instead of a closed channel.
         std::future::pending::<()>().await;
     });
     (leadership_rx, status_rx)

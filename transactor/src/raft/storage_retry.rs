@@ -1,9 +1,9 @@
-//! What goes wrong on disks and in stores: what may pass is waited for, what does not keeps its own code.
+//! Retries transient storage errors, and preserves the error code of permanent ones.
 //!
-//! openraft stops a member at the first error of its storage, and knows texts only. So an attempt that may succeed later (a
-//! store that hiccups, too many open files, a full disk) is repeated here, with a pause and a warning between. While a
-//! member starts that has an end, so that whoever started it hears of it; once it runs, it has none. Waiting keeps no other
-//! task of its thread from running.
+//! openraft stops a member at its first storage error and keeps only the error's text. Operations that may succeed
+//! later (a store outage, too many open files, a full disk) are therefore retried here, with backoff and a warning.
+//! During startup, retries have a timeout, so that the operator sees the error; afterwards they continue indefinitely.
+//! Waiting does not block other tasks on the thread.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,20 +15,20 @@ use annals_transport::Backoff;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
-/// How long a start waits for what may pass.
+/// How long transient errors are retried during startup.
 const STARTUP_RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The trouble of one member. Clones share it.
+/// The retry state of one member. Clones share it.
 #[derive(Clone)]
 pub(super) struct StorageRetry {
     inner: Arc<Inner>,
 }
 
 struct Inner {
-    /// How long a start waits.
+    /// How long transient errors are retried during startup.
     startup_timeout: Duration,
     started: AtomicBool,
-    /// What stopped it.
+    /// The error that stopped the member.
     fatal: Mutex<Option<Error>>,
 }
 
@@ -49,17 +49,17 @@ impl StorageRetry {
         }
     }
 
-    /// The member has started: from now on what may pass is waited for without end.
+    /// Marks the end of startup. From now on, transient errors are retried indefinitely.
     pub(super) fn mark_started(&self) {
         self.inner.started.store(true, Ordering::Relaxed);
     }
 
-    /// What stopped the member, if it was told here.
+    /// Takes the error that stopped the member, if it was recorded.
     pub(super) fn fatal(&self) -> Option<Error> {
         self.inner.fatal.lock().ok().and_then(|mut fatal| fatal.take())
     }
 
-    /// Notes what stops the member, and hands it to openraft.
+    /// Records an error that stops the member, and converts it for openraft.
     pub(super) fn record_fatal(&self, error: Error) -> io::Error {
         let told = io::Error::other(error.to_string());
         if let Ok(mut fatal) = self.inner.fatal.lock() {
@@ -68,10 +68,10 @@ impl StorageRetry {
         told
     }
 
-    /// Repeats `attempt`, which may block, as long as its error `is_retryable`.
+    /// Repeats `attempt`, which may block, while its error `is_retryable`.
     ///
     /// # Errors
-    /// The last one.
+    /// The error of the last attempt.
     pub(super) async fn run<T>(
         &self,
         what: &str,
@@ -96,12 +96,12 @@ impl StorageRetry {
     }
 }
 
-/// Whether the trouble of a disk or a store may be over later.
+/// Whether a disk or store error may go away on its own.
 pub(super) fn is_transient(error: &Error) -> bool {
     matches!(error.code(), Code::SegmentUnavailable | Code::Storage | Code::DiskFull)
 }
 
-/// Runs what may take long without holding up the tasks that wait for this thread, Raft's own among them.
+/// Runs slow work without blocking the other tasks of this thread, including Raft's own.
 pub(crate) fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),

@@ -1,5 +1,5 @@
-//! openraft's types as this product uses them. The only file that spells its generics; the rest of the crate says
-//! `Types`, `LogId`, `Vote`, `Entry`.
+//! Aliases for openraft's types. This is the only file that names their generic parameters; the rest of the crate uses
+//! `Types`, `LogId`, `Vote` and `Entry`.
 
 use std::fmt;
 
@@ -7,19 +7,19 @@ use bytes::Bytes;
 
 use crate::machine::CommandResult;
 
-/// A Raft member's number. Never given to another member, ever.
+/// A Raft member's id, which is never reused.
 pub type NodeId = u64;
 
-/// What the membership says of a member besides its number.
+/// The membership record of a member, apart from its id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
-    /// `host:port` of its one listener: Raft, clients and health alike.
+    /// The `host:port` of its listener, which serves Raft, clients and health checks.
     pub addr: String,
-    /// A name for people: status lists and logs.
+    /// A display name for status output and logs.
     pub name: String,
 }
 
-/// An encoded [`Command`](crate::machine::Command) as it lies in the log.
+/// An encoded [`Command`](crate::machine::Command), as stored in the log.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct CommandBytes(pub(crate) Bytes);
 
@@ -37,7 +37,7 @@ impl fmt::Display for CommandBytes {
 
 #[cfg(not(test))]
 type Runtime = openraft_rt_tokio::TokioRuntime;
-/// The same, but a simulation can repeat its election times.
+/// Tokio with reproducible election timeouts, for the simulation.
 #[cfg(test)]
 type Runtime = super::seeded_runtime::SeededRuntime;
 

@@ -1,4 +1,4 @@
-//! Raft's messages between openraft's types and `annals.v1`'s.
+//! Converts Raft messages between openraft's types and `annals.v1`.
 
 use annals_wire::v1;
 use openraft::EntryPayload;
@@ -12,10 +12,10 @@ use super::types::{
     StoredMembership, Types, Vote, log_id,
 };
 
-/// What an append answers: the last log id that matches, or why there is none.
+/// The result of an append: the last matching log id, or the reason for a rejection.
 pub(super) type AppendResult = Result<Option<LogId>, StreamAppendError<Types>>;
 
-/// A message lacks a field that its sender always sets.
+/// A message is missing a required field.
 #[derive(Debug, thiserror::Error)]
 #[error("raft message is missing {0}")]
 pub(super) struct Missing(&'static str);

@@ -1,5 +1,5 @@
-//! Which databases have changed: one record for all who follow, each of whom reads on from where it was. So a change
-//! costs the same whoever follows, and a follower looks at what changed, however many databases there are.
+//! A shared log of which databases have changed, in which each reader has its own position. The cost of a change is
+//! independent of the number of readers, and a reader examines only the databases that changed.
 
 use std::collections::VecDeque;
 
@@ -7,10 +7,10 @@ use annals_db::Incarnation;
 use tokio::sync::watch;
 use tokio::sync::watch::error::RecvError;
 
-/// Changes that are kept. Who has missed more looks at every database.
+/// The number of changes retained. A reader that has missed more examines every database.
 const KEPT: usize = 4096;
 
-/// The record. Written behind what it speaks of.
+/// The change log. A change is recorded after it has become visible.
 #[derive(Default)]
 pub(crate) struct Changes(watch::Sender<Recent>);
 
@@ -18,28 +18,28 @@ pub(crate) struct Changes(watch::Sender<Recent>);
 struct Recent {
     /// Oldest first.
     databases: VecDeque<Incarnation>,
-    /// How many there were, with those that are forgotten.
+    /// The total number of changes, including discarded ones.
     count: u64,
 }
 
-/// One reader of the record.
+/// One reader of the change log.
 pub(crate) struct ChangeReader {
     recent: watch::Receiver<Recent>,
-    /// The count when it last read; none before that.
+    /// The count at its last read; `None` before the first.
     seen: Option<u64>,
 }
 
-/// What a follower has to look at.
+/// The databases that a reader must examine.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Changed {
-    /// These, some perhaps more than once.
+    /// These databases, possibly with duplicates.
     These(Vec<Incarnation>),
-    /// Any of all.
+    /// All databases.
     Any,
 }
 
 impl Changes {
-    /// Notes what has changed or come or gone.
+    /// Records databases that were changed, created or deleted.
     pub(crate) fn note(&self, databases: impl IntoIterator<Item = Incarnation>) {
         self.0.send_modify(|recent| {
             let before = recent.databases.len();
@@ -50,7 +50,7 @@ impl Changes {
         });
     }
 
-    /// Notes that every database may have changed.
+    /// Records that any database may have changed.
     pub(crate) fn note_all(&self) {
         self.0.send_modify(|recent| {
             recent.databases.clear();
@@ -69,7 +69,7 @@ impl ChangeReader {
         self.recent.changed().await
     }
 
-    /// What has changed since the last time.
+    /// Takes the changes since the last call.
     pub(crate) fn take(&mut self) -> Changed {
         let recent = self.recent.borrow_and_update();
         let kept = recent.databases.len();

@@ -1,8 +1,8 @@
-//! The committed databases as this process reads them: the newest value of each, its feed ring, and the catalog.
+//! The committed databases of this process: the catalog, and the latest value and feed buffer of each database.
 //!
-//! Written by the replica alone, after each applied entry; read by the intake, the feed and the services. Readers never
-//! block the replica for longer than a pointer copy. A slot stays the same for as long as its database lives, whatever
-//! this process reads it from, so whoever holds one follows on.
+//! Only the replica writes them, after each applied entry. The intake, the feed and the services read them, and never
+//! block the replica for longer than a pointer copy. A database keeps the same slot for its whole life, whichever root
+//! it is read from, so a reference to a slot stays current.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -20,7 +20,7 @@ use super::ring::Ring;
 use crate::engine::Engine;
 use crate::machine::{Lineage, RootRef};
 
-/// Where a database stands.
+/// The latest committed state of a database.
 #[derive(Clone)]
 pub struct Tip<V> {
     /// The newest committed value.
@@ -48,9 +48,10 @@ pub struct DatabaseSlot<E: Engine> {
     /// Values that the writer expects to become committed, by lineage. The replica takes them instead of applying the
     /// same body a second time.
     expected: Mutex<VecDeque<Expected<E::Value>>>,
-    /// Which root the values are read from here, counted. Values of an older line keep what adoption let go.
+    /// Incremented whenever the adopted root changes. Values of an older line retain the memory that adoption released.
     line: AtomicU64,
-    /// The root that it stood on here is gone everywhere: until a newer one is published its value is none.
+    /// The root that this member read from no longer exists anywhere. The value is invalid until a newer root is
+    /// adopted.
     stranded: AtomicBool,
     reached: watch::Sender<u64>,
 }
@@ -69,9 +70,10 @@ impl<E: Engine> DatabaseSlot<E> {
         Self { incarnation, name, options, tip, ring, expected, line, stranded, reached }
     }
 
+    /// Checks that the value of [`DatabaseSlot::tip`] is usable.
+    ///
     /// # Errors
-    /// `SEGMENT_UNAVAILABLE` while the value of [`DatabaseSlot::tip`] means nothing, and only its t, lineage and root
-    /// do.
+    /// `SEGMENT_UNAVAILABLE` while only the t, lineage and root of the tip are valid.
     pub fn readable(&self) -> Result<(), Error> {
         if !self.is_stranded() {
             return Ok(());
@@ -98,7 +100,7 @@ impl<E: Engine> DatabaseSlot<E> {
         self.read_tip().t
     }
 
-    /// The newest committed t as it grows.
+    /// Watches the latest committed t.
     pub fn reached(&self) -> watch::Receiver<u64> {
         self.reached.subscribe()
     }
@@ -117,7 +119,7 @@ impl<E: Engine> DatabaseSlot<E> {
         }
     }
 
-    /// The feed's frames. Held for a copy of some pointers at most.
+    /// Locks the feed buffer. Hold the lock only to copy a few pointers.
     pub(crate) fn ring(&self) -> MutexGuard<'_, Ring> {
         self.ring.lock().expect("the ring lock is not poisoned")
     }
@@ -128,7 +130,7 @@ impl<E: Engine> DatabaseSlot<E> {
         self.reached.send_if_modified(|known| std::mem::replace(known, t) != t);
     }
 
-    /// Goes on from a snapshot: `tip` is what it holds, and the root read here covers everything up to `covered_t`.
+    /// Resets the slot to the `tip` of a snapshot, whose adopted root covers everything up to `covered_t`.
     pub(crate) fn reopen(&self, tip: Tip<E::Value>, covered_t: u64) {
         let mut ring = Ring::default();
         ring.cover(covered_t);
@@ -136,12 +138,12 @@ impl<E: Engine> DatabaseSlot<E> {
         self.begin_line(tip);
     }
 
-    /// The line that new values should be of.
+    /// The current line, to which new values must belong.
     pub(crate) fn line(&self) -> u64 {
         self.line.load(Ordering::Acquire)
     }
 
-    /// Replaces the newest value by the same one over another root; older lines end.
+    /// Replaces the latest value with an equal one on another root, and starts a new line.
     pub(crate) fn begin_line(&self, tip: Tip<E::Value>) {
         self.set_tip(tip);
         self.line.fetch_add(1, Ordering::AcqRel);
@@ -155,7 +157,7 @@ impl<E: Engine> DatabaseSlot<E> {
         self.lock_expected().clear();
     }
 
-    /// The value expected at this point of the lineage if it is of the present line; drops older expectations.
+    /// Takes the value expected at `lineage` if it belongs to the current line, and drops older expected values.
     pub(crate) fn take_expected(&self, lineage: Lineage) -> Option<E::Value> {
         let mut expected = self.lock_expected();
         let found = expected.iter().position(|expected| expected.lineage == lineage)?;
@@ -182,7 +184,7 @@ fn options_to_wire(options: Options) -> v1::DatabaseOptions {
 pub struct Committed<E: Engine> {
     catalog: RwLock<Catalog<E>>,
     epoch: AtomicU64,
-    /// Transactions, roots, databases that come and go.
+    /// Notifications of transactions, roots, and created and deleted databases.
     changes: Changes,
     /// Bytes of committed bodies that no adopted root covers yet, over all databases.
     novelty_bytes: AtomicU64,
@@ -238,7 +240,7 @@ impl<E: Engine> Committed<E> {
         self.epoch.load(Ordering::Acquire)
     }
 
-    /// Hears of every database that changes.
+    /// Subscribes to changes of all databases.
     pub(crate) fn follow(&self) -> ChangeReader {
         self.changes.follow()
     }
@@ -252,10 +254,10 @@ impl<E: Engine> Committed<E> {
         self.novelty_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Those of a database that is gone. Nothing will index them.
+    /// Subtracts the novelty of a deleted database, which will never be indexed.
     pub(crate) fn take_novelty_bytes(&self, bytes: u64) {
         let less = |known: u64| Some(known.saturating_sub(bytes));
-        // It answers what there was: the closure never declines.
+        // This cannot fail, because the closure always returns a value.
         let _ = self.novelty_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
     }
 
@@ -289,7 +291,7 @@ impl<E: Engine> Committed<E> {
         slot
     }
 
-    /// Makes `slots` all there is. Nobody sees a state between.
+    /// Atomically replaces the catalog with `slots`.
     pub(crate) fn replace(&self, slots: impl IntoIterator<Item = Arc<DatabaseSlot<E>>>) {
         let mut catalog = Catalog::default();
         slots.into_iter().for_each(|slot| catalog.insert(slot));
@@ -297,7 +299,7 @@ impl<E: Engine> Committed<E> {
         self.changes.note_all();
     }
 
-    /// Tells those who follow, once the tips of these databases are set.
+    /// Notifies readers, after the tips of these databases have been set.
     pub(crate) fn moved(&self, databases: impl IntoIterator<Item = Incarnation>) {
         self.changes.note(databases);
     }

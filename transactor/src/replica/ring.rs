@@ -1,7 +1,7 @@
-//! The newest committed transactions of one database, encoded once for every subscriber.
+//! The feed buffer: the latest committed transactions of one database, encoded once for all subscribers.
 //!
-//! A ring keeps everything newer than the root adopted here, and up to [`KEEP_BYTES`] beside. Subscribers are cursors:
-//! they read from any t it still holds; there is no queue a subscriber.
+//! A ring keeps every transaction after the adopted root, and older ones while it is smaller than [`KEEP_BYTES`].
+//! Subscribers read with cursors from any t that it still holds, so there is no queue per subscriber.
 
 use std::collections::VecDeque;
 
@@ -9,10 +9,10 @@ use bytes::Bytes;
 
 use crate::machine::Lineage;
 
-/// How much is kept beyond what the adopted root does not cover.
+/// The size above which a ring evicts frames that the adopted root covers.
 pub const KEEP_BYTES: usize = 64 << 20;
 
-/// One committed transaction on its way to subscribers.
+/// One committed transaction, encoded for subscribers.
 #[derive(Clone, Debug)]
 pub struct RingFrame {
     /// Its number.
@@ -27,25 +27,25 @@ pub struct RingFrame {
     pub body: Bytes,
 }
 
-/// Frames of dense, ascending t.
+/// Frames with consecutive t.
 #[derive(Debug, Default)]
 pub struct Ring {
     frames: VecDeque<RingFrame>,
     bytes: usize,
-    /// Covered by the adopted root: free to go.
+    /// Frames up to this t are covered by the adopted root and may be evicted.
     covered_t: u64,
 }
 
-/// What a cursor finds.
+/// The result of reading from a position.
 #[derive(Clone, Debug)]
 pub enum Read {
     /// The next frames, oldest first; empty at the tip.
     Frames(Vec<RingFrame>),
-    /// The cursor is beyond the tip: this member lags, or reads its log again after a start.
+    /// The position is beyond the tip: this member is lagging, or replaying its log after a restart.
     Ahead,
-    /// The ring no longer holds what follows: read a root first.
+    /// The next frame has been evicted, so the reader must start from a root.
     Behind,
-    /// The cursor's lineage is not this database's.
+    /// The position's lineage does not match the database.
     Diverged,
 }
 
@@ -58,13 +58,13 @@ impl Ring {
         self.trim();
     }
 
-    /// Everything up to `t` is in the root that this member reads.
+    /// Records that the adopted root covers everything up to `t`.
     pub fn cover(&mut self, t: u64) {
         self.covered_t = self.covered_t.max(t);
         self.trim();
     }
 
-    /// Lets all go that the root covers, however little it is: something of it was excised.
+    /// Evicts all covered frames regardless of size, after an excision.
     pub fn forget_covered(&mut self) {
         let count = self.frames.partition_point(|frame| frame.t <= self.covered_t);
         self.bytes -= self.frames.drain(..count).map(|frame| frame.encoded.len()).sum::<usize>();
@@ -87,8 +87,8 @@ impl Ring {
             .sum()
     }
 
-    /// What follows the position `(t, lineage)`, at most `max_bytes` of it but never none if there is one. `tip` is the
-    /// newest committed position. O(frames answered).
+    /// Reads the frames after `(t, lineage)`, up to `max_bytes` but at least one if there is any. `tip` is the latest
+    /// committed position. O(frames returned).
     #[must_use]
     pub fn read(&self, t: u64, lineage: Lineage, tip: (u64, Lineage), max_bytes: usize) -> Read {
         if t > tip.0 {
@@ -104,7 +104,7 @@ impl Ring {
             return Read::Diverged;
         }
         let mut bytes = 0;
-        // A frame is in the ring a moment before the tip says so: what is read ahead would look like another history.
+        // A frame enters the ring just before the tip advances. A reader beyond the tip would appear to have diverged.
         let within = |frame: &&RingFrame| {
             let first = bytes == 0;
             bytes += frame.encoded.len();

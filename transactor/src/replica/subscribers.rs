@@ -1,4 +1,4 @@
-//! Who follows the feed of this process, and how far each has come: for status lists and leases.
+//! The registry of this process's feed subscribers and their progress, for status output and leases.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -26,14 +26,14 @@ struct Registry {
 #[derive(Default)]
 struct Subscriber {
     status: v1::ProcessStatus,
-    /// What it has applied of each database.
+    /// The t that it has applied in each database.
     applied: HashMap<Incarnation, u64>,
-    /// Replaced roots that it still reads.
+    /// The superseded roots that it still reads.
     leases: Vec<RootHash>,
 }
 
 impl Subscribers {
-    /// Lists a subscriber until the guard is dropped.
+    /// Registers a subscriber until the returned guard is dropped.
     pub(crate) fn enter(&self, info: v1::SubscriberInfo) -> Entry {
         let mut registry = self.lock();
         let key = registry.next;
@@ -51,19 +51,19 @@ impl Subscribers {
         Entry { subscribers: self.clone(), key }
     }
 
-    /// The replaced roots that any of them still reads.
+    /// The superseded roots that any subscriber still reads.
     pub(crate) fn leases(&self) -> Vec<RootHash> {
         let all: BTreeSet<_> =
             self.lock().subscribers.values().flat_map(|subscriber| &subscriber.leases).copied().collect();
         all.into_iter().collect()
     }
 
-    /// How many follow now.
+    /// The number of subscribers.
     pub(crate) fn count(&self) -> usize {
         self.lock().subscribers.len()
     }
 
-    /// Everyone who follows now, and how far each is behind `committed`.
+    /// Returns the status of each subscriber, with its lag behind `committed`.
     pub(crate) fn statuses<E: Engine>(&self, committed: &Committed<E>) -> Vec<v1::ProcessStatus> {
         let databases = committed.all();
         let status = |subscriber: &mut Subscriber| {
@@ -84,21 +84,21 @@ impl Subscribers {
     }
 }
 
-/// One subscriber's place in the list.
+/// The registration of one subscriber.
 pub(crate) struct Entry {
     subscribers: Subscribers,
     key: u64,
 }
 
 impl Entry {
-    /// Notes its leases in the place of those before.
+    /// Replaces the subscriber's leases.
     pub(crate) fn leases(&self, leases: &[v1::RootLease]) {
         if let Some(subscriber) = self.subscribers.lock().subscribers.get_mut(&self.key) {
             subscriber.leases =
                 leases.iter().filter_map(|lease| lease.root_hash[..].try_into().ok()).collect();
         }
     }
-    /// Notes what it has applied since the last time, and the newest term it has heard of.
+    /// Records the subscriber's progress, and the latest term that it has seen.
     pub(crate) fn applied(&self, term: u64, databases: impl Iterator<Item = (Incarnation, u64)>) {
         if let Some(subscriber) = self.subscribers.lock().subscribers.get_mut(&self.key) {
             subscriber.status.term = term;

@@ -1,4 +1,4 @@
-//! What members ask of one another for their indexes, over the simulated network.
+//! Index requests between members, over the simulated network.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,6 @@
-//! The clients of a run, and its operator. Clients write as client libraries do, under one transaction id until there is
-//! an answer, read, and follow the feed. They do not wait for one another, so that many transactions are under way when
-//! something breaks.
+//! The simulated clients and operator. Like the client libraries, clients retry a write with the same transaction id
+//! until they get a response. They also read and subscribe to the feed. They run concurrently, so that many
+//! transactions are in flight when a fault occurs.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

@@ -1,5 +1,5 @@
-//! A member's Raft log on a disk that forgets: what was written is readable at once, durable after a sync, and what no
-//! sync covered is lost at a crash, from some record on.
+//! A Raft log on a simulated disk. A write is readable immediately and durable after a sync. A crash loses an arbitrary
+//! suffix of the unsynced records.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Debug;

@@ -1,5 +1,5 @@
-//! What goes wrong in a run, drawn from its seed: members crash, freeze and come back, links fail one way or both, disks
-//! and networks slow down, syncs fail, clocks jump.
+//! The faults of a run, generated from its seed: members crash, freeze and restart, links fail in one or both
+//! directions, disks and networks slow down, syncs fail, and clocks jump.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! What happened, as clients and members tell it. Everything runs on one thread, so the order of telling is the order
-//! of happening.
+//! The events that clients and members record. Everything runs on one thread, so the recorded order is the actual
+//! order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -1,4 +1,5 @@
-//! What must hold in every run, whatever went wrong in it. One file an invariant; each reads the whole book.
+//! The invariants that must hold in every run, regardless of its faults. Each has its own file and checks the whole
+//! history.
 
 mod acknowledged;
 mod dense;

@@ -1,5 +1,5 @@
-//! Raft's calls over the simulated network, shaped as the product's are over gRPC: votes and snapshots as calls, entries
-//! as a stream each way, in order, with silence that ends it.
+//! Raft calls over the simulated network, modeled on the gRPC transport: votes and snapshots are unary calls, and
+//! entries use an ordered bidirectional stream with a timeout.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

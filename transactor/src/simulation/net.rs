@@ -1,7 +1,7 @@
-//! The network between the simulated processes: calls and streams whose every message takes its time, waits out a
-//! partition as a connection does, or is lost with its connection.
+//! The network between simulated processes. Every message of a call or stream has a latency, and is either delayed by a
+//! partition or lost with its connection.
 //!
-//! A message is a closure that runs in the process it is for. Nothing else passes between processes.
+//! A message is a closure that runs in the destination process. Processes communicate in no other way.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;

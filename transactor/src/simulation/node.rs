@@ -1,5 +1,5 @@
-//! What runs in the process of a member: the product's host, machine, replica, writer and indexer, joined as
-//! [`crate::node`] joins them, over the simulated network and disk.
+//! A simulated member: the production Raft host, state machine, replica, writer and indexer, assembled as in
+//! [`crate::node`] on the simulated network and disk.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -1,5 +1,4 @@
-//! Faults put in on purpose, to see that the invariants catch them: each takes away one thing that the product relies
-//! on.
+//! Deliberate bugs that the invariants must detect. Each disables one mechanism that correctness depends on.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

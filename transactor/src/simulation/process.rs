@@ -1,5 +1,5 @@
-//! An operating-system process of the simulated world: a runtime whose clock stands unless the world lets it run. Dropping
-//! it is `kill -9`.
+//! A simulated operating system process: a runtime whose clock advances only when the simulation steps it. Dropping it
+//! simulates `kill -9`.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
-//! One run: the processes, their clocks, and the steps in which time passes.
+//! One simulation run: its processes, their clocks, and the steps that advance time.
 //!
-//! All is on one thread. In a step of a millisecond each process in turn takes what has arrived for it and runs until
-//! it has nothing more to do; no message is quicker than a step. So a run is a function of its seed.
+//! Everything runs on one thread. In each one-millisecond step, every process in turn receives its messages and runs
+//! until it is idle. Every message takes at least one step, so the seed determines the run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

@@ -1,4 +1,4 @@
-//! How far index jobs are, for whoever is told to wait for one.
+//! Progress of running index jobs, for rejections that ask the client to wait for one.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -10,19 +10,19 @@ use annals_edn::{Code, Error};
 
 use crate::engine::job_progress::JobProgress;
 
-/// The jobs under way, here or at another member, by database.
+/// The jobs running on any member, by database.
 #[derive(Default)]
 pub(super) struct IndexJobs(Mutex<HashMap<Incarnation, Weak<JobProgress>>>);
 
 impl IndexJobs {
-    /// Follows one for as long as somebody holds its progress.
+    /// Tracks a job until its progress is dropped.
     pub(super) fn follow(&self, incarnation: Incarnation, progress: &Arc<JobProgress>) {
         let mut jobs = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         jobs.retain(|_, job| job.strong_count() > 0);
         jobs.insert(incarnation, Arc::downgrade(progress));
     }
 
-    /// The refusal of a transaction, with the progress of the job that it has to wait for.
+    /// Adds the job's progress to a rejection that depends on an index job.
     pub(super) fn with_progress(&self, error: Error, incarnation: Incarnation) -> Error {
         let waits =
             error.code() == Code::Overloaded && error.details().iter().any(|(name, _)| name == "attribute");
@@ -45,7 +45,7 @@ impl IndexJobs {
     }
 }
 
-/// Where a job writes, which is told of each segment.
+/// A segment sink that records the progress of a job.
 pub(super) struct ProgressSink<'j> {
     pub(super) sink: &'j mut dyn SegmentSink,
     pub(super) progress: &'j JobProgress,

@@ -1,14 +1,14 @@
-//! Keeps what a member serves within so many bytes a second, however many ask.
+//! Limits the rate at which a member serves segments, across all callers.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// A line in which callers wait for their turn.
+/// Delays callers in order of arrival.
 #[derive(Debug, Default)]
 pub(crate) struct RateLimiter {
-    /// 0: nobody waits
+    /// 0 means unlimited.
     bytes_per_second: u64,
-    /// when all that was let through so far is paid for
+    /// When the bytes admitted so far have used up their time.
     free_at: Mutex<Option<Instant>>,
 }
 
@@ -17,12 +17,12 @@ impl RateLimiter {
         Self { bytes_per_second, free_at: Mutex::default() }
     }
 
-    /// Blocks until the bytes that went before these are paid for.
+    /// Blocks until `bytes` may be sent.
     pub(crate) fn wait(&self, bytes: usize) {
         std::thread::sleep(self.turn(bytes, Instant::now()));
     }
 
-    /// How long whoever comes at `now` with so many bytes has to wait.
+    /// Reserves time for `bytes`, and returns how long a caller that arrives at `now` must wait.
     fn turn(&self, bytes: usize, now: Instant) -> Duration {
         if self.bytes_per_second == 0 {
             return Duration::ZERO;

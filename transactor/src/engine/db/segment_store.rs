@@ -16,7 +16,7 @@ use crate::machine::{RootHash, RootRef};
 
 impl SegmentStore for DbEngine {
     fn set_remote_source(&self, source: SegmentSource) {
-        // Whoever asks a second time keeps the first: they are the same nodes.
+        // A second call refers to the same nodes, so it is ignored.
         let _ = self.others.set(source);
     }
 
@@ -69,7 +69,7 @@ impl SegmentStore for DbEngine {
         self.store.as_ref().is_some_and(Store::is_lacking)
     }
 
-    /// Only published roots get a number that readers of the store go by; every member names it alike.
+    /// Only published roots are registered under a number, and every member writes the same registration.
     fn register_root(&self, incarnation: Incarnation, root: &RootRef, name: &str) -> Result<(), Error> {
         self.store()?.take_for_cluster()?;
         self.store()?.put_named_root(incarnation, name, root.number, &Hash(root.hash))

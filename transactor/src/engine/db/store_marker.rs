@@ -1,5 +1,7 @@
-//! Which store a member had when all that it reads was there. One that is given another is not ready before that is so
-//! again: otherwise the last member on the old store could leave it while nobody else has what lies there.
+//! Records the last store that contained all the indexes of this member.
+//!
+//! A member that is configured with a different store is not ready until that store is complete. Otherwise, the last
+//! member could leave the old store while it holds the only copy of some segments.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,22 +10,22 @@ use std::sync::{Mutex, PoisonError};
 
 /// The file in a data directory that names the store.
 const FILE: &str = "store-in-use";
-/// What stands there for a store of the member's own.
+/// The file's content for a store that is local to the member.
 const OWN: &str = "own";
 
-/// Where nothing is kept no store is ever changed.
+/// The default, for a member without a data directory, never migrates.
 #[derive(Default)]
 pub(super) struct StoreMarker {
     file: PathBuf,
     url: String,
-    /// what the file says; none before all was there for the first time
+    /// The file's content; `None` until a store has been complete once.
     recorded: Mutex<Option<String>>,
-    /// the group has published something, and there is no store where it should be
+    /// The cluster has published a root, but the configured store does not exist.
     pub(super) is_absent: AtomicBool,
 }
 
 impl StoreMarker {
-    /// Of the member with this data directory, whose configuration names the store `url`.
+    /// Reads the marker in the data directory `dir` of a member that is configured with the store `url`.
     pub(super) fn of(dir: &Path, url: Option<&str>) -> StoreMarker {
         let file = dir.join(FILE);
         let recorded = Mutex::new(fs::read_to_string(&file).ok());
@@ -35,7 +37,7 @@ impl StoreMarker {
         recorded.as_ref().is_some_and(|recorded| *recorded != self.url)
     }
 
-    /// All that this member reads is in the store.
+    /// Records that the configured store is complete.
     pub(super) fn finish_migration(&self) {
         let mut recorded = self.recorded.lock().unwrap_or_else(PoisonError::into_inner);
         if self.url.is_empty() || recorded.as_ref() == Some(&self.url) {

@@ -1,4 +1,4 @@
-//! The product's engine behind the writer: schema, data, resends, refusals, restart.
+//! Tests of the production engine behind the writer: schema, data, resends, rejections and restarts.
 
 use std::collections::{BTreeMap, HashSet};
 use std::path::Path;

@@ -1,6 +1,6 @@
-//! Members of one log that lag, restart and take snapshots; roots that are published at any moment; subscribers that read
-//! slowly, cannot open a root for a while, lose what they want to say, and go from one member to another. However it went:
-//! once all that heals, every subscriber has everything.
+//! Randomized tests of feed cursors. Members lag, restart and take snapshots, and roots are published at any time.
+//! Subscribers read slowly, temporarily fail to open roots, lose messages and switch members. Once the faults stop,
+//! every subscriber must have every transaction.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 

@@ -1,4 +1,4 @@
-//! The rules of apply, one test a rule.
+//! One test for each transition rule.
 
 use std::collections::BTreeMap;
 

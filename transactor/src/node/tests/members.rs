@@ -1,4 +1,4 @@
-//! Who belongs to the group: founded, emptied, replaced, added, removed, all while it works.
+//! Membership tests under load: bootstrap, data loss, and replacing, adding and removing members.
 
 use super::*;
 

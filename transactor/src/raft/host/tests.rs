@@ -1,4 +1,4 @@
-//! Members over a network in memory: election, replication, loss of the leader, restart.
+//! Tests of members on an in-memory network: election, replication, leader failure and restart.
 
 use std::collections::HashMap;
 use std::path::PathBuf;

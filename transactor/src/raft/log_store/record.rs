@@ -1,13 +1,14 @@
-//! The records of the log, as `raft-log` keeps them: votes, and entries behind a head of their own.
+//! The formats of the vote and entry records that `raft-log` stores.
 //!
 //! ```text
 //! vote    term u64 | node u64 | committed u8
 //! entry   2^31 + length u32 | complement of that u32 | settled u64 | payload
 //!         length u32 | payload                                            in data of the first version
 //! ```
-//! The checksum of a record lies behind it, so its length has a witness of its own: a damaged one must not lead past the
-//! end of the file, where it would look like a write that was cut short. *Settled* is how far the log was known to be on
-//! disk when the entry was written; [`recovery`](super::recovery) needs it.
+//!
+//! A record's checksum follows it, so the length is protected separately by its complement, the *witness*. Otherwise, a
+//! corrupt length could point past the end of the file and look like a torn write. *Settled* is the offset up to which
+//! the log was known to be durable when the entry was written; [`recovery`](super::recovery) uses it.
 
 use std::io;
 use std::sync::Arc;
@@ -26,9 +27,9 @@ use crate::raft::metrics::DISK_TIMES;
 /// (term, index)
 pub(super) type LogKey = (u64, u64);
 
-/// Set in lengths that have a witness.
+/// Set in a length that is followed by its complement.
 const WITNESSED: u32 = 1 << 31;
-/// No more is reserved for an entry before its bytes are there.
+/// The maximum allocation for an entry before its bytes have been read.
 const RESERVED_BYTES: usize = 1 << 20;
 
 /// The vote record: its order is openraft's, of which only "not smaller" matters to the log.
@@ -102,7 +103,7 @@ impl Decode for PayloadRecord {
             Some(u64::from_le_bytes(array(&mut r)?))
         };
         let length = (length & !WITNESSED) as usize;
-        // Read through `take`, so that a damaged length ends in an error and not in a huge allocation.
+        // Read through `take`, so that a corrupt length causes an error instead of a huge allocation.
         let mut payload = Vec::with_capacity(length.min(RESERVED_BYTES));
         let got = io::Read::read_to_end(&mut io::Read::take(r, length as u64), &mut payload)?;
         if got != length {
@@ -112,8 +113,8 @@ impl Decode for PayloadRecord {
     }
 }
 
-/// How long the record of an entry is that `bytes` begin with, kind, log id and checksum included, if its length has a
-/// sound witness.
+/// Returns the length of the entry record at the start of `bytes`, including its kind, log id and checksum, if the
+/// length matches its complement.
 pub(super) fn witnessed_length(bytes: &[u8]) -> Option<usize> {
     const ENTRY: [u8; 4] = 1_u32.to_be_bytes();
     let (length, witness) = bytes.strip_prefix(&ENTRY)?.get(16..24)?.split_at(4);
@@ -147,7 +148,7 @@ impl raft_log::Types for LogTypes {
     }
 }
 
-/// Hears of a finished sync, and notes how far the log is on disk.
+/// The callback of a completed sync, which advances the durable offset.
 pub(super) struct Flushed {
     pub(super) upto: u64,
     pub(super) settled: Arc<AtomicU64>,
@@ -155,7 +156,7 @@ pub(super) struct Flushed {
     pub(super) begun: Instant,
 }
 
-/// Who waits for it.
+/// The operation that waits for a sync.
 pub(super) enum Caller {
     Append(IoFlushed),
     Vote(oneshot::Sender<io::Result<()>>),

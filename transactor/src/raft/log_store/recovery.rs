@@ -1,19 +1,20 @@
-//! The end of the log after a crash: what of it counts, what is cut off, and what is damage.
+//! Crash recovery of the log: distinguishes a torn write, which is truncated, from corruption, which is an error.
 //!
-//! Only the newest file can end in the middle of a write: a file gets its first record after the one before it is on
-//! disk. Nothing is acknowledged before a sync that covers it has succeeded, and then every sector of it is there. So a
-//! record that is *not all there* was never acknowledged, and is cut off with what follows it:
+//! Only the latest file can end in a partial write, because a file gets its first record after the previous file is
+//! durable. A record is acknowledged only after a successful sync, which persists all its sectors. An *incomplete*
+//! record was therefore never acknowledged, and is truncated with everything after it. A record is incomplete if:
 //!
 //! - the file ends before the record does, or
-//! - a sector that the record lies in reads as zeros: writes of several pages reach the disk in any order.
+//! - one of its sectors reads as zeros, because the pages of a write can reach the disk in any order.
 //!
-//! Everything else is damage, and refused as `InvalidData`: a flipped bit, in a length too, or bytes that nobody wrote.
-//! So is a missing sector before the *settled* offset that a later entry names: that part was on disk, and
-//! acknowledged. What is left to chance is a bit that flips in the very last write, in an entry with a sector of zeros
-//! of its own.
+//! Anything else is corruption and is rejected as `InvalidData`: a flipped bit, even in a length, or bytes that were
+//! never written. So is a missing sector before the *settled* offset of a later entry, because that part was durable
+//! and acknowledged. One case is undetectable: a flipped bit in the last write, in an entry that itself contains a
+//! sector of zeros.
 //!
-//! What can be read need not be on disk: after a failed sync the system takes the pages for clean, and would not write
-//! them again. So everything from the greatest settled offset on is written anew, and synced, before the log is opened.
+//! Readable data is not necessarily durable: after a failed sync, the kernel marks the pages clean and does not write
+//! them again. Everything from the highest settled offset onward is therefore rewritten and synced before the log is
+//! opened.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -27,15 +28,15 @@ use raft_log::{RaftLogAction, RaftLogRecord, WALRecord};
 
 use super::record::{LogTypes, PayloadRecord, witnessed_length};
 
-/// The least that a disk writes whole or not at all.
+/// The unit that a disk writes atomically.
 const SECTOR: usize = 512;
-/// What says how long a record is lies within its first bytes.
+/// The length of a record is determined by this many leading bytes.
 const HEAD: usize = 80;
 
-/// Cuts off what was never written whole, and brings the rest to disk. Answers where the log ends; 0 for a new one.
+/// Truncates a torn write and syncs the rest. Returns the end offset of the log, or 0 for a new log.
 ///
 /// # Errors
-/// `InvalidData` for damage; those of the disk.
+/// `InvalidData` for corruption; I/O errors.
 pub(super) fn settle(dir: &Path) -> io::Result<u64> {
     let mut files = files(dir)?;
     while let Some((start, path)) = files.pop_last() {
@@ -59,14 +60,14 @@ pub(super) fn settle(dir: &Path) -> io::Result<u64> {
     Ok(0)
 }
 
-/// The log's files that hold anything, by the offset that each begins at.
+/// Returns the non-empty log files by start offset.
 fn files(dir: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
     let mut files = BTreeMap::new();
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let Ok(start) = Config::parse_chunk_file_name(&entry.file_name().to_string_lossy()) else { continue };
         if entry.metadata()?.len() == 0 {
-            // Begun, and given up: what should have followed is in the file before.
+            // An abandoned rotation: the records continued in the previous file.
             fs::remove_file(entry.path())?;
         } else {
             files.insert(start, entry.path());
@@ -75,12 +76,12 @@ fn files(dir: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
     Ok(files)
 }
 
-/// What of a file counts.
+/// The valid prefix of a file.
 #[derive(Debug, PartialEq, Eq)]
 struct WholeRecords {
-    /// where its whole records end
+    /// The end of the last complete record.
     end: usize,
-    /// the greatest settled offset that they name
+    /// The highest settled offset in the records.
     settled: u64,
 }
 
@@ -117,7 +118,7 @@ fn record(bytes: &[u8]) -> io::Result<(Option<PayloadRecord>, usize)> {
     Ok((entry, bytes.len() - rest.len()))
 }
 
-/// Whether the record at `at`, which cannot be read, was never written whole.
+/// Whether the unreadable record at `at` is a torn write.
 fn is_torn(bytes: &[u8], at: usize, start: u64, error: io::ErrorKind) -> bool {
     let length = witnessed_length(&bytes[at..]);
     if length.is_some_and(|length| length > bytes.len() - at) {
@@ -133,10 +134,10 @@ fn is_torn(bytes: &[u8], at: usize, start: u64, error: io::ErrorKind) -> bool {
     }
 }
 
-/// Whole records behind one that cannot be read.
+/// The complete records after an unreadable one.
 struct Later {
     first: Option<usize>,
-    /// how far the log was on disk when they were written
+    /// The durable offset when they were written.
     settled: u64,
 }
 
@@ -150,7 +151,7 @@ impl Later {
                 continue;
             };
             later.first.get_or_insert(at);
-            // Entries of the first version do not say: what is before them counts as written.
+            // Entries of the first format have no settled offset, so everything before them counts as durable.
             let settled = entry.map_or(0, |entry| entry.settled.unwrap_or(start + at as u64));
             later.settled = later.settled.max(settled);
             at += length;

@@ -1,9 +1,9 @@
-//! Letting go of what the log has now, to the last byte: something in it was excised.
+//! Removes the entire current log from disk after an excision.
 //!
-//! The log removes whole files, each once all in it is purged, and a quiet one writes to the same file for weeks. So a
-//! sweep ends the file that is written to: it takes so many records, and what is left of them is filled with commit
-//! marks that say nothing new, some megabytes at most. How far the log has to go is noted in the log, and a restart
-//! goes on with it.
+//! The log deletes only whole files whose entries are all purged, and an idle cluster can write to the same file for
+//! weeks. A sweep therefore forces a rotation. A file holds a fixed number of records, and the sweep fills the
+//! remainder with redundant commit marks, a few megabytes at most. The index to purge up to is recorded in the log, so
+//! the sweep resumes after a restart.
 
 use std::io;
 
@@ -11,14 +11,14 @@ use raft_log::api::raft_log_writer::RaftLogWriter;
 
 use super::DiskLog;
 
-/// Written in one go; appends wait for so long.
+/// The number of marks written at a time, during which appends wait.
 const MARKS: usize = 4096;
 
 impl DiskLog {
-    /// Ends the file that is written to, and notes that all up to here must go.
+    /// Rotates the current file, and records that all entries so far must be purged.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// I/O errors.
     pub(crate) fn begin_sweep(&self) -> io::Result<()> {
         let file = self.read().stat().open_chunk.chunk_id;
         loop {
@@ -37,15 +37,15 @@ impl DiskLog {
         }
     }
 
-    /// The last entry that must go; none where nothing must.
+    /// The last entry that must be purged, or `None` if no sweep is in progress.
     pub(crate) fn unswept(&self) -> Option<u64> {
         self.read().log_state().user_data.as_ref()?.parse().ok()
     }
 
-    /// Ends the sweep if all that must go is purged; false if it is not.
+    /// Ends the sweep if all its entries are purged. Returns false otherwise.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// I/O errors.
     pub(crate) fn end_sweep(&self) -> io::Result<bool> {
         let Some(due) = self.unswept() else { return Ok(true) };
         let mut log = self.write();

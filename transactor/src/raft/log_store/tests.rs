@@ -1,4 +1,4 @@
-//! openraft's own suite for storages, damage to files, and bounds of reads.
+//! openraft's storage test suite, and tests of file corruption and read limits.
 
 use std::fs::{self, File};
 use std::time::SystemTime;

@@ -1,5 +1,5 @@
-//! The watch channel that Raft is given in this crate's tests: tokio's, but those who wait are woken in the order in which
-//! they came. tokio's own wakes them in a random one, which no run could repeat.
+//! Raft's watch channel in this crate's tests. It wakes waiters in arrival order; tokio's channel wakes them in random
+//! order, which a simulation cannot reproduce.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The machine never holds up the tasks that share its threads: Raft's own is one of them.
+//! Tests that the state machine never blocks the tasks on its threads, including Raft's own.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;

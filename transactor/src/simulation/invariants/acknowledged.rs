@@ -1,4 +1,4 @@
-//! What a client was told is committed is there in the end, at the t that it was told.
+//! Every acknowledged transaction is in the final history, at the t that was reported.
 
 use crate::simulation::history::{Answer, Book};
 

@@ -1,4 +1,4 @@
-//! Transactions are numbered without a hole, and each does to its predecessor's value what it says.
+//! Transaction numbers have no gaps, and each transaction has its stated effect on the previous value.
 
 use crate::engine::testing::Sum;
 use crate::simulation::history::Book;

@@ -1,4 +1,4 @@
-//! However often a transaction was sent, it is there once; and not at all if its only attempt was refused.
+//! A transaction is committed at most once, however often it was sent, and never if its only attempt was rejected.
 
 use std::collections::BTreeMap;
 

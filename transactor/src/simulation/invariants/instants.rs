@@ -1,4 +1,4 @@
-//! `:db/txInstant` never goes back, whatever the clocks of the members do.
+//! `:db/txInstant` never decreases, regardless of the members' clocks.
 
 use crate::simulation::history::Book;
 

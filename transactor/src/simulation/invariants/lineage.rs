@@ -1,4 +1,4 @@
-//! All members apply the same entries with the same outcome, and after healing all have come equally far.
+//! All members apply the same entries with the same results, and reach the same position once the faults stop.
 
 use crate::simulation::history::Book;
 

@@ -1,4 +1,4 @@
-//! Whoever follows the feed, from any member, ends with the history that is committed, and with all of it.
+//! Every subscriber, on any member, ends with exactly the committed history.
 
 use crate::simulation::history::Book;
 

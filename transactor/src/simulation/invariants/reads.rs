@@ -1,5 +1,5 @@
-//! A linearizable read sees everything that was known before it, a new transaction comes behind it, and a refusal tells
-//! of a value that was committed between call and answer.
+//! A linearizable read sees every transaction observed before it, a new transaction is ordered after it, and a
+//! rejection reflects a value that was committed between request and response.
 
 use crate::simulation::history::{Answer, Book};
 

@@ -1,4 +1,5 @@
-//! Roots are numbered, cover more each time and only what is committed, and none comes from a build of a closed epoch.
+//! Roots are numbered in order, cover an increasing range of committed transactions, and never come from a build of a
+//! closed epoch.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Every bit flipped, every way in which a write can be torn, in both forms of entries.
+//! Tests with every single-bit flip and every torn write, in both entry formats.
 
 use bytes::Bytes;
 use raft_log::codeq::Encode;
