@@ -13,11 +13,11 @@ use bytes::Bytes;
 use moka::sync::Cache;
 
 use crate::Result;
+use crate::backend::Place;
+use crate::backend::remote::is_outage;
 pub use crate::disk::DiskCache;
 use crate::disk::{CachedFiles, weights};
-use crate::others::{self, Others};
-use crate::place::Place;
-use crate::remote::is_outage;
+use crate::remote_segments::{self, Others};
 use crate::traffic::{Event, Origin, Wait, came, happened};
 
 /// What the cache may hold unless told otherwise.
@@ -170,7 +170,7 @@ impl CacheTiers {
         if let (Some(place), Code::DataLoss) = (&self.place, trouble.code()) {
             place.set_aside(hash)?;
         }
-        let found = others::fetch(&**others, &[*hash])?.find(|(found, _)| found == hash);
+        let found = remote_segments::fetch(&**others, &[*hash])?.find(|(found, _)| found == hash);
         let (_, stored) = found.ok_or_else(|| trouble.clone())?;
         self.take(hash, &stored, Origin::Others).map(Arc::new)
     }
@@ -216,7 +216,7 @@ impl CacheTiers {
         if wanted.len() > 1
             && let Some(others) = &self.others
         {
-            let found = others::fetch(&**others, &wanted)?;
+            let found = remote_segments::fetch(&**others, &wanted)?;
             stored.extend(found.map(|(hash, stored)| (hash, stored, Origin::Others)));
         }
         let taken = stored.into_iter().map(|(hash, stored, origin)| {

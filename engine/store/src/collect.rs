@@ -13,8 +13,8 @@ use annals_db::segment::{Base, Hash, Segment};
 use annals_edn::Code;
 
 use crate::Result;
+use crate::backend::{self, Listed};
 use crate::inventory;
-use crate::place::{self, Listed};
 use crate::store::Store;
 use crate::traffic::{Event, happened};
 use crate::walk::{AT_A_TIME, Walk};
@@ -134,7 +134,7 @@ impl Store {
     pub fn collect(&self, roots: &[Hash], quiet: Duration, dry_run: bool) -> Result<Option<Collected>> {
         let Ok(_alone) = self.claims.bringing.try_write() else { return Ok(None) };
         self.refuse_copy()?;
-        let listed = place::databases(&*self.place)?;
+        let listed = backend::databases(&*self.place)?;
         let (ours, others): (Vec<_>, Vec<_>) =
             listed.into_iter().partition(|database| self.is_ours(database.incarnation));
         let mut roots = roots.to_vec();
@@ -190,7 +190,7 @@ impl Store {
         self.place.remove(names)?;
         for some in garbage.chunks(BATCH) {
             go_on()?;
-            self.place.remove(some.iter().map(place::segment).collect())?;
+            self.place.remove(some.iter().map(backend::segment).collect())?;
             happened(Event::Collected, some.len());
         }
         self.place.remove(self.place.leftovers(written_before - SKEW)?)?;
@@ -203,13 +203,13 @@ impl Store {
         for Listed { incarnation, numbers, name } in databases {
             let mut left = numbers.len();
             for number in numbers {
-                let root = match place::root_hash(&*self.place, *incarnation, *number) {
+                let root = match backend::root_hash(&*self.place, *incarnation, *number) {
                     // It leads nowhere.
                     Err(error) if error.code() == Code::DataLoss => None,
                     root => root?,
                 };
                 if !root.is_some_and(|root| needed.contains(&root)) {
-                    names.push(place::root(*incarnation, *number));
+                    names.push(backend::root(*incarnation, *number));
                     roots.extend(root);
                     left -= 1;
                 }

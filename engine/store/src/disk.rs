@@ -16,7 +16,7 @@ use moka::notification::RemovalCause;
 use moka::sync::Cache;
 
 use crate::Result;
-use crate::files::trouble;
+use crate::backend::files::trouble;
 use crate::traffic::{Origin, came};
 
 /// With a number, a file that is being written.

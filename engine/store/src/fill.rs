@@ -12,8 +12,8 @@ use annals_edn::{Code, Error};
 use bytes::Bytes;
 
 use crate::Result;
-use crate::others::{self, Others};
-use crate::place::Place;
+use crate::backend::Place;
+use crate::remote_segments::{self, Others};
 
 /// Segments that are asked for at a time.
 const BATCH: usize = 32;
@@ -98,7 +98,7 @@ fn fetch(
     mut take: impl FnMut(Hash, u8, Bytes, Segment) -> Result<()>,
 ) -> Result<Option<Hash>> {
     let mut left: SegmentHeights = wanted.iter().copied().collect();
-    for (hash, stored) in others::fetch(others, &left.keys().copied().collect::<Vec<_>>())? {
+    for (hash, stored) in remote_segments::fetch(others, &left.keys().copied().collect::<Vec<_>>())? {
         if let Some(height) = left.remove(&hash) {
             let segment = Segment::decode(&hash, &stored)?;
             take(hash, height, stored, segment)?;

@@ -14,11 +14,11 @@ use annals_db::segment::Hash;
 use annals_edn::{Code, Error};
 
 use crate::Result;
-use crate::losses::LOST;
+use crate::backend::{self, Listed, Place};
+use crate::backup::lost_files::LOST;
+use crate::backup::tail;
 use crate::owned;
-use crate::place::{self, Listed, Place};
 use crate::store::Store;
-use crate::tail;
 
 /// Names of files, one a line.
 pub(crate) const LISTING: &str = "listing";
@@ -83,7 +83,7 @@ impl Store {
             checked => checked?,
         }
         for (incarnation, name) in self.misnamed()? {
-            flaws.push(damaged(&format!("{}, the name of '{name}',", place::name(incarnation))));
+            flaws.push(damaged(&format!("{}, the name of '{name}',", backend::name(incarnation))));
         }
         Ok(flaws)
     }
@@ -100,11 +100,11 @@ impl Store {
         let mut mended: Vec<(String, String)> = self
             .misnamed()?
             .into_iter()
-            .map(|(incarnation, name)| (place::name(incarnation), name))
+            .map(|(incarnation, name)| (backend::name(incarnation), name))
             .collect();
         let segments: BTreeSet<String> =
             self.place.segments()?.iter().map(|found| found.hash.to_hex()).collect();
-        for file in place::files(&*self.place, ROOTS)? {
+        for file in backend::files(&*self.place, ROOTS)? {
             let Some(said) = self.place.text(&file)?.filter(|said| !segments.contains(said)) else {
                 continue;
             };
@@ -118,7 +118,7 @@ impl Store {
     pub(crate) fn listable(&self) -> Result<BTreeSet<String>> {
         let mut names = BTreeSet::new();
         for folder in LISTED {
-            names.extend(place::files(&*self.place, folder)?);
+            names.extend(backend::files(&*self.place, folder)?);
         }
         Ok(names)
     }
@@ -127,7 +127,7 @@ impl Store {
     fn misnamed(&self) -> Result<Vec<(Incarnation, String)>> {
         let mut found = Vec::new();
         for Listed { incarnation, name, .. } in self.databases()? {
-            if self.place.text(&place::name(incarnation))? != name {
+            if self.place.text(&backend::name(incarnation))? != name {
                 found.extend(name.map(|name| (incarnation, name)));
             }
         }
@@ -181,19 +181,19 @@ impl Witnesses {
 
 /// Notes what people call a database; the first name stays.
 pub(crate) fn put_name(place: &dyn Place, incarnation: Incarnation, name: &str) -> Result<()> {
-    place.put_text(&place::name(incarnation), name)?;
+    place.put_text(&backend::name(incarnation), name)?;
     witness(incarnation, name).map_or(Ok(()), |file| place.put_text(&file, ""))
 }
 
 /// The files of that name, in the order in which they go.
 pub(crate) fn name_files(incarnation: Incarnation, name: Option<&str>) -> impl Iterator<Item = String> {
-    name.and_then(|name| witness(incarnation, name)).into_iter().chain([place::name(incarnation)])
+    name.and_then(|name| witness(incarnation, name)).into_iter().chain([backend::name(incarnation)])
 }
 
 /// None for what no database is called: it comes from a damaged file, and must not become a path.
 fn witness(incarnation: Incarnation, name: &str) -> Option<String> {
     let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
-    is_name.then(|| format!("{}.{name}", place::name(incarnation)))
+    is_name.then(|| format!("{}.{name}", backend::name(incarnation)))
 }
 
 #[cfg(test)]

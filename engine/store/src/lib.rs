@@ -26,48 +26,45 @@
 //! traverses them, `collect` removes garbage, [`listing`] lists databases, and [`traffic`] counts. Backups add `busy`
 //! (locks), `inventory` (the listing), `losses` (lost files), `purpose` (cluster or backup) and `tail`.
 
-mod bucket;
-mod busy;
+mod backend;
+mod backup;
 pub mod cache;
 mod collect;
 pub mod config;
 mod disk;
-pub mod files;
 mod fill;
 mod inventory;
 pub mod listing;
 mod location;
-mod losses;
-pub mod others;
 mod owned;
-mod place;
 mod probe;
-mod purpose;
-mod remote;
+pub mod remote_segments;
 pub mod sink;
 pub mod store;
-mod tail;
 pub mod traffic;
 pub mod walk;
-mod web;
 
 #[cfg(test)]
 mod tests;
 
 pub use annals_db::segment::{Hash, SegmentPort};
+pub use backend::Listed;
+pub use backend::files::{make_folder, trouble};
+pub use backup::tail::{End, Position};
 pub use cache::{CachedPort, Caches, DiskCache, open_root};
 pub use collect::Collected;
 pub use config::CacheConfig;
-pub use files::{make_folder, trouble};
 pub use listing::{Kept, Point, Unreadable};
 pub use location::{Location, directory, url_of};
-pub use others::Others;
-pub use place::Listed;
 pub use probe::Probe;
+pub use remote_segments::Others;
 pub use sink::Sink;
 pub use store::Store;
-pub use tail::{End, Position};
 pub use walk::Walk;
+
+// Paths that earlier releases exported.
+#[doc(hidden)]
+pub use {backend::files, remote_segments as others};
 
 /// What every call answers.
 pub type Result<T, E = annals_edn::Error> = std::result::Result<T, E>;

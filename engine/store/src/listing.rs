@@ -6,7 +6,7 @@ use annals_db::{Incarnation, T};
 use annals_edn::{Code, Error};
 
 use crate::Result;
-use crate::place;
+use crate::backend;
 use crate::store::Store;
 
 /// One database of a store.
@@ -69,7 +69,7 @@ impl Store {
                     Ok(state) => roots.extend(state),
                     // It takes no other with it.
                     Err(error) => {
-                        let file = place::root(incarnation, number);
+                        let file = backend::root(incarnation, number);
                         unreadable.push(Unreadable { number, file, error });
                     }
                 }
@@ -105,7 +105,7 @@ impl Store {
             };
             // Else a newer one has replaced it.
             if greatest()? == Some(number) {
-                let file = place::root(incarnation, number);
+                let file = backend::root(incarnation, number);
                 return Err(Error::new(
                     Code::DataLoss,
                     format!("the newest restore point, {file}, cannot be read: {why}"),
@@ -143,7 +143,7 @@ impl Store {
         let read = self.port().get(&[root])?.pop().ok_or_else(|| missing(&root))?;
         let Segment::Root(_, said) = &*read else {
             let message =
-                format!("{} refers to a segment that is not a root", place::root(incarnation, number));
+                format!("{} refers to a segment that is not a root", backend::root(incarnation, number));
             return Err(Error::new(Code::DataLoss, message));
         };
         Ok(Some(Point { number, root, t: said.t, instant: said.last_instant }))

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::Result;
-use crate::place;
+use crate::backend;
 use crate::store::Store;
 
 /// Repeated checks of one store.
@@ -56,7 +56,7 @@ impl Probe {
         if self.store.is_there()? {
             self.expected.store(true, Ordering::Relaxed);
         } else if self.expected.load(Ordering::Relaxed) && !self.store.is_own() {
-            return Err(place::out_of_reach(&self.location));
+            return Err(backend::out_of_reach(&self.location));
         }
         if self.writes && !(self.store.place.is_afar() && self.writable.load(Ordering::Relaxed)) {
             self.store.place.try_place()?;

@@ -13,9 +13,9 @@ use annals_db::build::SegmentSink;
 use annals_db::segment::Hash;
 
 use crate::Result;
+use crate::backend::Place;
+use crate::backend::files::{Files, is_out_of_files, make_folder, sync_folders, trouble};
 use crate::collect::Writing;
-use crate::files::{Files, is_out_of_files, make_folder, sync_folders, trouble};
-use crate::place::Place;
 use crate::traffic::{Event, happened};
 
 /// Drafts that wait before they are made durable unasked; bounds the files that a job has open.

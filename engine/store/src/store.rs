@@ -13,22 +13,22 @@ use annals_edn::{Code, Error};
 use bytes::Bytes;
 
 use crate::Result;
-use crate::bucket::Bucket;
+use crate::backend::bucket::Bucket;
+use crate::backend::files::Files;
+use crate::backend::remote::{Timeouts, is_outage, is_remote};
+use crate::backend::web::Web;
+use crate::backend::{self, Listed, Place};
 use crate::cache::{self, CachedPort, Caches};
 use crate::collect::Claims;
-use crate::files::Files;
 use crate::fill::fill;
 use crate::inventory;
 use crate::location::{Address, Location};
 #[doc(hidden)]
 pub use crate::location::{directory, url_of};
-use crate::others::{self, Name, Others};
-use crate::place::{self, Listed, Place};
-use crate::remote::{Timeouts, is_outage, is_remote};
+use crate::remote_segments::{self, Name, Others};
 use crate::sink::Sink;
 use crate::traffic::{Event, happened};
 use crate::walk::{AT_A_TIME, Walk};
-use crate::web::Web;
 
 /// A place of segments and roots. Clones share it.
 #[derive(Clone)]
@@ -200,7 +200,7 @@ impl Store {
     pub fn stored_anywhere(&self, hash: &Hash) -> Result<Bytes> {
         let elsewhere = || -> Result<Option<Bytes>> {
             let Some(others) = &self.others else { return Ok(None) };
-            Ok(others::fetch(&**others, &[*hash])?.next().map(|(_, stored)| stored))
+            Ok(remote_segments::fetch(&**others, &[*hash])?.next().map(|(_, stored)| stored))
         };
         match self.stored(hash) {
             Ok(Some(stored)) => Ok(stored),
@@ -264,7 +264,7 @@ impl Store {
     /// # Errors
     /// `SEGMENT_UNAVAILABLE`.
     pub fn expect(&self, url: &str) -> Result<()> {
-        if let Ok(false) = self.is_there() { Err(place::out_of_reach(url)) } else { Ok(()) }
+        if let Ok(false) = self.is_there() { Err(backend::out_of_reach(url)) } else { Ok(()) }
     }
 
     /// Tests whether the store, which need not exist yet, can be written. Leaves nothing behind.
@@ -313,7 +313,7 @@ impl Store {
     /// `DIVERGED` when the number has another root; those of the directory.
     pub fn put_root(&self, incarnation: Incarnation, number: u64, root: &Hash) -> Result<()> {
         self.know(incarnation);
-        place::put_root(&*self.place, incarnation, number, root)
+        backend::put_root(&*self.place, incarnation, number, root)
     }
 
     /// Names root number `number`, of a database that people call `name`.
@@ -338,8 +338,8 @@ impl Store {
     /// # Errors
     /// Those of the place.
     pub fn unname(&self, incarnation: Incarnation) -> Result<()> {
-        let roots = self.numbers(incarnation)?.into_iter().map(|number| place::root(incarnation, number));
-        let name = self.place.text(&place::name(incarnation))?;
+        let roots = self.numbers(incarnation)?.into_iter().map(|number| backend::root(incarnation, number));
+        let name = self.place.text(&backend::name(incarnation))?;
         self.place.remove(roots.chain(inventory::name_files(incarnation, name.as_deref())).collect())
     }
 
@@ -357,7 +357,7 @@ impl Store {
     /// # Errors
     /// Those of the directory.
     pub fn databases(&self) -> Result<Vec<Listed>> {
-        place::databases(&*self.place)
+        backend::databases(&*self.place)
     }
 
     /// The hash of root number `number`.
@@ -365,7 +365,7 @@ impl Store {
     /// # Errors
     /// Those of the directory; `DATA_LOSS` when the file holds none.
     pub fn root(&self, incarnation: Incarnation, number: u64) -> Result<Option<Hash>> {
-        place::root_hash(&*self.place, incarnation, number)
+        backend::root_hash(&*self.place, incarnation, number)
     }
 
     /// Puts stored segments here, each under the hash of its bytes; durable when this returns.

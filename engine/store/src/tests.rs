@@ -11,7 +11,7 @@ use annals_db::{
 };
 use annals_edn::{Code, Symbol, read_one};
 
-use crate::others::Name;
+use crate::remote_segments::Name;
 use crate::{Caches, Position, Store};
 
 mod deaths;
@@ -321,7 +321,7 @@ fn a_file_system_without_hard_links_will_do() {
     let (draft, path) = (dir.path().join("draft"), dir.path().join("name"));
     // A folder has no hard links on any file system.
     std::fs::create_dir(&draft).unwrap();
-    crate::files::publish(&draft, &path).unwrap();
+    crate::backend::files::publish(&draft, &path).unwrap();
     assert!(path.exists() && !draft.exists());
 }
 
@@ -426,7 +426,7 @@ fn a_damaged_segment_is_replaced_when_it_is_given_again() {
     let db = with(&with(&Db::empty(INCARNATION, Options::default()), SCHEMA), &texts(0, 100));
     let root = indexed(&store, &db, 1);
     for hash in store.open_root(INCARNATION, root).unwrap().0.reachable().unwrap() {
-        let file = dir.path().join(crate::place::segment(&hash));
+        let file = dir.path().join(crate::backend::segment(&hash));
         let whole = std::fs::read(&file).unwrap();
         assert!(store.has(&hash));
         std::fs::write(&file, &whole[1..]).unwrap();
@@ -444,7 +444,7 @@ fn a_member_gives_nobody_what_is_damaged_and_fetches_it_anew() {
     let (member, _) = own(dir.path(), &leader);
     member.fill(root, false).unwrap();
     for hash in leader.open_root(INCARNATION, root).unwrap().0.reachable().unwrap() {
-        std::fs::write(dir.path().join(crate::place::segment(&hash)), "damaged").unwrap();
+        std::fs::write(dir.path().join(crate::backend::segment(&hash)), "damaged").unwrap();
         assert_eq!(member.stored(&hash).unwrap_err().code(), Code::DataLoss);
         assert!(member.is_lacking());
         member.fill(root, true).unwrap();
@@ -461,8 +461,8 @@ fn a_state_that_cannot_be_read_is_told_and_takes_no_other_with_it() {
         db = with(&db, &texts(number, number + 1));
         roots.push(indexed(&store, &db, number as u64));
     }
-    std::fs::write(dir.path().join(crate::place::root(INCARNATION, 2)), "no hash").unwrap();
-    std::fs::remove_file(dir.path().join(crate::place::segment(&roots[3]))).unwrap();
+    std::fs::write(dir.path().join(crate::backend::root(INCARNATION, 2)), "no hash").unwrap();
+    std::fs::remove_file(dir.path().join(crate::backend::segment(&roots[3]))).unwrap();
     let listed = store.list().unwrap();
     let numbers: Vec<u64> = listed[0].roots.iter().map(|state| state.number).collect();
     let unreadable: Vec<_> =

@@ -6,9 +6,9 @@ use std::sync::{Arc, OnceLock};
 use annals_db::{Db, Options};
 
 use super::*;
-use crate::files::Files;
-use crate::others::Name;
-use crate::place::Place;
+use crate::backend::Place;
+use crate::backend::files::Files;
+use crate::remote_segments::Name;
 use crate::tests::{INCARNATION, SCHEMA, indexed, own, store, texts, with};
 
 /// How many files a store has, and how many of them are roots.
@@ -108,7 +108,7 @@ fn a_damaged_name_stops_no_collection() {
     indexed(&store, &db, 1);
     db = with(&db, &texts(0, 1));
     let newest = indexed(&store, &db, 2);
-    std::fs::write(dir.path().join(place::root(INCARNATION, 1)), "no hash").unwrap();
+    std::fs::write(dir.path().join(backend::root(INCARNATION, 1)), "no hash").unwrap();
     assert!(store.collect(&[newest], Duration::ZERO, false).unwrap().unwrap().removed > 0);
     assert_eq!(store.newest_root(INCARNATION, 1).unwrap(), Some((2, newest)));
     assert_eq!(files(&dir).1, 1);

@@ -27,7 +27,7 @@ fn is_whole(store: &Store) -> bool {
 fn every_flipped_bit_of_a_name_is_found_and_mended() {
     let (dir, store) = copy();
     assert!(is_whole(&store));
-    for name in [place::name(INCARNATION), place::root(INCARNATION, 2)] {
+    for name in [backend::name(INCARNATION), backend::root(INCARNATION, 2)] {
         let file = dir.path().join(&name);
         let whole = fs::read(&file).unwrap();
         for bit in 0..whole.len().min(16) * 8 {
@@ -59,7 +59,7 @@ fn every_flipped_bit_and_every_cut_of_a_listing_is_found() {
 
 #[test]
 fn what_is_gone_at_the_end_is_missed_after_later_writes_too_and_nothing_is_pruned_then() {
-    for name in [place::root(INCARNATION, 2), format!("tails/{}/3-3", INCARNATION.to_hex())] {
+    for name in [backend::root(INCARNATION, 2), format!("tails/{}/3-3", INCARNATION.to_hex())] {
         let (dir, store) = copy();
         let bytes = fs::read(dir.path().join(&name)).unwrap();
         fs::remove_file(dir.path().join(&name)).unwrap();
@@ -78,7 +78,7 @@ fn what_is_gone_at_the_end_is_missed_after_later_writes_too_and_nothing_is_prune
 #[test]
 fn an_older_state_that_is_gone_keeps_nobody_from_the_newest() {
     let (dir, store) = copy();
-    fs::remove_file(dir.path().join(place::root(INCARNATION, 1))).unwrap();
+    fs::remove_file(dir.path().join(backend::root(INCARNATION, 1))).unwrap();
     assert!(!is_whole(&store) && store.cut_short().unwrap().is_empty());
 }
 
@@ -89,7 +89,7 @@ fn a_place_is_a_copy_or_the_store_of_a_cluster() {
     assert_eq!(store.take_for_cluster().unwrap_err().code(), Code::Config);
     assert_eq!(store.collect(&[], Duration::ZERO, false).unwrap_err().code(), Code::Config);
     // As an earlier version left it where it moved a cluster, which has collected since.
-    store.place.replace_text(LISTING, &(place::root(INCARNATION, 7) + "\n")).unwrap();
+    store.place.replace_text(LISTING, &(backend::root(INCARNATION, 7) + "\n")).unwrap();
     assert!(is_whole(&store));
     store.take_for_cluster().unwrap();
     assert_eq!(store.prune(|| Ok(Vec::new()), Duration::ZERO, false).unwrap_err().code(), Code::Config);

@@ -13,8 +13,8 @@ use annals_edn::{Code, Error};
 use bytes::Bytes;
 
 use super::{History, INCARNATION, store};
-use crate::files::Files;
-use crate::place::{Found, Place};
+use crate::backend::files::Files;
+use crate::backend::{Found, Place};
 use crate::{CachedPort, Caches, Others, Result, Store};
 
 /// A folder that takes so many changes, and none after them.

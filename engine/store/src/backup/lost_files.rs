@@ -10,9 +10,9 @@ use annals_db::segment::Hash;
 use annals_edn::{Code, Error};
 
 use crate::Result;
+use crate::backend::parts;
 use crate::inventory::{LISTING, ROOTS, is_of_copy, listed};
 use crate::owned;
-use crate::place::parts;
 use crate::store::Store;
 
 pub(crate) const LOST: &str = "lost";

@@ -20,8 +20,8 @@ use url::Url;
 
 use super::Objects;
 use crate::Result;
+use crate::backend::remote::{Timeouts, causes, install_crypto_provider};
 use crate::location::Provider;
-use crate::remote::{Timeouts, causes, install_crypto_provider};
 
 /// Environment variables by name.
 pub(super) type Environment = BTreeMap<String, String>;
@@ -184,7 +184,7 @@ fn endpoint(name: &str, text: &str) -> Result<String> {
 }
 
 /// The client retries briefly by itself, so that one failed page does not restart a long listing. Further retries and the
-/// deadline are in [`crate::remote`].
+/// deadline are in [`crate::backend::remote`].
 fn quick_retries() -> RetryConfig {
     RetryConfig { max_retries: 3, retry_timeout: Duration::from_secs(2), ..RetryConfig::default() }
 }

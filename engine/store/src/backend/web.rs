@@ -12,10 +12,10 @@ use reqwest::header::{CACHE_CONTROL, PRAGMA};
 use url::Url;
 
 use crate::Result;
+use crate::backend::remote::{Cause, Remote, Response, Timeouts, causes, install_crypto_provider};
+use crate::backend::{self, Found, Place};
 use crate::inventory::{LISTING, listed};
 use crate::location::read_only;
-use crate::place::{self, Found, Place};
-use crate::remote::{Cause, Remote, Response, Timeouts, causes, install_crypto_provider};
 use crate::traffic::{self, Request};
 
 /// The files below one URL.
@@ -45,7 +45,7 @@ impl Web {
         })?;
         let web = Web { server: Server { client, base: base.clone(), timeouts }, remote };
         if let Some(format) = web.text("format")? {
-            place::check_format(&web.remote.name, &format)?;
+            backend::check_format(&web.remote.name, &format)?;
         }
         Ok(web)
     }
@@ -69,7 +69,7 @@ impl Server {
         url.set_path(&format!("{}/{name}", self.base.path().trim_end_matches('/')));
         let mut request = self.client.get(url);
         // Only segments are immutable. Any other file may have been replaced, or created since a cached 404.
-        if place::segment_hash(&name).is_none() {
+        if backend::segment_hash(&name).is_none() {
             request = request.header(CACHE_CONTROL, "no-cache").header(PRAGMA, "no-cache");
         }
         let bytes = self.timeouts.respond(request.send()).await?.error_for_status()?.bytes().await?;
@@ -93,7 +93,7 @@ impl Place for Web {
 
     fn read(&self, hashes: &[Hash]) -> Vec<Result<Bytes>> {
         let server = self.server.clone();
-        self.remote.segments(hashes, move |hash| server.clone().get(place::segment(&hash)))
+        self.remote.segments(hashes, move |hash| server.clone().get(backend::segment(&hash)))
     }
 
     fn have(&self, hashes: &[Hash]) -> Result<Vec<bool>> {

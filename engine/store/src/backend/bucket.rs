@@ -1,7 +1,7 @@
 //! A store in an object store: S3 and compatible services, Google Cloud Storage or Azure Blob Storage.
 //!
 //! Beyond storing objects, the service must support conditional creation (`If-None-Match`), which
-//! [`Bucket::try_place`] tests. [`crate::remote`] describes retries and deadlines.
+//! [`Bucket::try_place`] tests. [`crate::backend::remote`] describes retries and deadlines.
 
 mod client;
 
@@ -22,9 +22,9 @@ use tokio::time::timeout;
 use url::Url;
 
 use crate::Result;
+use crate::backend::remote::{Cause, Failure, MAX_CONCURRENT, Remote, Response, Retry, Timeouts};
+use crate::backend::{self, FORMAT, Found, Place};
 use crate::location::Provider;
-use crate::place::{self, FORMAT, Found, Place};
-use crate::remote::{Cause, Failure, MAX_CONCURRENT, Remote, Response, Retry, Timeouts};
 use crate::traffic::{self, Request};
 
 /// Objects that are deleted under one deadline. Some services delete them one by one.
@@ -63,7 +63,7 @@ impl Bucket {
             return Ok(true);
         }
         let Some(format) = self.text("format")? else { return Ok(false) };
-        place::check_format(&self.remote.name, &format)?;
+        backend::check_format(&self.remote.name, &format)?;
         self.is_made.store(true, Ordering::Relaxed);
         Ok(true)
     }
@@ -129,7 +129,7 @@ impl Place for Bucket {
     }
 
     fn set_aside(&self, hash: &Hash) -> Result<()> {
-        if self.own { self.remove(vec![place::segment(hash)]) } else { Ok(()) }
+        if self.own { self.remove(vec![backend::segment(hash)]) } else { Ok(()) }
     }
 
     fn sink(&self) -> Box<dyn SegmentSink + '_> {
@@ -164,7 +164,7 @@ impl Place for Bucket {
 
     fn segments(&self) -> Result<Vec<Found>> {
         let segment = |object: ObjectMeta| {
-            let hash = place::segment_hash(object.location.as_ref())?;
+            let hash = backend::segment_hash(object.location.as_ref())?;
             Some(Found { hash, bytes: object.size, written: object.last_modified.into() })
         };
         Ok(self.list("seg")?.into_iter().filter_map(segment).collect())
@@ -258,7 +258,7 @@ async fn list(objects: Objects, prefix: Path, timeouts: Timeouts) -> Response<Ve
 }
 
 fn path_of(hash: &Hash) -> Path {
-    Path::from(place::segment(hash))
+    Path::from(backend::segment(hash))
 }
 
 /// Concurrent uploads of segments.

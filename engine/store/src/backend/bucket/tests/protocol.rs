@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use annals_db::T;
 
-use crate::bucket::client::{Environment, connect};
-use crate::bucket::*;
+use crate::backend::bucket::client::{Environment, connect};
+use crate::backend::bucket::*;
 use crate::tests::mock_server::{MockServer, Received, Reply};
 use crate::tests::{History, INCARNATION, store};
 use crate::{CachedPort, Caches, Others, Store};
@@ -167,7 +167,9 @@ fn an_outage_costs_one_deadline_however_many_segments_are_read() {
     let hashes: Vec<Hash> = (0..1_000u32).map(|n| Hash::of(&n.to_le_bytes())).collect();
     let server = MockServer::start(|_| Reply::Silence);
     let silent = bucket(&server, SHORT, &[]);
-    assert!(silent.read(&hashes).iter().all(|read| read.as_ref().is_err_and(crate::remote::is_outage)));
+    assert!(
+        silent.read(&hashes).iter().all(|read| read.as_ref().is_err_and(crate::backend::remote::is_outage))
+    );
     let requested: BTreeSet<String> =
         server.take_requests().into_iter().map(|request| request.path).collect();
     assert!(requested.len() <= 2 * MAX_CONCURRENT, "{}", requested.len());

@@ -15,8 +15,8 @@ use annals_edn::{Code, Error};
 use bytes::Bytes;
 
 use crate::Result;
+use crate::backend::{self, Found, Place};
 use crate::owned::{self, DRAFT_SUFFIX};
-use crate::place::{self, Found, Place};
 use crate::sink::Drafts;
 
 /// The files of one store.
@@ -78,7 +78,7 @@ impl Files {
         if self.expected.load(Ordering::Relaxed) && self.owner != Owner::Member {
             return Err(self.out_of_reach());
         }
-        self.create(&self.dir.join("format"), place::FORMAT.as_bytes())?;
+        self.create(&self.dir.join("format"), backend::FORMAT.as_bytes())?;
         self.is_there().map(drop)
     }
 
@@ -86,7 +86,7 @@ impl Files {
         let path = self.dir.join("format");
         match fs::read_to_string(&path) {
             Ok(format) => {
-                place::check_format(self.dir.display(), &format)?;
+                backend::check_format(self.dir.display(), &format)?;
                 self.expected.store(true, Ordering::Relaxed);
                 Ok(true)
             }
@@ -96,7 +96,7 @@ impl Files {
     }
 
     fn out_of_reach(&self) -> Error {
-        place::out_of_reach(self.dir.display())
+        backend::out_of_reach(self.dir.display())
     }
 
     pub(crate) fn dir(&self) -> &Path {
@@ -104,7 +104,7 @@ impl Files {
     }
 
     pub(crate) fn segment(&self, hash: &Hash) -> PathBuf {
-        self.dir.join(place::segment(hash))
+        self.dir.join(backend::segment(hash))
     }
 
     /// The stored bytes of a segment.
@@ -130,7 +130,7 @@ impl Files {
     /// # Errors
     /// `STORAGE`, `DISK_FULL`; `DIVERGED` when the number has another root.
     pub fn put_root(&self, incarnation: Incarnation, number: u64, root: &Hash) -> Result<()> {
-        place::put_root(self, incarnation, number, root)
+        backend::put_root(self, incarnation, number, root)
     }
 
     /// Root number `number`, if it is there.
@@ -138,7 +138,7 @@ impl Files {
     /// # Errors
     /// `STORAGE`; `DATA_LOSS` when the file holds no hash.
     pub fn root_hash(&self, incarnation: Incarnation, number: u64) -> Result<Option<Hash>> {
-        place::root_hash(self, incarnation, number)
+        backend::root_hash(self, incarnation, number)
     }
 
     /// How large a file is, and when it was written; none when somebody has removed it.
@@ -265,7 +265,7 @@ impl Place for Files {
     fn segments(&self) -> Result<Vec<Found>> {
         let mut found = Vec::new();
         for name in self.names("seg")? {
-            let Some(hash) = place::segment_hash(&format!("seg/{name}")) else { continue };
+            let Some(hash) = backend::segment_hash(&format!("seg/{name}")) else { continue };
             if let Some((bytes, written)) = self.about(&self.segment(&hash))? {
                 found.push(Found { hash, bytes, written });
             }
@@ -283,7 +283,7 @@ impl Place for Files {
     fn leftovers(&self, then: SystemTime) -> Result<Vec<String>> {
         // A corrupt segment that was set aside is kept until it has been replaced.
         let is_replaced = |name: &String| {
-            let hash = name.strip_suffix(".damaged").and_then(place::segment_hash);
+            let hash = name.strip_suffix(".damaged").and_then(backend::segment_hash);
             hash.is_some_and(|hash| self.segment(&hash).exists())
         };
         let set_aside = self.names("seg")?.into_iter().map(|name| format!("seg/{name}")).filter(is_replaced);

@@ -20,10 +20,10 @@ use annals_db::segment::Hash;
 use annals_edn::{Code, Error};
 
 use crate::Result;
+use crate::backend;
+use crate::backup::lost_files::LOST;
 use crate::collect::Collected;
-use crate::losses::LOST;
 use crate::owned;
-use crate::place;
 use crate::store::Store;
 
 const FOLDER: &str = "busy";
@@ -120,7 +120,7 @@ impl Store {
             if let Some(other) = self.at_work(&[COPY, PRUNE])?.iter().find(|other| *other != mark) {
                 return Err(occupied(other));
             }
-            let databases = place::databases(&*self.place)?;
+            let databases = backend::databases(&*self.place)?;
             let go_on = || {
                 self.place.put_text(CUT_OFF, "")?;
                 if self.is_marked(mark)? { Ok(()) } else { Err(taken_for_dead()) }

@@ -1,5 +1,10 @@
 //! The interface of a store's backend, and the names of the files in it.
 
+pub(crate) mod bucket;
+pub mod files;
+pub(crate) mod remote;
+pub(crate) mod web;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::time::SystemTime;

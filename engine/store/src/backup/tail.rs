@@ -18,8 +18,8 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 
 use crate::Result;
+use crate::backend;
 use crate::listing::Point;
-use crate::place;
 use crate::store::Store;
 
 pub(crate) const FOLDER: &str = "tails";
@@ -190,8 +190,9 @@ impl Store {
     /// Removes the pieces that a root covers, which an interrupted copy leaves behind, and all pieces of databases whose
     /// roots have been pruned.
     pub(crate) fn trim_tails(&self) -> Result<()> {
-        let files = place::files(&*self.place, FOLDER)?;
-        let incarnations: HashSet<_> = files.iter().filter_map(|file| Some(place::parts(file)?.0)).collect();
+        let files = backend::files(&*self.place, FOLDER)?;
+        let incarnations: HashSet<_> =
+            files.iter().filter_map(|file| Some(backend::parts(file)?.0)).collect();
         incarnations.into_iter().try_for_each(|incarnation| match self.newest_state(incarnation)? {
             (_, Some(newest)) => self.trim_tail(incarnation, newest.t),
             (0, None) => self.trim_tail(incarnation, T(u64::MAX)),
@@ -243,7 +244,7 @@ impl Store {
 
     /// Whether `file`, which is gone, was a piece that went further than its database does now.
     pub(crate) fn is_missed(&self, file: &str) -> Result<bool> {
-        let piece = place::parts(file).and_then(|(of, name)| Some((of, Piece::named(name)?)));
+        let piece = backend::parts(file).and_then(|(of, name)| Some((of, Piece::named(name)?)));
         let Some((incarnation, piece)) = piece else { return Ok(false) };
         let (_, root) = self.newest_state(incarnation)?;
         root.map_or(Ok(false), |root| Ok(self.last_t(incarnation, root.t)?.0 < piece.last))

@@ -88,7 +88,7 @@ fn a_copy_trusts_nothing_that_a_prune_may_have_left() {
     let copying = Copying::new();
     copying.copy.bring(copying.root, || copying.name()).unwrap();
     let leaf = copying.leaf();
-    copying.copy.place.remove(vec![place::segment(&leaf)]).unwrap();
+    copying.copy.place.remove(vec![backend::segment(&leaf)]).unwrap();
     copying.copy.place.put_text(CUT_OFF, "").unwrap();
     let dead = format!("{PRUNE}-0000000000000001");
     copying.copy.place.put_text(&dead, "1").unwrap();
