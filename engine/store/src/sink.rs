@@ -1,25 +1,11 @@
-//! Writes the segments of an index job in batches: write all, sync all, then rename all.
-//!
-//! Writing a batch before syncing any file lets one commit of the file system's journal cover them all. Each file is synced
-//! through the descriptor that wrote it, because another descriptor could miss a write error. The temporary files of an
-//! abandoned job are removed when its sink is dropped.
-
-use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+//! Writes the segments of an index job to a backend, and protects them from garbage collection until the job ends.
 
 use annals_db::build::SegmentSink;
 use annals_db::segment::Hash;
 
 use crate::Result;
-use crate::backend::Place;
-use crate::backend::files::{Files, is_out_of_files, make_folder, sync_folders, trouble};
 use crate::collect::Writing;
 use crate::traffic::{Event, happened};
-
-/// Drafts that wait before they are made durable unasked; bounds the files that a job has open.
-const MAX_DRAFTS: usize = 128;
 
 /// Puts segments into a store.
 pub struct Sink<'a> {
@@ -41,78 +27,5 @@ impl SegmentSink for Sink<'_> {
 
     fn flush(&mut self) -> Result<()> {
         self.into.flush()
-    }
-}
-
-/// Puts segments into a folder.
-pub(crate) struct Drafts<'a> {
-    files: &'a Files,
-    /// written under temporary names, not durable yet
-    drafts: Vec<Draft>,
-}
-
-struct Draft {
-    path: PathBuf,
-    /// until it was synced, or failed to be: a second sync would succeed without having written anything
-    file: Option<File>,
-    hash: Hash,
-}
-
-impl<'a> Drafts<'a> {
-    pub(crate) fn new(files: &'a Files) -> Drafts<'a> {
-        Drafts { files, drafts: Vec::new() }
-    }
-
-    fn write(&mut self, hash: Hash, stored: &[u8]) -> io::Result<()> {
-        let (path, mut file) = match self.files.draft() {
-            Err(error) if is_out_of_files(&error) && !self.drafts.is_empty() => {
-                self.settle()?;
-                self.files.draft()?
-            }
-            drafted => drafted?,
-        };
-        let written = file.write_all(stored);
-        self.drafts.push(Draft { path, file: Some(file), hash });
-        written
-    }
-
-    fn settle(&mut self) -> io::Result<()> {
-        for draft in &mut self.drafts {
-            let file = draft.file.take().ok_or_else(|| io::Error::other("an earlier write failed"))?;
-            file.sync_all()?;
-        }
-        let mut folders = BTreeSet::new();
-        while let Some(draft) = self.drafts.last() {
-            let path = self.files.segment(&draft.hash);
-            make_folder(path.parent().expect("every segment is in a folder"))?;
-            // Under its hash it is the same whoever puts it, but one that is there may be damaged.
-            fs::rename(&draft.path, &path)?;
-            folders.extend(self.files.folders_of(&path).map(Path::to_path_buf));
-            self.drafts.pop();
-        }
-        sync_folders(folders.iter().map(PathBuf::as_path))
-    }
-}
-
-impl SegmentSink for Drafts<'_> {
-    fn put(&mut self, hash: Hash, stored: &[u8]) -> Result<()> {
-        if self.drafts.is_empty() {
-            self.files.make()?;
-        }
-        self.write(hash, stored).map_err(|error| trouble(self.files.dir(), &error))?;
-        if self.drafts.len() >= MAX_DRAFTS { self.flush() } else { Ok(()) }
-    }
-
-    fn flush(&mut self) -> Result<()> {
-        self.settle().map_err(|error| trouble(self.files.dir(), &error))
-    }
-}
-
-impl Drop for Drafts<'_> {
-    fn drop(&mut self) {
-        for draft in &self.drafts {
-            // What cannot be removed stays as a file that nothing reads.
-            fs::remove_file(&draft.path).unwrap_or_default();
-        }
     }
 }

@@ -1,6 +1,8 @@
 //! A directory of write-once files. It uses `std::fs` directly: readers are synchronous, so a blocking read is one system
 //! call instead of a round trip through an async runtime.
 
+mod drafts;
+
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
@@ -14,10 +16,10 @@ use annals_db::segment::port::missing;
 use annals_edn::{Code, Error};
 use bytes::Bytes;
 
+use self::drafts::Drafts;
 use crate::Result;
 use crate::backend::{self, Found, Place};
 use crate::owned::{self, DRAFT_SUFFIX};
-use crate::sink::Drafts;
 
 /// The files of one store.
 pub struct Files {
