@@ -46,13 +46,13 @@ pub trait Roots: Send + Sync {
 /// The databases by name and by incarnation.
 pub struct Databases {
     roots: Arc<dyn Roots>,
-    known: RwLock<Known>,
+    catalog: RwLock<Catalog>,
     changed: watch::Sender<u64>,
     pub(crate) leases: Leases,
 }
 
 #[derive(Default)]
-struct Known {
+struct Catalog {
     by_name: BTreeMap<String, Arc<Database>>,
     by_incarnation: HashMap<Incarnation, Arc<Database>>,
     /// In the catalog, and not readable yet.
@@ -69,7 +69,7 @@ impl Databases {
     pub fn new(roots: Arc<dyn Roots>) -> Databases {
         Databases {
             roots,
-            known: RwLock::default(),
+            catalog: RwLock::default(),
             changed: watch::Sender::new(0),
             leases: Leases::default(),
         }
@@ -81,20 +81,20 @@ impl Databases {
     /// `DB_NOT_FOUND`; `NOT_READY` before a transactor has told which databases there are, and while this one's root
     /// cannot be read.
     pub fn get(&self, name: &str) -> Result<Arc<Database>> {
-        let known = self.read();
-        if let Some(database) = known.by_name.get(name) {
+        let catalog = self.read();
+        if let Some(database) = catalog.by_name.get(name) {
             return Ok(database.clone());
         }
-        if let Some(why) = known.unreadable.get(name) {
+        if let Some(why) = catalog.unreadable.get(name) {
             return Err(why.clone().with("database", name));
         }
-        if let Some((_, why)) = known.closed.get(name) {
+        if let Some((_, why)) = catalog.closed.get(name) {
             let message = format!("the database '{name}' cannot be read here yet: {why}");
             return Err(Error::new(Code::NotReady, message)
                 .with("database", name)
                 .hint("it is tried again all the time; check that this peer reaches the store"));
         }
-        Err(if known.heard { not_found(name) } else { unheard().with("database", name) })
+        Err(if catalog.heard { not_found(name) } else { unheard().with("database", name) })
     }
 
     /// Every database, by name, of those that can be read.
@@ -102,8 +102,8 @@ impl Databases {
     /// # Errors
     /// `NOT_READY` before a transactor has told which databases there are.
     pub fn list(&self) -> Result<Vec<Arc<Database>>> {
-        let known = self.read();
-        if known.heard { Ok(known.by_name.values().cloned().collect()) } else { Err(unheard()) }
+        let catalog = self.read();
+        if catalog.heard { Ok(catalog.by_name.values().cloned().collect()) } else { Err(unheard()) }
     }
 
     /// The database of that name, which the group has: waits until it is here too.
@@ -175,12 +175,12 @@ impl Databases {
 
     /// Forgets what a catalog message says is gone.
     pub(crate) fn forget_missing(&self, update: &v1::CatalogUpdate) {
-        let mut known = self.write();
+        let mut catalog = self.write();
         if update.snapshot {
             let listed = update.databases.iter().filter_map(|info| incarnation_of(&info.incarnation));
-            known.keep(&listed.collect());
+            catalog.keep(&listed.collect());
         }
-        update.dropped.iter().filter_map(|bytes| incarnation_of(bytes)).for_each(|id| known.forget(id));
+        update.dropped.iter().filter_map(|bytes| incarnation_of(bytes)).for_each(|id| catalog.forget(id));
     }
 
     /// Says that a catalog message has been taken.
@@ -239,27 +239,27 @@ impl Databases {
 
     pub(crate) fn add(&self, database: Database) {
         let database = Arc::new(database);
-        let mut known = self.write();
-        known.closed.remove(&database.name);
+        let mut catalog = self.write();
+        catalog.closed.remove(&database.name);
         // The name may have been another's, whose end is told in the same message.
-        if let Some(before) = known.by_name.insert(database.name.clone(), database.clone()) {
-            known.by_incarnation.remove(&before.incarnation);
+        if let Some(before) = catalog.by_name.insert(database.name.clone(), database.clone()) {
+            catalog.by_incarnation.remove(&before.incarnation);
         }
-        known.by_incarnation.insert(database.incarnation, database);
-        drop(known);
+        catalog.by_incarnation.insert(database.incarnation, database);
+        drop(catalog);
         self.changed.send_modify(|count| *count += 1);
     }
 
-    fn read(&self) -> RwLockReadGuard<'_, Known> {
-        self.known.read().expect("no holder panics")
+    fn read(&self) -> RwLockReadGuard<'_, Catalog> {
+        self.catalog.read().expect("no holder panics")
     }
 
-    fn write(&self) -> RwLockWriteGuard<'_, Known> {
-        self.known.write().expect("no holder panics")
+    fn write(&self) -> RwLockWriteGuard<'_, Catalog> {
+        self.catalog.write().expect("no holder panics")
     }
 }
 
-impl Known {
+impl Catalog {
     fn keep(&mut self, listed: &HashSet<Incarnation>) {
         self.closed.retain(|_, (id, _)| listed.contains(id));
         self.by_name.retain(|_, database| listed.contains(&database.incarnation));

@@ -22,7 +22,7 @@ use crate::feed::{Feed, Group};
 use crate::roots;
 
 /// How long one transactor is waited for before the next is asked, in each round.
-const PATIENCE: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(3600));
+const SYNC_TIMEOUT_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(3600));
 /// Between two rounds over the transactors.
 const ROUND_PAUSE: Duration = Duration::from_millis(100);
 
@@ -223,9 +223,9 @@ impl Peer {
         let deadline = Instant::now() + timeout;
         let left = || deadline.saturating_duration_since(Instant::now());
         let mut last = Error::new(Code::Unreachable, "no transactor answered");
-        let mut patience = PATIENCE;
+        let mut timeouts = SYNC_TIMEOUT_BACKOFF;
         loop {
-            let waits = patience.pause();
+            let waits = timeouts.pause();
             for endpoint in self.by_likelihood() {
                 match tokio::time::timeout(waits.min(left()), self.ask_basis(&endpoint, name, left())).await {
                     Ok(Ok(v1::SyncResponse { incarnation, t })) => {

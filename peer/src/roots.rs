@@ -6,7 +6,7 @@ use std::time::Duration;
 use annals_db::segment::{Base, Hash};
 use annals_db::{Incarnation, Lineage};
 use annals_edn::{Code, Error};
-use annals_store::{CachedPort, Caches, Others, Probe, Store};
+use annals_store::{CachedPort, Caches, Probe, RemoteSegments, Store};
 use annals_transport::{SegmentSource, TlsIdentity};
 use tokio::sync::watch;
 
@@ -44,7 +44,7 @@ pub fn published(
     let (_, nodes) = watch::channel(transactors);
     let source = SegmentSource::new(identity, nodes);
     let source = source.map_err(|error| Error::new(Code::Storage, format!("no thread to spare: {error}")))?;
-    let others: Arc<Others> = Arc::new(move |names| source.fetch(names));
+    let others: Arc<RemoteSegments> = Arc::new(move |names| source.fetch(names));
     Ok(match url {
         Some(url) => Arc::new(Stored::new(Store::open_with(url, Some(others), caches)?, url)),
         None => Arc::new(Fetched(Arc::new(CachedPort::fetched(others, caches)?))),

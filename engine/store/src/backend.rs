@@ -22,7 +22,7 @@ use crate::owned;
 pub(crate) const FORMAT: &str = "annals store 1\n";
 
 /// Write-once files under names of our own. All calls may block.
-pub(crate) trait Place: Send + Sync {
+pub(crate) trait Backend: Send + Sync {
     /// Makes the store unless it is there.
     ///
     /// # Errors
@@ -33,7 +33,7 @@ pub(crate) trait Place: Send + Sync {
     ///
     /// # Errors
     /// `STORAGE`, `DISK_FULL`; `CONFIG` for a place that does not keep what a store asks of it.
-    fn try_place(&self) -> Result<()>;
+    fn check_writable(&self) -> Result<()>;
 
     /// Whether each read is a journey, so that many should be under way at a time.
     fn is_afar(&self) -> bool {
@@ -144,8 +144,8 @@ pub(crate) fn segment_hash(name: &str) -> Option<Hash> {
 }
 
 /// The full names of the store's own files in `roots`, `tails` or `databases`.
-pub(crate) fn files(place: &dyn Place, folder: &str) -> Result<Vec<String>> {
-    let names = place.names(folder)?.into_iter().map(|name| format!("{folder}/{name}"));
+pub(crate) fn files(backend: &dyn Backend, folder: &str) -> Result<Vec<String>> {
+    let names = backend.names(folder)?.into_iter().map(|name| format!("{folder}/{name}"));
     Ok(names.filter(|name| owned::is_listable(name)).collect())
 }
 
@@ -164,8 +164,8 @@ pub(crate) fn name(incarnation: Incarnation) -> String {
 }
 
 /// The error of a place where a store must be, and is none.
-pub(crate) fn out_of_reach(place: impl Display) -> Error {
-    let message = format!("there is no store in {place}, but one is expected");
+pub(crate) fn out_of_reach(location: impl Display) -> Error {
+    let message = format!("there is no store in {location}, but one is expected");
     Error::new(Code::SegmentUnavailable, message).hint(
         "mount the volume, correct `store` in the configuration, or prepare a new store with 'annals store move'",
     )
@@ -173,43 +173,52 @@ pub(crate) fn out_of_reach(place: impl Display) -> Error {
 
 /// # Errors
 /// `FORMAT_UNSUPPORTED`, unless `format` is what this version writes.
-pub(crate) fn check_format(place: impl Display, format: &str) -> Result<()> {
+pub(crate) fn check_format(location: impl Display, format: &str) -> Result<()> {
     if format == FORMAT {
         return Ok(());
     }
     let (held, known) = (format.trim(), FORMAT.trim());
-    let message = format!("{place} has the format '{held}', but this version reads '{known}'");
+    let message = format!("{location} has the format '{held}', but this version reads '{known}'");
     Err(Error::new(Code::FormatUnsupported, message))
 }
 
 /// Names a root; the first to take a number keeps it.
-pub(crate) fn put_root(place: &dyn Place, incarnation: Incarnation, number: u64, hash: &Hash) -> Result<()> {
-    place.put_text(&root(incarnation, number), &hash.to_hex())?;
-    match root_hash(place, incarnation, number)? {
+pub(crate) fn put_root(
+    backend: &dyn Backend,
+    incarnation: Incarnation,
+    number: u64,
+    hash: &Hash,
+) -> Result<()> {
+    backend.put_text(&root(incarnation, number), &hash.to_hex())?;
+    match root_hash(backend, incarnation, number)? {
         Some(held) if held == *hash => Ok(()),
         _ => Err(Error::new(Code::Diverged, format!("a different root {number} already exists"))),
     }
 }
 
-pub(crate) fn root_hash(place: &dyn Place, incarnation: Incarnation, number: u64) -> Result<Option<Hash>> {
+pub(crate) fn root_hash(
+    backend: &dyn Backend,
+    incarnation: Incarnation,
+    number: u64,
+) -> Result<Option<Hash>> {
     let name = root(incarnation, number);
-    let Some(text) = place.text(&name)? else { return Ok(None) };
+    let Some(text) = backend.text(&name)? else { return Ok(None) };
     let hash = Hash::from_hex(text.trim()).filter(|hash| hash.to_hex() == text.trim());
     hash.map(Some).ok_or_else(|| Error::new(Code::DataLoss, format!("{name} does not contain a valid hash")))
 }
 
 /// Every database that has a root there, with its name if one is noted, and the numbers of its roots in order.
-pub(crate) fn databases(place: &dyn Place) -> Result<Vec<Listed>> {
+pub(crate) fn databases(backend: &dyn Backend) -> Result<Vec<Listed>> {
     let mut found: BTreeMap<u128, BTreeSet<u64>> = BTreeMap::new();
-    for root in files(place, "roots")? {
+    for root in files(backend, "roots")? {
         if let Some((incarnation, number)) = parts(&root) {
             found.entry(incarnation.0).or_default().extend(number.parse::<u64>());
         }
     }
-    let witnesses = Witnesses::read(place)?;
+    let witnesses = Witnesses::read(backend)?;
     let listed = found.into_iter().map(|(incarnation, numbers)| {
         let incarnation = Incarnation(incarnation);
-        let name = witnesses.name(incarnation, place.text(&name(incarnation))?);
+        let name = witnesses.name(incarnation, backend.text(&name(incarnation))?);
         Ok(Listed { incarnation, name, numbers: numbers.into_iter().collect() })
     });
     listed.collect()

@@ -13,11 +13,11 @@ use bytes::Bytes;
 use moka::sync::Cache;
 
 use crate::Result;
-use crate::backend::Place;
+use crate::backend::Backend;
 use crate::backend::remote::is_outage;
 pub use crate::disk::DiskCache;
 use crate::disk::{CachedFiles, weights};
-use crate::remote_segments::{self, Others};
+use crate::remote_segments::{self, RemoteSegments};
 use crate::traffic::{Event, Origin, Wait, came, happened};
 
 /// What the cache may hold unless told otherwise.
@@ -50,10 +50,10 @@ pub struct CachedPort {
 }
 
 struct CacheTiers {
-    place: Option<Arc<dyn Place>>,
+    backend: Option<Arc<dyn Backend>>,
     /// of what comes from afar
     disk: Option<CachedFiles>,
-    others: Option<Arc<Others>>,
+    others: Option<Arc<RemoteSegments>>,
     cache: Cache<Hash, Arc<Segment>>,
     /// something that should be in the files is not, or is damaged
     lacking: AtomicBool,
@@ -78,21 +78,21 @@ impl CachedPort {
     ///
     /// # Errors
     /// Of the folder of a disk cache.
-    pub fn fetched(others: Arc<Others>, caches: &Caches) -> Result<CachedPort> {
+    pub fn fetched(others: Arc<RemoteSegments>, caches: &Caches) -> Result<CachedPort> {
         CachedPort::with(None, Some(others), caches)
     }
 
-    /// Reads what is in `place`, and asks `others` for what is not there.
+    /// Reads what is in `backend`, and asks `others` for what is not there.
     pub(crate) fn with(
-        place: Option<Arc<dyn Place>>,
-        others: Option<Arc<Others>>,
+        backend: Option<Arc<dyn Backend>>,
+        others: Option<Arc<RemoteSegments>>,
         caches: &Caches,
     ) -> Result<CachedPort> {
         let weigh = |_: &Hash, segment: &Arc<Segment>| u32::try_from(segment.weight()).unwrap_or(u32::MAX);
         let cache = Cache::builder().max_capacity(caches.memory_bytes).weigher(weigh).build();
-        let is_near = place.as_ref().is_some_and(|place| !place.is_afar());
+        let is_near = backend.as_ref().is_some_and(|backend| !backend.is_afar());
         let disk = caches.disk.as_ref().filter(|_| !is_near).map(CachedFiles::open).transpose()?;
-        let shelf = Arc::new(CacheTiers { place, disk, others, cache, lacking: AtomicBool::new(false) });
+        let shelf = Arc::new(CacheTiers { backend, disk, others, cache, lacking: AtomicBool::new(false) });
         let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|shelf| shelf.strong_count() > 0);
         all.push(Arc::downgrade(&shelf));
@@ -157,8 +157,8 @@ impl CacheTiers {
         if let Some(kept) = self.disk.as_ref().and_then(|disk| disk.get(hash)) {
             return Ok(Arc::new(kept));
         }
-        let own = match &self.place {
-            Some(place) => place.read(&[*hash]).pop().ok_or_else(|| missing(hash)).flatten(),
+        let own = match &self.backend {
+            Some(backend) => backend.read(&[*hash]).pop().ok_or_else(|| missing(hash)).flatten(),
             None => Err(missing(hash)),
         };
         let own = own.and_then(|stored| self.take(hash, &stored, Origin::Store));
@@ -167,12 +167,12 @@ impl CacheTiers {
             return own.map(Arc::new);
         }
         self.lacking.store(true, Ordering::Relaxed);
-        if let (Some(place), Code::DataLoss) = (&self.place, trouble.code()) {
-            place.set_aside(hash)?;
+        if let (Some(backend), Code::DataLoss) = (&self.backend, trouble.code()) {
+            backend.set_aside(hash)?;
         }
         let found = remote_segments::fetch(&**others, &[*hash])?.find(|(found, _)| found == hash);
         let (_, stored) = found.ok_or_else(|| trouble.clone())?;
-        self.take(hash, &stored, Origin::Others).map(Arc::new)
+        self.take(hash, &stored, Origin::Remote).map(Arc::new)
     }
 
     /// Decodes what has come, and keeps it on the disk if that saves another journey.
@@ -193,10 +193,10 @@ impl CacheTiers {
         let mut wanted: Vec<Hash> = hashes.iter().filter(|hash| !is_at_hand(hash)).copied().collect();
         let (mut stored, _waiting) = (Vec::new(), (wanted.len() > 1).then(|| Wait::Fetch.begin()));
         if wanted.len() > 1
-            && let Some(place) = &self.place
+            && let Some(backend) = &self.backend
         {
-            if place.is_afar() {
-                let read = place.read(&wanted);
+            if backend.is_afar() {
+                let read = backend.read(&wanted);
                 for (hash, read) in std::mem::take(&mut wanted).into_iter().zip(read) {
                     match read {
                         Ok(read) => stored.push((hash, read, Origin::Store)),
@@ -207,7 +207,7 @@ impl CacheTiers {
                     }
                 }
             } else if self.others.is_some() {
-                let mut here = place.have(&wanted)?.into_iter();
+                let mut here = backend.have(&wanted)?.into_iter();
                 wanted.retain(|_| here.next() == Some(false));
             } else {
                 wanted.clear();
@@ -217,7 +217,7 @@ impl CacheTiers {
             && let Some(others) = &self.others
         {
             let found = remote_segments::fetch(&**others, &wanted)?;
-            stored.extend(found.map(|(hash, stored)| (hash, stored, Origin::Others)));
+            stored.extend(found.map(|(hash, stored)| (hash, stored, Origin::Remote)));
         }
         let taken = stored.into_iter().map(|(hash, stored, origin)| {
             let segment = Arc::new(self.take(&hash, &stored, origin)?);

@@ -134,7 +134,7 @@ impl Store {
     pub fn collect(&self, roots: &[Hash], quiet: Duration, dry_run: bool) -> Result<Option<Collected>> {
         let Ok(_alone) = self.claims.bringing.try_write() else { return Ok(None) };
         self.refuse_copy()?;
-        let listed = backend::databases(&*self.place)?;
+        let listed = backend::databases(&*self.backend)?;
         let (ours, others): (Vec<_>, Vec<_>) =
             listed.into_iter().partition(|database| self.is_ours(database.incarnation));
         let mut roots = roots.to_vec();
@@ -164,7 +164,7 @@ impl Store {
             needed.extend(Base::open(*root, self.port())?.reachable()?);
         }
         let (mut garbage, mut collected) = (Vec::new(), Collected::default());
-        let found = self.place.segments()?;
+        let found = self.backend.segments()?;
         {
             let mut claimed = self.claims.lock();
             claimed.segments.retain(|hash, _| !needed.contains(hash));
@@ -187,13 +187,13 @@ impl Store {
         self.put_in_order(&mut garbage, idle);
         // Names first: whoever finds one finds all below it.
         go_on()?;
-        self.place.remove(names)?;
+        self.backend.remove(names)?;
         for some in garbage.chunks(BATCH) {
             go_on()?;
-            self.place.remove(some.iter().map(backend::segment).collect())?;
+            self.backend.remove(some.iter().map(backend::segment).collect())?;
             happened(Event::Collected, some.len());
         }
-        self.place.remove(self.place.leftovers(written_before - SKEW)?)?;
+        self.backend.remove(self.backend.leftovers(written_before - SKEW)?)?;
         Ok(collected)
     }
 
@@ -203,7 +203,7 @@ impl Store {
         for Listed { incarnation, numbers, name } in databases {
             let mut left = numbers.len();
             for number in numbers {
-                let root = match backend::root_hash(&*self.place, *incarnation, *number) {
+                let root = match backend::root_hash(&*self.backend, *incarnation, *number) {
                     // It leads nowhere.
                     Err(error) if error.code() == Code::DataLoss => None,
                     root => root?,
@@ -238,7 +238,7 @@ impl Store {
                 }
                 None => false,
             });
-            let read = self.place.read(&some.iter().map(|(hash, _)| *hash).collect::<Vec<_>>());
+            let read = self.backend.read(&some.iter().map(|(hash, _)| *hash).collect::<Vec<_>>());
             for ((hash, height), read) in some.into_iter().zip(read) {
                 // Below one that cannot be read there is no order to keep.
                 if let Ok(directory) = read.and_then(|stored| Segment::decode(&hash, &stored)) {

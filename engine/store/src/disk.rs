@@ -48,7 +48,7 @@ impl CachedFiles {
     pub(crate) fn open(config: &DiskCache) -> Result<CachedFiles> {
         let failed = |error: std::io::Error| trouble(&config.folder, &error);
         fs::create_dir_all(&config.folder).map_err(failed)?;
-        let place = config.folder.clone();
+        let backend = config.folder.clone();
         let sizes = Cache::builder()
             .max_capacity(config.bytes >> 10)
             .weigher(|_: &Hash, size: &u32| *size)
@@ -56,7 +56,7 @@ impl CachedFiles {
                 // Two readers that fetch a segment at a time both put it: the file is that of the second one then.
                 if cause != RemovalCause::Replaced {
                     // What cannot be removed is counted again at the next start.
-                    fs::remove_file(path(&place, &hash)).unwrap_or_default();
+                    fs::remove_file(path(&backend, &hash)).unwrap_or_default();
                 }
             })
             .build();

@@ -12,8 +12,8 @@ use annals_edn::{Code, Error};
 use bytes::Bytes;
 
 use crate::Result;
-use crate::backend::Place;
-use crate::remote_segments::{self, Others};
+use crate::backend::Backend;
+use crate::remote_segments::{self, RemoteSegments};
 
 /// Segments that are asked for at a time.
 const BATCH: usize = 32;
@@ -21,26 +21,26 @@ const BATCH: usize = 32;
 /// Segments by name, each with its height.
 type SegmentHeights = BTreeMap<Hash, u8>;
 
-pub(crate) fn fill(place: &dyn Place, others: &Others, root: Hash, thorough: bool) -> Result<()> {
-    if !thorough && place.have(&[root])? == [true] {
+pub(crate) fn fill(backend: &dyn Backend, others: &RemoteSegments, root: Hash, thorough: bool) -> Result<()> {
+    if !thorough && backend.have(&[root])? == [true] {
         return Ok(());
     }
-    let mut sink = place.sink();
+    let mut sink = backend.sink();
     // Directories that were fetched, by their distance from the root.
     let (mut directories, mut gap, mut written) = (Vec::new(), None, Vec::new());
     let mut level = SegmentHeights::from([(root, u8::MAX)]);
     while !level.is_empty() {
         let (mut lacking, mut below) = (Vec::new(), SegmentHeights::new());
-        let here = place.have(&level.keys().copied().collect::<Vec<_>>())?;
+        let here = backend.have(&level.keys().copied().collect::<Vec<_>>())?;
         for ((hash, height), is_here) in level.into_iter().zip(here) {
             if !is_here {
                 lacking.push((hash, height));
-            } else if thorough && (height > 0 || place.verifies_leaves()) {
-                match read(place, &hash) {
+            } else if thorough && (height > 0 || backend.verifies_leaves()) {
+                match read(backend, &hash) {
                     Ok(directory) => below.extend(directory.names(height)),
                     // Any other trouble says nothing about the bytes.
                     Err(error) if error.code() == Code::DataLoss => {
-                        place.set_aside(&hash)?;
+                        backend.set_aside(&hash)?;
                         lacking.push((hash, height));
                     }
                     Err(error) => return Err(error),
@@ -72,12 +72,12 @@ pub(crate) fn fill(place: &dyn Place, others: &Others, root: Hash, thorough: boo
         some.iter().try_for_each(|(hash, stored)| sink.put(*hash, stored))?;
         sink.flush()?;
     }
-    if thorough && place.is_afar() { expect_readable(place, &written) } else { Ok(()) }
+    if thorough && backend.is_afar() { expect_readable(backend, &written) } else { Ok(()) }
 }
 
 /// An upload does not always make an archived segment readable: the new object may inherit its storage class.
-fn expect_readable(place: &dyn Place, written: &[Hash]) -> Result<()> {
-    let Some(at) = place.have(written)?.iter().position(|is_here| !is_here) else { return Ok(()) };
+fn expect_readable(backend: &dyn Backend, written: &[Hash]) -> Result<()> {
+    let Some(at) = backend.have(written)?.iter().position(|is_here| !is_here) else { return Ok(()) };
     let message =
         format!("segment {} was uploaded but cannot be read: it is archived or deleted", written[at]);
     Err(Error::new(Code::Storage, message).hint(
@@ -86,14 +86,14 @@ fn expect_readable(place: &dyn Place, written: &[Hash]) -> Result<()> {
 }
 
 /// A segment as it lies there, verified.
-pub(crate) fn read(place: &dyn Place, hash: &Hash) -> Result<Segment> {
-    let stored = place.read(&[*hash]).pop().ok_or_else(|| missing(hash))??;
+pub(crate) fn read(backend: &dyn Backend, hash: &Hash) -> Result<Segment> {
+    let stored = backend.read(&[*hash]).pop().ok_or_else(|| missing(hash))??;
     Segment::decode(hash, &stored)
 }
 
 /// Hands those of `wanted` that somebody has to `take`, verified; answers with one that nobody has.
 fn fetch(
-    others: &Others,
+    others: &RemoteSegments,
     wanted: &[(Hash, u8)],
     mut take: impl FnMut(Hash, u8, Bytes, Segment) -> Result<()>,
 ) -> Result<Option<Hash>> {

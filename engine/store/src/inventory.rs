@@ -14,7 +14,7 @@ use annals_db::segment::Hash;
 use annals_edn::{Code, Error};
 
 use crate::Result;
-use crate::backend::{self, Listed, Place};
+use crate::backend::{self, Backend, Listed};
 use crate::backup::lost_files::LOST;
 use crate::backup::tail;
 use crate::owned;
@@ -47,7 +47,7 @@ impl Store {
     /// # Errors
     /// `CONFIG`; those of the backend.
     pub fn refuse_foreign_listing(&self) -> Result<()> {
-        match self.place.text(LISTING)? {
+        match self.backend.text(LISTING)? {
             // Earlier versions wrote an empty one into a new backup.
             Some(text) if text.is_empty() && self.is_there()? => Ok(()),
             Some(text) if !owned::is_list_of_files(&text) => Err(owned::in_the_way(LISTING)),
@@ -56,7 +56,7 @@ impl Store {
     }
 
     fn write_listing(&self) -> Result<()> {
-        self.place.make()?;
+        self.backend.make()?;
         let lost = self.note_losses()?.then(|| LOST.to_owned());
         let mut written = None;
         // Until it is true once written: it may have replaced the newer one of another process.
@@ -66,7 +66,7 @@ impl Store {
             if written.as_ref() == Some(&names) {
                 return Ok(());
             }
-            self.place
+            self.backend
                 .replace_text(LISTING, &format!("{HASH_LINE}{}\n{names}", Hash::of(names.as_bytes())))?;
             written = Some(names);
         }
@@ -77,7 +77,7 @@ impl Store {
     /// # Errors
     /// Those of the place.
     pub fn verify_names(&self) -> Result<Vec<Error>> {
-        let mut flaws = Vec::from_iter(self.place.text(LISTING)?.and_then(|text| listed(&text).err()));
+        let mut flaws = Vec::from_iter(self.backend.text(LISTING)?.and_then(|text| listed(&text).err()));
         match self.refuse_losses() {
             Err(error) if error.code() == Code::DataLoss => flaws.push(error),
             checked => checked?,
@@ -94,7 +94,7 @@ impl Store {
     /// # Errors
     /// Those of the place.
     pub fn mend_names(&self) -> Result<Vec<String>> {
-        if !self.is_of_cluster()? && self.place.text(LISTING)?.is_some_and(|text| listed(&text).is_err()) {
+        if !self.is_of_cluster()? && self.backend.text(LISTING)?.is_some_and(|text| listed(&text).is_err()) {
             self.write_listing()?;
         }
         let mut mended: Vec<(String, String)> = self
@@ -103,22 +103,25 @@ impl Store {
             .map(|(incarnation, name)| (backend::name(incarnation), name))
             .collect();
         let segments: BTreeSet<String> =
-            self.place.segments()?.iter().map(|found| found.hash.to_hex()).collect();
-        for file in backend::files(&*self.place, ROOTS)? {
-            let Some(said) = self.place.text(&file)?.filter(|said| !segments.contains(said)) else {
+            self.backend.segments()?.iter().map(|found| found.hash.to_hex()).collect();
+        for file in backend::files(&*self.backend, ROOTS)? {
+            let Some(said) = self.backend.text(&file)?.filter(|said| !segments.contains(said)) else {
                 continue;
             };
             let right = |hex: &str| hex.chars().zip(said.chars()).filter(|(x, y)| x == y).count();
             let meant = segments.iter().find(|hex| right(hex) + WRONG_DIGITS >= hex.len());
             mended.extend(meant.map(|hex| (file, hex.clone())));
         }
-        mended.into_iter().map(|(file, text)| self.place.replace_text(&file, &text).map(|()| file)).collect()
+        mended
+            .into_iter()
+            .map(|(file, text)| self.backend.replace_text(&file, &text).map(|()| file))
+            .collect()
     }
 
     pub(crate) fn listable(&self) -> Result<BTreeSet<String>> {
         let mut names = BTreeSet::new();
         for folder in LISTED {
-            names.extend(backend::files(&*self.place, folder)?);
+            names.extend(backend::files(&*self.backend, folder)?);
         }
         Ok(names)
     }
@@ -127,7 +130,7 @@ impl Store {
     fn misnamed(&self) -> Result<Vec<(Incarnation, String)>> {
         let mut found = Vec::new();
         for Listed { incarnation, name, .. } in self.databases()? {
-            if self.place.text(&backend::name(incarnation))? != name {
+            if self.backend.text(&backend::name(incarnation))? != name {
                 found.extend(name.map(|name| (incarnation, name)));
             }
         }
@@ -160,9 +163,9 @@ fn damaged(file: &str) -> Error {
 pub(crate) struct Witnesses(HashMap<String, Vec<String>>);
 
 impl Witnesses {
-    pub(crate) fn read(place: &dyn Place) -> Result<Witnesses> {
+    pub(crate) fn read(backend: &dyn Backend) -> Result<Witnesses> {
         let mut names: HashMap<String, Vec<String>> = HashMap::new();
-        for (incarnation, name) in place.names(DATABASES)?.iter().filter_map(|file| file.split_once('.')) {
+        for (incarnation, name) in backend.names(DATABASES)?.iter().filter_map(|file| file.split_once('.')) {
             names.entry(incarnation.to_owned()).or_default().push(name.to_owned());
         }
         Ok(Witnesses(names))
@@ -180,9 +183,9 @@ impl Witnesses {
 }
 
 /// Notes what people call a database; the first name stays.
-pub(crate) fn put_name(place: &dyn Place, incarnation: Incarnation, name: &str) -> Result<()> {
-    place.put_text(&backend::name(incarnation), name)?;
-    witness(incarnation, name).map_or(Ok(()), |file| place.put_text(&file, ""))
+pub(crate) fn put_name(backend: &dyn Backend, incarnation: Incarnation, name: &str) -> Result<()> {
+    backend.put_text(&backend::name(incarnation), name)?;
+    witness(incarnation, name).map_or(Ok(()), |file| backend.put_text(&file, ""))
 }
 
 /// The files of that name, in the order in which they go.

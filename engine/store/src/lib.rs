@@ -20,7 +20,7 @@
 //!
 //! Either all processes of a cluster share a store, or each member has its own and fetches missing segments from the others.
 //!
-//! Layout: [`store`] is the entry point. `location` parses URLs; `place` is the interface of the backends [`files`],
+//! Layout: [`store`] is the entry point. `location` parses URLs; `backend` is the interface of the backends [`files`],
 //! `bucket` and `web`; `remote` retries the requests of the last two; `owned` recognises the store's own files. [`cache`],
 //! `disk` and [`config`] serve reads, and [`sink`] writes. `fill` fetches a root's segments from [`others`], [`walk`]
 //! traverses them, `collect` removes garbage, [`listing`] lists databases, and [`traffic`] counts. Backups add `busy`
@@ -57,14 +57,14 @@ pub use config::CacheConfig;
 pub use listing::{Kept, Point, Unreadable};
 pub use location::{Location, directory, url_of};
 pub use probe::Probe;
-pub use remote_segments::Others;
+pub use remote_segments::RemoteSegments;
 pub use sink::Sink;
 pub use store::Store;
 pub use walk::Walk;
 
 // Paths that earlier releases exported.
 #[doc(hidden)]
-pub use {backend::files, remote_segments as others};
+pub use {backend::files, remote_segments as others, remote_segments::Others};
 
 /// What every call answers.
 pub type Result<T, E = annals_edn::Error> = std::result::Result<T, E>;

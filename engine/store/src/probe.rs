@@ -58,8 +58,8 @@ impl Probe {
         } else if self.expected.load(Ordering::Relaxed) && !self.store.is_own() {
             return Err(backend::out_of_reach(&self.location));
         }
-        if self.writes && !(self.store.place.is_afar() && self.writable.load(Ordering::Relaxed)) {
-            self.store.place.try_place()?;
+        if self.writes && !(self.store.backend.is_afar() && self.writable.load(Ordering::Relaxed)) {
+            self.store.backend.check_writable()?;
             self.writable.store(true, Ordering::Relaxed);
         }
         Ok(())

@@ -10,9 +10,16 @@ pub type Name = [u8; 32];
 
 /// Asks whoever else may have a segment for its stored bytes. Answers with those of the named ones that somebody has, in
 /// any order; the asker verifies them. Called on threads that may block.
-pub type Others = dyn Fn(&[Name]) -> Result<Vec<(Name, Bytes)>> + Send + Sync;
+pub type RemoteSegments = dyn Fn(&[Name]) -> Result<Vec<(Name, Bytes)>> + Send + Sync;
 
-pub(crate) fn fetch(others: &Others, hashes: &[Hash]) -> Result<impl Iterator<Item = (Hash, Bytes)> + use<>> {
+/// The name of [`RemoteSegments`] in earlier releases.
+#[doc(hidden)]
+pub type Others = RemoteSegments;
+
+pub(crate) fn fetch(
+    others: &RemoteSegments,
+    hashes: &[Hash],
+) -> Result<impl Iterator<Item = (Hash, Bytes)> + use<>> {
     let names: Vec<Name> = hashes.iter().map(|hash| hash.0).collect();
     Ok(others(&names)?.into_iter().map(|(name, stored)| (Hash(name), stored)))
 }

@@ -17,7 +17,7 @@ use crate::backend::bucket::Bucket;
 use crate::backend::files::Files;
 use crate::backend::remote::{Timeouts, is_outage, is_remote};
 use crate::backend::web::Web;
-use crate::backend::{self, Listed, Place};
+use crate::backend::{self, Backend, Listed};
 use crate::cache::{self, CachedPort, Caches};
 use crate::collect::Claims;
 use crate::fill::fill;
@@ -25,7 +25,7 @@ use crate::inventory;
 use crate::location::{Address, Location};
 #[doc(hidden)]
 pub use crate::location::{directory, url_of};
-use crate::remote_segments::{self, Name, Others};
+use crate::remote_segments::{self, Name, RemoteSegments};
 use crate::sink::Sink;
 use crate::traffic::{Event, happened};
 use crate::walk::{AT_A_TIME, Walk};
@@ -33,12 +33,12 @@ use crate::walk::{AT_A_TIME, Walk};
 /// A place of segments and roots. Clones share it.
 #[derive(Clone)]
 pub struct Store {
-    pub(crate) place: Arc<dyn Place>,
+    pub(crate) backend: Arc<dyn Backend>,
     port: Arc<CachedPort>,
     /// of one process alone: who has what is missing here
-    others: Option<Arc<Others>>,
+    others: Option<Arc<RemoteSegments>>,
     /// of one that several processes share: who has what was written before it was theirs
-    lenders: Option<Arc<Others>>,
+    lenders: Option<Arc<RemoteSegments>>,
     pub(crate) claims: Arc<Claims>,
     /// the roots that are being brought here: two fills of one would fetch the same twice
     filling: Arc<Mutex<HashMap<Hash, Arc<Mutex<()>>>>>,
@@ -59,7 +59,7 @@ impl Store {
     ///
     /// # Errors
     /// Those of [`Store::open`].
-    pub fn open_beside(url: &str, others: Option<Arc<Others>>) -> Result<Store> {
+    pub fn open_beside(url: &str, others: Option<Arc<RemoteSegments>>) -> Result<Store> {
         Store::open_with(url, others, &Caches::default())
     }
 
@@ -67,10 +67,10 @@ impl Store {
     ///
     /// # Errors
     /// Those of [`Store::open`], and of the folder of a disk cache.
-    pub fn open_with(url: &str, others: Option<Arc<Others>>, caches: &Caches) -> Result<Store> {
-        let place = place_of(url, false)?;
-        let port = CachedPort::with(Some(place.clone()), others, caches)?;
-        Ok(Store::of(place, port, None))
+    pub fn open_with(url: &str, others: Option<Arc<RemoteSegments>>, caches: &Caches) -> Result<Store> {
+        let backend = place_of(url, false)?;
+        let port = CachedPort::with(Some(backend.clone()), others, caches)?;
+        Ok(Store::of(backend, port, None))
     }
 
     /// The store at `url`, which all members of a group share. Roots that it lacks, because the group had another store
@@ -78,22 +78,26 @@ impl Store {
     ///
     /// # Errors
     /// Those of [`Store::open`], and of the folder of a disk cache.
-    pub fn shared_with(url: &str, others: Arc<Others>, caches: &Caches) -> Result<Store> {
+    pub fn shared_with(url: &str, others: Arc<RemoteSegments>, caches: &Caches) -> Result<Store> {
         Location::parse(url)?.expect_writable()?;
         let lenders = Some(others.clone());
         Ok(Store { lenders, ..Store::open_with(url, Some(others), caches)? })
     }
 
-    pub(crate) fn of(place: Arc<dyn Place>, port: CachedPort, others: Option<Arc<Others>>) -> Store {
+    pub(crate) fn of(
+        backend: Arc<dyn Backend>,
+        port: CachedPort,
+        others: Option<Arc<RemoteSegments>>,
+    ) -> Store {
         let (port, claims, filling, known) = (Arc::new(port), Arc::default(), Arc::default(), Arc::default());
-        Store { place, port, others, lenders: None, claims, filling, known }
+        Store { backend, port, others, lenders: None, claims, filling, known }
     }
 
     /// The store that one member keeps for itself in `dir`; what is missing there, `others` have.
     ///
     /// # Errors
     /// Those of the directory.
-    pub fn own(dir: &Path, others: Arc<Others>) -> Result<Store> {
+    pub fn own(dir: &Path, others: Arc<RemoteSegments>) -> Result<Store> {
         Store::own_with(dir, others, &Caches::default())
     }
 
@@ -101,21 +105,21 @@ impl Store {
     ///
     /// # Errors
     /// Those of the directory.
-    pub fn own_with(dir: &Path, others: Arc<Others>, caches: &Caches) -> Result<Store> {
-        let place: Arc<dyn Place> = Arc::new(Files::open_own(dir)?);
-        let port = CachedPort::with(Some(place.clone()), Some(others.clone()), caches)?;
-        Ok(Store::of(place, port, Some(others)))
+    pub fn own_with(dir: &Path, others: Arc<RemoteSegments>, caches: &Caches) -> Result<Store> {
+        let backend: Arc<dyn Backend> = Arc::new(Files::open_own(dir)?);
+        let port = CachedPort::with(Some(backend.clone()), Some(others.clone()), caches)?;
+        Ok(Store::of(backend, port, Some(others)))
     }
 
     /// The store at `url`, of which this process alone takes care: what is missing there, `others` have.
     ///
     /// # Errors
     /// Those of [`Store::open`].
-    pub fn own_at(url: &str, others: Arc<Others>) -> Result<Store> {
-        let place = place_of(url, true)?;
-        place.make()?;
-        let port = CachedPort::with(Some(place.clone()), Some(others.clone()), &Caches::default())?;
-        Ok(Store::of(place, port, Some(others)))
+    pub fn own_at(url: &str, others: Arc<RemoteSegments>) -> Result<Store> {
+        let backend = place_of(url, true)?;
+        backend.make()?;
+        let port = CachedPort::with(Some(backend.clone()), Some(others.clone()), &Caches::default())?;
+        Ok(Store::of(backend, port, Some(others)))
     }
 
     /// See [`CachedPort::tidy`].
@@ -146,7 +150,7 @@ impl Store {
     }
 
     fn complete(&self, root: Hash, thorough: bool) -> Result<()> {
-        let nobody: Arc<Others> = Arc::new(|_| Ok(Vec::new()));
+        let nobody: Arc<RemoteSegments> = Arc::new(|_| Ok(Vec::new()));
         let others = match (&self.others, &self.lenders) {
             (Some(others), _) => others,
             (None, Some(lenders)) if thorough || self.read_expected(&root)?.is_none() => lenders,
@@ -160,7 +164,7 @@ impl Store {
         if thorough {
             self.port.lacking().store(false, Ordering::Relaxed);
         }
-        let filled = self.place.make().and_then(|()| fill(&*self.place, &**others, root, thorough));
+        let filled = self.backend.make().and_then(|()| fill(&*self.backend, &**others, root, thorough));
         self.filling.lock().unwrap_or_else(PoisonError::into_inner).remove(&root);
         filled
     }
@@ -171,8 +175,8 @@ impl Store {
         let _bringing = self.claims.bring();
         self.claims.claim_segments([*hash]);
         // What cannot be told is fetched, or given, once more. A bucket compares by itself what it keeps.
-        match self.place.is_afar() {
-            true => self.place.have(&[*hash]).is_ok_and(|here| here == [true]),
+        match self.backend.is_afar() {
+            true => self.backend.have(&[*hash]).is_ok_and(|here| here == [true]),
             false => self.stored(hash).is_ok_and(|stored| stored.is_some()),
         }
     }
@@ -184,7 +188,7 @@ impl Store {
     pub fn lend(&self, names: &[Name]) -> Result<Vec<(Name, Bytes)>> {
         let hashes: Vec<Hash> = names.iter().copied().map(Hash).collect();
         let mut found = Vec::new();
-        for (hash, read) in hashes.iter().zip(self.place.read(&hashes)) {
+        for (hash, read) in hashes.iter().zip(self.backend.read(&hashes)) {
             match read {
                 Err(error) if error.code() == Code::SegmentUnavailable && !is_remote(&error) => {}
                 read => found.push((hash.0, self.verified(hash, read?)?)),
@@ -213,7 +217,7 @@ impl Store {
     /// emptied: then another is due.
     #[must_use]
     pub fn is_lacking(&self) -> bool {
-        self.port.lacking().load(Ordering::Relaxed) || self.place.is_emptied()
+        self.port.lacking().load(Ordering::Relaxed) || self.backend.is_emptied()
     }
 
     /// The stored bytes of a segment, for another node; none where it is not here.
@@ -223,7 +227,7 @@ impl Store {
     /// brings them back; those of the directory.
     pub fn stored(&self, hash: &Hash) -> Result<Option<Bytes>> {
         // A failed read marks a directory that has no store yet as unmounted. A request from outside must not do that.
-        if !self.place.is_afar() && self.place.have(&[*hash])? == [false] && !self.is_there()? {
+        if !self.backend.is_afar() && self.backend.have(&[*hash])? == [false] && !self.is_there()? {
             return Ok(None);
         }
         self.read_expected(hash)
@@ -231,7 +235,7 @@ impl Store {
 
     /// Reads a segment that something refers to. If its directory has no store, none is created there afterwards.
     fn read_expected(&self, hash: &Hash) -> Result<Option<Bytes>> {
-        let stored = match self.place.read(&[*hash]).pop() {
+        let stored = match self.backend.read(&[*hash]).pop() {
             Some(Err(error)) if error.code() != Code::SegmentUnavailable => return Err(error),
             read => read.and_then(Result::ok),
         };
@@ -244,7 +248,7 @@ impl Store {
         }
         happened(Event::Damaged, 1);
         if self.is_own() {
-            self.place.set_aside(hash)?;
+            self.backend.set_aside(hash)?;
             self.port.lacking().store(true, Ordering::Relaxed);
         }
         Err(Error::new(Code::DataLoss, format!("segment {hash} is damaged")).with("segment", hash))
@@ -255,7 +259,7 @@ impl Store {
     /// # Errors
     /// Those of the place.
     pub fn is_there(&self) -> Result<bool> {
-        Ok(self.place.text("format")?.is_some())
+        Ok(self.backend.text("format")?.is_some())
     }
 
     /// Refuses a place where there is no store: it is not mounted, or another one is meant. A place that does not
@@ -272,7 +276,7 @@ impl Store {
     /// # Errors
     /// Those of the directory.
     pub fn try_place(&self) -> Result<()> {
-        self.place.try_place()
+        self.backend.check_writable()
     }
 
     /// Where database values read their segments.
@@ -289,7 +293,7 @@ impl Store {
     /// Where an index job puts its segments; all are durable when its `flush` returns.
     #[must_use]
     pub fn sink(&self) -> Sink<'_> {
-        Sink::new(self.place.sink(), self.claims.write())
+        Sink::new(self.backend.sink(), self.claims.write())
     }
 
     /// Keeps all below a root that is whole here, and which nobody knows yet, from being collected.
@@ -313,7 +317,7 @@ impl Store {
     /// `DIVERGED` when the number has another root; those of the directory.
     pub fn put_root(&self, incarnation: Incarnation, number: u64, root: &Hash) -> Result<()> {
         self.know(incarnation);
-        backend::put_root(&*self.place, incarnation, number, root)
+        backend::put_root(&*self.backend, incarnation, number, root)
     }
 
     /// Names root number `number`, of a database that people call `name`.
@@ -328,7 +332,7 @@ impl Store {
         root: &Hash,
     ) -> Result<()> {
         // The name first: a root that is found is not named again.
-        inventory::put_name(&*self.place, incarnation, name)?;
+        inventory::put_name(&*self.backend, incarnation, name)?;
         self.put_root(incarnation, number, root)
     }
 
@@ -339,8 +343,8 @@ impl Store {
     /// Those of the place.
     pub fn unname(&self, incarnation: Incarnation) -> Result<()> {
         let roots = self.numbers(incarnation)?.into_iter().map(|number| backend::root(incarnation, number));
-        let name = self.place.text(&backend::name(incarnation))?;
-        self.place.remove(roots.chain(inventory::name_files(incarnation, name.as_deref())).collect())
+        let name = self.backend.text(&backend::name(incarnation))?;
+        self.backend.remove(roots.chain(inventory::name_files(incarnation, name.as_deref())).collect())
     }
 
     fn know(&self, incarnation: Incarnation) {
@@ -357,7 +361,7 @@ impl Store {
     /// # Errors
     /// Those of the directory.
     pub fn databases(&self) -> Result<Vec<Listed>> {
-        backend::databases(&*self.place)
+        backend::databases(&*self.backend)
     }
 
     /// The hash of root number `number`.
@@ -365,7 +369,7 @@ impl Store {
     /// # Errors
     /// Those of the directory; `DATA_LOSS` when the file holds none.
     pub fn root(&self, incarnation: Incarnation, number: u64) -> Result<Option<Hash>> {
-        backend::root_hash(&*self.place, incarnation, number)
+        backend::root_hash(&*self.backend, incarnation, number)
     }
 
     /// Puts stored segments here, each under the hash of its bytes; durable when this returns.
@@ -421,7 +425,7 @@ impl Store {
             if some.is_empty() {
                 return Ok((segments, bytes));
             }
-            let read = self.place.read(&some.iter().map(|(hash, _)| *hash).collect::<Vec<_>>());
+            let read = self.backend.read(&some.iter().map(|(hash, _)| *hash).collect::<Vec<_>>());
             for ((hash, height), read) in some.into_iter().zip(read) {
                 match read.and_then(|stored| Ok((Segment::decode(&hash, &stored)?, stored.len()))) {
                     Ok((segment, size)) => {
@@ -441,7 +445,7 @@ impl Store {
     /// # Errors
     /// Those of the directory.
     pub fn set_aside(&self, hash: &Hash) -> Result<()> {
-        if self.place.have(&[*hash])? == [true] { self.place.set_aside(hash) } else { Ok(()) }
+        if self.backend.have(&[*hash])? == [true] { self.backend.set_aside(hash) } else { Ok(()) }
     }
 
     /// The newest root at or after number `from`: a reader with nothing but the store finds its way with it.
@@ -456,12 +460,12 @@ impl Store {
 
     /// The numbers of the roots that a database has here, in no order.
     pub(crate) fn numbers(&self, incarnation: Incarnation) -> Result<Vec<u64>> {
-        let names = self.place.names(&format!("roots/{}", incarnation.to_hex()))?;
+        let names = self.backend.names(&format!("roots/{}", incarnation.to_hex()))?;
         Ok(names.iter().filter_map(|number| number.parse().ok()).collect())
     }
 }
 
-fn place_of(url: &str, own: bool) -> Result<Arc<dyn Place>> {
+fn place_of(url: &str, own: bool) -> Result<Arc<dyn Backend>> {
     let location = Location::parse(url)?;
     Ok(match &location.address {
         Address::Directory(dir) if own => Arc::new(Files::open_copy(dir)?),

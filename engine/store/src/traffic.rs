@@ -9,7 +9,7 @@ pub(crate) enum Origin {
     Memory,
     Disk,
     Store,
-    Others,
+    Remote,
 }
 
 /// What was asked of a bucket.
@@ -37,15 +37,15 @@ pub(crate) enum Wait {
 }
 
 /// Counts the time until it is dropped.
-pub(crate) struct Waiting(Wait, Instant);
+pub(crate) struct WaitTimer(Wait, Instant);
 
 impl Wait {
-    pub(crate) fn begin(self) -> Waiting {
-        Waiting(self, Instant::now())
+    pub(crate) fn begin(self) -> WaitTimer {
+        WaitTimer(self, Instant::now())
     }
 }
 
-impl Drop for Waiting {
+impl Drop for WaitTimer {
     fn drop(&mut self) {
         WAITED_NS[self.0 as usize].fetch_add(self.1.elapsed().as_nanos() as u64, Ordering::Relaxed);
     }
@@ -107,7 +107,7 @@ pub fn segments() -> [(&'static str, u64, u64); 4] {
         of(Origin::Memory, "memory"),
         of(Origin::Disk, "disk"),
         of(Origin::Store, "store"),
-        of(Origin::Others, "others"),
+        of(Origin::Remote, "others"),
     ]
 }
 

@@ -20,7 +20,7 @@ use crate::database::FramesTaken;
 use crate::databases::{Databases, incarnation_of};
 
 /// Heartbeats, two a second, that a database may stand still while it is behind.
-const PATIENCE: u32 = 6;
+const MAX_STALLED_HEARTBEATS: u32 = 6;
 /// It doubles with each subscription that did not help, so often at most.
 const DOUBLINGS: u32 = 5;
 /// Heartbeats between two attempts to read a root, at most.
@@ -222,7 +222,7 @@ impl Reception {
 
     /// Looks at what was behind already at the last heartbeat.
     fn judge(&mut self) -> Result<()> {
-        let patience = PATIENCE << self.in_vain.min(DOUBLINGS);
+        let max_stalled = MAX_STALLED_HEARTBEATS << self.in_vain.min(DOUBLINGS);
         let mut hopeless = None;
         let Reception { databases, outgoing, due, lagging, .. } = self;
         lagging.retain(|id, lag| {
@@ -238,7 +238,7 @@ impl Reception {
                 return true;
             }
             lag.beats += 1;
-            if lag.beats == patience {
+            if lag.beats == max_stalled {
                 let (t, committed) = (lag.basis, lag.basis + database.lag());
                 tracing::warn!(
                     database = database.name,
@@ -249,7 +249,7 @@ impl Reception {
                 lag.stuck = true;
                 outgoing.resume(*id);
             }
-            if lag.beats >= 2 * patience && !due.contains_key(id) {
+            if lag.beats >= 2 * max_stalled && !due.contains_key(id) {
                 hopeless = Some(database);
             }
             true

@@ -1,7 +1,7 @@
 //! A store in an object store: S3 and compatible services, Google Cloud Storage or Azure Blob Storage.
 //!
 //! Beyond storing objects, the service must support conditional creation (`If-None-Match`), which
-//! [`Bucket::try_place`] tests. [`crate::backend::remote`] describes retries and deadlines.
+//! [`Bucket::check_writable`] tests. [`crate::backend::remote`] describes retries and deadlines.
 
 mod client;
 
@@ -23,7 +23,7 @@ use url::Url;
 
 use crate::Result;
 use crate::backend::remote::{Cause, Failure, MAX_CONCURRENT, Remote, Response, Retry, Timeouts};
-use crate::backend::{self, FORMAT, Found, Place};
+use crate::backend::{self, Backend, FORMAT, Found};
 use crate::location::Provider;
 use crate::traffic::{self, Request};
 
@@ -82,7 +82,7 @@ impl Bucket {
     }
 }
 
-impl Place for Bucket {
+impl Backend for Bucket {
     fn make(&self) -> Result<()> {
         if !self.is_there()? {
             self.create("format", Bytes::from_static(FORMAT.as_bytes()))?;
@@ -91,7 +91,7 @@ impl Place for Bucket {
         Ok(())
     }
 
-    fn try_place(&self) -> Result<()> {
+    fn check_writable(&self) -> Result<()> {
         // One name per process, so that repeated tests leave one object behind where deletion is denied.
         static FIRST_TEST: OnceLock<u128> = OnceLock::new();
         let since =

@@ -18,7 +18,7 @@ use bytes::Bytes;
 
 use self::drafts::Drafts;
 use crate::Result;
-use crate::backend::{self, Found, Place};
+use crate::backend::{self, Backend, Found};
 use crate::owned::{self, DRAFT_SUFFIX};
 
 /// The files of one store.
@@ -177,12 +177,12 @@ impl Files {
     }
 }
 
-impl Place for Files {
+impl Backend for Files {
     fn make(&self) -> Result<()> {
         self.make_there()
     }
 
-    fn try_place(&self) -> Result<()> {
+    fn check_writable(&self) -> Result<()> {
         let nearest = self.dir.ancestors().find(|folder| folder.is_dir()).unwrap_or(&self.dir);
         // Without a name, so that nothing is left behind. One byte is enough to need free space.
         let tried = tempfile::tempfile_in(nearest).and_then(|mut file| file.write_all(&[0]));

@@ -13,7 +13,7 @@ use url::Url;
 
 use crate::Result;
 use crate::backend::remote::{Cause, Remote, Response, Timeouts, causes, install_crypto_provider};
-use crate::backend::{self, Found, Place};
+use crate::backend::{self, Backend, Found};
 use crate::inventory::{LISTING, listed};
 use crate::location::read_only;
 use crate::traffic::{self, Request};
@@ -78,12 +78,12 @@ impl Server {
     }
 }
 
-impl Place for Web {
+impl Backend for Web {
     fn make(&self) -> Result<()> {
         self.read_only()
     }
 
-    fn try_place(&self) -> Result<()> {
+    fn check_writable(&self) -> Result<()> {
         self.read_only()
     }
 

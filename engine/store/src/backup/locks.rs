@@ -62,8 +62,8 @@ impl Store {
     }
 
     fn bring_with(&self, root: Hash, mut thorough: bool, mut name: impl FnMut() -> Result<()>) -> Result<()> {
-        if !self.place.is_afar() {
-            self.place.put_text(SPARE, &" ".repeat(SPARE_BYTES))?;
+        if !self.backend.is_afar() {
+            self.backend.put_text(SPARE, &" ".repeat(SPARE_BYTES))?;
         }
         loop {
             let is_named = self.marked(self.mark(COPY)?, |mark| {
@@ -111,7 +111,7 @@ impl Store {
         }
         let mark = match self.mark(PRUNE) {
             Err(error) if error.code() == Code::DiskFull && self.has_spare()? => {
-                self.place.remove(vec![SPARE.to_owned()])?;
+                self.backend.remove(vec![SPARE.to_owned()])?;
                 self.mark(PRUNE)?
             }
             mark => mark?,
@@ -120,22 +120,22 @@ impl Store {
             if let Some(other) = self.at_work(&[COPY, PRUNE])?.iter().find(|other| *other != mark) {
                 return Err(occupied(other));
             }
-            let databases = backend::databases(&*self.place)?;
+            let databases = backend::databases(&*self.backend)?;
             let go_on = || {
-                self.place.put_text(CUT_OFF, "")?;
+                self.backend.put_text(CUT_OFF, "")?;
                 if self.is_marked(mark)? { Ok(()) } else { Err(taken_for_dead()) }
             };
             let collected = self.sweep(&keep()?, &databases, quiet, Some(&go_on))?;
             self.trim_tails()?;
             self.put_listing()?;
             self.remove_list(LOST)?;
-            self.place.remove(vec![CUT_OFF.to_owned()])?;
+            self.backend.remove(vec![CUT_OFF.to_owned()])?;
             Ok(collected)
         })
     }
 
     fn has_spare(&self) -> Result<bool> {
-        Ok(self.place.text(SPARE)? == Some(" ".repeat(SPARE_BYTES)))
+        Ok(self.backend.text(SPARE)? == Some(" ".repeat(SPARE_BYTES)))
     }
 
     /// Whether a prune has begun to remove, and has not come to its end.
@@ -154,15 +154,15 @@ impl Store {
     /// The marks of those who do such work. Marks of the dead go, where this process may remove anything.
     fn at_work(&self, kinds: &[&str]) -> Result<Vec<String>> {
         let mut living = Vec::new();
-        let marks = self.place.names(FOLDER)?.into_iter().map(|name| format!("{FOLDER}/{name}"));
+        let marks = self.backend.names(FOLDER)?.into_iter().map(|name| format!("{FOLDER}/{name}"));
         for mark in marks.filter(|mark| kinds.iter().any(|kind| owned::is_lock(mark, kind))) {
-            let Some(renewed) = self.place.text(&mark)? else { continue };
+            let Some(renewed) = self.backend.text(&mark)? else { continue };
             // A clock may be ahead, and its owner dead.
             let silent_ms = now_ms().abs_diff(renewed.parse().unwrap_or(0));
             if u128::from(silent_ms) < DEAD_AFTER.as_millis() {
                 living.push(mark);
             } else {
-                let _ = self.place.remove(vec![mark]);
+                let _ = self.backend.remove(vec![mark]);
             }
         }
         Ok(living)
@@ -171,7 +171,7 @@ impl Store {
     /// Leaves a new mark, and answers with its name.
     fn mark(&self, kind: &str) -> Result<String> {
         let mark = format!("{kind}-{:016x}", fastrand::u64(..));
-        self.place.put_text(&mark, &now_ms().to_string()).map(|()| mark)
+        self.backend.put_text(&mark, &now_ms().to_string()).map(|()| mark)
     }
 
     /// Does `work` while `mark` is renewed, and takes that away.
@@ -185,7 +185,7 @@ impl Store {
             done
         });
         // One that cannot be removed is taken for a dead one's later.
-        let _ = self.place.remove(vec![mark]);
+        let _ = self.backend.remove(vec![mark]);
         done
     }
 
@@ -193,13 +193,13 @@ impl Store {
         while ended.recv_timeout(RENEWED_EVERY) == Err(RecvTimeoutError::Timeout) {
             // What somebody has removed must not come back; what cannot be renewed now may be the next time.
             if self.is_marked(mark).unwrap_or(false) {
-                let _ = self.place.replace_text(mark, &now_ms().to_string());
+                let _ = self.backend.replace_text(mark, &now_ms().to_string());
             }
         }
     }
 
     fn is_marked(&self, mark: &str) -> Result<bool> {
-        Ok(self.place.text(mark)?.is_some())
+        Ok(self.backend.text(mark)?.is_some())
     }
 }
 

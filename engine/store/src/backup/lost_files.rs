@@ -63,24 +63,24 @@ impl Store {
         if lost.is_empty() {
             return Ok(false);
         }
-        if self.place.text(LOST)?.is_some_and(|text| !owned::is_list_of_files(&text)) {
+        if self.backend.text(LOST)?.is_some_and(|text| !owned::is_list_of_files(&text)) {
             return Err(owned::in_the_way(LOST));
         }
-        self.place.replace_text(LOST, &lost).map(|()| true)
+        self.backend.replace_text(LOST, &lost).map(|()| true)
     }
 
     /// Removes `listing` or `lost`, unless it is someone else's file.
     pub(crate) fn remove_list(&self, name: &str) -> Result<()> {
-        let is_ours = self.place.text(name)?.is_some_and(|text| owned::is_list_of_files(&text));
-        if is_ours { self.place.remove(vec![name.to_owned()]) } else { Ok(()) }
+        let is_ours = self.backend.text(name)?.is_some_and(|text| owned::is_list_of_files(&text));
+        if is_ours { self.backend.remove(vec![name.to_owned()]) } else { Ok(()) }
     }
 
     fn losses(&self) -> Result<BTreeSet<String>> {
         loop {
-            let Some(listing) = self.place.text(LISTING)?.filter(|text| is_of_copy(text)) else {
+            let Some(listing) = self.backend.text(LISTING)?.filter(|text| is_of_copy(text)) else {
                 return Ok(BTreeSet::new());
             };
-            let noted = self.place.text(LOST)?.unwrap_or_default();
+            let noted = self.backend.text(LOST)?.unwrap_or_default();
             let (here, mut lost) = (self.listable()?, BTreeSet::new());
             // A damaged listing says nothing.
             let named = listed(&listing).into_iter().flatten().chain(noted.lines());
@@ -93,7 +93,7 @@ impl Store {
             if lost.is_empty() || self.is_cut_off()? {
                 return Ok(BTreeSet::new());
             }
-            if self.place.text(LISTING)? == Some(listing) {
+            if self.backend.text(LISTING)? == Some(listing) {
                 return Ok(lost);
             }
         }

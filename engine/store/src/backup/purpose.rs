@@ -23,7 +23,7 @@ impl Store {
         self.refuse_copy()?;
         // Nobody keeps it true from now on.
         self.remove_list(LISTING)?;
-        self.place.put_text(CLUSTER, "")
+        self.backend.put_text(CLUSTER, "")
     }
 
     /// Refuses a backup, or a copy that follows, as the store that a cluster shares.
@@ -32,7 +32,8 @@ impl Store {
     /// `CONFIG`; those of the place.
     pub fn refuse_copy(&self) -> Result<()> {
         let names_something = |listing: String| is_of_copy(&listing) && listing.lines().count() > 1;
-        if self.is_own() || self.is_of_cluster()? || !self.place.text(LISTING)?.is_some_and(names_something) {
+        if self.is_own() || self.is_of_cluster()? || !self.backend.text(LISTING)?.is_some_and(names_something)
+        {
             return Ok(());
         }
         Err(Error::new(Code::Config, "that store is a backup or a copy, so a cluster cannot use it")
@@ -57,6 +58,6 @@ impl Store {
     }
 
     pub(crate) fn is_of_cluster(&self) -> Result<bool> {
-        Ok(self.place.text(CLUSTER)?.is_some())
+        Ok(self.backend.text(CLUSTER)?.is_some())
     }
 }

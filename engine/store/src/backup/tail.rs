@@ -164,7 +164,7 @@ impl Store {
             STANDARD.encode_string(line, &mut text);
             text.push('\n');
         }
-        self.place.put_text(&Piece { first: from.t.0 + 1, last: to.t.0 }.file(incarnation), &text)?;
+        self.backend.put_text(&Piece { first: from.t.0 + 1, last: to.t.0 }.file(incarnation), &text)?;
         self.put_listing()?;
         Ok(text.len() as u64)
     }
@@ -190,7 +190,7 @@ impl Store {
     /// Removes the pieces that a root covers, which an interrupted copy leaves behind, and all pieces of databases whose
     /// roots have been pruned.
     pub(crate) fn trim_tails(&self) -> Result<()> {
-        let files = backend::files(&*self.place, FOLDER)?;
+        let files = backend::files(&*self.backend, FOLDER)?;
         let incarnations: HashSet<_> =
             files.iter().filter_map(|file| Some(backend::parts(file)?.0)).collect();
         incarnations.into_iter().try_for_each(|incarnation| match self.newest_state(incarnation)? {
@@ -204,7 +204,7 @@ impl Store {
     fn trim_tail(&self, incarnation: Incarnation, t: T) -> Result<()> {
         let covered = self.pieces(incarnation)?.into_iter().filter(|piece| piece.last <= t.0);
         let covered: Vec<String> = covered.map(|piece| piece.file(incarnation)).collect();
-        if covered.is_empty() { Ok(()) } else { self.place.remove(covered) }
+        if covered.is_empty() { Ok(()) } else { self.backend.remove(covered) }
     }
 
     /// Reads the tail of a database, and answers with its last t.
@@ -238,7 +238,7 @@ impl Store {
             |piece| self.read_piece(incarnation, piece).is_err_and(|why| why.code() == Code::DataLoss);
         let mut pieces = self.pieces(incarnation)?;
         pieces.retain(|piece| piece.last <= start.t.0 + bodies.len() as u64 && is_damaged(*piece));
-        self.place.remove(pieces.into_iter().map(|piece| piece.file(incarnation)).collect())?;
+        self.backend.remove(pieces.into_iter().map(|piece| piece.file(incarnation)).collect())?;
         self.append(incarnation, start, &bodies).map(drop)
     }
 
@@ -286,7 +286,7 @@ impl Store {
     }
 
     fn pieces(&self, incarnation: Incarnation) -> Result<Vec<Piece>> {
-        let names = self.place.names(&format!("{FOLDER}/{}", incarnation.to_hex()))?;
+        let names = self.backend.names(&format!("{FOLDER}/{}", incarnation.to_hex()))?;
         Ok(names.iter().filter_map(|name| Piece::named(name)).collect())
     }
 
@@ -308,7 +308,7 @@ impl Store {
             Error::new(Code::DataLoss, format!("{file} is {how}"))
                 .hint("run 'annals verify --repair', or delete that file to end the backup before it")
         };
-        let text = self.place.text(&file)?.ok_or_else(|| lost("missing"))?;
+        let text = self.backend.text(&file)?.ok_or_else(|| lost("missing"))?;
         piece.decode(&text).ok_or_else(|| lost("damaged"))
     }
 }

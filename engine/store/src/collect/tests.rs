@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use annals_db::{Db, Options};
 
 use super::*;
-use crate::backend::Place;
+use crate::backend::Backend;
 use crate::backend::files::Files;
 use crate::remote_segments::Name;
 use crate::tests::{INCARNATION, SCHEMA, indexed, own, store, texts, with};

@@ -45,7 +45,7 @@ fn every_flipped_bit_of_a_name_is_found_and_mended() {
 #[test]
 fn every_flipped_bit_and_every_cut_of_a_listing_is_found() {
     let (_dir, store) = copy();
-    let whole = store.place.text(LISTING).unwrap().unwrap().into_bytes();
+    let whole = store.backend.text(LISTING).unwrap().unwrap().into_bytes();
     let flipped = (0..whole.len() * 8).map(|bit| {
         let mut bytes = whole.clone();
         bytes[bit / 8] ^= 1 << (bit % 8);
@@ -89,10 +89,10 @@ fn a_place_is_a_copy_or_the_store_of_a_cluster() {
     assert_eq!(store.take_for_cluster().unwrap_err().code(), Code::Config);
     assert_eq!(store.collect(&[], Duration::ZERO, false).unwrap_err().code(), Code::Config);
     // As an earlier version left it where it moved a cluster, which has collected since.
-    store.place.replace_text(LISTING, &(backend::root(INCARNATION, 7) + "\n")).unwrap();
+    store.backend.replace_text(LISTING, &(backend::root(INCARNATION, 7) + "\n")).unwrap();
     assert!(is_whole(&store));
     store.take_for_cluster().unwrap();
     assert_eq!(store.prune(|| Ok(Vec::new()), Duration::ZERO, false).unwrap_err().code(), Code::Config);
     store.put_listing().unwrap();
-    assert_eq!(store.place.text(LISTING).unwrap(), None);
+    assert_eq!(store.backend.text(LISTING).unwrap(), None);
 }

@@ -14,8 +14,8 @@ use bytes::Bytes;
 
 use super::{History, INCARNATION, store};
 use crate::backend::files::Files;
-use crate::backend::{Found, Place};
-use crate::{CachedPort, Caches, Others, Result, Store};
+use crate::backend::{Backend, Found};
+use crate::{CachedPort, Caches, RemoteSegments, Result, Store};
 
 /// A folder that takes so many changes, and none after them.
 struct Mortal {
@@ -41,7 +41,7 @@ impl SegmentSink for MortalSink<'_> {
 
     fn flush(&mut self) -> Result<()> {
         while let Some((hash, stored)) = self.1.pop() {
-            let mut sink = Place::sink(self.0.change()?);
+            let mut sink = Backend::sink(self.0.change()?);
             sink.put(hash, &stored)?;
             sink.flush()?;
         }
@@ -49,17 +49,17 @@ impl SegmentSink for MortalSink<'_> {
     }
 }
 
-impl Place for Mortal {
+impl Backend for Mortal {
     fn make(&self) -> Result<()> {
-        Place::make(&self.files)
+        Backend::make(&self.files)
     }
 
-    fn try_place(&self) -> Result<()> {
-        Place::try_place(&self.files)
+    fn check_writable(&self) -> Result<()> {
+        Backend::check_writable(&self.files)
     }
 
     fn read(&self, hashes: &[Hash]) -> Vec<Result<Bytes>> {
-        Place::read(&self.files, hashes)
+        Backend::read(&self.files, hashes)
     }
 
     fn have(&self, hashes: &[Hash]) -> Result<Vec<bool>> {
@@ -67,7 +67,7 @@ impl Place for Mortal {
     }
 
     fn set_aside(&self, hash: &Hash) -> Result<()> {
-        Place::set_aside(self.change()?, hash)
+        Backend::set_aside(self.change()?, hash)
     }
 
     fn sink(&self) -> Box<dyn SegmentSink + '_> {
@@ -106,10 +106,14 @@ fn process(dir: &Path, source: &Store, changes: isize) -> Store {
     for mark in files.names("busy").unwrap() {
         files.replace_text(&format!("busy/{mark}"), "0").unwrap();
     }
-    let place: Arc<dyn Place> = Arc::new(Mortal { files, left: changes.into() });
+    let backend: Arc<dyn Backend> = Arc::new(Mortal { files, left: changes.into() });
     let source = source.clone();
-    let others: Arc<Others> = Arc::new(move |names| source.lend(names));
-    Store::of(place.clone(), CachedPort::with(Some(place), None, &Caches::default()).unwrap(), Some(others))
+    let others: Arc<RemoteSegments> = Arc::new(move |names| source.lend(names));
+    Store::of(
+        backend.clone(),
+        CachedPort::with(Some(backend), None, &Caches::default()).unwrap(),
+        Some(others),
+    )
 }
 
 /// The t that a reader of `dir` gets to, all that is named there being whole.

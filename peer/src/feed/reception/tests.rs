@@ -193,12 +193,12 @@ fn a_database_that_stands_still_is_told_of_and_read_anew() {
         beats += 1;
         reception.take(&heartbeat(Vec::new())).unwrap();
     }
-    assert_eq!(beats, PATIENCE);
+    assert_eq!(beats, MAX_STALLED_HEARTBEATS);
     assert_eq!(resumed(&mut reception), [1], "first where it stands");
     while reception.take(&heartbeat(Vec::new())).is_ok() {
         beats += 1;
     }
-    assert!(beats < 3 * PATIENCE, "then another transactor is asked");
+    assert!(beats < 3 * MAX_STALLED_HEARTBEATS, "then another transactor is asked");
     assert_eq!(reception.begin().len(), 1, "without a position of the one that stood still");
     assert!(reception.trouble().is_some(), "nothing is better yet");
     reception.take(&catalog(&origins)).unwrap();

@@ -105,9 +105,9 @@ impl ObjectStore for Faulty {
 fn store(objects: &Arc<Faulty>, caches: &Caches) -> Store {
     let timeouts = Timeouts { deadline: Duration::from_secs(3), ..Timeouts::default() };
     let remote = Remote::new("test".into(), timeouts).unwrap();
-    let place: Arc<dyn Place> = Arc::new(Bucket::of(objects.clone(), remote, false).unwrap());
-    let port = CachedPort::with(Some(place.clone()), None, caches).unwrap();
-    Store::of(place, port, None)
+    let backend: Arc<dyn Backend> = Arc::new(Bucket::of(objects.clone(), remote, false).unwrap());
+    let port = CachedPort::with(Some(backend.clone()), None, caches).unwrap();
+    Store::of(backend, port, None)
 }
 
 fn grown(db: &Db, entities: std::ops::Range<u64>) -> Db {

@@ -14,7 +14,7 @@ use annals_db::segment::Hash;
 
 use super::{Files, is_out_of_files, make_folder, sync_folders, trouble};
 use crate::Result;
-use crate::backend::Place;
+use crate::backend::Backend;
 
 /// Drafts that wait before they are made durable unasked; bounds the files that a job has open.
 const MAX_DRAFTS: usize = 128;

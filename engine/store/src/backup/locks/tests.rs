@@ -29,7 +29,7 @@ impl Copying {
     }
 
     fn marks(&self) -> Vec<String> {
-        self.copy.place.names(FOLDER).unwrap()
+        self.copy.backend.names(FOLDER).unwrap()
     }
 
     /// A leaf of the database.
@@ -72,7 +72,7 @@ fn a_copy_that_was_taken_for_dead_begins_again() {
             return copying.name();
         }
         let dead = copying.marks().into_iter().map(|mark| format!("{FOLDER}/{mark}")).collect();
-        copying.pruner.place.remove(dead)?;
+        copying.pruner.backend.remove(dead)?;
         copying
             .pruner
             .prune(|| Ok(Vec::new()), Duration::ZERO, false)
@@ -88,10 +88,10 @@ fn a_copy_trusts_nothing_that_a_prune_may_have_left() {
     let copying = Copying::new();
     copying.copy.bring(copying.root, || copying.name()).unwrap();
     let leaf = copying.leaf();
-    copying.copy.place.remove(vec![backend::segment(&leaf)]).unwrap();
-    copying.copy.place.put_text(CUT_OFF, "").unwrap();
+    copying.copy.backend.remove(vec![backend::segment(&leaf)]).unwrap();
+    copying.copy.backend.put_text(CUT_OFF, "").unwrap();
     let dead = format!("{PRUNE}-0000000000000001");
-    copying.copy.place.put_text(&dead, "1").unwrap();
+    copying.copy.backend.put_text(&dead, "1").unwrap();
     copying.copy.bring(copying.root, || copying.name()).unwrap();
     assert!(copying.is_whole());
     assert_eq!(copying.marks(), ["cut-off"], "until a prune comes to its end");
@@ -106,7 +106,7 @@ fn a_prune_that_was_taken_for_dead_removes_nothing() {
     let stopped = copying.pruner.prune(
         || {
             let marks = copying.marks().into_iter().map(|mark| format!("{FOLDER}/{mark}")).collect();
-            copying.copy.place.remove(marks).map(|()| Vec::new())
+            copying.copy.backend.remove(marks).map(|()| Vec::new())
         },
         Duration::ZERO,
         false,

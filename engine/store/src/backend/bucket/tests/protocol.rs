@@ -10,7 +10,7 @@ use crate::backend::bucket::client::{Environment, connect};
 use crate::backend::bucket::*;
 use crate::tests::mock_server::{MockServer, Received, Reply};
 use crate::tests::{History, INCARNATION, store};
-use crate::{CachedPort, Caches, Others, Store};
+use crate::{CachedPort, Caches, RemoteSegments, Store};
 
 /// For tests that wait until a request is given up.
 const SHORT: Timeouts = Timeouts { deadline: Duration::from_secs(1), response: Duration::from_millis(300) };
@@ -110,10 +110,14 @@ fn bucket(server: &MockServer, timeouts: Timeouts, more: &[(&str, &str)]) -> Buc
 
 /// The bucket as a backup of `source`.
 fn backup(server: &MockServer, source: &Store) -> Store {
-    let (place, source): (Arc<dyn Place>, _) =
+    let (backend, source): (Arc<dyn Backend>, _) =
         (Arc::new(bucket(server, Timeouts::default(), &[])), source.clone());
-    let others: Arc<Others> = Arc::new(move |names| source.lend(names));
-    Store::of(place.clone(), CachedPort::with(Some(place), None, &Caches::default()).unwrap(), Some(others))
+    let others: Arc<RemoteSegments> = Arc::new(move |names| source.lend(names));
+    Store::of(
+        backend.clone(),
+        CachedPort::with(Some(backend), None, &Caches::default()).unwrap(),
+        Some(others),
+    )
 }
 
 #[test]
