@@ -82,7 +82,7 @@ impl Database {
             _ => Err(Error::new(
                 Code::BasisNotReached,
                 format!(
-                    "the database {} is at t {}, and did not reach {t} in {timeout:?}",
+                    "database {} is at t {} and did not reach t {t} within {timeout:?}",
                     self.name,
                     self.basis()
                 ),

@@ -89,10 +89,10 @@ impl Databases {
             return Err(why.clone().with("database", name));
         }
         if let Some((_, why)) = catalog.closed.get(name) {
-            let message = format!("the database '{name}' cannot be read here yet: {why}");
+            let message = format!("database '{name}' is not readable on this peer yet: {why}");
             return Err(Error::new(Code::NotReady, message)
                 .with("database", name)
-                .hint("it is tried again all the time; check that this peer reaches the store"));
+                .hint("the peer retries automatically; check that it can reach the store"));
         }
         Err(if catalog.heard { not_found(name) } else { unheard().with("database", name) })
     }
@@ -129,7 +129,8 @@ impl Databases {
             if incarnation_of(incarnation) == Some(database.incarnation) {
                 return Ok(database);
             }
-            let message = format!("the database '{name}' was made anew, and the new one is not here yet");
+            let message =
+                format!("database '{name}' was recreated, and this peer has not received the new one yet");
             Err(Error::new(Code::BasisNotReached, message).with("database", name))
         };
         self.found(timeout, find).await
@@ -211,7 +212,7 @@ impl Databases {
         if self.of(incarnation).is_none_or(|database| database.db().has_excised()) {
             // Nothing waits for it.
             if let Err(error) = self.roots.tidy(&base) {
-                tracing::warn!(%error, "a cache on disk may still have what was excised");
+                tracing::warn!(%error, "the disk cache may still contain excised data");
             }
         }
         match (self.of(incarnation), name) {
@@ -231,7 +232,7 @@ impl Databases {
     pub(crate) fn give_up(&self, name: String, why: Error) {
         let why = match why.kind() {
             Kind::Unavailable => Error::new(Code::Storage, why.message())
-                .hint("'annals verify' tells whether the store has all of it"),
+                .hint("run 'annals verify' to check that the store is complete"),
             _ => why,
         };
         self.write().unreadable.insert(name, why);
@@ -277,8 +278,8 @@ impl Catalog {
 }
 
 fn unheard() -> Error {
-    Error::new(Code::NotReady, "this peer has not heard yet which databases there are").hint(
-        "try again in a moment; if it stays so, check that the transactors run that its configuration names",
+    Error::new(Code::NotReady, "this peer has not received the list of databases yet").hint(
+        "retry shortly; if the error persists, check that the transactors in the peer's configuration are running",
     )
 }
 

@@ -100,7 +100,9 @@ impl Feed {
         let mut client = FeedServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES);
         let (send, receive) = mpsc::channel(1);
         let start = v1::SubscribeRequest { request: Some(Request::Start(self.start(reception.begin()))) };
-        send.send(start).await.map_err(|_| Error::new(Code::Internal, "the feed's own queue is closed"))?;
+        send.send(start)
+            .await
+            .map_err(|_| Error::new(Code::Internal, "the request queue of the feed is closed"))?;
         let answer = tokio::time::timeout(SILENCE, client.subscribe(ReceiverStream::new(receive))).await;
         let mut stream =
             answer.map_err(|_| silent(endpoint))?.map_err(|status| from_status(&status))?.into_inner();
@@ -179,7 +181,7 @@ fn heard(message: &Message, now: Instant) -> Option<Instant> {
 }
 
 fn silent(endpoint: &str) -> Error {
-    Error::new(Code::Unreachable, format!("the transactor at {endpoint} said nothing for {SILENCE:?}"))
+    Error::new(Code::Unreachable, format!("the transactor at {endpoint} sent no message for {SILENCE:?}"))
 }
 
 #[cfg(test)]

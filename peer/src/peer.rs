@@ -72,7 +72,7 @@ impl Peer {
     /// `CONFIG` without a transactor.
     pub fn start(config: Config, identity: TlsIdentity, roots: Arc<dyn Roots>) -> Result<Peer> {
         if config.transactors.is_empty() {
-            return Err(Error::new(Code::Config, "a peer needs at least one transactor"));
+            return Err(Error::new(Code::Config, "a peer requires at least one transactor"));
         }
         let databases = Arc::new(Databases::new(roots));
         let (sender, group) = watch::channel(Group::default());
@@ -87,7 +87,7 @@ impl Peer {
         };
         let connections = Arc::new(Connections::new(identity, ConnectOptions::node()));
         let tasks = Tasks::default();
-        let vital = tasks.vital("feed of novelty");
+        let vital = tasks.vital("novelty feed");
         let running = tokio::spawn(async move {
             let _vital = vital;
             feed.run().await;
@@ -111,7 +111,7 @@ impl Peer {
     /// As [`Peer::of_store`]; `CONFIG` without any.
     pub fn of_stores(urls: &[impl AsRef<str>], identity: TlsIdentity) -> Result<Peer> {
         let stores = urls.iter().map(|url| Store::open(url.as_ref())).collect::<Result<Vec<_>>>()?;
-        let first = stores.first().ok_or_else(|| Error::new(Code::Config, "no store is named"))?;
+        let first = stores.first().ok_or_else(|| Error::new(Code::Config, "no store is specified"))?;
         let (databases, mut taken) = (Arc::new(Databases::new(roots::of(first.clone()))), HashSet::new());
         for (store, number) in stores.iter().zip(1..) {
             let mut cut_short = store.cut_short()?;
@@ -237,7 +237,7 @@ impl Peer {
                     Ok(Err(error)) if error.code() == Code::DbNotFound => return Err(error),
                     Ok(Err(error)) => last = error,
                     Err(_) => {
-                        let message = format!("the transactor at {endpoint} has not answered in time");
+                        let message = format!("the transactor at {endpoint} did not respond in time");
                         last = Error::new(Code::Unreachable, message);
                     }
                 }
@@ -318,11 +318,12 @@ impl Peer {
 }
 
 fn too_old(name: &str, max_staleness: Duration, why: &Error) -> Error {
-    let message =
-        format!("what is known here of the database '{name}' may be older than {max_staleness:?}: {why}");
-    Error::new(Code::BasisNotReached, message).with("database", name).hint(
-        "read without max_staleness_ms to take what is here; check that this peer reaches the transactors",
-    )
+    let message = format!(
+        "this peer's copy of database '{name}' may be more than {max_staleness:?} out of date: {why}"
+    );
+    Error::new(Code::BasisNotReached, message)
+        .with("database", name)
+        .hint("check that this peer can reach the transactors, or omit max_staleness_ms to accept stale data")
 }
 
 #[cfg(test)]

@@ -43,7 +43,8 @@ pub fn published(
 ) -> Result<Arc<dyn Roots>> {
     let (_, nodes) = watch::channel(transactors);
     let source = SegmentSource::new(identity, nodes);
-    let source = source.map_err(|error| Error::new(Code::Storage, format!("no thread to spare: {error}")))?;
+    let source =
+        source.map_err(|error| Error::new(Code::Storage, format!("cannot start a thread: {error}")))?;
     let others: Arc<RemoteSegments> = Arc::new(move |names| source.fetch(names));
     Ok(match url {
         Some(url) => Arc::new(Stored::new(Store::open_with(url, Some(others), caches)?, url)),
@@ -92,5 +93,5 @@ impl Roots for Stored {
 }
 
 fn hash_of(root: &[u8]) -> Result<Hash> {
-    root.try_into().map(Hash).map_err(|_| Error::new(Code::Internal, "a root's hash is malformed"))
+    root.try_into().map(Hash).map_err(|_| Error::new(Code::Internal, "malformed root hash"))
 }

@@ -46,7 +46,10 @@ impl Write for CountedFile {
         let len = bytes.len() as u64;
         let taken = self.free.fetch_update(Relaxed, Relaxed, |free| free.checked_sub(len));
         taken.map_err(|_| {
-            io::Error::new(io::ErrorKind::QuotaExceeded, "queries hold all that they may of it")
+            io::Error::new(
+                io::ErrorKind::QuotaExceeded,
+                "queries have used all of the configured spill space",
+            )
         })?;
         self.taken += len;
         self.file.write_all(bytes).map(|()| bytes.len())

@@ -147,7 +147,7 @@ impl Plan {
         let form = self.map(&Fields::new(), record)?;
         let attribute = Attribute::of(&form).ok_or_else(|| {
             Error::new(Code::InvalidInstallAttribute, format!("{form} is not a valid attribute declaration"))
-                .hint("it needs db/ident, db/valueType and db/cardinality")
+                .hint("specify db/ident, db/valueType and db/cardinality")
         })?;
         if self.schema.get(attribute.ident.as_str()).is_none() {
             self.declared.push(form);

@@ -87,7 +87,7 @@ fn encoding_named(label: &str) -> Result<&'static Encoding, Error> {
     let spellings = [label, &label.replace('_', "-"), alias, &bare.replace("win", "windows-")];
     spellings.iter().find_map(|label| Encoding::for_label_no_replacement(label.as_bytes())).ok_or_else(|| {
         Error::new(Code::InvalidArgument, format!("the encoding '{label}' is not supported"))
-            .hint("utf-8, utf-16le, windows-1252, windows-1250, windows-1251, gbk, shift_jis, …")
+            .hint("use an encoding such as utf-8, utf-16le, windows-1252, windows-1250, windows-1251, gbk or shift_jis")
     })
 }
 

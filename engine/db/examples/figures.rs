@@ -25,7 +25,7 @@ const EMAIL: AttrId = AttrId(1004);
 
 fn main() {
     let people = 20_000;
-    println!("one datom a transaction, 100,000 of them");
+    println!("100,000 transactions of one datom each");
     applies(100_000);
     println!("{people} people, 5 datoms each");
     let db = populated(people);

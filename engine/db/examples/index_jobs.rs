@@ -47,7 +47,7 @@ fn main() -> Result<()> {
         (db, written) = (next, written + bytes);
     }
     println!(
-        "{datoms} datoms imported in {:.1?}: {} bytes written a datom",
+        "{datoms} datoms imported in {:.1?}: {} bytes written per datom",
         started.elapsed(),
         written / datoms
     );
@@ -68,7 +68,7 @@ fn main() -> Result<()> {
     }
     let each = written / updated.max(1);
     println!(
-        "{jobs} jobs of updates in {:.1?}, the longest {longest:.1} s: {each} bytes written a datom",
+        "{jobs} jobs of updates in {:.1?}, the longest {longest:.1} s: {each} bytes written per datom",
         started.elapsed()
     );
     scan(&db)
@@ -87,7 +87,7 @@ fn scan(db: &Db) -> Result<()> {
             }
             best = best.min(started.elapsed().as_secs_f64());
         }
-        println!("  scan of {rows} values: {:.1} million a second", rows as f64 / best / 1e6);
+        println!("  scan of {rows} values: {:.1} million per second", rows as f64 / best / 1e6);
     }
     Ok(())
 }

@@ -90,7 +90,7 @@ pub(crate) fn build_within(
     sink: &mut dyn SegmentSink,
 ) -> Result<Hash> {
     if db.view() != crate::View::default() || db.is_filtered() {
-        return Err(Error::new(Code::InvalidView, "only a whole value can be indexed"));
+        return Err(Error::new(Code::InvalidView, "cannot index a view or a filtered database value"));
     }
     let (base, pace) = (db.base(), sink.pace());
     let bodies = unindexed(db, &pace)?;

@@ -47,8 +47,8 @@ impl NamedIndex {
             "aevt" => Ok(NamedIndex::Aevt),
             "avet" => Ok(NamedIndex::Avet),
             "vaet" => Ok(NamedIndex::Vaet),
-            _ => Err(Error::new(Code::InvalidArgument, format!("no index is called {name}"))
-                .hint("the indexes are eavt, aevt, avet and vaet")),
+            _ => Err(Error::new(Code::InvalidArgument, format!("unknown index {name}"))
+                .hint("use eavt, aevt, avet or vaet")),
         }
     }
 }
@@ -94,7 +94,7 @@ fn datom(batch: &Batch, row: usize) -> Datom {
 /// components, those of [`entid`] for components that identify nothing, and those of the store.
 pub fn select(db: &Db, index: NamedIndex, components: &[Edn], seek: bool) -> Result<Selection> {
     if let Some(extra) = components.get(4) {
-        return Err(Error::new(Code::InvalidArgument, "an index has four components").at(extra.span));
+        return Err(Error::new(Code::InvalidArgument, "an index has at most four components").at(extra.span));
     }
     let t = components.get(3).filter(|_| !seek).map(|form| transaction(db, form)).transpose()?;
     let parts = &components[..components.len().min(3)];
@@ -150,7 +150,7 @@ fn transaction(db: &Db, form: &Edn) -> Result<T> {
 fn target(db: &Db, form: &Edn) -> Result<Option<EntityId>> {
     let found = entid(db, form)?;
     if found.is_none() && form.as_seq().is_some() {
-        return Err(Error::new(Code::NotAnEntity, format!("no entity is {}", show(form))).at(form.span));
+        return Err(Error::new(Code::NotAnEntity, format!("no entity matches {}", show(form))).at(form.span));
     }
     Ok(found)
 }
@@ -289,13 +289,21 @@ fn least_from(db: &Db, attribute: &Attribute, form: &Edn) -> Result<Option<Value
 /// value; those of the store.
 pub fn walk(db: &Db, index: NamedIndex, start: &[Edn], reverse: bool) -> Result<Vec<EntityId>> {
     let [first, rest @ ..] = start else {
-        return Err(Error::new(Code::InvalidArgument, "index-pull starts at an attribute"));
+        return Err(Error::new(
+            Code::InvalidArgument,
+            "index-pull requires an attribute as its first start component",
+        ));
     };
     let attribute = attribute_named(db, first)?;
     let range = match index {
         NamedIndex::Avet => walk_values(db, &attribute, rest, reverse)?,
         NamedIndex::Aevt => walk_entities(db, &attribute, rest, reverse)?,
-        _ => return Err(Error::new(Code::InvalidArgument, "index-pull goes along avet or aevt")),
+        _ => {
+            return Err(Error::new(
+                Code::InvalidArgument,
+                "index-pull supports only the avet and aevt indexes",
+            ));
+        }
     };
     let selection = Selection { ranges: range.into_iter().collect(), t: None };
     let visited = |datom: Datom| match (index, datom.v) {
@@ -313,7 +321,8 @@ fn walk_values(db: &Db, attribute: &Attribute, rest: &[Edn], reverse: bool) -> R
     check_indexed(attribute)?;
     let Some(form) = rest.first() else {
         if attribute.cardinality == Cardinality::Many {
-            let message = format!("{} has cardinality many, so its walk starts at a value", attribute.ident);
+            let message =
+                format!("{} has cardinality many, so the start must include a value", attribute.ident);
             return Err(Error::new(Code::InvalidArgument, message).with("attribute", &attribute.ident));
         }
         return Ok(Some(Range::attr_by_value(attribute.id)));
@@ -330,7 +339,7 @@ fn walk_values(db: &Db, attribute: &Attribute, rest: &[Edn], reverse: bool) -> R
 
 fn walk_entities(db: &Db, attribute: &Attribute, rest: &[Edn], reverse: bool) -> Result<Option<Range>> {
     if !attribute.is_ref() {
-        let message = format!("{} is no reference, so it leads to no entities", attribute.ident);
+        let message = format!("{} is not a ref attribute, so it does not refer to entities", attribute.ident);
         return Err(Error::new(Code::InvalidPull, message).with("attribute", &attribute.ident));
     }
     let mut range = Range::attr(attribute.id);

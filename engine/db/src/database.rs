@@ -124,11 +124,11 @@ impl Db {
     /// `BASIS_COLLECTED` for a t before the basis of a database that keeps no history.
     pub fn known_at(&self, t: T) -> Result<Db> {
         if t < self.sources.basis && !self.options().keep_history {
-            let message = format!("the database keeps no history, so it cannot be shown as of t {}", t.0);
+            let message = format!("cannot read as of t {}: the database does not keep history", t.0);
             return Err(Error::new(Code::BasisCollected, message)
                 .with("t", t.0)
                 .with("basis", self.sources.basis.0)
-                .hint("read the present; the log still tells what each transaction said"));
+                .hint("read the current state, or read past transactions from the log"));
         }
         Ok(self.as_of(t))
     }

@@ -131,9 +131,9 @@ pub fn entid(db: &Db, form: &Edn) -> Result<Option<EntityId>> {
 }
 
 fn no_identifier(form: &Edn) -> Error {
-    Error::new(Code::NotAnEntity, format!("{} names no entity", show(form)))
+    Error::new(Code::NotAnEntity, format!("{} is not a valid entity identifier", show(form)))
         .at(form.span)
-        .hint("an entity is named by its id, its ident, or a lookup ref [unique-attribute value]")
+        .hint("identify an entity by its id, its ident or a lookup ref [unique-attribute value]")
 }
 
 /// The entity that `[attribute value]` finds.
@@ -142,11 +142,14 @@ fn no_identifier(form: &Edn) -> Error {
 /// As [`entid`].
 pub fn lookup_ref(db: &Db, parts: &[Edn]) -> Result<Option<EntityId>> {
     let [attribute, value] = parts else {
-        return Err(Error::new(Code::InvalidLookupRef, "a lookup ref is a unique attribute and a value"));
+        return Err(Error::new(
+            Code::InvalidLookupRef,
+            "a lookup ref must consist of a unique attribute and a value",
+        ));
     };
     let attribute = attribute_named(db, attribute)?;
     if attribute.unique.is_none() {
-        let message = format!("{} is not unique, so it finds no entity", attribute.ident);
+        let message = format!("{} is not unique, so it cannot be used in a lookup ref", attribute.ident);
         return Err(Error::new(Code::LookupRefAttrNotUnique, message).with("attribute", &attribute.ident));
     }
     let Some(value) = lookup_value(db, &attribute, value) else { return Ok(None) };
@@ -184,16 +187,16 @@ pub fn attribute_named(db: &Db, form: &Edn) -> Result<Arc<Attribute>> {
     let entity = entity.ok_or_else(|| unknown_attribute(db, form))?;
     let attribute = entity.as_attr().and_then(|a| db.schema().attribute(a));
     attribute.cloned().ok_or_else(|| {
-        Error::new(Code::NotAnAttribute, format!("{} is no attribute", show(form)))
+        Error::new(Code::NotAnAttribute, format!("{} is not an attribute", show(form)))
             .at(form.span)
             .with("attribute", show(form))
     })
 }
 
 fn not_a_keyword(form: &Edn) -> Error {
-    Error::new(Code::NotAKeyword, format!("{} names no attribute", show(form)))
+    Error::new(Code::NotAKeyword, format!("{} is not a valid attribute name", show(form)))
         .at(form.span)
-        .hint("an attribute is named by its ident, :like/this")
+        .hint("specify an attribute by its ident, such as :person/name")
 }
 
 fn unknown_attribute(db: &Db, form: &Edn) -> Error {
@@ -204,7 +207,7 @@ fn unknown_attribute(db: &Db, form: &Edn) -> Error {
         .with("attribute", show(form))
         .hint(match near {
             Some(near) => {
-                format!("did you mean :{near}? A new attribute is installed in an earlier transaction")
+                format!("did you mean :{near}? A new attribute must be installed in an earlier transaction")
             }
             None => "install the attribute in an earlier transaction".to_owned(),
         })
@@ -217,7 +220,7 @@ pub fn unwrapped_lookup_ref(db: &Db, key: &Edn, value: &Edn) -> Option<String> {
     let ident = keyword(key)?;
     let is_unique = db.schema().attribute_of(&ident).is_some_and(|attribute| attribute.unique.is_some());
     let unwrapped = is_unique && attribute_named(db, value).is_err();
-    unwrapped.then(|| format!("a lookup ref stands in brackets of its own: [{ident} {}]", show(value)))
+    unwrapped.then(|| format!("put the lookup ref in brackets of its own: [{ident} {}]", show(value)))
 }
 
 /// The value of a lookup ref, `None` when no entity can have it. Integers are one kind here, idents stand for refs.

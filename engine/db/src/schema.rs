@@ -167,7 +167,7 @@ impl Schema {
 }
 
 fn nonsense(e: EntityId, a: AttrId) -> Error {
-    Error::new(Code::DataLoss, format!("the fact {a:?} of schema element {e} makes no sense"))
+    Error::new(Code::DataLoss, format!("schema element {e} has an invalid value for {a:?}"))
 }
 
 /// An attribute while its facts are read.

@@ -130,7 +130,7 @@ impl Segment {
     pub(crate) fn as_inner(&self) -> Result<&Inner> {
         match self {
             Segment::Inner(inner) => Ok(inner),
-            _ => Err(damaged("a tree names another kind of segment")),
+            _ => Err(damaged("tree refers to a segment of the wrong kind")),
         }
     }
 }

@@ -139,7 +139,7 @@ impl TxBody {
             read_head(&mut reader)?;
         let datoms = read_datoms(&mut reader, t, datom_count)?;
         if reader.left() > 0 {
-            return Err(damaged("it has more bytes than it needs"));
+            return Err(damaged("trailing bytes after the datoms"));
         }
         Ok(TxBody { t, instant, client_id, request_hash, next_counter, tempids, datoms })
     }
@@ -162,7 +162,7 @@ impl TxBody {
 fn read_head(reader: &mut Reader<'_>) -> Result<TxHead> {
     let format = reader.u8()?;
     if ![FORMAT, EXCISING, EXCISED].contains(&format) {
-        let message = format!("transaction format {format} is not known here");
+        let message = format!("transaction format {format} is not supported");
         return Err(Error::new(Code::FormatUnsupported, message).with("format", format));
     }
     let t = T(reader.varint()?);
@@ -170,7 +170,7 @@ fn read_head(reader: &mut Reader<'_>) -> Result<TxHead> {
     let client_id = match reader.u8()? {
         0 => None,
         1 => Some(reader.u128()?),
-        _ => return Err(damaged("its client id is neither there nor missing")),
+        _ => return Err(damaged("invalid client id flag")),
     };
     let (request_hash, next_counter) = (reader.u64()?, reader.varint()?);
     let count = reader.count(2)?;
@@ -186,12 +186,12 @@ fn read_datoms(reader: &mut Reader<'_>, t: T, count: usize) -> Result<Vec<Datom>
         let head = reader.varint()?;
         let (a, same, added) = (head >> 2, head & 2 != 0, head & 1 != 0);
         if a >= MAX_ATTR {
-            return Err(damaged("an attribute is out of range"));
+            return Err(damaged("attribute id is out of range"));
         }
         let before = datoms.last().map(|datom| datom.e);
         let e = match before {
             Some(e) if same => e,
-            None if same => return Err(damaged("its first datom has no entity")),
+            None if same => return Err(damaged("first datom has no entity")),
             before => entity(before.map_or(0, |e| e.0).wrapping_add(reader.zigzag()? as u64))?,
         };
         datoms.push(Datom { e, a: AttrId(a as u32), v: reader.value()?, t, added });
@@ -201,13 +201,13 @@ fn read_datoms(reader: &mut Reader<'_>, t: T, count: usize) -> Result<Vec<Datom>
 
 fn entity(id: u64) -> Result<EntityId> {
     if id > EntityId::MAX.0 {
-        return Err(damaged("an entity id is out of range"));
+        return Err(damaged("entity id is out of range"));
     }
     Ok(EntityId(id))
 }
 
 fn damaged(what: &str) -> Error {
-    Error::new(Code::DataLoss, format!("transaction is damaged: {what}"))
+    Error::new(Code::DataLoss, format!("transaction is corrupt: {what}"))
 }
 
 #[cfg(test)]

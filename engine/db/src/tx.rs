@@ -61,7 +61,10 @@ pub struct Context<'a> {
 /// The refusal, with code, the index and path of the form, attribute and value.
 pub fn transact(db: &Db, tx_data: &Edn, context: &Context<'_>) -> Result<Arc<TxBody>> {
     if db.view() != View::default() || db.is_filtered() {
-        return Err(Error::new(Code::InvalidView, "a transaction needs the present, not a view of the past"));
+        return Err(Error::new(
+            Code::InvalidView,
+            "cannot run a transaction against a view or a filtered database value",
+        ));
     }
     let made = mint::NewAttributes::new();
     let caller = functions::Caller::new(context.functions, context.limits.fuel);

@@ -80,7 +80,7 @@ fn sizes(db: &Db) -> Result<(), Box<dyn Error>> {
         let (rows, bytes) = (tree.len(), tree.stored_bytes());
         let each = bytes as f64 / rows.max(1) as f64;
         println!(
-            "{name}: {rows} datoms, {} leaves, {bytes} bytes, {each:.2} bytes a datom",
+            "{name}: {rows} datoms, {} leaves, {bytes} bytes, {each:.2} bytes per datom",
             tree.entries().len()
         );
     };
@@ -104,7 +104,7 @@ fn scans(db: &Db) -> Result<(), Box<dyn Error>> {
                 rows += batch.rows;
             }
             let rate = rows as f64 / started.elapsed().as_secs_f64() / 1e6;
-            println!("{index:?} scan of e a t, {pass}: {rows} rows, {rate:.1} million a second");
+            println!("{index:?} scan of e a t, {pass}: {rows} rows, {rate:.1} million per second");
         }
     }
     let (mut rows, started) = (0_usize, Instant::now());
@@ -116,6 +116,6 @@ fn scans(db: &Db) -> Result<(), Box<dyn Error>> {
         }
     }
     let rate = rows as f64 / started.elapsed().as_secs_f64() / 1e6;
-    println!("typed scan of e v, attribute by attribute: {rows} rows, {rate:.1} million a second");
+    println!("typed scan of e v, attribute by attribute: {rows} rows, {rate:.1} million per second");
     Ok(())
 }

@@ -156,7 +156,8 @@ pub(crate) fn is_of_copy(listing: &str) -> bool {
 }
 
 fn damaged(file: &str) -> Error {
-    Error::new(Code::DataLoss, format!("{file} is damaged")).hint("'annals verify --repair' rewrites it")
+    Error::new(Code::DataLoss, format!("{file} is corrupt"))
+        .hint("run 'annals verify --repair' to rewrite it")
 }
 
 /// The names of databases, as the files that have them in their own tell.

@@ -251,7 +251,7 @@ impl Store {
             self.backend.set_aside(hash)?;
             self.port.lacking().store(true, Ordering::Relaxed);
         }
-        Err(Error::new(Code::DataLoss, format!("segment {hash} is damaged")).with("segment", hash))
+        Err(Error::new(Code::DataLoss, format!("segment {hash} is corrupt")).with("segment", hash))
     }
 
     /// Whether a store has been made there.

@@ -102,13 +102,13 @@ impl Reception {
     /// Why readers here may not see what the group has committed; none while every database follows.
     pub(super) fn trouble(&self) -> Option<String> {
         let closed = self.due.values().filter_map(|due| due.name.as_ref());
-        let closed = closed.map(|name| format!("the root of the database '{name}' cannot be read"));
+        let closed = closed.map(|name| format!("the root of database '{name}' cannot be read"));
         let stuck = self.lagging.iter().filter(|(_, lag)| lag.stuck).filter_map(|(id, lag)| {
             let database = self.databases.of(*id).filter(|database| database.lag() > 0)?;
             let (basis, committed) = (database.basis(), database.basis() + database.lag());
             let why = lag.why.as_ref().map_or_else(String::new, |why| format!(": {why}"));
             Some(format!(
-                "the database '{}' stays at t {basis}, the group is at {committed}{why}",
+                "database '{}' is stalled at t {basis}, while the cluster is at t {committed}{why}",
                 database.name
             ))
         });
@@ -124,7 +124,7 @@ impl Reception {
         for info in &update.databases {
             match incarnation_of(&info.incarnation) {
                 Some(id) => self.learn(id, info),
-                None => tracing::warn!(database = info.name, "the catalog names a malformed incarnation"),
+                None => tracing::warn!(database = info.name, "the catalog contains a malformed incarnation"),
             }
         }
         self.databases.forget_missing(update);
@@ -163,7 +163,7 @@ impl Reception {
             self.committed(id, run[run.len() - 1].t);
             if let (Some(why), Some(lag)) = (why, self.lagging.get_mut(&id)) {
                 if lag.why.is_none() {
-                    tracing::warn!(database = database.name, error = %why, "a transaction cannot be taken");
+                    tracing::warn!(database = database.name, error = %why, "cannot apply a transaction");
                 }
                 lag.why = Some(why);
             }
@@ -229,7 +229,7 @@ impl Reception {
             let Some(database) = databases.of(*id) else { return false };
             if database.lag() == 0 {
                 if lag.stuck {
-                    tracing::info!(database = database.name, "a database that stood still follows again");
+                    tracing::info!(database = database.name, "stalled database is advancing again");
                 }
                 return false;
             }
@@ -244,7 +244,7 @@ impl Reception {
                     database = database.name,
                     t,
                     committed,
-                    "a database stands still and is read anew"
+                    "database is stalled; requesting its transactions again"
                 );
                 lag.stuck = true;
                 outgoing.resume(*id);
@@ -259,8 +259,7 @@ impl Reception {
         }
         let Some(database) = hopeless else { return Ok(()) };
         self.in_vain += 1;
-        let message =
-            format!("the database '{}' is not brought on from t {}", database.name, database.basis());
+        let message = format!("database '{}' has not advanced from t {}", database.name, database.basis());
         Err(Error::new(Code::BasisNotReached, message))
     }
 
@@ -289,7 +288,7 @@ impl Reception {
         if failures.is_power_of_two() {
             let known = self.databases.of(id).map(|database| database.name.clone());
             let database = due.name.clone().or(known).unwrap_or_default();
-            tracing::warn!(database, %error, failures, "a root cannot be read and is tried again");
+            tracing::warn!(database, %error, failures, "cannot read a root; retrying");
         }
         if let Some(name) = &due.name {
             self.databases.close(name, id, error);

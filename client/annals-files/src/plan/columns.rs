@@ -201,8 +201,11 @@ fn key_column(columns: &Columns, key: &str) -> Result<String, Error> {
 }
 
 fn not_an_identity(ident: &Keyword) -> Error {
-    Error::new(Code::InvalidArgument, format!("{ident} already exists and is not a unique identity"))
-        .hint(format!("make it one first: transact [{{:db/id {ident} :db/unique :db.unique/identity}}]"))
+    Error::new(Code::InvalidArgument, format!("{ident} already exists and is not a unique identity")).hint(
+        format!(
+            "make it a unique identity first: transact [{{:db/id {ident} :db/unique :db.unique/identity}}]"
+        ),
+    )
 }
 
 /// True for a key in which one value may have two spellings.

@@ -44,7 +44,7 @@ impl Plan {
         let id = Attribute::id();
         let known = if name == ID { Some(&id) } else { self.schema.get(name) };
         let attribute = known.cloned().ok_or_else(|| {
-            Error::new(Code::NotAnEntity, format!("there is no attribute {name:?}"))
+            Error::new(Code::NotAnEntity, format!("unknown attribute {name:?}"))
                 .hint("identify the entity by a unique attribute: {\"person/email\": \"ann@example.org\"}")
         })?;
         Ok(Field::of(attribute))

@@ -91,7 +91,9 @@ impl Typing<'_> {
         let mut found = self.infer_element()?;
         let column = self.column;
         if is_key && column.has_strings() && matches!(found.value_type, Type::Double | Type::Bigdec) {
-            return Ok(Found::string(Some("a key, so 1.1 and 1.10 stay distinct".into())));
+            return Ok(Found::string(Some(
+                "a key column, stored as strings so that 1.1 and 1.10 stay distinct".into(),
+            )));
         }
         let is_numeric = found.value_type.is_spelled() && found.value_type != Type::Instant;
         if column.lists.are_tuples(column.values, is_numeric) {
@@ -156,7 +158,7 @@ impl Typing<'_> {
         let is_decided = self.choices.decimal.is_some() || self.usual.decimal == Some(COMMA);
         match &self.column.numbers.ways[POINT].misfit {
             Some(seen) if self.column.may_be_dotted_codes() && !is_decided => {
-                let hint = format!("--decimal comma reads a number, {} a code", self.flag("string"));
+                let hint = format!("--decimal comma reads it as a number, {} as a code", self.flag("string"));
                 Err(self.ambiguous(seen, "a number or a code").hint(hint))
             }
             _ => Ok(()),

@@ -76,7 +76,7 @@ impl Db {
         if self.excisions().iter().all(|excision| excision.t <= basis) {
             return Ok(());
         }
-        let message = format!("something that t {} had was excised since", basis.0);
+        let message = format!("data that existed at t {} has since been excised", basis.0);
         Err(Error::new(Code::BasisCollected, message).with("t", basis.0))
     }
 

@@ -43,7 +43,10 @@ impl Db {
     pub fn adopt(&self, base: Base) -> Result<Db> {
         let t = base.t();
         if base.incarnation() != self.incarnation() || t > self.sources.basis || t < self.base_t() {
-            let message = format!("a root at t {} cannot carry a value at t {}", t.0, self.sources.basis.0);
+            let message = format!(
+                "cannot adopt a root at t {} for a database value at t {}",
+                t.0, self.sources.basis.0
+            );
             return Err(Error::new(Code::Diverged, message));
         }
         let schemas = Arc::new(self.sources.schemas.rebased(&base));

@@ -115,10 +115,13 @@ impl Db {
             ));
         }
         if body.instant < self.last_instant {
-            return diverged(format!("transaction {} goes back in time", body.t.0));
+            return diverged(format!(
+                "transaction {} has an earlier instant than the previous transaction",
+                body.t.0
+            ));
         }
         if body.next_counter < self.next_counter {
-            return diverged(format!("transaction {} gives entity ids out again", body.t.0));
+            return diverged(format!("transaction {} reuses entity ids", body.t.0));
         }
         Ok(())
     }
@@ -173,7 +176,7 @@ impl Db {
     /// `BASIS_NOT_REACHED` in the future, `BASIS_COLLECTED` when the rows for it are gone; those of the store.
     pub fn at(&self, t: T) -> Result<Db> {
         if t > self.sources.basis {
-            let message = format!("t {} lies beyond basis {}", t.0, self.sources.basis.0);
+            let message = format!("t {} is after the current basis {}", t.0, self.sources.basis.0);
             return Err(Error::new(Code::BasisNotReached, message)
                 .with("t", t.0)
                 .with("basis", self.sources.basis.0));
@@ -183,8 +186,11 @@ impl Db {
         }
         self.check_excised(t)?;
         if t < self.base_t() && self.base().is_some_and(|base| t < base.root.exact_from) {
-            return Err(Error::new(Code::BasisCollected, format!("the rows that t {} needs are gone", t.0))
-                .with("t", t.0));
+            return Err(Error::new(
+                Code::BasisCollected,
+                format!("the data required for t {} is no longer stored", t.0),
+            )
+            .with("t", t.0));
         }
         let row = self.transaction(t)?;
         let mut at = Db {

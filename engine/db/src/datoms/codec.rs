@@ -17,7 +17,7 @@ const MAX_VALUE_DEPTH: u32 = 2;
 
 /// The error of a segment that does not follow its format.
 pub(crate) fn damaged(what: &str) -> Error {
-    Error::new(Code::DataLoss, format!("segment is damaged: {what}"))
+    Error::new(Code::DataLoss, format!("segment is corrupt: {what}"))
 }
 
 /// A position in the raw bytes of a segment.
@@ -42,7 +42,7 @@ impl<'a> Reader<'a> {
 
     pub(crate) fn take(&mut self, len: usize) -> Result<&'a [u8]> {
         if len > self.left() {
-            return Err(damaged("it ends too early"));
+            return Err(damaged("unexpected end of data"));
         }
         let taken = &self.buf[self.at..self.at + len];
         self.at += len;
@@ -91,7 +91,7 @@ impl<'a> Reader<'a> {
                 return Ok(value);
             }
         }
-        Err(damaged("a number is too long"))
+        Err(damaged("varint is too long"))
     }
 
     /// A varint of a signed number: 0, -1, 1, -2, …
@@ -105,7 +105,7 @@ impl<'a> Reader<'a> {
         let count = self.varint()?;
         match usize::try_from(count).ok().and_then(|n| n.checked_mul(size.max(1))) {
             Some(bytes) if bytes <= self.left() => Ok(count as usize),
-            _ => Err(damaged("a count exceeds the bytes there are")),
+            _ => Err(damaged("count exceeds the remaining bytes")),
         }
     }
 
@@ -115,7 +115,7 @@ impl<'a> Reader<'a> {
     }
 
     pub(crate) fn text(&mut self) -> Result<&'a str> {
-        std::str::from_utf8(self.blob()?).map_err(|_| damaged("a text is not UTF-8"))
+        std::str::from_utf8(self.blob()?).map_err(|_| damaged("string is not valid UTF-8"))
     }
 
     pub(crate) fn value(&mut self) -> Result<Value> {
@@ -123,7 +123,7 @@ impl<'a> Reader<'a> {
     }
 
     fn nested_value(&mut self, depth: u32) -> Result<Value> {
-        let ty = ValueType::from_tag(self.u8()?).ok_or_else(|| damaged("a value has no known type"))?;
+        let ty = ValueType::from_tag(self.u8()?).ok_or_else(|| damaged("unknown value type"))?;
         Ok(match ty {
             ValueType::Boolean => Value::Boolean(self.u8()? != 0),
             ValueType::Long => Value::Long(self.zigzag()?),
@@ -172,7 +172,7 @@ impl<'a> Reader<'a> {
     }
 
     fn slots(&mut self, depth: u32) -> Result<Arc<[Option<Value>]>> {
-        let deeper = depth.checked_sub(1).ok_or_else(|| damaged("tuples are nested too deep"))?;
+        let deeper = depth.checked_sub(1).ok_or_else(|| damaged("tuples are nested too deeply"))?;
         let count = self.count(1)?;
         let mut slots = Vec::with_capacity(count.min(64));
         for _ in 0..count {

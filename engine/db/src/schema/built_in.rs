@@ -158,9 +158,9 @@ pub(crate) fn elements_beside(ident: &Keyword, attribute: Option<AttrId>) -> Opt
         "decimal" | "numeric" | "money" if namespace == "db.type" => "bigdec",
         "reference" | "entity" if namespace == "db.type" => "ref",
         name if names.contains(&name) => name,
-        _ => return Some(format!("there are {}", all.join(" "))),
+        _ => return Some(format!("valid values are {}", all.join(" "))),
     };
-    Some(format!("write :{namespace}/{meant}; there are {}", all.join(" ")))
+    Some(format!("write :{namespace}/{meant}; valid values are {}", all.join(" ")))
 }
 
 impl Options {
@@ -183,7 +183,7 @@ pub fn is_reserved(ident: &Keyword) -> bool {
 
 /// What a transaction is told that would install more than [`MAX_ELEMENTS`].
 pub(crate) fn no_more_elements() -> annals_edn::Error {
-    let message = format!("the database has {MAX_ELEMENTS} schema elements, no more fit");
+    let message = format!("the database has reached the maximum of {MAX_ELEMENTS} schema elements");
     annals_edn::Error::new(annals_edn::Code::InvalidInstallAttribute, message)
         .with("limit", format!("{MAX_ELEMENTS} schema elements"))
 }

@@ -156,7 +156,7 @@ impl Base {
     pub fn transaction_by_client_id(&self, id: u128) -> Result<Option<TxBody>> {
         let Some(t) = self.t_of_client_id(id)? else { return Ok(None) };
         let Some((leaf, row)) = self.log.row(t)? else {
-            return Err(damaged("a client id names no transaction"));
+            return Err(damaged("client id refers to a missing transaction"));
         };
         leaf.body(row).map(Some)
     }
@@ -182,9 +182,9 @@ impl Base {
 }
 
 fn one(port: &dyn SegmentPort, hash: &Hash) -> Result<Arc<Segment>> {
-    port.get(&[*hash])?.pop().ok_or_else(|| damaged("the port answered nothing"))
+    port.get(&[*hash])?.pop().ok_or_else(|| damaged("the store returned no segment"))
 }
 
 fn wrong(hash: &Hash) -> annals_edn::Error {
-    damaged("a root names another kind of segment").with("segment", hash)
+    damaged("root refers to a segment of the wrong kind").with("segment", hash)
 }

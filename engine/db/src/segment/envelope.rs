@@ -102,7 +102,7 @@ pub(crate) fn seal_as(version: u8, kind: Kind, build: Build, payload: &[u8]) -> 
 /// Takes a segment out of its envelope after checking that it is the one called `name`.
 pub(crate) fn open(name: &Hash, stored: &[u8]) -> Result<Opened> {
     if Hash::of(stored) != *name {
-        return Err(damaged("its bytes do not have its hash").with("segment", name));
+        return Err(damaged("hash mismatch").with("segment", name));
     }
     open_unchecked(stored)
 }
@@ -111,24 +111,24 @@ pub(crate) fn open(name: &Hash, stored: &[u8]) -> Result<Opened> {
 pub(crate) fn open_unchecked(stored: &[u8]) -> Result<Opened> {
     let mut reader = Reader::new(stored);
     if reader.array::<4>()? != MAGIC {
-        return Err(damaged("it is no segment"));
+        return Err(damaged("invalid magic number"));
     }
     let (version, tag) = (reader.u8()?, reader.u8()?);
     if version != FORMAT_VERSION && (version, tag) != (SYMBOLS_VERSION, Kind::Root as u8) {
         let message =
-            format!("segment format {version} is not supported, this version reads {FORMAT_VERSION}");
+            format!("segment format {version} is not supported; this version reads format {FORMAT_VERSION}");
         return Err(Error::new(Code::FormatUnsupported, message));
     }
     let kind = kind(tag)?;
     let codec = reader.u8()?;
     if reader.u8()? != 0 {
-        return Err(damaged("a reserved byte is set"));
+        return Err(damaged("reserved byte is not zero"));
     }
     let build = Build { incarnation: Incarnation(reader.u128()?), raft_index: reader.u64()? };
     let decoded = reader.u32()? as usize;
     let body_len = reader.u32()? as usize;
     if body_len != reader.left() || decoded > MAX_PAYLOAD_BYTES {
-        return Err(damaged("its length is wrong"));
+        return Err(damaged("invalid length"));
     }
     let payload = decode(codec, reader.take(body_len)?, decoded)?;
     Ok(Opened { version, kind, build, payload })
@@ -136,7 +136,7 @@ pub(crate) fn open_unchecked(stored: &[u8]) -> Result<Opened> {
 
 fn kind(tag: u8) -> Result<Kind> {
     let kinds = [Kind::Leaf, Kind::Inner, Kind::LogLeaf, Kind::Schema, Kind::Stats, Kind::Root];
-    kinds.into_iter().find(|kind| *kind as u8 == tag).ok_or_else(|| damaged("its kind is unknown"))
+    kinds.into_iter().find(|kind| *kind as u8 == tag).ok_or_else(|| damaged("unknown segment kind"))
 }
 
 fn decode(codec: u8, body: &[u8], decoded: usize) -> Result<Arc<[u8]>> {
@@ -146,10 +146,10 @@ fn decode(codec: u8, body: &[u8], decoded: usize) -> Result<Arc<[u8]>> {
             let mut payload = vec![0; decoded];
             match lz4_flex::block::decompress_into(body, &mut payload) {
                 Ok(len) if len == decoded => Ok(payload.into()),
-                _ => Err(damaged("its payload does not decode")),
+                _ => Err(damaged("payload cannot be decompressed")),
             }
         }
-        _ => Err(damaged("its codec is unknown")),
+        _ => Err(damaged("unknown codec")),
     }
 }
 

@@ -120,13 +120,13 @@ impl Inner {
         let mut reader = Reader::new(payload);
         let flags = reader.u8()?;
         if flags > 1 {
-            return Err(damaged("an inner node has unknown flags"));
+            return Err(damaged("unknown inner node flags"));
         }
         let delta = flags == 1;
         let count = reader.count(MIN_ENTRY_BYTES)?;
         let entries = (0..count).map(|_| read_entry(&mut reader, delta)).collect::<Result<Vec<_>>>()?;
         if entries.is_empty() || reader.left() > 0 {
-            return Err(damaged("an inner node has a wrong length"));
+            return Err(damaged("invalid inner node length"));
         }
         Ok(Inner { delta, entries })
     }

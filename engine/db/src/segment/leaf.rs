@@ -326,12 +326,11 @@ impl Leaf {
     pub(crate) fn read(payload: Arc<[u8]>) -> Result<Leaf> {
         let mut reader = Reader::new(&payload);
         let len = reader.u32()? as usize;
-        let index =
-            *Index::ALL.get(usize::from(reader.u8()?)).ok_or_else(|| damaged("its index is unknown"))?;
+        let index = *Index::ALL.get(usize::from(reader.u8()?)).ok_or_else(|| damaged("unknown index"))?;
         let flags = reader.u8()?;
         let attribute_count = usize::from(reader.u16()?);
         if len > MAX_LEAF_ROWS || flags > 1 || (attribute_count == 0) != (len == 0) {
-            return Err(damaged("a leaf's header is wrong"));
+            return Err(damaged("invalid leaf header"));
         }
         let directory = read_directory(&mut reader, attribute_count, len)?;
         let e = PackedIntegers::read(&mut reader, len)?;
@@ -352,7 +351,7 @@ impl Leaf {
             first_row += rows;
         }
         if reader.left() != PADDING {
-            return Err(damaged("a leaf is longer than its columns"));
+            return Err(damaged("trailing bytes after the columns of a leaf"));
         }
         let (attributes, payload) = (attributes.into(), payload.clone());
         let (heat, dense) = (AtomicU32::new(0), OnceLock::new());
@@ -366,12 +365,16 @@ fn read_directory(reader: &mut Reader<'_>, count: usize, len: usize) -> Result<V
     for _ in 0..count {
         let (a, rows) = (AttrId(reader.u32()?), reader.u32()? as usize);
         if rows == 0 || rows > len || directory.last().is_some_and(|last| last.0 >= a) {
-            return Err(damaged("a leaf's attributes are out of order"));
+            return Err(damaged("leaf attributes are out of order"));
         }
         total += rows;
         directory.push((a, rows));
     }
-    if total == len { Ok(directory) } else { Err(damaged("a leaf's attributes do not add up")) }
+    if total == len {
+        Ok(directory)
+    } else {
+        Err(damaged("attribute row counts do not match the leaf header"))
+    }
 }
 
 fn read_places(
@@ -392,7 +395,7 @@ fn read_places(
     let agrees = seen.iter().zip(directory).all(|(seen, (_, rows))| usize::from(*seen) == *rows);
     match agrees {
         true => Ok(RowPlaces::Scattered { codes, positions: positions.into() }),
-        false => Err(damaged("a leaf's attribute codes do not add up")),
+        false => Err(damaged("attribute codes do not match the row counts of the leaf")),
     }
 }
 

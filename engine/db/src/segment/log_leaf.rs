@@ -165,7 +165,7 @@ impl LogLeaf {
         let len = reader.u32()? as usize;
         let first = T(reader.u64()?);
         if len > reader.left() || first.0.checked_add(len as u64).is_none() {
-            return Err(damaged("a log leaf's header is wrong"));
+            return Err(damaged("invalid log leaf header"));
         }
         let instants = PackedIntegers::read(&mut reader, len)?;
         let counters = PackedIntegers::read(&mut reader, len)?;
@@ -185,7 +185,7 @@ impl LogLeaf {
             last = offset;
         });
         if !ordered || reader.left() != PADDING {
-            return Err(damaged("a log leaf's bodies lie outside it"));
+            return Err(damaged("transaction offsets are outside the log leaf"));
         }
         Ok(LogLeaf {
             len,

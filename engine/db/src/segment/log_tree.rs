@@ -79,7 +79,7 @@ impl LogTree {
         }
         let at = self.entries.partition_point(|entry| first_t(entry) <= t);
         let leaf = self.leaf(at.saturating_sub(1))?;
-        let row = leaf.row_of(t).ok_or_else(|| damaged("the log has a hole"))?;
+        let row = leaf.row_of(t).ok_or_else(|| damaged("the log has a gap"))?;
         Ok(Some((leaf, row)))
     }
 
@@ -125,11 +125,11 @@ impl LogTree {
 }
 
 pub(crate) fn log_leaf(port: &dyn SegmentPort, entry: &Entry) -> Result<Arc<LogLeaf>> {
-    let segment = port.get(&[entry.hash])?.pop().ok_or_else(|| damaged("the port answered nothing"))?;
+    let segment = port.get(&[entry.hash])?.pop().ok_or_else(|| damaged("the store returned no segment"))?;
     match &*segment {
         Segment::LogLeaf(leaf) if leaf.first() == first_t(entry) && leaf.len() as u64 == entry.count => {
             Ok(leaf.clone())
         }
-        _ => Err(damaged("a log names another kind of segment").with("segment", entry.hash)),
+        _ => Err(damaged("log refers to a segment of the wrong kind").with("segment", entry.hash)),
     }
 }

@@ -115,7 +115,7 @@ impl PackedIntegers {
         let form = match reader.u8()? {
             0 => PackedForm::Constant(reader.i64()?),
             1 => PackedForm::Blocks(read_blocks(reader, len)?),
-            _ => return Err(damaged("a column has no known form")),
+            _ => return Err(damaged("unknown column encoding")),
         };
         Ok(PackedIntegers { len, form })
     }
@@ -125,7 +125,7 @@ fn read_blocks(reader: &mut Reader<'_>, len: usize) -> Result<Box<[MiniBlock]>> 
     let bits_len = reader.u32()? as usize;
     let count = len.div_ceil(BLOCK);
     if count.saturating_mul(12) > reader.left() {
-        return Err(damaged("a column's directory is cut short"));
+        return Err(damaged("column directory is truncated"));
     }
     let start = reader.position() + count * 12;
     let mut blocks = Vec::with_capacity(count);
@@ -134,13 +134,13 @@ fn read_blocks(reader: &mut Reader<'_>, len: usize) -> Result<Box<[MiniBlock]>> 
         let (at, width) = ((packed >> 8) as usize, packed & 0xff);
         let rows = BLOCK.min(len - k * BLOCK);
         if (width > MAX_WIDTH && width != 64) || at + (rows * width as usize).div_ceil(8) > bits_len {
-            return Err(damaged("a mini-block lies outside its column"));
+            return Err(damaged("mini-block is outside its column"));
         }
         blocks.push(MiniBlock { base, at: (start + at) as u32, width });
     }
     reader.take(bits_len)?;
     if reader.left() < PADDING {
-        return Err(damaged("its padding is missing"));
+        return Err(damaged("padding is missing"));
     }
     Ok(blocks.into())
 }

@@ -102,6 +102,6 @@ impl SegmentPort for CountingPort {
 /// The error of a segment that nobody has.
 #[must_use]
 pub fn missing(hash: &Hash) -> Error {
-    Error::new(Code::SegmentUnavailable, "a segment of the database is not in the store")
+    Error::new(Code::SegmentUnavailable, "a segment of the database is missing from the store")
         .with("segment", hash)
 }

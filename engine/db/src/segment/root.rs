@@ -110,7 +110,7 @@ impl Root {
 
     pub(crate) fn read(payload: &[u8]) -> Result<Root> {
         if payload.len() > MAX_ROOT_BYTES {
-            return Err(damaged("a root is too long"));
+            return Err(damaged("root is too large"));
         }
         let mut reader = Reader::new(payload);
         let reader = &mut reader;
@@ -127,7 +127,7 @@ impl Root {
         let ids = tree(reader, parts & 4 != 0)?;
         let levels = (0..reader.count(3)?).map(|_| level(reader)).collect::<Result<Vec<_>>>()?;
         if levels.is_empty() || reader.left() > 0 {
-            return Err(damaged("a root has a wrong length"));
+            return Err(damaged("invalid root length"));
         }
         Ok(Root {
             t,
@@ -150,7 +150,7 @@ impl Root {
 fn flags(reader: &mut Reader<'_>, known: u8) -> Result<u8> {
     match reader.u8()? {
         flags if flags <= known => Ok(flags),
-        _ => Err(damaged("a root has unknown flags")),
+        _ => Err(damaged("unknown root flags")),
     }
 }
 

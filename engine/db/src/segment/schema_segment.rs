@@ -99,7 +99,7 @@ impl SchemaSegment {
         add_built_in(&mut schema, &mut avet);
         match reader.left() {
             0 => Ok(SchemaSegment { schema: Arc::new(schema), avet: Arc::new(avet) }),
-            _ => Err(damaged("a schema is longer than its fields")),
+            _ => Err(damaged("trailing bytes after the schema")),
         }
     }
 
@@ -125,7 +125,7 @@ fn add_built_in(schema: &mut Schema, avet: &mut FxHashSet<AttrId>) {
 }
 
 fn small(reader: &mut Reader<'_>) -> Result<u32> {
-    u32::try_from(reader.varint()?).map_err(|_| damaged("a number is too great"))
+    u32::try_from(reader.varint()?).map_err(|_| damaged("number is out of range"))
 }
 
 fn put_attribute(out: &mut Vec<u8>, attribute: &Attribute, whole: bool) {
@@ -171,7 +171,7 @@ fn read_attribute(reader: &mut Reader<'_>) -> Result<(Attribute, bool)> {
     let tuple = match reader.u8()? {
         0 => None,
         1 => Some(read_tuple(reader)?),
-        _ => return Err(damaged("an attribute has unknown flags")),
+        _ => return Err(damaged("unknown attribute flags")),
     };
     let has = |flag: u8| flags & flag != 0;
     let attribute = Attribute {
@@ -223,7 +223,7 @@ fn read_type(reader: &mut Reader<'_>) -> Result<ValueType> {
 }
 
 fn type_of_tag(tag: u8) -> Result<ValueType> {
-    ValueType::from_tag(tag).ok_or_else(|| damaged("a type is unknown"))
+    ValueType::from_tag(tag).ok_or_else(|| damaged("unknown value type"))
 }
 
 fn read_tuple(reader: &mut Reader<'_>) -> Result<TupleKind> {
@@ -233,7 +233,7 @@ fn read_tuple(reader: &mut Reader<'_>) -> Result<TupleKind> {
         0 => Ok(TupleKind::Composite((0..slots).map(|_| small(reader).map(AttrId)).collect::<Result<_>>()?)),
         1 => Ok(TupleKind::Heterogeneous((0..slots).map(|_| read_type(reader)).collect::<Result<_>>()?)),
         2 if slots == 1 => Ok(TupleKind::Homogeneous(read_type(reader)?)),
-        _ => Err(damaged("a tuple kind is unknown")),
+        _ => Err(damaged("unknown tuple kind")),
     }
 }
 

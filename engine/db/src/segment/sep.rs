@@ -206,12 +206,12 @@ impl Sep {
     pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Sep> {
         let flags = reader.u8()?;
         if flags > 15 {
-            return Err(damaged("a separator has unknown flags"));
+            return Err(damaged("unknown separator flags"));
         }
         let e = (flags & 1 != 0).then(|| reader.varint().map(EntityId)).transpose()?;
         let a = match flags & 2 != 0 {
             true => Some(AttrId(
-                u32::try_from(reader.varint()?).map_err(|_| damaged("an attribute is too great"))?,
+                u32::try_from(reader.varint()?).map_err(|_| damaged("attribute id is out of range"))?,
             )),
             false => None,
         };

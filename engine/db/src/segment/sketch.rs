@@ -65,7 +65,7 @@ impl DistinctSketch {
             0 => return Ok(DistinctSketch::default()),
             1 => vec![0; REGISTERS],
             2 => return Ok(DistinctSketch { ranks: reader.take(REGISTERS)?.to_vec() }),
-            _ => return Err(damaged("a sketch has no known form")),
+            _ => return Err(damaged("unknown sketch encoding")),
         };
         for _ in 0..reader.count(2)? {
             let [place, rank] = reader.array()?;

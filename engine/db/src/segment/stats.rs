@@ -160,7 +160,7 @@ impl Stats {
         let mut reader = Reader::new(payload);
         let mut stats = Stats::default();
         for _ in 0..reader.count(5)? {
-            let a = u32::try_from(reader.varint()?).map_err(|_| damaged("an attribute is too great"))?;
+            let a = u32::try_from(reader.varint()?).map_err(|_| damaged("attribute id is out of range"))?;
             let datoms = reader.varint()?;
             let flags = reader.u8()?;
             let min = (flags & 1 != 0).then(|| reader.value()).transpose()?;
@@ -170,7 +170,7 @@ impl Stats {
                 .attributes
                 .insert(AttrId(a), AttrStats { datoms, min, max, entities, values, told: OnceLock::new() });
         }
-        if reader.left() > 0 { Err(damaged("statistics are longer than their fields")) } else { Ok(stats) }
+        if reader.left() > 0 { Err(damaged("trailing bytes after the statistics")) } else { Ok(stats) }
     }
 
     /// Bytes it occupies in memory, about.

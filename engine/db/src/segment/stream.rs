@@ -171,7 +171,7 @@ impl ValueStream {
                 Ok(ValueStream::Text(ty, TextPlaces::read(reader, payload, rows, ty != ValueType::Bytes)?))
             }
             (VALUES, None) if tag == 0 => read_values(reader, rows),
-            _ => Err(damaged("a value stream has no known encoding")),
+            _ => Err(damaged("unknown value stream encoding")),
         }
     }
 }
@@ -196,7 +196,7 @@ fn read_packed(reader: &mut Reader<'_>, ty: ValueType, rows: usize) -> Result<Va
         ValueType::Long => Ok(ValueStream::Long(packed)),
         ValueType::Ref => Ok(ValueStream::Ref(packed)),
         ValueType::Instant => Ok(ValueStream::Instant(packed)),
-        _ => Err(damaged("a packed stream has a type that is not packed")),
+        _ => Err(damaged("invalid type for a packed stream")),
     }
 }
 
@@ -208,7 +208,7 @@ fn raw(reader: &mut Reader<'_>, rows: usize, width: usize) -> Result<usize> {
 
 fn read_values(reader: &mut Reader<'_>, rows: usize) -> Result<ValueStream> {
     if rows > reader.left() {
-        return Err(damaged("a value stream is cut short"));
+        return Err(damaged("value stream is truncated"));
     }
     if let Some(decimals) = reader.decimals(rows) {
         return Ok(ValueStream::Decimals(decimals));

@@ -54,11 +54,11 @@ impl TextPlaces {
         let dictionary = match reader.u8()? {
             0 => None,
             1 => Some(reader.u32()? as usize),
-            _ => return Err(damaged("a text column has no known form")),
+            _ => return Err(damaged("unknown string column encoding")),
         };
         let entries = dictionary.unwrap_or(rows);
         if entries > rows {
-            return Err(damaged("a dictionary is larger than its column"));
+            return Err(damaged("dictionary is larger than its column"));
         }
         let offsets = PackedIntegers::read(reader, entries + 1)?;
         let len = reader.u32()? as usize;
@@ -84,7 +84,7 @@ fn read_codes(
 pub(crate) fn check_codes(codes: &PackedIntegers, payload: &[u8], rows: usize, entries: usize) -> Result<()> {
     let mut known = true;
     codes.each(payload, 0..rows, |code| known &= (0..entries as i64).contains(&code));
-    if known { Ok(()) } else { Err(damaged("a code names no entry")) }
+    if known { Ok(()) } else { Err(damaged("dictionary code is out of range")) }
 }
 
 fn check_offsets(
@@ -95,7 +95,7 @@ fn check_offsets(
     utf8: bool,
 ) -> Result<()> {
     let text = match utf8 {
-        true => Some(std::str::from_utf8(bytes).map_err(|_| damaged("a text is not UTF-8"))?),
+        true => Some(std::str::from_utf8(bytes).map_err(|_| damaged("string is not valid UTF-8"))?),
         false => None,
     };
     let (mut ordered, mut last) = (true, 0);
@@ -104,7 +104,7 @@ fn check_offsets(
         ordered &= inside && text.is_none_or(|text| text.is_char_boundary(offset as usize));
         last = offset;
     });
-    if ordered { Ok(()) } else { Err(damaged("a text lies outside its column")) }
+    if ordered { Ok(()) } else { Err(damaged("string offset is outside its column")) }
 }
 
 /// Writes what [`TextPlaces::read`] reads. A dictionary, in order of first use, where at least half the rows repeat.

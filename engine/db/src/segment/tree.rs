@@ -106,7 +106,7 @@ pub(crate) struct NodeLevel {
 /// A whole tree but for its leaves, the leaf entries first, the topmost node last. One batched fetch a level.
 pub(crate) fn read_levels(port: &dyn SegmentPort, top: &TreeRef) -> Result<Vec<NodeLevel>> {
     if top.height > MAX_HEIGHT {
-        return Err(damaged("a tree is too high"));
+        return Err(damaged("tree exceeds the maximum height"));
     }
     let mut levels = vec![NodeLevel { entries: vec![top.entry()], starts: vec![0, 1] }];
     for _ in 0..top.height {
@@ -339,10 +339,10 @@ fn estimate_divisor(range: &Range) -> u64 {
 }
 
 pub(crate) fn leaf(port: &dyn SegmentPort, index: Index, entry: &Entry) -> Result<Arc<Leaf>> {
-    let segment = port.get(&[entry.hash])?.pop().ok_or_else(|| damaged("the port answered nothing"))?;
+    let segment = port.get(&[entry.hash])?.pop().ok_or_else(|| damaged("the store returned no segment"))?;
     match &*segment {
         Segment::Leaf(leaf) if leaf.index() == index && leaf.len() as u64 == entry.count => Ok(leaf.clone()),
-        _ => Err(damaged("a directory names another kind of segment").with("segment", entry.hash)),
+        _ => Err(damaged("inner node refers to a segment of the wrong kind").with("segment", entry.hash)),
     }
 }
 

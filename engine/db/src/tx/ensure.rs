@@ -96,7 +96,7 @@ impl Ensurer<'_> {
                 None => false,
             };
             if !present {
-                let message = format!("entity {e} lacks {ident}, which {} requires", self.name(spec));
+                let message = format!("entity {e} is missing {ident}, which {} requires", self.name(spec));
                 let error = Error::new(Code::EntityAttr, message).with("attribute", ident);
                 self.note(error, e, spec, place)?;
             }
@@ -122,7 +122,7 @@ impl Ensurer<'_> {
         if passes(&answer) {
             return Ok(());
         }
-        let message = format!("entity {e} is not as {} requires: {name} does not hold", self.name(spec));
+        let message = format!("entity {e} does not satisfy {}: predicate {name} failed", self.name(spec));
         Err(Error::new(Code::EntityPred, message).with("pred-return", show(&answer)))
     }
 

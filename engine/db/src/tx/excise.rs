@@ -36,8 +36,13 @@ pub(super) fn complete(db: &Db, datoms: &mut Vec<Datom>, places: &FactPlaces, li
         .filter_map(|datom| reference(&datom.v))
         .collect();
     if targets.len() > MAX_EXCISIONS {
-        let message = format!("a transaction excises at most {MAX_EXCISIONS} things, not {}", targets.len());
-        return Err(invalid(&message).hint("send several transactions").with("limit", MAX_EXCISIONS));
+        let message = format!(
+            "{} excision targets exceed the maximum of {MAX_EXCISIONS} per transaction",
+            targets.len()
+        );
+        return Err(invalid(&message)
+            .hint("split the excisions across several transactions")
+            .with("limit", MAX_EXCISIONS));
     }
     check_restated(db, &targets, places)?;
     let (mut refusals, mut facts) = (Refusals::default(), Vec::new());
@@ -64,7 +69,8 @@ fn check_restated(db: &Db, targets: &FxHashSet<EntityId>, places: &FactPlaces) -
     };
     let restated = places.facts().iter().find(|fact| fact.added && is_excised(fact.e, fact.a));
     restated.map_or(Ok(()), |fact| {
-        let error = invalid("it says anew what it excises").hint("say that in the next transaction");
+        let error = invalid("the transaction asserts data that it also excises")
+            .hint("assert the data in a later transaction");
         Err(places.at(db, error, fact.place))
     })
 }
@@ -128,10 +134,14 @@ impl ExcisionRequest<'_> {
         match (datom.a, &datom.v) {
             (attr::EXCISE, Value::Ref(target)) => self.ask(datom, *target, facts),
             (attr::EXCISE_ATTRS, Value::Ref(e)) => self.check_attribute(*e),
-            (attr::EXCISE_PARTS, _) => Err(invalid("the parts of an entity are found by the database")),
-            (attr::EXCISE_BEFORE_T, v) if point(v).is_none() => Err(invalid("a t is not negative")),
+            (attr::EXCISE_PARTS, _) => {
+                Err(invalid(":annals.excise/parts is computed by the database and cannot be asserted"))
+            }
+            (attr::EXCISE_BEFORE_T, v) if point(v).is_none() => {
+                Err(invalid(":db.excise/beforeT must not be negative"))
+            }
             _ if self.all(attr::EXCISE).next().is_none() => {
-                Err(invalid("it limits an excision, and does not say of what: :db/excise is missing"))
+                Err(invalid("an excision option is specified, but :db/excise is missing"))
             }
             _ => Ok(()),
         }
@@ -140,7 +150,7 @@ impl ExcisionRequest<'_> {
     fn ask(&self, datom: &Datom, target: EntityId, facts: &mut Vec<Datom>) -> Result<()> {
         for term in TERMS {
             if !self.db.values(datom.e, term)?.is_empty() {
-                let message = "the entity that asks for this excision has asked for one before";
+                let message = "this entity was already used for an earlier excision";
                 return Err(invalid(message).hint("use a new entity for each excision"));
             }
         }
@@ -151,9 +161,7 @@ impl ExcisionRequest<'_> {
         let mut add = |a, v| facts.push(Datom { a, v, ..datom.clone() });
         match (instant, limit) {
             (Some(_), Some(_)) => {
-                return Err(invalid(
-                    "an excision ends at :db.excise/before or at :db.excise/beforeT, not at both",
-                ));
+                return Err(invalid(":db.excise/before and :db.excise/beforeT cannot both be specified"));
             }
             (Some(instant), None) => {
                 let before = T(self.db.point(Point::Instant(instant.saturating_sub(1)))?.0 + 1);
@@ -165,9 +173,7 @@ impl ExcisionRequest<'_> {
         if let Some(a) = target.as_attr() {
             self.check_attribute(a.entity())?;
             if self.all(attr::EXCISE_ATTRS).next().is_some() {
-                return Err(invalid(
-                    ":db.excise/attrs says which attributes of an entity go, and this is an attribute",
-                ));
+                return Err(invalid(":db.excise/attrs cannot be used when the target is an attribute"));
             }
         }
         let before = limit.unwrap_or(datom.t).min(datom.t);
@@ -193,7 +199,9 @@ impl ExcisionRequest<'_> {
             let of_attributes = members.iter().any(|member| attributes.contains(&member.entity()));
             if of_attributes || self.holds_any(a, members, &whole)? {
                 let name = schema.ident(a.entity()).map_or_else(String::new, ToString::to_string);
-                let message = format!("what is old cannot go alone where the composite {name} holds it, too");
+                let message = format!(
+                    "cannot excise only older values, because the composite {name} also contains them"
+                );
                 return Err(invalid(&message).hint("excise without :db.excise/before and :db.excise/beforeT"));
             }
         }
@@ -223,9 +231,9 @@ impl ExcisionRequest<'_> {
         match attribute {
             Some(a) if !excision::stays_everywhere(a) => Ok(()),
             None if e.partition() != Partition::DB => {
-                Err(Error::new(Code::NotAnAttribute, format!("{name} is no attribute")).with("entity", e))
+                Err(Error::new(Code::NotAnAttribute, format!("{name} is not an attribute")).with("entity", e))
             }
-            _ => Err(invalid(&format!("{name} belongs to the schema, which stays"))),
+            _ => Err(invalid(&format!("{name} is part of the schema and cannot be excised"))),
         }
     }
 

@@ -70,7 +70,7 @@ fn forms_of(tx_data: &Edn) -> Result<&[Edn]> {
         Node::Nil => Ok(&[]),
         Node::List(forms) | Node::Vector(forms) => Ok(forms),
         _ => {
-            let message = format!("tx-data is a vector of forms, not {}", show(tx_data));
+            let message = format!("tx-data must be a vector of forms, got {}", show(tx_data));
             Err(Error::new(Code::NotTransactionData, message).at(tx_data.span))
         }
     }
@@ -186,7 +186,7 @@ impl<'a> Expander<'a> {
             _ => {
                 let shape =
                     if added { "[:db/add e a v]" } else { "[:db/retract e a v] or [:db/retract e a]" };
-                let message = format!("an operation has the shape {shape}, not {}", show(form));
+                let message = format!("expected an operation of the form {shape}, got {}", show(form));
                 Err(Error::new(Code::NotTransactionData, message).at(form.span))
             }
         }
@@ -218,7 +218,7 @@ impl<'a> Expander<'a> {
         match a {
             attr::TX_ID => Err(Error::new(
                 Code::TransactionIdInvalid,
-                "the transaction id is chosen by the client with the request, not in tx-data",
+                "the transaction id must be set in the request, not in tx-data",
             )),
             attr::ENSURE => self.ensure(e, v, added).map(|()| false),
             attr::FN if added => self.check_function(v).map(|()| true),
@@ -270,10 +270,10 @@ impl<'a> Expander<'a> {
         if handed_out {
             return Ok(());
         }
-        let message = format!("{e} is no entity id of this database");
+        let message = format!("{e} is not a valid entity id in this database");
         Err(Error::new(Code::InvalidEntityId, message)
             .with("entity", e)
-            .hint("use a tempid (a string) for a new entity, or an id below 2^42 of your own"))
+            .hint("for a new entity, use a tempid (a string) or an explicit id below 2^42"))
     }
 }
 
@@ -309,5 +309,5 @@ fn not_a_form(form: &Edn) -> Error {
     let message = format!("{} is neither an operation nor an entity map", show(form));
     Error::new(Code::NotTransactionData, message)
         .at(form.span)
-        .hint("tx-data holds forms like [:db/add e a v] and {:attribute value}")
+        .hint("use forms such as [:db/add e a v] and {:attribute value}")
 }

@@ -127,10 +127,11 @@ impl Fuel {
     #[must_use]
     pub fn exhausted(&self) -> Error {
         self.left.set(0);
-        let message = format!("the functions of the transaction do more than {} units of work", self.limit);
+        let message =
+            format!("the functions of the transaction exceed the limit of {} units of fuel", self.limit);
         Error::new(Code::FuelExhausted, message)
             .with("limit", format!("{} units of fuel", self.limit))
-            .hint("a unit is a row read or made, or a part of a form; narrow the queries of the functions")
+            .hint("narrow the queries in the functions; each row read or produced and each element of a form costs one unit")
     }
 }
 
@@ -139,7 +140,7 @@ pub struct NoFunctions;
 
 impl NoFunctions {
     fn refuse<X>(what: &dyn std::fmt::Display) -> Result<X> {
-        let message = format!("{what}: stored functions are not offered here");
+        let message = format!("{what}: stored functions are not supported in this context");
         Err(Error::new(Code::Unsupported, message))
     }
 }

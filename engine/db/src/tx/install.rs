@@ -65,10 +65,10 @@ fn unreadable(db: &Db, body: &TxBody, places: &FactPlaces, error: &Error) -> Err
         (attr::TUPLE_ATTRS, Value::Tuple(members)) => missing_member(db.schema(), members),
         _ => String::new(),
     };
-    let error = Error::new(Code::InvalidInstallAttribute, format!("{shown} makes no sense as {name}{why}"))
+    let error = Error::new(Code::InvalidInstallAttribute, format!("{shown} is not a valid value for {name}{why}"))
         .with("attribute", name)
         .with("value", shown)
-        .hint("types, cardinalities and kinds of uniqueness are idents; tuples name installed attributes or types");
+        .hint("specify value types, cardinalities and uniqueness as idents; a tuple must list installed attributes or value types");
     places.of_datom(db, error, datom)
 }
 
@@ -78,7 +78,9 @@ fn missing_member(schema: &Schema, members: &[Option<Value>]) -> String {
         Value::Keyword(ident) => schema.attribute_of(ident).is_none(),
         _ => true,
     });
-    let told = |member| format!(": no attribute that was there before is named {}", show_value(member));
+    let told = |member| {
+        format!(": {} is not an attribute that was installed in an earlier transaction", show_value(member))
+    };
     missing.map_or_else(String::new, told)
 }
 
@@ -104,7 +106,7 @@ fn check_ident(schema: &Schema, datom: &Datom) -> Result<()> {
     }
     let Value::Keyword(ident) = &datom.v else { return Ok(()) };
     if bootstrap::is_reserved(ident) && datom.added {
-        let message = format!("{ident} is in a namespace that the database keeps for itself");
+        let message = format!("{ident} is in a reserved namespace");
         return Err(Error::new(Code::ReservedNamespace, message).with("ident", ident));
     }
     Ok(())
@@ -119,10 +121,10 @@ fn check_property(schema: &Schema, datom: &Datom) -> Result<()> {
         return Ok(());
     }
     let named = named(schema, datom.e);
-    let message = format!("{named} is no schema element, so it cannot become an attribute");
+    let message = format!("{named} is not a schema element, so it cannot become an attribute");
     Err(Error::new(Code::NotInSystemPartition, message)
         .with("entity", datom.e)
-        .hint("install attributes under a new ident"))
+        .hint("install the attribute under a new ident"))
 }
 
 fn is_built_in(e: EntityId) -> bool {
@@ -143,7 +145,7 @@ fn check_listing(datom: &Datom) -> Result<()> {
     if datom.e == bootstrap::PART_DB && datom.added {
         return Ok(());
     }
-    let message = "what is installed is listed under :db.part/db, once and for all";
+    let message = "installed schema elements can only be asserted on :db.part/db, and cannot be retracted";
     Err(Error::new(Code::InvalidInstallAttribute, message).with("entity", datom.e))
 }
 
@@ -204,20 +206,20 @@ impl Installer<'_> {
             0 | 1 => Ok(()),
             _ => Err(invalid_install(
                 &after.ident,
-                "a tuple is of one kind: :db/tupleAttrs, :db/tupleTypes or :db/tupleType",
+                "only one of :db/tupleAttrs, :db/tupleTypes and :db/tupleType may be specified",
             )),
         }
     }
 
     fn incomplete(&self, e: EntityId) -> Error {
         let Some(ident) = self.after.ident(e) else {
-            return Error::new(Code::AttributeIdentMissing, "an attribute needs a :db/ident");
+            return Error::new(Code::AttributeIdentMissing, "an attribute requires a :db/ident");
         };
         let has = |a: AttrId| self.own(e).any(|datom| datom.a == a && datom.added);
         let missing = if has(attr::VALUE_TYPE) { ":db/cardinality" } else { ":db/valueType" };
-        Error::new(Code::InvalidInstallAttribute, format!("the attribute {ident} has no {missing}"))
+        Error::new(Code::InvalidInstallAttribute, format!("attribute {ident} is missing {missing}"))
             .with("attribute", ident)
-            .hint("an attribute needs :db/ident, :db/valueType and :db/cardinality")
+            .hint("specify :db/ident, :db/valueType and :db/cardinality")
     }
 
     /// A new element that is no attribute may be a partition, or have an ident and nothing else.
@@ -229,7 +231,7 @@ impl Installer<'_> {
         if !is_new || partition || self.own(e).all(|datom| datom.a == attr::IDENT) {
             return Ok(());
         }
-        let message = "the partition :db.part/db holds attributes and partitions only";
+        let message = "the partition :db.part/db may contain only attributes and partitions";
         Err(Error::new(Code::SchemaWithoutInstall, message).with("entity", e))
     }
 
@@ -257,7 +259,8 @@ impl Installer<'_> {
                 _ => true,
             };
             if !good {
-                let message = format!("{e} is not whole, so it cannot be installed");
+                let message =
+                    format!("cannot install {e}: it is not a complete attribute or partition definition");
                 return Err(Error::new(Code::InvalidInstallAttribute, message).with("entity", e));
             }
         }
@@ -275,20 +278,25 @@ fn check_whole(schema: &Schema, attribute: &Attribute) -> Result<()> {
         }
         (None, true) => Err(invalid_install(
             &attribute.ident,
-            "a tuple says what its slots are: :db/tupleAttrs, :db/tupleTypes or :db/tupleType",
+            "a tuple attribute requires :db/tupleAttrs, :db/tupleTypes or :db/tupleType",
         )),
-        (Some(_), false) => Err(invalid_install(&attribute.ident, "only a tuple has :db/tuple… properties")),
+        (Some(_), false) => Err(invalid_install(
+            &attribute.ident,
+            ":db/tuple… properties require the value type :db.type/tuple",
+        )),
     }
 }
 
 /// What holds for new and for altered attributes.
 fn check_flags(attribute: &Attribute) -> std::result::Result<(), &'static str> {
     if attribute.component && !attribute.is_ref() {
-        return Err("only a ref can be a component");
+        return Err("only a ref attribute can be a component");
     }
     match attribute.value_type {
-        Some(ValueType::Bytes) if attribute.unique.is_some() => Err("bytes cannot be unique"),
-        None if attribute.unique.is_some() => Err("only values of a declared type can be unique"),
+        Some(ValueType::Bytes) if attribute.unique.is_some() => {
+            Err("an attribute of type bytes cannot be unique")
+        }
+        None if attribute.unique.is_some() => Err("a unique attribute requires a declared value type"),
         _ => Ok(()),
     }
 }
@@ -296,7 +304,7 @@ fn check_flags(attribute: &Attribute) -> std::result::Result<(), &'static str> {
 fn check_tuple(schema: &Schema, attribute: &Attribute, kind: &TupleKind) -> std::result::Result<(), String> {
     let slot = |ty: ValueType| match ty {
         ValueType::Bytes | ValueType::Float | ValueType::Tuple => {
-            Err(format!("a slot cannot be {}", ty.name()))
+            Err(format!("a tuple element cannot have the type {}", ty.name()))
         }
         _ => Ok(()),
     };
@@ -304,12 +312,12 @@ fn check_tuple(schema: &Schema, attribute: &Attribute, kind: &TupleKind) -> std:
         TupleKind::Homogeneous(ty) => slot(*ty),
         TupleKind::Heterogeneous(types) => types.iter().try_for_each(|ty| slot(*ty)),
         TupleKind::Composite(_) if attribute.cardinality == Cardinality::Many => {
-            Err("a composite has cardinality one".to_owned())
+            Err("a composite must have cardinality one".to_owned())
         }
         TupleKind::Composite(members) => members.iter().try_for_each(|member| {
-            let member = schema.attribute(*member).ok_or("a member is no attribute")?;
+            let member = schema.attribute(*member).ok_or("a member is not an attribute")?;
             if member.cardinality == Cardinality::Many {
-                return Err(format!("its member {} takes many values", member.ident));
+                return Err(format!("its member {} has cardinality many", member.ident));
             }
             let ty =
                 member.value_type.ok_or_else(|| format!("its member {} has no value type", member.ident))?;
@@ -319,6 +327,6 @@ fn check_tuple(schema: &Schema, attribute: &Attribute, kind: &TupleKind) -> std:
 }
 
 fn invalid_install(ident: &Keyword, why: &str) -> Error {
-    Error::new(Code::InvalidInstallAttribute, format!("the attribute {ident} cannot be installed: {why}"))
+    Error::new(Code::InvalidInstallAttribute, format!("cannot install attribute {ident}: {why}"))
         .with("attribute", ident)
 }

@@ -47,8 +47,7 @@ impl Limits {
         } else {
             return Ok(());
         };
-        Err(too_large("the transaction has", "and may have", unit, seen, limit)
-            .hint("split it into several transactions"))
+        Err(too_large("transaction size", unit, seen, limit).hint("split it into several transactions"))
     }
 
     /// # Errors
@@ -57,8 +56,7 @@ impl Limits {
         if levels <= self.nesting {
             return Ok(());
         }
-        let (what, may) = ("maps and calls nest through", "and may through");
-        Err(too_large(what, may, "levels", levels, self.nesting).hint("flatten the form"))
+        Err(too_large("nesting of maps and calls", "levels", levels, self.nesting).hint("flatten the form"))
     }
 
     /// # Errors
@@ -66,19 +64,17 @@ impl Limits {
     pub(super) fn check_value(&self, value: &Value) -> Result<()> {
         let (what, unit, seen, limit) = match value {
             Value::String(text) | Value::Uri(text) => {
-                ("a text", "bytes", text.len() as u64, self.string_bytes as u64)
+                ("string", "bytes", text.len() as u64, self.string_bytes as u64)
             }
             Value::Keyword(name) => {
-                ("a keyword", "bytes", name.as_str().len() as u64, self.string_bytes as u64)
+                ("keyword", "bytes", name.as_str().len() as u64, self.string_bytes as u64)
             }
-            Value::Symbol(name) => {
-                ("a symbol", "bytes", name.as_str().len() as u64, self.string_bytes as u64)
-            }
-            Value::Bytes(bytes) => ("a value", "bytes", bytes.len() as u64, self.blob_bytes as u64),
-            Value::BigInt(n) => ("a bigint", "bits", n.bits(), MAX_INTEGER_BITS),
+            Value::Symbol(name) => ("symbol", "bytes", name.as_str().len() as u64, self.string_bytes as u64),
+            Value::Bytes(bytes) => ("binary value", "bytes", bytes.len() as u64, self.blob_bytes as u64),
+            Value::BigInt(n) => ("bigint", "bits", n.bits(), MAX_INTEGER_BITS),
             Value::BigDec(x) => {
                 let digits = x.digits().max(x.fractional_digit_count().unsigned_abs());
-                ("a bigdec", "digits", digits, MAX_DECIMAL_DIGITS)
+                ("bigdec", "digits", digits, MAX_DECIMAL_DIGITS)
             }
             Value::Tuple(slots) => return slots.iter().flatten().try_for_each(|slot| self.check_value(slot)),
             _ => return Ok(()),
@@ -86,16 +82,19 @@ impl Limits {
         if seen <= limit {
             return Ok(());
         }
-        let message = format!("{what} has {seen} {unit}, and may have {limit}");
+        let message = format!("{what} of {seen} {unit} exceeds the maximum of {limit} {unit}");
         Err(Error::new(Code::ValueOutOfRange, message)
             .with("limit", format!("{limit} {unit}"))
             .with("seen", format!("{seen} {unit}")))
     }
 }
 
-/// An expansion ends at the limit, so what was seen by then is told, not what there is.
-fn too_large(what: &str, may: &str, unit: &str, seen: usize, limit: usize) -> Error {
-    Error::new(Code::TransactionTooLarge, format!("{what} {seen} {unit} or more, {may} {limit}"))
-        .with("limit", format!("{limit} {unit}"))
-        .with("seen", format!("{seen} {unit}"))
+/// Expansion stops at the limit, so `seen` is a lower bound of the actual size.
+fn too_large(what: &str, unit: &str, seen: usize, limit: usize) -> Error {
+    Error::new(
+        Code::TransactionTooLarge,
+        format!("{what} exceeds the maximum of {limit} {unit} (at least {seen} {unit})"),
+    )
+    .with("limit", format!("{limit} {unit}"))
+    .with("seen", format!("{seen} {unit}"))
 }

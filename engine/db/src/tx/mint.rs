@@ -98,14 +98,15 @@ fn check_idents(used: &FxHashMap<AttrId, &Attribute>, datoms: &[Datom]) -> Resul
     for datom in datoms.iter().filter(|datom| datom.added && datom.a == attr::IDENT) {
         let Value::Keyword(ident) = &datom.v else { continue };
         if used.values().any(|attribute| attribute.ident == *ident) {
-            let message =
-                format!("{ident} is used as an attribute and given to an entity in one transaction");
+            let message = format!(
+                "{ident} is used both as an attribute and as an entity's ident in the same transaction"
+            );
             refusals.note(
                 Error::new(Code::UniqueConflict, message)
                     .with("attribute", ":db/ident")
                     .with("value", ident)
                     .with("entity", datom.e)
-                    .hint("declare an attribute in a transaction before the first that uses it"),
+                    .hint("declare the attribute in an earlier transaction than the first one that uses it"),
             )?;
         }
     }

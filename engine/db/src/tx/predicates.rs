@@ -99,7 +99,8 @@ impl<'a> PredicateChecks<'a> {
             return Ok(());
         }
         let attribute = attribute_name(self.db, a);
-        let message = format!("{} is no value for {attribute}: {name} does not hold", show_value(v));
+        let message =
+            format!("{} is not a valid value for {attribute}: predicate {name} failed", show_value(v));
         Err(Error::new(Code::AttrPred, message).with("pred-return", show(&answer)))
     }
 }

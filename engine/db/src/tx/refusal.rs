@@ -61,10 +61,13 @@ pub(super) fn attribute_name(db: &Db, a: AttrId) -> String {
 
 /// How one lookup ref is written where several references are taken.
 pub(super) fn lookup_ref_in_list(key: &Attribute, value: &str) -> String {
-    format!("this reads as two references; one lookup ref among several is written [[{} {value}]]", key.ident)
+    format!("this is read as two references; for a single lookup ref, write [[{} {value}]]", key.ident)
 }
 
 /// Entities that each want the partition of the other.
 pub(super) fn cycle() -> Error {
-    Error::new(Code::CycleInAffinity, "tempids want each other's partition, and none has one")
+    Error::new(
+        Code::CycleInAffinity,
+        "partition assignments of tempids form a cycle, and none of them specifies a partition",
+    )
 }

@@ -87,7 +87,8 @@ fn check_known(db: &Db, expanded: &mut Expanded, refusals: &mut Refusals) -> Res
         }
         told = true;
         let name = temps.name(temp).map_or_else(|| "a nested map".to_owned(), |name| format!("\"{name}\""));
-        let message = format!("the tempid {name} is used as a value, but no form says anything about it");
+        let message =
+            format!("tempid {name} is used only as a value, and has no attributes in the transaction");
         let error = Error::new(Code::TempidNotAnEntity, message)
             .with("attribute", attribute_name(db, op.a))
             .with("value", &name);
@@ -174,7 +175,7 @@ impl<'a> IdMinter<'a> {
         if self.next_counter > EntityId::MAX_COUNTER {
             return Err(Error::new(
                 Code::InvalidEntityId,
-                "no entity ids are left: the greatest was given away",
+                "entity ids are exhausted: the maximum id has been allocated",
             ));
         }
         self.next_counter += 1;
@@ -312,13 +313,13 @@ impl<'a> StatedInstants<'a> {
         let Value::Instant(instant) = fact.v else { return Ok(()) };
         let own = fact.e == EntityId::of_tx(T(self.db.basis().0 + 1));
         let refused = if !own || !fact.added {
-            Some((Code::ResetTxInstant, "the instant of a transaction stays as it is"))
+            Some((Code::ResetTxInstant, "the :db/txInstant of a transaction cannot be changed or retracted"))
         } else if instant < self.db.last_instant() {
-            Some((Code::PastTxInstant, "the instant is before that of the last transaction"))
+            Some((Code::PastTxInstant, ":db/txInstant is earlier than that of the previous transaction"))
         } else if instant > self.clock() {
-            Some((Code::FutureTxInstant, "the instant is in the future"))
+            Some((Code::FutureTxInstant, ":db/txInstant is in the future"))
         } else if self.given.is_some_and(|given| given != instant) {
-            Some((Code::DatomsConflict, "the transaction is given two instants"))
+            Some((Code::DatomsConflict, "the transaction specifies two different values for :db/txInstant"))
         } else {
             self.given = Some(instant);
             None

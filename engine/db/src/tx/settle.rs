@@ -195,7 +195,7 @@ impl Settler<'_> {
             let attribute = attribute_name(self.db, fact.a);
             format!("[{} {attribute} {} {}]", fact.e, show_value(&fact.v), fact.added)
         };
-        let message = format!("the transaction says two things at once: {} and {}", show(one), show(two));
+        let message = format!("the transaction contains conflicting datoms: {} and {}", show(one), show(two));
         let error = Error::new(Code::DatomsConflict, message)
             .with("d1", show(one))
             .with("d2", show(two))

@@ -356,20 +356,23 @@ pub fn make_folder(folder: &Path) -> io::Result<()> {
 #[must_use]
 pub fn trouble(path: &Path, error: &io::Error) -> Error {
     let (code, hint) = match error.kind() {
-        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => (Code::DiskFull, "make room there"),
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
+            (Code::DiskFull, "free up disk space or raise the quota")
+        }
         ErrorKind::PermissionDenied => {
-            (Code::Storage, "let the user that this process runs as read and write there")
+            (Code::Storage, "grant read and write permission to the user that runs this process")
         }
-        ErrorKind::ReadOnlyFilesystem => {
-            (Code::Storage, "mount it for writing; a disk that fails can do that by itself")
-        }
+        ErrorKind::ReadOnlyFilesystem => (
+            Code::Storage,
+            "remount the file system read-write; a failing disk can be remounted read-only automatically",
+        ),
         ErrorKind::NotFound | ErrorKind::StaleNetworkFileHandle => {
-            (Code::Storage, "see whether it is mounted")
+            (Code::Storage, "check that the volume is mounted")
         }
         _ if is_out_of_files(error) => {
-            (Code::Storage, "let the process open more files: ulimit -n, or LimitNOFILE of systemd")
+            (Code::Storage, "raise the open file limit with ulimit -n, or with LimitNOFILE in systemd")
         }
-        _ => (Code::Storage, "look at that disk, and at the system's log"),
+        _ => (Code::Storage, "check the disk and the system log"),
     };
     Error::new(code, format!("{}: {error}", path.display())).hint(hint)
 }

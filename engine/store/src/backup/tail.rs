@@ -309,7 +309,7 @@ impl Store {
                 .hint("run 'annals verify --repair', or delete that file to end the backup before it")
         };
         let text = self.backend.text(&file)?.ok_or_else(|| lost("missing"))?;
-        piece.decode(&text).ok_or_else(|| lost("damaged"))
+        piece.decode(&text).ok_or_else(|| lost("corrupt"))
     }
 }
 

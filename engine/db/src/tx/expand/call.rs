@@ -34,7 +34,8 @@ impl Expander<'_> {
     pub(super) fn check_function(&self, v: &Object) -> Result<()> {
         let Object::Value(Value::String(text)) = v else { return Ok(()) };
         if text.len() > MAX_BODY {
-            let message = format!("the body of a function has {} bytes, {MAX_BODY} are allowed", text.len());
+            let message =
+                format!("function body of {} bytes exceeds the maximum of {MAX_BODY} bytes", text.len());
             return Err(Error::new(Code::InvalidFunction, message)
                 .with("limit", format!("{MAX_BODY} bytes"))
                 .with("seen", text.len()));
@@ -44,16 +45,17 @@ impl Expander<'_> {
             Node::Map(_) => self.caller.functions.check(self.db, &body),
             // Code for another machine: it is kept with the schema that it came with, and refused when it is called.
             Node::Tagged(tag, _) if tag.as_str() == "db/fn" => Ok(()),
-            _ => {
-                Err(Error::new(Code::InvalidFunction, "the body of a function is a map, or the text of one"))
-            }
+            _ => Err(Error::new(
+                Code::InvalidFunction,
+                "a function body must be a map, or a string that contains one",
+            )),
         }
     }
 }
 
 /// The span of the error lies in the text of the body, which is not the text of the transaction.
 fn unreadable(error: &Error) -> Error {
-    let message = format!("the body of a function cannot be read: {}", error.message());
+    let message = format!("cannot parse the function body: {}", error.message());
     let error_at = error.span().map_or(0, |span| span.start);
     Error::new(Code::InvalidFunction, message).with("error", error.code().as_str()).with("offset", error_at)
 }

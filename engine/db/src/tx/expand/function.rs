@@ -35,7 +35,7 @@ impl Expander<'_> {
             }
             ("db/force-partition" | "db/match-partition", _) => {
                 Err(no_function(operation)
-                    .hint("it is a key of a map: {:db/force-partition {tempid partition}}"))
+                    .hint("use it as a map key: {:db/force-partition {tempid partition}}"))
             }
             _ => self.stored(operation, &ident, args),
         }
@@ -47,7 +47,7 @@ impl Expander<'_> {
                 .and_then(|e| self.schema.ident(e).cloned())
                 .ok_or_else(|| no_function(operation)),
             Node::Str(_) => key_ident(operation).ok_or_else(|| {
-                Error::new(Code::NotAKeyword, format!("{} names no operation", show(operation)))
+                Error::new(Code::NotAKeyword, format!("{} is not a valid operation name", show(operation)))
                     .at(operation.span)
             }),
             _ => key_ident(operation).ok_or_else(|| no_function(operation)),
@@ -91,12 +91,14 @@ impl Expander<'_> {
     fn swap(&mut self, attribute: &Attribute, e: &Edn, old: &Edn, new: &Edn) -> Result<()> {
         let subject = self.existing_subject(e)?;
         if attribute.cardinality == Cardinality::Many {
-            let message =
-                format!("{} takes many values, cas needs an attribute that takes one", attribute.ident);
+            let message = format!(
+                ":db/cas requires an attribute of cardinality one, but {} has cardinality many",
+                attribute.ident
+            );
             return Err(Error::new(Code::InvalidCasMany, message).with("attribute", &attribute.ident));
         }
         if new.node == Node::Nil {
-            return Err(Error::new(Code::InvalidCas, "the new value of a cas is nil")
+            return Err(Error::new(Code::InvalidCas, "the new value of :db/cas must not be nil")
                 .with("attribute", &attribute.ident)
                 .at(new.span)
                 .hint("retract the value instead"));
@@ -125,7 +127,10 @@ impl Expander<'_> {
             return Ok(());
         }
         let shown = held.as_ref().map_or_else(|| "nil".to_owned(), show_value);
-        let message = format!("{e} has {shown} for {}, not the value expected", attribute.ident);
+        let message = format!(
+            "compare-and-swap failed: entity {e} has {shown} for {}, not the expected value",
+            attribute.ident
+        );
         Err(Error::new(Code::CasFailed, message)
             .with("entity", e)
             .with("attribute", &attribute.ident)
@@ -207,10 +212,11 @@ fn is_composite(attribute: &Attribute) -> bool {
 }
 
 fn no_partition(form: &Edn) -> Error {
-    Error::new(Code::NotAnEntity, format!("{} names no partition for new entities", show(form))).at(form.span)
+    Error::new(Code::NotAnEntity, format!("{} is not a valid partition for new entities", show(form)))
+        .at(form.span)
 }
 
 pub(super) fn no_function(operation: &Edn) -> Error {
-    Error::new(Code::NotADataFunction, format!("{} is no transaction function", show(operation)))
+    Error::new(Code::NotADataFunction, format!("{} is not a transaction function", show(operation)))
         .at(operation.span)
 }

@@ -111,11 +111,11 @@ impl<'a> Expander<'a> {
         let named = identifier(entries).is_some();
         let free = attribute.value_type.is_none();
         if !attribute.component && !named && !free && !self.has_identity(entries) {
-            let message = format!("the map under {} does not say which entity it is", attribute.ident);
+            let message = format!("the nested map under {} does not identify an entity", attribute.ident);
             return Err(Error::new(Code::InvalidNestedEntity, message)
                 .at(form.span)
                 .with("attribute", &attribute.ident)
-                .hint("give it a :db/id or a unique identity, or make the attribute a component"));
+                .hint("add a :db/id or a unique identity attribute to the map, or make the attribute a component"));
         }
         let outer = self.enter(Step::Map);
         let child = self.map(entries)?;
@@ -142,7 +142,8 @@ impl<'a> Expander<'a> {
     /// `:a/_b x` in the map of e is `[:db/add x :a/b e]`. One entity only; a list is read as a lookup ref.
     fn reverse(&mut self, subject: Subject, attribute: &'a Attribute, value: &Edn) -> Result<()> {
         if !attribute.is_ref() {
-            let message = format!("{} is no reference, so it has no reverse", attribute.ident);
+            let message =
+                format!("{} is not a ref attribute, so it cannot be used in reverse", attribute.ident);
             return Err(Error::new(Code::WrongTypeForAttribute, message)
                 .with("attribute", &attribute.ident)
                 .at(value.span));
@@ -165,7 +166,7 @@ impl<'a> Expander<'a> {
             return None;
         }
         let Node::Map(entries) = &value.node else {
-            let message = format!("{} takes a map of tempids, not {}", show(key), show(value));
+            let message = format!("{} requires a map of tempids, got {}", show(key), show(value));
             return Some(Err(Error::new(Code::NotTransactionData, message).at(value.span)));
         };
         Some(entries.iter().try_for_each(|(tempid, place)| self.place(tempid, place, force)))

@@ -40,7 +40,9 @@ impl<'a> Expander<'a> {
                 self.check_explicit(e).map_err(|error| error.at(form.span))?;
                 Ok(Subject::Id(e))
             }
-            Node::Nil => Err(Error::new(Code::NotAnEntity, "nil names no entity").at(form.span)),
+            Node::Nil => {
+                Err(Error::new(Code::NotAnEntity, "nil is not a valid entity identifier").at(form.span))
+            }
             _ => self.named(form),
         }
     }
@@ -186,7 +188,7 @@ impl From<Subject> for Object {
 
 fn explicit(n: i64, form: &Edn) -> Result<EntityId> {
     EntityId::from_long(n).ok_or_else(|| {
-        Error::new(Code::InvalidEntityId, format!("{n} is beyond the greatest entity id")).at(form.span)
+        Error::new(Code::InvalidEntityId, format!("{n} is out of range for an entity id")).at(form.span)
     })
 }
 
@@ -200,54 +202,56 @@ pub(super) fn literal_tempid(form: &Edn) -> Option<&[Edn]> {
 }
 
 fn no_literal_tempid(form: &Edn) -> Error {
-    Error::new(Code::NotAnEntity, format!("{} is no tempid", show(form)))
+    Error::new(Code::NotAnEntity, format!("{} is not a valid tempid", show(form)))
         .at(form.span)
-        .hint("write #db/id[:db.part/user] or #db/id[:db.part/user -1], or a text of your own")
+        .hint("write #db/id[:db.part/user] or #db/id[:db.part/user -1], or use a string as the tempid")
 }
 
 pub(super) fn not_found(form: &Edn) -> Error {
     let elements = form.as_keyword().and_then(|ident| elements_beside(ident, None));
     let hint = match &form.node {
         Node::Keyword(_) => elements.as_deref().unwrap_or(
-            "idents are resolved before the transaction; give the entity a tempid to name it within",
+            "an ident must exist before the transaction; use a tempid to refer to an entity that the transaction creates",
         ),
-        Node::Vector(_) | Node::List(_) => "lookup refs find what was there before the transaction",
-        _ => "an entity is named by id, ident, lookup ref or tempid",
+        Node::Vector(_) | Node::List(_) => "a lookup ref finds only entities that existed before the transaction",
+        _ => "identify an entity by its id, its ident, a lookup ref or a tempid",
     };
-    Error::new(Code::NotAnEntity, format!("{} names no entity", show(form))).at(form.span).hint(hint)
+    Error::new(Code::NotAnEntity, format!("{} does not identify an entity", show(form)))
+        .at(form.span)
+        .hint(hint)
 }
 
 fn no_tempid(form: &Edn) -> Error {
-    let message = format!("{} is a tempid, but this operation needs an entity that is there", show(form));
+    let message = format!("{} is a tempid, but this operation requires an existing entity", show(form));
     Error::new(Code::NotAKeyword, message).at(form.span)
 }
 
 fn nil_value(attribute: &Attribute) -> Error {
-    Error::new(Code::NilValue, format!("nil is no value for {}", attribute.ident))
-        .hint("to remove a value use [:db/retract e a] or [:db/retract e a v]")
+    Error::new(Code::NilValue, format!("nil is not a valid value for {}", attribute.ident))
+        .hint("to remove a value, use [:db/retract e a] or [:db/retract e a v]")
 }
 
 fn wrong_type(attribute: &Attribute, form: &Edn) -> Error {
     if let Node::Tagged(tag, _) = &form.node
         && !matches!(tag.as_str(), "float" | "uri" | "bytes")
     {
-        return Error::new(Code::EdnUnknownTag, format!("the tag #{tag} makes no value"))
+        return Error::new(Code::EdnUnknownTag, format!("the tag #{tag} is not supported in a value"))
             .with("value", show(form))
-            .hint("values are tagged #inst, #uuid, #uri, #bytes or #float");
+            .hint("the supported tags are #inst, #uuid, #uri, #bytes and #float");
     }
     if let (None, Node::Vector(_) | Node::List(_)) = (attribute.value_type, &form.node) {
         let message = format!(
-            "{} cannot take {}: a list is kept as a tuple of 2 to 8 slots",
+            "{} cannot store {}: a list is stored as a tuple, which must have 2 to 8 elements",
             attribute.ident,
             show(form)
         );
         return Error::new(Code::WrongTypeForAttribute, message)
             .with("value", show(form))
             .with("expected", "value of any type")
-            .hint("for any number of values declare the attribute with :db.cardinality/many");
+            .hint("to store any number of values, declare the attribute with :db.cardinality/many");
     }
     let expected = attribute.value_type.map_or("value of any type", ValueType::name);
-    let message = format!("{} takes a {expected}, not {}", attribute.ident, show(form));
+    let message = format!("wrong type for {}: expected {expected}, got {}", attribute.ident, show(form));
     let code = match (attribute.value_type, &form.node) {
         (Some(ValueType::Keyword), Node::Str(_)) => Code::NotAKeyword,
         _ => Code::WrongTypeForAttribute,
@@ -256,12 +260,12 @@ fn wrong_type(attribute: &Attribute, form: &Edn) -> Error {
 }
 
 fn bad_tuple(attribute: &Attribute, form: &Edn) -> Error {
-    let message = format!("{} is no tuple for {}", show(form), attribute.ident);
+    let message = format!("{} is not a valid tuple for {}", show(form), attribute.ident);
     Error::new(Code::InvalidTupleValue, message)
         .at(form.span)
         .with("attribute", &attribute.ident)
         .with("value", show(form))
-        .hint("a tuple has 2 to 8 slots of the attribute's types; nil is an empty slot")
+        .hint("a tuple must have 2 to 8 elements of the attribute's types; use nil for an empty element")
 }
 
 /// The attribute that a reverse key `:a/_b` turns round, if it is one.

@@ -23,7 +23,7 @@ use crate::tx::refusal::show_value;
 pub(super) fn check(db: &Db, body: &TxBody, before: &Attribute, after: &Attribute) -> Result<()> {
     let refuse = |code: Code, why: String| Err(invalid(before, code, &why));
     if let Some(what) = fixed_change(body, before, after) {
-        return refuse(Code::UnsupportedAlterSchema, format!("its {what} is fixed once it is installed"));
+        return refuse(Code::UnsupportedAlterSchema, format!("its {what} after installation"));
     }
     if let Err(why) = check_flags(after) {
         return refuse(Code::UnsupportedAlterSchema, why.to_owned());
@@ -32,7 +32,7 @@ pub(super) fn check(db: &Db, body: &TxBody, before: &Attribute, after: &Attribut
         && let Some(e) = entity_with_two(db, body, before)?
     {
         let values: Vec<String> = values_after(db, body, before, e)?.iter().map(show_value).collect();
-        return refuse(Code::CardinalityViolation, format!("entity {e} has several values"))
+        return refuse(Code::CardinalityViolation, format!("entity {e} has more than one value"))
             .map_err(|error| error.with("entity", e).with("values", values.join(" ")));
     }
     if before.unique.is_none() && after.unique.is_some() {
@@ -56,7 +56,7 @@ fn check_index(db: &Db, before: &Attribute) -> Result<()> {
         return Ok(());
     }
     if !before.in_avet() {
-        let why = "it has or had data and is not indexed: set :db/index first";
+        let why = "it has current or historical data and is not indexed; set :db/index first";
         return Err(invalid(before, Code::UniqueWithoutIndex, why));
     }
     if db.count(&Range::attr(before.id))? <= FEW_DATOMS {
@@ -65,7 +65,7 @@ fn check_index(db: &Db, before: &Attribute) -> Result<()> {
     let message = format!("{} is still being indexed, so it cannot become unique yet", before.ident);
     Err(Error::new(Code::Overloaded, message)
         .with("attribute", &before.ident)
-        .hint("try again when the index job that is under way has ended"))
+        .hint("retry after the current index job has finished"))
 }
 
 /// The property that changed although it must not.
@@ -76,15 +76,15 @@ fn fixed_change(body: &TxBody, before: &Attribute, after: &Attribute) -> Option<
         facts.next().is_some_and(|datom| !datom.added) && facts.next().is_none()
     };
     if before.value_type != after.value_type || lost(attr::VALUE_TYPE) {
-        return Some("value type");
+        return Some("value type cannot be changed");
     }
     if lost(attr::CARDINALITY) {
-        return Some("having a cardinality");
+        return Some("cardinality cannot be retracted");
     }
     if before.tuple != after.tuple {
-        return Some("tuple shape");
+        return Some("tuple definition cannot be changed");
     }
-    (before.fulltext != after.fulltext).then_some("full text setting")
+    (before.fulltext != after.fulltext).then_some(":db/fulltext setting cannot be changed")
 }
 
 /// What `body` does to the data of one attribute.
@@ -195,7 +195,7 @@ fn shared_value(
 }
 
 fn invalid(attribute: &Attribute, code: Code, why: &str) -> Error {
-    let message = format!("the attribute {} cannot be changed so: {why}", attribute.ident);
+    let message = format!("cannot alter attribute {}: {why}", attribute.ident);
     Error::new(Code::InvalidAlterAttribute, message)
         .with("attribute", &attribute.ident)
         .with("error", code.as_str())

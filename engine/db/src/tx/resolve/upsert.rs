@@ -147,7 +147,8 @@ impl Unifier<'_> {
     fn two_entities(&mut self, one: EntityId, two: EntityId, op: &Op) -> Result<()> {
         let (one, two) = (one.min(two), one.max(two));
         let attribute = attribute_name(self.db, op.a);
-        let message = format!("a tempid would be two entities, {one} and {two}, by its unique values");
+        let message =
+            format!("the unique values of a tempid resolve to two different entities, {one} and {two}");
         let error = Error::new(Code::UniqueConflict, message)
             .with("attribute", attribute)
             .with("entity", one)

@@ -59,7 +59,7 @@ fn is_retracted(datoms: &[Datom], holder: EntityId, datom: &Datom) -> bool {
 
 fn conflict(db: &Db, datom: &Datom, holder: EntityId) -> Error {
     let (attribute, value) = (attribute_name(db, datom.a), show_value(&datom.v));
-    let message = format!("{attribute} is unique, and {value} belongs to another entity, {holder}");
+    let message = format!("unique conflict: {attribute} value {value} already belongs to entity {holder}");
     Error::new(Code::UniqueConflict, message)
         .with("attribute", attribute)
         .with("value", value)

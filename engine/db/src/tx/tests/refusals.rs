@@ -20,7 +20,7 @@ fn a_refusal_says_where_and_what() {
     assert_eq!(detail(&error, "path").as_deref(), Some("[1 :p/phones 0 :p/number]"));
     assert_eq!(detail(&error, "attribute").as_deref(), Some(":p/number"));
     assert_eq!(detail(&error, "value").as_deref(), Some("5"));
-    assert_eq!(error.message(), ":p/number takes a string, not 5");
+    assert_eq!(error.message(), "wrong type for :p/number: expected string, got 5");
 }
 
 #[test]
@@ -39,7 +39,7 @@ fn a_refusal_shows_what_was_meant() {
         (r#"[{:p/name "a" :p/friend [:p/email 1.5]}]"#, "[[:p/email 1.5]]"),
         (
             r#"[{:db/ident :v/n :db/valueType "string" :db/cardinality :db.cardinality/one}]"#,
-            "write :db.type/string; there are",
+            "write :db.type/string; valid values are",
         ),
         (r#"[[:db/add :p/email "e@x" :p/name "a"]]"#, r#"of its own: [:p/email "e@x"]"#),
         (r#"[[:db/add "a" :p/friend :p/email "e@x"]]"#, r#"of its own: [:p/email "e@x"]"#),
