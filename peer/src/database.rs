@@ -1,4 +1,4 @@
-//! One database of a peer: its newest value, how it advances, and who waits for it.
+//! One database of a peer: its newest value, how that advances, and the readers that wait for it.
 
 use annals_wire::db::incarnation_to_wire;
 use std::sync::Arc;
@@ -13,11 +13,11 @@ use tokio::sync::watch;
 
 use crate::Result;
 
-/// One database: its newest value, and who waits for the next.
+/// One database: its newest value, and the readers that wait for a later one.
 pub struct Database {
     /// its name
     pub name: String,
-    /// which database of that name
+    /// distinguishes databases that have had the same name
     pub incarnation: Incarnation,
     value: ArcSwap<Newest>,
     basis: watch::Sender<u64>,
@@ -64,7 +64,7 @@ impl Database {
         *self.basis.borrow()
     }
 
-    /// Transactions behind the newest known commit.
+    /// The number of transactions by which it lags the newest known commit.
     #[must_use]
     pub fn lag(&self) -> u64 {
         self.committed.borrow().saturating_sub(self.basis())
@@ -73,7 +73,7 @@ impl Database {
     /// Waits until the value has reached `t`.
     ///
     /// # Errors
-    /// `BASIS_NOT_REACHED` when `timeout` passes first.
+    /// `BASIS_NOT_REACHED` if `timeout` expires first.
     pub async fn reached(&self, t: u64, timeout: Duration) -> Result<Db> {
         let mut basis = self.basis.subscribe();
         let waited = tokio::time::timeout(timeout, basis.wait_for(|basis| *basis >= t)).await;
@@ -91,7 +91,7 @@ impl Database {
         }
     }
 
-    /// Waits until the value has all that the group is known to have committed.
+    /// Waits until the value includes every transaction that the cluster is known to have committed.
     ///
     /// # Errors
     /// As [`Database::reached`].
@@ -100,7 +100,7 @@ impl Database {
         self.reached(committed, timeout).await
     }
 
-    /// Where this value stands, for the feed.
+    /// The position of this value in the feed.
     #[must_use]
     pub fn position(&self) -> v1::FeedPosition {
         let held = self.value.load();

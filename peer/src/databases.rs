@@ -1,6 +1,6 @@
-//! The databases a peer keeps: found by name by those who read, by incarnation by the feed.
+//! The databases of a peer. Readers look them up by name, and the feed by incarnation.
 //!
-//! Only the feed changes them. A database whose root cannot be read yet is known by name, and why it cannot be.
+//! Only the feed changes them. If the root of a database cannot be read yet, its name is recorded with the error.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -17,15 +17,15 @@ pub use crate::database::Database;
 use crate::leases::Leases;
 pub use annals_wire::db::{incarnation_from_wire as incarnation_of, not_found};
 
-/// Opens published roots: what a peer needs of the store.
+/// Opens published roots. This is all that a peer needs from the store.
 pub trait Roots: Send + Sync {
-    /// The trees below the root of that hash, and the chain up to it.
+    /// Opens the root with that hash, and returns its trees and lineage.
     ///
     /// # Errors
     /// `SEGMENT_UNAVAILABLE`, `DATA_LOSS`.
     fn open(&self, incarnation: Incarnation, root: &[u8]) -> Result<(Base, Lineage)>;
 
-    /// Lets what this peer keeps on a disk of that database go, as far as its newest root does not need it.
+    /// Evicts from this peer's disk cache the segments of a database that its newest root does not need.
     ///
     /// # Errors
     /// `SEGMENT_UNAVAILABLE`, `DATA_LOSS`.
@@ -37,7 +37,7 @@ pub trait Roots: Send + Sync {
     /// Checks that the store, if there is one, can be read. Blocks.
     ///
     /// # Errors
-    /// Why it cannot.
+    /// If the store cannot be read.
     fn check_store(&self) -> Result<()> {
         Ok(())
     }
@@ -59,12 +59,12 @@ struct Catalog {
     closed: BTreeMap<String, (Incarnation, Error)>,
     /// In a store that is read once, and not readable.
     unreadable: BTreeMap<String, Error>,
-    /// A transactor has told the catalog.
+    /// A transactor has sent the catalog.
     heard: bool,
 }
 
 impl Databases {
-    /// No databases yet; roots are opened by `roots`.
+    /// An empty set of databases, whose roots are opened by `roots`.
     #[must_use]
     pub fn new(roots: Arc<dyn Roots>) -> Databases {
         Databases {
@@ -78,8 +78,8 @@ impl Databases {
     /// The database of that name.
     ///
     /// # Errors
-    /// `DB_NOT_FOUND`; `NOT_READY` before a transactor has told which databases there are, and while this one's root
-    /// cannot be read.
+    /// `DB_NOT_FOUND`; `NOT_READY` until a transactor has sent the catalog, and while the root of this database cannot
+    /// be read.
     pub fn get(&self, name: &str) -> Result<Arc<Database>> {
         let catalog = self.read();
         if let Some(database) = catalog.by_name.get(name) {
@@ -97,27 +97,27 @@ impl Databases {
         Err(if catalog.heard { not_found(name) } else { unheard().with("database", name) })
     }
 
-    /// Every database, by name, of those that can be read.
+    /// All readable databases, sorted by name.
     ///
     /// # Errors
-    /// `NOT_READY` before a transactor has told which databases there are.
+    /// `NOT_READY` until a transactor has sent the catalog.
     pub fn list(&self) -> Result<Vec<Arc<Database>>> {
         let catalog = self.read();
         if catalog.heard { Ok(catalog.by_name.values().cloned().collect()) } else { Err(unheard()) }
     }
 
-    /// The database of that name, which the group has: waits until it is here too.
+    /// Waits until a database that exists in the cluster is available on this peer.
     ///
     /// # Errors
-    /// As [`Databases::get`], when `timeout` passes first.
+    /// As [`Databases::get`], if `timeout` expires first.
     pub async fn arrived(&self, name: &str, timeout: Duration) -> Result<Arc<Database>> {
         self.found(timeout, || self.get(name)).await
     }
 
-    /// The same where the name may have been another's: waits for the one of that incarnation.
+    /// Like [`Databases::arrived`], but waits for a specific incarnation, in case the name has been reused.
     ///
     /// # Errors
-    /// As [`Databases::arrived`]; `BASIS_NOT_REACHED` while the name is another's here.
+    /// As [`Databases::arrived`]; `BASIS_NOT_REACHED` while the name refers to another incarnation on this peer.
     pub async fn arrived_as(
         &self,
         name: &str,
@@ -148,7 +148,7 @@ impl Databases {
         find()
     }
 
-    /// Every database that is here now, by name.
+    /// All databases that are currently available, sorted by name.
     #[must_use]
     pub fn all(&self) -> Vec<Arc<Database>> {
         self.read().by_name.values().cloned().collect()

@@ -1,5 +1,5 @@
-//! The subscription: one stream from one transactor at a time, taken up at another when it breaks. What is heard is taken
-//! by `reception`, and what is to be said lies in `outgoing` until the connection takes it.
+//! The feed subscription: one stream from one transactor at a time, which resumes at another transactor if it fails.
+//! `reception` processes incoming messages, and `outgoing` holds pending requests until the connection can send them.
 
 mod outgoing;
 mod reception;
@@ -35,24 +35,24 @@ const MESSAGE_BYTES: usize = 64 << 20;
 /// While frames come, how old what the transactors know of this peer may become. Heartbeats do the rest.
 const ACKNOWLEDGE_EVERY: Duration = Duration::from_millis(50);
 
-/// What the feed has learnt about the group.
+/// The state of the cluster, as reported by the feed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Group {
-    /// the transactor we listen to, empty when none answers
+    /// the transactor that this peer is subscribed to; empty if none responds
     pub source: String,
     /// the current term
     pub term: u64,
     /// the leader's id, 0 if unknown
     pub leader_id: u64,
-    /// where the leader listens
+    /// the leader's address
     pub leader_endpoint: String,
-    /// a catalog has been seen since the start
+    /// a catalog has been received since the start
     pub catalog_seen: bool,
-    /// what one transaction may be, as the transactor we listen to decides
+    /// the transaction limits of the source transactor
     pub limits: Limits,
-    /// why readers here may not see what the group has committed; none while every database follows
+    /// why readers may not see committed transactions; `None` while every database is advancing
     pub trouble: Option<String>,
-    /// a transactor has told here what the group had committed by then; a change of this alone wakes nobody
+    /// a time up to which a transactor has reported all commits; a change to this field alone does not notify watchers
     pub heard: Option<Instant>,
 }
 

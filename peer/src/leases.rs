@@ -1,4 +1,4 @@
-//! The replaced roots that values of this process still stand on. The group collects nothing that they need.
+//! Leases on superseded roots that values in this process still use. The cluster does not collect their segments.
 
 use std::sync::{Arc, Mutex, Weak};
 

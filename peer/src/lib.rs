@@ -1,14 +1,14 @@
 //! The peer library: database values in your process, kept current by the novelty feed.
 //!
-//! What it is: a subscription to the feed of any transactor, and the databases it keeps: immutable values that queries
-//! read without asking anybody. What it is not: it serves nobody (that is the peer server) and decides nothing (that
-//! are the transactors). Called by the peer server and by applications that embed it. It owns one task, the feed, and
-//! per database one value that is swapped as transactions arrive; it keeps answering at its basis while every
-//! transactor is down. [`Peer::stop`] ends the task.
+//! A peer subscribes to the feed of any transactor and maintains its databases as immutable values, which queries read
+//! locally. It does not serve clients (the peer server does) or evaluate transactions (the transactors do). The peer
+//! server and applications embed it. It owns one task, the feed, and one value per database, which is replaced as
+//! transactions arrive. While all transactors are down, it continues to serve reads at its current basis.
+//! [`Peer::stop`] ends the task.
 //!
-//! Layout: [`peer`] the handle, [`databases`] what is known, `database` one value and how it advances, [`feed`] the
-//! subscription, [`roots`] where published roots are read, [`spill`] a disk for large queries, [`open`] a
-//! database without any server.
+//! Layout: [`peer`] is the handle, [`databases`] the catalog, `database` one advancing value, and [`feed`] the
+//! subscription. [`roots`] opens published roots, [`spill`] provides disk space for large queries, and [`open`] opens a
+//! database without a server.
 
 mod database;
 pub mod databases;
@@ -26,5 +26,5 @@ pub use databases::{Database, Databases, Roots};
 pub use peer::{Config, Peer, Selection};
 pub use unserved::open;
 
-/// What every call answers.
+/// The result type of this crate.
 pub type Result<T, E = annals_edn::Error> = std::result::Result<T, E>;

@@ -21,7 +21,7 @@ use crate::databases::{Database, Databases, Roots};
 use crate::feed::{Feed, Group};
 use crate::roots;
 
-/// How long one transactor is waited for before the next is asked, in each round.
+/// The timeout of a request to one transactor, which grows with each round over the transactors.
 const SYNC_TIMEOUT_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(3600));
 /// Between two rounds over the transactors.
 const ROUND_PAUSE: Duration = Duration::from_millis(100);
@@ -29,20 +29,20 @@ const ROUND_PAUSE: Duration = Duration::from_millis(100);
 /// Which databases a peer keeps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Selection {
-    /// every database of the group, present and future
+    /// all current and future databases of the cluster
     All,
     /// only these
     Names(Vec<String>),
 }
 
-/// What a peer is started with.
+/// The configuration of a peer.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// transactors, `host:port`, at least one
     pub transactors: Vec<String>,
     /// which databases to keep
     pub selection: Selection,
-    /// who we are, for the status of the group
+    /// identifies this peer in the cluster status
     pub subscriber: v1::SubscriberInfo,
 }
 
@@ -69,7 +69,7 @@ impl Peer {
     /// Starts the feed. Published roots are opened by `roots`. Returns at once; await [`Peer::ready`].
     ///
     /// # Errors
-    /// `CONFIG` without a transactor.
+    /// `CONFIG` if no transactor is configured.
     pub fn start(config: Config, identity: TlsIdentity, roots: Arc<dyn Roots>) -> Result<Peer> {
         if config.transactors.is_empty() {
             return Err(Error::new(Code::Config, "a peer requires at least one transactor"));
@@ -96,19 +96,19 @@ impl Peer {
         Ok(Peer { databases, group, transactors, connections, stop, tasks, task })
     }
 
-    /// A peer of the databases that the store at `url` has, each as far as it goes. Nobody writes them, and no server is
-    /// asked.
+    /// A read-only peer of the databases in the store at `url`, each at its newest state. It contacts no server.
     ///
     /// # Errors
-    /// Those of [`Store::open`] and [`Store::list`].
+    /// Errors from [`Store::open`] and [`Store::list`].
     pub fn of_store(url: &str, identity: TlsIdentity) -> Result<Peer> {
         Peer::of_stores(&[url], identity)
     }
 
-    /// The same of several stores. A name that an earlier one has gets the number of its store: `shop`, `shop-2`.
+    /// Like [`Peer::of_store`], for several stores. If an earlier store has the same database name, the name gets the
+    /// number of its store as a suffix: `shop`, `shop-2`.
     ///
     /// # Errors
-    /// As [`Peer::of_store`]; `CONFIG` without any.
+    /// As [`Peer::of_store`]; `CONFIG` if `urls` is empty.
     pub fn of_stores(urls: &[impl AsRef<str>], identity: TlsIdentity) -> Result<Peer> {
         let stores = urls.iter().map(|url| Store::open(url.as_ref())).collect::<Result<Vec<_>>>()?;
         let first = stores.first().ok_or_else(|| Error::new(Code::Config, "no store is specified"))?;
@@ -143,14 +143,14 @@ impl Peer {
         })
     }
 
-    /// Whether anybody writes its databases.
+    /// Whether a cluster writes to its databases.
     #[must_use]
     pub fn is_written(&self) -> bool {
         !self.transactors.is_empty()
     }
 
-    /// Waits until the feed has ended although nobody stopped the peer: a defect, after which its values grow old. The
-    /// process should end.
+    /// Waits until the feed ends unexpectedly. This indicates a bug, after which the peer's values become stale, so the
+    /// process should exit.
     pub async fn lost(&self) -> Error {
         self.tasks.lost().await
     }
@@ -161,19 +161,19 @@ impl Peer {
         &self.databases
     }
 
-    /// What is known of the group.
+    /// The state of the cluster, as reported by the feed.
     #[must_use]
     pub fn group(&self) -> watch::Receiver<Group> {
         self.group.clone()
     }
 
-    /// What one transaction may be, as the group decides: for speculation.
+    /// The transaction limits of the cluster, for speculation.
     #[must_use]
     pub fn limits(&self) -> Limits {
         self.group.borrow().limits
     }
 
-    /// Waits until the catalog has been seen and every database has reached what the group had committed by then.
+    /// Waits until the catalog has been received and every database has reached what the cluster had committed by then.
     ///
     /// # Errors
     /// `NOT_READY` when the peer is stopped first.
@@ -191,7 +191,7 @@ impl Peer {
     /// The newest value of a database. Never waits.
     ///
     /// # Errors
-    /// Those of [`Databases::get`].
+    /// Errors from [`Databases::get`].
     pub fn db(&self, name: &str) -> Result<Db> {
         Ok(self.databases.get(name)?.db())
     }
@@ -199,12 +199,13 @@ impl Peer {
     /// The database of that name. Never waits.
     ///
     /// # Errors
-    /// Those of [`Databases::get`].
+    /// Errors from [`Databases::get`].
     pub fn database(&self, name: &str) -> Result<Arc<Database>> {
         self.databases.get(name)
     }
 
-    /// A value that holds everything acknowledged before the call: asks the group, then waits for the feed.
+    /// Returns a value that includes every transaction acknowledged before the call: requests the basis from the
+    /// cluster, then waits for the feed.
     ///
     /// # Errors
     /// `UNREACHABLE`, `BASIS_NOT_REACHED`, `DB_NOT_FOUND`.
@@ -212,7 +213,8 @@ impl Peer {
         Ok(self.synced(name, timeout).await?.db())
     }
 
-    /// The database that has that name in the group, once it holds everything acknowledged before the call.
+    /// Returns the database that has that name in the cluster, once it includes every transaction acknowledged before
+    /// the call.
     ///
     /// # Errors
     /// As [`Peer::sync`].
@@ -250,8 +252,8 @@ impl Peer {
         }
     }
 
-    /// The database of that name with all that the group had committed some time within `max_staleness`, as heartbeats
-    /// tell. Where they do not, the group is asked.
+    /// Returns the database once it is at most `max_staleness` out of date. If heartbeats do not confirm this, it
+    /// requests the basis from the cluster.
     ///
     /// # Errors
     /// `BASIS_NOT_REACHED`, `DB_NOT_FOUND`.
@@ -296,8 +298,8 @@ impl Peer {
         endpoints
     }
 
-    /// The same, and then a leader that is none of them: it may have joined later. It comes last, for it may also be one
-    /// of them, under an address that leads nowhere from here.
+    /// Like [`Peer::by_likelihood`], followed by the leader if it is not configured, since it may have joined later. It
+    /// is last because it may also be a configured transactor under an address that is unreachable from here.
     #[must_use]
     pub fn with_leader(&self) -> Vec<String> {
         let (mut endpoints, leader) = (self.by_likelihood(), self.group.borrow().leader_endpoint.clone());

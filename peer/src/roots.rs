@@ -1,4 +1,4 @@
-//! Published roots, read from the store that a URL names, from the transactors, or both.
+//! Reads published roots from a store, from the transactors, or from both.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ pub const CHECK_INTERVAL: Duration = Probe::INTERVAL;
 /// The roots of the store at `url`.
 ///
 /// # Errors
-/// Those of [`Store::open`].
+/// Errors from [`Store::open`].
 pub fn stored(url: &str) -> Result<Arc<dyn Roots>> {
     Store::open(url).map(of)
 }
@@ -30,11 +30,11 @@ pub fn of(store: Store) -> Arc<dyn Roots> {
     Arc::new(Stored::new(store, "the store"))
 }
 
-/// The roots that `transactors` publish. Segments are read from the store at `url` where there is one, and fetched from
-/// the transactors where there is none, or where it lacks something.
+/// The roots that `transactors` publish. Segments are read from the store at `url`, if any, and otherwise fetched from
+/// the transactors, as are segments missing from the store.
 ///
 /// # Errors
-/// Those of [`Store::open`]; `STORAGE` when the system gives no thread.
+/// Errors from [`Store::open`]; `STORAGE` if a thread cannot be started.
 pub fn published(
     url: Option<&str>,
     transactors: Vec<String>,

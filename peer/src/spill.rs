@@ -1,6 +1,6 @@
-//! A folder for the rows that queries cannot hold in memory.
+//! A directory for the rows that queries cannot hold in memory.
 //!
-//! Its files have no names, so nobody else reads them and nothing stays behind a process that is killed.
+//! Its files are anonymous, so other processes cannot open them and a killed process leaves nothing behind.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -24,7 +24,7 @@ struct CountedFile {
 }
 
 impl SpillFolder {
-    /// A folder that exists, in which all queries together may hold `bytes`.
+    /// Uses an existing directory, in which all queries together may store `bytes`.
     #[must_use]
     pub fn new(path: PathBuf, bytes: u64) -> SpillFolder {
         SpillFolder { path, free: Arc::new(AtomicU64::new(bytes)) }

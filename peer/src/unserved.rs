@@ -1,4 +1,4 @@
-//! A database of a store, for a program that has no server, certificate or runtime.
+//! Opens a database directly from a store, for an application without a server, certificate or async runtime.
 
 use annals_db::Db;
 use annals_store::Store;
@@ -18,7 +18,7 @@ use crate::Result;
 /// ```
 ///
 /// # Errors
-/// `DB_NOT_FOUND`; those of [`Store::open`], [`Store::cut_short`] and [`Store::open_newest`].
+/// `DB_NOT_FOUND`; errors from [`Store::open`], [`Store::cut_short`] and [`Store::open_newest`].
 pub fn open(url: &str, name: &str) -> Result<Db> {
     let store = Store::open(url)?;
     let kept = store.list()?.into_iter().rfind(|kept| kept.name == name).ok_or_else(|| not_found(name))?;

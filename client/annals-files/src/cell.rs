@@ -6,13 +6,13 @@
 
 use std::borrow::Cow;
 
-/// The cell that shows `text`, before the quoting of CSV itself.
+/// Encodes `text` as a cell, before CSV quoting.
 #[must_use]
 pub fn write(text: &str) -> String {
     if is_mistakable(text) { serde_json::Value::from(text).to_string() } else { text.to_owned() }
 }
 
-/// The text that a cell shows.
+/// Decodes a cell; the inverse of [`write()`].
 #[must_use]
 pub fn read(cell: &str) -> String {
     let quoted = cell.len() >= 2 && cell.starts_with('"') && cell.ends_with('"');
@@ -21,7 +21,7 @@ pub fn read(cell: &str) -> String {
     text.filter(|text| is_mistakable(text)).unwrap_or_else(|| cell.to_owned())
 }
 
-/// The cell in its row: in quotes, if it holds what ends cells or rows.
+/// Quotes a cell if it contains a character that ends cells or rows.
 #[must_use]
 pub fn quoted(cell: &str, separator: char) -> Cow<'_, str> {
     if cell.contains([separator, '"', '\n', '\r']) {

@@ -15,23 +15,23 @@ const TUPLE_SLOTS: RangeInclusive<usize> = 2..=8;
 /// The length of the longest string that is inferred to be a tuple slot.
 const MAX_SLOT_BYTES: usize = 256;
 
-/// A value and the record that it stands in.
+/// A value and the record that contains it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seen {
     /// the record, counted from 0
     pub at: usize,
-    /// as it stands there
+    /// the value as written
     pub text: String,
 }
 
-/// How one way to read a column's texts goes.
+/// How well one interpretation fits the strings of a column.
 #[derive(Clone, Debug, Default)]
 pub struct FitCount {
-    /// texts that can be read so
+    /// strings that fit
     pub fits: usize,
-    /// texts that cannot
+    /// strings that do not fit
     pub misfits: usize,
-    /// the first that cannot
+    /// the first that does not fit
     pub misfit: Option<Seen>,
 }
 
@@ -45,23 +45,24 @@ impl FitCount {
         }
     }
 
-    /// True if all texts can be read so.
+    /// True if all strings fit.
     #[must_use]
     pub fn holds(&self) -> bool {
         self.fits > 0 && self.misfits == 0
     }
 }
 
-/// Two ways to read the same texts, as numbers with a decimal point or comma, or as dates with the day or month first.
+/// Two interpretations of the same strings: numbers with a decimal point or comma, or dates with the day or month
+/// first.
 #[derive(Clone, Debug, Default)]
 pub struct Either {
-    /// how each goes
+    /// the fit of each
     pub ways: [FitCount; 2],
-    /// the first text that both read, each as something else
+    /// the first string that fits both with different results
     pub differs: Option<Seen>,
 }
 
-/// Which of two ways is right for a column.
+/// Which of two interpretations fits a column.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict<'a> {
     /// none
@@ -84,7 +85,7 @@ impl Either {
         }
     }
 
-    /// The way that all texts fit; with `some` the one that most fit, the others being mistakes.
+    /// The interpretation that fits all strings. With `some`, the one that fits the most, treating the rest as errors.
     #[must_use]
     pub fn verdict(&self, some: bool) -> Verdict<'_> {
         let [first, second] = self.ways.each_ref().map(|way| if some { way.fits > 0 } else { way.holds() });
@@ -99,12 +100,12 @@ impl Either {
     }
 }
 
-/// What numbers need to be kept whole.
+/// The range and precision that the numbers of a column require.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Size {
     /// some have a fraction
     pub fractions: bool,
-    /// some are whole and beyond 64 bits
+    /// some are integers that exceed 64 bits
     pub beyond_long: bool,
     /// some have digits that a double would lose
     pub beyond_double: bool,
@@ -164,34 +165,34 @@ impl Lists {
     }
 }
 
-/// What one column holds.
+/// A summary of the values in one column.
 #[derive(Clone, Debug, Default)]
 pub struct Column {
     /// all values
     pub values: usize,
     /// some record has several
     pub many: bool,
-    /// values that the file itself types
+    /// values that have a type in the file
     pub longs: usize,
     /// see `longs`
     pub doubles: usize,
     /// see `longs`
     pub bools: usize,
-    /// texts that the file says are texts
+    /// values that the file marks as strings
     pub texts: usize,
     /// the first of them
     pub first_text: Option<Seen>,
     /// entities
     pub records: usize,
-    /// texts as truth
+    /// strings that parse as booleans
     pub truth: FitCount,
-    /// texts as uuids
+    /// strings that parse as UUIDs
     pub uuids: FitCount,
-    /// texts as numbers, with a decimal point and with a comma
+    /// strings that parse as numbers, with a decimal point and with a comma
     pub numbers: Either,
-    /// of the numbers, read either way
+    /// the size of the numbers under each interpretation
     pub sizes: [Size; 2],
-    /// texts as dates, the day first and the month first
+    /// strings that parse as dates, with the day first and with the month first
     pub dates: Either,
     /// the columns of its entities
     pub inner: Columns,
@@ -299,7 +300,7 @@ fn plain_text(datum: &Datum) -> Option<String> {
     }
 }
 
-/// The columns of a file, or of the entities in one of its columns, in the order in which they first come.
+/// The columns of a file, or of the entities in one of its columns, in order of first appearance.
 #[derive(Clone, Debug, Default)]
 pub struct Columns {
     list: Vec<(Arc<str>, Column)>,
@@ -308,7 +309,7 @@ pub struct Columns {
 }
 
 impl Columns {
-    /// Looks at record `at` of the file.
+    /// Examines record `at` of the file.
     pub fn take(&mut self, at: usize, record: &Record) {
         self.records += 1;
         for (name, datum) in record {
@@ -346,13 +347,13 @@ impl Columns {
         self.places.contains_key(name)
     }
 
-    /// How many there are.
+    /// The number of columns.
     #[must_use]
     pub fn len(&self) -> usize {
         self.list.len()
     }
 
-    /// True without any.
+    /// True if there are no columns.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.list.is_empty()

@@ -1,14 +1,14 @@
-//! Files as people, programs and spreadsheets save them, read as entities.
+//! Reads data files and spreadsheets as entities.
 //!
-//! What it is: bytes to text, text to records, what the columns of all records mean, and each record as an entity map.
-//! What it is not: it opens no file and asks no server; whoever calls it (`annals import`, `annals export`) does. It
-//! owns the text of one file; time and memory are linear in that. It fails with errors that name the line, the value
-//! and the flag that decides.
+//! This crate decodes bytes to text, splits text into records, infers the meaning of each column from all records, and
+//! converts each record to an entity map. It opens no files and contacts no server; its callers (`annals import`,
+//! `annals export`) do. It holds the text of one file, and time and memory are linear in its size. Errors name the
+//! line, the value and the flag that resolves the problem.
 //!
-//! Layout, in the order of the work: [`workbook`] sheets, [`text`] encodings, [`source`] records, [`spelling`] numbers,
-//! dates and truth as people write them, [`evidence`] what a column holds, [`schema`] attributes and their types,
-//! [`plan`] which column is which attribute, and records as entities; [`cell`] texts in cells that would be read as
-//! something else.
+//! Layout, in processing order: [`workbook`] reads sheets, [`text`] decodes text, and [`source`] finds records.
+//! [`spelling`] parses numbers, dates and booleans, [`evidence`] summarizes columns, [`schema`] defines attributes and
+//! types, and [`plan`] maps columns to attributes and records to entities. [`cell`] protects strings that would be
+//! misread in a cell.
 
 pub mod cell;
 pub mod evidence;

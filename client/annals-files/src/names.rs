@@ -4,25 +4,25 @@
 use crate::cell::is_formula;
 use crate::schema::{Type, Unique};
 
-/// A name taken apart.
+/// A parsed column name.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Header<'a> {
     /// without type and properties, and without a leading colon
     pub name: &'a str,
-    /// it has a leading colon, and is an ident as it stands
+    /// it has a leading colon, and is used as an ident unchanged
     pub is_ident: bool,
-    /// if it says one
+    /// the type, if specified
     pub value_type: Option<Type>,
-    /// takes several values
+    /// has cardinality many
     pub many: bool,
     /// unique
     pub unique: Option<Unique>,
-    /// refers to a part
+    /// is a component
     pub component: bool,
 }
 
 impl Header<'_> {
-    /// Reads a name. What follows a colon and is no type belongs to the words.
+    /// Parses a column name. A suffix after a colon that is not a type is part of the name.
     pub fn read(text: &str) -> Header<'_> {
         // An export puts quotes around a name that a spreadsheet would evaluate.
         let unquoted = text.strip_prefix('"').and_then(|text| text.strip_suffix('"'));
@@ -50,13 +50,13 @@ impl Header<'_> {
         Some(header)
     }
 
-    /// True if the column is called like an attribute.
+    /// True if the column name has the form of an attribute ident.
     pub fn is_attribute(&self) -> bool {
         self.is_ident || (self.name.contains('/') && annals_edn::is_name(self.name))
     }
 }
 
-/// Words as the name of an attribute: `First Name`, `first_name` and `firstName` are `first-name`.
+/// Converts words to an attribute name: `First Name`, `first_name` and `firstName` become `first-name`.
 pub fn slug(words: &str) -> String {
     let mut slug = String::new();
     let mut after_small = false;
@@ -78,7 +78,7 @@ pub fn slug(words: &str) -> String {
     slug
 }
 
-/// What two spellings of one name have in common.
+/// Normalizes a name, so that different spellings compare equal.
 pub fn folded(words: &str) -> String {
     words.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect()
 }

@@ -22,36 +22,36 @@ use crate::schema::{Attribute, Schema, Spelling, Type, Unique};
 use crate::source::{Datum, Record, Source};
 use crate::spelling::{DayOrder, Decimal};
 
-/// Under this name a record says which entity it is: an id, or a name that holds within the file.
+/// The key that identifies a record's entity: an id, or a name that is local to the file.
 pub const ID: &str = "db/id";
-/// The tag of a name that holds within the file.
+/// The tag of a name that is local to the file.
 pub const NAME_TAG: &str = "annals/name";
 
-/// What the user decides.
+/// Options that the user specifies.
 #[derive(Clone, Debug, Default)]
 pub struct Choices {
-    /// of new attributes; else that of the known ones, else the file's name
+    /// the namespace of new attributes; by default that of the existing ones, or else the file name
     pub namespace: Option<String>,
     /// the column that identifies an entity
     pub key: Option<String>,
-    /// how numbers are written; else as the columns show
+    /// the decimal mark; by default inferred from the columns
     pub decimal: Option<Decimal>,
-    /// how dates are written; else as the columns show
+    /// the date order; by default inferred from the columns
     pub dates: Option<DayOrder>,
     /// types by column
     pub types: Vec<(String, Type)>,
 }
 
-/// What a column is taken for, to be shown.
+/// The interpretation of a column, for display.
 #[derive(Clone, Debug)]
 pub struct Described {
     /// its name in the file
     pub column: String,
-    /// none for a column that is left out
+    /// `None` for a skipped column
     pub attribute: Option<Attribute>,
     /// whether the attribute is to be declared
     pub is_new: bool,
-    /// why it is so
+    /// the reason for the interpretation
     pub note: Option<String>,
 }
 
@@ -72,35 +72,35 @@ impl Field {
 /// By the name of the column; without a field it is left out.
 type Fields = HashMap<Arc<str>, Option<Field>>;
 
-/// See the module.
+/// The mapping of a file's columns to attributes.
 pub struct Plan {
-    /// records that hold something
+    /// the number of non-empty records
     pub records: usize,
-    /// transaction data that declares what is new, first what the file itself describes
+    /// transaction data that declares the new attributes, starting with those that the file declares
     pub declared: Vec<Edn>,
     /// the columns in their order
     pub columns: Vec<Described>,
-    /// of the columns that name none
+    /// the namespace of columns that do not specify one
     pub namespace: String,
-    /// the namespace, if attributes of the database that fit suggested it
+    /// the namespace, if it was taken from matching attributes in the database
     pub adopted: Option<String>,
-    /// how numbers are written, if it was told, or is the same in all columns that show it
+    /// the decimal mark, if it was specified or is the same in all unambiguous columns
     pub decimal: Option<Decimal>,
-    /// the same of dates
+    /// the date order, under the same conditions
     pub dates: Option<DayOrder>,
     /// true if columns write numbers in different ways
     pub mixed_numbers: bool,
-    /// the same of dates
+    /// true if columns write dates in different orders
     pub mixed_dates: bool,
     fields: Fields,
     schema: Schema,
 }
 
 impl Plan {
-    /// Looks at every record of `source`. `name` is the file's, without folder and ending.
+    /// Examines every record of `source`. `name` is the file name without its directory and extension.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` for what may be read in two ways, with the flag that decides, and for a key that is none.
+    /// `INVALID_ARGUMENT` for ambiguous input, with the flag that resolves it, and for an invalid key.
     pub fn make(source: &Source, name: &str, schema: &Schema, choices: &Choices) -> Result<Plan, Error> {
         let mut plan = Plan {
             records: 0,
@@ -187,7 +187,7 @@ impl Plan {
         }
     }
 
-    /// A text that is the same for two plans exactly if they make the same entities of one file.
+    /// A string that is equal for two plans if and only if they produce the same entities from a file.
     #[must_use]
     pub fn fingerprint(&self) -> String {
         let mut text = String::new();

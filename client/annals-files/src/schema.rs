@@ -18,10 +18,10 @@ const MAX_DIGITS: usize = 3_000;
 /// How the `:db/doc` of an attribute begins that records the name of its column.
 const COLUMN_DOC: &str = "Imported from the column: ";
 
-/// What values an attribute takes.
+/// The value type of an attribute.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Type {
-    /// any, as written: an attribute that a database without declared types made itself
+    /// any type, as written: an attribute that a schema-on-read database created automatically
     Any,
     /// `:db.type/string`, and so on
     String,
@@ -51,7 +51,7 @@ pub enum Type {
     Bytes,
     /// see [`Type::String`]
     Ref,
-    /// by slot; a single type is that of all slots, however many
+    /// the type of each slot; a single type applies to any number of slots
     Tuple(Vec<Type>),
 }
 
@@ -85,7 +85,7 @@ impl Type {
         }
     }
 
-    /// The value that `datum` is as this type; `None` if it is none. References are the plan's business.
+    /// Converts `datum` to this type; `None` if it does not fit. The plan handles references.
     #[must_use]
     pub fn read(&self, datum: &Datum, spelling: Spelling) -> Option<Edn> {
         let text = match datum {
@@ -174,7 +174,7 @@ impl Type {
         }
     }
 
-    /// True if the texts of numbers or dates are read by [`Spelling`].
+    /// True for the number and date types, whose parsing depends on [`Spelling`].
     #[must_use]
     pub fn is_spelled(&self) -> bool {
         matches!(self, Type::Long | Type::Bigint | Type::Double | Type::Float | Type::Bigdec | Type::Instant)
@@ -211,7 +211,7 @@ fn is_symbol(text: &str) -> bool {
     is_name(text) && annals_edn::read_one(text).is_ok_and(|form| form.as_symbol().is_some())
 }
 
-/// How the texts of one column are read.
+/// How the numbers and dates of one column are parsed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Spelling {
     /// numbers
@@ -220,12 +220,12 @@ pub struct Spelling {
     pub dates: DayOrder,
 }
 
-/// What `:db/unique` says.
+/// The value of `:db/unique`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unique {
-    /// a known value is the entity that has it
+    /// an existing value resolves to the entity that has it
     Identity,
-    /// a known value is refused
+    /// an existing value is rejected
     Value,
 }
 
@@ -234,20 +234,20 @@ pub enum Unique {
 pub struct Attribute {
     /// its name
     pub ident: Keyword,
-    /// what it takes
+    /// its value type
     pub value_type: Type,
-    /// whether it takes several
+    /// whether it has cardinality many
     pub many: bool,
     /// whether a value belongs to one entity
     pub unique: Option<Unique>,
-    /// whether it refers to parts
+    /// whether it is a component
     pub component: bool,
-    /// made of other attributes: nobody gives it a value
+    /// derived from other attributes, so it cannot be assigned
     pub composite: bool,
 }
 
 impl Attribute {
-    /// What a map of its properties says, as pulled or as transaction data; `None` for what is no attribute.
+    /// Parses an attribute from a pulled map or from transaction data; `None` if the form is not an attribute.
     #[must_use]
     pub fn of(form: &Edn) -> Option<Attribute> {
         let ident = |name: &str| {
@@ -366,12 +366,12 @@ impl Schema {
         self.attributes.get(ident)
     }
 
-    /// Adds one.
+    /// Adds an attribute.
     pub fn insert(&mut self, attribute: Attribute) {
         self.attributes.insert(attribute.ident.as_str().to_owned(), attribute);
     }
 
-    /// All of them, in any order.
+    /// All attributes, in arbitrary order.
     pub fn iter(&self) -> impl Iterator<Item = &Attribute> {
         self.attributes.values()
     }

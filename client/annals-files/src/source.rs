@@ -48,20 +48,20 @@ pub enum Format {
     Csv,
     /// objects in an array, or one after another
     Json,
-    /// an object a line
+    /// one object per line
     Ndjson,
-    /// a map a line, or maps in a vector
+    /// one map per line, or maps in a vector
     Edn,
 }
 
-/// What a value is before anybody knows its type.
+/// A value whose type has not been determined yet.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Datum {
-    /// a cell of a table: only its column tells what it is
+    /// a table cell, whose type depends on its column
     Cell(String),
-    /// a text, and nothing else
+    /// a value that the file marks as a string
     Text(String),
-    /// a whole number
+    /// an integer
     Long(i64),
     /// another number
     Double(f64),
@@ -69,11 +69,11 @@ pub enum Datum {
     Bool(bool),
     /// several values, or the slots of a tuple, which may be empty
     Many(Vec<Option<Datum>>),
-    /// an entity in an entity
+    /// a nested entity
     Record(Record),
 }
 
-/// Values under the names that the file gives them. A name may stand several times.
+/// Values by their names in the file. A name may occur several times.
 pub type Record = Vec<(Arc<str>, Datum)>;
 
 /// Options that override what is detected.
@@ -103,11 +103,11 @@ pub struct Reading {
 
 /// The records of one file.
 pub struct Source {
-    /// how they are written
+    /// the format of the records
     pub format: Format,
     /// the encoding's name
     pub encoding: &'static str,
-    /// true if nothing but the letters themselves tells the encoding
+    /// true if the encoding was guessed from the content alone
     pub encoding_guessed: bool,
     text: String,
     pieces: Vec<Range<usize>>,
@@ -212,13 +212,13 @@ impl Source {
         self.sheet.as_ref().is_some_and(|sheet| sheet.has_rounded_numbers)
     }
 
-    /// How many places for records there are; some may hold none.
+    /// The number of record positions, some of which may be empty.
     #[must_use]
     pub fn len(&self) -> usize {
         self.pieces.len()
     }
 
-    /// True without any.
+    /// True if there are no record positions.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.pieces.is_empty()
@@ -246,13 +246,13 @@ impl Source {
         (1 + before.matches('\n').count(), 1 + before[line_start..].chars().count())
     }
 
-    /// Whether `part` stands anywhere in the text.
+    /// Whether the text contains `part`.
     #[must_use]
     pub fn holds(&self, part: &str) -> bool {
         self.text.contains(part)
     }
 
-    /// What stands above the records of a table and is needed to read them.
+    /// The header that precedes the records of a table and is needed to read them.
     #[must_use]
     pub fn header(&self) -> Option<&str> {
         self.table.as_ref().map(|table| table.header.as_str())
@@ -269,13 +269,13 @@ impl Source {
         self.sheet.as_ref().map(|sheet| (sheet.name.as_str(), sheet.others.as_slice()))
     }
 
-    /// What separates the cells of a table.
+    /// The separator of a table.
     #[must_use]
     pub fn separator(&self) -> Option<char> {
         self.table.as_ref().map(|table| char::from(table.dialect.separator))
     }
 
-    /// The lines above the names of a table's columns, which are left out.
+    /// The number of skipped lines above the header of a table.
     #[must_use]
     pub fn above(&self) -> usize {
         self.table.as_ref().map_or(0, |table| table.above)
@@ -295,10 +295,10 @@ pub struct Records<'a> {
 }
 
 impl Records<'_> {
-    /// Record `at`; `None` if there is nothing in its place.
+    /// Parses record `at`; `None` if it is empty.
     ///
     /// # Errors
-    /// Malformed JSON; a row with more cells than the table has columns. EDN is its reader's business.
+    /// Malformed JSON, or a row with more cells than the table has columns. EDN records are parsed by the EDN reader.
     pub fn read(&mut self, at: usize) -> Result<Option<Record>, Error> {
         let piece = self.source.piece(at);
         match &self.source.table {

@@ -56,7 +56,7 @@ pub fn boolean(text: &str) -> Option<bool> {
     Some(pair.0 == text)
 }
 
-/// What people write where they know that a truth is asked for.
+/// Parses the additional spellings that are accepted where a boolean is expected, such as yes and no.
 #[must_use]
 pub fn yes_or_no(text: &str) -> Option<bool> {
     boolean(text).or_else(|| {

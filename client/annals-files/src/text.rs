@@ -49,7 +49,7 @@ pub struct Decoded {
     pub text: String,
     /// the encoding's name
     pub encoding: &'static str,
-    /// true if nothing but the letters themselves tells the encoding
+    /// true if the encoding was guessed from the content alone
     pub guessed: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Prints what applying, scanning and probing novelty costs on this machine. Minima of several runs.
+//! Measures the cost of applying, scanning and probing novelty on this host. Prints the minimum of several runs.
 //!
 //! `cargo run --release -p annals-db --example figures`
 

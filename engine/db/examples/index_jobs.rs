@@ -1,5 +1,5 @@
-//! Prints how many bytes index jobs write for each new datom of a database that is updated all over, and how fast it is
-//! read meanwhile.
+//! Measures the bytes that index jobs write per new datom when updates are scattered across the database, and the scan
+//! throughput between jobs.
 //!
 //! `cargo run --release -p annals-db --example index_jobs -- [DATOMS [JOBS]]`
 

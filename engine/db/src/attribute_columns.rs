@@ -1,10 +1,10 @@
-//! One attribute laid out to be read fast: entities, values and times beside each other, and directories into them.
+//! A read-optimized layout of one attribute: parallel arrays of entities, values and times, with directories into them.
 //!
-//! A row of such columns is called a *line*, to tell it from the row of the run or leaf that it was made of.
+//! A row of these columns is called a *line*, to distinguish it from the row of the run or leaf that it was built from.
 //!
-//! What it is: the form in which runs of novelty, leaves and folds are read by the same code, which rows of it a view
-//! shows, and which facts of older sources end. What it is not: a source; those make columns of what is read often. It
-//! cannot fail.
+//! This layout lets the same code read novelty runs, leaves and folds. The module also determines which lines are
+//! visible in a view, and which facts of older sources have been retracted. It is not a data source: each source builds
+//! columns for its frequently read attributes. No operation can fail.
 
 pub(crate) mod columns;
 pub(crate) mod ended_facts;

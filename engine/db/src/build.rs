@@ -1,16 +1,16 @@
-//! An index job: the novelty of a value merged into the trees below a new root.
+//! An index job: merges the novelty of a database value into the trees of a new root.
 //!
-//! What it is: a pure function from a committed value to segments and a root; only the leaves that novelty touches are
-//! written anew, every other one is named again. What it is not: it decides neither when to run nor who publishes the
-//! root. Called by the indexer of a transactor, on a thread that may block. It owns nothing; it fails when a segment
-//! cannot be read or written, and what was written until then is garbage that no root names.
+//! A job is a pure function from a committed value to segments and a root. It rewrites only the leaves that novelty
+//! touches, and reuses all others. It does not decide when to run or who publishes the root. The indexer of a
+//! transactor calls it on a thread that may block. It holds no state, and fails if a segment cannot be read or written;
+//! the segments written until then are unreferenced garbage.
 //!
-//! The same value, previous root and [`Build`] give the same bytes on any node. O(novelty log novelty + rows of the
+//! The same value, previous root and [`Build`] produce the same bytes on any node. O(novelty log novelty + rows of the
 //! leaves touched + leaves).
 //!
-//! Layout: [`changes`] what became of each fact, [`excise`] what goes for good, [`levels`] where changes go,
-//! [`change_stream`] those of one tree in its order, [`merge`] a tree with changes, [`writer`] leaves, [`directory`]
-//! what stands above them, [`log`] the transactions, [`pace`] where it can be held up.
+//! Layout: [`changes`] computes the net change of each fact, [`excise`] finds excised data, [`levels`] chooses the
+//! target level, [`change_stream`] orders the changes for one tree, and [`merge`] applies them. [`writer`] writes
+//! leaves, [`directory`] inner nodes and [`log`] transactions. [`pace`] lets the caller throttle the job.
 
 mod change_stream;
 mod changes;
@@ -49,33 +49,33 @@ use merge::DroppedRows;
 pub use pace::Pace;
 use writer::{NodeLimits, Writer};
 
-/// Where a job's segments go.
+/// The destination of a job's segments.
 pub trait SegmentSink {
-    /// Takes the stored bytes of a segment under their name.
+    /// Writes the stored bytes of a segment under its hash.
     ///
     /// # Errors
-    /// Of the store.
+    /// If the store fails.
     fn put(&mut self, hash: Hash, stored: &[u8]) -> Result<()>;
 
     /// Makes everything put so far durable. A job calls it before it puts the root and once more after that.
     ///
     /// # Errors
-    /// Of the store.
+    /// If the store fails.
     fn flush(&mut self) -> Result<()> {
         Ok(())
     }
 
-    /// How the job makes way for other work.
+    /// How the job yields to other work.
     fn pace(&self) -> Pace {
         Pace::default()
     }
 }
 
-/// Writes the index of `db`, an unviewed value whose line is committed up to its basis, where the chain is `lineage`.
-/// Answers with the name of the root, which is the last segment put; all are durable then.
+/// Writes the index of `db`, which must have no view and be committed up to its basis. `lineage` is the lineage at that
+/// basis. Returns the hash of the root, which is written last; all segments are durable on return.
 ///
 /// # Errors
-/// `INVALID_VIEW` for a viewed value, those of reading segments, those of `sink`.
+/// `INVALID_VIEW` if `db` has a view; errors from reading segments and from `sink`.
 pub fn build(db: &Db, build: Build, lineage: Lineage, sink: &mut dyn SegmentSink) -> Result<Hash> {
     build_within(NodeLimits::FORMAT, LevelPolicy::FORMAT, db, build, lineage, sink)
 }
@@ -374,7 +374,7 @@ impl<'j> Job<'j> {
 /// Opens the database that a job wrote.
 ///
 /// # Errors
-/// Those of the port.
+/// Errors from the port.
 pub fn open(root: Hash, port: Arc<dyn SegmentPort>) -> Result<Db> {
     Ok(Db::open(Base::open(root, port)?))
 }

@@ -1,8 +1,8 @@
-//! Reading indexes as users ask for them: leading components given as forms, to ranges that are scanned in turn.
+//! Raw index access: converts leading index components, given as forms, to ranges that are scanned in order.
 //!
-//! Called for `datoms`, `seek-datoms` and `index-range`. Owns nothing. An unknown ident, and a value that the attribute
-//! cannot have, select nothing; numbers are compared by value, so `1.0` finds the long `1`. As in query
-//! predicates, a number that is compared with a double counts as its nearest double.
+//! Used by `datoms`, `seek-datoms` and `index-range`. Holds no state. An unknown ident, or a value that the attribute
+//! cannot have, selects nothing. Numbers are compared by value, so `1.0` finds the long `1`. As in query predicates, a
+//! number that is compared with a double is converted to its nearest double.
 
 mod numbers;
 
@@ -23,7 +23,7 @@ use crate::identify::{attribute_named, entid, lookup_value, show};
 use crate::schema::bootstrap::attr;
 use crate::schema::{Attribute, Cardinality};
 
-/// An index as users name it; VAET is a view over the AVET ranges of ref attributes.
+/// An index that users can request. VAET is a view over the AVET ranges of ref attributes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NamedIndex {
     /// entity, attribute, value
@@ -37,10 +37,10 @@ pub enum NamedIndex {
 }
 
 impl NamedIndex {
-    /// The index of that name, `eavt` and so on.
+    /// Parses an index name, such as `eavt`.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` for any other.
+    /// `INVALID_ARGUMENT` for an unknown name.
     pub fn from_name(name: &str) -> Result<NamedIndex> {
         match name {
             "eavt" => Ok(NamedIndex::Eavt),
@@ -53,7 +53,7 @@ impl NamedIndex {
     }
 }
 
-/// The datoms of some ranges, one range after another.
+/// The datoms of a sequence of ranges.
 #[derive(Clone, Debug, Default)]
 pub struct Selection {
     /// in the order of the index
@@ -63,10 +63,10 @@ pub struct Selection {
 }
 
 impl Selection {
-    /// The first `limit` datoms. O(log n) a range and O(1) a datom.
+    /// Returns the first `limit` datoms. O(log n) per range and O(1) per datom.
     ///
     /// # Errors
-    /// Only of the store.
+    /// If the store fails.
     pub fn collect(&self, db: &Db, limit: usize) -> Result<Vec<Datom>> {
         let mut found = Vec::new();
         for range in &self.ranges {
@@ -87,11 +87,11 @@ fn datom(batch: &Batch, row: usize) -> Datom {
     Datom { e, a, v: batch.v.get(row).to_value(), t: T(batch.t[row]), added: batch.added[row] }
 }
 
-/// The datoms of `index` that begin with `components`, or, with `seek`, all from there to the end of the index.
+/// Selects the datoms of `index` that begin with `components` or, with `seek`, all from there to the end of the index.
 ///
 /// # Errors
-/// `ATTRIBUTE_NOT_INDEXED` for AVET of an attribute that users do not find there, `INVALID_ARGUMENT` for more than four
-/// components, those of [`entid`] for components that identify nothing, and those of the store.
+/// `ATTRIBUTE_NOT_INDEXED` for AVET if the attribute is neither unique nor indexed; `INVALID_ARGUMENT` for more than
+/// four components; errors from [`entid`] for invalid identifiers; store errors.
 pub fn select(db: &Db, index: NamedIndex, components: &[Edn], seek: bool) -> Result<Selection> {
     if let Some(extra) = components.get(4) {
         return Err(Error::new(Code::InvalidArgument, "an index has at most four components").at(extra.span));
@@ -107,10 +107,10 @@ pub fn select(db: &Db, index: NamedIndex, components: &[Edn], seek: bool) -> Res
     Ok(Selection { ranges: ranges.unwrap_or_default(), t })
 }
 
-/// The datoms of `attribute` with `start <= value < end`, in AVET order; a nil end is open.
+/// Selects the datoms of `attribute` with `start <= value < end`, in AVET order. A nil bound is open.
 ///
 /// # Errors
-/// `ATTRIBUTE_NOT_INDEXED`, `NOT_AN_ENTITY` and `NOT_AN_ATTRIBUTE` for what names no attribute, and those of the store.
+/// `ATTRIBUTE_NOT_INDEXED`; `NOT_AN_ENTITY` or `NOT_AN_ATTRIBUTE` if `attribute` is not an attribute; store errors.
 pub fn select_values(db: &Db, attribute: &Edn, start: &Edn, end: &Edn) -> Result<Selection> {
     let attribute = attribute_named(db, attribute)?;
     check_indexed(&attribute)?;
@@ -279,14 +279,15 @@ fn least_from(db: &Db, attribute: &Attribute, form: &Edn) -> Result<Option<Value
     Ok(lookup_value(db, attribute, form).or_else(|| numbers::least_from(attribute.value_type?, form)))
 }
 
-/// The entities that index-pull visits, in order: along AVET those that have the attribute, from a value on; along AEVT
-/// those that a reference attribute leads to, from an entity on. `reverse` goes the other way, from the end or from
-/// `start` down; the start itself is visited. Time and memory O(datoms of the attribute from there).
+/// Returns the entities that index-pull visits, in order. For AVET, these are the entities that have the attribute,
+/// starting at a value. For AEVT, they are the targets of a ref attribute, starting at an entity. `reverse` iterates
+/// backward from `start` or from the end. The start is inclusive. Time and memory are O(remaining datoms of the
+/// attribute).
 ///
 /// # Errors
-/// `NOT_AN_ATTRIBUTE` and `NOT_AN_ENTITY` for a start that names none, `ATTRIBUTE_NOT_INDEXED`, `INVALID_PULL` for AEVT
-/// of what is no reference, `INVALID_ARGUMENT` for other indexes and for AVET of a cardinality many attribute without a
-/// value; those of the store.
+/// `NOT_AN_ATTRIBUTE` or `NOT_AN_ENTITY` if `start` does not begin with an attribute; `ATTRIBUTE_NOT_INDEXED`;
+/// `INVALID_PULL` for AEVT if the attribute is not a ref; `INVALID_ARGUMENT` for other indexes, and for AVET if the
+/// attribute has cardinality many and `start` has no value; store errors.
 pub fn walk(db: &Db, index: NamedIndex, start: &[Edn], reverse: bool) -> Result<Vec<EntityId>> {
     let [first, rest @ ..] = start else {
         return Err(Error::new(

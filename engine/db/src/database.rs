@@ -1,8 +1,9 @@
-//! The database value: immutable, cheap to clone, readable at any point in time.
+//! The database value: immutable, cheap to clone, and readable as of any point in time.
 //!
-//! What it is: schema at basis, index root, layers of novelty, basis, and a view. What it is not: a connection; it
-//! never changes, and whoever holds one sees the same facts for ever. Called by everybody. It owns shares of the arenas
-//! it reads. Reads fail when the store does; a value over novelty alone cannot fail.
+//! A value consists of a basis, the schema at that basis, an index root, novelty layers and a view. It is not a
+//! connection: it never changes, so its holder always sees the same facts. All other components read through it. It
+//! shares ownership of the arenas that it reads. Reads fail only if the store fails, so a value that consists only of
+//! novelty cannot fail.
 
 mod excised;
 mod filter;
@@ -69,7 +70,7 @@ impl Db {
         }
     }
 
-    /// The newest t this value knows.
+    /// The latest t that this value includes.
     #[must_use]
     pub fn basis(&self) -> T {
         self.sources.basis
@@ -93,7 +94,7 @@ impl Db {
         self.sources.indexed.options
     }
 
-    /// The counter the next new entity gets.
+    /// The counter of the next new entity.
     #[must_use]
     pub fn next_counter(&self) -> u64 {
         self.next_counter
@@ -105,20 +106,20 @@ impl Db {
         self.last_instant
     }
 
-    /// How it looks at its datoms.
+    /// The view, which determines the visible datoms.
     #[must_use]
     pub fn view(&self) -> View {
         self.sources.view
     }
 
-    /// The same value seen as of `t`, inclusive, with today's schema. Of two calls the earlier t counts.
+    /// Returns this value as of `t`, inclusive, with the current schema. If called twice, the earlier t applies.
     #[must_use]
     pub fn as_of(&self, t: T) -> Db {
         let as_of = self.sources.view.as_of.map_or(t, |held| held.min(t));
         self.with_view(View { as_of: Some(as_of), ..self.sources.view })
     }
 
-    /// As [`Db::as_of`], where what was known at `t` can be told.
+    /// Like [`Db::as_of`], but fails if the state at `t` was not retained.
     ///
     /// # Errors
     /// `BASIS_COLLECTED` for a t before the basis of a database that keeps no history.
@@ -133,30 +134,30 @@ impl Db {
         Ok(self.as_of(t))
     }
 
-    /// The same value without what was known at `t`. Of two calls the later t counts.
+    /// Returns this value restricted to the datoms after `t`. If called twice, the later t applies.
     #[must_use]
     pub fn since(&self, t: T) -> Db {
         let since = self.sources.view.since.map_or(t, |held| held.max(t));
         self.with_view(View { since: Some(since), ..self.sources.view })
     }
 
-    /// The same value with every assertion and retraction.
+    /// Returns this value with every assertion and retraction visible.
     #[must_use]
     pub fn history(&self) -> Db {
         self.with_view(View { history: true, ..self.sources.view })
     }
 
-    /// The rows of `range` under this value's view, in index order (see [`crate::order`]). An AVET range of an
-    /// attribute that AVET does not hold is answered all the same, from AEVT sorted by value; an AVET range over
-    /// several attributes covers those that [`crate::Attribute::kept_in_avet`]. The client ids of transactions
-    /// (`:annals.tx/id`) are in a range only if it names that attribute.
+    /// Scans the rows of `range` in this value's view, in index order (see [`crate::order`]). An AVET range of an
+    /// attribute that is not in AVET is served by sorting its AEVT range by value. An AVET range that spans several
+    /// attributes covers those for which [`crate::Attribute::kept_in_avet`] is true. Client transaction ids
+    /// (`:annals.tx/id`) are included only if the range specifies that attribute.
     #[must_use]
     pub fn scan(&self, range: &Range, columns: Columns) -> Scan<'_> {
         Scan::new(self, range, columns)
     }
 
-    /// Ranges of about `rows` rows or more that, one after the other, are `range`. Only a range within one attribute of
-    /// AEVT or AVET is cut. Reads no leaf.
+    /// Splits `range` into consecutive ranges of about `rows` rows or more. Only a range within one attribute of AEVT
+    /// or AVET is split. Reads no leaves.
     #[must_use]
     pub fn split(&self, range: &Range, rows: usize) -> Vec<Range> {
         self.sources.split(range, rows)
@@ -170,7 +171,7 @@ impl Db {
         db
     }
 
-    /// The index root this value stands on.
+    /// The index root that this value is based on.
     #[must_use]
     pub fn base(&self) -> Option<&Base> {
         self.sources.base()

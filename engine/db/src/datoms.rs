@@ -1,4 +1,4 @@
-//! What a fact is, in memory and in bytes: ids, values, datoms, their order, and columns of them.
+//! The in-memory and binary representation of facts: ids, values, datoms, sort orders and columns.
 
 pub(crate) mod codec;
 pub mod column;

@@ -1,9 +1,9 @@
-//! What an excision takes out of a database, and what always stays.
+//! Determines which data an excision removes from a database, and which is always retained.
 //!
-//! An excision is a fact like any other, `[x :db/excise target]`, and the other facts about `x` in the same transaction
-//! limit it. A fact goes whole, with the transaction that asserts it and the one that ends it, if it began before the
-//! excision, or before the t that the excision names. Nothing has to be looked up to tell what goes: the writer has put
-//! into the transaction what needs reading.
+//! An excision is an ordinary fact, `[x :db/excise target]`, restricted by the other facts about `x` in the same
+//! transaction. A fact is removed entirely, both its assertion and its retraction, if it was asserted before the
+//! excision, or before the t that the excision specifies. Applying an excision requires no lookups, because the writer
+//! adds all required information to the transaction.
 
 use rustc_hash::{FxHashMap, FxHashSet};
 

@@ -1,7 +1,7 @@
-//! How forms name things outside of transactions: literals of a type, and the entity an identifier finds.
+//! Resolves forms outside transactions: typed literals and entity identifiers.
 //!
-//! Called by the transaction stages, by pull and by queries. Owns nothing. What an identifier finds depends only on the
-//! database value: an entity id is itself, an ident goes by the schema, a lookup ref by the index.
+//! Used by the transaction stages, pull and queries. Holds no state. Resolution depends only on the database value: an
+//! entity id resolves to itself, an ident through the schema, and a lookup ref through the index.
 
 use std::sync::Arc;
 
@@ -17,14 +17,15 @@ use crate::datoms::value::{Value, ValueType};
 use crate::schema::bootstrap::attr;
 use crate::schema::{Attribute, TupleKind};
 
-/// The most digits of a bigdec, and the most its scale may be either way.
+/// The maximum number of digits of a bigdec, and the maximum absolute value of its scale.
 pub const MAX_DECIMAL_DIGITS: u64 = 1024;
 
-/// The most bits of a bigint.
+/// The maximum number of bits of a bigint.
 pub const MAX_INTEGER_BITS: u64 = 8192;
 
-/// The form as a value of `ty`, `None` when it is none. Numbers are not converted, but that a float takes a double.
-/// A ref takes an entity id only, a tuple nothing: see [`lookup_value`] and the transaction stages.
+/// Reads the form as a value of `ty`; `None` if it is not one. Numbers are not converted, except that a float accepts a
+/// double. A ref accepts only an entity id, and tuples are not handled: see [`lookup_value`] and the transaction
+/// stages.
 #[must_use]
 pub fn literal(ty: ValueType, form: &Edn) -> Option<Value> {
     Some(match (ty, &form.node) {
@@ -58,8 +59,8 @@ fn tagged(ty: ValueType, tag: &str, inner: &Edn) -> Option<Value> {
     }
 }
 
-/// The form as a value of the type that it is written in; a vector of 2 to 8 such values is a tuple, in which nil is an
-/// empty slot. `None` when it is no value.
+/// Reads the form as a value of its literal type. A vector of 2 to 8 such values is a tuple, in which nil is an empty
+/// slot. `None` if the form is not a value.
 #[must_use]
 pub fn free_literal(form: &Edn) -> Option<Value> {
     let ty = match &form.node {
@@ -95,7 +96,7 @@ pub fn free_literal(form: &Edn) -> Option<Value> {
     literal(ty, form)
 }
 
-/// A keyword, or what stands for one: text with its colon, a symbol.
+/// Reads a keyword, a string with a leading colon, or a symbol as a keyword.
 #[must_use]
 pub fn keyword(form: &Edn) -> Option<Keyword> {
     match &form.node {
@@ -106,17 +107,17 @@ pub fn keyword(form: &Edn) -> Option<Keyword> {
     }
 }
 
-/// The keyword that text with a leading colon spells.
+/// Parses a string with a leading colon as a keyword.
 #[must_use]
 pub fn ident_text(text: &str) -> Option<Keyword> {
     text.strip_prefix(':').filter(|rest| !rest.is_empty()).map(Keyword::new)
 }
 
-/// The entity that an identifier finds in `db`: an id finds itself, an ident or a lookup ref its entity or nothing.
+/// Resolves an entity identifier in `db`. An id resolves to itself; an ident or a lookup ref to its entity, if any.
 ///
 /// # Errors
-/// `NOT_AN_ENTITY` when the form is no identifier or names an unknown attribute, `INVALID_LOOKUP_REF`,
-/// `LOOKUP_REF_ATTR_NOT_UNIQUE`, and those of the store.
+/// `NOT_AN_ENTITY` if the form is not an identifier or refers to an unknown attribute; `INVALID_LOOKUP_REF`;
+/// `LOOKUP_REF_ATTR_NOT_UNIQUE`; store errors.
 pub fn entid(db: &Db, form: &Edn) -> Result<Option<EntityId>> {
     match &form.node {
         Node::Long(n) => EntityId::from_long(*n).map(Some).ok_or_else(|| no_identifier(form)),
@@ -159,7 +160,7 @@ pub fn lookup_ref(db: &Db, parts: &[Edn]) -> Result<Option<EntityId>> {
 /// The entity with `value` of a unique attribute.
 ///
 /// # Errors
-/// Only of the store.
+/// If the store fails.
 pub fn lookup(db: &Db, attribute: &Attribute, value: &Value) -> Result<Option<EntityId>> {
     if attribute.id == attr::TX_ID
         && let Value::Uuid(id) = value
@@ -169,10 +170,11 @@ pub fn lookup(db: &Db, attribute: &Attribute, value: &Value) -> Result<Option<En
     db.lookup(attribute.id, &value.as_ref())
 }
 
-/// The attribute that a form in attribute position names.
+/// Resolves a form in attribute position.
 ///
 /// # Errors
-/// `NOT_AN_ENTITY` when unknown, `NOT_AN_ATTRIBUTE` when it is something else, `NOT_A_KEYWORD` when it is no name.
+/// `NOT_AN_ENTITY` if it is unknown, `NOT_AN_ATTRIBUTE` if it is another kind of entity, and `NOT_A_KEYWORD` if it is
+/// not a name.
 pub fn attribute_named(db: &Db, form: &Edn) -> Result<Arc<Attribute>> {
     let entity = match &form.node {
         Node::Keyword(ident) => db.schema().entid(ident),
@@ -213,8 +215,8 @@ fn unknown_attribute(db: &Db, form: &Edn) -> Error {
         })
 }
 
-/// How a lookup ref is written whose parts stand without brackets of their own: `key` names a unique attribute, and
-/// `value`, where an attribute should stand, names none.
+/// Returns a hint for a lookup ref that is missing its brackets: `key` is a unique attribute, and `value` is in
+/// attribute position but is not an attribute.
 #[must_use]
 pub fn unwrapped_lookup_ref(db: &Db, key: &Edn, value: &Edn) -> Option<String> {
     let ident = keyword(key)?;
@@ -223,7 +225,8 @@ pub fn unwrapped_lookup_ref(db: &Db, key: &Edn, value: &Edn) -> Option<String> {
     unwrapped.then(|| format!("put the lookup ref in brackets of its own: [{ident} {}]", show(value)))
 }
 
-/// The value of a lookup ref, `None` when no entity can have it. Integers are one kind here, idents stand for refs.
+/// Reads the value of a lookup ref; `None` if no entity can have it. Integer types are interchangeable, and an ident is
+/// accepted as a ref.
 #[must_use]
 pub fn lookup_value(db: &Db, attribute: &Attribute, form: &Edn) -> Option<Value> {
     let Some(ty) = attribute.value_type else { return free_literal(form) };
@@ -250,7 +253,7 @@ fn lookup_slot(db: &Db, ty: ValueType, form: &Edn) -> Option<Option<Value>> {
     }
 }
 
-/// The types of the slots of a tuple of `len` slots, `None` when the attribute takes no such tuple.
+/// The slot types of a tuple with `len` slots; `None` if the attribute does not accept such a tuple.
 #[must_use]
 pub fn slot_types(db: &Db, attribute: &Attribute, len: usize) -> Option<Vec<ValueType>> {
     match attribute.tuple.as_ref()? {
@@ -263,7 +266,7 @@ pub fn slot_types(db: &Db, attribute: &Attribute, len: usize) -> Option<Vec<Valu
     }
 }
 
-/// A form for a message, cut to a bearable length.
+/// Formats a form for a message, truncating it if it is long.
 #[must_use]
 pub fn show(form: &Edn) -> String {
     const MAX_CHARS: usize = 80;

@@ -1,23 +1,23 @@
-//! What a database *is*: values, datoms, schema, indexes, segments, the database value, and transactions.
+//! The database engine: values, datoms, schema, indexes, segments, database values and transactions.
 //!
-//! What it is not: it knows no socket, clock or source of randomness; instants and ids come in as parameters, segments
-//! come through a synchronous port. Called by the query engine, the peer library and the transactors.
+//! This crate does not use sockets, clocks or randomness. Instants and ids are passed as parameters, and segments are
+//! read through a synchronous port. It is used by the query engine, the peer library and the transactors.
 //!
-//! The modules are layers. From the ground up:
+//! The modules are layers, from lowest to highest:
 //!
-//! | layer | |
+//! | Layer | Contents |
 //! |---|---|
-//! | `datoms` | what a fact is, in memory and in bytes |
-//! | [`transaction`] | one decided transaction |
-//! | [`schema`] | what transactions declare, and what every database begins with |
-//! | `excision` | what an excision takes |
-//! | `attribute_columns` | one attribute laid out to be read fast |
-//! | `novelty` | facts since the last index |
-//! | [`segment`] | facts at rest |
-//! | `sources` | all that one value reads |
-//! | `scan` | sources read as one |
-//! | [`database`] | the value that users hold |
-//! | [`identify`], [`build`](mod@build), [`tx`], [`components`] | what is done with it: naming entities, indexing, writing, taking parts |
+//! | `datoms` | In-memory and binary representation of facts |
+//! | [`transaction`] | An evaluated transaction |
+//! | [`schema`] | The declared schema and the bootstrap schema |
+//! | `excision` | The data that an excision removes |
+//! | `attribute_columns` | A read-optimized layout of one attribute |
+//! | `novelty` | Facts since the last index job |
+//! | [`segment`] | Stored facts |
+//! | `sources` | All data sources of one database value |
+//! | `scan` | Merged scans over the sources |
+//! | [`database`] | The public database value |
+//! | [`identify`], [`build`](mod@build), [`tx`], [`components`] | Identifier resolution, index jobs, transactions and raw index access |
 
 mod attribute_columns;
 pub mod build;
@@ -54,5 +54,5 @@ pub use transaction::{TxBody, TxHead};
 pub use tx::{Call, Context, Fuel, Function, Functions, Limits, NoFunctions, transact};
 pub use value::{Value, ValueRef, ValueType};
 
-/// What every read and write of this crate answers.
+/// The result type of this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;

@@ -1,8 +1,9 @@
-//! Novelty: the datoms newer than the index root, as a log-ordered, append-only arena of events.
+//! Novelty: the datoms newer than the index root, as an append-only arena of events in log order.
 //!
-//! What it is: per generation one arena that all values of the line share, and per index a few sorted runs of positions
-//! into it. What it is not: netted, or copied for a snapshot; a value sees the events with `t <= basis`. Called by the
-//! database value alone. It owns its memory until the last value of the generation goes. It cannot fail.
+//! Each generation has one arena, shared by all values on the timeline, and each index has a few sorted runs of
+//! positions into it. Retractions are not applied to the arena, and a snapshot does not copy it: a value sees the
+//! events with `t <= basis`. Only the database value uses this module. The memory is freed when the last value of the
+//! generation is dropped. No operation can fail.
 
 pub(crate) mod event;
 pub(crate) mod fold_cache;

@@ -1,8 +1,8 @@
-//! Scans: the rows of a range under a view, a batch at a time.
+//! Scans: the rows of a range that are visible in a view, one batch at a time.
 //!
-//! What it is: the merge of novelty runs, the transaction table and tree levels, netted as the view wants it. What it
-//! is not: a cursor that survives what it reads, or filtered. Called by the database value. It owns the runs it reads.
-//! It fails when the store does.
+//! A scan merges novelty runs, the transaction table and tree levels, and applies retractions as the view requires. It
+//! does not apply filters, and cannot outlive the value that it reads. The database value creates it. It owns the runs
+//! that it reads, and fails only if the store fails.
 
 pub(crate) mod by_value;
 mod count;

@@ -1,5 +1,5 @@
-//! The schema of a database value: attributes by id, idents both ways. It follows from the datoms and is never
-//! time-travelled: views of the past use the present schema.
+//! The schema of a database value: attributes by id, and idents in both directions. It is derived from the datoms.
+//! Views of the past use the current schema.
 
 pub(crate) mod attribute;
 pub mod bootstrap;
@@ -42,13 +42,13 @@ impl Schema {
         self.attributes.get(&a)
     }
 
-    /// The attribute of that ident; `None` when the ident is unknown or names no attribute.
+    /// The attribute with that ident; `None` if the ident is unknown or is not an attribute.
     #[must_use]
     pub fn attribute_of(&self, ident: &Keyword) -> Option<&Arc<Attribute>> {
         self.attribute(self.names.entid(ident)?.as_attr()?)
     }
 
-    /// The entity an ident names, former idents included until re-used.
+    /// The entity with that ident. Former idents resolve until they are reused.
     #[must_use]
     pub fn entid(&self, ident: &Keyword) -> Option<EntityId> {
         self.names.entid(ident)
@@ -60,12 +60,12 @@ impl Schema {
         self.names.ident(e)
     }
 
-    /// Every attribute, in no order.
+    /// All attributes, in arbitrary order.
     pub fn attributes(&self) -> impl Iterator<Item = &Arc<Attribute>> {
         self.attributes.values()
     }
 
-    /// Grows with every change of the schema; plans are cached by it.
+    /// Increases with every schema change; used as a key of the plan cache.
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.revision
@@ -100,10 +100,11 @@ impl Schema {
         next
     }
 
-    /// The schema after `body`, `None` when it touches none of it. One pass over the datoms; O(schema) when it does.
+    /// Returns the schema after `body`, or `None` if the transaction does not change it. One pass over the datoms, plus
+    /// O(schema) if it changes.
     ///
     /// # Errors
-    /// `DATA_LOSS` when the datoms make no sense as a schema, which no decided transaction's do.
+    /// `DATA_LOSS` if the datoms are not a valid schema, which cannot happen for an evaluated transaction.
     pub fn apply(&self, body: &TxBody) -> Result<Option<Schema>> {
         let touches = |datom: &crate::Datom| {
             datom.a <= built_in::LAST_PROPERTY

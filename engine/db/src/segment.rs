@@ -1,13 +1,12 @@
-//! Segments: the immutable, content-addressed blocks that trees, log and roots are made of, and the port they come
-//! through.
+//! Segments: the immutable, content-addressed blocks of trees, the log and roots, and the port that provides them.
 //!
-//! What it is: the formats (docs/format.md draws them), their decoded-light resident forms, and trees over them. What
-//! it is not: it stores and caches nothing, and it does not decide when to index ([`crate::build`] does the merging).
-//! Called by scans of a database value and by index jobs. Everything read is checked: bytes against their hash, fields
-//! against the bytes there are; damage is `DATA_LOSS`, never a panic.
+//! This module defines the formats (see docs/format.md), their partially decoded in-memory forms, and the trees built
+//! from them. It does not store or cache anything, and does not decide when to index ([`crate::build`] merges novelty).
+//! Scans and index jobs use it. All input is validated: bytes against their hash, and fields against the available
+//! bytes. Corruption causes `DATA_LOSS`, never a panic.
 //!
-//! Reading order: [`envelope`] what every segment starts with, [`leaf`] datoms as columns (over `packed`, `texts`,
-//! `stream`), [`inner`] directories, [`tree`] a tree opened for reading, [`port`] where segments come from.
+//! Reading order: [`envelope`] (the common header), [`leaf`] (datoms as columns, using `packed`, `texts` and `stream`),
+//! [`inner`] (directories), [`tree`] (an open tree) and [`port`] (the source of segments).
 
 pub mod base;
 pub mod envelope;
@@ -52,7 +51,7 @@ pub use tree::{Leaves, Tree, TreeRef};
 use crate::Result;
 use crate::datoms::codec::damaged;
 
-/// A segment as it lies in memory.
+/// A segment in memory.
 #[derive(Debug)]
 pub enum Segment {
     /// datoms of one index
@@ -65,15 +64,16 @@ pub enum Segment {
     Schema(SchemaSegment),
     /// statistics per attribute
     Stats(Arc<Stats>),
-    /// names everything else
+    /// refers to all other segments
     Root(Build, Root),
 }
 
 impl Segment {
-    /// Verifies that `stored` are the bytes called `hash` and decodes them.
+    /// Verifies `stored` against `hash`, and decodes it.
     ///
     /// # Errors
-    /// `DATA_LOSS` when they are not or do not follow the format, `FORMAT_UNSUPPORTED` for another format version.
+    /// `DATA_LOSS` if the hash does not match or the bytes are malformed; `FORMAT_UNSUPPORTED` for another format
+    /// version.
     pub fn decode(hash: &Hash, stored: &[u8]) -> Result<Segment> {
         let opened = envelope::open(hash, stored)?;
         let segment = match opened.kind {
@@ -90,7 +90,7 @@ impl Segment {
         segment.map_err(|error| error.with("segment", hash))
     }
 
-    /// Bytes it occupies in memory, about: what a cache should weigh it by.
+    /// The approximate size in memory, in bytes, for use as a cache weight.
     #[must_use]
     pub fn weight(&self) -> usize {
         match self {
@@ -103,9 +103,9 @@ impl Segment {
         }
     }
 
-    /// The segments that this one names, each with the number of directories from there to its leaves: whoever copies or
-    /// checks a database walks it so, and a 0 names nothing more. `height` is that number of this one; of a root, which
-    /// names trees of several heights, it is not used.
+    /// The segments that this one refers to, each with its height above the leaves. A segment of height 0 has no
+    /// children. Copying and verification traverse a database this way. `height` is the height of this segment; it is
+    /// ignored for a root, whose trees have different heights.
     #[must_use]
     pub fn names(&self, height: u8) -> Vec<(Hash, u8)> {
         match self {
@@ -118,8 +118,8 @@ impl Segment {
         }
     }
 
-    /// This root as another database's: the same trees at the same t, from which that one goes on by itself. Answers with
-    /// the name and the stored bytes of the new root segment; none if this is no root.
+    /// Re-encodes this root for another database, which starts from the same trees at the same t and then diverges.
+    /// Returns the hash and stored bytes of the new root segment, or `None` if this segment is not a root.
     #[must_use]
     pub fn as_root_of(&self, build: Build) -> Option<(Hash, Vec<u8>)> {
         let Segment::Root(_, root) = self else { return None };

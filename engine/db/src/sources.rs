@@ -1,7 +1,7 @@
-//! All that one database value reads: the index root, layers of novelty, what is known of the schema, and the view.
+//! The data sources of one database value: the index root, the novelty layers, the schema history and the view.
 //!
-//! What it is: the inner half of a database value; scans work on it. What it is not: filtered, and it knows nobody who
-//! reads it. Clones share everything.
+//! This is the internal part of a database value, on which scans operate. It does not apply filters and does not depend
+//! on its readers. Clones share everything.
 
 pub(crate) mod schema_history;
 

@@ -1,9 +1,9 @@
-//! The log: what one transaction is once it is decided, as bytes and as a row of the transaction table.
+//! An evaluated transaction, as bytes in the log and as a row of the transaction table.
 //!
-//! The bytes of a transaction, frozen as format 1 (numbers are LEB128 varints, signed ones zigzag first):
+//! The encoding is frozen as format 1. Numbers are LEB128 varints, and signed ones are zigzag-encoded first:
 //!
 //! ```text
-//! u8        format: 1; 2 where something is excised, 4 where something was taken out since
+//! u8        format: 1; 2 if it contains an excision, 4 if data was excised from it later
 //! varint    t
 //! zigzag    instant, milliseconds since 1970
 //! u8        1 when a client id follows, else 0
@@ -15,11 +15,11 @@
 //!   varint    entity id
 //! varint    number of datoms, each:
 //!   varint    attribute * 4 + (2 when the entity is that of the datom before) + (1 when asserted)
-//!   zigzag    entity id less that of the datom before, 0 before the first (only if it is another)
+//!   zigzag    entity id minus that of the previous datom, 0 before the first (only if it differs)
 //!   value     type tag and value, as in segments
 //! ```
 //!
-//! Nothing may follow. The digest of a transaction is BLAKE3 over these bytes, as they were when it was committed.
+//! No bytes may follow. The digest of a transaction is the BLAKE3 hash of these bytes as they were committed.
 
 use std::sync::Arc;
 
@@ -30,8 +30,8 @@ use crate::datoms::codec::{Reader, put_blob, put_value, put_varint, put_zigzag};
 use crate::datoms::datom::Datom;
 use crate::datoms::id::{AttrId, EntityId, T};
 
-/// A decided transaction: the row of the transaction table and the datoms. Its `:db/txInstant` is `instant`, not a
-/// datom of the list.
+/// An evaluated transaction: its row of the transaction table and its datoms. Its `:db/txInstant` is `instant`, and is
+/// not among the datoms.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TxBody {
     /// its number
@@ -40,17 +40,17 @@ pub struct TxBody {
     pub instant: i64,
     /// the transaction id that the client chose
     pub client_id: Option<u128>,
-    /// 64-bit hash of the request bytes, to tell a resend from a reuse of the id
+    /// 64-bit hash of the request bytes, which distinguishes a retry from a reuse of the id
     pub request_hash: u64,
     /// the database's entity counter after this transaction
     pub next_counter: u64,
-    /// named tempids and what they became
+    /// named tempids and their entity ids
     pub tempids: Vec<(Arc<str>, EntityId)>,
     /// the datoms, retractions before assertions within an `[e a]`
     pub datoms: Vec<Datom>,
 }
 
-/// Everything of a transaction but its datoms.
+/// A transaction without its datoms.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TxHead {
     /// its number
@@ -63,7 +63,7 @@ pub struct TxHead {
     pub request_hash: u64,
     /// the database's entity counter after this transaction
     pub next_counter: u64,
-    /// named tempids and what they became
+    /// named tempids and their entity ids
     pub tempids: Vec<(Arc<str>, EntityId)>,
     /// how many datoms follow
     pub datom_count: usize,
@@ -83,7 +83,8 @@ const EXCISE: AttrId = AttrId(31);
 const MAX_ATTR: u64 = 1 << 28;
 
 impl TxBody {
-    /// The frozen bytes: what goes into the Raft log, the feed and the log leaves. Digest and lineage are over these.
+    /// Encodes the transaction in the frozen format used by the Raft log, the feed and log leaves. The digest and the
+    /// lineage are computed over these bytes.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         self.encode_as(if self.excises() { EXCISING } else { FORMAT })
@@ -144,10 +145,10 @@ impl TxBody {
         Ok(TxBody { t, instant, client_id, request_hash, next_counter, tempids, datoms })
     }
 
-    /// Reads what stands before the datoms. O(tempids).
+    /// Decodes the fields before the datoms. O(tempids).
     ///
     /// # Errors
-    /// As [`TxBody::decode`]; damage among the datoms is not seen.
+    /// As [`TxBody::decode`], except that corruption in the datoms is not detected.
     pub fn head(bytes: &[u8]) -> Result<TxHead> {
         read_head(&mut Reader::new(bytes))
     }

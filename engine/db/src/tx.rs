@@ -1,9 +1,9 @@
-//! Transactions: tx-data and a database value in, a decided transaction or a refusal out. Pure.
+//! Transaction evaluation: a pure function from tx-data and a database value to a transaction or an error.
 //!
-//! What it is: the rules of semantics for writing, as stages with a type each. What it is not: it appends nothing,
-//! keeps nothing and knows no clock; [`transact`] is called by the writer and by speculation. Fails with a refusal, or
-//! with what the store says when a read fails. Stops by itself: limits bound the expansion, everything later is linear
-//! in it.
+//! This module implements the write semantics as a pipeline of stages, each with its own type. It appends nothing,
+//! holds no state and reads no clock. The writer and speculation call [`transact`], which fails if the transaction is
+//! rejected or a read from the store fails. It always terminates: limits bound the expansion, and all later stages are
+//! linear in its size.
 
 mod ensure;
 mod excise;
@@ -36,13 +36,13 @@ pub(crate) use excise::end_excised;
 pub use functions::{Call, Fuel, Function, Functions, NoFunctions};
 pub use limits::Limits;
 
-/// What a transaction is evaluated with, beside the database value.
+/// The inputs of an evaluation, other than the database value.
 pub struct Context<'a> {
-    /// the clock, milliseconds since 1970; never used below the last `:db/txInstant`
+    /// the current time, in milliseconds since 1970; raised to the last `:db/txInstant` if it is earlier
     pub now: i64,
-    /// the most a transaction may be
+    /// the size limits of the transaction
     pub limits: Limits,
-    /// what stored functions run on
+    /// the evaluator of stored functions
     pub functions: &'a dyn Functions,
     /// the transaction id that the client chose
     pub client_id: Option<u128>,
@@ -50,15 +50,15 @@ pub struct Context<'a> {
     pub request_hash: u64,
 }
 
-/// Decides `tx_data` against `db`. The result continues `db`: apply it to get the database after.
+/// Evaluates `tx_data` against `db`. Apply the result to `db` to get the database after the transaction.
 ///
-/// The stages, each with its own type: forms -> operations ([`expand`]) -> facts about entities ([`resolve`]), values
-/// checked ([`predicates`]) -> datoms that change something ([`settle`]), and those of new attributes ([`mint`]) and of
-/// excisions ([`excise`]) -> checked against schema ([`install`]) and entity specs ([`ensure`]). Every stage but the
-/// last sees db-before only; O(datoms · log). Any order of the forms gives the same datoms or the same code of refusal.
+/// The stages are: forms to operations ([`expand`]); operations to facts about entities ([`resolve`]); value checks
+/// ([`predicates`]); facts to non-redundant datoms ([`settle`]), plus those of new attributes ([`mint`]) and excisions
+/// ([`excise`]); schema checks ([`install`]); entity specs ([`ensure`]). Every stage except the last sees only
+/// db-before. O(datoms · log n). Any order of the forms produces the same datoms or the same error code.
 ///
 /// # Errors
-/// The refusal, with code, the index and path of the form, attribute and value.
+/// The reason for the rejection, with its code, the index and path of the form, the attribute and the value.
 pub fn transact(db: &Db, tx_data: &Edn, context: &Context<'_>) -> Result<Arc<TxBody>> {
     if db.view() != View::default() || db.is_filtered() {
         return Err(Error::new(

@@ -1,7 +1,7 @@
-//! Figures of segments on real data: bytes a datom, and how fast an index is built, opened and scanned.
+//! Measures segments on real data: bytes per datom, and the time to build, open and scan an index.
 //!
-//! `cargo run --release -p annals-store --example segments -- DIR FILE…` transacts the entity maps of the files (one a
-//! line) in memory, indexes them into a new store under DIR, then adds one small transaction and indexes again.
+//! `cargo run --release -p annals-store --example segments -- DIR FILE…` transacts the entity maps of the files (one
+//! per line) in memory, indexes them into a new store under DIR, then adds one small transaction and indexes again.
 
 #![allow(clippy::print_stdout)]
 

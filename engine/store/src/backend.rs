@@ -1,4 +1,7 @@
-//! The interface of a store's backend, and the names of the files in it.
+//! The interface of a storage backend, and the names of the files in it.
+//!
+//! [`files`] implements it for a directory, [`bucket`] for an object store, and [`web`] for a read-only web server.
+//! [`remote`] runs and retries the requests of the last two.
 
 pub(crate) mod bucket;
 pub mod files;
@@ -21,21 +24,21 @@ use crate::owned;
 
 pub(crate) const FORMAT: &str = "annals store 1\n";
 
-/// Write-once files under names of our own. All calls may block.
+/// A set of write-once files with names that the store chooses. All calls may block.
 pub(crate) trait Backend: Send + Sync {
-    /// Makes the store unless it is there.
+    /// Creates the store if it does not exist.
     ///
     /// # Errors
-    /// `SEGMENT_UNAVAILABLE` when it was there before; `STORAGE`, `DISK_FULL`.
+    /// `SEGMENT_UNAVAILABLE` if it existed before and has disappeared; `STORAGE`, `DISK_FULL`.
     fn make(&self) -> Result<()>;
 
     /// Tests whether the store, which need not exist yet, can be written. Leaves nothing behind.
     ///
     /// # Errors
-    /// `STORAGE`, `DISK_FULL`; `CONFIG` for a place that does not keep what a store asks of it.
+    /// `STORAGE`, `DISK_FULL`; `CONFIG` if the backend lacks a guarantee that the store requires.
     fn check_writable(&self) -> Result<()>;
 
-    /// Whether each read is a journey, so that many should be under way at a time.
+    /// Whether reads have high latency, so that many should be in flight at once.
     fn is_afar(&self) -> bool {
         false
     }
@@ -45,94 +48,94 @@ pub(crate) trait Backend: Send + Sync {
         false
     }
 
-    /// Whether one's own store has been deleted under its process.
+    /// Whether a member's own store was deleted while its process was running.
     fn is_emptied(&self) -> bool {
         false
     }
 
-    /// The stored bytes of each segment, in the order asked for; `SEGMENT_UNAVAILABLE` where it is not there.
+    /// The stored bytes of each segment, in the requested order; `SEGMENT_UNAVAILABLE` for a missing one.
     fn read(&self, hashes: &[Hash]) -> Vec<Result<Bytes>>;
 
     /// Which of them exist and can be read: an empty or archived one counts as absent.
     ///
     /// # Errors
-    /// Of the place.
+    /// If the backend fails.
     fn have(&self, hashes: &[Hash]) -> Result<Vec<bool>>;
 
-    /// Takes the name from a damaged segment. Only its owner does so: what several share is not a reader's to change.
+    /// Quarantines a corrupt segment. Only the owner of a store does this: a reader must not modify a shared store.
     ///
     /// # Errors
-    /// Of the place.
+    /// If the backend fails.
     fn set_aside(&self, hash: &Hash) -> Result<()>;
 
-    /// Where segments are put; they are durable when its `flush` returns.
+    /// A sink for segments; they are durable when its `flush` returns.
     fn sink(&self) -> Box<dyn SegmentSink + '_>;
 
-    /// A small file; none where it is not there.
+    /// Reads a small file; `None` if it does not exist.
     ///
     /// # Errors
-    /// Of the place.
+    /// If the backend fails.
     fn text(&self, name: &str) -> Result<Option<String>>;
 
-    /// Makes a small file, durable when this returns, unless there is one of that name.
+    /// Creates a small file unless it exists. The file is durable on return.
     ///
     /// # Errors
-    /// Of the place.
+    /// If the backend fails.
     fn put_text(&self, name: &str, text: &str) -> Result<()>;
 
-    /// Makes a small file in place of the one of that name.
+    /// Creates or replaces a small file.
     ///
     /// # Errors
-    /// Of the place.
+    /// If the backend fails.
     fn replace_text(&self, name: &str, text: &str) -> Result<()>;
 
-    /// The names of all files in a folder and in those below it, as from there.
+    /// The relative names of all files in a directory and its subdirectories.
     ///
     /// # Errors
-    /// Of the place.
+    /// If the backend fails.
     fn names(&self, folder: &str) -> Result<Vec<String>>;
 
-    /// Every segment.
+    /// Lists all segments.
     ///
     /// # Errors
-    /// Of the place.
+    /// If the backend fails.
     fn segments(&self) -> Result<Vec<Found>>;
 
-    /// Removes files; what is not there is removed already.
+    /// Removes files, ignoring those that do not exist.
     ///
     /// # Errors
-    /// Of the place.
+    /// If the backend fails.
     fn remove(&self, names: Vec<String>) -> Result<()>;
 
-    /// What nothing reads, left behind before `then` by processes that died, or set aside.
+    /// Lists unused files from before `then`: temporary files of dead processes, and quarantined segments.
     ///
     /// # Errors
-    /// Of the place.
+    /// If the backend fails.
     fn leftovers(&self, then: SystemTime) -> Result<Vec<String>> {
         let _ = then;
         Ok(Vec::new())
     }
 }
 
-/// A segment that lies in a store.
+/// A segment in a store.
 pub(crate) struct Found {
     pub(crate) hash: Hash,
     pub(crate) bytes: u64,
     pub(crate) written: SystemTime,
 }
 
-/// A database as the files name it.
+/// A database, as the file names of a store describe it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed {
     /// its identity
     pub incarnation: Incarnation,
-    /// what people called it when it was put here
+    /// its name when it was first stored here
     pub name: Option<String>,
-    /// its roots
+    /// the numbers of its roots
     pub numbers: Vec<u64>,
 }
 
-/// What a segment is called.
+/// The file name of a segment.
 pub(crate) fn segment(hash: &Hash) -> String {
     let hex = hash.to_hex();
     format!("seg/{}/{hex}", &hex[..2])
@@ -163,7 +166,7 @@ pub(crate) fn name(incarnation: Incarnation) -> String {
     format!("databases/{}", incarnation.to_hex())
 }
 
-/// The error of a place where a store must be, and is none.
+/// The error for a location where an expected store is missing.
 pub(crate) fn out_of_reach(location: impl Display) -> Error {
     let message = format!("there is no store in {location}, but one is expected");
     Error::new(Code::SegmentUnavailable, message).hint(
@@ -182,7 +185,7 @@ pub(crate) fn check_format(location: impl Display, format: &str) -> Result<()> {
     Err(Error::new(Code::FormatUnsupported, message))
 }
 
-/// Names a root; the first to take a number keeps it.
+/// Records a root under its number. The first writer of a number wins.
 pub(crate) fn put_root(
     backend: &dyn Backend,
     incarnation: Incarnation,
@@ -207,7 +210,7 @@ pub(crate) fn root_hash(
     hash.map(Some).ok_or_else(|| Error::new(Code::DataLoss, format!("{name} does not contain a valid hash")))
 }
 
-/// Every database that has a root there, with its name if one is noted, and the numbers of its roots in order.
+/// Lists every database that has a root, with its recorded name, if any, and its root numbers in order.
 pub(crate) fn databases(backend: &dyn Backend) -> Result<Vec<Listed>> {
     let mut found: BTreeMap<u128, BTreeSet<u64>> = BTreeMap::new();
     for root in files(backend, "roots")? {

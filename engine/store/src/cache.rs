@@ -20,19 +20,19 @@ use crate::disk::{CachedFiles, weights};
 use crate::remote_segments::{self, RemoteSegments};
 use crate::traffic::{Event, Origin, Wait, came, happened};
 
-/// What the cache may hold unless told otherwise.
+/// The default size of the memory cache, in bytes.
 pub const DEFAULT_CACHE_BYTES: u64 = 512 << 20;
 /// Threads that fetch ahead of those who read, where segments come from others.
 const AHEAD_THREADS: usize = 4;
 /// Announced segments that wait for them; what comes beyond is fetched when it is read.
 const AHEAD_QUEUE: usize = 64;
 
-/// How much a process keeps of the segments that it reads.
+/// The segment caches of a process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caches {
-    /// decoded, in memory
+    /// the size of the memory cache of decoded segments
     pub memory_bytes: u64,
-    /// as they came, on a disk of its own; of those that come from afar
+    /// the local disk cache of remote segments, in their stored form
     pub disk: Option<DiskCache>,
 }
 
@@ -62,7 +62,7 @@ struct CacheTiers {
 /// The caches of this process, for its metrics.
 static ALL: Mutex<Vec<Weak<CacheTiers>>> = Mutex::new(Vec::new());
 
-/// The bytes that the caches of this process hold and may hold, in memory and on disk.
+/// The current and maximum size in bytes of this process's caches, in memory and on disk.
 #[must_use]
 pub fn sizes() -> [(&'static str, [u64; 2]); 2] {
     let all: Vec<_> =
@@ -74,10 +74,10 @@ pub fn sizes() -> [(&'static str, [u64; 2]); 2] {
 }
 
 impl CachedPort {
-    /// Fetches what is read from others.
+    /// A port that fetches every segment from `others`.
     ///
     /// # Errors
-    /// Of the folder of a disk cache.
+    /// If the directory of the disk cache is unusable.
     pub fn fetched(others: Arc<RemoteSegments>, caches: &Caches) -> Result<CachedPort> {
         CachedPort::with(None, Some(others), caches)
     }
@@ -100,10 +100,10 @@ impl CachedPort {
         Ok(CachedPort { shelf, ahead })
     }
 
-    /// Lets what is kept on a disk of the database of `base` go that this root does not need: something was excised.
+    /// After an excision, evicts from the disk cache the segments of this database that `base` does not need.
     ///
     /// # Errors
-    /// `SEGMENT_UNAVAILABLE`, `DATA_LOSS` when the root is not whole.
+    /// `SEGMENT_UNAVAILABLE` or `DATA_LOSS` if the root is incomplete.
     pub fn tidy(&self, base: &Base) -> Result<()> {
         let Some(disk) = &self.shelf.disk else { return Ok(()) };
         if Db::open(base.clone()).last_excision()? == T(0) {
@@ -125,10 +125,10 @@ impl CachedPort {
     }
 }
 
-/// The trees below a root, and the chain up to it.
+/// Opens a root, and returns its trees and lineage.
 ///
 /// # Errors
-/// `DIVERGED` when the root belongs to another database; those of the port.
+/// `DIVERGED` when the root belongs to another database; errors from the port.
 pub fn open_root(
     port: Arc<dyn SegmentPort>,
     incarnation: Incarnation,

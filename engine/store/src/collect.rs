@@ -26,14 +26,14 @@ const SKEW: Duration = Duration::from_secs(60);
 /// Removed in one go.
 const BATCH: usize = 1_000;
 
-/// What a collection found.
+/// The result of a garbage collection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Collected {
-    /// segments that stay
+    /// retained segments
     pub kept: u64,
     /// their bytes
     pub kept_bytes: u64,
-    /// segments that nothing needs
+    /// unreferenced segments
     pub removed: u64,
     /// their bytes
     pub removed_bytes: u64,
@@ -117,20 +117,20 @@ impl Drop for Writing<'_> {
 }
 
 impl Store {
-    /// Lets go of roots that have counted since they were brought here, and count no more: no collection may have seen
+    /// Releases the claims on roots that were copied here and are no longer needed, since no collection may have seen
     /// them.
     pub fn release(&self, roots: &[Hash]) {
         self.claims.release_roots(roots);
     }
 
-    /// Removes the segments that none of `roots` needs, and the names of other roots. What was written within `quiet`
-    /// stays, and so does what is claimed. Where several share the store, so does what the names of databases lead to
-    /// that this process has never read: another group has them, or has left them behind. Changes nothing in a dry run.
-    /// Does nothing while a root is being brought here: then `None`.
+    /// Removes the segments that none of `roots` needs, and the records of other roots. Segments that are claimed or
+    /// were written within `quiet` are retained. In a shared store, so are the segments of databases that this process
+    /// has never read, which belong or belonged to another cluster. A dry run changes nothing. Returns `None` and does
+    /// nothing while a root is being copied here.
     ///
     /// # Errors
-    /// `SEGMENT_UNAVAILABLE`, `DATA_LOSS` when a root is not whole, so that nobody can say what it needs; those of the
-    /// place.
+    /// `SEGMENT_UNAVAILABLE` or `DATA_LOSS` if a root is incomplete, so that its segments cannot be determined; backend
+    /// errors.
     pub fn collect(&self, roots: &[Hash], quiet: Duration, dry_run: bool) -> Result<Option<Collected>> {
         let Ok(_alone) = self.claims.bringing.try_write() else { return Ok(None) };
         self.refuse_copy()?;

@@ -13,20 +13,20 @@ const SHARE: u64 = 4;
 /// Less than this would read the directories of a large database again and again.
 const LEAST_BYTES: u64 = 64 << 20;
 
-/// The section as it stands in a file. Sizes are numbers of bytes, or texts such as `512MiB`.
+/// The `[cache]` section. A size is a number of bytes, or a string such as `512MiB`.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct CacheConfig {
-    /// decoded segments in memory; a quarter of what the machine or container has
+    /// the size of the memory cache of decoded segments; by default a quarter of the memory of the host or container
     pub memory: Option<ByteSize>,
-    /// segments from afar on a disk; none
+    /// the size of the disk cache of remote segments; by default there is none
     pub disk: Option<ByteSize>,
-    /// where they are, a folder for them alone
+    /// a dedicated directory for the disk cache
     pub folder: Option<PathBuf>,
 }
 
 impl CacheConfig {
-    /// The caches; a folder is relative to `base`.
+    /// The configured caches. A relative directory is resolved against `base`.
     #[must_use]
     pub fn caches(&self, base: &Path) -> Caches {
         let memory_bytes =
@@ -38,10 +38,10 @@ impl CacheConfig {
     }
 }
 
-/// Reads a number of bytes that may be written with its unit.
+/// Deserializes a number of bytes, with an optional unit.
 ///
 /// # Errors
-/// It is neither a number nor a size.
+/// If the value is neither a number nor a size.
 pub fn bytes<'de, D, T>(reader: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,

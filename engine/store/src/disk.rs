@@ -22,12 +22,12 @@ use crate::traffic::{Origin, came};
 /// With a number, a file that is being written.
 const DRAFT: &str = "draft-";
 
-/// Where such a cache lies, and how much it may take.
+/// The location and maximum size of a disk cache.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskCache {
-    /// a folder for it alone
+    /// a dedicated directory
     pub folder: PathBuf,
-    /// what its files may take together
+    /// the maximum total size of its files
     pub bytes: u64,
 }
 

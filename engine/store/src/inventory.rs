@@ -30,10 +30,10 @@ const HASH_LINE: &str = "blake3 ";
 const WRONG_DIGITS: usize = 8;
 
 impl Store {
-    /// Notes which names a copy has, for readers of a web server that lists none.
+    /// Writes the listing of a backup's files, for readers on a web server, which cannot list directories.
     ///
     /// # Errors
-    /// Those of the place.
+    /// If the backend fails.
     pub fn put_listing(&self) -> Result<()> {
         if self.is_of_cluster()? {
             return Ok(());
@@ -45,7 +45,7 @@ impl Store {
     /// Rejects a location where writing the listing would overwrite someone else's file.
     ///
     /// # Errors
-    /// `CONFIG`; those of the backend.
+    /// `CONFIG`; backend errors.
     pub fn refuse_foreign_listing(&self) -> Result<()> {
         match self.backend.text(LISTING)? {
             // Earlier versions wrote an empty one into a new backup.
@@ -72,10 +72,10 @@ impl Store {
         }
     }
 
-    /// What is wrong with the listing and with the names of databases.
+    /// Checks the listing and the database names, and returns the problems found.
     ///
     /// # Errors
-    /// Those of the place.
+    /// If the backend fails.
     pub fn verify_names(&self) -> Result<Vec<Error>> {
         let mut flaws = Vec::from_iter(self.backend.text(LISTING)?.and_then(|text| listed(&text).err()));
         match self.refuse_losses() {
@@ -88,11 +88,11 @@ impl Store {
         Ok(flaws)
     }
 
-    /// Writes anew the listing and the names of databases and of roots where they are damaged, as far as they can be
-    /// told. Answers with the files of those names.
+    /// Rewrites the listing, and the corrupt files of database names and roots whose content can be recovered. Returns
+    /// the names of those files.
     ///
     /// # Errors
-    /// Those of the place.
+    /// If the backend fails.
     pub fn mend_names(&self) -> Result<Vec<String>> {
         if !self.is_of_cluster()? && self.backend.text(LISTING)?.is_some_and(|text| listed(&text).is_err()) {
             self.write_listing()?;

@@ -1,9 +1,10 @@
 //! Storage for segments and roots, and the cache in front of it.
 //!
-//! A store is a set of write-once files at a URL, in a directory or a bucket, with a [`SegmentPort`] that verifies, decodes
-//! and caches segments. It does not build indexes or decide which roots to retire. The indexer of a transactor writes to
-//! it, and every database value with a root reads from it. Calls block, so they must not run on the workers of an async
-//! runtime. It fails with `SEGMENT_UNAVAILABLE`, `DATA_LOSS`, `DISK_FULL` or `STORAGE`, and nothing needs to be closed.
+//! A store is a set of write-once files at a URL, in a directory or a bucket, with a [`SegmentPort`] that verifies,
+//! decodes and caches segments. It does not build indexes or decide which roots to retire. The indexer of a transactor
+//! writes to it, and every database value with a root reads from it. Calls block, so they must not run on the workers
+//! of an async runtime. It fails with `SEGMENT_UNAVAILABLE`, `DATA_LOSS`, `DISK_FULL` or `STORAGE`, and nothing needs
+//! to be closed.
 //!
 //! ```text
 //! seg/<2 hex>/<64 hex>        a segment, named by its hash
@@ -14,17 +15,19 @@
 //! listing                     the names in roots, tails and databases, in a backup
 //! busy/…                      the locks of backups and prunes
 //! ```
-//! docs/format.md has the details. All but the last two are written once, under a temporary name that is changed when the
-//! file is durable, so a reader sees a complete file or none. A store is created with its first file, unless something
-//! already refers to its contents, which means that it is not mounted.
 //!
-//! Either all processes of a cluster share a store, or each member has its own and fetches missing segments from the others.
+//! docs/format.md has the details. All but the last two are written once, under a temporary name that is changed when
+//! the file is durable, so a reader sees a complete file or none. A store is created with its first file, unless
+//! something already refers to its contents, which means that it is not mounted.
 //!
-//! Layout: [`store`] is the entry point. `location` parses URLs; `backend` is the interface of the backends [`files`],
-//! `bucket` and `web`; `remote` retries the requests of the last two; `owned` recognises the store's own files. [`cache`],
-//! `disk` and [`config`] serve reads, and [`sink`] writes. `fill` fetches a root's segments from [`others`], [`walk`]
-//! traverses them, `collect` removes garbage, [`listing`] lists databases, and [`traffic`] counts. Backups add `busy`
-//! (locks), `inventory` (the listing), `losses` (lost files), `purpose` (cluster or backup) and `tail`.
+//! Either all processes of a cluster share a store, or each member has its own and fetches missing segments from the
+//! others.
+//!
+//! Layout: [`store`] is the entry point. `location` parses URLs, `backend` accesses directories, buckets and web
+//! servers, and `owned` recognises the store's own files. [`cache`], `disk` and [`config`] serve reads, and [`sink`]
+//! writes. `fill` fetches a root's segments from [`remote_segments`], [`walk`] traverses them, and `collect` removes
+//! garbage. [`listing`] lists databases, `inventory` verifies the metadata files, `probe` checks readiness, and
+//! [`traffic`] counts requests. `backup` has the parts that only backups use.
 
 mod backend;
 mod backup;
@@ -66,5 +69,5 @@ pub use walk::Walk;
 #[doc(hidden)]
 pub use {backend::files, remote_segments as others, remote_segments::Others};
 
-/// What every call answers.
+/// The result type of this crate.
 pub type Result<T, E = annals_edn::Error> = std::result::Result<T, E>;

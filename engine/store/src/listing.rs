@@ -14,40 +14,40 @@ use crate::store::Store;
 pub struct Kept {
     /// its identity
     pub incarnation: Incarnation,
-    /// its name when its first root was put there, else its identity
+    /// its name when its first root was stored, or else its identity
     pub name: String,
     /// its roots, oldest first
     pub roots: Vec<Point>,
-    /// those that cannot be read
+    /// the restore points that cannot be read
     pub unreadable: Vec<Unreadable>,
 }
 
-/// A state of a database.
+/// A restore point of a database.
 #[derive(Clone, Copy, Debug)]
 pub struct Point {
-    /// of its root
+    /// the number of its root
     pub number: u64,
     /// its root
     pub root: Hash,
     /// the last transaction
     pub t: T,
-    /// when that was committed, milliseconds
+    /// the commit time of that transaction, in milliseconds since 1970
     pub instant: i64,
 }
 
-/// A state of which nobody can say what it is, or what it needs.
+/// A restore point whose content and segments cannot be determined.
 #[derive(Clone, Debug)]
 pub struct Unreadable {
-    /// of its root
+    /// the number of its root
     pub number: u64,
-    /// the file that names its root
+    /// the file that refers to its root
     pub file: String,
-    /// why
+    /// why it cannot be read
     pub error: Error,
 }
 
 impl Kept {
-    /// The newest state.
+    /// The newest restore point.
     #[must_use]
     pub fn last(&self) -> Option<&Point> {
         self.roots.last()
@@ -55,11 +55,11 @@ impl Kept {
 }
 
 impl Store {
-    /// Every database, by name, and of several with one name the one that was created or written to last behind the
-    /// others. Reads each root.
+    /// Lists all databases by name. Among those with the same name, the one created or written most recently is last.
+    /// Reads each root.
     ///
     /// # Errors
-    /// Those of the directory, but for a root.
+    /// Backend errors, except those from reading a root.
     pub fn list(&self) -> Result<Vec<Kept>> {
         let mut found = Vec::new();
         for listed in self.databases()? {
@@ -91,10 +91,10 @@ impl Store {
         Some(tail.map_or(root.instant, |last| last.instant))
     }
 
-    /// Refuses a database whose newest state is lost, so that an older one does not pass for it.
+    /// Rejects a database whose newest restore point is lost, so that an older one is not mistaken for it.
     ///
     /// # Errors
-    /// `DATA_LOSS`; those of the directory.
+    /// `DATA_LOSS`; backend errors.
     pub fn expect_newest(&self, incarnation: Incarnation) -> Result<()> {
         let greatest = || Ok(self.numbers(incarnation)?.into_iter().max());
         while let Some(number) = greatest()? {
@@ -118,11 +118,10 @@ impl Store {
         Ok(())
     }
 
-    /// The greatest number that a root of that database has here, 0 before the first; and the state that was named
-    /// last, of those that are not lost.
+    /// The highest root number of the database, or 0 if it has none, and its newest restore point that is not lost.
     ///
     /// # Errors
-    /// Those of the directory, and of a root that may be there.
+    /// Backend errors, including those from reading a root that may exist.
     pub fn newest_state(&self, incarnation: Incarnation) -> Result<(u64, Option<Point>)> {
         let mut numbers = self.numbers(incarnation)?;
         numbers.sort_unstable();

@@ -5,11 +5,11 @@ use bytes::Bytes;
 
 use crate::Result;
 
-/// The name of a segment, as nodes tell it to each other: its hash.
+/// The hash of a segment, as nodes exchange it.
 pub type Name = [u8; 32];
 
-/// Asks whoever else may have a segment for its stored bytes. Answers with those of the named ones that somebody has, in
-/// any order; the asker verifies them. Called on threads that may block.
+/// Fetches the stored bytes of segments from other nodes or stores. Returns those that were found, in any order; the
+/// caller verifies them. Called on threads that may block.
 pub type RemoteSegments = dyn Fn(&[Name]) -> Result<Vec<(Name, Bytes)>> + Send + Sync;
 
 /// The name of [`RemoteSegments`] in earlier releases.

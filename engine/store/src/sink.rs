@@ -7,7 +7,7 @@ use crate::Result;
 use crate::collect::Writing;
 use crate::traffic::{Event, happened};
 
-/// Puts segments into a store.
+/// Writes segments to a store.
 pub struct Sink<'a> {
     into: Box<dyn SegmentSink + 'a>,
     /// what it has written is not to be taken for garbage meanwhile

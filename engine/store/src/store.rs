@@ -30,7 +30,7 @@ use crate::sink::Sink;
 use crate::traffic::{Event, happened};
 use crate::walk::{AT_A_TIME, Walk};
 
-/// A place of segments and roots. Clones share it.
+/// A store of segments and roots. Clones share it.
 #[derive(Clone)]
 pub struct Store {
     pub(crate) backend: Arc<dyn Backend>,
@@ -47,37 +47,37 @@ pub struct Store {
 }
 
 impl Store {
-    /// Opens the store that `url` names. One that is not there yet is made with its first segment.
+    /// Opens the store at `url`. If it does not exist, it is created with its first segment.
     ///
     /// # Errors
-    /// `CONFIG` for a URL of another kind; those of the directory.
+    /// `CONFIG` for an unsupported URL; backend errors.
     pub fn open(url: &str) -> Result<Store> {
         Store::open_beside(url, None)
     }
 
-    /// The same; what is not there is asked of `others`.
+    /// Like [`Store::open`], but fetches missing segments from `others`.
     ///
     /// # Errors
-    /// Those of [`Store::open`].
+    /// Errors from [`Store::open`].
     pub fn open_beside(url: &str, others: Option<Arc<RemoteSegments>>) -> Result<Store> {
         Store::open_with(url, others, &Caches::default())
     }
 
-    /// The same, with caches as configured.
+    /// Like [`Store::open_beside`], with the given caches.
     ///
     /// # Errors
-    /// Those of [`Store::open`], and of the folder of a disk cache.
+    /// Errors from [`Store::open`], and from the directory of the disk cache.
     pub fn open_with(url: &str, others: Option<Arc<RemoteSegments>>, caches: &Caches) -> Result<Store> {
         let backend = place_of(url, false)?;
         let port = CachedPort::with(Some(backend.clone()), others, caches)?;
         Ok(Store::of(backend, port, None))
     }
 
-    /// The store at `url`, which all members of a group share. Roots that it lacks, because the group had another store
-    /// before, are brought there from `others`.
+    /// Opens the store at `url`, which all members of a cluster share. Roots that are missing because the cluster used
+    /// another store before are copied from `others`.
     ///
     /// # Errors
-    /// Those of [`Store::open`], and of the folder of a disk cache.
+    /// Errors from [`Store::open`], and from the directory of the disk cache.
     pub fn shared_with(url: &str, others: Arc<RemoteSegments>, caches: &Caches) -> Result<Store> {
         Location::parse(url)?.expect_writable()?;
         let lenders = Some(others.clone());
@@ -93,28 +93,28 @@ impl Store {
         Store { backend, port, others, lenders: None, claims, filling, known }
     }
 
-    /// The store that one member keeps for itself in `dir`; what is missing there, `others` have.
+    /// Opens a member's own store in `dir`. Missing segments are fetched from `others`.
     ///
     /// # Errors
-    /// Those of the directory.
+    /// If the backend fails.
     pub fn own(dir: &Path, others: Arc<RemoteSegments>) -> Result<Store> {
         Store::own_with(dir, others, &Caches::default())
     }
 
-    /// The same, with caches as configured.
+    /// Like [`Store::own`], with the given caches.
     ///
     /// # Errors
-    /// Those of the directory.
+    /// If the backend fails.
     pub fn own_with(dir: &Path, others: Arc<RemoteSegments>, caches: &Caches) -> Result<Store> {
         let backend: Arc<dyn Backend> = Arc::new(Files::open_own(dir)?);
         let port = CachedPort::with(Some(backend.clone()), Some(others.clone()), caches)?;
         Ok(Store::of(backend, port, Some(others)))
     }
 
-    /// The store at `url`, of which this process alone takes care: what is missing there, `others` have.
+    /// Opens the store at `url`, which only this process maintains. Missing segments are fetched from `others`.
     ///
     /// # Errors
-    /// Those of [`Store::open`].
+    /// Errors from [`Store::open`].
     pub fn own_at(url: &str, others: Arc<RemoteSegments>) -> Result<Store> {
         let backend = place_of(url, true)?;
         backend.make()?;
@@ -125,22 +125,22 @@ impl Store {
     /// See [`CachedPort::tidy`].
     ///
     /// # Errors
-    /// As there.
+    /// As [`CachedPort::tidy`].
     pub fn tidy(&self, base: &Base) -> Result<()> {
         self.port.tidy(base)
     }
 
-    /// Whether it is one member's own, so that others have to be given what is put into it.
+    /// Whether it is a member's own store, so that new segments must be sent to the other members.
     #[must_use]
     pub fn is_own(&self) -> bool {
         self.others.is_some()
     }
 
-    /// Brings all below `root` here, durable when this returns. A store that several share has it. `thorough` looks at
-    /// each segment, else what a directory names is taken to be where the directory is.
+    /// Durably copies all segments of `root` into this store. A shared store already has them. With `thorough`, every
+    /// segment is checked; otherwise an existing inner node implies its children.
     ///
     /// # Errors
-    /// `SEGMENT_UNAVAILABLE` when nobody has it; those of the directory.
+    /// `SEGMENT_UNAVAILABLE` if no source has a segment; backend errors.
     pub fn fill(&self, root: Hash, thorough: bool) -> Result<()> {
         let _bringing = self.claims.bring();
         self.complete(root, thorough)?;
@@ -169,7 +169,7 @@ impl Store {
         filled
     }
 
-    /// Whether a segment is here, undamaged. Whoever asks may count on it: it stays for a day.
+    /// Whether an intact copy of a segment is here. If so, it is retained for a day, so that the caller can rely on it.
     #[must_use]
     pub fn has(&self, hash: &Hash) -> bool {
         let _bringing = self.claims.bring();
@@ -181,10 +181,10 @@ impl Store {
         }
     }
 
-    /// What others can be given of `names`: a store may be the source of another one.
+    /// Returns those of `names` that this store can provide, so that it can be the source of another store.
     ///
     /// # Errors
-    /// Those of the directory.
+    /// If the backend fails.
     pub fn lend(&self, names: &[Name]) -> Result<Vec<(Name, Bytes)>> {
         let hashes: Vec<Hash> = names.iter().copied().map(Hash).collect();
         let mut found = Vec::new();
@@ -197,10 +197,10 @@ impl Store {
         Ok(found)
     }
 
-    /// The stored bytes of a segment, wherever they are.
+    /// The stored bytes of a segment, from this store or a remote source.
     ///
     /// # Errors
-    /// `SEGMENT_UNAVAILABLE` when nobody has it; those of the directory.
+    /// `SEGMENT_UNAVAILABLE` if no source has it; backend errors.
     pub fn stored_anywhere(&self, hash: &Hash) -> Result<Bytes> {
         let elsewhere = || -> Result<Option<Bytes>> {
             let Some(others) = &self.others else { return Ok(None) };
@@ -213,18 +213,18 @@ impl Store {
         }
     }
 
-    /// Whether a read has missed something here since the last thorough [`Store::fill`], or the folder has been
-    /// emptied: then another is due.
+    /// Whether a thorough [`Store::fill`] is due: since the last one, a read has missed a segment or the directory has
+    /// been emptied.
     #[must_use]
     pub fn is_lacking(&self) -> bool {
         self.port.lacking().load(Ordering::Relaxed) || self.backend.is_emptied()
     }
 
-    /// The stored bytes of a segment, for another node; none where it is not here.
+    /// The stored bytes of a segment, for another node; `None` if it is not here.
     ///
     /// # Errors
-    /// `DATA_LOSS` when they are damaged: a store of one's own lacks them from then on, and a thorough [`Store::fill`]
-    /// brings them back; those of the directory.
+    /// `DATA_LOSS` if they are corrupt, in which case a member's own store discards them until a thorough
+    /// [`Store::fill`] restores them; backend errors.
     pub fn stored(&self, hash: &Hash) -> Result<Option<Bytes>> {
         // A failed read marks a directory that has no store yet as unmounted. A request from outside must not do that.
         if !self.backend.is_afar() && self.backend.have(&[*hash])? == [false] && !self.is_there()? {
@@ -254,16 +254,16 @@ impl Store {
         Err(Error::new(Code::DataLoss, format!("segment {hash} is corrupt")).with("segment", hash))
     }
 
-    /// Whether a store has been made there.
+    /// Whether the store exists.
     ///
     /// # Errors
-    /// Those of the place.
+    /// If the backend fails.
     pub fn is_there(&self) -> Result<bool> {
         Ok(self.backend.text("format")?.is_some())
     }
 
-    /// Refuses a place where there is no store: it is not mounted, or another one is meant. A place that does not
-    /// answer may come back.
+    /// Rejects a location without a store, which is either not mounted or wrong. A location that does not respond is
+    /// accepted, because it may recover.
     ///
     /// # Errors
     /// `SEGMENT_UNAVAILABLE`.
@@ -274,12 +274,12 @@ impl Store {
     /// Tests whether the store, which need not exist yet, can be written. Leaves nothing behind.
     ///
     /// # Errors
-    /// Those of the directory.
+    /// If the backend fails.
     pub fn try_place(&self) -> Result<()> {
         self.backend.check_writable()
     }
 
-    /// Where database values read their segments.
+    /// The port through which database values read segments.
     #[must_use]
     pub fn port(&self) -> Arc<dyn SegmentPort> {
         self.port.clone()
@@ -290,40 +290,40 @@ impl Store {
         self.port.weight()
     }
 
-    /// Where an index job puts its segments; all are durable when its `flush` returns.
+    /// A sink for the segments of an index job; all are durable when its `flush` returns.
     #[must_use]
     pub fn sink(&self) -> Sink<'_> {
         Sink::new(self.backend.sink(), self.claims.write())
     }
 
-    /// Keeps all below a root that is whole here, and which nobody knows yet, from being collected.
+    /// Protects the segments of a complete but unpublished root from garbage collection.
     pub fn claim(&self, root: Hash) {
         self.claims.claim_root(root);
     }
 
-    /// The trees below a root, and the chain up to it.
+    /// Opens a root, and returns its trees and lineage.
     ///
     /// # Errors
-    /// `DIVERGED` when the root is of another database; those of the port.
+    /// `DIVERGED` if the root belongs to another database; errors from the port.
     pub fn open_root(&self, incarnation: Incarnation, root: Hash) -> Result<(Base, Lineage)> {
         let opened = cache::open_root(self.port(), incarnation, root)?;
         self.know(incarnation);
         Ok(opened)
     }
 
-    /// Names root number `number`.
+    /// Records root `number`.
     ///
     /// # Errors
-    /// `DIVERGED` when the number has another root; those of the directory.
+    /// `DIVERGED` if the number refers to a different root; backend errors.
     pub fn put_root(&self, incarnation: Incarnation, number: u64, root: &Hash) -> Result<()> {
         self.know(incarnation);
         backend::put_root(&*self.backend, incarnation, number, root)
     }
 
-    /// Names root number `number`, of a database that people call `name`.
+    /// Records root `number`, and the name of its database.
     ///
     /// # Errors
-    /// Those of [`Store::put_root`].
+    /// Errors from [`Store::put_root`].
     pub fn put_named_root(
         &self,
         incarnation: Incarnation,
@@ -336,11 +336,11 @@ impl Store {
         self.put_root(incarnation, number, root)
     }
 
-    /// Takes the names from a database and all its roots. Segments go with the next collection that finds no need for
-    /// them.
+    /// Deletes the records of a database and all its roots. The next garbage collection removes the unreferenced
+    /// segments.
     ///
     /// # Errors
-    /// Those of the place.
+    /// If the backend fails.
     pub fn unname(&self, incarnation: Incarnation) -> Result<()> {
         let roots = self.numbers(incarnation)?.into_iter().map(|number| backend::root(incarnation, number));
         let name = self.backend.text(&backend::name(incarnation))?;
@@ -359,23 +359,23 @@ impl Store {
     /// Every database that has a root here.
     ///
     /// # Errors
-    /// Those of the directory.
+    /// If the backend fails.
     pub fn databases(&self) -> Result<Vec<Listed>> {
         backend::databases(&*self.backend)
     }
 
-    /// The hash of root number `number`.
+    /// The hash of root `number`.
     ///
     /// # Errors
-    /// Those of the directory; `DATA_LOSS` when the file holds none.
+    /// `DATA_LOSS` if the file does not contain a hash; backend errors.
     pub fn root(&self, incarnation: Incarnation, number: u64) -> Result<Option<Hash>> {
         backend::root_hash(&*self.backend, incarnation, number)
     }
 
-    /// Puts stored segments here, each under the hash of its bytes; durable when this returns.
+    /// Durably writes stored segments, each under the hash of its bytes.
     ///
     /// # Errors
-    /// Those of the directory.
+    /// If the backend fails.
     pub fn keep(&self, segments: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Result<()> {
         let mut sink = self.sink();
         for stored in segments {
@@ -386,10 +386,10 @@ impl Store {
         sink.flush()
     }
 
-    /// Puts the root `root` here once more, as one of `build`'s database. Answers with its name and what it says.
+    /// Writes a copy of `root` that belongs to the database of `build`. Returns its hash and content.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` when it is no root; those of the port and the directory.
+    /// `INVALID_ARGUMENT` if the segment is not a root; errors from the port and the backend.
     pub fn put_root_of(&self, build: Build, root: Hash) -> Result<(Hash, Root)> {
         let segment = self.port.get(&[root])?.pop().ok_or_else(|| missing(&root))?;
         let (Segment::Root(_, said), Some((hash, stored))) = (&*segment, segment.as_root_of(build)) else {
@@ -400,16 +400,16 @@ impl Store {
         Ok((hash, said.clone()))
     }
 
-    /// Reads every segment below `roots`, and tells of each that is missing or damaged. What a damaged directory names
-    /// is not looked at. Answers with the number of segments and bytes that are right.
+    /// Reads every segment of `roots`, and calls `flawed` for each that is missing or corrupt. The children of a
+    /// corrupt inner node are not checked. Returns the number and total size of the intact segments.
     ///
     /// # Errors
-    /// Those of the directory, but for a segment.
+    /// Backend errors, except those from reading a segment.
     pub fn verify(&self, roots: &[Hash], flawed: impl FnMut(&Hash, &Error)) -> Result<(u64, u64)> {
         self.verify_telling(roots, |_| (), flawed)
     }
 
-    /// The same; `told` hears of the size of each segment that is right.
+    /// Like [`Store::verify`], and calls `told` with the size of each intact segment.
     ///
     /// # Errors
     /// As [`Store::verify`].
@@ -440,18 +440,18 @@ impl Store {
         }
     }
 
-    /// Takes the name from a damaged segment of one's own store, so that a fill replaces it.
+    /// Quarantines a corrupt segment of a member's own store, so that a fill replaces it.
     ///
     /// # Errors
-    /// Those of the directory.
+    /// If the backend fails.
     pub fn set_aside(&self, hash: &Hash) -> Result<()> {
         if self.backend.have(&[*hash])? == [true] { self.backend.set_aside(hash) } else { Ok(()) }
     }
 
-    /// The newest root at or after number `from`: a reader with nothing but the store finds its way with it.
+    /// The newest root with a number of at least `from`. This is the entry point for a reader that has only the store.
     ///
     /// # Errors
-    /// Those of the directory.
+    /// If the backend fails.
     pub fn newest_root(&self, incarnation: Incarnation, from: u64) -> Result<Option<(u64, Hash)>> {
         let newest = self.numbers(incarnation)?.into_iter().max();
         let Some(newest) = newest.filter(|newest| *newest >= from) else { return Ok(None) };

@@ -1,4 +1,4 @@
-//! The store on a real directory.
+//! Tests of the store on a real directory.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -96,7 +96,7 @@ pub(crate) fn transferred(request: Request, bytes: usize) {
     REQUESTS[request as usize].bytes.fetch_add(bytes as u64, Ordering::Relaxed);
 }
 
-/// Segments that were read, by where they came from: how many, and the bytes that had to be moved.
+/// Segment reads by origin: their number and the bytes transferred.
 #[must_use]
 pub fn segments() -> [(&'static str, u64, u64); 4] {
     let of = |origin: Origin, name| {
@@ -111,7 +111,7 @@ pub fn segments() -> [(&'static str, u64, u64); 4] {
     ]
 }
 
-/// Requests to buckets, by what was asked: how many were answered, how many failed, and the bytes that they carried.
+/// Bucket requests by operation: the number that succeeded, the number that failed, and the bytes transferred.
 #[must_use]
 pub fn requests() -> [(&'static str, [u64; 3]); 4] {
     let of = |request: Request, name| {
@@ -126,20 +126,20 @@ pub fn requests() -> [(&'static str, [u64; 3]); 4] {
     ]
 }
 
-/// Segments by what became of them.
+/// Segment counts by event.
 #[must_use]
 pub fn events() -> [(&'static str, u64); 3] {
     [("written", Event::Written), ("collected", Event::Collected), ("damaged", Event::Damaged)]
         .map(|(name, event)| (name, EVENTS[event as usize].load(Ordering::Relaxed)))
 }
 
-/// What readers have waited for segments that were not in memory, and what buckets took to answer.
+/// The seconds that readers have waited for segments that were not in memory, and that buckets took to respond.
 #[must_use]
 pub fn seconds() -> [f64; 2] {
     [Wait::Fetch, Wait::Bucket].map(|wait| WAITED_NS[wait as usize].load(Ordering::Relaxed) as f64 / 1e9)
 }
 
-/// Requests to buckets that were begun anew.
+/// The number of retried bucket requests.
 #[must_use]
 pub fn retries() -> u64 {
     RETRIES.load(Ordering::Relaxed)

@@ -7,7 +7,7 @@ use annals_db::segment::{Hash, Segment};
 /// Segments that are looked at in one go.
 pub(crate) const AT_A_TIME: usize = 64;
 
-/// All that lies below some roots, each segment once, as far as whoever walks goes on.
+/// Visits each segment reachable from a set of roots once. The caller decides where to descend.
 #[derive(Debug)]
 pub struct Walk {
     waiting: Vec<(Hash, u8)>,
@@ -21,7 +21,8 @@ impl Walk {
         Walk { waiting: roots.into_iter().map(|root| (root, u8::MAX)).collect(), seen: HashSet::new() }
     }
 
-    /// The next segments, `most` of them unless it is the end, each with its height: a leaf has 0, a root the greatest.
+    /// Returns up to `most` segments, and fewer only at the end. Each has its height: 0 for a leaf, the maximum for a
+    /// root.
     pub fn step(&mut self, most: usize) -> Vec<(Hash, u8)> {
         let mut next = Vec::new();
         while next.len() < most
@@ -34,7 +35,7 @@ impl Walk {
         next
     }
 
-    /// Goes on to what `segment` names.
+    /// Adds the children of `segment` to the traversal.
     pub fn descend(&mut self, segment: &Segment, height: u8) {
         self.waiting.extend(segment.names(height));
     }

@@ -1,5 +1,5 @@
-//! What a transactor is to hear of this peer: not a queue, but what is due, put into words when the connection takes
-//! them. So nothing is ever dropped, and nothing grows beyond one entry a database.
+//! Pending requests from this peer to a transactor. They are kept as state rather than in a queue, and converted to
+//! messages when the connection is ready. Nothing is dropped, and the state has at most one entry per database.
 
 use std::collections::BTreeSet;
 

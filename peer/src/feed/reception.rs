@@ -1,10 +1,12 @@
-//! What a peer does with what a transactor tells it. No network, and no clock but the heartbeats.
+//! Processes the messages that a peer receives from a transactor. It uses no network, and no clock other than
+//! heartbeats.
 //!
-//! One database's trouble is its own: a root that cannot be read is read later, and the others go on.
+//! Failures are isolated per database: a root that cannot be read is retried later, while other databases advance.
 //!
-//! A transactor sends all that a heartbeat speaks of before the next one. So a database that is behind what was said some
-//! heartbeats ago, and has not moved since, does not catch up by itself. Then the feed is asked to go on where the
-//! database stands; if that does not help the subscription ends, and the next one begins with the newest root.
+//! A transactor sends all transactions that a heartbeat announces before the next heartbeat. A database that has been
+//! behind for several heartbeats without advancing will therefore not catch up unaided. The peer then asks the feed to
+//! resume from the database's basis. If that does not help, it ends the subscription and starts the next one from the
+//! newest root.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,9 +21,9 @@ use crate::Result;
 use crate::database::FramesTaken;
 use crate::databases::{Databases, incarnation_of};
 
-/// Heartbeats, two a second, that a database may stand still while it is behind.
+/// The number of heartbeats (two per second) for which a lagging database may fail to advance.
 const MAX_STALLED_HEARTBEATS: u32 = 6;
-/// It doubles with each subscription that did not help, so often at most.
+/// That limit doubles after each subscription that did not help, at most this many times.
 const DOUBLINGS: u32 = 5;
 /// Heartbeats between two attempts to read a root, at most.
 const LONGEST_PAUSE: u32 = 16;

@@ -1,4 +1,4 @@
-//! Which database a peer answers with, and how old it may be.
+//! Tests of which database a peer returns, and how stale it may be.
 
 use std::net::TcpListener;
 

@@ -11,7 +11,7 @@ impl Plan {
     /// The entity map of a record; `None` for one that describes an attribute.
     ///
     /// # Errors
-    /// `WRONG_TYPE_FOR_ATTRIBUTE` for a value that its attribute does not take.
+    /// `WRONG_TYPE_FOR_ATTRIBUTE` for a value that its attribute does not accept.
     pub fn entity(&self, record: &Record) -> Result<Option<Edn>, Error> {
         if is_declaration(record) { Ok(None) } else { self.map(&self.fields, record).map(Some) }
     }

@@ -22,8 +22,8 @@ impl Plan {
         (self.mixed_numbers, self.mixed_dates) = (mixed_numbers, mixed_dates);
     }
 
-    /// A record that `source` has written out. Where columns write numbers in different ways, all have a decimal point
-    /// then, and where they do so with dates, these are as `2026-12-31`. What cannot be read stays as it is.
+    /// Normalizes a record that `source` has written. If columns use different decimal marks, all numbers get a decimal
+    /// point. If they use different date orders, all dates get the form `2026-12-31`. Unparsable values are unchanged.
     #[must_use]
     pub fn plain(&self, source: &Source, record: String) -> String {
         if !self.mixed_numbers && !self.mixed_dates {

@@ -1,4 +1,4 @@
-//! Files of all locales and what becomes of them.
+//! Tests of the plans and entities for files in many locales.
 
 use std::path::Path;
 

@@ -42,7 +42,7 @@ pub struct Usual {
 }
 
 impl Usual {
-    /// What `columns` agree on. None of them is known to hold anything but numbers or dates.
+    /// Finds the spelling that `columns` agree on. None of them is known to contain anything but numbers or dates.
     pub fn of(source: &Source, columns: &[&Column]) -> Usual {
         let numbers = columns.iter().filter(|column| !column.may_be_dotted_codes());
         // A comma-separated file rarely has decimal commas, so one such column proves nothing about the others.
@@ -52,7 +52,7 @@ impl Usual {
     }
 }
 
-/// One column and what bears on its type.
+/// One column and the inputs that determine its type.
 pub struct Typing<'a> {
     pub source: &'a Source,
     pub choices: &'a Choices,

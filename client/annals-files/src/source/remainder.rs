@@ -19,8 +19,8 @@ const JSON: &[Mark] = &[("\"db/id\"", true), ("\":db/id\"", true)];
 const EDN: &[Mark] = &[("#annals/name", false)];
 
 impl Source {
-    /// Record `at` as it stands, but with ids in the place of the names that `ids` has. With `links_only` nothing is
-    /// left of it but which entity it is about, and what refers to others by names.
+    /// Returns record `at` with the names in `ids` replaced by their ids. With `links_only`, only the entity's identity
+    /// and its references by name are kept.
     #[must_use]
     pub fn remainder(&self, at: usize, ids: &HashMap<String, u64>, links_only: bool) -> String {
         let piece = self.piece(at).trim_end_matches('\r');

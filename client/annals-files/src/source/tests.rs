@@ -1,4 +1,4 @@
-//! Accounting: every row and cell of a file is read, rejected with its line, or listed as skipped.
+//! Tests that every row and cell of a file is read, rejected with its line, or listed as skipped.
 
 use fastrand::Rng;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Dates and times as spreadsheets of all locales save them. Without an offset they are UTC.
+//! Parses dates and times as spreadsheets save them in any locale. Without an offset they are UTC.
 
 use annals_edn::instant::parse;
 
@@ -32,8 +32,9 @@ const LEAST: usize = 8;
 /// The longest: `30 September 2026 12:00:00.000000 PM +00:00`, and some blanks.
 const MOST: usize = 48;
 
-/// Milliseconds since 1970 of a whole date with or without a time: `2026-12-18`, `18.12.2026 14:05`, `12/18/2026 2:05
-/// PM`, `18 Dec 2026`. The year has four digits, or two as spreadsheets save short dates: `18.12.26`, `18/12/26`.
+/// Parses a complete date, with or without a time, to milliseconds since 1970: `2026-12-18`, `18.12.2026 14:05`,
+/// `12/18/2026 2:05 PM`, `18 Dec 2026`. The year has four digits, or two in the short dates of spreadsheets:
+/// `18.12.26`, `18/12/26`.
 #[must_use]
 pub fn instant(text: &str, order: DayOrder) -> Option<i64> {
     if !(LEAST..=MOST).contains(&text.len()) || !text.bytes().any(|byte| byte.is_ascii_digit()) {

@@ -1,6 +1,6 @@
 //! Numbers with thousands separators and either decimal mark.
 
-/// What stands before the fraction.
+/// The decimal mark.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Decimal {
     /// `1,234.5`
@@ -13,8 +13,8 @@ pub enum Decimal {
 /// Between thousands in any locale: apostrophes, and the spaces that don't break a line.
 const GROUP_MARKS: [char; 5] = ['\'', '\u{2019}', '\u{a0}', '\u{202f}', '\u{2009}'];
 
-/// The number that `text` is, as programs write it: `-1234.5`, `1.5e3`. A code with leading zeros (`007`) is none, nor
-/// is a telephone number (`+49…`).
+/// Normalizes a number to the form `-1234.5` or `1.5e3`. Returns `None` for a code with leading zeros (`007`) and for a
+/// telephone number (`+49…`).
 #[must_use]
 pub fn number(text: &str, decimal: Decimal) -> Option<String> {
     let (text, is_negative) = sign(text);

@@ -1,4 +1,4 @@
-//! Workbooks made part by part, and what is read of them.
+//! Tests with workbooks that are assembled from their parts.
 
 use std::io::Write;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Made-up transactions for the programs beside this folder.
+//! Synthetic transactions for the example programs.
 
 use std::sync::Arc;
 
@@ -7,10 +7,10 @@ use annals_db::{
     AttrId, Datom, Db, EntityId, Incarnation, Keyword, Options, Result, T, TxBody, Value, ValueType,
 };
 
-/// A fact that is asserted or, with false, retracted.
+/// An assertion or, with `false`, a retraction.
 pub type Fact = (EntityId, AttrId, Value, bool);
 
-/// A new database with these attributes, of one value each, and what else is said about them.
+/// Creates a database with these cardinality-one attributes and the additional facts `more`.
 pub fn declared(attributes: &[(AttrId, &str, ValueType)], more: Vec<Fact>) -> Result<Db> {
     let declare = |(a, ident, ty): &(AttrId, &str, ValueType)| {
         [

@@ -1,9 +1,9 @@
-//! Facts as columns, in the order of AEVT or AVET: a scan copies slices, and a search stays within a dense array. About
-//! 20 bytes a row.
+//! Facts as columns, in AEVT or AVET order. A scan copies slices, and a search stays within a dense array. Uses about
+//! 20 bytes per row.
 //!
-//! There are two kinds. *Live* lines are what a source nets to by itself, a line for each fact that its newest event
-//! asserts: for views that see the whole source. *Past* lines are every interval that begins in it, with the t that
-//! ends it: for views that see a part.
+//! There are two kinds of lines. *Live* lines are the net result of a single source: one line for each fact whose
+//! newest event is an assertion. They serve views that include the whole source. *Past* lines are all validity
+//! intervals that begin in the source, each with the t that ends it. They serve views that include part of the source.
 
 use std::cmp::Ordering;
 use std::ops::Range;

@@ -1,8 +1,8 @@
-//! Ended facts: the facts of older sources that runs end, as columns.
+//! Ended facts: the facts of older sources that a run retracts, as columns.
 //!
-//! Novelty is free of redundancy: a run whose oldest event of a fact retracts it ends what an older source shows, and
-//! no other event of a run does. So what a view shows of all sources is what each shows by itself less the ended facts
-//! of younger ones, told by their t.
+//! Novelty contains no redundant events. If a run's oldest event for a fact is a retraction, it ends a fact that is
+//! visible in an older source; no other event in a run does. The facts visible in a view are therefore those visible in
+//! each source, minus the ended facts of newer sources whose t is within the view.
 
 use std::cmp::Ordering;
 

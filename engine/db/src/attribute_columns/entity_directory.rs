@@ -1,5 +1,5 @@
-//! Where each entity's or reference's lines begin, by number: entity ids lie close together, so a look-up is one access
-//! to an array instead of a search in one. About 4 to 32 bytes a line.
+//! A direct-address table from an entity id or reference to its first line. Entity ids are dense, so a lookup is one
+//! array access instead of a search. Uses about 4 to 32 bytes per line.
 
 use std::ops::Range;
 

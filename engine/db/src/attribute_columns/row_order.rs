@@ -1,4 +1,4 @@
-//! In which order the rows of one attribute stand, told by columns.
+//! Compares the rows of one attribute in index order, using their columns.
 
 use std::cmp::Ordering;
 

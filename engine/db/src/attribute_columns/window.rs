@@ -1,4 +1,4 @@
-//! Which events of a fact a view shows.
+//! Determines which events of a fact are visible in a view.
 
 use std::cmp::Ordering;
 

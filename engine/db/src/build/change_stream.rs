@@ -1,4 +1,4 @@
-//! Changes in the order of a tree, from novelty and from the levels that a job merges with it.
+//! Merges the changes from novelty and from the levels being compacted into the sort order of a tree.
 
 use std::cmp::Ordering;
 use std::ops::Range as Rows;

@@ -1,4 +1,4 @@
-//! What became of each fact that novelty speaks of: whether it holds now, and which intervals it closed on the way.
+//! The net effect of novelty on each fact: whether the fact is now current, and which validity intervals were closed.
 
 use std::cmp::Ordering;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Leaves to directories, up to one node. Inner nodes of the old tree whose children are all kept are named again.
+//! Builds inner nodes from leaves, up to a single top node. An inner node of the old tree is reused if all its children
+//! are unchanged.
 
 use super::writer::Writer;
 use crate::Result;

@@ -1,8 +1,9 @@
-//! Excisions carried out: which nodes of the old trees have something to lose.
+//! Applies excisions: finds the nodes of the old trees that contain excised data.
 //!
-//! The log tells: all that ever was is in it, also what the trees have let go since. Of each fact that goes, the leaves
-//! that may hold it are marked, and the borders that were cut from its value. Marked leaves are written anew without
-//! it, marked borders from the rows that are left, so that no byte of it stays. O(log), whatever is excised.
+//! The log is the reference, because it contains every fact ever asserted, including those that the trees have dropped.
+//! For each excised fact, the job marks the leaves that may contain it and the separators derived from its value.
+//! Marked leaves are rewritten without the fact, and marked separators are recomputed from the remaining rows, so that
+//! none of its bytes remain. O(log size), regardless of how much is excised.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
-//! Into which level of the previous root a job merges.
+//! Chooses the level of the previous root that a job merges into.
 //!
-//! Facts that arrive in the order of an index touch few leaves, whatever the size of the database, and go into the
-//! oldest level, which is read fastest. Facts that are scattered over a large database would have nearly all of it
-//! written anew each time. They become a younger level, until so many have come together that merging them pays.
+//! Facts that arrive in index order touch few leaves, regardless of the size of the database. They go into the oldest
+//! level, which is the fastest to read. Facts that are scattered across a large database would force each job to
+//! rewrite almost all of it. They form a newer level until enough have accumulated to justify a merge.
 
 use rustc_hash::FxHashSet;
 

@@ -1,4 +1,4 @@
-//! The log tree with more transactions at its end.
+//! Appends transactions to the log tree.
 
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! A tree with changes: leaves that no change falls into are kept as they are.
+//! Applies changes to a tree. Leaves without changes are reused.
 
 use std::cmp::Ordering;
 

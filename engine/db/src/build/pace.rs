@@ -1,4 +1,4 @@
-//! Where an index job lets its caller hold it up: within its sorts, merges and copies.
+//! Pause points in the sorts, merges and copies of an index job, at which the caller can throttle it.
 
 use std::cell::Cell;
 use std::cmp::Ordering;

@@ -1,4 +1,4 @@
-//! What an index job keeps and what it writes.
+//! Tests of which segments an index job reuses and which it writes.
 
 mod excisions;
 mod levels;

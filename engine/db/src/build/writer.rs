@@ -1,4 +1,4 @@
-//! Rows to leaves, within the limits of a leaf.
+//! Splits rows into leaves, within the size limits of a leaf.
 
 use rustc_hash::FxHashMap;
 

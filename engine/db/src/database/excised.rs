@@ -1,7 +1,7 @@
-//! What was excised since the index root: it is in the sources still, and no view shows it.
+//! Hides data that was excised after the index root: it is still in the sources, but is not visible in any view.
 //!
-//! Rows are judged where filters judge them, one by one. That costs what a filter costs, until the next index job,
-//! which follows at once, has dropped them. A value at a basis before an excision is none that can be had any more.
+//! Rows are checked individually, at the same point and the same cost as filters, until the next index job removes
+//! them. That job starts immediately. A value whose basis precedes an excision can no longer be obtained.
 
 use std::sync::Arc;
 
@@ -21,10 +21,10 @@ use crate::transaction::TxBody;
 pub(super) type Excisions = Arc<[Arc<Excision>]>;
 
 impl Db {
-    /// The last transaction that excised something, carried out or not; t 0 if none did.
+    /// The t of the last transaction with an excision, whether or not an index job has applied it; 0 if there is none.
     ///
     /// # Errors
-    /// Only of the store.
+    /// If the store fails.
     pub fn last_excision(&self) -> Result<T> {
         let (past, mut batch, mut last) = (self.history(), Batch::new(None), 0);
         let mut scan = past.scan(&Range::attr(attr::EXCISE), Columns::T);
@@ -34,7 +34,7 @@ impl Db {
         Ok(T(last))
     }
 
-    /// True while the sources have something that was excised: an index job drops it.
+    /// True while the sources contain excised data, which the next index job removes.
     #[must_use]
     pub fn has_excised(&self) -> bool {
         self.excisions.is_some()
@@ -100,10 +100,10 @@ impl Db {
         Ok(rest_of(self.excisions(), &self.with_excised(), &body)?.map_or(body, Arc::new))
     }
 
-    /// What a transaction says to those who are told of it: without what was excised.
+    /// Removes excised data from a transaction before it is reported to a client.
     ///
     /// # Errors
-    /// Only of the store.
+    /// If the store fails.
     pub fn told(&self, body: TxBody) -> Result<TxBody> {
         self.spared_of(Arc::new(body)).map(Arc::unwrap_or_clone)
     }

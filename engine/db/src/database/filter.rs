@@ -1,8 +1,8 @@
-//! Values of which predicates hide datoms.
+//! Filtered database values, in which predicates hide datoms.
 //!
-//! A filter is asked about whole batches of rows that a view shows, after netting: so the filtered present and the
-//! filtered as-of view of the same moment are one. Names of entities are the schema's and hidden from nobody; lookup
-//! refs are found through what is shown. Counts for plans stay those of the value without its filters: upper bounds.
+//! A filter is evaluated on whole batches of visible rows, after retractions are applied. A filtered current value
+//! therefore equals a filtered as-of view of the same t. Idents belong to the schema and are never hidden; lookup refs
+//! resolve through visible datoms only. Counts for planning ignore filters, so they are upper bounds.
 
 use std::sync::Arc;
 
@@ -18,16 +18,16 @@ use crate::datoms::range::{Batch, Columns, PackedProbe, Range};
 use crate::datoms::value::{Value, ValueRef};
 use crate::transaction::TxBody;
 
-/// A predicate on datoms. The same rows of the same value are always judged alike.
+/// A predicate on datoms. It must return the same result for the same rows of the same value.
 pub trait Filter: Send + Sync {
-    /// Which of `rows`, all five columns filled, are shown: one truth a row. `db` is the value without filters, and
-    /// without `since`: what a predicate knows of an entity may be older.
+    /// Returns one boolean per row of `rows`, true if the row is visible. All five columns are filled. `db` is the
+    /// value without filters and without `since`, because a predicate may depend on older facts about an entity.
     ///
     /// # Errors
-    /// What the predicate fails with; those of the store.
+    /// Errors from the predicate; store errors.
     fn keep(&self, db: &Db, rows: &Batch) -> Result<Vec<bool>>;
 
-    /// A text that is the same for the same predicate.
+    /// A string that identifies the predicate.
     fn name(&self) -> &str;
 }
 
@@ -38,7 +38,7 @@ pub(super) type Filters = Arc<[Arc<dyn Filter>]>;
 const POINT_READ: u64 = 16;
 
 impl Db {
-    /// The same value with only those datoms that `filter` keeps, beside the filters that it has.
+    /// Returns this value with `filter` added to its existing filters.
     #[must_use]
     pub fn filtered(&self, filter: Arc<dyn Filter>) -> Db {
         let held = self.filters.iter().flat_map(|held| held.iter().cloned());
@@ -62,7 +62,7 @@ impl Db {
         self.filters.iter().flat_map(|filters| filters.iter().map(|filter| filter.name()))
     }
 
-    /// The same value at its basis, neither viewed nor filtered: where what is stored by name is looked for.
+    /// Returns this value at its basis, without a view or filters. Used to look up definitions by name.
     #[must_use]
     pub fn present(&self) -> Db {
         self.unfiltered().with_view(View::default())
@@ -83,7 +83,7 @@ impl Db {
     /// The datoms among `datoms` that every filter keeps.
     ///
     /// # Errors
-    /// Of the filters.
+    /// If a filter fails.
     pub fn shown(&self, datoms: Vec<Datom>) -> Result<Vec<Datom>> {
         if !self.hides() || datoms.is_empty() {
             return Ok(datoms);
@@ -92,7 +92,7 @@ impl Db {
         Ok(datoms.into_iter().zip(keep).filter_map(|(datom, keep)| keep.then_some(datom)).collect())
     }
 
-    /// The transactions `start..end` as far as the view reaches: after `since`, up to `as_of` and the basis.
+    /// Clamps the transaction range `start..end` to the view: after `since`, and up to `as_of` and the basis.
     #[must_use]
     pub fn log_range(&self, start: T, end: T) -> (T, T) {
         let least = self.sources.view.since.map_or(1, |t| t.0.saturating_add(1));
@@ -100,10 +100,10 @@ impl Db {
         (start.max(T(least)), end.min(T(last.saturating_add(1))))
     }
 
-    /// The datoms of a transaction of the log that the filters show, its `:db/txInstant` first.
+    /// The datoms of a logged transaction that pass the filters, with its `:db/txInstant` first.
     ///
     /// # Errors
-    /// Of the filters.
+    /// If a filter fails.
     pub fn log_datoms(&self, body: &TxBody) -> Result<Vec<Datom>> {
         let instant = Datom {
             e: EntityId::of_tx(body.t),
@@ -115,11 +115,12 @@ impl Db {
         self.shown(std::iter::once(instant).chain(body.datoms.iter().cloned()).collect())
     }
 
-    /// What transaction `t` asserted and this view still shows, all columns, in the order of EAVT. `None` where a scan
-    /// of everything finds that sooner, and in a history, which shows more. O(datoms of the transaction · log n).
+    /// Returns the assertions of transaction `t` that are still visible in this view, with all columns, in EAVT order.
+    /// Returns `None` if a full scan would be faster, and for a history view, which includes more. O(datoms of the
+    /// transaction · log n).
     ///
     /// # Errors
-    /// Of the store and of filters.
+    /// Errors from the store and from filters.
     pub fn asserted_by(&self, t: T) -> Result<Option<Batch>> {
         let (start, end) = self.log_range(t, T(t.0.saturating_add(1)));
         if self.sources.view.history || t.0 == 0 {
@@ -159,7 +160,7 @@ impl Db {
         Ok(self.kept(&batch_of([row(e, a, v, t)].into_iter()))?[0])
     }
 
-    /// What a look-up found, as far as it is shown: `key` says of which entity or value a row is.
+    /// What a lookup found, as far as it is shown: `key` says of which entity or value a row is.
     pub(super) fn shown_probe(
         &self,
         a: AttrId,
@@ -190,7 +191,7 @@ impl Db {
     }
 }
 
-/// The keys of a look-up.
+/// The keys of a lookup.
 #[derive(Clone, Copy)]
 pub(super) enum SoughtKeys<'a> {
     Entities(&'a [u64]),

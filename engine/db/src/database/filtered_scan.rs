@@ -1,4 +1,4 @@
-//! Scans as users hold them: what the view shows, and of that what the filters keep.
+//! The public scan: the rows that are visible in the view and pass the filters.
 
 use std::ops::Bound;
 
@@ -24,11 +24,11 @@ impl<'a> Scan<'a> {
         Scan { rows: ViewScan::new(&db.sources, range, columns), filtered }
     }
 
-    /// Refills `batch` (cleared first) with at most [`crate::range::BATCH_ROWS`] rows, of a filtered value
-    /// perhaps none; false at the end.
+    /// Clears `batch` and fills it with at most [`crate::range::BATCH_ROWS`] rows. For a filtered value, a batch may be
+    /// empty. Returns false at the end.
     ///
     /// # Errors
-    /// `SEGMENT_UNAVAILABLE` or `DATA_LOSS` from the store; those of filters.
+    /// `SEGMENT_UNAVAILABLE` or `DATA_LOSS` from the store; errors from filters.
     pub fn next(&mut self, batch: &mut Batch) -> Result<bool> {
         let more = batch.as_packed(|batch| self.rows.next(batch))?;
         if let Some((db, columns)) = self.filtered {
@@ -52,7 +52,7 @@ impl<'a> Scan<'a> {
         Ok(more)
     }
 
-    /// For a reader that drops the values beyond `wanted` anyway: leaves that hold no others may be passed over.
+    /// Hints that the reader discards values outside `wanted`, so that leaves with only such values can be skipped.
     #[must_use]
     pub fn wanting(mut self, wanted: (Bound<Value>, Bound<Value>)) -> Scan<'a> {
         self.rows.wanted = Zone::between(&wanted.0, &wanted.1);

@@ -1,4 +1,4 @@
-//! Standing on an index root: opening one, and moving a line to a newer one.
+//! Opens an index root, and moves a database value to a newer one.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::sources::{IndexedState, Sources, fresh_layers};
 use crate::transaction::TxBody;
 
 impl Db {
-    /// The database as an index root has it, without novelty.
+    /// Opens the database at an index root, without novelty.
     #[must_use]
     pub fn open(base: Base) -> Db {
         let (t, root, schemas) = (base.t(), base.root.clone(), SchemaHistory::of_base(&base));
@@ -35,11 +35,12 @@ impl Db {
         }
     }
 
-    /// This value on a newer root: a new generation of the line whose arena holds only what the root does not cover.
-    /// For the owner of the line; values of the old generation live on beside it. O(datoms newer than the root).
+    /// Returns this value on a newer root: a new generation whose arena holds only the datoms that the root does not
+    /// cover. Only the owner of the timeline calls this; values of the old generation remain valid. O(datoms newer than
+    /// the root).
     ///
     /// # Errors
-    /// `DIVERGED` when the root is of another database, newer than this value, or older than its own root.
+    /// `DIVERGED` if the root belongs to another database, is newer than this value, or is older than the current root.
     pub fn adopt(&self, base: Base) -> Result<Db> {
         let t = base.t();
         if base.incarnation() != self.incarnation() || t > self.sources.basis || t < self.base_t() {
@@ -55,8 +56,8 @@ impl Db {
         Ok(self.regenerated(indexed, schemas))
     }
 
-    /// The same value, reading through a port that counts: what a measured query is given, so that others pay nothing.
-    /// Opens the root again, which is counted too: take the difference from here on.
+    /// Returns this value with a port that counts reads. Only measured queries use it, so other queries have no
+    /// overhead. Reopening the root is counted too, so subtract the count taken after this call.
     ///
     /// # Errors
     /// `SEGMENT_UNAVAILABLE`, `DATA_LOSS` from the port.

@@ -1,4 +1,4 @@
-//! Point reads: one entity, one value. The transactor makes several a datom, so little is allocated on the way.
+//! Point reads of one entity or one value. The transactor performs several per datom, so they allocate little.
 
 use std::cmp::Ordering;
 
@@ -18,11 +18,11 @@ use crate::schema::Cardinality;
 use crate::schema::bootstrap::attr;
 
 impl Db {
-    /// The values of `a` of one entity with their t, in value order. O(log n). A history view answers what its window
-    /// nets to.
+    /// The values of `a` for one entity, with their t, in value order. O(log n). A history view returns the net result
+    /// of its window.
     ///
     /// # Errors
-    /// Only of the store.
+    /// If the store fails.
     pub fn values(&self, e: EntityId, a: AttrId) -> Result<SmallVec<[(Value, T); 1]>> {
         let values = self.held_values(e, a)?;
         if self.hides() { self.shown_values(e, a, values) } else { Ok(values) }
@@ -86,8 +86,9 @@ impl Db {
         event.added().then(|| (event.value(), T(held.layer.t_offset + u64::from(event.t))))
     }
 
-    /// Lets `read` at what this value shows of `a`, in the order of `index` (AEVT or AVET), where it lies in one piece:
-    /// for few keys, each sought by itself. `None` says nothing; scans and probes answer in any case.
+    /// Calls `read` with the visible facts of `a` in the order of `index` (AEVT or AVET), if they are contiguous in
+    /// memory. Suited to looking up a few keys individually. Returns `None` if they are not contiguous; scans and
+    /// probes always work.
     pub fn dense<R>(
         &self,
         index: Index,
@@ -97,16 +98,16 @@ impl Db {
         if self.hides() { None } else { self.sources.dense(index, a, read) }
     }
 
-    /// Notes that one key of `a` was sought in its sources: of the present, what is read often comes to lie in one
-    /// piece.
+    /// Records that one key of `a` was looked up in its sources. In the current view, a frequently read attribute is
+    /// eventually folded into one contiguous copy.
     pub fn warm(&self, index: Index, a: AttrId) {
         self.sources.warm(index, a);
     }
 
-    /// The t of the datom `[e a v]` if it holds; `v` is matched by identity. O(log n).
+    /// The t of the datom `[e a v]` if it is current; `v` is matched by identity. O(log n).
     ///
     /// # Errors
-    /// Only of the store.
+    /// If the store fails.
     pub fn holds(&self, e: EntityId, a: AttrId, v: &ValueRef<'_>) -> Result<Option<T>> {
         match self.is_held(e, a, v)? {
             Some(t) if self.hides() => Ok(self.shows(e, a, *v, t)?.then_some(t)),
@@ -134,7 +135,7 @@ impl Db {
     /// The t of the datom `[e a v]` in the trees, its value as written there: decimals of another scale are other rows.
     ///
     /// # Errors
-    /// Only of the store.
+    /// If the store fails.
     pub(crate) fn indexed_as_written(&self, e: EntityId, a: AttrId, v: &ValueRef<'_>) -> Result<Option<T>> {
         let (window, mut found) = (self.sources.netting_window(), FactHistory::new());
         let range = Range::prefix(Index::Eavt, Key { e: Some(e), a: Some(a), v: Some(v.to_value()) });
@@ -146,12 +147,12 @@ impl Db {
         Ok(net(&window, found))
     }
 
-    /// The first entity with that value of `a`, matched by identity: what a lookup ref finds. In a history, where
-    /// nobody has the value any more, who had it last. O(log n + entities that had the value) where AVET holds `a`,
-    /// O(datoms of `a`) elsewhere.
+    /// Finds the first entity with the value `v` for `a`, matched by identity, as a lookup ref does. In a history view,
+    /// if no entity has the value any more, finds the last one that had it. O(log n + entities that had the value) if
+    /// `a` is in AVET, otherwise O(datoms of `a`).
     ///
     /// # Errors
-    /// Only of the store.
+    /// If the store fails.
     pub fn lookup(&self, a: AttrId, v: &ValueRef<'_>) -> Result<Option<EntityId>> {
         let holder = self.first_with(a, v)?;
         if holder.is_some() || !self.sources.view.history {
@@ -190,10 +191,10 @@ impl Db {
         Ok(least.map(EntityId))
     }
 
-    /// The datoms whose value is a reference to `target`, by attribute, then entity. One seek a ref attribute.
+    /// The datoms that refer to `target`, ordered by attribute, then entity. One seek per ref attribute.
     ///
     /// # Errors
-    /// Only of the store.
+    /// If the store fails.
     pub fn referrers(&self, target: EntityId) -> Result<Vec<(AttrId, EntityId, T)>> {
         let refs = self.schema().attributes().filter(|attribute| attribute.is_ref());
         let mut attrs: SmallVec<[AttrId; 16]> = refs.map(|attribute| attribute.id).collect();
@@ -247,7 +248,7 @@ impl Db {
         Ok(facts.filter_map(held).collect())
     }
 
-    /// AVET holds every event of `a` that this value sees.
+    /// True if AVET contains every event of `a` that is visible to this value.
     #[must_use]
     pub fn avet_is_whole(&self, a: AttrId) -> bool {
         self.sources.avet_is_whole(a)

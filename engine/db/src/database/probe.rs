@@ -1,4 +1,4 @@
-//! Batched look-ups: many keys of one attribute in one forward pass. The work-horses of joins.
+//! Batched lookups: many keys of one attribute in one forward pass. Joins are built on these.
 
 mod source;
 mod tree;
@@ -31,11 +31,11 @@ use tree::TreeSource;
 const FEW_KEYS: usize = 2;
 
 impl Db {
-    /// For each of `entities` (ascending), its values of `a`, in value order. One forward pass: O(log distance) a key
-    /// and source.
+    /// Returns the values of `a` for each of `entities` (ascending), in value order. One forward pass: O(log distance)
+    /// per key and source.
     ///
     /// # Errors
-    /// Only of the store.
+    /// If the store fails.
     pub fn probe_entities(&self, a: AttrId, entities: &[u64], with_t: bool) -> Result<Probe> {
         self.probe_entities_packed(a, entities, with_t).map(PackedProbe::boxed)
     }
@@ -43,7 +43,7 @@ impl Db {
     /// As [`Db::probe_entities`], without boxing decimals where that can be avoided.
     ///
     /// # Errors
-    /// Only of the store.
+    /// If the store fails.
     pub fn probe_entities_packed(&self, a: AttrId, entities: &[u64], with_t: bool) -> Result<PackedProbe> {
         if !self.hides() {
             return self.held_by_entities(a, entities, with_t);
@@ -68,11 +68,11 @@ impl Db {
         self.probe(Index::Aevt, a, &LookupKeys::Entities(entities.into()), &window, with_t)
     }
 
-    /// For each of `values` (ascending in index order; matched by identity), the entities that have it for `a`,
-    /// ascending. One forward pass over AVET, or over AEVT with a look-up a row where AVET does not hold `a`.
+    /// Returns the entities, ascending, that have each of `values` for `a`. The values must be in index order and are
+    /// matched by identity. One forward pass over AVET or, if `a` is not in AVET, over AEVT with one lookup per row.
     ///
     /// # Errors
-    /// Only of the store.
+    /// If the store fails.
     pub fn probe_values(&self, a: AttrId, values: &Column, with_t: bool) -> Result<Probe> {
         if !self.hides() {
             return self.held_by_values(a, values, with_t).map(PackedProbe::boxed);

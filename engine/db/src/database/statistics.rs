@@ -1,5 +1,5 @@
-//! About how many rows a range has, how many entities and values an attribute, and what some of the values are: what
-//! plans are made by.
+//! Estimates for the query planner: the rows in a range, the distinct entities and values of an attribute, and sample
+//! values.
 
 use std::ops::Range as Rows;
 
@@ -18,25 +18,26 @@ const PLACES: usize = 256;
 const STANDS_FOR: u64 = 4;
 
 impl Db {
-    /// About how many rows `range` has under the present view: exact on whole index entries and on novelty, an
-    /// estimate at the edges, and where a basis is so old that it sees a part of a long run only. An attribute that
-    /// AVET does not hold counts as its whole. Reads no leaf. O(log n).
+    /// Estimates the rows of `range` in the current view. The count is exact for whole index entries and for novelty.
+    /// It is approximate at the edges, and if the basis is so old that it includes only part of a long run. For an
+    /// attribute that is not in AVET, the whole attribute is counted. Reads no leaves. O(log n).
     ///
     /// # Errors
-    /// Only of the store.
+    /// If the store fails.
     pub fn count(&self, range: &Range) -> Result<u64> {
         self.sources.count(range)
     }
 
-    /// The same for one value of `a`, of its type, sooner: where all is in one piece, and [`Db::count`] exact too.
+    /// A faster [`Db::count`] for one value of the type of `a`. Available only if the attribute is contiguous, in which
+    /// case both counts are exact.
     #[must_use]
     pub fn count_value(&self, a: AttrId, v: &ValueRef<'_>) -> Option<u64> {
         let is_exact = self.base().is_none() && self.sources.view == View::default();
         is_exact.then(|| self.dense(Index::Avet, a, |dense| dense.of_value(v).len() as u64))?
     }
 
-    /// About how many entities have `a`. Of the root from its statistics; of novelty from neighbours at a fixed number
-    /// of places. Reads no leaf. Of a view of the past the present's.
+    /// Estimates how many entities have `a`, from the statistics of the root and from adjacent rows at a fixed number
+    /// of positions in novelty. Reads no leaves. A view of the past gets the current estimate.
     #[must_use]
     pub fn distinct_entities(&self, a: AttrId) -> u64 {
         let stats = self.base().and_then(|base| base.stats.attribute(a));
@@ -44,7 +45,7 @@ impl Db {
         held + self.in_runs(Index::Aevt, a).sum::<u64>()
     }
 
-    /// About how many values `a` has, or `None` where AVET does not hold it and the root knows nothing of it.
+    /// Estimates the distinct values of `a`; `None` if it is not in AVET and the root has no statistics for it.
     #[must_use]
     pub fn distinct_values(&self, a: AttrId) -> Option<u64> {
         let stats = self.base().and_then(|base| base.stats.attribute(a));
@@ -62,8 +63,8 @@ impl Db {
         Some(if sum * 2 > rows { sum } else { most })
     }
 
-    /// The values of about `count` datoms of `a`, spread over the entities that have it. Of novelty only, as leaves
-    /// are not read: none where most of the attribute lies in trees. What a view of the past hides is among them.
+    /// Samples the values of about `count` datoms of `a`, spread across its entities. Only novelty is sampled, so the
+    /// result is empty if most of the attribute is in trees. It may include values that a view of the past hides.
     #[must_use]
     pub fn some_values(&self, a: AttrId, count: usize) -> Vec<Value> {
         let rows = self.rows_in_runs(Index::Aevt, a);

@@ -1,4 +1,4 @@
-//! How many datoms there are, exactly.
+//! Exact datom counts.
 
 use super::{Db, View};
 use crate::Result;
@@ -6,39 +6,39 @@ use crate::datoms::id::AttrId;
 use crate::datoms::order::Index;
 use crate::datoms::range::{Batch, Columns, Range};
 
-/// The datoms of a database value.
+/// The datom counts of a database value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// assertions and retractions, as the history of this view shows them
+    /// assertions and retractions in the history of this view
     pub datoms: u64,
-    /// those that hold
+    /// current datoms
     pub current: u64,
     /// by attribute, ascending; attributes without a datom are left out
     pub attributes: Vec<AttributeTally>,
 }
 
-/// The datoms of one attribute.
+/// The datom counts of one attribute.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AttributeTally {
-    /// which
+    /// the attribute
     pub a: AttrId,
     /// assertions and retractions
     pub datoms: u64,
-    /// those that hold
+    /// current datoms
     pub current: u64,
     /// entities that have it
     pub entities: u64,
-    /// about how many values it has, of the whole database whatever the view; never more than the datoms that hold
+    /// estimated distinct values in the whole database, regardless of the view; at most `current`
     pub values: u64,
 }
 
 impl Db {
-    /// Counts by reading AEVT twice, netted and not: O(datoms). `go_on` is asked before each batch; the count ends as
-    /// `None` when it says no. The schema that every database begins with is counted, client ids of transactions are
-    /// not.
+    /// Counts datoms by reading AEVT twice, for current datoms and for history: O(datoms). `go_on` is called before
+    /// each batch; if it returns false, the result is `None`. The bootstrap schema is counted, but client transaction
+    /// ids are not.
     ///
     /// # Errors
-    /// Only of the store, and of filters.
+    /// Errors from the store and from filters.
     pub fn tally(&self, go_on: &dyn Fn() -> bool) -> Result<Option<Tally>> {
         let mut tally = Tally::default();
         let everything = self.history();

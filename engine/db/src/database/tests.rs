@@ -1,4 +1,4 @@
-//! A database value against a naive model: every datom in a list, nested loops.
+//! Compares a database value with a naive model: a list of all datoms, read with nested loops.
 
 mod check;
 mod excisions;

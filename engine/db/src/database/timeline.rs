@@ -1,4 +1,4 @@
-//! Along the line of a database: applying, branching, going back, and the log.
+//! The timeline of a database: applying transactions, branching, returning to an earlier basis, and reading the log.
 
 use std::sync::Arc;
 
@@ -21,15 +21,16 @@ use crate::transaction::TxBody;
 const MAX_LAYERS: usize = 8;
 
 impl Db {
-    /// This value after one decided transaction, which must continue it (`t == basis + 1`). O(datoms) and, when the
-    /// schema changes, O(schema). Shares the novelty when this value is the newest of its line, branches otherwise.
+    /// Returns this value after one evaluated transaction, which must follow it (`t == basis + 1`). O(datoms), plus
+    /// O(schema) if the schema changes. Shares the novelty if this value is the newest on its timeline, and branches
+    /// otherwise.
     ///
-    /// Only the owner of a line applies to its newest value: what was committed, or what it expects to be committed. If
-    /// that is discarded, the line goes on from the committed value as a branch, until the next root. Everybody else
-    /// (`with`) starts from [`Db::fork`].
+    /// Only the owner of a timeline applies transactions to its newest value: those that are committed, or that it
+    /// expects to be committed. If they are discarded, the timeline continues from the committed value as a branch,
+    /// until the next root. Other callers (`with`) start from [`Db::fork`].
     ///
     /// # Errors
-    /// `DIVERGED` when the body does not continue this value.
+    /// `DIVERGED` if the body does not follow this value.
     pub fn apply(&self, body: &Arc<TxBody>) -> Result<Db> {
         self.check_chain(body)?;
         if self.sources.layers.len() > MAX_LAYERS {
@@ -69,8 +70,8 @@ impl Db {
         })
     }
 
-    /// The same value on a private branch: what is applied to it shares nothing with the line. For `with`, and for the
-    /// writer's speculation ahead of the commit. O(1).
+    /// Returns this value on a private branch, so that transactions applied to it do not affect the timeline. Used by
+    /// `with`, and by the writer's speculation ahead of the commit. O(1).
     #[must_use]
     pub fn fork(&self) -> Db {
         let mut fork = self.clone();
@@ -90,11 +91,11 @@ impl Db {
         fork
     }
 
-    /// The ident that an entity had at `t`; the newest one where the past does not tell. O(log versions) for what came
-    /// since the newest root, a point read for what is older.
+    /// The ident that an entity had at `t`, or its newest ident if history does not record one. O(log versions) after
+    /// the newest root, and a point read before it.
     ///
     /// # Errors
-    /// Only of the store.
+    /// If the store fails.
     pub fn ident_at(&self, e: EntityId, t: T) -> Result<Option<Keyword>> {
         if let Some((schema, _)) = self.sources.schemas.version_at(t) {
             return Ok(schema.ident(e).cloned());
@@ -134,12 +135,12 @@ impl Db {
         matches!(first, Ok(false))
     }
 
-    /// True for a view of a time since which some attribute became unique, or took another cardinality: its facts of
-    /// then may break what the schema says now. O(1) but for the first question to a schema, which reads a fact or two
-    /// an attribute.
+    /// True if an attribute became unique or changed its cardinality after the time of this view, so that visible facts
+    /// may violate the current schema. O(1), except for the first call on a schema, which reads one or two facts per
+    /// attribute.
     ///
     /// # Errors
-    /// Only of the store.
+    /// If the store fails.
     pub fn is_older_than_constraints(&self) -> Result<bool> {
         let Some(then) = self.sources.view.as_of.filter(|t| *t < self.sources.basis) else {
             return Ok(false);
@@ -169,11 +170,11 @@ impl Db {
         Ok(newest)
     }
 
-    /// This database as it stood at `t`, schema included. Clears no view. Exact for every t since the newest root, and
-    /// for older ones as long as no index job dropped a row they need.
+    /// Returns the database as it was at `t`, including the schema. Keeps the view. Exact for every t since the newest
+    /// root, and for an older t unless an index job has dropped a row that it needs.
     ///
     /// # Errors
-    /// `BASIS_NOT_REACHED` in the future, `BASIS_COLLECTED` when the rows for it are gone; those of the store.
+    /// `BASIS_NOT_REACHED` if `t` is in the future; `BASIS_COLLECTED` if its rows have been dropped; store errors.
     pub fn at(&self, t: T) -> Result<Db> {
         if t > self.sources.basis {
             let message = format!("t {} is after the current basis {}", t.0, self.sources.basis.0);
@@ -219,10 +220,10 @@ impl Db {
         layers
     }
 
-    /// The t a point in time means: a t itself, or the last transaction not after an instant. O(log n).
+    /// Resolves a point in time to a t. An instant resolves to the last transaction at or before it. O(log n).
     ///
     /// # Errors
-    /// Only of the store.
+    /// If the store fails.
     pub fn point(&self, point: Point) -> Result<T> {
         let instant = match point {
             Point::T(t) => return Ok(t),
@@ -244,11 +245,11 @@ impl Db {
         }
     }
 
-    /// The decided transactions `start..end`, oldest first, without what was excised; at most `limit`. Ends at the
-    /// basis; views do not narrow it.
+    /// Returns at most `limit` transactions of `start..end`, oldest first, without excised data. Stops at the basis,
+    /// and ignores the view.
     ///
     /// # Errors
-    /// Only of the store.
+    /// If the store fails.
     pub fn log(&self, start: T, end: T, limit: usize) -> Result<Vec<Arc<TxBody>>> {
         let start = start.0.max(1);
         let end = end.0.min(self.sources.basis.0 + 1);
@@ -262,10 +263,10 @@ impl Db {
         bodies.into_iter().map(|body| self.spared_of(body)).collect()
     }
 
-    /// The transaction that a client's transaction id became.
+    /// Finds a transaction by its client-supplied id.
     ///
     /// # Errors
-    /// Only of the store.
+    /// If the store fails.
     pub fn transaction_by_client_id(&self, id: u128) -> Result<Option<Arc<TxBody>>> {
         match self.t_of_client(id)? {
             Some(t) => Ok(self.log(t, T(t.0 + 1), 1)?.pop()),
@@ -276,7 +277,7 @@ impl Db {
     /// The row of `t` in the transaction table; `None` at t 0 and beyond the basis.
     ///
     /// # Errors
-    /// Only of the store.
+    /// If the store fails.
     pub fn transaction(&self, t: T) -> Result<Option<Transaction>> {
         if let Some(held) = self.holder(t.0) {
             let row = held.layer.row(t.0);

@@ -1,5 +1,5 @@
-//! Reading and writing of little-endian fields, varints and values inside a segment. Every read is bounds-checked and
-//! every length is compared with what is left before anything is allocated; damage is `DATA_LOSS`, never a panic.
+//! Reads and writes little-endian fields, varints and values within a segment. Every read is bounds-checked, and every
+//! length is compared with the remaining bytes before allocating. Corruption causes `DATA_LOSS`, never a panic.
 
 use std::sync::Arc;
 
@@ -234,17 +234,17 @@ pub(crate) fn put_value(out: &mut Vec<u8>, value: ValueRef<'_>) {
 }
 
 impl ValueRef<'_> {
-    /// Appends the value as segments and the log have it.
+    /// Appends the value in the encoding of segments and the log.
     pub fn encode(self, out: &mut Vec<u8>) {
         put_value(out, self);
     }
 }
 
 impl Value {
-    /// Takes what [`ValueRef::encode`] wrote from the front of `bytes`.
+    /// Reads a value written by [`ValueRef::encode`] from the front of `bytes`.
     ///
     /// # Errors
-    /// `DATA_LOSS` for other bytes, and for tuples nested deeper than stored ones.
+    /// `DATA_LOSS` for invalid bytes, and for tuples nested more deeply than stored ones can be.
     pub fn decode(bytes: &mut &[u8]) -> Result<Value> {
         let mut reader = Reader::new(bytes);
         let value = reader.value()?;

@@ -1,5 +1,5 @@
-//! Typed columns of values: what scans produce and the query engine works on. Never a boxed value per row unless the
-//! rows really mix types.
+//! Typed columns of values, which scans produce and the query engine processes. Values are boxed per row only if the
+//! rows have mixed types.
 
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -11,7 +11,7 @@ use crate::datoms::gallop::seek;
 use crate::datoms::id::EntityId;
 use crate::datoms::value::{Value, ValueRef, ValueType};
 
-/// A column of text: views into shared buffers (a resident segment's, a sorted run's) or into the column's own.
+/// A column of strings: slices of shared buffers (of a resident segment or a sorted run) or of the column's own buffer.
 #[derive(Clone, Debug, Default)]
 pub struct TextColumn {
     buffers: Vec<SharedBytes>,
@@ -70,14 +70,14 @@ pub(crate) fn head(text: &[u8]) -> u64 {
 }
 
 impl TextColumn {
-    /// Rows.
+    /// The number of rows.
     #[inline]
     #[must_use]
     pub fn len(&self) -> usize {
         self.views.len()
     }
 
-    /// True without rows.
+    /// True if there are no rows.
     #[inline]
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -117,7 +117,7 @@ impl TextColumn {
         self.views.len() * size_of::<TextView>() + self.own.len() + shared
     }
 
-    /// The text of row `i`. O(1), but O(len) for texts of a segment, which are checked.
+    /// The string in row `i`. O(1), or O(len) for a segment's strings, which are validated.
     #[inline]
     #[must_use]
     pub fn get(&self, i: usize) -> &str {
@@ -142,15 +142,15 @@ impl TextColumn {
         }
     }
 
-    /// What [`head`] makes of row `i`. O(1).
+    /// The [`head`] of row `i`. O(1).
     #[inline]
     #[must_use]
     pub fn head(&self, i: usize) -> u64 {
         head(self.bytes(i))
     }
 
-    /// Where the text of row `i` lies among the shared buffers: rows of one column with equal places have the same
-    /// text. `None` where the column holds it itself. O(1).
+    /// The location of row `i` in the shared buffers. Rows of one column with equal locations have equal strings.
+    /// `None` if the string is in the column's own buffer. O(1).
     #[inline]
     #[must_use]
     pub fn place(&self, i: usize) -> Option<[u32; 3]> {
@@ -158,7 +158,7 @@ impl TextColumn {
         (buffer > 0).then_some([buffer, start, len])
     }
 
-    /// Bytes of the texts that it holds itself.
+    /// The size of the column's own buffer, in bytes.
     #[must_use]
     pub fn own_bytes(&self) -> usize {
         self.own.len()
@@ -172,8 +172,8 @@ impl TextColumn {
         self.views.push(view);
     }
 
-    /// Makes `buffer` known and returns its number for [`TextColumn::push_shared`]. Must hold UTF-8 at every range
-    /// pushed.
+    /// Registers `buffer` and returns its number for [`TextColumn::push_shared`]. Every range that is pushed must be
+    /// valid UTF-8.
     pub fn share(&mut self, buffer: &Arc<[u8]>) -> u32 {
         self.share_buffer(&SharedBytes::Bytes(buffer.clone()))
     }
@@ -216,14 +216,15 @@ impl TextColumn {
         }
     }
 
-    /// Drops all rows and shared buffers; keeps what was allocated.
+    /// Removes all rows and shared buffers, and keeps the capacity.
     pub fn clear(&mut self) {
         self.buffers.clear();
         self.own.clear();
         self.views.clear();
     }
 
-    /// The rows of `rows`, in that order. Buffers are shared, own texts copied. O(rows + their own bytes).
+    /// Copies the given rows, in that order. Buffers are shared, and owned strings are copied.
+    /// O(rows + their owned bytes).
     #[must_use]
     pub fn gather(&self, rows: &[u32]) -> TextColumn {
         let mut picked = TextColumn {
@@ -270,7 +271,7 @@ pub enum Column {
 }
 
 impl Column {
-    /// An empty column fit for values of `ty`; of none, for values of any type.
+    /// An empty column for values of `ty`, or for values of any type if `ty` is `None`.
     #[must_use]
     pub fn of(ty: impl Into<Option<ValueType>>) -> Column {
         let Some(ty) = ty.into() else { return Column::Mixed(Vec::new()) };
@@ -307,7 +308,7 @@ impl Column {
         matches!(ty, Boolean | Long | Ref | Double | Instant | Uuid | Keyword | String)
     }
 
-    /// Rows.
+    /// The number of rows.
     #[inline]
     #[must_use]
     pub fn len(&self) -> usize {
@@ -322,7 +323,7 @@ impl Column {
         }
     }
 
-    /// True without rows.
+    /// True if there are no rows.
     #[inline]
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -436,7 +437,7 @@ impl Column {
         }
     }
 
-    /// Bytes of its texts, each counted for every row that has it.
+    /// The total size of its strings in bytes, counted once per row.
     #[must_use]
     pub fn text_bytes(&self) -> usize {
         match self {
@@ -467,7 +468,7 @@ impl Column {
         }
     }
 
-    /// Makes room for `more` rows, so that a column whose length is known is not moved while it grows.
+    /// Reserves capacity for `more` rows, so that a column of known length is not reallocated as it grows.
     pub fn reserve(&mut self, more: usize) {
         match self {
             Column::Boolean(x) => x.reserve(more),
@@ -484,7 +485,7 @@ impl Column {
         }
     }
 
-    /// True if `more` rows can be appended without moving those that it has.
+    /// True if `more` rows can be appended without reallocating.
     #[must_use]
     pub fn has_room(&self, more: usize) -> bool {
         let capacity = match self {
@@ -515,7 +516,7 @@ impl Column {
         }
     }
 
-    /// Drops all rows; the type stays, and what was allocated.
+    /// Removes all rows, and keeps the type and the capacity.
     pub fn clear(&mut self) {
         match self {
             Column::Boolean(x) => x.clear(),

@@ -18,7 +18,7 @@ pub struct Datom {
     pub added: bool,
 }
 
-/// A datom borrowed from where it lies.
+/// A datom borrowed from its source.
 #[derive(Clone, Copy, Debug)]
 pub struct DatomRef<'a> {
     /// entity

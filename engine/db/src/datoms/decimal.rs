@@ -1,8 +1,8 @@
-//! Decimals that fit a machine word, as amounts of money do, and columns of them.
+//! Decimals that fit in a machine word, such as amounts of money, and columns of them.
 //!
 //! ```text
-//! 59 bits  the digits without the point, signed: any 17
-//!  5 bits  how many of them stand behind the point, 0 to 18
+//! 59 bits  the digits without the point, signed: up to 17 digits
+//!  5 bits  the scale, 0 to 18
 //! ```
 
 use std::cmp::Ordering;
@@ -18,7 +18,7 @@ const MAX_SCALE: u32 = 18;
 /// Rows that are boxed together when one of them is borrowed as a value.
 const BOXED_ROWS: usize = 32;
 
-/// A decimal with its scale: `1.0` and `1.00` are two.
+/// A decimal with its scale: `1.0` and `1.00` are distinct.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Decimal(i64);
 
@@ -41,7 +41,7 @@ impl Decimal {
         (word >> SCALE_BITS == digits && scale <= MAX_SCALE).then_some(Decimal(word | i64::from(scale)))
     }
 
-    /// Of a value that is a decimal and fits.
+    /// Converts a value, if it is a decimal that fits.
     #[must_use]
     pub fn of(value: &ValueRef<'_>) -> Option<Decimal> {
         let ValueRef::BigDec(decimal) = value else { return None };
@@ -49,21 +49,21 @@ impl Decimal {
         Decimal::new(digits.to_i64()?, scale.try_into().ok()?)
     }
 
-    /// Without the point.
+    /// The unscaled value.
     #[inline]
     #[must_use]
     pub fn digits(self) -> i64 {
         self.0 >> SCALE_BITS
     }
 
-    /// Digits behind the point.
+    /// The number of digits after the decimal point.
     #[inline]
     #[must_use]
     pub fn scale(self) -> u32 {
         self.0 as u32 & ((1 << SCALE_BITS) - 1)
     }
 
-    /// The digits when it is written with the scale of another decimal, which is not less than its own.
+    /// The unscaled value at `scale`, which must not be less than its own scale.
     #[inline]
     #[must_use]
     pub fn digits_at(self, scale: u32) -> i128 {
@@ -78,7 +78,7 @@ impl Decimal {
         i128::from(self.digits()) * i128::from(POWERS[(scale - self.scale()) as usize])
     }
 
-    /// By value, whatever the scales.
+    /// Compares by value, ignoring the scale.
     #[inline]
     #[must_use]
     pub fn cmp_value(self, other: Decimal) -> Ordering {
@@ -86,14 +86,14 @@ impl Decimal {
         self.digits_at(scale).cmp(&other.digits_at(scale))
     }
 
-    /// By value, then by scale.
+    /// Compares by value, then by scale.
     #[inline]
     #[must_use]
     pub fn cmp_index(self, other: Decimal) -> Ordering {
         self.cmp_value(other).then(self.scale().cmp(&other.scale()))
     }
 
-    /// The scale of `all`, if they have one. O(n).
+    /// The scale that `all` have in common, if any. O(n).
     #[must_use]
     pub fn common_scale(all: &[Decimal]) -> Option<u32> {
         let first = all.first()?;
@@ -119,14 +119,14 @@ impl Decimal {
         exact.then(|| self.digits() as f64 / 10_i64.pow(self.scale()) as f64)
     }
 
-    /// On the heap.
+    /// Converts to a boxed value.
     #[must_use]
     pub fn to_value(self) -> Value {
         Value::BigDec(Arc::new(self.into()))
     }
 }
 
-/// The double nearest to `decimal`, ties to even: what it counts as when it is compared or combined with a double.
+/// The double nearest to `decimal`, with ties to even. Used when a decimal is compared or combined with a double.
 #[must_use]
 pub fn nearest_double(decimal: &BigDecimal) -> f64 {
     let (digits, scale) = decimal.as_bigint_and_scale();
@@ -149,14 +149,14 @@ impl DecimalColumn {
         &self.rows
     }
 
-    /// The same, to be changed.
+    /// All rows, mutable.
     #[inline]
     pub fn rows_mut(&mut self) -> &mut Vec<Decimal> {
         self.boxed.take();
         &mut self.rows
     }
 
-    /// Row `i` for whoever knows values only: it is boxed with its neighbours, once.
+    /// Row `i` as a value. On first access, it is boxed together with the adjacent rows.
     #[must_use]
     pub fn get(&self, i: usize) -> ValueRef<'_> {
         let blocks =
@@ -166,7 +166,7 @@ impl DecimalColumn {
             .as_ref()
     }
 
-    /// The scale of all rows, if they have one. O(n).
+    /// The scale that all rows have in common, if any. O(n).
     #[must_use]
     pub fn common_scale(&self) -> Option<u32> {
         Decimal::common_scale(&self.rows)
@@ -178,7 +178,7 @@ impl DecimalColumn {
         rows.iter().map(|&row| self.rows[row as usize]).collect()
     }
 
-    /// With every row boxed.
+    /// Converts to a column of boxed values.
     #[must_use]
     pub fn to_column(&self) -> Column {
         Column::Mixed(self.rows.iter().map(|row| row.to_value()).collect())

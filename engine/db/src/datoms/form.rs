@@ -1,4 +1,4 @@
-//! Values as forms: what results, datoms and reports show. [`crate::identify::literal`] reads them back.
+//! Converts values to forms for results, datoms and reports. [`crate::identify::literal`] is the inverse.
 
 use annals_edn::{Edn, Node, Symbol};
 use base64::Engine;
@@ -6,8 +6,8 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::datoms::value::{Value, ValueRef};
 
-/// The form of a value: a ref as its entity id, a tuple as a vector, `#float`, `#uri` and `#bytes` for what EDN has no
-/// literal for. Text, bytes and big numbers that `value` owns are shared where EDN can share them.
+/// The form of a value. A ref becomes its entity id, and a tuple a vector. Types without an EDN literal use `#float`,
+/// `#uri` and `#bytes`. Strings, bytes and big numbers are shared with `value` where possible.
 #[must_use]
 pub fn form(value: &Value) -> Edn {
     match value {

@@ -1,4 +1,4 @@
-//! Searches in rows that are in order, told by a predicate that holds for those before the place sought.
+//! Searches in sorted rows, using a predicate that is true for the rows before the target position.
 
 use std::ops::Range as Rows;
 

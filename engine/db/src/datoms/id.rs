@@ -1,4 +1,4 @@
-//! The numbers that mean something: entity ids, attribute ids, partitions and `t`.
+//! Identifier types: entity ids, attribute ids, partitions and `t`.
 
 use std::fmt;
 
@@ -32,10 +32,10 @@ const COUNTER_MASK: u64 = (1 << COUNTER_BITS) - 1;
 const PARTITION_MASK: u64 = (1 << 20) - 1;
 
 impl EntityId {
-    /// The greatest legal id.
+    /// The maximum valid id.
     pub const MAX: EntityId = EntityId((1 << 62) - 1);
 
-    /// The greatest counter.
+    /// The maximum counter.
     pub const MAX_COUNTER: u64 = COUNTER_MASK;
 
     /// From its parts. `counter` must fit 42 bits, `partition` 20.
@@ -80,7 +80,7 @@ impl EntityId {
         (0..=Self::MAX.0 as i64).contains(&long).then_some(EntityId(long as u64))
     }
 
-    /// As users read it.
+    /// The id as a signed integer, as users see it.
     #[must_use]
     pub fn as_long(self) -> i64 {
         self.0 as i64

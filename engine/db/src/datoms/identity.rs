@@ -1,39 +1,39 @@
-//! Which database a value is of, what was chosen for it, and how a value looks at its datoms.
+//! The identity of a database, its creation options, and the view of a database value.
 
 use super::id::T;
 
-/// 128 bits that name a database inside the system, a UUID; its name is only for people.
+/// The 128-bit UUID that identifies a database internally. The database name is only for users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Incarnation(pub u128);
 
 impl Incarnation {
-    /// As messages, tokens and the Raft log have it.
+    /// The encoding used in messages, tokens and the Raft log.
     #[must_use]
     pub fn to_bytes(self) -> [u8; 16] {
         self.0.to_be_bytes()
     }
 
-    /// The same from such bytes.
+    /// The inverse of [`Incarnation::to_bytes`].
     #[must_use]
     pub fn from_bytes(bytes: [u8; 16]) -> Incarnation {
         Incarnation(u128::from_be_bytes(bytes))
     }
 
-    /// When the database was created, in milliseconds since 1970: a UUID of version 7 says so, those of version 4 that
-    /// earlier versions drew do not.
+    /// The creation time of the database, in milliseconds since 1970. Available for a version 7 UUID, but not for the
+    /// version 4 UUIDs that earlier releases generated.
     #[must_use]
     pub fn created(self) -> Option<i64> {
         (self.0 >> 76 & 0xf == 7).then_some((self.0 >> 80) as i64)
     }
 
-    /// As names of files have it: 32 digits.
+    /// The 32 hexadecimal digits used in file names.
     #[must_use]
     pub fn to_hex(self) -> String {
         format!("{:032x}", self.0)
     }
 }
 
-/// What was chosen when the database was created.
+/// The options that the database was created with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Options {
     /// attributes are declared before use
@@ -48,18 +48,18 @@ impl Default for Options {
     }
 }
 
-/// How a value looks at its datoms. `as_of` is inclusive, `since` exclusive.
+/// Determines which datoms of a value are visible. `as_of` is inclusive, and `since` is exclusive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct View {
-    /// only what was known at this t
+    /// only datoms up to this t
     pub as_of: Option<T>,
-    /// only what came after this t
+    /// only datoms after this t
     pub since: Option<T>,
-    /// assertions and retractions, nothing netted
+    /// all assertions and retractions, instead of their net result
     pub history: bool,
 }
 
-/// A point in time as users give it.
+/// A point in time, as users specify it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Point {
     /// a transaction number

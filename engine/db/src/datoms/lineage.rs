@@ -2,12 +2,12 @@
 
 use std::fmt;
 
-/// The chain up to some transaction; all zero before the first.
+/// The lineage up to a transaction; all zero before the first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Lineage(pub [u8; 16]);
 
 impl Lineage {
-    /// The chain after a transaction whose encoded body is `body`: the first half of BLAKE3(this, BLAKE3(body)).
+    /// The lineage after a transaction whose encoded body is `body`: the first half of BLAKE3(this, BLAKE3(body)).
     #[must_use]
     pub fn next(self, body: &[u8]) -> Lineage {
         let mut hasher = blake3::Hasher::new();

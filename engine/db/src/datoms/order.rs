@@ -17,7 +17,7 @@ pub enum Index {
 }
 
 impl Index {
-    /// The three, in the order of the formats.
+    /// All three indexes, in the order used by the storage formats.
     pub const ALL: [Index; 3] = [Index::Eavt, Index::Aevt, Index::Avet];
 
     /// Compares by components only: equal means the same `[e a v]`.

@@ -1,6 +1,6 @@
-//! The column that reads work with: a [`Column`], or decimals as machine words for as long as all of them fit.
+//! The column that reads produce: a [`Column`], or decimals packed into machine words while all of them fit.
 //!
-//! Programs match on [`Column`] and know decimals boxed, so that stays what they get unless they ask for this.
+//! Existing applications match on [`Column`] and expect boxed decimals, so the packed form is opt-in.
 
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -22,7 +22,7 @@ pub enum PackedColumn {
 use PackedColumn::{Decimals, Plain};
 
 impl PackedColumn {
-    /// An empty column fit for values of `ty`.
+    /// An empty column for values of `ty`.
     #[inline]
     #[must_use]
     pub fn of(ty: Option<ValueType>) -> PackedColumn {
@@ -32,7 +32,7 @@ impl PackedColumn {
         }
     }
 
-    /// With decimals boxed.
+    /// Converts to a column with boxed decimals.
     #[inline]
     #[must_use]
     pub fn into_column(self) -> Column {
@@ -42,7 +42,7 @@ impl PackedColumn {
         }
     }
 
-    /// Rows.
+    /// The number of rows.
     #[inline]
     #[must_use]
     pub fn len(&self) -> usize {
@@ -52,7 +52,7 @@ impl PackedColumn {
         }
     }
 
-    /// True without rows.
+    /// True if there are no rows.
     #[inline]
     #[must_use]
     pub fn is_empty(&self) -> bool {

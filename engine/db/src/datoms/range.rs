@@ -1,4 +1,4 @@
-//! What part of an index a scan reads, and the batches it yields.
+//! The index ranges that scans read, and the batches that they yield.
 
 use std::ops::Bound;
 
@@ -98,7 +98,7 @@ impl Range {
         Range::prefix(Index::Avet, Key { e: None, a: Some(a), v: Some(v) })
     }
 
-    /// The datoms of an attribute whose value lies between two bounds (AVET).
+    /// The datoms of an attribute whose value is between two bounds (AVET).
     #[must_use]
     pub fn attr_values(a: AttrId, start: Bound<Value>, end: Bound<Value>) -> Range {
         let key = |v: Value| Key { e: None, a: Some(a), v: Some(v) };
@@ -132,20 +132,20 @@ impl Columns {
     /// none: only the number of rows counts
     pub const NONE: Columns = Columns(0);
 
-    /// Both.
+    /// The union of both sets.
     #[must_use]
     pub const fn with(self, other: Columns) -> Columns {
         Columns(self.0 | other.0)
     }
 
-    /// True when all of `other` are asked for.
+    /// True if all of `other` are requested.
     #[must_use]
     pub const fn has(self, other: Columns) -> bool {
         self.0 & other.0 == other.0
     }
 }
 
-/// Rows of a scan, column-wise. Columns that were not asked for are empty; `rows` counts.
+/// The rows of a scan, in columns. Columns that were not requested are empty; `rows` is the row count.
 #[derive(Clone, Debug)]
 pub struct Batch<V = Column> {
     /// rows in this batch
@@ -165,17 +165,17 @@ pub struct Batch<V = Column> {
 /// A batch whose decimals are machine words where they fit.
 pub type PackedBatch = Batch<PackedColumn>;
 
-/// The most rows a scan puts in one batch.
+/// The maximum number of rows in one batch of a scan.
 pub const BATCH_ROWS: usize = 2048;
 
 impl Batch {
-    /// An empty batch whose value column is fit for `ty` (`None`: mixed).
+    /// An empty batch for values of `ty`, or of mixed types if `ty` is `None`.
     #[must_use]
     pub fn new(ty: Option<ValueType>) -> Batch {
         Batch::of(Column::of(ty))
     }
 
-    /// Drops the rows; keeps the type of the value column and what was allocated.
+    /// Removes all rows, and keeps the type of the value column and the capacity.
     pub fn clear(&mut self) {
         self.as_packed(PackedBatch::drop_all);
     }
@@ -205,7 +205,7 @@ impl<V> Batch<V> {
 }
 
 impl PackedBatch {
-    /// An empty one, fit for values of `ty`.
+    /// An empty batch for values of `ty`.
     #[must_use]
     pub fn of_type(ty: Option<ValueType>) -> PackedBatch {
         Batch::of(PackedColumn::of(ty))
@@ -232,17 +232,17 @@ impl PackedBatch {
     }
 }
 
-/// What a batched look-up found: row `i` says that input number `input[i]` has this row. Inputs in order; an input
-/// may have no row or several.
+/// The result of a batched lookup: row `i` matches the key at position `input[i]`. Rows are ordered by input, and an
+/// input may have any number of rows.
 #[derive(Clone, Debug)]
 pub struct Probe<V = Column> {
     /// position in the probed keys
     pub input: Vec<u32>,
-    /// entities (look-up by value)
+    /// entities (lookup by value)
     pub e: Vec<u64>,
-    /// values (look-up by entity)
+    /// values (lookup by entity)
     pub v: V,
-    /// transaction numbers, if asked for
+    /// transaction numbers, if requested
     pub t: Vec<u64>,
 }
 

@@ -1,9 +1,9 @@
-//! SplitMix64: numbers that look random, follow from a seed, and are the same on every node.
+//! SplitMix64: a seeded pseudorandom generator whose output is the same on every node.
 
 /// What lies between two states of the generator.
 pub(crate) const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// What the generator gives in this state; as a hash, every input bit reaches every output bit.
+/// The output of the generator in this state. As a hash function, every input bit affects every output bit.
 #[must_use]
 pub fn split_mix(state: u64) -> u64 {
     let mut x = state.wrapping_add(STEP);
@@ -12,14 +12,14 @@ pub fn split_mix(state: u64) -> u64 {
     x ^ x >> 31
 }
 
-/// The next number of the stream that `state` stands for.
+/// Advances `state` and returns the next number.
 pub fn next(state: &mut u64) -> u64 {
     let number = split_mix(*state);
     *state = state.wrapping_add(STEP);
     number
 }
 
-/// What stands at a place of the stream from 0.
+/// The number at position `place` of the stream with seed 0.
 #[must_use]
 pub fn nth(place: u64) -> u64 {
     split_mix(place.wrapping_mul(STEP))

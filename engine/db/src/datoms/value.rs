@@ -23,7 +23,7 @@ pub enum ValueType {
     Boolean = 1,
     /// `:db.type/long`
     Long = 2,
-    /// `:db.type/ref`; same place in the order as long
+    /// `:db.type/ref`; sorts with long
     Ref = 3,
     /// `:db.type/bigint`
     BigInt = 4,
@@ -150,7 +150,7 @@ pub enum Value {
     Tuple(Arc<[Option<Value>]>),
 }
 
-/// A borrowed value, as segments and novelty hand it out.
+/// A value borrowed from a segment or from novelty.
 #[derive(Clone, Copy, Debug)]
 pub enum ValueRef<'a> {
     /// boolean
@@ -336,7 +336,7 @@ impl<'a> ValueRef<'a> {
         }
     }
 
-    /// Identity: what joins, sets and uniqueness compare by. Index order but for the scale of decimals.
+    /// Identity, which joins, sets and uniqueness use: equality in index order, ignoring the scale of decimals.
     #[must_use]
     pub fn identical(&self, other: &ValueRef<'_>) -> bool {
         match (self, other) {

@@ -1,4 +1,4 @@
-//! One event of novelty, packed: 40 bytes, so that a million of them and their positions stay near 50 MB.
+//! One novelty event, packed into 40 bytes, so that a million events and their positions take about 50 MB.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -119,7 +119,7 @@ impl<'a> SeekKey<'a> {
     }
 
     /// Where a row stands to this prefix: equal when it lies under it. Decimals of one value are under one prefix
-    /// whatever their scale, because look-ups are by identity.
+    /// whatever their scale, because lookups are by identity.
     pub(crate) fn cmp_row(&self, index: Index, row: &DatomRef<'_>) -> Ordering {
         self.cmp_parts(index, row.e.0, row.a.0, || row.v)
     }

@@ -1,9 +1,9 @@
-//! Folds: what a view shows of one attribute, put together out of all sources once that has been read often enough.
+//! The cache of folds. A fold holds the visible facts of one frequently read attribute, merged from all sources.
 //!
-//! What it is: a memory of dense lines beside the sources, for one attribute in one index, of the present or as of one
-//! t. What it is not: needed; whoever finds none reads the sources. Events only ever come later, so a fold of the past
-//! holds for ever, and one of the present until its attribute has a new event. It belongs to a layer, hence to one
-//! index root, and goes with it. How folds are made is told in `scan/fold.rs`.
+//! Each fold consists of dense lines for one attribute in one index, for the current view or as of one t. Folds are
+//! optional: without one, a reader uses the sources. Events are only appended, so a fold of the past is always valid,
+//! and a fold of the current view is valid until its attribute has a new event. The cache belongs to a layer, and
+//! therefore to one index root, and is dropped with it. `scan/fold.rs` builds the folds.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

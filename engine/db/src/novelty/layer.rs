@@ -1,9 +1,8 @@
-//! A layer: one arena of events with its transaction rows and its sorted runs.
+//! A novelty layer: one arena of events, with its transaction rows and sorted runs.
 //!
-//! The line of a database has one layer a generation, shared by every value of the line and every thread; `with` and
-//! the writer's speculation open a private one above it. Appending is for whoever continues the newest value; any
-//! other value branches. Nothing here blocks a reader on the writer; readers wait for one another only while one of
-//! them sorts what is new.
+//! A timeline has one layer per generation, shared by all its values and all threads. `with` and the writer's
+//! speculation add a private layer on top. Only a transaction on the newest value appends to the layer; any other value
+//! branches. Readers never block on the writer, and wait for each other only while one of them sorts new events.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};

@@ -1,4 +1,4 @@
-//! A layer as one database value sees it, and what a view shows of it.
+//! The part of a layer that is visible to one database value and its view.
 
 use std::sync::Arc;
 

@@ -1,8 +1,9 @@
-//! Where the newest event of an often replaced value lies.
+//! Tracks the newest event of values that are replaced frequently.
 //!
-//! A counter leaves two events a step, and a point read would walk all of them to find the one that holds. So the
-//! entities and attributes whose one value was ever replaced here know their newest event. Facts that are only
-//! asserted, as in an import, cost nothing. Readers never wait for more than a few hundred insertions.
+//! Each increment of a counter adds two events, and a point read would have to traverse all of them to find the current
+//! value. So this index records the newest event for each entity and attribute whose single value has been replaced in
+//! this layer. Facts that are only asserted, as in an import, add no cost. Readers never wait for more than a few
+//! hundred insertions.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{PoisonError, RwLock};

@@ -1,4 +1,4 @@
-//! The first 64 bits of a value in index order: never decides, but mostly spares the look at the value itself.
+//! The first 64 bits of a value in index order. A prefix is not conclusive, but avoids most full comparisons.
 
 use crate::datoms::value::{ValueRef, ValueType};
 

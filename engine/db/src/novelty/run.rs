@@ -48,7 +48,7 @@ struct AttributeRows {
 /// Columns of one kind, made when they are worth it.
 #[derive(Debug, Default)]
 struct LazyColumns {
-    /// rows read so far by scans and batched look-ups
+    /// rows read so far by scans and batched lookups
     heat: AtomicUsize,
     lines: OnceLock<Option<AttributeColumns>>,
 }

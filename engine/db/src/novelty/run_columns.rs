@@ -1,5 +1,6 @@
-//! An attribute of a run as columns: made once it has been read about as often as it is long (see [`SortedRun::seen`]), so
-//! that readers need not jump into the arena for every row. A run that only asserts needs no past lines.
+//! Converts an attribute of a run to columns, so that readers need not access the arena for every row. The columns are
+//! built once the number of rows read is about the length of the attribute (see [`SortedRun::seen`]). A run that has
+//! only assertions needs no past lines.
 
 use std::ops::Range;
 

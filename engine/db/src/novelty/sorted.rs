@@ -1,8 +1,8 @@
-//! The sorted runs of one index over one layer's arena.
+//! The sorted runs of one index over the arena of one layer.
 //!
-//! A tail of at most [`Tuning::tail`] positions and four runs above it, each [`Tuning::ratio`] times its younger
-//! neighbour. Readers extend it to the events they need, once for all readers; writers never do. An event is rewritten
-//! about `ratio / 2` times a level.
+//! There is a tail of at most [`Tuning::tail`] positions and four runs above it, each [`Tuning::ratio`] times the size
+//! of the next newer one. Readers extend the runs to the events that they need, once for all readers; writers never do.
+//! An event is rewritten about `ratio / 2` times per level.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};

@@ -1,4 +1,4 @@
-//! An attribute by value without AVET: its AEVT range, sorted. What AVET ranges fall back to.
+//! The fallback for AVET ranges of an attribute that is not in AVET: its AEVT range, sorted by value.
 
 use std::cmp::Ordering;
 use std::ops::Bound;

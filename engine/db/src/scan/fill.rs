@@ -1,4 +1,4 @@
-//! Rows into batches: whole stretches of a run at once, single rows where sources meet.
+//! Fills batches: copies consecutive rows of a run in bulk, and single rows where sources overlap.
 
 use std::ops::Range;
 

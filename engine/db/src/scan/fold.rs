@@ -1,8 +1,9 @@
-//! Reading an attribute in one piece: out of a fold where there is one, which is made here.
+//! Builds folds, and reads an attribute from its fold if it has one.
 //!
-//! Of several sources each row costs a comparison and a copy, or a look-up a search in each, and of the past each row
-//! is looked at that the view does not show; of a fold a row costs a copy and a look-up an access. So an attribute that
-//! was read from its sources as often as it has rows is folded: the work is at most doubled, and soon saved.
+//! With several sources, each row costs a comparison and a copy, and each lookup a search in every source. A view of
+//! the past also examines every row that it hides. With a fold, a row costs one copy and a lookup one access. An
+//! attribute is therefore folded once the number of rows read from its sources reaches its length. This at most doubles
+//! the work, and the cost is soon recovered.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

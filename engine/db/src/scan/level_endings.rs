@@ -1,4 +1,4 @@
-//! What a younger level ended of the facts that older ones have as live, read leaf by leaf as a scan goes on.
+//! Finds the facts that are current in older levels but retracted in a newer one, leaf by leaf as a scan advances.
 
 use std::ops::Range as Rows;
 

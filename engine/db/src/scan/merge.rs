@@ -1,8 +1,8 @@
-//! The one merge of all sorted sources, a stretch at a time.
+//! The general merge of all sorted sources, which emits consecutive rows in bulk.
 //!
-//! The source with the least head gives all its rows up to the next source's head in one go; only facts that lie in
-//! several sources are netted one by one. The sources are kept in the order of their heads, so a step costs a
-//! comparison or two, not one a source.
+//! The source with the smallest head emits all its rows up to the head of the next source at once. Only facts that
+//! occur in several sources are resolved individually. The sources are kept sorted by their heads, so a step costs one
+//! or two comparisons rather than one per source.
 
 use std::cmp::Ordering;
 

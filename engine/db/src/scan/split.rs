@@ -1,4 +1,4 @@
-//! A range of one attribute cut into parts that several threads can read side by side.
+//! Splits a range of one attribute into parts that several threads can read in parallel.
 
 use std::ops::Bound;
 

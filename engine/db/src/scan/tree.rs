@@ -1,4 +1,5 @@
-//! A tree as a sorted source: leaves one after the other, their rows judged by the window and copied column-wise.
+//! A tree as a sorted source: reads leaves in order, selects the rows that are visible in the window, and copies them
+//! by column.
 
 use std::cmp::Ordering;
 use std::collections::VecDeque;

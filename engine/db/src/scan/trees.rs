@@ -1,4 +1,4 @@
-//! The trees of the index root, as a value reads them.
+//! Access to the trees of a database value's index root.
 
 use smallvec::SmallVec;
 

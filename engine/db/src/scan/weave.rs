@@ -1,11 +1,14 @@
-//! Several sources of one attribute, each netted by itself, woven together a batch at a time.
+//! Interleaves several sources of one attribute, one batch at a time. Each source has already applied its own
+//! retractions.
 //!
-//! A source knows what its own events net to. What they do not know is that a younger one ended a fact that they show:
-//! those are the ended facts of the younger runs (see [`crate::attribute_columns::AttributeColumns`]), few and sorted,
-//! and the closed intervals of younger levels, which are taken out of each source's batch first. What is left is disjoint, and its order is told by dense columns.
-//! Where sources alternate row by row, as they do when a tenth of the data is in novelty or a view of the past reads
-//! the trees of present and history, a row costs a comparison or two; the general merge ([`super::merge`]) pays for a
-//! search.
+//! A source cannot know that a newer source has retracted one of its facts. These retractions are the ended facts of
+//! newer runs (see [`crate::attribute_columns::AttributeColumns`]), which are few and sorted, and the closed intervals
+//! of newer levels. They are removed from each source's batch first. The remaining rows are disjoint, and are ordered
+//! by comparing dense columns.
+//!
+//! Sources alternate row by row when a tenth of the data is in novelty, or when a view of the past reads both the
+//! current and the history trees. A row then costs one or two comparisons, whereas the general merge ([`super::merge`])
+//! needs a search.
 
 use std::ops::Range;
 

@@ -1,5 +1,5 @@
-//! All that a view shows of one attribute in one piece: the lines of the only run that knows it, or its fold. Most
-//! reads of most attributes end here, so little is done on the way.
+//! The fast path for an attribute whose visible facts are contiguous: the lines of the only run that contains it, or
+//! its fold. Most reads take this path, so it does little work.
 
 use std::ops::{Bound, Range as Rows};
 use std::sync::Arc;
@@ -122,7 +122,7 @@ impl Sources {
     }
 }
 
-/// One attribute as a value shows it, entities beside values.
+/// The visible facts of one attribute, as parallel columns of entities and values.
 pub struct VisibleAttribute<'p> {
     entities: &'p [u64],
     of: &'p AttributeValues,
@@ -130,26 +130,25 @@ pub struct VisibleAttribute<'p> {
 }
 
 impl<'p> VisibleAttribute<'p> {
-    /// Row by row.
+    /// The entity of each row.
     #[must_use]
     pub fn entities(&self) -> &'p [u64] {
         self.entities
     }
 
-    /// Row by row.
+    /// The value of each row.
     #[must_use]
     pub fn values(&self) -> &'p Column {
         self.values
     }
 
-    /// The rows of an entity, in the order of values; of AEVT only. O(log n), O(1) where ids lie close together.
+    /// The rows of an entity, in value order; AEVT only. O(log n), or O(1) if the ids are dense.
     #[must_use]
     pub fn of_entity(&self, e: u64) -> Rows<usize> {
         self.of.rows_of_word(self.entities, e)
     }
 
-    /// The rows with a value of the attribute's type, matched by identity, in the order of entities; of AVET only.
-    /// O(log n).
+    /// The rows with a value of the attribute's type, matched by identity, in entity order; AVET only. O(log n).
     #[must_use]
     pub fn of_value(&self, v: &ValueRef<'_>) -> Rows<usize> {
         if let (Column::Ref(values), ValueRef::Ref(e)) = (self.values, v) {

@@ -1,4 +1,4 @@
-//! What is declared about an attribute.
+//! The definition of an attribute.
 
 use std::sync::Arc;
 
@@ -17,19 +17,19 @@ pub enum Cardinality {
     Many,
 }
 
-/// What a value that is already there means for a new entity.
+/// What happens when a new entity asserts a value that already exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Unique {
-    /// The entity is that one: upsert.
+    /// The new entity resolves to the existing one (upsert).
     Identity,
-    /// The transaction is refused.
+    /// The transaction is rejected.
     Value,
 }
 
-/// What a tuple attribute's slots are.
+/// The slot definition of a tuple attribute.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TupleKind {
-    /// Kept by the transactor from these attributes.
+    /// Derived by the transactor from these attributes.
     Composite(Arc<[AttrId]>),
     /// These types, slot by slot.
     Heterogeneous(Arc<[ValueType]>),
@@ -44,7 +44,7 @@ pub struct Attribute {
     pub id: AttrId,
     /// its newest ident
     pub ident: Keyword,
-    /// the type of its values; none where every value has its own, which only databases without declared schema allow
+    /// the value type; `None` if values may have any type, which only schema-on-read databases allow
     pub value_type: Option<ValueType>,
     /// one or many
     pub cardinality: Cardinality,
@@ -58,12 +58,12 @@ pub struct Attribute {
     pub no_history: bool,
     /// `:db/fulltext`, stored only
     pub fulltext: bool,
-    /// what a tuple's slots are
+    /// the slot definition of a tuple
     pub tuple: Option<TupleKind>,
 }
 
 impl Attribute {
-    /// An attribute that no datom has: of cardinality one, without a value type. Its id is never given away.
+    /// A placeholder attribute without datoms: cardinality one, and no value type. Its id is never allocated.
     #[must_use]
     pub fn unused(ident: Keyword) -> Attribute {
         Attribute::free(AttrId(MAX_ELEMENTS), ident)
@@ -85,13 +85,13 @@ impl Attribute {
         }
     }
 
-    /// In AVET for the user's eyes: unique or indexed.
+    /// True if users can read it from AVET: it is unique or indexed.
     #[must_use]
     pub fn in_avet(&self) -> bool {
         self.indexed || self.unique.is_some()
     }
 
-    /// In the AVET tree: for the user, or because reverse references are looked up there.
+    /// True if it is stored in the AVET tree, either for users or to look up reverse references.
     #[must_use]
     pub fn kept_in_avet(&self) -> bool {
         self.in_avet() || self.is_ref()

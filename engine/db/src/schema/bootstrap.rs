@@ -1,8 +1,9 @@
-//! The schema every database has at t 0: part of the format, never stored. docs/design/ids.md has the id layout.
+//! The schema of every database at t 0. It is part of the format and is never stored. docs/design/ids.md describes the
+//! id layout.
 //!
-//! What it is: the datoms that describe the built-in attributes, and the schema that follows from these. What it is
-//! not: a transaction; nobody committed t 0 and it has no `:db/txInstant`. Called by whoever makes an empty database,
-//! which seeds novelty with [`datoms`], and by [`Schema::bootstrap`].
+//! It consists of the datoms that describe the built-in attributes, and the schema derived from them. It is not a
+//! transaction: t 0 is never committed and has no `:db/txInstant`. An empty database seeds its novelty with [`datoms`]
+//! and its schema with [`Schema::bootstrap`].
 
 use std::sync::{Arc, LazyLock};
 
@@ -16,7 +17,7 @@ use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::order::Index;
 use crate::datoms::value::{Value, ValueType};
 
-/// The datoms at t 0, in EAVT order. Never in the log; scans show them like any other.
+/// The datoms at t 0, in EAVT order. They are not in the log, but scans return them like any others.
 #[must_use]
 pub fn datoms() -> &'static [Datom] {
     static DATOMS: LazyLock<Vec<Datom>> = LazyLock::new(build_datoms);

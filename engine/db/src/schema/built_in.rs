@@ -1,4 +1,4 @@
-//! The built-in attributes, types and idents by id: what transactions and readers know without looking.
+//! The fixed ids of the built-in attributes, types and idents, which need no lookup.
 
 use annals_edn::Keyword;
 
@@ -7,7 +7,7 @@ use crate::datoms::id::{AttrId, EntityId, Partition};
 use crate::datoms::identity::Options;
 use crate::datoms::value::ValueType;
 
-/// The first counter that schema elements of users get in `:db.part/db`. Below lies the bootstrap.
+/// The first counter of user-defined schema elements in `:db.part/db`. Lower counters belong to the bootstrap schema.
 pub const FIRST_ELEMENT: u32 = 1000;
 
 /// One past the greatest counter of a schema element.
@@ -16,10 +16,10 @@ pub const MAX_ELEMENTS: u32 = 1 << 20;
 /// The entity counter of a database without transactions.
 pub const FIRST_COUNTER: u64 = 1000;
 
-/// The same where attributes need not be declared: ids count from 1 in the partition of explicit ids.
+/// The initial entity counter of a schema-on-read database, whose ids count from 1 in the partition of explicit ids.
 pub const FIRST_FREE_COUNTER: u64 = 1;
 
-/// `:db.part/db`, the entity whose `:db.install/…` facts list what is installed.
+/// `:db.part/db`, the entity whose `:db.install/…` facts list the installed schema elements.
 pub const PART_DB: EntityId = element(1);
 /// `:db.part/tx`
 pub const PART_TX: EntityId = element(2);
@@ -171,8 +171,7 @@ impl Options {
     }
 }
 
-/// True for idents in the namespaces that the database keeps for itself: `db`, `annals`, and what begins with `db.` or
-/// `annals.`.
+/// True for idents in a reserved namespace: `db`, `annals`, or one that begins with `db.` or `annals.`.
 #[must_use]
 pub fn is_reserved(ident: &Keyword) -> bool {
     let namespace = ident.namespace().unwrap_or_default();
@@ -188,7 +187,7 @@ pub(crate) fn no_more_elements() -> annals_edn::Error {
         .with("limit", format!("{MAX_ELEMENTS} schema elements"))
 }
 
-/// The partition that the schema element `part` names if it is one: its number is the element's counter.
+/// The partition defined by the schema element `part`, if any. Its number is the element's counter.
 #[must_use]
 pub fn partition_of_element(part: EntityId) -> Option<Partition> {
     part.as_attr().map(|AttrId(counter)| Partition(counter))

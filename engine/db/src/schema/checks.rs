@@ -1,4 +1,4 @@
-//! What must be asked of a transaction beyond the types: predicates of attributes, and specs that are always on.
+//! Constraints beyond value types: attribute predicates, and entity specs that are always enforced.
 
 use std::sync::Arc;
 

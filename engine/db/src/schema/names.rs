@@ -1,5 +1,5 @@
-//! Idents both ways. The schemas of a line share what did not change, so naming one more entity costs O(log names),
-//! and keeping every version of a schema that names many is cheap.
+//! A bidirectional map of idents. Successive schemas share their unchanged parts, so adding an ident costs
+//! O(log names), and retaining every version of a schema with many idents is cheap.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! A root opened for reading: everything below it but leaves is in memory.
+//! A root opened for reading. All its segments except the leaves are in memory.
 
 use std::sync::Arc;
 
@@ -21,21 +21,21 @@ use crate::datoms::value::Value;
 use crate::schema::Schema;
 use crate::transaction::TxBody;
 
-/// The attribute under which the tree of client ids files them; no attribute of the schema has it.
+/// The attribute id used in the tree of client ids. No schema attribute has this id.
 pub const CLIENT_ID: AttrId = AttrId(0);
 
-/// A database as one root has it. Clones share everything.
+/// A database at one root. Clones share everything.
 #[derive(Clone)]
 pub struct Base {
-    /// the name of the root segment
+    /// the hash of the root segment
     pub hash: Hash,
-    /// which build wrote it; names the incarnation
+    /// the build that wrote it, including the incarnation
     pub build: Build,
     /// the record
     pub root: Arc<Root>,
     /// the schema at the root's t
     pub schema: Arc<Schema>,
-    /// the attributes of which AVET holds every row
+    /// the attributes that are complete in AVET
     pub avet: Arc<FxHashSet<AttrId>>,
     /// statistics per attribute
     pub stats: Arc<Stats>,
@@ -75,8 +75,7 @@ impl Level {
 }
 
 impl Base {
-    /// Opens the database at a root, with nothing but its name and a port. Reads the root, the schema, the statistics
-    /// and every inner node.
+    /// Opens the database at the root `hash`. Reads the root, the schema, the statistics and every inner node.
     ///
     /// # Errors
     /// `SEGMENT_UNAVAILABLE`, `DATA_LOSS`, `FORMAT_UNSUPPORTED` from the port.
@@ -132,13 +131,13 @@ impl Base {
         &self.ids
     }
 
-    /// Where its segments come from.
+    /// The source of its segments.
     #[must_use]
     pub fn port(&self) -> &Arc<dyn SegmentPort> {
         &self.port
     }
 
-    /// The t of the transaction that a client gave this id. O(log n), at most one leaf.
+    /// The t of the transaction with this client-supplied id. O(log n); reads at most one leaf.
     ///
     /// # Errors
     /// `SEGMENT_UNAVAILABLE`, `DATA_LOSS` from the port.
@@ -149,7 +148,7 @@ impl Base {
         Ok(Some(leaf.t(rows.start)))
     }
 
-    /// The transaction that a client gave this id.
+    /// The transaction with this client-supplied id.
     ///
     /// # Errors
     /// `SEGMENT_UNAVAILABLE`, `DATA_LOSS` from the port.
@@ -161,8 +160,8 @@ impl Base {
         leaf.body(row).map(Some)
     }
 
-    /// The name of every segment below the root, itself included: what a copy, a check or a collection walks. Each
-    /// once, in no order.
+    /// The hash of every segment reachable from the root, including the root, once each and in arbitrary order. Used
+    /// for copying, verification and garbage collection.
     ///
     /// # Errors
     /// `SEGMENT_UNAVAILABLE`, `DATA_LOSS` from the port.

@@ -1,8 +1,8 @@
-//! The envelope of every segment: what it is, who built it, and the compression it lies in at rest.
+//! The header of every segment: its kind, the job that built it, and its compression.
 //!
 //! ```text
 //!  0  4  magic "ANSG"
-//!  4  1  format version: 1; 2 in a root below which symbols lie as keywords do
+//!  4  1  format version: 1; 2 in a root whose symbols are sorted like keywords
 //!  5  1  kind: 1 leaf, 2 inner, 3 log leaf, 4 schema, 5 statistics, 6 root
 //!  6  1  codec of the payload at rest: 0 none, 1 lz4 block
 //!  7  1  zero
@@ -23,14 +23,15 @@ use crate::Result;
 use crate::datoms::codec::{Reader, damaged};
 use crate::datoms::identity::Incarnation;
 
-/// The version of every segment but some roots.
+/// The format version of all segments except some roots.
 pub const FORMAT_VERSION: u8 = 1;
 
-/// The version of a root below which symbols lie as keywords do. Below other roots that may hold symbols they lie by
-/// code point.
+/// The format version of a root whose symbols are sorted like keywords. In other roots that may contain symbols, they
+/// are sorted by code point.
 pub const SYMBOLS_VERSION: u8 = 2;
 
-/// The most a payload may decode to, in bytes: a bound on what hostile bytes can make a reader allocate.
+/// The maximum decoded size of a payload, in bytes. It bounds the memory that malicious input can make a reader
+/// allocate.
 pub const MAX_PAYLOAD_BYTES: usize = 64 << 20;
 
 const MAGIC: [u8; 4] = *b"ANSG";
@@ -43,7 +44,7 @@ const LZ4_LEVEL: CompressionMode = CompressionMode::HIGHCOMPRESSION(2);
 /// LZ4 cannot shrink further than this, so a greater promise is a lie.
 const LZ4_MAX_RATIO: usize = 256;
 
-/// What a segment is.
+/// The kind of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum Kind {
@@ -57,11 +58,11 @@ pub enum Kind {
     Schema = 4,
     /// statistics per attribute
     Stats = 5,
-    /// names everything else
+    /// refers to all other segments
     Root = 6,
 }
 
-/// The job that wrote a segment. Two builds never share a name, because this is hashed with the rest.
+/// The job that wrote a segment. It is part of the hashed bytes, so two builds never produce the same hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Build {
     /// the database

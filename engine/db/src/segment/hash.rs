@@ -1,4 +1,4 @@
-//! The name of a segment.
+//! The hash that identifies a segment.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use std::fmt;
 pub struct Hash(pub [u8; 32]);
 
 impl Hash {
-    /// The hash of stored bytes. About 0.3 ns a byte.
+    /// Hashes stored bytes. About 0.3 ns per byte.
     #[must_use]
     pub fn of(stored: &[u8]) -> Hash {
         Hash(*blake3::hash(stored).as_bytes())

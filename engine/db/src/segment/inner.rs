@@ -1,5 +1,5 @@
-//! The directory of a tree: for each child its border, name, size and bounds, so that ranges are counted and skipped
-//! without reading it.
+//! An inner node of a tree. It holds the separator, hash, size and bounds of each child, so that ranges can be counted
+//! and skipped without reading the child.
 //!
 //! ```text
 //! 1  flags: 1 delta tree (assertions and retractions counted apart)
@@ -17,10 +17,10 @@ use crate::Result;
 use crate::datoms::codec::{Reader, damaged, put_varint};
 use crate::datoms::id::T;
 
-/// The most entries of one inner node.
+/// The maximum number of entries in an inner node.
 pub const MAX_INNER_ENTRIES: usize = 512;
 
-/// Bounds of the t in a subtree. Hints for skipping, never answers.
+/// The bounds of t in a subtree. They are only used to skip subtrees, never to produce results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
     /// least t added
@@ -34,7 +34,7 @@ pub struct Span {
 }
 
 impl Span {
-    /// Of no rows: any row widens it.
+    /// The span of no rows, which any row widens.
     pub const EMPTY: Span =
         Span { added_min: T(u64::MAX), added_max: T(0), ended_min: T(u64::MAX), ended_max: T(0) };
 
@@ -75,11 +75,11 @@ impl Span {
 #[derive(Clone, Debug)]
 pub struct Entry {
     pub(crate) sep: Sep,
-    /// its name
+    /// its hash
     pub hash: Hash,
     /// rows below it; in delta trees assertions
     pub count: u64,
-    /// retractions below it; 0 but in delta trees
+    /// retractions below it; 0 except in delta trees
     pub retractions: u64,
     /// bounds of its t
     pub span: Span,
@@ -90,7 +90,7 @@ pub struct Entry {
 /// A node of a tree above the leaves.
 #[derive(Debug)]
 pub struct Inner {
-    /// assertions and retractions are counted apart
+    /// assertions and retractions are counted separately
     pub delta: bool,
     /// the children, in index order
     pub entries: Vec<Entry>,
@@ -131,7 +131,7 @@ impl Inner {
         Ok(Inner { delta, entries })
     }
 
-    /// Bytes it occupies in memory, about.
+    /// The approximate size in memory, in bytes.
     #[must_use]
     pub fn weight(&self) -> usize {
         size_of::<Inner>() + self.entries.len() * (size_of::<Entry>() + 32)

@@ -1,5 +1,5 @@
-//! A leaf: up to 8,192 datoms of one index as columns. Resident it is its payload and small directories; every column
-//! answers `get` in O(1) and search in O(log n) without decoding a block.
+//! A leaf: up to 8,192 datoms of one index, as columns. In memory it consists of its payload and small directories.
+//! Every column supports `get` in O(1) and search in O(log n) without decoding a block.
 //!
 //! ```text
 //! 4  rows
@@ -12,7 +12,8 @@
 //!    for each attribute: the stream of its values in row order
 //! 8  zero
 //! ```
-//! In AEVT and AVET the rows of an attribute are contiguous, so its directory is the attribute column.
+//!
+//! In AEVT and AVET the rows of an attribute are contiguous, so the directory serves as the attribute column.
 
 pub(crate) mod columns;
 
@@ -36,7 +37,7 @@ use crate::datoms::range::{Batch, Columns, Key, PackedBatch, Range};
 use crate::datoms::value::{ValueRef, ValueType};
 pub(crate) use columns::LeafColumns;
 
-/// The most rows a leaf may hold.
+/// The maximum number of rows in a leaf.
 pub const MAX_LEAF_ROWS: usize = 8192;
 
 /// Rows of one index, column-wise.
@@ -50,7 +51,7 @@ pub struct Leaf {
     ended: Option<PackedIntegers>,
     attributes: Box<[AttrStream]>,
     places: RowPlaces,
-    /// rows read so far by scans and batched look-ups
+    /// rows read so far by scans and batched lookups
     heat: AtomicU32,
     dense: OnceLock<Option<LeafColumns>>,
 }
@@ -74,13 +75,13 @@ enum RowPlaces {
 }
 
 impl Leaf {
-    /// Rows.
+    /// The number of rows.
     #[must_use]
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// True without rows, which no tree contains.
+    /// True if it has no rows. A tree never contains such a leaf.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len == 0
@@ -153,7 +154,7 @@ impl Leaf {
         self.attributes.iter().map(|stream| stream.a)
     }
 
-    /// The type of the values of `a`, `None` where it is absent or mixes types: what a batch's column should be.
+    /// The value type of `a`, which determines the column type of a batch; `None` if `a` is absent or has mixed types.
     #[must_use]
     pub fn value_type(&self, a: AttrId) -> Option<ValueType> {
         let at = self.attributes.binary_search_by_key(&a, |stream| stream.a).ok()?;
@@ -208,7 +209,7 @@ impl Leaf {
         gallop(rows, |i| self.v(i).cmp_index(v).is_lt())
     }
 
-    /// Rows that lie before `edge`. O(log n).
+    /// The number of rows before `edge`. O(log n).
     #[must_use]
     pub fn position(&self, edge: &Edge<'_>) -> usize {
         let rows = match (self.index, edge.key.a, edge.key.e) {
@@ -248,8 +249,8 @@ impl Leaf {
         start..end.max(start)
     }
 
-    /// Appends `rows` to `batch`: the columns asked for, all marked as added. Values go into a column of their type
-    /// without boxing; texts share this leaf's bytes.
+    /// Appends the requested columns of `rows` to `batch`, all marked as added. Values go into a typed column without
+    /// boxing, and strings share this leaf's bytes.
     pub fn slice_into(&self, rows: Rows<usize>, columns: Columns, batch: &mut Batch) {
         batch.as_packed(|batch| self.slice_packed(rows, columns, batch));
     }
@@ -308,7 +309,7 @@ impl Leaf {
         }
     }
 
-    /// Bytes it occupies in memory now, about: more once it is read often.
+    /// The approximate current size in memory, in bytes. It grows once the leaf is read frequently.
     #[must_use]
     pub fn weight(&self) -> usize {
         let ended = self.ended.as_ref().map_or(0, PackedIntegers::heap_bytes);

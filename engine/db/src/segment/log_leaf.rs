@@ -5,9 +5,9 @@
 //! 8  t of the first row (t is dense)
 //!    packed instants; packed entity counters after each transaction
 //!    packed 0/1: the client chose an id
-//! 16 a row: client id (0 without)
-//! 8  a row: hash of the request bytes
-//! 32 a row: digest, BLAKE3 of the encoded body
+//! 16 per row: client id (0 without)
+//! 8  per row: hash of the request bytes
+//! 32 per row: digest, BLAKE3 of the encoded body
 //!    packed offsets of the bodies (rows + 1)
 //! 4  length, then the bodies, one after the other
 //! 8  zero
@@ -63,7 +63,7 @@ impl LogLeaf {
         self.len
     }
 
-    /// True without transactions, which no tree contains.
+    /// True if it has no transactions. A tree never contains such a leaf.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len == 0
@@ -142,7 +142,7 @@ impl LogLeaf {
         self.payload[start + i * N..start + (i + 1) * N].try_into().expect("a slice of N bytes")
     }
 
-    /// Bytes it occupies in memory, about.
+    /// The approximate size in memory, in bytes.
     #[must_use]
     pub fn weight(&self) -> usize {
         let columns = [&self.instants, &self.counters, &self.chosen, &self.offsets];

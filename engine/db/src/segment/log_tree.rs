@@ -1,5 +1,5 @@
 //! The log: t -> transaction, as a tree of log leaves. A separator holds the first t of its leaf and that transaction's
-//! instant, so that both look-ups are a binary search over the directory.
+//! instant, so that both lookups are a binary search over the directory.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::datoms::id::{EntityId, T};
 use crate::datoms::value::Value;
 use crate::transaction::TxBody;
 
-/// The log up to a root.
+/// The log up to the t of a root.
 #[derive(Clone)]
 pub struct LogTree {
     port: Arc<dyn SegmentPort>,

@@ -1,4 +1,5 @@
-//! How segments reach the engine: a synchronous port. Fetching, verifying, decoding and caching lie behind it.
+//! The synchronous port through which the engine reads segments. Its implementations fetch, verify, decode and cache
+//! them.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,22 +10,23 @@ use rustc_hash::FxHashMap;
 use super::{Hash, Segment};
 use crate::Result;
 
-/// Segments by name. Called on threads that may block (a query pool), never on the workers of an async runtime.
+/// Provides segments by hash. Called on threads that may block (a query pool), never on the workers of an async
+/// runtime.
 pub trait SegmentPort: Send + Sync {
-    /// The segments called `hashes`, in that order, verified and decoded.
+    /// Returns the segments with these hashes, in that order, verified and decoded.
     ///
     /// # Errors
-    /// `SEGMENT_UNAVAILABLE` when nobody answers or has it, `DATA_LOSS` when the bytes are not the named ones.
+    /// `SEGMENT_UNAVAILABLE` if no source responds or has the segment; `DATA_LOSS` if the bytes do not match the hash.
     fn get(&self, hashes: &[Hash]) -> Result<Vec<Arc<Segment>>>;
 
-    /// A hint that these will be asked for soon.
+    /// Hints that these segments will be requested soon.
     fn prefetch(&self, _hashes: &[Hash]) {}
 
-    /// Says that a segment became heavier since it was handed out: a cache weighs it anew.
+    /// Reports that a segment has grown in memory since it was returned, so that a cache can update its weight.
     fn grown(&self, _hash: &Hash) {}
 }
 
-/// Segments in memory: for tests, for databases that live in one process, and as a staging place.
+/// Segments in memory: for tests, for in-process databases, and for staging.
 #[derive(Default)]
 pub struct MemoryPort {
     segments: Mutex<FxHashMap<Hash, StoredSegment>>,
@@ -36,13 +38,13 @@ struct StoredSegment {
 }
 
 impl MemoryPort {
-    /// Keeps the stored bytes of a segment under their name.
+    /// Stores the bytes of a segment under its hash.
     pub fn put(&self, hash: Hash, stored: &[u8]) {
         let held = StoredSegment { stored: stored.into(), decoded: None };
         self.segments.lock().unwrap_or_else(PoisonError::into_inner).entry(hash).or_insert(held);
     }
 
-    /// The names and stored bytes, in no order.
+    /// All hashes and stored bytes, in arbitrary order.
     #[must_use]
     pub fn all(&self) -> Vec<(Hash, Arc<[u8]>)> {
         let held = self.segments.lock().unwrap_or_else(PoisonError::into_inner);
@@ -64,7 +66,7 @@ impl SegmentPort for MemoryPort {
     }
 }
 
-/// How many segments were asked for, and how many bytes they take decoded. Shared by everything that counts together.
+/// Shared counters of the segments requested and their decoded size.
 #[derive(Debug, Default)]
 pub struct Reads {
     segments: AtomicU64,
@@ -99,7 +101,7 @@ impl SegmentPort for CountingPort {
     }
 }
 
-/// The error of a segment that nobody has.
+/// The error for a segment that no source has.
 #[must_use]
 pub fn missing(hash: &Hash) -> Error {
     Error::new(Code::SegmentUnavailable, "a segment of the database is missing from the store")

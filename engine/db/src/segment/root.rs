@@ -1,4 +1,5 @@
-//! The root: the small record that names a database's trees at one t. With it and a port a reader has the database.
+//! The root: a small record that refers to the trees of a database at one t. A root and a port are sufficient to read
+//! the database.
 //!
 //! ```text
 //!    varint t
@@ -13,7 +14,8 @@
 //!    varint levels, the youngest first; for each: for EAVT, AEVT, AVET: 1 parts (1 current, 2 history), their trees
 //!    tree: 32 hash, 1 height, varint rows, bounds of t, varint stored bytes of the topmost node
 //! ```
-//! With one level it is about 400 bytes; it never exceeds 16 KiB, which leaves room for some 30 levels.
+//!
+//! With one level it is about 400 bytes. It never exceeds 16 KiB, which allows about 30 levels.
 
 use super::envelope::{self, Build, FORMAT_VERSION, Kind, SYMBOLS_VERSION};
 use super::hash::Hash;
@@ -24,7 +26,7 @@ use crate::datoms::id::T;
 use crate::datoms::identity::Options;
 use crate::datoms::order::Index;
 
-/// The most bytes a root may have.
+/// The maximum size of a root, in bytes.
 pub const MAX_ROOT_BYTES: usize = 16 << 10;
 
 /// A decoded root.
@@ -40,11 +42,11 @@ pub struct Root {
     pub last_instant: i64,
     /// every basis from here on is exact in these trees
     pub exact_from: T,
-    /// what was chosen at creation
+    /// the creation options
     pub options: Options,
-    /// symbols lie in the order of keywords, or there are none; the envelope's format version says it
+    /// symbols are sorted like keywords, or there are none; recorded in the envelope's format version
     pub symbols_as_keywords: bool,
-    /// the root before
+    /// the previous root
     pub previous: Option<Hash>,
     /// the schema segment
     pub schema: Hash,

@@ -1,4 +1,4 @@
-//! The schema at a root: attributes, idents, and which attributes AVET holds whole.
+//! The schema at a root: attributes, idents, and which attributes are complete in AVET.
 //!
 //! ```text
 //! varint revision, varint next element
@@ -29,7 +29,7 @@ use crate::schema::{Attribute, Cardinality, Checks, Schema, TupleKind, Unique};
 pub struct SchemaSegment {
     /// the schema at the root's t
     pub schema: Arc<Schema>,
-    /// the attributes of which AVET holds every row
+    /// the attributes that are complete in AVET
     pub avet: Arc<FxHashSet<AttrId>>,
 }
 
@@ -103,7 +103,7 @@ impl SchemaSegment {
         }
     }
 
-    /// Bytes it occupies in memory, about.
+    /// The approximate size in memory, in bytes.
     #[must_use]
     pub fn weight(&self) -> usize {
         self.schema.attributes.len() * 200 + self.schema.names.len() * 150

@@ -1,4 +1,4 @@
-//! Borders: where a range starts or ends, where a leaf starts, and how both compare with rows.
+//! Range boundaries and leaf separators, and how they compare with rows.
 
 use std::cmp::Ordering;
 use std::ops::Bound;
@@ -64,12 +64,12 @@ fn cmp_common(x: &SeparatorParts<'_>, y: &SeparatorParts<'_>) -> Ordering {
     Ordering::Equal
 }
 
-/// A position between rows: before every row with the key's prefix, or (`after`) behind them.
+/// A position between rows: before all rows with the key's prefix or, if `after` is set, after them.
 #[derive(Clone, Debug)]
 pub struct Edge<'a> {
     /// the prefix
     pub key: &'a Key,
-    /// behind the rows that have the prefix
+    /// after the rows that have the prefix
     pub after: bool,
 }
 
@@ -96,8 +96,8 @@ impl<'a> Edge<'a> {
     }
 }
 
-/// The border before a leaf: a prefix of components that is greater than every row of the leaf before and not greater
-/// than any of its own. No component: the start of the index.
+/// The separator before a leaf: a prefix of components that is greater than every row of the previous leaf and not
+/// greater than any row of this one. An empty prefix is the start of the index.
 #[derive(Clone, Debug, Default)]
 pub struct Sep {
     /// entity

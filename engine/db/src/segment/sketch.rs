@@ -1,5 +1,5 @@
-//! A sketch of how many different things were seen: HyperLogLog with 256 registers, with a hash of its own, because the
-//! bytes must be the same on every node.
+//! A distinct-count sketch: HyperLogLog with 256 registers. It has its own hash function, because its bytes must be the
+//! same on every node.
 
 use crate::Result;
 use crate::datoms::codec::{Reader, damaged, put_value, put_varint};

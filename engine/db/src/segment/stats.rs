@@ -1,12 +1,14 @@
-//! Statistics per attribute, for the planner: how many datoms, how many entities and values, least and greatest value.
+//! Per-attribute statistics for the planner: the number of datoms, distinct entities and distinct values, and the
+//! minimum and maximum value.
 //!
 //! ```text
 //! varint attributes, by id; for each:
 //!   varint attribute, varint datoms, 1 flags (1 least, 2 greatest), values, sketch of entities, sketch of values
 //!   sketch: 1 form: 0 nothing, 1 varint registers and for each 1 place 1 rank, 2 all 256 ranks
 //! ```
-//! Datoms are exact. Entities and values are estimates (HyperLogLog of 256 registers, ±7 %, never above the datoms);
-//! retractions do not lower them, nor narrow the bounds: hints for plans, never answers.
+//!
+//! Datom counts are exact. Entity and value counts are estimates (HyperLogLog with 256 registers, ±7 %, at most the
+//! datom count). Retractions neither lower the estimates nor narrow the bounds, so they are used only for planning.
 
 use std::sync::OnceLock;
 
@@ -22,7 +24,7 @@ use crate::datoms::value::{Value, ValueRef};
 /// Longer texts and bytes are no bounds: they would make the segment grow.
 const MAX_BOUND_BYTES: usize = 64;
 
-/// What is known about one attribute in the current trees.
+/// The statistics of one attribute in the current trees.
 #[derive(Clone, Debug, Default)]
 pub struct AttrStats {
     /// live datoms, exact at the root
@@ -38,13 +40,13 @@ pub struct AttrStats {
 }
 
 impl AttrStats {
-    /// About how many entities have it.
+    /// The estimated number of distinct entities.
     #[must_use]
     pub fn distinct_entities(&self) -> u64 {
         self.told().0
     }
 
-    /// About how many values it has.
+    /// The estimated number of distinct values.
     #[must_use]
     pub fn distinct_values(&self) -> u64 {
         self.told().1
@@ -88,7 +90,7 @@ pub struct Stats {
 }
 
 impl Stats {
-    /// Of one attribute; `None` when it never had a datom.
+    /// The statistics of one attribute; `None` if it has never had a datom.
     #[must_use]
     pub fn attribute(&self, a: AttrId) -> Option<&AttrStats> {
         self.attributes.get(&a)
@@ -173,7 +175,7 @@ impl Stats {
         if reader.left() > 0 { Err(damaged("trailing bytes after the statistics")) } else { Ok(stats) }
     }
 
-    /// Bytes it occupies in memory, about.
+    /// The approximate size in memory, in bytes.
     #[must_use]
     pub fn weight(&self) -> usize {
         self.attributes.len() * 700

@@ -3,7 +3,7 @@
 //! ```text
 //! 1  encoding: 0 packed integers, 1 raw 4 bytes, 2 raw 8 bytes, 3 raw 16 bytes, 4 texts, 5 encoded values
 //! 1  type tag (0 with encoding 5: each value has its own)
-//!    the stream: packed column | 4, 8 or 16 bytes a row | texts | one value after the other
+//!    the stream: packed column | 4, 8 or 16 bytes per row | texts | one value after the other
 //! ```
 //! Booleans, longs, refs and instants are packed; floats 4, doubles 8, uuids 16 bytes; keywords, symbols, strings, uris
 //! and bytes are texts; the others, and streams of several types, are encoded and decoded once at load.

@@ -1,9 +1,9 @@
-//! Symbols in trees that were written when these lay by code point: put in order when their root is opened.
+//! Re-sorts the symbols of older trees, which are sorted by code point, when their root is opened.
 //!
-//! Symbols lie as keywords do: those without a namespace first. Roots of format 1 may have them otherwise, and every
-//! search would miss some. So leaves in which the two orders differ are made anew in memory and stand in the place of
-//! those that are stored, until an index job writes them. Costs a pass over the attributes that may hold symbols, and
-//! nothing where there are none.
+//! Symbols sort like keywords: those without a namespace come first. Roots of format 1 may use a different order, in
+//! which searches would miss some rows. Leaves in which the two orders differ are therefore rebuilt in memory, and
+//! replace the stored ones until an index job rewrites them. This costs one pass over the attributes that may contain
+//! symbols, and nothing if there are none.
 
 use std::cmp::Ordering;
 use std::ops::Range as Rows;

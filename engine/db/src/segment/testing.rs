@@ -1,5 +1,5 @@
-//! What the property tests of segments and builds draw from: datoms over few entities and attributes, so that they
-//! meet, and ranges, with a naive test of membership.
+//! Generators for the property tests of segments and builds: datoms over few entities and attributes, so that they
+//! collide, and ranges with a naive membership test.
 
 use std::cmp::Ordering;
 use std::ops::Bound;

@@ -1,7 +1,7 @@
 //! Texts and byte strings of one column: offsets and bytes, by row or through a dictionary.
 //!
 //! ```text
-//! 1       form: 0 a text a row, 1 dictionary
+//! 1       form: 0 a text per row, 1 dictionary
 //! form 0: packed offsets (rows + 1), bytes
 //! form 1: 4 entries, packed offsets (entries + 1), bytes, packed codes (rows)
 //! bytes:  4 length, then the bytes of all texts, one after the other
@@ -80,7 +80,7 @@ fn read_codes(
     Ok(codes)
 }
 
-/// Every code must name an entry, or look-ups would panic later.
+/// Every code must name an entry, or lookups would panic later.
 pub(crate) fn check_codes(codes: &PackedIntegers, payload: &[u8], rows: usize, entries: usize) -> Result<()> {
     let mut known = true;
     codes.each(payload, 0..rows, |code| known &= (0..entries as i64).contains(&code));

@@ -1,6 +1,6 @@
-//! One tree of one index, opened for reading: the whole directory in memory, leaves through the port.
+//! One tree of one index, opened for reading. The whole directory is in memory, and leaves are read through the port.
 //!
-//! Inner nodes are read once, when the tree is opened, and kept as one flat list of leaf entries (about 130 bytes a
+//! Inner nodes are read once, when the tree is opened, and kept as a flat list of leaf entries (about 130 bytes per
 //! leaf of 8,192 datoms), so that every descent is one binary search. Clones share the list.
 
 use std::ops::Range as Rows;
@@ -56,7 +56,7 @@ impl RememberedLeaf {
     }
 }
 
-/// How the root names a tree.
+/// A root's reference to a tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TreeRef {
     /// the topmost node
@@ -193,13 +193,13 @@ impl Tree {
         &self.port
     }
 
-    /// Rows in all.
+    /// The total number of rows.
     #[must_use]
     pub fn len(&self) -> u64 {
         self.before[self.entries.len()]
     }
 
-    /// True without rows.
+    /// True if there are no rows.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
@@ -211,7 +211,7 @@ impl Tree {
         &self.entries
     }
 
-    /// Bytes at rest of all leaves.
+    /// The stored size of all leaves, in bytes.
     #[must_use]
     pub fn stored_bytes(&self) -> u64 {
         self.entries.iter().map(|entry| entry.stored).sum()
@@ -276,14 +276,14 @@ impl Tree {
         window.lo <= span.added_min.0 && span.added_max.0 <= window.hi
     }
 
-    /// Tells the port that these leaves will be asked for.
+    /// Hints to the port that these leaves will be requested.
     pub fn prefetch(&self, leaves: Rows<usize>) {
         let hashes: Vec<Hash> = self.entries[leaves].iter().map(|entry| entry.hash).collect();
         self.port.prefetch(&hashes);
     }
 
-    /// The leaf where rows with the prefix `key` start, as its position and itself; `None` in an empty tree. A prefix
-    /// may continue in the next leaf.
+    /// The position and content of the leaf in which rows with the prefix `key` start; `None` if the tree is empty. The
+    /// rows may continue in the next leaf.
     ///
     /// # Errors
     /// `SEGMENT_UNAVAILABLE`, `DATA_LOSS` from the port.
@@ -301,7 +301,7 @@ impl Tree {
         Leaves { tree: self.clone(), next: self.leaf_range(range), range: range.clone() }
     }
 
-    /// About how many rows `range` has: exact on whole leaves, half a leaf at each of two edges. Reads no leaf.
+    /// Estimates the rows of `range`: exact for whole leaves, plus half a leaf at each edge. Reads no leaves.
     #[must_use]
     pub fn count(&self, range: &Range) -> u64 {
         let leaves = self.leaf_range(range);

@@ -1,7 +1,7 @@
-//! Zone maps: the least and the greatest value of a leaf, by which a scan with bounds passes over it.
+//! Zone maps: the minimum and maximum value of a leaf, which let a bounded scan skip it.
 //!
-//! They are not stored. A tree notes that of a leaf when such a scan first reads it, and knows it after the cache has let
-//! the leaf go.
+//! They are not stored. A tree records the zone of a leaf when such a scan first reads it, and retains it after the
+//! leaf is evicted from the cache.
 
 use std::ops::Bound;
 

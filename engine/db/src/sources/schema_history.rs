@@ -1,4 +1,4 @@
-//! What a value knows about its attributes, now and at every earlier t of its line.
+//! The attribute definitions of a database value, currently and at every earlier t of its timeline.
 
 use std::sync::{Arc, OnceLock};
 

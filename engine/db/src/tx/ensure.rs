@@ -1,6 +1,7 @@
-//! The last stage: entity specs against db-after, those asked for with `:db/ensure` and those that are always on.
+//! The last stage: checks entity specs against db-after, both those requested with `:db/ensure` and those that are
+//! always enforced.
 //!
-//! The specs themselves, their predicates and whether they are always on are those of db-before.
+//! The specs, their predicates and whether they are always enforced are read from db-before.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Excisions: what may be asked, and the facts that everybody needs to tell what goes without reading anything. The
-//! rule itself is in [`crate::excision`].
+//! Validates excision requests, and adds the facts that let every node apply them without further reads.
+//! [`crate::excision`] defines what is removed.
 
 use annals_edn::{Code, Error};
 use rustc_hash::FxHashSet;

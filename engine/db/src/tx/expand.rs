@@ -1,5 +1,5 @@
-//! The first stage: forms become operations. Maps, nested maps and functions are expanded, attributes, idents and
-//! lookup refs resolved; everything is seen from db-before. Tempids stay tempids.
+//! The first stage: converts forms to operations. It expands maps, nested maps and functions, and resolves attributes,
+//! idents and lookup refs against db-before. Tempids remain unresolved.
 
 mod call;
 mod function;

@@ -1,7 +1,8 @@
-//! The border to what evaluates stored functions: bodies are found here, run elsewhere (docs/design/functions.md).
+//! The interface to the evaluator of stored functions. Bodies are looked up here and run elsewhere
+//! (docs/design/functions.md).
 //!
-//! What it is: the trait that the query engine implements, and what a call is given. What it is not: it knows no
-//! grammar of bodies. Called by the stages that expand and check. Every call is bounded by [`Fuel`].
+//! It defines the trait that the query engine implements, and the arguments of a call, but not the grammar of bodies.
+//! The expansion and validation stages use it. [`Fuel`] bounds every call.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -19,22 +20,22 @@ pub(super) const NEW_TEMPID: &str = "\u{1}new ";
 
 /// Stored functions, which the query engine evaluates.
 pub trait Functions: Sync {
-    /// Whether `body`, the map that is to become a function of `db`, can be one.
+    /// Checks that the map `body` is a valid function for `db`.
     ///
     /// # Errors
-    /// `INVALID_FUNCTION` with the part at fault.
+    /// `INVALID_FUNCTION`, with the invalid part.
     fn check(&self, db: &Db, body: &Edn) -> Result<()>;
 
-    /// Calls a transaction function; it sees only `call.db` and answers tx-data.
+    /// Calls a transaction function, which sees only `call.db` and returns tx-data.
     ///
     /// # Errors
-    /// Whatever the function refuses with, and `FUEL_EXHAUSTED`.
+    /// Any error that the function raises; `FUEL_EXHAUSTED`.
     fn call(&self, function: &Function, call: &Call<'_>) -> Result<Edn>;
 
-    /// Asks a predicate; only `true` passes. `name` is a built-in one when there is no `function`.
+    /// Evaluates a predicate; only `true` passes. If `function` is `None`, `name` refers to a built-in predicate.
     ///
     /// # Errors
-    /// `UNKNOWN_FUNCTION` for a name that is neither, whatever fails in the function, and `FUEL_EXHAUSTED`.
+    /// `UNKNOWN_FUNCTION` if the name is neither stored nor built in; any error in the function; `FUEL_EXHAUSTED`.
     fn ask(&self, name: &Symbol, function: Option<&Function>, call: &Call<'_>) -> Result<Edn>;
 }
 
@@ -48,10 +49,10 @@ pub struct Function {
 }
 
 impl Function {
-    /// The function of that name, as the view of `db` shows it.
+    /// Finds the function with that name in the view of `db`.
     ///
     /// # Errors
-    /// Only of the store.
+    /// If the store fails.
     pub fn find(db: &Db, name: &Keyword) -> Result<Option<Function>> {
         let Some(e) = db.schema().entid(name) else { return Ok(None) };
         Function::of(db, e, name)
@@ -68,20 +69,20 @@ impl Function {
     }
 }
 
-/// What a function is called with.
+/// The arguments and context of a function call.
 pub struct Call<'a> {
-    /// all it can read
+    /// the only data that it can read
     pub db: &'a Db,
-    /// as they stand in the call
+    /// the arguments, as written in the call
     pub args: &'a [Edn],
-    /// what the transaction may still do
+    /// the remaining work budget of the transaction
     pub fuel: &'a Fuel,
-    /// how many tempids functions have made in this transaction
+    /// the number of tempids that functions have created in this transaction
     pub tempids: &'a Cell<u64>,
 }
 
 impl Call<'_> {
-    /// A tempid that is no other's.
+    /// Creates a unique tempid.
     #[must_use]
     pub fn new_tempid(&self) -> Edn {
         self.tempids.set(self.tempids.get() + 1);
@@ -89,7 +90,7 @@ impl Call<'_> {
     }
 }
 
-/// How much work functions may still do in one transaction.
+/// The remaining work budget of the functions in one transaction.
 #[derive(Debug)]
 pub struct Fuel {
     limit: u64,
@@ -97,22 +98,22 @@ pub struct Fuel {
 }
 
 impl Fuel {
-    /// A full tank.
+    /// A budget of `limit` units.
     #[must_use]
     pub fn new(limit: u64) -> Fuel {
         Fuel { limit, left: Cell::new(limit) }
     }
 
-    /// What is left.
+    /// The remaining units.
     #[must_use]
     pub fn left(&self) -> u64 {
         self.left.get()
     }
 
-    /// Uses up `units`.
+    /// Consumes `units`.
     ///
     /// # Errors
-    /// `FUEL_EXHAUSTED` when there are not so many; nothing is left then.
+    /// `FUEL_EXHAUSTED` if fewer remain; the budget is then zero.
     pub fn burn(&self, units: u64) -> Result<()> {
         match self.left.get().checked_sub(units) {
             Some(left) => {
@@ -123,7 +124,7 @@ impl Fuel {
         }
     }
 
-    /// The refusal of a transaction whose functions do too much.
+    /// The error for a transaction whose functions exceed the budget.
     #[must_use]
     pub fn exhausted(&self) -> Error {
         self.left.set(0);

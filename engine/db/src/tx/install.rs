@@ -1,5 +1,6 @@
-//! The fourth stage: what the settled datoms do to the schema. New attributes must be whole, changes of old ones legal;
-//! `:db.part/db` learns of both. The schema after the transaction is derived once, by [`Schema::apply`], and compared.
+//! The fourth stage: validates the schema changes of the settled datoms. New attributes must be complete and
+//! alterations valid; both are recorded on `:db.part/db`. The new schema is derived once, by [`Schema::apply`], and
+//! compared with the old one.
 
 mod alter;
 

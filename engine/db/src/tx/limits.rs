@@ -1,4 +1,4 @@
-//! How much a transaction may be, and each of its values. Every refusal says the limit and the size seen.
+//! Size limits of a transaction and its values. Every error reports the limit and the observed size.
 
 use annals_edn::{Code, Error};
 
@@ -6,7 +6,7 @@ use crate::Result;
 use crate::datoms::value::Value;
 use crate::identify::{MAX_DECIMAL_DIGITS, MAX_INTEGER_BITS};
 
-/// The most a transaction may be, on the expanded form, and the most a value of it.
+/// The maximum size of an expanded transaction and of each of its values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// assertions and retractions
@@ -17,9 +17,9 @@ pub struct Limits {
     pub string_bytes: usize,
     /// bytes of a value of type bytes
     pub blob_bytes: usize,
-    /// maps and calls within one another
+    /// nesting depth of maps and calls
     pub nesting: usize,
-    /// units of work that functions may do: rows that their queries read or make, parts of forms that they answer
+    /// units of work for functions: rows that their queries read or produce, and elements of the forms that they return
     pub fuel: u64,
 }
 

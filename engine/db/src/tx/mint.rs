@@ -1,9 +1,8 @@
-//! Attributes that a transaction is the first to use, where attributes need not be declared (`schema-flexibility
-//! read`).
+//! Creates attributes on first use, in databases that do not require declarations (`schema-flexibility read`).
 //!
-//! An unknown ident in the attribute position becomes an attribute of cardinality one whose values each have the type
-//! they are written in. It exists from this transaction on: later stages read a value of the database whose schema has
-//! it, functions do not. Which attributes come to be does not depend on the order of the forms, only their ids do.
+//! An unknown ident in attribute position becomes a cardinality-one attribute whose values keep their literal types. It
+//! exists from this transaction on: later stages read a database value whose schema includes it, but functions do not.
+//! The order of the forms affects the ids of the new attributes, but not which ones are created.
 
 use annals_edn::{Code, Error, Keyword};
 use rustc_hash::FxHashMap;

@@ -1,4 +1,4 @@
-//! What a transaction is between its stages: operations that still name tempids, then facts about entity ids.
+//! The intermediate representations of a transaction: operations that may contain tempids, and facts about entity ids.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
-//! Where in the tx-data an operation was said: `[3 :order/lines 1 :line/item]`, the index of the form, then the way
-//! into it.
+//! The location of an operation in tx-data, such as `[3 :order/lines 1 :line/item]`: the index of the form, then the
+//! path within it.
 //!
-//! Paths share their beginnings. What stands directly in a form costs nothing, its attribute is known from the
-//! operation.
+//! Paths share their prefixes. An operation at the top level of a form needs no path, because it already records its
+//! attribute.
 
 use annals_edn::{Error, Keyword};
 

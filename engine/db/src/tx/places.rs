@@ -1,4 +1,4 @@
-//! Which form of a transaction said what, for refusals that only show once all forms are one set.
+//! Maps each fact to the form that produced it, for errors that are detected only after all forms are combined.
 
 use annals_edn::Error;
 

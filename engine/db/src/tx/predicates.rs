@@ -1,5 +1,5 @@
-//! The predicates of attributes: asked of every value asserted, whether or not it changes anything, and of composites
-//! when their members change them. They see db-before.
+//! Evaluates attribute predicates against db-before: for every asserted value, even a redundant one, and for composites
+//! whose members change.
 
 use annals_edn::{Code, Edn, Error, Node, Symbol};
 use rustc_hash::FxHashMap;

@@ -1,8 +1,7 @@
-//! Which refusal a transaction gets when several of its forms are wrong.
+//! Selects the error to report when several forms of a transaction are invalid.
 //!
-//! A stage looks at every form before it refuses, and the least code of the table wins, so the answer does not depend
-//! on the order of the forms. What is not the transaction's fault (storage) and what makes going on pointless (limits)
-//! ends the stage at once.
+//! A stage examines every form before it fails, and reports the code that comes first in the table, so the result does
+//! not depend on the order of the forms. Storage errors and exceeded limits end the stage immediately.
 
 use annals_edn::{Code, Error, Kind};
 

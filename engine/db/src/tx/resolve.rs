@@ -1,5 +1,6 @@
-//! The second stage: tempids become entities. Identity values of db-before say which are old (upsert), identity values
-//! they share say which are one; both to a fixpoint, since a value may itself be a tempid. The rest get new ids.
+//! The second stage: resolves tempids to entities. An identity value that exists in db-before resolves a tempid to that
+//! entity (upsert), and tempids that share an identity value are unified. Both rules run to a fixpoint, because a value
+//! may itself be a tempid. The remaining tempids get new ids.
 
 mod upsert;
 

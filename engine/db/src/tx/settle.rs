@@ -1,5 +1,5 @@
-//! The third stage: facts become the datoms that change something. Conflicts are found over the whole set; what holds
-//! already is dropped; a new value of a cardinality-one attribute retracts the old one; composites follow their
+//! The third stage: converts facts to non-redundant datoms. It detects conflicts across the whole set, drops facts that
+//! are already current, retracts the old value of a cardinality-one attribute, and updates composites from their
 //! members.
 
 mod composite;

@@ -1,4 +1,4 @@
-//! Tempids: names for entities within one transaction, and which of them are one entity (union-find).
+//! Tempids, which identify entities within one transaction, and their unification (union-find).
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Transactions as text, against a small world: what each rule of writing answers. Cases that the oracle has answers
-//! for stand in tests/conformance; here is what only this database has, what errors say, and properties.
+//! Tests of the write rules, with transactions as text against a small database. Cases with results from the oracle are
+//! in tests/conformance; these cover Annals-specific behavior, error contents and properties.
 
 mod excisions;
 mod forms;

@@ -43,7 +43,7 @@ enum Owner {
 }
 
 impl Files {
-    /// Opens the directory. One that is not there yet is made with the first file.
+    /// Opens the directory. If it does not exist, it is created with the first file.
     ///
     /// # Errors
     /// `FORMAT_UNSUPPORTED` for a store of another format, `STORAGE`.
@@ -58,10 +58,10 @@ impl Files {
         Ok(files)
     }
 
-    /// Opens the directory of one member; what is missing there is with others.
+    /// Opens a member's own directory. Segments that are missing from it are on other members.
     ///
     /// # Errors
-    /// Those of [`Files::open`], and of making it.
+    /// Errors from [`Files::open`], and from creating the directory.
     pub fn open_own(dir: &Path) -> Result<Files> {
         let files = Files { owner: Owner::Member, ..Files::open(dir)? };
         files.make_there()?;
@@ -112,7 +112,7 @@ impl Files {
     /// The stored bytes of a segment.
     ///
     /// # Errors
-    /// `SEGMENT_UNAVAILABLE` when it is not there, `STORAGE`.
+    /// `SEGMENT_UNAVAILABLE` if it does not exist; `STORAGE`.
     pub fn segment_bytes(&self, hash: &Hash) -> Result<Vec<u8>> {
         let path = self.segment(hash);
         let error = match fs::read(&path) {
@@ -127,18 +127,18 @@ impl Files {
         }
     }
 
-    /// Names a root; durable when this returns. The first to take a number keeps it.
+    /// Records a root under its number, durably. The first writer of a number wins.
     ///
     /// # Errors
-    /// `STORAGE`, `DISK_FULL`; `DIVERGED` when the number has another root.
+    /// `STORAGE`, `DISK_FULL`; `DIVERGED` if the number refers to a different root.
     pub fn put_root(&self, incarnation: Incarnation, number: u64, root: &Hash) -> Result<()> {
         backend::put_root(self, incarnation, number, root)
     }
 
-    /// Root number `number`, if it is there.
+    /// The hash of root `number`, if it exists.
     ///
     /// # Errors
-    /// `STORAGE`; `DATA_LOSS` when the file holds no hash.
+    /// `STORAGE`; `DATA_LOSS` if the file does not contain a hash.
     pub fn root_hash(&self, incarnation: Incarnation, number: u64) -> Result<Option<Hash>> {
         backend::root_hash(self, incarnation, number)
     }
@@ -335,10 +335,10 @@ pub(crate) fn sync_folders<'a>(folders: impl IntoIterator<Item = &'a Path>) -> i
     folders.into_iter().try_for_each(|folder| File::open(folder)?.sync_all())
 }
 
-/// Makes a folder, and those above it, durable before anything is put into it.
+/// Creates a directory and its parents, and makes them durable before any file is written there.
 ///
 /// # Errors
-/// Those of the file system.
+/// File system errors.
 pub fn make_folder(folder: &Path) -> io::Result<()> {
     if folder.is_dir() || folder.as_os_str().is_empty() {
         return Ok(());
@@ -352,7 +352,7 @@ pub fn make_folder(folder: &Path) -> io::Result<()> {
     }
 }
 
-/// An error of the file system about `path`, with a way out where there is one.
+/// Converts a file system error for `path` to an error with a hint.
 #[must_use]
 pub fn trouble(path: &Path, error: &io::Error) -> Error {
     let (code, hint) = match error.kind() {

@@ -43,11 +43,12 @@ const DEAD_AFTER: Duration = Duration::from_secs(600);
 const PAUSE: Duration = Duration::from_millis(500);
 
 impl Store {
-    /// Brings all below `root` here, where others may prune, and has `name` name it once it is whole: more than once if
-    /// this process was taken for dead meanwhile. Waits until nobody prunes.
+    /// Copies all segments of `root` into this store, which other processes may prune, and then calls `name` to record
+    /// the root. `name` is called again if the lock of this process expired in the meantime. Waits for any running
+    /// prune.
     ///
     /// # Errors
-    /// Those of [`Store::fill`], of `name` and of the place.
+    /// Errors from [`Store::fill`], from `name` and from the backend.
     pub fn bring(&self, root: Hash, name: impl FnMut() -> Result<()>) -> Result<()> {
         self.bring_with(root, false, name)
     }
@@ -56,7 +57,7 @@ impl Store {
     /// it again if it has been deleted or archived. In a bucket this takes one small request per segment.
     ///
     /// # Errors
-    /// Those of [`Store::bring`].
+    /// Errors from [`Store::bring`].
     pub fn bring_checked(&self, root: Hash, name: impl FnMut() -> Result<()>) -> Result<()> {
         self.bring_with(root, true, name)
     }
@@ -83,20 +84,20 @@ impl Store {
         }
     }
 
-    /// Whether somebody prunes here, so that a copy has to wait.
+    /// Whether a prune is running, so that a copy has to wait.
     ///
     /// # Errors
-    /// Those of the place.
+    /// If the backend fails.
     pub fn is_pruned(&self) -> Result<bool> {
         Ok(!self.at_work(&[PRUNE])?.is_empty())
     }
 
-    /// Removes what the roots do not need that `keep` chooses, but for what was written within `quiet`. Only counts it
-    /// in a dry run.
+    /// Removes the segments that are not needed by the roots that `keep` selects, except those written within `quiet`.
+    /// A dry run only counts them.
     ///
     /// # Errors
-    /// `OVERLOADED` while others copy or prune here, `CONFIG` in the store of a cluster, `DATA_LOSS` where names are gone;
-    /// those of `keep`, and of [`Store::collect`].
+    /// `OVERLOADED` while another process copies or prunes; `CONFIG` for the store of a cluster; `DATA_LOSS` if files
+    /// have been lost; errors from `keep` and [`Store::collect`].
     pub fn prune(
         &self,
         keep: impl FnOnce() -> Result<Vec<Hash>>,

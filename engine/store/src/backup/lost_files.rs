@@ -18,10 +18,10 @@ use crate::store::Store;
 pub(crate) const LOST: &str = "lost";
 
 impl Store {
-    /// The databases of a copy that went further than they do now, each with its error.
+    /// The databases of a backup that have lost their most recent files, each with its error.
     ///
     /// # Errors
-    /// Those of the place.
+    /// If the backend fails.
     pub fn cut_short(&self) -> Result<BTreeMap<Incarnation, Error>> {
         let mut found = BTreeMap::new();
         for file in self.losses()? {
@@ -41,11 +41,11 @@ impl Store {
         if lost.is_empty() { Ok(()) } else { Err(gone(lost)) }
     }
 
-    /// Makes `root`, which is named here and is the current state in the cluster, replace a lost root with a higher
-    /// number. Readers would otherwise conclude that a newer state is missing.
+    /// Makes `root`, which is stored here and is the cluster's current state, replace a lost root with a higher number.
+    /// Readers would otherwise conclude that a newer restore point is missing.
     ///
     /// # Errors
-    /// Those of the backend.
+    /// If the backend fails.
     pub fn supersede_lost_root(&self, incarnation: Incarnation, root: &Hash) -> Result<()> {
         let number = |file: &String| parts(file).filter(|(of, _)| *of == incarnation)?.1.parse::<u64>().ok();
         match self.losses()?.iter().filter_map(number).max() {

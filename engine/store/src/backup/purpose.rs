@@ -12,10 +12,10 @@ use crate::store::Store;
 const CLUSTER: &str = "cluster";
 
 impl Store {
-    /// Notes that a cluster writes here.
+    /// Records that a cluster writes to this store.
     ///
     /// # Errors
-    /// Those of [`Store::refuse_copy`].
+    /// Errors from [`Store::refuse_copy`].
     pub fn take_for_cluster(&self) -> Result<()> {
         if self.is_of_cluster()? {
             return Ok(());
@@ -26,10 +26,10 @@ impl Store {
         self.backend.put_text(CLUSTER, "")
     }
 
-    /// Refuses a backup, or a copy that follows, as the store that a cluster shares.
+    /// Rejects a backup, including a continuous one, as the shared store of a cluster.
     ///
     /// # Errors
-    /// `CONFIG`; those of the place.
+    /// `CONFIG`; backend errors.
     pub fn refuse_copy(&self) -> Result<()> {
         let names_something = |listing: String| is_of_copy(&listing) && listing.lines().count() > 1;
         if self.is_own() || self.is_of_cluster()? || !self.backend.text(LISTING)?.is_some_and(names_something)
@@ -40,10 +40,10 @@ impl Store {
             .hint("configure or mount a different store; 'annals restore' creates a database from this one"))
     }
 
-    /// Refuses the store of a cluster as a place to copy to, or to prune.
+    /// Rejects the store of a cluster as the target of a copy or prune.
     ///
     /// # Errors
-    /// `CONFIG`; those of the place.
+    /// `CONFIG`; backend errors.
     pub fn refuse_cluster(&self) -> Result<()> {
         if !self.is_of_cluster()? {
             return Ok(());

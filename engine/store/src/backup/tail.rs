@@ -24,17 +24,17 @@ use crate::store::Store;
 
 pub(crate) const FOLDER: &str = "tails";
 
-/// A moment in the history of a database.
+/// A position in the history of a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
     /// the last transaction
     pub t: T,
-    /// the chain up to it
+    /// the lineage at that transaction
     pub lineage: Lineage,
 }
 
 impl Position {
-    /// Where the encoded transactions `bodies` lead from here.
+    /// The position after the encoded transactions `bodies`.
     #[must_use]
     pub fn after(self, bodies: &[Bytes]) -> Position {
         let lineage = bodies.iter().fold(self.lineage, |lineage, body| lineage.next(body));
@@ -42,14 +42,14 @@ impl Position {
     }
 }
 
-/// How far a store has a database.
+/// The most recent state of a database in a store.
 #[derive(Clone, Copy, Debug)]
 pub struct End {
     /// its newest root
     pub root: Point,
-    /// the pieces behind that
+    /// the number of tail pieces after that root
     pub pieces: usize,
-    /// where they lead
+    /// the position after those pieces
     pub position: Position,
 }
 
@@ -82,11 +82,11 @@ impl Piece {
 }
 
 impl Store {
-    /// The newest value of a database, and the chain up to it: its newest root with the tail behind it. None if it has no
-    /// root here.
+    /// Opens the newest value of a database, with its lineage: the newest root plus the tail. `None` if it has no root
+    /// here.
     ///
     /// # Errors
-    /// Those of [`Store::expect_newest`], [`Store::open_root`] and [`Store::tail`].
+    /// Errors from [`Store::expect_newest`], [`Store::open_root`] and [`Store::tail`].
     pub fn open_newest(&self, incarnation: Incarnation) -> Result<Option<(Db, Lineage)>> {
         self.expect_newest(incarnation)?;
         self.at_newest_root(incarnation, |root| {
@@ -98,10 +98,10 @@ impl Store {
         })
     }
 
-    /// How far a database goes here. Reads one piece at most.
+    /// Finds the most recent state of a database. Reads at most one piece.
     ///
     /// # Errors
-    /// `DATA_LOSS` when that is damaged; those of [`Store::open_root`].
+    /// `DATA_LOSS` if that piece is corrupt; errors from [`Store::open_root`].
     pub fn end(&self, incarnation: Incarnation) -> Result<Option<End>> {
         self.at_newest_root(incarnation, |root| {
             let pieces = self.pieces_after(incarnation, root.t)?;
@@ -114,10 +114,10 @@ impl Store {
         })
     }
 
-    /// The last t of the tail that goes on from `t`, by the names of its pieces.
+    /// The last t of the tail that continues from `t`, according to the file names of its pieces.
     ///
     /// # Errors
-    /// Those of the place.
+    /// If the backend fails.
     pub fn last_t(&self, incarnation: Incarnation, t: T) -> Result<T> {
         Ok(self.pieces_after(incarnation, t)?.last().map_or(t, |piece| T(piece.last)))
     }
@@ -127,10 +127,10 @@ impl Store {
         Ok(Position { t: root.t, lineage: self.open_root(incarnation, root.root)?.1 })
     }
 
-    /// The encoded transactions that follow `from`, as far as they are here without a gap.
+    /// The encoded transactions that follow `from`, up to the first gap.
     ///
     /// # Errors
-    /// `DATA_LOSS` when a piece is damaged, `DIVERGED` when it is of another history; those of the place.
+    /// `DATA_LOSS` if a piece is corrupt; `DIVERGED` if it has a different history; backend errors.
     pub fn tail(&self, incarnation: Incarnation, from: Position) -> Result<Vec<Bytes>> {
         let (mut at, mut tail) = (from, Vec::new());
         for piece in self.pieces_after(incarnation, from.t)? {
@@ -150,10 +150,10 @@ impl Store {
         Ok(tail)
     }
 
-    /// Adds the encoded transactions that follow `from`, durable when this returns. Answers with the bytes of the piece.
+    /// Durably appends the encoded transactions that follow `from`. Returns the size of the new piece in bytes.
     ///
     /// # Errors
-    /// Those of the place.
+    /// If the backend fails.
     pub fn append(&self, incarnation: Incarnation, from: Position, bodies: &[Bytes]) -> Result<u64> {
         if bodies.is_empty() {
             return Ok(0);
@@ -169,10 +169,10 @@ impl Store {
         Ok(text.len() as u64)
     }
 
-    /// Names root number `number` of a copy, which takes the place of the tail up to `t`.
+    /// Records root `number` of a backup, which replaces the tail up to `t`.
     ///
     /// # Errors
-    /// Those of [`Store::put_root`].
+    /// Errors from [`Store::put_root`].
     pub fn name_copied_root(
         &self,
         incarnation: Incarnation,
@@ -207,10 +207,10 @@ impl Store {
         if covered.is_empty() { Ok(()) } else { self.backend.remove(covered) }
     }
 
-    /// Reads the tail of a database, and answers with its last t.
+    /// Reads the tail of a database, and returns its last t.
     ///
     /// # Errors
-    /// Those of [`Store::tail`]; `DATA_LOSS`, too, when there are pieces beyond a gap.
+    /// Errors from [`Store::tail`]; `DATA_LOSS` if there are pieces after a gap.
     pub fn verify_tail(&self, incarnation: Incarnation) -> Result<T> {
         let verified = self.at_newest_root(incarnation, |root| {
             // Before the tail is read: what is added meanwhile is no gap.
@@ -226,10 +226,10 @@ impl Store {
         Ok(verified?.unwrap_or(T(0)))
     }
 
-    /// Replaces the pieces that are damaged or missing by what `other` has behind the newest root here.
+    /// Replaces corrupt or missing pieces with the transactions that `other` has after this store's newest root.
     ///
     /// # Errors
-    /// Those of [`Store::tail`] there, and of the place.
+    /// Errors from [`Store::tail`] on `other`; backend errors.
     pub fn mend_tail(&self, incarnation: Incarnation, other: &Store) -> Result<()> {
         let (_, Some(root)) = self.newest_state(incarnation)? else { return Ok(()) };
         let start = self.position(incarnation, &root)?;
@@ -250,10 +250,10 @@ impl Store {
         root.map_or(Ok(false), |root| Ok(self.last_t(incarnation, root.t)?.0 < piece.last))
     }
 
-    /// The last transaction behind `after` and up to `until` that any undamaged piece has.
+    /// The last transaction after `after` and up to `until` in any intact piece.
     ///
     /// # Errors
-    /// Those of the place.
+    /// If the backend fails.
     pub fn last_in_tail(&self, incarnation: Incarnation, after: T, until: T) -> Result<Option<TxHead>> {
         let mut pieces = self.pieces(incarnation)?;
         pieces.retain(|piece| piece.first <= until.0 && piece.last.min(until.0) > after.0);

@@ -1,4 +1,4 @@
-//! What a collection takes, and what it leaves.
+//! Tests of what garbage collection removes and retains.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};

@@ -1,4 +1,4 @@
-//! Copies whose small files are damaged or gone.
+//! Tests of backups whose metadata files are corrupt or missing.
 
 use std::fs;
 use std::time::Duration;

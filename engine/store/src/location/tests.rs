@@ -1,4 +1,4 @@
-//! Every spelling of a location is understood or rejected.
+//! Tests that every spelling of a location is either understood or rejected.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Files of others survive backups, prunes and garbage collection.
+//! Tests that unrelated files survive backups, prunes and garbage collection.
 
 use std::fs::{self, File};
 use std::path::Path;

@@ -1,5 +1,5 @@
-//! A process dies at each change that it makes to a store in turn: what is named there is whole, no reader gets less
-//! than before, and the next process comes to the end.
+//! Kills a process at each of its changes to a store in turn, and checks that every recorded root is complete, that
+//! readers lose nothing, and that the next process finishes the work.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! A peer's side of the feed, told by hand what a transactor says.
+//! Tests of the peer's side of the feed, with scripted transactor messages.
 
 use annals_wire::db::incarnation_to_wire;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! What an index job leaves of what was excised: nothing, in no segment below its root.
+//! Tests that excised data remains in no segment of a new root.
 
 use super::*;
 use crate::segment::envelope;

@@ -1,4 +1,4 @@
-//! Which levels a root gets, and what that saves.
+//! Tests of the levels of a root, and the writes that they save.
 
 use super::*;
 

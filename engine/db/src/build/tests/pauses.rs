@@ -1,4 +1,4 @@
-//! A job can be held up, and writes the same then.
+//! Tests that pausing a job does not change its output.
 
 use std::cell::Cell;
 

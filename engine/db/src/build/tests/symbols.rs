@@ -1,4 +1,4 @@
-//! Trees in which symbols lie by code point, as roots of format 1 have them.
+//! Tests of trees in which symbols are sorted by code point, as in roots of format 1.
 
 use std::cmp::Ordering;
 

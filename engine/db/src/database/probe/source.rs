@@ -1,4 +1,4 @@
-//! Where batched look-ups look: the rows of one attribute in one run or one tree, passed forward.
+//! Sources for batched lookups: forward cursors over the rows of one attribute in one run or tree.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -21,13 +21,13 @@ use crate::scan::SOURCE_ROWS;
 use crate::scan::tree::push_marks;
 use crate::scan::trees::TreeRow;
 
-/// One key of a look-up: an entity (AEVT) or a value (AVET) of the attribute.
+/// One key of a lookup: an entity (AEVT) or a value (AVET) of the attribute.
 pub(super) struct LookupKey<'k> {
     pub(super) e: Option<u64>,
     pub(super) v: Option<ValueRef<'k>>,
 }
 
-/// The keys of a look-up, ascending.
+/// The keys of a lookup, ascending.
 pub(super) enum LookupKeys<'k> {
     Entities(Cow<'k, [u64]>),
     Values(Cow<'k, Column>),

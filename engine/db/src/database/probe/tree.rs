@@ -1,5 +1,5 @@
-//! Batched look-ups in a tree: leaf by leaf, in the columns of those that are read often; key by key where sources must
-//! be netted.
+//! Batched lookups in a tree: leaf by leaf, using the columns of frequently read leaves, or key by key where several
+//! sources must be merged.
 
 use std::cmp::Ordering;
 use std::ops::Range as Rows;

@@ -1,4 +1,4 @@
-//! Every read of a value against the model.
+//! Compares every read operation with the model.
 
 use std::ops::Bound;
 

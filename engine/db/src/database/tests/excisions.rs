@@ -1,5 +1,4 @@
-//! The naive rule of excisions: every fact is held against every excision, and how long it held is looked up in the
-//! log.
+//! A naive model of excision: compares every fact with every excision, and finds its validity interval in the log.
 
 use super::model::{Model, same_fact};
 use super::random::{Random, attrs, entity};

@@ -1,4 +1,4 @@
-//! Folds: made after enough reading, read instead of the sources, and left alone when they no longer hold.
+//! Tests that folds are created after enough reads, replace the sources, and are ignored once they are stale.
 
 use super::smoke::{FRIEND, NAME, body, declared, rows, text};
 use crate::novelty::Tuning;

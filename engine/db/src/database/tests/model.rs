@@ -1,4 +1,4 @@
-//! The naive model: the datoms of a line in log order, filtered and sorted by the letter of the rules.
+//! The naive model: all datoms in log order, filtered and sorted exactly as the rules specify.
 
 use std::cmp::Ordering;
 use std::ops::Bound;

@@ -1,4 +1,4 @@
-//! A naive index job: the model's datoms as trees of tiny leaves, so that every border is met.
+//! A naive index job: writes the model's datoms as trees of tiny leaves, so that every boundary case occurs.
 
 use std::borrow::Cow;
 use std::sync::Arc;

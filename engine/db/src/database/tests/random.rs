@@ -1,4 +1,4 @@
-//! Random walks: schemas, alterations, transactions and branches, from a seed.
+//! Seeded random sequences of schemas, alterations, transactions and branches.
 
 use std::sync::Arc;
 

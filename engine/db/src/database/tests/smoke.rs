@@ -1,4 +1,4 @@
-//! The shortest way through every read.
+//! A smoke test of every read operation.
 
 use std::sync::Arc;
 

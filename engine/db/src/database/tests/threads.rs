@@ -1,4 +1,4 @@
-//! One writer, several readers, one arena: every value keeps answering for its own basis.
+//! Tests that with one writer and several readers on one arena, every value returns the results of its own basis.
 
 use std::sync::{Arc, Mutex};
 

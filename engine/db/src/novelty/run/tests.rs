@@ -1,4 +1,4 @@
-//! Runs long enough to have fences, against a search row by row.
+//! Compares searches in runs that are long enough to have fences with a linear search.
 
 use std::cmp::Ordering;
 

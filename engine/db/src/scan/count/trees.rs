@@ -1,8 +1,8 @@
-//! Counting a range of a tree from its directory and the root's statistics, without reading a leaf.
+//! Estimates the rows of a tree range from the directory and the root's statistics, without reading a leaf.
 //!
-//! Whole leaves count exactly. Within a leaf or two the directory says little, there the statistics tell: datoms of an
-//! attribute exactly, of one value or one entity on the average, between two bounds by where they lie among the numbers
-//! around them.
+//! Whole leaves are counted exactly. For a range within one or two leaves, the directory is too coarse, so the
+//! statistics are used: the exact count for an attribute, the average for one value or entity, and interpolation
+//! between the surrounding numbers for two bounds.
 
 use std::ops::Bound;
 
@@ -88,7 +88,7 @@ fn between(tree: &Tree, stats: &Stats, range: &Range) -> Option<u64> {
 }
 
 impl AttrStats {
-    /// The part of the datoms between two numbers or instants, if they are spread evenly from the least to the greatest.
+    /// The fraction of datoms between two numbers or instants, assuming a uniform distribution from minimum to maximum.
     #[must_use]
     pub fn part_between(&self, start: Option<&Value>, end: Option<&Value>) -> Option<f64> {
         Some((part(self, end, 1.0)? - part(self, start, 0.0)?).max(0.0))

@@ -1,8 +1,8 @@
-//! A leaf as dense columns: made once it has been read about as often as it is long.
+//! Converts a leaf to dense columns once the number of rows read is about its length.
 //!
-//! Packed columns answer a number in two or three nanoseconds, which is fine for a few; scans and batched look-ups of a
-//! leaf that is read all the time want slices. The columns are the lines that runs of novelty have too, so both are
-//! read by the same code: 20 bytes a row more, and the texts once more.
+//! A packed column returns a number in two or three nanoseconds. That is enough for occasional reads, but scans and
+//! batched lookups of a frequently read leaf need slices. The columns have the same layout as those of novelty runs, so
+//! the same code reads both. They add 20 bytes per row and a copy of the strings.
 
 use std::ops::Range as Rows;
 use std::sync::atomic::Ordering;

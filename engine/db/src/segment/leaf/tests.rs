@@ -1,4 +1,4 @@
-//! Leaves against a sorted list of rows.
+//! Compares leaves with a sorted list of rows.
 
 use std::cmp::Ordering;
 use std::ops::Bound;

@@ -1,4 +1,4 @@
-//! Stored functions: their bodies when they are written, and calls of them.
+//! Validates the bodies of stored functions when they are written, and expands calls to them.
 
 use annals_edn::{Code, Edn, Error, Keyword, Node, read_one};
 

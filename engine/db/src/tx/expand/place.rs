@@ -1,4 +1,4 @@
-//! What a form means by its place: attribute, entity, or value of an attribute.
+//! Interprets a form according to its position: attribute, entity or value.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Changes of an installed attribute: which are legal, and what the data must look like for them.
+//! Alterations of an installed attribute: which are allowed, and what they require of the existing data.
 
 use annals_edn::{Code, Error};
 use rustc_hash::{FxHashMap, FxHashSet};

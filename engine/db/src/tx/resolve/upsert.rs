@@ -1,9 +1,9 @@
-//! Upsert: which tempids are entities of db-before, and which are one.
+//! Upsert: resolves tempids to entities of db-before, and unifies tempids.
 //!
-//! A tempid with an identity value that an entity has *is* that entity; two tempids with the same new identity value
-//! are one. Where the value is itself a tempid its standing may change later, so such operations wait for it and are
-//! looked at again when it is bound or unites with another: work grows with the operations that wait, never with
-//! rounds.
+//! A tempid with an identity value of an existing entity resolves to that entity. Two tempids with the same new
+//! identity value are unified. If the value is itself a tempid, its resolution may change later, so the operation is
+//! revisited when that tempid is bound or unified. The work grows with the number of such operations, not with the
+//! number of rounds.
 
 use annals_edn::{Code, Error};
 use rustc_hash::FxHashMap;

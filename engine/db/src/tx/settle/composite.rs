@@ -1,5 +1,5 @@
-//! Composite tuples: kept equal to their members by every transaction that says something about a member, even
-//! something that holds already, which is how a composite is filled over existing data.
+//! Composite tuples. Every transaction that mentions a member recomputes the composite, even if the fact is redundant.
+//! This is how a composite is backfilled over existing data.
 
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;

@@ -1,4 +1,5 @@
-//! Uniqueness over the whole set: a unique value has one holder after the transaction. It may move within one.
+//! Enforces uniqueness across the whole transaction: afterward, one entity has each unique value. A value may move to
+//! another entity within the transaction.
 
 use annals_edn::{Code, Error};
 use rustc_hash::FxHashMap;

@@ -1,4 +1,4 @@
-//! What an excision may ask, and what goes with it. That no view shows it is in database/tests.
+//! Tests of valid excision requests and what they remove. Visibility in views is tested in database/tests.
 
 use std::sync::Arc;
 

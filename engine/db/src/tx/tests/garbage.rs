@@ -1,4 +1,4 @@
-//! Tx-data that nobody would write: refused or taken, but never a panic, and the same answer every time.
+//! Tests that malformed tx-data is rejected or accepted deterministically, and never causes a panic.
 
 use annals_edn::{Edn, Node, Symbol};
 use proptest::prelude::*;

@@ -1,6 +1,6 @@
-//! What must hold after any sequence of transactions, read off a list of datoms by nested loops: nothing here asks an
-//! index. Composites, components, decimals and attributes without a type are in it, which the model of deciding leaves
-//! out.
+//! Invariants that must hold after any sequence of transactions, checked with nested loops over a list of datoms and
+//! without indexes. They cover composites, components, decimals and untyped attributes, which the evaluation model
+//! omits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! A naive model of deciding a transaction: sets, nested loops, rounds until nothing changes. Written to be obviously
-//! right; it knows the attributes of [`super::PEOPLE`] only.
+//! A naive model of transaction evaluation: sets, nested loops, and iteration to a fixpoint. It is written to be
+//! obviously correct, and supports only the attributes of [`super::PEOPLE`].
 
 use std::collections::BTreeSet;
 

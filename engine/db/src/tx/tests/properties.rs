@@ -1,5 +1,5 @@
-//! Random sequences of transactions against the model: same datoms or same refusal, any order of the forms the same,
-//! and the bodies replayed are the present.
+//! Compares random sequences of transactions with the model: the datoms or errors must match in any order of the forms,
+//! and replaying the bodies must produce the current state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What a refusal says, and which of several is told.
+//! Tests of error contents, and of which of several errors is reported.
 
 use annals_edn::{Code, Error};
 

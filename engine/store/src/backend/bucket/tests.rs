@@ -1,4 +1,4 @@
-//! A store over an object store in memory, which does what it should not where a test says so.
+//! Tests of a store on an in-memory object store with fault injection.
 
 use std::fmt;
 use std::sync::atomic::AtomicUsize;

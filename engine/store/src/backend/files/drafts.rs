@@ -16,10 +16,10 @@ use super::{Files, is_out_of_files, make_folder, sync_folders, trouble};
 use crate::Result;
 use crate::backend::Backend;
 
-/// Drafts that wait before they are made durable unasked; bounds the files that a job has open.
+/// The number of temporary files that triggers a flush. It bounds the open files of a job.
 const MAX_DRAFTS: usize = 128;
 
-/// Puts segments into a folder.
+/// Writes segments to a directory.
 pub(crate) struct Drafts<'a> {
     files: &'a Files,
     /// written under temporary names, not durable yet

@@ -1,4 +1,4 @@
-//! A backup behind a web server that behaves as CDNs do.
+//! Tests of a backup on a web server that behaves like a CDN.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Copies and prunes in one place.
+//! Tests of concurrent copies and prunes in one location.
 
 use annals_db::segment::Segment;
 use annals_db::{Db, Options};

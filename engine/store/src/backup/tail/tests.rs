@@ -1,4 +1,4 @@
-//! Tails whose pieces come in any order, overlap, are damaged or of another history.
+//! Tests of tails whose pieces are out of order, overlapping, corrupt or from a different history.
 
 use super::*;
 use crate::tests::{History, INCARNATION, store};
