@@ -17,7 +17,7 @@
 //! | `sources` | All data sources of one database value |
 //! | `scan` | Merged scans over the sources |
 //! | [`database`] | The public database value |
-//! | [`identify`], [`build`](mod@build), [`tx`], [`components`] | Identifier resolution, index jobs, transactions and raw index access |
+//! | [`identify`], [`build`](mod@build), [`tx`], [`components`] | Operations on a database value |
 
 mod attribute_columns;
 pub mod build;

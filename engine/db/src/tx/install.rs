@@ -66,10 +66,15 @@ fn unreadable(db: &Db, body: &TxBody, places: &FactPlaces, error: &Error) -> Err
         (attr::TUPLE_ATTRS, Value::Tuple(members)) => missing_member(db.schema(), members),
         _ => String::new(),
     };
-    let error = Error::new(Code::InvalidInstallAttribute, format!("{shown} is not a valid value for {name}{why}"))
-        .with("attribute", name)
-        .with("value", shown)
-        .hint("specify value types, cardinalities and uniqueness as idents; a tuple must list installed attributes or value types");
+    let error = Error::new(
+        Code::InvalidInstallAttribute,
+        format!("{shown} is not a valid value for {name}{why}"),
+    )
+    .with("attribute", name)
+    .with("value", shown)
+    .hint(
+        "use idents for types, cardinalities and uniqueness; a tuple must list installed attributes or types",
+    );
     places.of_datom(db, error, datom)
 }
 
