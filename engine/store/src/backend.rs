@@ -147,7 +147,7 @@ pub(crate) fn segment_hash(name: &str) -> Option<Hash> {
 }
 
 /// The full names of the store's own files in `roots`, `tails` or `databases`.
-pub(crate) fn files(backend: &dyn Backend, folder: &str) -> Result<Vec<String>> {
+pub(crate) fn list_files(backend: &dyn Backend, folder: &str) -> Result<Vec<String>> {
     let names = backend.names(folder)?.into_iter().map(|name| format!("{folder}/{name}"));
     Ok(names.filter(|name| owned::is_listable(name)).collect())
 }
@@ -213,7 +213,7 @@ pub(crate) fn root_hash(
 /// Lists every database that has a root, with its recorded name, if any, and its root numbers in order.
 pub(crate) fn databases(backend: &dyn Backend) -> Result<Vec<Listed>> {
     let mut found: BTreeMap<u128, BTreeSet<u64>> = BTreeMap::new();
-    for root in files(backend, "roots")? {
+    for root in list_files(backend, "roots")? {
         if let Some((incarnation, number)) = parts(&root) {
             found.entry(incarnation.0).or_default().extend(number.parse::<u64>());
         }

@@ -104,7 +104,7 @@ impl Store {
             .collect();
         let segments: BTreeSet<String> =
             self.backend.segments()?.iter().map(|found| found.hash.to_hex()).collect();
-        for file in backend::files(&*self.backend, ROOTS)? {
+        for file in backend::list_files(&*self.backend, ROOTS)? {
             let Some(said) = self.backend.text(&file)?.filter(|said| !segments.contains(said)) else {
                 continue;
             };
@@ -121,7 +121,7 @@ impl Store {
     pub(crate) fn listable(&self) -> Result<BTreeSet<String>> {
         let mut names = BTreeSet::new();
         for folder in LISTED {
-            names.extend(backend::files(&*self.backend, folder)?);
+            names.extend(backend::list_files(&*self.backend, folder)?);
         }
         Ok(names)
     }

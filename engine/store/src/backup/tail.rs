@@ -190,7 +190,7 @@ impl Store {
     /// Removes the pieces that a root covers, which an interrupted copy leaves behind, and all pieces of databases whose
     /// roots have been pruned.
     pub(crate) fn trim_tails(&self) -> Result<()> {
-        let files = backend::files(&*self.backend, FOLDER)?;
+        let files = backend::list_files(&*self.backend, FOLDER)?;
         let incarnations: HashSet<_> =
             files.iter().filter_map(|file| Some(backend::parts(file)?.0)).collect();
         incarnations.into_iter().try_for_each(|incarnation| match self.newest_state(incarnation)? {
