@@ -8,8 +8,6 @@ mod clone;
 mod cluster;
 #[cfg(feature = "dev")]
 mod config;
-#[cfg(feature = "dev")]
-mod copying;
 mod datoms;
 mod db;
 #[cfg(feature = "dev")]
@@ -24,8 +22,6 @@ mod import;
 mod index;
 mod log;
 mod manual;
-#[cfg(feature = "dev")]
-mod origin;
 mod pull;
 mod query;
 mod repl;

@@ -16,7 +16,7 @@ pub struct BackupArguments {
     pub database: Option<String>,
     /// The destination: a directory, or a URL such as s3://bucket/backups; it can hold any number of databases
     #[arg(required_unless_present = "all", value_name = "LOCATION")]
-    pub folder: Option<String>,
+    pub location: Option<String>,
     /// Back up all databases to this location
     #[arg(long, value_name = "LOCATION", conflicts_with = "database")]
     pub all: Option<String>,
@@ -28,13 +28,13 @@ pub enum BackupCommand {
     List {
         /// The directory or URL of the backup
         #[arg(value_name = "LOCATION")]
-        folder: String,
+        location: String,
     },
     /// Remove older restore points
     Prune {
         /// The directory or URL of the backup
         #[arg(value_name = "LOCATION")]
-        folder: String,
+        location: String,
         /// How many restore points to keep per database name, counting earlier databases of that name
         #[arg(long, value_name = "N", value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..))]
         keep: usize,
@@ -48,7 +48,7 @@ pub enum BackupCommand {
 pub struct RestoreArguments {
     /// The directory or URL of the backup
     #[arg(value_name = "LOCATION")]
-    pub folder: String,
+    pub location: String,
     /// The name of the database in the backup, or the id that 'annals backup list' shows for an earlier one of that name
     pub database: String,
     /// The name of the restored database [default: its name in the backup]
@@ -71,7 +71,7 @@ pub struct ForkArguments {
 pub struct VerifyArguments {
     /// The directory or URL of the backup
     #[arg(value_name = "LOCATION")]
-    pub folder: String,
+    pub location: String,
     /// Replace missing or corrupt files with copies from the cluster
     #[arg(long, alias = "mend")]
     pub repair: bool,

@@ -1,10 +1,10 @@
-//! `annals backup`, `restore` and `fork`.
+//! `annals backup`, `restore` and `fork`, and the output that all backup commands share.
 
 use std::path::Path;
 use std::process::ExitCode;
-use std::time::Duration;
+use std::sync::{Mutex, PoisonError};
 
-use annals_client::{Client, Code, Error};
+use annals_client::{Code, Error};
 use annals_db::T;
 use annals_store::{Collected, Location, Store};
 use comfy_table::Table;
@@ -12,60 +12,55 @@ use comfy_table::presets::NOTHING;
 use indicatif::HumanBytes;
 
 use super::connect;
-use super::copying::{Copied, copy_from_cluster, has_nothing};
 use crate::args::{BackupArguments, BackupCommand, ForkArguments, RestoreArguments};
-use crate::backup;
+use crate::backup::copy::{Cluster, Copied, is_empty_or_deleted};
+use crate::backup::progress::{Event, Reporter};
+use crate::backup::restore::{self, Restored};
+use crate::backup::source::Source;
+use crate::backup::{history, location, prune};
 use crate::commands::Outcome;
+use crate::failure::Failure;
 use crate::output::progress::Progress;
 use crate::output::{line, note};
 
-/// For an index job over all that is new.
-pub const PATIENCE: Duration = Duration::from_secs(3_600);
+/// The source argument that means the cluster of the profile.
+pub const CLUSTER: &str = "cluster";
 
 pub async fn run(profile: Option<&Path>, arguments: BackupArguments) -> Outcome {
     match arguments.command {
-        Some(BackupCommand::List { folder }) => {
-            return list(&backup::open(&Location::from_argument(&folder)?)?);
+        Some(BackupCommand::List { location }) => return list(&open_backup(&location)?),
+        Some(BackupCommand::Prune { location, keep, dry_run }) => {
+            return prune(&location, keep, dry_run).await;
         }
-        Some(BackupCommand::Prune { folder, keep, dry_run }) => return prune(&folder, keep, dry_run).await,
         None => {}
     }
     // clap requires either --all, or a database and a location.
-    let folder = backup::destination(&arguments.all.or(arguments.folder).unwrap_or_default())?;
-    let client = connect(profile)?;
-    let Some(database) = arguments.database else { return copy_all(profile, &client, &folder).await };
-    // A mistyped name leaves no empty backup behind.
-    if client.list_databases().await?.iter().all(|info| info.name != database) {
-        client.checkpoint(&database, PATIENCE).await?;
-    }
-    backup::begin(&folder)?;
-    tell(&database, &folder, copy_from_cluster(profile, &client, &database, &folder).await?)
+    let to = location::destination(&arguments.all.or(arguments.location).unwrap_or_default())?;
+    let (cluster, reporter) = (open_cluster(profile)?, reporter());
+    let Some(database) = arguments.database else { return back_up_all(&cluster, &to, &reporter).await };
+    cluster.expect_database(&database).await?;
+    location::create_if_missing(&to, &reporter)?;
+    print_copied(&cluster.back_up(&database, &to, &reporter).await?, &to)?;
+    Ok(ExitCode::SUCCESS)
 }
 
-async fn copy_all(profile: Option<&Path>, client: &Client, folder: &Location) -> Outcome {
-    let databases = client.list_databases().await?;
-    backup::begin(folder)?;
+async fn back_up_all(cluster: &Cluster, to: &Location, reporter: &Reporter) -> Outcome {
+    let databases = cluster.client.list_databases().await?;
+    location::create_if_missing(to, reporter)?;
     for name in databases.iter().map(|database| &database.name) {
-        match copy_from_cluster(profile, client, name, folder).await {
-            Err(error) if has_nothing(&error) => note(format_args!("skipping {name}: {}", error.message())),
-            copied => drop(tell(name, folder, copied?)?),
+        match cluster.back_up(name, to, reporter).await {
+            Err(error) if is_empty_or_deleted(&error) => {
+                note(format_args!("skipping {name}: {}", error.message()))
+            }
+            copied => print_copied(&copied?, to)?,
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn tell(database: &str, folder: &Location, Copied { t, bytes }: Copied) -> Outcome {
-    // A cluster makes its store with its first index, which this copy may have asked for.
-    backup::open(folder)?.refuse_cluster()?;
-    line(format_args!("{database} up to t {} is in {folder}; {} were new", t.0, HumanBytes(bytes)))?;
-    Ok(ExitCode::SUCCESS)
-}
-
-/// Removes older restore points, and the segments that only they need.
-async fn prune(folder: &str, keep: usize, dry_run: bool) -> Outcome {
-    let store = backup::open(&backup::destination(folder)?)?;
-    let pruned = blocking(move || backup::prune(&store, keep, Duration::ZERO, dry_run));
-    let (Collected { kept_bytes, removed, removed_bytes, .. }, retention) = pruned.await?;
+async fn prune(backup: &str, keep: usize, dry_run: bool) -> Outcome {
+    let (Collected { kept_bytes, removed, removed_bytes, .. }, retention) =
+        prune::run(&location::destination(backup)?, keep, dry_run).await?;
     for (database, kept) in retention.earlier {
         let (name, id) = (database.name, database.incarnation.to_hex());
         match kept {
@@ -86,21 +81,22 @@ fn list(store: &Store) -> Outcome {
     let mut table = Table::new();
     table.load_style(NOTHING).set_header(["database", "t", "committed"]);
     let all = store.list()?;
-    for (at, kept) in all.iter().enumerate() {
-        let is_earlier = all.get(at + 1).is_some_and(|next| next.name == kept.name);
-        let id = is_earlier.then(|| format!("an earlier one: {}", kept.incarnation.to_hex()));
-        for state in &kept.unreadable {
-            note(format_args!("{} of '{}' cannot be read: {}", state.file, kept.name, state.error.message()));
+    for (at, database) in all.iter().enumerate() {
+        let is_earlier = all.get(at + 1).is_some_and(|next| next.name == database.name);
+        let id = is_earlier.then(|| format!("an earlier one: {}", database.incarnation.to_hex()));
+        for point in &database.unreadable {
+            note(format_args!(
+                "{} of '{}' cannot be read: {}",
+                point.file,
+                database.name,
+                point.error.message()
+            ));
         }
-        let mut states: Vec<(T, i64)> = kept.roots.iter().map(|point| (point.t, point.instant)).collect();
-        if let Some(newest) = kept.last() {
-            let last = store.last_in_tail(kept.incarnation, newest.t, backup::last_t(store, kept)?)?;
-            states.extend(last.map(|last| (last.t, last.instant)));
-        }
-        for (t, committed) in states {
+        for (t, committed) in history::restore_points(store, database)? {
             let mut instant = String::new();
-            annals_edn::instant::write(&mut instant, committed).map_err(|_| malformed())?;
-            table.add_row([kept.name.clone(), t.0.to_string(), instant].into_iter().chain(id.clone()));
+            annals_edn::instant::write(&mut instant, committed)
+                .map_err(|error| Error::new(Code::Internal, error.to_string()))?;
+            table.add_row([database.name.clone(), t.0.to_string(), instant].into_iter().chain(id.clone()));
         }
     }
     line(table)?;
@@ -108,53 +104,64 @@ fn list(store: &Store) -> Outcome {
 }
 
 pub async fn restore(profile: Option<&Path>, arguments: RestoreArguments) -> Outcome {
-    let (client, store) = (connect(profile)?, backup::open(&Location::from_argument(&arguments.folder)?)?);
-    let kept = backup::find(&store, &arguments.database)?;
-    let name = arguments.name.unwrap_or_else(|| kept.name.clone());
-    let scratch = tempfile::tempdir().map_err(|error| Error::new(Code::Storage, error.to_string()))?;
-    // What is made anew lies in the scratch folder, and names what the backup has.
-    let both = Store::own(scratch.path(), backup::of_store(&store))?;
-    let made = both.clone();
-    let root = blocking(move || {
-        let t = match arguments.t {
-            Some(t) => T(t),
-            // What is lost at the end is not passed over in silence.
-            None => {
-                store.cut_short()?.remove(&kept.incarnation).map_or(Ok(()), Err)?;
-                backup::newest(&kept).and_then(|_| store.verify_tail(kept.incarnation))?
-            }
-        };
-        backup::root_at(&store, &made, &kept, t)
-    });
-    let root = root.await?;
-    let bar = progress();
-    backup::give(&client, &both, root, |bytes| bar.inc(bytes)).await?;
-    bar.finish_and_clear();
-    let info = client.restore_database(&name, root.0.to_vec().into(), PATIENCE).await?;
-    line(format_args!("{name} is there, as at t {}; {} were sent", info.t, HumanBytes(bar.position())))?;
+    let (client, store) = (connect(profile)?, open_backup(&arguments.location)?);
+    let database = restore::find(&store, &arguments.database)?;
+    let name = arguments.name.unwrap_or_else(|| database.name.clone());
+    let Restored { t, bytes } =
+        restore::run(&client, store, database, &name, arguments.t.map(T), &reporter()).await?;
+    line(format_args!("{name} is there, as at t {t}; {} were sent", HumanBytes(bytes)))?;
     Ok(ExitCode::SUCCESS)
 }
 
-pub async fn fork(profile: Option<&Path>, arguments: ForkArguments) -> Outcome {
-    let client = connect(profile)?;
-    let info = client.checkpoint(&arguments.database, PATIENCE).await?;
-    let made = client.restore_database(&arguments.name, info.root_hash, PATIENCE).await?;
-    line(format_args!("{} begins as {} at t {}", arguments.name, arguments.database, made.t))?;
+pub async fn fork(profile: Option<&Path>, ForkArguments { database, name }: ForkArguments) -> Outcome {
+    let t = restore::fork(&connect(profile)?, &database, &name).await?;
+    line(format_args!("{name} begins as {database} at t {t}"))?;
     Ok(ExitCode::SUCCESS)
 }
 
-pub fn malformed() -> Error {
-    Error::new(Code::Internal, "the response contains no valid root")
+/// Opens a source argument: [`CLUSTER`], or the location of a store or backup.
+pub fn open_source(profile: Option<&Path>, from: &str) -> Result<Source, Error> {
+    match from {
+        CLUSTER => open_cluster(profile).map(Source::Cluster),
+        backup => open_backup(backup).map(Source::Store),
+    }
 }
 
-pub async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, Error> + Send + 'static,
-) -> Result<T, Error> {
-    let done = tokio::task::spawn_blocking(work).await;
-    done.unwrap_or_else(|panic| Err(Error::new(Code::Internal, panic.to_string())))
+fn open_cluster(profile: Option<&Path>) -> Result<Cluster, Error> {
+    Ok(Cluster { profile: profile.map(Path::to_path_buf), client: connect(profile)? })
 }
 
-/// Counts bytes.
-pub fn progress() -> Progress {
-    Progress::start(None, "{spinner} {bytes}, {bytes_per_sec}", String::new())
+fn open_backup(argument: &str) -> Result<Store, Error> {
+    location::open(&Location::from_argument(argument)?)
+}
+
+/// Prints the result of copying one database. Scripts parse this line.
+pub fn print_copied(Copied { name, t, bytes }: &Copied, to: &Location) -> Result<(), Failure> {
+    Ok(line(format_args!("{name} up to t {} is in {to}; {} were new", t.0, HumanBytes(*bytes)))?)
+}
+
+/// Shows transfers as a progress bar, and prints all other events to standard error.
+pub fn reporter() -> Reporter {
+    let bar = Mutex::new(None);
+    Reporter::new(move |event| show(event, &mut bar.lock().unwrap_or_else(PoisonError::into_inner)))
+}
+
+fn show(event: Event<'_>, bar: &mut Option<Progress>) {
+    match event {
+        Event::TransferStarted => {
+            *bar = Some(Progress::start(None, "{spinner} {bytes}, {bytes_per_sec}", String::new()))
+        }
+        Event::Transferred(bytes) => bar.iter().for_each(|bar| bar.inc(bytes)),
+        Event::TransferEnded => *bar = None,
+        Event::CreatingBackup(to) => note(format_args!("there is no backup in {to} yet; creating one")),
+        Event::WaitingForPrune => note("waiting for a prune of the destination to finish"),
+        Event::DestinationAhead { database, t } => {
+            note(format_args!("the destination already has {database} beyond t {}", t.0))
+        }
+        Event::Recopying { database, cause } => {
+            note(format_args!("copying {database} again: {}", cause.message()))
+        }
+        Event::RecopyFailed(error) => note(error.message()),
+        Event::PruneDeferred(error) => note(format_args!("cannot prune yet: {}", error.message())),
+    }
 }

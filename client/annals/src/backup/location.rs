@@ -1,0 +1,75 @@
+//! Opens and creates backups, and connects them to a source of missing segments.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use annals_client::{Code, Error, Profile};
+use annals_store::{Location, Others, Store};
+use annals_transport::{SegmentSource, TlsFiles, TlsIdentity};
+use tokio::sync::watch;
+
+use super::progress::{Event, Reporter};
+
+/// Parses a location that a command writes to.
+pub fn destination(argument: &str) -> Result<Location, Error> {
+    let location = Location::from_argument(argument)?;
+    location.expect_writable()?;
+    Ok(location)
+}
+
+/// Opens an existing backup.
+pub fn open(location: &Location) -> Result<Store, Error> {
+    let store = Store::open(&location.url())?;
+    if store.is_there()? {
+        return Ok(store);
+    }
+    Err(Error::new(Code::FileNotFound, format!("there is no backup in {location}"))
+        .hint("'annals backup DATABASE LOCATION' creates one"))
+}
+
+/// Prepares a location for copying, and creates a backup there if it has none.
+pub fn create_if_missing(location: &Location, reporter: &Reporter) -> Result<(), Error> {
+    let store = Store::open(&location.url())?;
+    store.refuse_cluster()?;
+    store.refuse_foreign_listing()?;
+    if !store.is_there()? {
+        reporter.report(Event::CreatingBackup(location));
+        store.put_listing()?;
+    }
+    Ok(())
+}
+
+/// Opens an existing backup that fetches missing segments from `source`. `count` receives the size of each.
+pub(super) fn open_fetching(
+    location: &Location,
+    source: Arc<Others>,
+    count: impl Fn(u64) + Send + Sync + 'static,
+) -> Result<Store, Error> {
+    let url = location.url();
+    if !Store::open(&url)?.is_there()? {
+        let message = format!("the backup in {location} has disappeared");
+        return Err(Error::new(Code::Storage, message).hint("check that it is mounted"));
+    }
+    let counted = move |names: &[_]| {
+        let found = source(names)?;
+        found.iter().for_each(|(_, stored)| count(stored.len() as u64));
+        Ok(found)
+    };
+    Store::own_at(&url, Arc::new(counted))
+}
+
+/// Fetches segments from the transactors of a profile.
+pub(super) fn cluster_segments(profile: Option<&Path>) -> Result<Arc<Others>, Error> {
+    let Profile { ca, cert, key, transactors, .. } = Profile::find(profile)?;
+    let identity = TlsIdentity::load(TlsFiles { ca, cert, key })?;
+    let (_, nodes) = watch::channel(transactors);
+    let source =
+        SegmentSource::new(identity, nodes).map_err(|error| Error::new(Code::Internal, error.to_string()))?;
+    Ok(Arc::new(move |names| source.fetch(names)))
+}
+
+/// Fetches segments from a store.
+pub(super) fn store_segments(store: &Store) -> Arc<Others> {
+    let store = store.clone();
+    Arc::new(move |names| store.lend(names))
+}

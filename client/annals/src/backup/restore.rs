@@ -1,0 +1,164 @@
+//! Creates a database from a backup, at any t that the backup covers, or as a fork of another database.
+
+use annals_client::{Client, Code, Error};
+use annals_db::build::build;
+use annals_db::segment::{Base, Build, Hash};
+use annals_db::{Db, Lineage, T};
+use annals_store::{Kept, Store};
+
+use super::progress::Reporter;
+use super::{INDEX_TIMEOUT, blocking, location};
+
+/// The size at which a batch of segments is sent to the cluster.
+const UPLOAD_BYTES: usize = 8 << 20;
+/// The number of transactions that are read from the log at a time.
+const LOG_BATCH: usize = 1_000;
+/// The size at which replayed transactions are indexed, which bounds memory use.
+const NOVELTY_BYTES: usize = 64 << 20;
+
+/// The result of a restore.
+pub struct Restored {
+    /// The last transaction of the new database.
+    pub t: u64,
+    /// The size of the segments that were uploaded.
+    pub bytes: u64,
+}
+
+/// Restores `database` from `store` under `name`, up to transaction `t` or else to its end.
+pub async fn run(
+    client: &Client,
+    store: Store,
+    database: Kept,
+    name: &str,
+    t: Option<T>,
+    reporter: &Reporter,
+) -> Result<Restored, Error> {
+    let directory = tempfile::tempdir().map_err(|error| Error::new(Code::Storage, error.to_string()))?;
+    // Rebuilt segments are written to a temporary store, and refer to segments of the backup.
+    let scratch = Store::own(directory.path(), location::store_segments(&store))?;
+    let target = scratch.clone();
+    let root = blocking(move || {
+        let t = t.map_or_else(|| verified_end(&store, &database), Ok)?;
+        root_at(&store, &target, &database, t)
+    });
+    let root = root.await?;
+    let transfer = reporter.start_transfer();
+    upload(client, &scratch, root, transfer.counter()).await?;
+    let bytes = transfer.finish();
+    let info = client.restore_database(name, root.0.to_vec().into(), INDEX_TIMEOUT).await?;
+    Ok(Restored { t: info.t, bytes })
+}
+
+/// Creates the database `name` from the current state of `database`, sharing its segments. Returns the t of the fork.
+pub async fn fork(client: &Client, database: &str, name: &str) -> Result<u64, Error> {
+    let info = client.checkpoint(database, INDEX_TIMEOUT).await?;
+    Ok(client.restore_database(name, info.root_hash, INDEX_TIMEOUT).await?.t)
+}
+
+/// The newest database called `name`, or the one whose incarnation is `name` in hexadecimal.
+pub fn find(store: &Store, name: &str) -> Result<Kept, Error> {
+    let all = store.list()?;
+    let names: Vec<&str> = all.iter().map(|database| database.name.as_str()).collect();
+    let message = format!("the backup has no database '{name}'");
+    let none = || Error::new(Code::DbNotFound, message).hint(format!("it contains: {}", names.join(", ")));
+    all.iter()
+        .rfind(|database| database.name == name || database.incarnation.to_hex() == name)
+        .cloned()
+        .ok_or_else(none)
+}
+
+/// The last t of `database`. Fails if its newest files are lost, so that an older state is never restored silently.
+fn verified_end(store: &Store, database: &Kept) -> Result<T, Error> {
+    store.cut_short()?.remove(&database.incarnation).map_or(Ok(()), Err)?;
+    newest_root(database).and_then(|_| store.verify_tail(database.incarnation))
+}
+
+/// The newest root of `database`.
+pub(super) fn newest_root(database: &Kept) -> Result<Hash, Error> {
+    let last = database.last();
+    let newer = database.unreadable.iter().rfind(|point| last.is_none_or(|last| point.number > last.number));
+    match (newer, last) {
+        (None, Some(last)) => Ok(last.root),
+        (None, None) => {
+            Err(Error::new(Code::DataLoss, "the backup has no restore point of that database left"))
+        }
+        (Some(point), last) => {
+            let (code, why) = (point.error.code(), point.error.message());
+            let message = format!("the newest restore point of '{}' cannot be read: {why}", database.name);
+            let older =
+                last.map_or_else(String::new, |last| format!("; '--t {}' restores an older one", last.t.0));
+            Err(Error::new(code, message)
+                .hint(format!("'annals verify --repair' fetches missing files{older}")))
+        }
+    }
+}
+
+/// The root of `database` after transaction `t`. If that is not a restore point, the root is built in `scratch` from an
+/// older restore point and the log.
+fn root_at(store: &Store, scratch: &Store, database: &Kept, t: T) -> Result<Hash, Error> {
+    let older = database.roots.iter().rfind(|root| root.t <= t);
+    if let Some(older) = older.filter(|older| older.t == t) {
+        return Ok(older.root);
+    }
+    let latest = match database.last().filter(|newest| (1..=newest.t.0).contains(&t.0)) {
+        Some(newest) => Some(Db::open(store.open_root(database.incarnation, newest.root)?.0)),
+        None => store.open_newest(database.incarnation)?.map(|(db, _)| db),
+    };
+    let last = latest.as_ref().map_or(0, |db| db.basis().0);
+    let latest = latest.filter(|_| (1..=last).contains(&t.0)).ok_or_else(|| {
+        Error::new(
+            Code::InvalidArgument,
+            format!("the backup of '{}' has t 1 to {last}, not {}", database.name, t.0),
+        )
+    })?;
+
+    // Excised datoms are removed from the log, so it cannot be replayed onto a restore point that still has them.
+    let excised = latest.last_excision()?;
+    let older = older.filter(|older| older.t >= excised);
+    let (mut db, mut lineage) = match older {
+        Some(older) => {
+            let (base, lineage) = store.open_root(database.incarnation, older.root)?;
+            (Db::open(base), lineage)
+        }
+        None => (Db::empty(database.incarnation, latest.options()), Lineage::default()),
+    };
+    let index = |db: &Db, lineage| {
+        let options = Build { incarnation: database.incarnation, raft_index: db.basis().0 };
+        build(db, options, lineage, &mut scratch.sink())
+    };
+    let mut novelty = 0;
+    while db.basis() < t {
+        let next = T(db.basis().0 + 1);
+        for body in latest.log(next, T(t.0 + 1), LOG_BATCH)? {
+            let encoded = body.encode();
+            novelty += encoded.len();
+            lineage = lineage.next(&encoded);
+            db = db.apply(&body)?;
+        }
+        if novelty >= NOVELTY_BYTES {
+            novelty = 0;
+            db = Db::open(scratch.open_root(database.incarnation, index(&db, lineage)?)?.0);
+        }
+    }
+    index(&db, lineage)
+}
+
+/// Uploads the segments under `root` that the cluster is missing. `count` receives the size of each.
+async fn upload(client: &Client, store: &Store, root: Hash, count: impl Fn(u64)) -> Result<(), Error> {
+    let all = Base::open(root, store.port())?.reachable()?;
+    let names: Vec<_> = all.iter().map(|hash| hash.0.to_vec().into()).collect();
+    let (mut batch, mut bytes) = (Vec::new(), 0);
+    for name in client.lacking_segments(&names).await? {
+        let hash = <[u8; 32]>::try_from(&name[..]).map(Hash);
+        let hash = hash.map_err(|_| Error::new(Code::Internal, "the response contains a malformed hash"))?;
+        let stored = store.stored_anywhere(&hash)?;
+        count(stored.len() as u64);
+        bytes += stored.len();
+        batch.push(stored);
+        if bytes >= UPLOAD_BYTES {
+            client.give_segments(std::mem::take(&mut batch)).await?;
+            bytes = 0;
+        }
+    }
+    if batch.is_empty() { Ok(()) } else { client.give_segments(batch).await }
+}

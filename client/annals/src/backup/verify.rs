@@ -1,0 +1,87 @@
+//! Reads every file of a store or backup, and replaces those that are missing or corrupt.
+
+use annals_client::{Code, Error};
+use annals_db::segment::Hash;
+use annals_store::{Location, Store};
+
+use super::progress::Reporter;
+use super::source::{Source, broken_tails};
+use super::{blocking, location};
+
+/// The result of one pass over a store.
+#[derive(Default)]
+pub struct Verification {
+    /// The number of intact segments.
+    pub segments: u64,
+    /// Their total size.
+    pub bytes: u64,
+    /// One message per missing or corrupt file.
+    pub problems: Vec<String>,
+    roots: Vec<Hash>,
+    corrupt: Vec<Hash>,
+}
+
+/// Checks the names, tails, roots and segments of `backup`.
+pub async fn check(backup: &Location, reporter: &Reporter) -> Result<Verification, Error> {
+    let (store, reporter) = (location::open(backup)?, reporter.clone());
+    blocking(move || {
+        let mut result = Verification::default();
+        let names = store.verify_names()?;
+        let tails = broken_tails(&store)?.into_iter().map(|(_, error)| error);
+        result.problems.extend(names.into_iter().chain(tails).map(|error| error.message().to_owned()));
+        result.read_roots(&store)?;
+        let transfer = reporter.start_transfer();
+        let on_problem = |hash: &Hash, error: &Error| {
+            result.problems.push(format!("{hash}: {}", error.message()));
+            result.corrupt.extend((error.code() == Code::DataLoss).then_some(*hash));
+        };
+        (result.segments, result.bytes) =
+            store.verify_telling(&result.roots, transfer.counter(), on_problem)?;
+        Ok(result)
+    })
+    .await
+}
+
+/// Repairs the database names and the listing of `backup`, which needs no source.
+pub async fn repair_names(backup: &Location) -> Result<(), Error> {
+    let store = location::open(backup)?;
+    blocking(move || store.mend_names()).await.map(drop)
+}
+
+/// Replaces the files that [`check`] found missing or corrupt with copies from `source`.
+pub async fn repair_files(
+    backup: &Location,
+    Verification { corrupt, roots, .. }: Verification,
+    source: &Source,
+    reporter: &Reporter,
+) -> Result<(), Error> {
+    let transfer = reporter.start_transfer();
+    let store = location::open_fetching(backup, source.segments()?, transfer.counter())?;
+    blocking(move || {
+        corrupt.iter().try_for_each(|hash| store.set_aside(hash))?;
+        roots.into_iter().try_for_each(|root| match store.fill(root, true) {
+            // The next check reports the segments that the source does not have either.
+            Err(error) if error.code() == Code::SegmentUnavailable => Ok(()),
+            filled => filled,
+        })
+    })
+    .await?;
+    drop(transfer);
+    source.repair_ends(backup, reporter).await
+}
+
+impl Verification {
+    fn read_roots(&mut self, store: &Store) -> Result<(), Error> {
+        for listed in store.databases()? {
+            for number in listed.numbers {
+                match store.root(listed.incarnation, number) {
+                    Err(error) if error.code() == Code::DataLoss => {
+                        self.problems.push(error.message().to_owned())
+                    }
+                    root => self.roots.extend(root?),
+                }
+            }
+        }
+        Ok(())
+    }
+}
