@@ -20,7 +20,7 @@ pub use backup::{
     BackupArguments, BackupCommand, CloneArguments, FollowArguments, ForkArguments, RestoreArguments,
     StoreCommand, VerifyArguments,
 };
-pub use certs::{CertCommand, CertLife, CertPlace, ClientRole};
+pub use certs::{CertCommand, CertDirectory, CertValidity, ClientRole};
 pub use files::{ExportArguments, FileFormat, ImportArguments};
 pub use repl::ReplArguments;
 #[cfg(feature = "dev")]
@@ -162,7 +162,7 @@ pub enum Command {
     /// Write the manual pages of all commands
     Man {
         /// Where to: a folder, which is made if there is none
-        folder: PathBuf,
+        directory: PathBuf,
     },
 }
 
@@ -288,7 +288,7 @@ pub enum ClusterCommand {
         /// Its number
         node: u64,
         #[command(flatten)]
-        patience: Patience,
+        wait: WaitArguments,
     },
     /// Take a member out of the group; stop its process afterwards
     Remove {
@@ -311,7 +311,7 @@ pub enum ClusterCommand {
         #[arg(value_name = "HOST:PORT")]
         address: Option<String>,
         #[command(flatten)]
-        patience: Patience,
+        wait: WaitArguments,
     },
     /// Hand leadership to another member
     Transfer {
@@ -321,7 +321,7 @@ pub enum ClusterCommand {
 }
 
 #[derive(Args)]
-pub struct Patience {
+pub struct WaitArguments {
     /// Give up waiting after this long; the group goes on filling the member: 30s, 10m
     #[arg(long, value_name = "D", value_parser = duration, default_value = "10m")]
     pub timeout: Duration,
@@ -362,7 +362,7 @@ pub struct PageArguments {
 
 /// What is asked of which database.
 #[derive(Args)]
-pub struct AskArguments {
+pub struct QueryRequestArguments {
     /// The database, which is the query's $
     pub database: String,
     /// The query: EDN, vector or map form
@@ -382,7 +382,7 @@ pub struct AskArguments {
 #[derive(Args)]
 pub struct QueryArguments {
     #[command(flatten)]
-    pub asked: AskArguments,
+    pub request: QueryRequestArguments,
     /// How the answer is printed [default: table on a terminal, else edn]
     #[arg(long, value_enum)]
     pub format: Option<Format>,
@@ -394,7 +394,7 @@ pub struct QueryArguments {
 #[derive(Args)]
 pub struct ExplainArguments {
     #[command(flatten)]
-    pub asked: AskArguments,
+    pub request: QueryRequestArguments,
     /// Run the query to its end, drop its rows, and show rows, time and segments of each step
     #[arg(long)]
     pub analyze: bool,

@@ -47,14 +47,14 @@ use tokio::runtime::Builder;
 
 use crate::args::{Arguments, Command, LogFormat, PageArguments, ViewArguments};
 use crate::failure::Failure;
-use crate::output::note;
 #[cfg(feature = "dev")]
-use crate::unserved::Unserved;
+use crate::offline::OfflineServer;
+use crate::output::note;
 
 /// How long the transactors may take to answer before the peer servers are asked; an election is shorter.
-const GROUP_PATIENCE: Duration = Duration::from_secs(3);
+const TRANSACTOR_TIMEOUT: Duration = Duration::from_secs(3);
 /// The same before a read, which is kept waiting for so long whenever the group cannot answer.
-const CATCH_UP: Duration = Duration::from_secs(1);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What a command ends with.
 pub type Outcome = Result<ExitCode, Failure>;
@@ -85,12 +85,12 @@ fn internal(error: std::io::Error) -> Error {
 
 async fn dispatch(arguments: Arguments) -> Outcome {
     #[cfg(feature = "dev")]
-    let unserved = match &arguments.store[..] {
+    let offline = match &arguments.store[..] {
         [] => None,
-        stores => Some(Unserved::start(stores).await?),
+        stores => Some(OfflineServer::start(stores).await?),
     };
     #[cfg(feature = "dev")]
-    let profile = unserved.as_ref().map(Unserved::profile).or(arguments.profile);
+    let profile = offline.as_ref().map(OfflineServer::profile).or(arguments.profile);
     #[cfg(not(feature = "dev"))]
     let profile = arguments.profile;
     let profile = profile.as_deref();
@@ -104,7 +104,7 @@ async fn dispatch(arguments: Arguments) -> Outcome {
         #[cfg(feature = "dev")]
         Command::Config { command } => config::run(command),
         #[cfg(feature = "dev")]
-        Command::Doctor(told) => doctor::run(&told).await,
+        Command::Doctor(settings) => doctor::run(&settings).await,
         #[cfg(feature = "dev")]
         Command::Backup(command) => backup::run(profile, command).await,
         #[cfg(feature = "dev")]
@@ -138,7 +138,7 @@ async fn dispatch(arguments: Arguments) -> Outcome {
         Command::Log(command) => log::run(&connect(profile)?, &command).await,
         Command::Status { format } => status::run(&connect(profile)?, format).await,
         Command::Completions { shell } => manual::completions(shell),
-        Command::Man { folder } => manual::pages(&folder),
+        Command::Man { directory } => manual::pages(&directory),
     }
 }
 
@@ -166,7 +166,7 @@ async fn from_group_or_peers<T>(
     group: impl Future<Output = annals_client::Result<T>>,
     peers: impl Future<Output = annals_client::Result<T>>,
 ) -> Result<T, Error> {
-    let why = match tokio::time::timeout(GROUP_PATIENCE, group).await {
+    let why = match tokio::time::timeout(TRANSACTOR_TIMEOUT, group).await {
         Ok(Ok(answer)) => return Ok(answer),
         // The profile names none.
         Ok(Err(error)) if error.code() == Code::Config => error.message().to_string(),
@@ -192,7 +192,7 @@ fn connect(profile: Option<&Path>) -> Result<Client, Error> {
 /// written, at any peer server. Reads go on without the group too.
 async fn catch_up(client: &Client, database: &str) {
     // Whatever else is wrong, the read tells.
-    if let Err(error) = client.sync(database, None, CATCH_UP).await
+    if let Err(error) = client.sync(database, None, CATCH_UP_TIMEOUT).await
         && matches!(error.kind(), Kind::Unavailable | Kind::Interrupted)
     {
         note("the group has not said what is newest: an answer may be older");

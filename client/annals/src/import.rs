@@ -9,15 +9,15 @@
 //! A file is imported once, or repeatedly if that cannot create duplicates ([`runs`]).
 //!
 //! Records are parsed on a separate thread ([`prepare`]) and sent in one transaction stream ([`send`]). A file whose
-//! records refer to each other by local names is sent in [`stages`]. Rejected records are counted ([`refusals`]) and
-//! written to a file for correction ([`kept`]).
+//! records refer to each other by local names is sent in [`stages`]. Rejected records are counted ([`rejections`]) and
+//! written to a file for correction ([`rejects_file`]).
 
 pub mod describe;
 pub mod file;
-pub mod kept;
 pub mod plan;
 pub mod prepare;
-pub mod refusals;
+pub mod rejections;
+pub mod rejects_file;
 pub mod runs;
 pub mod send;
 pub mod stages;

@@ -14,9 +14,9 @@ use crate::output::shell::word;
 pub fn check(args: &[String]) -> Result<(), Failure> {
     for (at, text) in args.iter().enumerate() {
         if let Err(error) = read_one(text) {
-            let told = Error::new(error.code(), format!("argument {}: {}", at + 1, error.message()));
-            let told = error.span().map_or(told.clone(), |span| told.at(span));
-            return Err(Failure::in_source(told.hint(written(text)), text));
+            let numbered = Error::new(error.code(), format!("argument {}: {}", at + 1, error.message()));
+            let numbered = error.span().map_or(numbered.clone(), |span| numbered.at(span));
+            return Err(Failure::in_source(numbered.hint(written(text)), text));
         }
     }
     Ok(())
@@ -29,8 +29,8 @@ pub fn check(args: &[String]) -> Result<(), Failure> {
 pub fn check_entity(text: &str) -> Result<(), Failure> {
     let Err(error) = read_one(text) else { return Ok(()) };
     let meant = lookup_ref(text).map(|form| format!("a lookup ref is written {form}: {}", word(&form)));
-    let told = if let Some(hint) = meant { error.hint(hint) } else { error };
-    Err(Failure::in_source(told, text))
+    let error = if let Some(hint) = meant { error.hint(hint) } else { error };
+    Err(Failure::in_source(error, text))
 }
 
 /// An attribute and a value without the brackets around them, with these.

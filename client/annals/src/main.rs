@@ -9,10 +9,10 @@ mod failure;
 mod import;
 mod inputs;
 mod interrupt;
+#[cfg(feature = "dev")]
+mod offline;
 mod output;
 mod point;
-#[cfg(feature = "dev")]
-mod unserved;
 
 use std::process::ExitCode;
 

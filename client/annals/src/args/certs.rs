@@ -12,7 +12,7 @@ pub enum CertCommand {
         #[arg(long, value_name = "ID", default_value = "annals")]
         cluster: String,
         #[command(flatten)]
-        place: CertPlace,
+        directory: CertDirectory,
     },
     /// Make a certificate for a transactor or a peer server
     Node {
@@ -22,9 +22,9 @@ pub enum CertCommand {
         #[arg(long, value_name = "HOST", default_values = ["localhost", "127.0.0.1", "::1"])]
         host: Vec<String>,
         #[command(flatten)]
-        life: CertLife,
+        validity: CertValidity,
         #[command(flatten)]
-        place: CertPlace,
+        directory: CertDirectory,
     },
     /// Make a certificate for a client
     Client {
@@ -37,9 +37,9 @@ pub enum CertCommand {
         #[arg(long, value_name = "NAME", num_args = 1..)]
         database: Vec<String>,
         #[command(flatten)]
-        life: CertLife,
+        validity: CertValidity,
         #[command(flatten)]
-        place: CertPlace,
+        directory: CertDirectory,
     },
 }
 
@@ -51,14 +51,14 @@ pub enum ClientRole {
 }
 
 #[derive(Args)]
-pub struct CertLife {
+pub struct CertValidity {
     /// How many days it is valid
     #[arg(long, value_name = "N", default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..=3650))]
     pub days: u32,
 }
 
 #[derive(Args)]
-pub struct CertPlace {
+pub struct CertDirectory {
     /// The folder of the authority, and where the new files go
     #[arg(long, value_name = "DIR", default_value = "pki")]
     pub dir: PathBuf,

@@ -18,7 +18,7 @@ pub struct ProcessSettings {
 #[derive(Args)]
 pub struct ServerArguments {
     #[command(flatten)]
-    pub told: ProcessSettings,
+    pub settings: ProcessSettings,
     /// Stop when standard input closes, as a child of 'annals dev' does
     #[arg(long, hide = true)]
     pub stop_with_input: bool,

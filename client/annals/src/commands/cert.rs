@@ -6,35 +6,38 @@ use std::time::Duration;
 use annals_transport::identity::Role;
 use annals_transport::{Authority, Identity, TlsFiles};
 
-use crate::args::{CertCommand, CertLife, CertPlace, ClientRole};
+use crate::args::{CertCommand, CertDirectory, CertValidity, ClientRole};
 use crate::commands::Outcome;
 use crate::output::{line, note};
 
 pub fn run(command: CertCommand) -> Outcome {
     match command {
-        CertCommand::Ca { cluster, place: CertPlace { dir } } => {
+        CertCommand::Ca { cluster, directory: CertDirectory { dir } } => {
             let authority = Authority::create(&dir, &cluster)?;
             line(authority.certificate().display())?;
         }
-        CertCommand::Node { name, host, life, place } => {
-            let authority = Authority::open(&place.dir)?.lasting(life_of(&life));
+        CertCommand::Node { name, host, validity, directory } => {
+            let authority = Authority::open(&directory.dir)?.lasting(duration_of(&validity));
             let (identity, stem) = (Identity::node(authority.cluster(), &name)?, format!("node-{name}"));
-            let mut hosts = authority.hosts_of(&identity, &place.dir, &stem);
+            let mut hosts = authority.hosts_of(&identity, &directory.dir, &stem);
             hosts.extend(host);
-            announce(&authority.issue(&identity, &hosts, &place.dir, &stem)?, &life)?;
+            announce(&authority.issue(&identity, &hosts, &directory.dir, &stem)?, &validity)?;
         }
-        CertCommand::Client { name, role, database, life, place } => {
-            let authority = Authority::open(&place.dir)?.lasting(life_of(&life));
+        CertCommand::Client { name, role, database, validity, directory } => {
+            let authority = Authority::open(&directory.dir)?.lasting(duration_of(&validity));
             let identity = Identity::client(authority.cluster(), &name, &[role_of(role)])?;
             let identity = identity.limited_to(&database)?;
-            announce(&authority.issue(&identity, &[], &place.dir, &format!("client-{name}"))?, &life)?;
+            announce(
+                &authority.issue(&identity, &[], &directory.dir, &format!("client-{name}"))?,
+                &validity,
+            )?;
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn life_of(life: &CertLife) -> Duration {
-    Duration::from_secs(u64::from(life.days) * 86_400)
+fn duration_of(validity: &CertValidity) -> Duration {
+    Duration::from_secs(u64::from(validity.days) * 86_400)
 }
 
 fn role_of(role: ClientRole) -> Role {
@@ -45,7 +48,7 @@ fn role_of(role: ClientRole) -> Role {
     }
 }
 
-fn announce(files: &TlsFiles, life: &CertLife) -> std::io::Result<()> {
-    note(format_args!("valid for {} days", life.days));
+fn announce(files: &TlsFiles, validity: &CertValidity) -> std::io::Result<()> {
+    note(format_args!("valid for {} days", validity.days));
     line(format_args!("{}\n{}", files.cert.display(), files.key.display()))
 }

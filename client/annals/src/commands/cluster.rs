@@ -16,17 +16,18 @@ use crate::output::line;
 use crate::output::progress::Progress;
 
 /// While another change of the members is under way.
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
 pub async fn run(client: &Client, command: ClusterCommand) -> Outcome {
     match command {
         ClusterCommand::Status { format } => status(client, format).await?,
         ClusterCommand::Add { node, address } => {
-            waiting(format!("adding node {node} at {address}"), client.add_member(node, &address)).await?;
+            with_spinner(format!("adding node {node} at {address}"), client.add_member(node, &address))
+                .await?;
             line(format_args!("node {node} is being filled; then: annals cluster promote {node}"))?;
         }
-        ClusterCommand::Promote { node, patience } => {
-            waiting(format!("node {node} is catching up"), client.promote_member(node, patience.timeout))
+        ClusterCommand::Promote { node, wait } => {
+            with_spinner(format!("node {node} is catching up"), client.promote_member(node, wait.timeout))
                 .await?;
             line(format_args!("node {node} votes"))?;
         }
@@ -35,9 +36,9 @@ pub async fn run(client: &Client, command: ClusterCommand) -> Outcome {
             line(format_args!("node {node} is no member any more; stop its process"))?;
         }
         ClusterCommand::Shrink { last } => shrink(client, last).await?,
-        ClusterCommand::Replace { node, address, patience } => {
-            let replaced = client.replace_member(node, address.as_deref(), patience.timeout);
-            waiting(format!("replacing node {node}"), replaced).await?;
+        ClusterCommand::Replace { node, address, wait } => {
+            let replaced = client.replace_member(node, address.as_deref(), wait.timeout);
+            with_spinner(format!("replacing node {node}"), replaced).await?;
             line(format_args!("node {node} is filled and in its place"))?;
         }
         ClusterCommand::Transfer { node } => {
@@ -49,7 +50,7 @@ pub async fn run(client: &Client, command: ClusterCommand) -> Outcome {
 }
 
 /// Shows `what` and the elapsed time on a terminal until `call` ends.
-async fn waiting<T>(what: String, call: impl Future<Output = T>) -> T {
+async fn with_spinner<T>(what: String, call: impl Future<Output = T>) -> T {
     let _progress = Progress::start(None, "{spinner} {msg} ({elapsed})", what);
     call.await
 }
@@ -65,7 +66,7 @@ async fn shrink(client: &Client, last: u64) -> Result<(), crate::failure::Failur
                 // Another one that does the same was faster.
                 Code::MemberNotFound => break,
                 // The group ends a change that is under way by itself.
-                Code::MembershipChanging => tokio::time::sleep(PAUSE).await,
+                Code::MembershipChanging => tokio::time::sleep(RETRY_BACKOFF).await,
                 _ => return Err(error.into()),
             }
         }

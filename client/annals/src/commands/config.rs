@@ -18,12 +18,12 @@ pub fn run(command: ConfigCommand) -> Outcome {
         ConfigCommand::Show(arguments) => {
             let (kind, settings) = settings(&arguments)?;
             print(shown(kind, &settings)?)?;
-            tell_doubts(kind, &settings);
+            print_warnings(kind, &settings);
         }
         ConfigCommand::Explain { key } => print(explained(&key)?)?,
         ConfigCommand::Check(arguments) => {
             let (kind, settings) = settings(&arguments)?;
-            tell_doubts(kind, &settings);
+            print_warnings(kind, &settings);
             check(kind, &settings)?;
             line(format_args!("{} is in order", kind.title()))?;
         }
@@ -57,12 +57,12 @@ pub fn guessed(file: Option<&Path>) -> Result<Kind, Error> {
         ("cluster_id", Kind::Transactor),
     ];
     let file = file.map(Settings::file).transpose()?;
-    let is_said = |key: &str| match &file {
+    let is_set = |key: &str| match &file {
         Some(settings) => settings.said(key).map(|said| said.is_some()),
         None => Ok(false),
     };
     for (key, kind) in OWN {
-        if is_said(key)? || std::env::var_os(manual::variable(key)).is_some() {
+        if is_set(key)? || std::env::var_os(manual::variable(key)).is_some() {
             return Ok(kind);
         }
     }
@@ -79,7 +79,7 @@ pub fn check(kind: Kind, settings: &Settings) -> Result<(), Error> {
     }
 }
 
-fn tell_doubts(kind: Kind, settings: &Settings) {
+fn print_warnings(kind: Kind, settings: &Settings) {
     settings.doubts(kind).iter().for_each(|doubt| note(format_args!("warning: {doubt}")));
 }
 

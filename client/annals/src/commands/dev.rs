@@ -22,7 +22,7 @@ use crate::output::shell;
 use layout::Layout;
 
 /// How long a cluster that is told to stop may take to name its leader.
-const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub async fn run(arguments: DevArguments) -> Outcome {
     let started = Instant::now();
@@ -91,7 +91,7 @@ impl Running {
 /// Where the leader listens, if the cluster can say so at once.
 async fn leader(layout: &Layout) -> Option<String> {
     let client = Client::new(&Profile::load(&layout.profile_file()).ok()?).ok()?;
-    let status = tokio::time::timeout(ASK_TIMEOUT, client.status()).await.ok()?.ok()?;
+    let status = tokio::time::timeout(STATUS_TIMEOUT, client.status()).await.ok()?.ok()?;
     let leader = status.members.iter().find(|member| member.id == status.leader_id.to_string())?;
     Some(leader.endpoint.clone())
 }

@@ -6,7 +6,7 @@
 
 mod certificate;
 mod examined;
-mod machine;
+mod host;
 mod network;
 
 use std::process::ExitCode;
@@ -22,63 +22,63 @@ use examined::ExaminedProcess;
 
 /// What came of one look.
 pub struct Finding {
-    what: &'static str,
+    check: &'static str,
     state: State,
-    told: String,
-    way_out: &'static str,
+    message: String,
+    hint: &'static str,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
-    Good,
-    Doubtful,
-    Bad,
+    Ok,
+    Warning,
+    Failure,
 }
 
 impl Finding {
-    fn good(what: &'static str, told: impl Into<String>) -> Finding {
-        Finding { what, state: State::Good, told: told.into(), way_out: "" }
+    fn ok(check: &'static str, message: impl Into<String>) -> Finding {
+        Finding { check, state: State::Ok, message: message.into(), hint: "" }
     }
 
-    fn doubtful(what: &'static str, told: impl Into<String>, way_out: &'static str) -> Finding {
-        Finding { what, state: State::Doubtful, told: told.into(), way_out }
+    fn warning(check: &'static str, message: impl Into<String>, hint: &'static str) -> Finding {
+        Finding { check, state: State::Warning, message: message.into(), hint }
     }
 
-    fn bad(what: &'static str, told: impl Into<String>, way_out: &'static str) -> Finding {
-        Finding { what, state: State::Bad, told: told.into(), way_out }
+    fn failure(check: &'static str, message: impl Into<String>, hint: &'static str) -> Finding {
+        Finding { check, state: State::Failure, message: message.into(), hint }
     }
 }
 
-pub async fn run(told: &ProcessSettings) -> Outcome {
-    let kind = guessed(told.config.as_deref())?;
-    let settings = Settings::of_process(kind, told.config.as_deref(), &told.set)?;
+pub async fn run(arguments: &ProcessSettings) -> Outcome {
+    let kind = guessed(arguments.config.as_deref())?;
+    let settings = Settings::of_process(kind, arguments.config.as_deref(), &arguments.set)?;
     let examined = ExaminedProcess::of(kind, &settings)?;
-    let mut findings = vec![Finding::good("configuration", format!("it reads as {}", kind.title()))];
+    let mut findings = vec![Finding::ok("configuration", format!("it reads as {}", kind.title()))];
     let doubts = settings.doubts(kind).into_iter();
     findings
-        .extend(doubts.map(|doubt| Finding::doubtful("environment", doubt, "rename or remove the variable")));
-    findings.extend(machine::look(&examined));
-    let identity = certificate::look(&examined, &mut findings);
+        .extend(doubts.map(|doubt| Finding::warning("environment", doubt, "rename or remove the variable")));
+    findings.extend(host::check(&examined));
+    let identity = certificate::check(&examined, &mut findings);
     if let Some(identity) = identity {
-        network::look(&examined, &identity, &mut findings).await;
+        network::check(&examined, &identity, &mut findings).await;
     }
-    for Finding { what, state, told, way_out } in &findings {
+    for Finding { check, state, message, hint } in &findings {
         let mark = match state {
-            State::Good => "ok  ",
-            State::Doubtful => "warn",
-            State::Bad => "FAIL",
+            State::Ok => "ok  ",
+            State::Warning => "warn",
+            State::Failure => "FAIL",
         };
-        line(format_args!("{mark}  {what}: {told}"))?;
-        if !way_out.is_empty() {
-            line(format_args!("      {way_out}"))?;
+        line(format_args!("{mark}  {check}: {message}"))?;
+        if !hint.is_empty() {
+            line(format_args!("      {hint}"))?;
         }
     }
-    let is_bad = findings.iter().any(|finding| finding.state == State::Bad);
-    Ok(if is_bad { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+    let has_failed = findings.iter().any(|finding| finding.state == State::Failure);
+    Ok(if has_failed { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
 /// For people: `3.2 ms`, `12 days`.
-fn span(time: Duration) -> String {
+fn human_duration(time: Duration) -> String {
     match time.as_secs() {
         0 => format!("{:.1} ms", time.as_secs_f64() * 1_000.0),
         seconds @ 1..=7_199 => format!("{seconds} s"),

@@ -11,11 +11,11 @@ use crate::failure::Failure;
 use crate::output::{json, line, print};
 
 pub async fn run(client: &Client, arguments: &ExplainArguments) -> Outcome {
-    let asked = &arguments.asked;
-    let read = read(client, &asked.database, &asked.view, Some(&asked.page)).await?;
-    let args = inputs_of(asked)?;
-    let explained = client.explain(&asked.database, &asked.query, &args, &read, arguments.analyze).await;
-    let explained = explained.map_err(|error| Failure::in_query(error, &asked.query, &args))?;
+    let request = &arguments.request;
+    let read = read(client, &request.database, &request.view, Some(&request.page)).await?;
+    let args = inputs_of(request)?;
+    let explained = client.explain(&request.database, &request.query, &args, &read, arguments.analyze).await;
+    let explained = explained.map_err(|error| Failure::in_query(error, &request.query, &args))?;
     match arguments.format {
         ExplainFormat::Text => print(&explained.text)?,
         ExplainFormat::Edn => line(&explained.data)?,

@@ -22,11 +22,11 @@ use crate::output::note;
 use crate::output::progress::Progress;
 
 /// How long a peer may take to have what is acknowledged.
-const CATCHING_UP: Duration = Duration::from_secs(10);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub async fn run(client: &Client, arguments: &ExportArguments) -> Outcome {
     let (database, format) = (&arguments.database, format::choose(arguments)?);
-    let t = client.sync(database, None, CATCHING_UP).await?;
+    let t = client.sync(database, None, CATCH_UP_TIMEOUT).await?;
     // One value of the database, whatever is committed meanwhile.
     let read = Read { with: With::new().at(t), ..Read::default() };
     let mut attributes = schema::declared(client, database, &read).await?;

@@ -12,21 +12,21 @@ use crate::commands::Outcome;
 use crate::output::line;
 
 /// For the members to look at all that they have.
-const PATIENCE: Duration = Duration::from_secs(600);
+const COLLECTION_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub async fn run(client: &Client, dry_run: bool) -> Outcome {
     let mut table = Table::new();
     let garbage = if dry_run { "garbage" } else { "removed" };
     table.load_style(NOTHING).set_header(["node", "needed", "", garbage, "", ""]);
-    for place in client.collect_garbage(dry_run, PATIENCE).await? {
+    for member in client.collect_garbage(dry_run, COLLECTION_TIMEOUT).await? {
         let sizes = [
-            place.kept_segments.to_string(),
-            HumanBytes(place.kept_bytes).to_string(),
-            place.removed_segments.to_string(),
-            HumanBytes(place.removed_bytes).to_string(),
+            member.kept_segments.to_string(),
+            HumanBytes(member.kept_bytes).to_string(),
+            member.removed_segments.to_string(),
+            HumanBytes(member.removed_bytes).to_string(),
         ];
-        let sizes = if place.refusal.is_empty() { sizes } else { Default::default() };
-        table.add_row(std::iter::once(place.id).chain(sizes).chain([place.refusal]));
+        let sizes = if member.refusal.is_empty() { sizes } else { Default::default() };
+        table.add_row(std::iter::once(member.id).chain(sizes).chain([member.refusal]));
     }
     line(table)?;
     Ok(ExitCode::SUCCESS)

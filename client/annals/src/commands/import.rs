@@ -17,9 +17,9 @@ use crate::commands::Outcome;
 use crate::export::schema;
 use crate::import::describe::{describe, question};
 use crate::import::file::{ImportFile, about};
-use crate::import::kept::command;
 use crate::import::prepare::{self, Part};
-use crate::import::refusals::Refusals;
+use crate::import::rejections::Rejections;
+use crate::import::rejects_file::command;
 use crate::import::runs;
 use crate::import::send::{Sender, Tally};
 use crate::import::stages::{Names, Stage};
@@ -30,7 +30,7 @@ use crate::output::{line, note};
 /// Entities that a dry run shows.
 const SHOWN: usize = 3;
 /// What to do about an import that did not finish.
-const GOES_ON: &str = "run the same command to resume";
+const RESUME_HINT: &str = "run the same command to resume";
 
 /// What all files came to.
 #[derive(Default)]
@@ -44,7 +44,7 @@ pub async fn run(client: &Client, profile: Option<&Path>, arguments: &ImportArgu
     let mut total = Total::default();
     if !arguments.dry_run {
         on_interrupt(|| {
-            note(format_args!("interrupted; records that were already sent will be committed; {GOES_ON}"))
+            note(format_args!("interrupted; records that were already sent will be committed; {RESUME_HINT}"))
         });
     }
     for path in &arguments.files {
@@ -64,7 +64,7 @@ pub async fn run(client: &Client, profile: Option<&Path>, arguments: &ImportArgu
             file.follow(plan, &reading);
         }
         total.bad += match arguments.dry_run {
-            true => try_out(&file)?,
+            true => dry_run(&file)?,
             false => import(client, profile, arguments, file, &mut total.tally).await.map_err(resumable)?,
         };
     }
@@ -88,7 +88,7 @@ async fn plan(client: &Client, arguments: &ImportArguments, file: &ImportFile) -
     }
     note(description);
     if let Some(what) = question(&plan).filter(|_| !arguments.yes) {
-        agree(file, &what)?;
+        confirm(file, &what)?;
     }
     if !plan.declared.is_empty() {
         let declared = annals_edn::Edn::vector(plan.declared.clone());
@@ -98,7 +98,7 @@ async fn plan(client: &Client, arguments: &ImportArguments, file: &ImportFile) -
 }
 
 /// Asks for confirmation. Fails without a terminal.
-fn agree(file: &ImportFile, what: &str) -> Result<(), Error> {
+fn confirm(file: &ImportFile, what: &str) -> Result<(), Error> {
     let path = file.path.display();
     if !std::io::stdin().is_terminal() || !std::io::stderr().is_terminal() {
         return Err(Error::new(
@@ -117,8 +117,8 @@ fn agree(file: &ImportFile, what: &str) -> Result<(), Error> {
 }
 
 /// Reads everything and sends nothing; how many lines cannot be read.
-fn try_out(file: &ImportFile) -> std::io::Result<usize> {
-    let (unique, stage, mut refusals) = (HashSet::new(), Stage::Whole, Refusals::default());
+fn dry_run(file: &ImportFile) -> std::io::Result<usize> {
+    let (unique, stage, mut rejections) = (HashSet::new(), Stage::Whole, Rejections::default());
     let (mut lines, mut count) = (file.lines(&unique, &stage), 0);
     for at in 0..file.len() {
         match lines.read(at) {
@@ -130,14 +130,14 @@ fn try_out(file: &ImportFile) -> std::io::Result<usize> {
             }
             Ok(None) => {}
             Err(error) => {
-                refusals.add(file, at, error, false);
+                rejections.add(file, at, error, false);
             }
         }
     }
-    refusals.skip(lines.into_empty());
-    refusals.report_counts(file);
-    line(format_args!("{count} lines can be read, {} cannot; nothing is written", refusals.count()))?;
-    Ok(refusals.count())
+    rejections.skip(lines.into_empty());
+    rejections.report_counts(file);
+    line(format_args!("{count} lines can be read, {} cannot; nothing is written", rejections.count()))?;
+    Ok(rejections.count())
 }
 
 /// Imports a file; how many of its lines are refused.
@@ -150,10 +150,10 @@ async fn import(
 ) -> Result<usize, Error> {
     runs::begin(client, arguments, &mut file).await?;
     let file = Arc::new(file);
-    let (refusals, names) = send_all(client, arguments, &file, tally).await?;
-    refusals.finish(&file, &names, |kept| command(profile, arguments, &file, kept));
+    let (rejections, names) = send_all(client, arguments, &file, tally).await?;
+    rejections.finish(&file, &names, |rejects_file| command(profile, arguments, &file, rejects_file));
     runs::end(client, &arguments.database, &file).await?;
-    Ok(refusals.count())
+    Ok(rejections.count())
 }
 
 /// The error, which says that what was done need not be done again.
@@ -161,7 +161,7 @@ fn resumable(error: Error) -> Error {
     if !matches!(error.kind(), Kind::Unavailable | Kind::Interrupted | Kind::Busy) {
         return error;
     }
-    let hint = error.hint_text().map_or(GOES_ON.to_owned(), |hint| format!("{hint}; {GOES_ON}"));
+    let hint = error.hint_text().map_or(RESUME_HINT.to_owned(), |hint| format!("{hint}; {RESUME_HINT}"));
     error.hint(hint)
 }
 
@@ -171,23 +171,23 @@ async fn send_all(
     arguments: &ImportArguments,
     file: &Arc<ImportFile>,
     tally: &mut Tally,
-) -> Result<(Refusals, Names), Error> {
+) -> Result<(Rejections, Names), Error> {
     let template = "{msg} {wide_bar} {pos}/{len} lines{pace}";
     let bar = Progress::start(Some(file.len() as u64), template, file.path.display().to_string());
-    let mut refusals = Refusals::default();
+    let mut rejections = Rejections::default();
     let mut names = Names::default();
     if file.has_names() {
-        let entities = send(client, arguments, file, &Stage::Entities, &mut refusals, tally, &bar).await?;
+        let entities = send(client, arguments, file, &Stage::Entities, &mut rejections, tally, &bar).await?;
         names = Names::new(entities);
         let bare = Stage::Bare(names.clone());
-        let bare = send(client, arguments, file, &bare, &mut refusals, tally, &bar).await?;
+        let bare = send(client, arguments, file, &bare, &mut rejections, tally, &bar).await?;
         names = Arc::new(names.iter().map(|(name, id)| (name.clone(), *id)).chain(bare).collect());
         let references = Stage::References(names.clone());
-        send(client, arguments, file, &references, &mut refusals, tally, &bar).await?;
+        send(client, arguments, file, &references, &mut rejections, tally, &bar).await?;
     } else {
-        send(client, arguments, file, &Stage::Whole, &mut refusals, tally, &bar).await?;
+        send(client, arguments, file, &Stage::Whole, &mut rejections, tally, &bar).await?;
     }
-    Ok((refusals, names))
+    Ok((rejections, names))
 }
 
 /// Sends what a stage takes of the file; what its names became.
@@ -196,7 +196,7 @@ async fn send(
     arguments: &ImportArguments,
     file: &Arc<ImportFile>,
     stage: &Stage,
-    refusals: &mut Refusals,
+    rejections: &mut Rejections,
     tally: &mut Tally,
     bar: &ProgressBar,
 ) -> Result<HashMap<String, u64>, Error> {
@@ -204,11 +204,11 @@ async fn send(
     // Those that know one another by names alone are one transaction.
     let size = if matches!(stage, Stage::Bare(_)) { usize::MAX } else { arguments.batch as usize };
     let mut parts = prepare::start(file, unique, size, stage);
-    let mut sender = Sender::new(client, &arguments.database, file, stage, refusals, bar);
+    let mut sender = Sender::new(client, &arguments.database, file, stage, rejections, bar);
     while let Some(part) = parts.recv().await {
         match part {
             Part::Batch(batch) => sender.batch(batch).await?,
-            Part::Bad { at, error } => sender.refused(at, error, false),
+            Part::Bad { at, error } => sender.rejected(at, error, false),
             Part::Empty(records) => sender.skipped(records),
         }
     }
@@ -253,7 +253,7 @@ mod tests {
     #[test]
     fn a_lost_connection_explains_how_to_resume() {
         let hint = |code| resumable(Error::new(code, "x").hint("look")).hint_text().map(str::to_owned);
-        assert_eq!(hint(Code::Unreachable), Some(format!("look; {GOES_ON}")));
+        assert_eq!(hint(Code::Unreachable), Some(format!("look; {RESUME_HINT}")));
         assert_eq!(hint(Code::DbNotFound).as_deref(), Some("look"));
     }
 }

@@ -18,9 +18,10 @@ pub fn completions(shell: clap_complete::Shell) -> Outcome {
 }
 
 /// A page a command: `annals.1`, `annals-db-create.1`, …
-pub fn pages(folder: &Path) -> Outcome {
-    let written = std::fs::create_dir_all(folder)
-        .and_then(|()| clap_mangen::generate_to(Arguments::command().disable_help_subcommand(true), folder));
-    written.map_err(|error| Error::new(Code::Storage, format!("{}: {error}", folder.display())))?;
+pub fn pages(directory: &Path) -> Outcome {
+    let written = std::fs::create_dir_all(directory).and_then(|()| {
+        clap_mangen::generate_to(Arguments::command().disable_help_subcommand(true), directory)
+    });
+    written.map_err(|error| Error::new(Code::Storage, format!("{}: {error}", directory.display())))?;
     Ok(ExitCode::SUCCESS)
 }

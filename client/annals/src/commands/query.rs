@@ -6,19 +6,20 @@ use std::process::ExitCode;
 use annals_client::Client;
 use annals_client::answer::Shape;
 
-use crate::args::{AskArguments, Format, QueryArguments};
+use crate::args::{Format, QueryArguments, QueryRequestArguments};
 use crate::commands::transact::input::Input;
 use crate::commands::{Outcome, read};
 use crate::failure::Failure;
 use crate::{inputs, output};
 
 pub async fn run(client: &Client, arguments: &QueryArguments) -> Outcome {
-    let asked = &arguments.asked;
-    let args = inputs_of(asked)?;
-    let mut read = read(client, &asked.database, &asked.view, Some(&asked.page)).await?;
+    let request = &arguments.request;
+    let args = inputs_of(request)?;
+    let mut read = read(client, &request.database, &request.view, Some(&request.page)).await?;
     read.options.want_stats = arguments.stats;
-    let in_query = |error| Failure::in_query(error, &asked.query, &args);
-    let mut results = client.query(&asked.database, &asked.query, &args, &read).await.map_err(in_query)?;
+    let in_query = |error| Failure::in_query(error, &request.query, &args);
+    let mut results =
+        client.query(&request.database, &request.query, &args, &read).await.map_err(in_query)?;
     let default = if std::io::stdout().is_terminal() { Format::Table } else { Format::Edn };
     let mut printer = output::printer(arguments.format.unwrap_or(default), results.header());
     let (shape, mut is_empty) = (Shape::of(results.header()), true);
@@ -27,7 +28,7 @@ pub async fn run(client: &Client, arguments: &QueryArguments) -> Outcome {
         printer.row(&shape, row)?;
     }
     printer.end()?;
-    if let Some(hint) = inputs::symbols(&asked.args).filter(|_| is_empty) {
+    if let Some(hint) = inputs::symbols(&request.args).filter(|_| is_empty) {
         output::note(hint);
     }
     if let Some(trailer) = results.trailer().filter(|_| arguments.stats) {
@@ -41,10 +42,10 @@ pub async fn run(client: &Client, arguments: &QueryArguments) -> Outcome {
 }
 
 /// The further inputs of a query as EDN texts.
-pub fn inputs_of(asked: &AskArguments) -> Result<Vec<String>, Failure> {
-    inputs::check(&asked.args)?;
-    let mut args = asked.args.clone();
-    if let Some(file) = &asked.args_file {
+pub fn inputs_of(request: &QueryRequestArguments) -> Result<Vec<String>, Failure> {
+    inputs::check(&request.args)?;
+    let mut args = request.args.clone();
+    if let Some(file) = &request.args_file {
         args.extend(Input::open(file)?.texts()?);
     }
     Ok(args)

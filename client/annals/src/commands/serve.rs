@@ -15,26 +15,26 @@ use crate::commands::{Outcome, internal};
 
 pub async fn transactor(arguments: &ServerArguments) -> Outcome {
     let stop = stopped(Signals::listen().map_err(internal)?, arguments.stop_with_input);
-    let config = annals_transactor::config::Config::of(&told(Kind::Transactor, &arguments.told)?)?;
-    annals_transactor::process::run_as(&config, stop, say_ready).await?;
+    let config = annals_transactor::config::Config::of(&settings(Kind::Transactor, &arguments.settings)?)?;
+    annals_transactor::process::run_as(&config, stop, announce_ready).await?;
     Ok(ExitCode::SUCCESS)
 }
 
 pub async fn peer_server(arguments: &ServerArguments) -> Outcome {
     let stop = stopped(Signals::listen().map_err(internal)?, arguments.stop_with_input);
-    let config = annals_peer_server::Config::of(&told(Kind::PeerServer, &arguments.told)?)?;
-    annals_peer_server::run_as(config, stop, say_ready).await?;
+    let config = annals_peer_server::Config::of(&settings(Kind::PeerServer, &arguments.settings)?)?;
+    annals_peer_server::run_as(config, stop, announce_ready).await?;
     Ok(ExitCode::SUCCESS)
 }
 
 /// What the process is told by the file, the environment and flags.
-fn told(kind: Kind, told: &ProcessSettings) -> Result<Settings, Error> {
-    let settings = Settings::of_process(kind, told.config.as_deref(), &told.set)?;
+fn settings(kind: Kind, arguments: &ProcessSettings) -> Result<Settings, Error> {
+    let settings = Settings::of_process(kind, arguments.config.as_deref(), &arguments.set)?;
     settings.doubts(kind).iter().for_each(|doubt| tracing::warn!("{doubt}"));
     Ok(settings)
 }
 
-fn say_ready(address: SocketAddr) {
+fn announce_ready(address: SocketAddr) {
     Outlet::stdout().send(format!("{READY_PREFIX}{address}\n").as_bytes());
 }
 
@@ -48,8 +48,8 @@ async fn stopped(mut signals: Signals, with_input: bool) {
 
 /// Waits until standard input ends, or for ever if that is not asked for. A thread of its own reads it, so that a
 /// read that never returns does not hold up the end of the process.
-async fn input_closed(asked: bool) {
-    if !asked {
+async fn input_closed(enabled: bool) {
+    if !enabled {
         return std::future::pending().await;
     }
     let (sender, closed) = tokio::sync::oneshot::channel::<()>();

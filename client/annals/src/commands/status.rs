@@ -15,7 +15,7 @@ use crate::output::line;
 /// The characters of a line that databases are named in, where the terminal does not say.
 const DATABASES_WIDTH: usize = 80;
 /// With fewer beside a process, its databases stand in a line below it.
-const LEAST_WIDTH: usize = 40;
+const MIN_WIDTH: usize = 40;
 
 pub async fn run(client: &Client, format: StatusFormat) -> Outcome {
     let status = from_group_or_peers(client.status(), client.status_of_peers()).await?;
@@ -88,7 +88,7 @@ fn as_text(status: &v1::StatusResponse, terminal: Option<usize>) -> String {
     let taken = lines.iter().map(|line| line.chars().count()).max().unwrap_or_default();
     let room = terminal.map_or(DATABASES_WIDTH, |width| width.saturating_sub(taken + 1));
     let (between, room) = match terminal {
-        Some(width) if room < LEAST_WIDTH => ("\n    ", width.saturating_sub(4)),
+        Some(width) if room < MIN_WIDTH => ("\n    ", width.saturating_sub(4)),
         _ => (" ", room),
     };
     let mut text = format!("cluster {}  term {}", status.cluster_id, status.term);

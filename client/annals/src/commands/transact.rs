@@ -18,7 +18,7 @@ use crate::output::{line, note};
 use input::{Form, Input};
 
 /// How long a peer may take to have what was committed.
-const CATCHING_UP: Duration = Duration::from_secs(2);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub async fn run(client: &Client, arguments: &TransactArguments) -> Ended {
     let mut input = Input::open(&arguments.file)?;
@@ -47,7 +47,7 @@ pub async fn run(client: &Client, arguments: &TransactArguments) -> Ended {
     if let Some(t) = sender.last {
         // The next command is a process that knows nothing of this one, and would read what its peer has: wait for it.
         // What is committed stays so where the peer does not come up in time.
-        if let Err(error) = client.sync(&arguments.database, Some(t), CATCHING_UP).await {
+        if let Err(error) = client.sync(&arguments.database, Some(t), CATCH_UP_TIMEOUT).await {
             note(format_args!("committed at t {t}, but queries may not see it yet: {}", error.message()));
         }
     }

@@ -12,8 +12,8 @@ use annals_files::plan::{ID, NAME_TAG};
 use annals_files::source::Records;
 use annals_files::{Plan, Quotes, Reading, Source};
 
-use super::kept::original;
 use super::plan::{self, Line};
+use super::rejects_file::original;
 use super::stages::{Stage, name_of};
 
 /// The largest file. It is held in memory while it is imported.
@@ -252,10 +252,10 @@ fn too_large(path: &Path) -> Error {
 
 /// The error, which says which file it is about.
 pub fn about(path: &Path, error: &Error) -> Error {
-    let told = Error::new(error.code(), format!("{}: {}", path.display(), error.message()));
+    let rewritten = Error::new(error.code(), format!("{}: {}", path.display(), error.message()));
     match error.hint_text() {
-        Some(hint) => told.hint(hint),
-        None => told,
+        Some(hint) => rewritten.hint(hint),
+        None => rewritten,
     }
 }
 
@@ -288,9 +288,9 @@ mod tests {
 
     #[test]
     fn ids_follow_from_content_database_and_range() {
-        let folder = std::env::temp_dir().join(format!("annals-import-{}", std::process::id()));
-        std::fs::create_dir_all(&folder).unwrap();
-        let path = folder.join("a.edn");
+        let directory = std::env::temp_dir().join(format!("annals-import-{}", std::process::id()));
+        std::fs::create_dir_all(&directory).unwrap();
+        let path = directory.join("a.edn");
         let read = |text: &str| {
             std::fs::write(&path, text).unwrap();
             ImportFile::read(&path, &Reading::default()).unwrap()
@@ -307,6 +307,6 @@ mod tests {
         assert_ne!(next.id("x", &whole, 0..2), file.id("x", &whole, 0..2));
         assert_eq!(next.mark_id("x", 0, "begun"), file.mark_id("x", 0, "begun"));
         assert_ne!(next.mark_id("x", 1, "begun"), file.mark_id("x", 0, "begun"));
-        std::fs::remove_dir_all(&folder).unwrap();
+        std::fs::remove_dir_all(&directory).unwrap();
     }
 }

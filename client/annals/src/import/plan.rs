@@ -227,12 +227,12 @@ mod tests {
 
     #[test]
     fn batches_stay_the_same_when_a_refused_line_can_be_sent() {
-        let cut = |refused: &[usize]| {
+        let cut = |rejected: &[usize]| {
             let mut batcher = Batcher::new(2);
             let mut batches = Vec::new();
             for at in 0..5 {
                 let form = map_in("{:x 1}").unwrap().unwrap();
-                if refused.contains(&at) {
+                if rejected.contains(&at) {
                     batches.extend(batcher.pass(at, at == 0));
                 } else {
                     batches.extend(batcher.take(Line::new(at, &form, "{:x 1}".into(), &HashSet::new())));

@@ -49,7 +49,7 @@ fn parse(
 ) {
     let (mut batcher, mut lines) = (Batcher::new(size), file.lines(unique, stage));
     for at in 0..file.len() {
-        let goes_on = match lines.read(at) {
+        let continues = match lines.read(at) {
             Ok(line) => {
                 line.into_iter().flat_map(|line| batcher.take(line)).all(|batch| out(Part::Batch(batch)))
             }
@@ -59,7 +59,7 @@ fn parse(
                 before.is_none_or(|batch| out(Part::Batch(batch))) && out(Part::Bad { at, error })
             }
         };
-        if !goes_on {
+        if !continues {
             return;
         }
     }
@@ -77,9 +77,9 @@ mod tests {
 
     #[test]
     fn parts_come_in_the_order_of_the_file() {
-        let folder = std::env::temp_dir().join(format!("annals-prepare-{}", std::process::id()));
-        std::fs::create_dir_all(&folder).unwrap();
-        let path = folder.join("a.edn");
+        let directory = std::env::temp_dir().join(format!("annals-prepare-{}", std::process::id()));
+        std::fs::create_dir_all(&directory).unwrap();
+        let path = directory.join("a.edn");
         std::fs::write(&path, "{:a 1}\n{:a\n{:a 2}\n{:a 3}\n").unwrap();
         let mut parts = Vec::new();
         let file = ImportFile::read(&path, &Reading::default()).unwrap();
@@ -92,6 +92,6 @@ mod tests {
             true
         });
         assert_eq!(parts, [(1, 0), (0, 1), (2, 2)]);
-        std::fs::remove_dir_all(&folder).unwrap();
+        std::fs::remove_dir_all(&directory).unwrap();
     }
 }

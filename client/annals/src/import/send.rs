@@ -18,7 +18,7 @@ use indicatif::ProgressBar;
 
 use super::file::ImportFile;
 use super::plan::{Batch, Line};
-use super::refusals::Refusals;
+use super::rejections::Rejections;
 use super::stages::Stage;
 
 /// How long to wait for the next outcome, retries included.
@@ -68,7 +68,7 @@ pub struct Sender<'a> {
     database: &'a str,
     file: &'a ImportFile,
     stage: &'a Stage,
-    refusals: &'a mut Refusals,
+    rejections: &'a mut Rejections,
     bar: &'a ProgressBar,
     stream: TransactStream,
     /// To be sent, in order.
@@ -89,13 +89,13 @@ impl<'a> Sender<'a> {
         database: &'a str,
         file: &'a ImportFile,
         stage: &'a Stage,
-        refusals: &'a mut Refusals,
+        rejections: &'a mut Rejections,
         bar: &'a ProgressBar,
     ) -> Sender<'a> {
         let stream = client.transact_stream(database, StreamOptions { datoms: false, timeout: TIMEOUT });
         let (todo, sent) = (VecDeque::new(), VecDeque::new());
         let (window, tally, names) = (MAX_IN_FLIGHT, Tally::default(), HashMap::new());
-        Sender { client, database, file, stage, refusals, bar, stream, todo, sent, window, tally, names }
+        Sender { client, database, file, stage, rejections, bar, stream, todo, sent, window, tally, names }
     }
 
     /// What has been done so far.
@@ -176,7 +176,7 @@ impl<'a> Sender<'a> {
         let Some(work) = self.sent.pop_front() else { return Ok(()) };
         match outcome {
             Outcome::Committed(report) => self.committed_now(&work, report),
-            Outcome::Refused(error) => self.refused_now(work, error).await?,
+            Outcome::Refused(error) => self.rejected_now(work, error).await?,
             // Taken where the refusal is.
             Outcome::NotApplied => {
                 return Err(Error::new(
@@ -208,15 +208,15 @@ impl<'a> Sender<'a> {
     }
 
     /// A refused batch goes line by line, then everything behind it again.
-    async fn refused_now(&mut self, work: Work, error: Error) -> Result<(), Error> {
+    async fn rejected_now(&mut self, work: Work, error: Error) -> Result<(), Error> {
         let is_known = error.code() == Code::TransactionIdReused;
-        let goes_on = match &work {
+        let continues = match &work {
             // An earlier run sent it line by line.
             Work::Whole(_) => is_known || is_about_the_data(&error),
             Work::Split(_) => false,
             Work::Line(..) => is_about_the_data(&error),
         };
-        if !goes_on {
+        if !continues {
             return Err(if is_known { read_otherwise(self.file, &work) } else { error });
         }
         self.window = 1;
@@ -231,7 +231,7 @@ impl<'a> Sender<'a> {
             Work::Line(batch, place) => {
                 let line = &batch.lines[place];
                 let error = placed(error, line, self.file.source.piece(line.at));
-                self.refused(line.at, hinted(error, self.file.source.format), line.is_rest);
+                self.rejected(line.at, hinted(error, self.file.source.format), line.is_rest);
             }
         }
         Ok(())
@@ -260,13 +260,13 @@ impl<'a> Sender<'a> {
 
     /// Records which lines have no value to import.
     pub fn skipped(&mut self, lines: Vec<usize>) {
-        self.refusals.skip(lines);
+        self.rejections.skip(lines);
     }
 
     /// Keeps a line that is not imported, or, if its entity `is_made`, not all of it, with the reason.
-    pub fn refused(&mut self, at: usize, error: Error, is_made: bool) {
+    pub fn rejected(&mut self, at: usize, error: Error, is_made: bool) {
         // What is made was counted then.
-        if self.refusals.add(self.file, at, error, is_made) && !is_made {
+        if self.rejections.add(self.file, at, error, is_made) && !is_made {
             self.bar.inc(1);
         }
     }
@@ -324,13 +324,13 @@ fn hinted(error: Error, format: Format) -> Error {
         None => "the record refers to an entity that has no attributes".to_owned(),
     };
     let attribute = error.details().iter().find(|(detail, _)| detail == "attribute");
-    let told = Error::new(error.code(), message).hint(
+    let rewritten = Error::new(error.code(), message).hint(
         "give that db/id to the intended record, or identify it by a unique attribute: \
          {\"person/email\": \"…\"}",
     );
     match attribute {
-        Some((_, attribute)) => told.with("attribute", attribute),
-        None => told,
+        Some((_, attribute)) => rewritten.with("attribute", attribute),
+        None => rewritten,
     }
 }
 
@@ -353,10 +353,10 @@ mod tests {
     #[test]
     fn who_writes_json_is_told_nothing_of_tempids() {
         let error = || Error::new(Code::TempidNotAnEntity, "the tempid").with("value", "\"b\"");
-        let told = hinted(error(), Format::Json);
-        let hint = told.hint_text().unwrap_or_default();
-        assert!(told.message().contains("\"b\"") && hint.contains("db/id"), "{told:?}");
-        assert!(!told.message().contains("tempid") && !hint.contains("#annals/name"), "{told:?}");
+        let rewritten = hinted(error(), Format::Json);
+        let hint = rewritten.hint_text().unwrap_or_default();
+        assert!(rewritten.message().contains("\"b\"") && hint.contains("db/id"), "{rewritten:?}");
+        assert!(!rewritten.message().contains("tempid") && !hint.contains("#annals/name"), "{rewritten:?}");
         assert!(hinted(error(), Format::Edn).hint_text().is_some_and(|hint| hint.contains("#annals/name")));
     }
 }

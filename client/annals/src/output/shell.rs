@@ -16,12 +16,14 @@ pub fn program() -> String {
         return name.to_owned();
     };
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let found = std::env::split_paths(&path).map(|folder| folder.join(name)).find(|file| file.is_file());
+    let found =
+        std::env::split_paths(&path).map(|directory| directory.join(name)).find(|file| file.is_file());
     if found.and_then(|file| file.canonicalize().ok()).is_some_and(|found| found == here) {
         return name.to_owned();
     }
-    let folder = std::env::current_dir().and_then(|folder| folder.canonicalize()).unwrap_or_default();
-    let from_here = here.strip_prefix(&folder).map(|rest| std::path::PathBuf::from(".").join(rest));
+    let directory =
+        std::env::current_dir().and_then(|directory| directory.canonicalize()).unwrap_or_default();
+    let from_here = here.strip_prefix(&directory).map(|rest| std::path::PathBuf::from(".").join(rest));
     word(&from_here.unwrap_or(here).to_string_lossy())
 }
 

@@ -80,12 +80,12 @@ impl Layout {
 
     /// Where the shared store is, as configuration names it.
     pub fn store(&self) -> Result<String, Error> {
-        let folder = self.data.join("store");
-        std::fs::create_dir_all(&folder)
-            .and_then(|()| folder.canonicalize())
-            .map(|folder| format!("file://{}", folder.display()))
+        let directory = self.data.join("store");
+        std::fs::create_dir_all(&directory)
+            .and_then(|()| directory.canonicalize())
+            .map(|directory| format!("file://{}", directory.display()))
             .map_err(|error| {
-                Error::new(Code::Storage, format!("{} cannot be made: {error}", folder.display()))
+                Error::new(Code::Storage, format!("{} cannot be made: {error}", directory.display()))
             })
     }
 

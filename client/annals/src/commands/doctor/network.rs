@@ -7,17 +7,17 @@ use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::{from_status, v1};
 
 use super::examined::ExaminedProcess;
-use super::{Finding, span};
+use super::{Finding, human_duration};
 
 /// For one answer.
-const PATIENCE: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Clocks may differ so much, of which a second is how exactly they are told.
-const CLOCKS_APART: Duration = Duration::from_secs(2);
+const MAX_CLOCK_SKEW: Duration = Duration::from_secs(2);
 
-pub async fn look(examined: &ExaminedProcess, identity: &TlsIdentity, findings: &mut Vec<Finding>) {
+pub async fn check(examined: &ExaminedProcess, identity: &TlsIdentity, findings: &mut Vec<Finding>) {
     for address in &examined.others {
-        match tokio::time::timeout(PATIENCE, tokio::net::lookup_host(address)).await {
-            Ok(Ok(_)) => ask(examined, identity, address, findings).await,
+        match tokio::time::timeout(RESPONSE_TIMEOUT, tokio::net::lookup_host(address)).await {
+            Ok(Ok(_)) => check_connection(examined, identity, address, findings).await,
             failed => {
                 let why = failed.map_or_else(
                     |_| "no answer in time".to_owned(),
@@ -26,53 +26,62 @@ pub async fn look(examined: &ExaminedProcess, identity: &TlsIdentity, findings: 
                         Ok(_) => String::new(),
                     },
                 );
-                let way_out = "correct the address, or the DNS of this machine";
-                findings.push(Finding::bad("address", format!("{address} does not resolve: {why}"), way_out));
+                let hint = "correct the address, or the DNS of this machine";
+                findings.push(Finding::failure(
+                    "address",
+                    format!("{address} does not resolve: {why}"),
+                    hint,
+                ));
             }
         }
     }
 }
 
-async fn ask(examined: &ExaminedProcess, identity: &TlsIdentity, address: &str, findings: &mut Vec<Finding>) {
+async fn check_connection(
+    examined: &ExaminedProcess,
+    identity: &TlsIdentity,
+    address: &str,
+    findings: &mut Vec<Finding>,
+) {
     let channel = match connect(address, identity, &ConnectOptions::client()) {
         Ok(channel) => channel,
         Err(error) => {
-            return findings.push(Finding::bad("address", error.message(), "write HOST:PORT"));
+            return findings.push(Finding::failure("address", error.message(), "write HOST:PORT"));
         }
     };
     let mut client = AdminServiceClient::new(channel);
     let mut status = async || {
         let begun = Instant::now();
-        let answer = tokio::time::timeout(PATIENCE, client.status(v1::StatusRequest::default())).await;
-        let answer = answer.map_err(|_| "no answer in time".to_owned())?;
-        answer
-            .map(|answer| (answer, begun.elapsed()))
+        let response =
+            tokio::time::timeout(RESPONSE_TIMEOUT, client.status(v1::StatusRequest::default())).await;
+        let response = response.map_err(|_| "no answer in time".to_owned())?;
+        response
+            .map(|response| (response, begun.elapsed()))
             .map_err(|status| from_status(&status).message().to_owned())
     };
     // The first call opens the connection; the second is timed.
-    let asked = match status().await {
+    let result = match status().await {
         Ok(_) => status().await,
-        refused => refused,
+        failed => failed,
     };
-    let (answer, took) = match asked {
-        Ok(answered) => answered,
+    let (response, took) = match result {
+        Ok(response) => response,
         Err(why) => {
-            let way_out =
-                "start it, or open its port to this machine; a member of a new group may start later";
-            let told = if why.contains(address) { why } else { format!("{address}: {why}") };
-            return findings.push(Finding::doubtful("reach", told, way_out));
+            let hint = "start it, or open its port to this machine; a member of a new group may start later";
+            let message = if why.contains(address) { why } else { format!("{address}: {why}") };
+            return findings.push(Finding::warning("reach", message, hint));
         }
     };
-    let told = format!("{address} answers in {}", span(took));
+    let message = format!("{address} answers in {}", human_duration(took));
     findings.push(match took > examined.round_trip {
-        true => Finding::doubtful(
+        true => Finding::warning(
             "reach",
-            told,
+            message,
             "set [raft] for the distance, or move the processes closer together",
         ),
-        false => Finding::good("reach", told),
+        false => Finding::ok("reach", message),
     });
-    let date = answer.metadata().get("date").and_then(|date| date.to_str().ok());
+    let date = response.metadata().get("date").and_then(|date| date.to_str().ok());
     if let Some(theirs) = date.and_then(|date| httpdate::parse_http_date(date).ok()) {
         findings.push(clock(address, theirs));
     }
@@ -80,13 +89,13 @@ async fn ask(examined: &ExaminedProcess, identity: &TlsIdentity, address: &str, 
 
 fn clock(address: &str, theirs: SystemTime) -> Finding {
     let ours = SystemTime::now();
-    let apart = ours.duration_since(theirs).unwrap_or_else(|error| error.duration());
-    match apart > CLOCKS_APART {
-        true => Finding::bad(
+    let skew = ours.duration_since(theirs).unwrap_or_else(|error| error.duration());
+    match skew > MAX_CLOCK_SKEW {
+        true => Finding::failure(
             "clock",
-            format!("this machine and {address} are {} apart", span(apart)),
+            format!("this machine and {address} are {} apart", human_duration(skew)),
             "set the clocks by NTP (chrony, systemd-timesyncd): certificates and times of transactions depend on them",
         ),
-        false => Finding::good("clock", format!("it agrees with that of {address}")),
+        false => Finding::ok("clock", format!("it agrees with that of {address}")),
     }
 }

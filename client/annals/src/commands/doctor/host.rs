@@ -10,7 +10,7 @@ use rustix::fs::statvfs;
 use rustix::process::{Resource, geteuid, getrlimit};
 
 use super::examined::ExaminedProcess;
-use super::{Finding, span};
+use super::{Finding, human_duration};
 
 /// A process that has fewer runs out with its connections and segments.
 const FILES_MIN: u64 = 4_096;
@@ -22,57 +22,59 @@ const WRITE_SLOW: Duration = Duration::from_millis(10);
 const FREE_LOW: u64 = 5 << 30;
 const FREE_OUT: u64 = 256 << 20;
 
-pub fn look(examined: &ExaminedProcess) -> Vec<Finding> {
+pub fn check(examined: &ExaminedProcess) -> Vec<Finding> {
     let mut findings = vec![files()];
-    if let Some(folder) = &examined.data_dir {
-        data(folder, &mut findings);
+    if let Some(directory) = &examined.data_dir {
+        data(directory, &mut findings);
     }
     findings
 }
 
 fn files() -> Finding {
     match getrlimit(Resource::Nofile).maximum {
-        Some(most) if most < FILES_MIN => Finding::doubtful(
+        Some(limit) if limit < FILES_MIN => Finding::warning(
             "descriptors",
-            format!("a process may open {most} files, connections among them"),
+            format!("a process may open {limit} files, connections among them"),
             "raise the limit: LimitNOFILE=65536 in a systemd unit, ulimit -n in a shell",
         ),
-        Some(most) => Finding::good("descriptors", format!("a process may open {most} files")),
-        None => Finding::good("descriptors", "no limit"),
+        Some(limit) => Finding::ok("descriptors", format!("a process may open {limit} files")),
+        None => Finding::ok("descriptors", "no limit"),
     }
 }
 
-fn data(folder: &Path, findings: &mut Vec<Finding>) {
-    let folder = std::path::absolute(folder).unwrap_or_else(|_| folder.to_owned());
-    let shown = folder.display();
+fn data(directory: &Path, findings: &mut Vec<Finding>) {
+    let directory = std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
+    let shown = directory.display();
     // It is made at the first start, in the nearest folder that is there.
-    let there = folder.ancestors().find(|path| path.exists()).filter(|path| path.is_dir());
+    let there = directory.ancestors().find(|path| path.exists()).filter(|path| path.is_dir());
     let Some((place, about)) = there.and_then(|path| Some((path, path.metadata().ok()?))) else {
-        let way_out = "create the folder, or mount its volume";
-        return findings.push(Finding::bad("data", format!("{shown} cannot be made"), way_out));
+        let hint = "create the folder, or mount its volume";
+        return findings.push(Finding::failure("data", format!("{shown} cannot be made"), hint));
     };
     match time_writes(place) {
         Err(error) => {
-            let told = format!("{} cannot be written: {error}; {}", place.display(), owner(&about));
-            let way_out = "give the folder to the user that runs the process (chown), or run it as its owner";
-            return findings.push(Finding::bad("data", told, way_out));
+            let message = format!("{} cannot be written: {error}; {}", place.display(), owner(&about));
+            let hint = "give the folder to the user that runs the process (chown), or run it as its owner";
+            return findings.push(Finding::failure("data", message, hint));
         }
-        Ok(took) if took > WRITE_SLOW => findings.push(Finding::doubtful(
+        Ok(took) if took > WRITE_SLOW => findings.push(Finding::warning(
             "disk",
-            format!("a write of 4 KiB is on disk after {}; each commit waits for one", span(took)),
+            format!("a write of 4 KiB is on disk after {}; each commit waits for one", human_duration(took)),
             "use a local SSD, and no network file system, for data_dir",
         )),
-        Ok(took) => findings.push(Finding::good("disk", format!("a write is on disk after {}", span(took)))),
+        Ok(took) => {
+            findings.push(Finding::ok("disk", format!("a write is on disk after {}", human_duration(took))))
+        }
     }
-    findings.push(Finding::good("data", format!("{} can be written; {}", place.display(), owner(&about))));
+    findings.push(Finding::ok("data", format!("{} can be written; {}", place.display(), owner(&about))));
     if let Ok(disk) = statvfs(place) {
         let free = disk.f_bavail * disk.f_frsize;
-        let told = format!("{} MiB are free where {shown} is", free >> 20);
-        let way_out = "make room, or move data_dir to a larger volume: a member that cannot write ends";
+        let message = format!("{} MiB are free where {shown} is", free >> 20);
+        let hint = "make room, or move data_dir to a larger volume: a member that cannot write ends";
         findings.push(match free {
-            ..FREE_OUT => Finding::bad("space", told, way_out),
-            FREE_OUT..FREE_LOW => Finding::doubtful("space", told, way_out),
-            _ => Finding::good("space", told),
+            ..FREE_OUT => Finding::failure("space", message, hint),
+            FREE_OUT..FREE_LOW => Finding::warning("space", message, hint),
+            _ => Finding::ok("space", message),
         });
     }
 }
@@ -82,8 +84,8 @@ fn owner(about: &Metadata) -> String {
 }
 
 /// The median time until a small write is on disk.
-fn time_writes(folder: &Path) -> std::io::Result<Duration> {
-    let path = folder.join(format!(".annals-doctor-{}", std::process::id()));
+fn time_writes(directory: &Path) -> std::io::Result<Duration> {
+    let path = directory.join(format!(".annals-doctor-{}", std::process::id()));
     let timed = File::create(&path).and_then(|mut file| {
         let mut times = Vec::with_capacity(WRITES);
         for _ in 0..WRITES {

@@ -11,25 +11,25 @@ use tempfile::TempDir;
 const CLUSTER: &str = "store";
 
 /// The server, for as long as it is needed.
-pub struct Unserved {
-    folder: TempDir,
+pub struct OfflineServer {
+    directory: TempDir,
     _server: PeerServer,
 }
 
-impl Unserved {
+impl OfflineServer {
     /// Serves the stores that a user names.
-    pub async fn start(stores: &[String]) -> Result<Unserved, Error> {
+    pub async fn start(stores: &[String]) -> Result<OfflineServer, Error> {
         let failed = |error: std::io::Error| Error::new(Code::Storage, error.to_string());
         let mut urls = Vec::new();
         for store in stores {
             urls.push(url_of(store).await?);
         }
-        let folder = tempfile::tempdir().map_err(failed)?;
-        let authority = Authority::create(folder.path(), CLUSTER)?;
-        let server = authority.issue(&Identity::node(CLUSTER, "reader")?, &[], folder.path(), "server")?;
+        let directory = tempfile::tempdir().map_err(failed)?;
+        let authority = Authority::create(directory.path(), CLUSTER)?;
+        let server = authority.issue(&Identity::node(CLUSTER, "reader")?, &[], directory.path(), "server")?;
         // With every role: what cannot be done to a folder is refused for what it is.
         let reader = Identity::client(CLUSTER, "reader", &[Role::Admin])?;
-        let client = authority.issue(&reader, &[], folder.path(), "client")?;
+        let client = authority.issue(&reader, &[], directory.path(), "client")?;
         let server = PeerServer::start_on_stores(&urls, server).await?;
         let profile = Profile {
             endpoints: vec![server.local_addr().to_string()],
@@ -38,22 +38,22 @@ impl Unserved {
             cert: client.cert,
             key: client.key,
         };
-        let this = Unserved { folder, _server: server };
+        let this = OfflineServer { directory, _server: server };
         profile.save(&this.profile())?;
         Ok(this)
     }
 
     /// The profile that leads to it.
     pub fn profile(&self) -> PathBuf {
-        self.folder.path().join("profile.toml")
+        self.directory.path().join("profile.toml")
     }
 }
 
 /// The URL of a store that is there.
 async fn url_of(store: &str) -> Result<String, Error> {
     let location = Location::from_argument(store)?;
-    let asked = location.url();
-    let is_there = tokio::task::spawn_blocking(move || Store::open(&asked)?.is_there()).await;
+    let url = location.url();
+    let is_there = tokio::task::spawn_blocking(move || Store::open(&url)?.is_there()).await;
     if !is_there.map_err(|panic| Error::new(Code::Internal, panic.to_string()))?? {
         return Err(Error::new(Code::FileNotFound, format!("there is no store in {location}"))
             .hint("specify a backup, or the directory 'store' in a member's data directory"));

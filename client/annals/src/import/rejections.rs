@@ -1,7 +1,7 @@
 //! Accounts for the records that are not imported.
 //!
 //! The first rejected records of each kind are reported with their line, all are counted, and all are written to a file
-//! ([`super::kept`]). Records without a value are reported as skipped.
+//! ([`super::rejects_file`]). Records without a value are reported as skipped.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -10,7 +10,7 @@ use annals_edn::render::render;
 use annals_edn::{Code, Error};
 
 use super::file::ImportFile;
-use super::kept::{Refused, keep};
+use super::rejects_file::{RejectedRecords, save};
 use super::stages::Names;
 use crate::output::note;
 
@@ -21,8 +21,8 @@ const KINDS: usize = 12;
 
 /// The rejected and skipped records of one file.
 #[derive(Default)]
-pub struct Refusals {
-    records: Refused,
+pub struct Rejections {
+    records: RejectedRecords,
     kinds: Vec<Kind>,
     /// The index in `kinds`, by error code and attribute or message.
     indexes: HashMap<(&'static str, String), usize>,
@@ -36,7 +36,7 @@ struct Kind {
     count: usize,
 }
 
-impl Refusals {
+impl Rejections {
     /// How many records.
     pub fn count(&self) -> usize {
         self.records.len()
@@ -95,7 +95,7 @@ impl Refusals {
         if self.records.is_empty() {
             return;
         }
-        match keep(file, &self.records, names) {
+        match save(file, &self.records, names) {
             Ok(path) => note(format_args!(
                 "{} rejected records were written to {}; correct them there{}, and import that file:\n  {}",
                 self.count(),

@@ -18,7 +18,7 @@ use crate::output::shell::{program, word};
 const MARK: &str = ".rejected";
 
 /// Records by number. True of those that are imported but for their references to others.
-pub type Refused = BTreeMap<usize, bool>;
+pub type RejectedRecords = BTreeMap<usize, bool>;
 
 /// The name, without ending, of the file that refused records came from, or else the name as it is.
 pub fn original(name: &str) -> &str {
@@ -34,16 +34,16 @@ pub fn original(name: &str) -> &str {
 ///
 /// # Errors
 /// Those of the folder.
-pub fn keep(file: &ImportFile, refused: &Refused, names: &Names) -> std::io::Result<PathBuf> {
+pub fn save(file: &ImportFile, rejected: &RejectedRecords, names: &Names) -> std::io::Result<PathBuf> {
     let mut digest = blake3::Hasher::new();
-    write(&mut digest, file, refused, names)?;
+    write(&mut digest, file, rejected, names)?;
     let digest = digest.finalize();
     for number in 1.. {
-        let path = beside(file, number);
+        let path = path_for(file, number);
         match File::options().write(true).create_new(true).open(&path) {
             Ok(created) => {
                 let mut out = BufWriter::new(created);
-                write(&mut out, file, refused, names)?;
+                write(&mut out, file, rejected, names)?;
                 return out.flush().map(|()| path);
             }
             Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
@@ -60,7 +60,7 @@ fn digest_of(path: &Path) -> std::io::Result<blake3::Hash> {
     Ok(digest.finalize())
 }
 
-fn beside(file: &ImportFile, number: usize) -> PathBuf {
+fn path_for(file: &ImportFile, number: usize) -> PathBuf {
     let name = Some(file.name()).filter(|name| !name.is_empty()).unwrap_or_else(|| "import".into());
     let is_table = file.path != Path::new("-") && file.source.sheet().is_none();
     let ending = file.path.extension().filter(|_| is_table).map(|ending| ending.to_string_lossy());
@@ -73,9 +73,14 @@ fn beside(file: &ImportFile, number: usize) -> PathBuf {
     file.path.with_file_name(format!("{name}{MARK}{number}.{ending}"))
 }
 
-fn write(out: &mut impl Write, file: &ImportFile, refused: &Refused, names: &Names) -> std::io::Result<()> {
+fn write(
+    out: &mut impl Write,
+    file: &ImportFile,
+    rejected: &RejectedRecords,
+    names: &Names,
+) -> std::io::Result<()> {
     let source = &file.source;
-    let pieces = refused.iter().map(|(at, links_only)| {
+    let pieces = rejected.iter().map(|(at, links_only)| {
         let piece = source.remainder(*at, names, *links_only);
         match file.plan() {
             Some(plan) => plan.plain(source, piece),
@@ -102,12 +107,12 @@ fn write(out: &mut impl Write, file: &ImportFile, refused: &Refused, names: &Nam
     if is_vector { writeln!(out, "]") } else { Ok(()) }
 }
 
-/// The command that imports the file `kept` as `file` was imported.
+/// The command that imports the file `rejects_file` as `file` was imported.
 pub fn command(
     profile: Option<&Path>,
     arguments: &ImportArguments,
     file: &ImportFile,
-    kept: &Path,
+    rejects_file: &Path,
 ) -> String {
     let mut options: Vec<(&str, String)> = Vec::new();
     options.extend(profile.map(|profile| ("--profile", profile.display().to_string())));
@@ -146,8 +151,12 @@ pub fn command(
         options.extend(separator.map(|separator| ("--separator", separator)));
         options.extend(format.map(|format| ("--format", format.get_name().to_owned())));
     }
-    let mut command =
-        format!("{} import {} {}", program(), word(&arguments.database), word(&kept.display().to_string()));
+    let mut command = format!(
+        "{} import {} {}",
+        program(),
+        word(&arguments.database),
+        word(&rejects_file.display().to_string())
+    );
     for (flag, value) in options {
         // A value that looks like an option must stand with its own.
         let between = if value.starts_with('-') { '=' } else { ' ' };
@@ -165,9 +174,9 @@ mod tests {
     use crate::args::{Arguments, Command};
 
     /// An import of `text` as the command line says.
-    fn imported(folder: &Path, text: &str, options: &[&str]) -> (ImportArguments, ImportFile) {
-        std::fs::create_dir_all(folder).unwrap();
-        let path = folder.join("my pets.csv");
+    fn imported(directory: &Path, text: &str, options: &[&str]) -> (ImportArguments, ImportFile) {
+        std::fs::create_dir_all(directory).unwrap();
+        let path = directory.join("my pets.csv");
         std::fs::write(&path, text).unwrap();
         let words = ["annals", "import", "zoo", path.to_str().unwrap()];
         let parsed = Arguments::parse_from(words.iter().chain(options));
@@ -195,42 +204,42 @@ mod tests {
 
     #[test]
     fn the_same_records_are_kept_once() {
-        let folder = std::env::temp_dir().join(format!("annals-kept-{}", std::process::id()));
-        let (_, file) = imported(&folder, "Rex;5\nTom;x\n", &["--columns", "name,age"]);
-        let (names, refused) = (Names::default(), Refused::from([(1, false)]));
-        let first = keep(&file, &refused, &names).unwrap();
-        assert_eq!(first, folder.join("my pets.rejected.csv"));
+        let directory = std::env::temp_dir().join(format!("annals-kept-{}", std::process::id()));
+        let (_, file) = imported(&directory, "Rex;5\nTom;x\n", &["--columns", "name,age"]);
+        let (names, rejected) = (Names::default(), RejectedRecords::from([(1, false)]));
+        let first = save(&file, &rejected, &names).unwrap();
+        assert_eq!(first, directory.join("my pets.rejected.csv"));
         assert_eq!(std::fs::read_to_string(&first).unwrap(), "\u{feff}name;age\nTom;x\n");
-        assert_eq!(keep(&file, &refused, &names).unwrap(), first);
+        assert_eq!(save(&file, &rejected, &names).unwrap(), first);
         std::fs::write(&first, "name;age\nTom;6\n").unwrap();
         for _ in 0..2 {
-            assert_eq!(keep(&file, &refused, &names).unwrap(), folder.join("my pets.rejected-2.csv"));
+            assert_eq!(save(&file, &rejected, &names).unwrap(), directory.join("my pets.rejected-2.csv"));
         }
-        std::fs::remove_dir_all(&folder).unwrap();
+        std::fs::remove_dir_all(&directory).unwrap();
     }
 
     #[test]
     fn numbers_that_other_records_explained_are_kept_with_points() {
-        let folder = std::env::temp_dir().join(format!("annals-mixed-{}", std::process::id()));
-        let (arguments, file) = imported(&folder, "kg;version\n12,50;2.5\n1.234;2.5\n", &[]);
-        let kept = keep(&file, &Refused::from([(1, false)]), &Names::default()).unwrap();
-        assert_eq!(std::fs::read_to_string(&kept).unwrap(), "\u{feff}kg;version\n1234;2.5\n");
-        let command = command(None, &arguments, &file, &kept);
+        let directory = std::env::temp_dir().join(format!("annals-mixed-{}", std::process::id()));
+        let (arguments, file) = imported(&directory, "kg;version\n12,50;2.5\n1.234;2.5\n", &[]);
+        let rejects_file = save(&file, &RejectedRecords::from([(1, false)]), &Names::default()).unwrap();
+        assert_eq!(std::fs::read_to_string(&rejects_file).unwrap(), "\u{feff}kg;version\n1234;2.5\n");
+        let command = command(None, &arguments, &file, &rejects_file);
         assert!(command.ends_with(" --decimal point"), "{command}");
-        std::fs::remove_dir_all(&folder).unwrap();
+        std::fs::remove_dir_all(&directory).unwrap();
     }
 
     #[test]
     fn the_command_says_what_still_applies() {
-        let folder = std::env::temp_dir().join(format!("annals-command-{}", std::process::id()));
+        let directory = std::env::temp_dir().join(format!("annals-command-{}", std::process::id()));
         let options =
             ["--key", "name", "--null", "n/a", "--null", "-", "--encoding", "windows-1252", "--yes"];
-        let (arguments, file) = imported(&folder, "name;kg\nRex;1.234,5\nTom;n/a\n", &options);
+        let (arguments, file) = imported(&directory, "name;kg\nRex;1.234,5\nTom;n/a\n", &options);
         let command =
             command(Some(Path::new("a b.toml")), &arguments, &file, Path::new("my pets.rejected.csv"));
         let expected = " import zoo 'my pets.rejected.csv' --profile 'a b.toml' --key name --namespace my-pets \
                         --decimal comma --null n/a --null=-";
         assert!(command.ends_with(expected), "{command}");
-        std::fs::remove_dir_all(&folder).unwrap();
+        std::fs::remove_dir_all(&directory).unwrap();
     }
 }
