@@ -1,4 +1,7 @@
-//! The command line as clap reads it. Nothing here acts.
+//! Command-line arguments. clap derives the help, the manual pages and the shell completions from the doc comments.
+//!
+//! The first paragraph of a comment is a summary that stands alone. An example with spaces goes into a paragraph of its
+//! own, short enough not to be wrapped.
 
 #[cfg(feature = "dev")]
 mod backup;
@@ -37,131 +40,156 @@ const LONG_VERSION: &str = concat!(
 pub struct Arguments {
     #[command(subcommand)]
     pub command: Command,
-    /// The profile: where the servers are and which certificate to show [default: $ANNALS_PROFILE, else
+    /// The connection profile, with server addresses and the client certificate [default: $ANNALS_PROFILE, or
     /// ./.annals/profile.toml]
     #[arg(long, global = true, value_name = "FILE")]
     pub profile: Option<PathBuf>,
-    /// Read the databases of this folder or bucket, a backup or a store, without any server; may be repeated
+    /// Read from the backup or store in this directory or bucket, without a server; may be repeated
     #[cfg(feature = "dev")]
-    #[arg(long, global = true, value_name = "PLACE", conflicts_with = "profile")]
+    #[arg(long, global = true, value_name = "LOCATION", conflicts_with = "profile")]
     pub store: Vec<String>,
-    /// How log lines look
+    /// The log format
     #[arg(long, global = true, value_enum, default_value = "text")]
     pub log_format: LogFormat,
-    /// What is logged: error, warn, info, debug, trace, or a filter such as info,openraft=debug
+    /// The log level: error, warn, info, debug, trace, or a filter such as info,openraft=debug
     #[arg(long, global = true, value_name = "LEVEL")]
     pub log_level: Option<String>,
 }
 
 #[derive(Subcommand)]
 pub enum Command {
-    /// Run a whole database on this machine, with TLS, for development
+    /// Run a local development cluster with TLS
     #[cfg(feature = "dev")]
     Dev(DevArguments),
-    /// Run a transactor: a member of the Raft group
+    /// Run a transactor, a member of the Raft group that commits transactions
     #[cfg(feature = "dev")]
     Transactor(ServerArguments),
-    /// Run a peer server
+    /// Run a peer server, which executes queries for clients
     #[cfg(feature = "dev")]
     PeerServer(ServerArguments),
-    /// Show, explain, check and write configurations
+    /// Show, explain, validate and generate configuration files
     #[cfg(feature = "dev")]
     Config {
         #[command(subcommand)]
         command: ConfigCommand,
     },
-    /// Look for what goes wrong in practice, on the machine where a process runs or is to run: clock, disk,
-    /// certificates, network
+    /// Check a host's clock, disk, certificates and network for common problems
+    ///
+    /// Run it on the host of a server or client, with the configuration of that process. The process does not need to
+    /// be running. The exit code is 1 if a problem would prevent the process from working.
     #[cfg(feature = "dev")]
     Doctor(ProcessSettings),
-    /// Copy a database into a folder or a bucket: all of it the first time, then what is new
+    /// Back up databases to a directory or bucket
+    ///
+    /// The first backup to a location copies all data. Later backups are incremental.
     #[cfg(feature = "dev")]
     Backup(BackupArguments),
-    /// Make a database of a backup
+    /// Restore a database from a backup
     #[cfg(feature = "dev")]
     Restore(RestoreArguments),
-    /// Make a database that begins as another one is now, and goes its own way from there; copies nothing
+    /// Create an independent database from the current state of another
+    ///
+    /// The new database shares the existing segments, so no data is copied.
     #[cfg(feature = "dev")]
     Fork(ForkArguments),
-    /// Copy all databases of a store, or of a cluster, to another place, which then answers without a server
+    /// Copy all databases of a cluster or store to another location
+    ///
+    /// The copy can be queried without a server by using --store.
     #[cfg(feature = "dev")]
     Clone(CloneArguments),
-    /// Do so again whenever there is something new
+    /// Continuously copy a cluster or store to another location
     #[cfg(feature = "dev")]
     Follow(FollowArguments),
-    /// Look after the place where the processes of a cluster keep their indexes
+    /// Manage the store that holds a cluster's indexes
     #[cfg(feature = "dev")]
     Store {
         #[command(subcommand)]
         command: StoreCommand,
     },
-    /// Read every segment of a backup and tell which are missing or damaged
+    /// Check a backup for missing or corrupt files, and optionally repair it
     #[cfg(feature = "dev")]
     Verify(VerifyArguments),
-    /// Remove the segments that nothing needs any more, which the cluster does by itself as well
+    /// Delete index segments that are no longer needed
+    ///
+    /// The cluster also collects garbage automatically.
     Gc {
-        /// Only count them
+        /// Count the segments without deleting them
         #[arg(long)]
         dry_run: bool,
     },
-    /// Make certificates
+    /// Create a certificate authority and issue TLS certificates
     Cert {
         #[command(subcommand)]
         command: CertCommand,
     },
-    /// Create, list and delete databases
+    /// Create, list, inspect and delete databases
     Db {
         #[command(subcommand)]
         command: DbCommand,
     },
-    /// Commit transactions: each top-level vector of the input is one
+    /// Commit transactions from a file or standard input
+    ///
+    /// Each top-level vector of the input is one transaction.
     Transact(TransactArguments),
-    /// Ask about transactions by their id
+    /// Look up the status of a transaction by its id
     Tx {
         #[command(subcommand)]
         command: TxCommand,
     },
-    /// Import tables, JSON and entity maps; may be interrupted and run again
+    /// Import CSV, spreadsheet, JSON or EDN files
+    ///
+    /// To resume an interrupted import, run the same command again.
     Import(ImportArguments),
-    /// Write what a database holds now into a file that 'annals import' reads
+    /// Export the current data of a database to a file that can be imported
     Export(ExportArguments),
     /// Start an interactive shell, or run a script from standard input
     Repl(ReplArguments),
     /// Run a Datalog query
     Query(QueryArguments),
-    /// Show how a query would be run: steps, indexes, ranges, estimates; with --analyze run it and show what each took
+    /// Show the execution plan of a query
+    ///
+    /// The plan lists steps, indexes, ranges and estimates. With --analyze, the query is executed and the plan includes
+    /// the actual cost of each step.
     Explain(ExplainArguments),
-    /// Pull an entity
+    /// Retrieve an entity with a pull pattern
     Pull(PullArguments),
-    /// Show an entity: everything about it, or what it has under some keys
+    /// Show all attributes of an entity, or selected ones
     Entity(EntityArguments),
-    /// List datoms of an index, one [e a v tx added] a line
+    /// List the datoms of an index
+    ///
+    /// Prints one [e a v tx added] vector per line.
     Datoms(DatomsArguments),
-    /// List datoms of an attribute by value, one [e a v tx added] a line
+    /// List the datoms of an attribute within a range of values
+    ///
+    /// Prints one [e a v tx added] vector per line, ordered by value.
     IndexRange(IndexRangeArguments),
-    /// Pull a pattern for entity after entity along an index, one map a line
+    /// Apply a pull pattern to entities in index order
+    ///
+    /// Prints one map per line.
     IndexPull(IndexPullArguments),
-    /// List committed transactions, one map a line
+    /// List committed transactions
+    ///
+    /// Prints one map per line.
     Log(LogArguments),
-    /// The transactors of the cluster: add, replace and remove them, move leadership
+    /// Add, replace and remove transactors, and transfer leadership
     Cluster {
         #[command(subcommand)]
         command: ClusterCommand,
     },
-    /// Members and peers of the cluster
+    /// Show the status of the cluster's transactors and peers
     Status {
-        /// How the answer is printed
+        /// The output format
         #[arg(long, value_enum, default_value = "text")]
         format: StatusFormat,
     },
-    /// Print what makes a shell complete the words of this command
+    /// Print a shell completion script
     Completions {
-        /// The shell that will read it
+        /// The shell to generate the script for
         shell: clap_complete::Shell,
     },
-    /// Write the manual pages of all commands
+    /// Generate manual pages for all commands
     Man {
-        /// Where to: a folder, which is made if there is none
+        /// The output directory, which is created if necessary
         directory: PathBuf,
     },
 }
@@ -180,22 +208,22 @@ pub enum StatusFormat {
 
 #[derive(Args)]
 pub struct DevArguments {
-    /// Where the data is kept
+    /// The data directory
     #[arg(long, value_name = "DIR", default_value = ".annals")]
     pub data: PathBuf,
-    /// Keep nothing on disk but certificates and the profile
+    /// Keep data in memory; only certificates and the profile are written to disk
     #[arg(long)]
     pub memory: bool,
-    /// Where the peer server listens; port 0 is any free one
+    /// The listen address of the peer server; port 0 selects a free port
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7070")]
     pub listen: String,
-    /// Load the sample database: a small music catalogue named 'sample'
+    /// Load a small music catalogue into a database named 'sample'
     #[arg(long)]
     pub sample: bool,
-    /// Transactors, each a process of its own when more than one
+    /// The number of transactors; with more than one, each server runs in its own process
     #[arg(long, default_value = "1", value_parser = clap::value_parser!(u16).range(1..=7))]
     pub nodes: u16,
-    /// Peer servers, each a process of its own when there are several processes
+    /// The number of peer servers; with more than one, each server runs in its own process
     #[arg(long, default_value = "1", value_parser = clap::value_parser!(u16).range(1..=16))]
     pub peers: u16,
 }
@@ -204,33 +232,33 @@ pub struct DevArguments {
 pub enum DbCommand {
     /// Create a database
     Create {
-        /// Letters, digits and hyphens, at most 128
+        /// The database name: up to 128 letters, digits and hyphens
         name: String,
-        /// write: attributes are declared before use; read: first use declares them
+        /// With 'write', attributes must be declared before use; with 'read', they are declared on first use
         #[arg(long, value_enum, default_value = "write")]
         schema_flexibility: Flexibility,
-        /// Whether superseded facts stay readable
+        /// Whether to keep retracted and replaced facts for queries of the past
         #[arg(long, value_name = "BOOL", default_value = "true", action = clap::ArgAction::Set)]
         keep_history: bool,
-        /// Succeed if it is there already
+        /// Do not fail if the database already exists
         #[arg(long)]
         if_not_exists: bool,
     },
-    /// List the databases, one name a line
+    /// List the database names, one per line
     List,
     /// Count the datoms of a database, by attribute
     Stats {
-        /// Its name
+        /// The database
         name: String,
         #[command(flatten)]
         view: ViewArguments,
-        /// How the answer is printed
+        /// The output format
         #[arg(long, value_enum, default_value = "edn")]
         format: PullFormat,
     },
     /// Delete a database
     Delete {
-        /// Its name
+        /// The database
         name: String,
     },
 }
@@ -245,132 +273,148 @@ pub enum Flexibility {
 pub struct TransactArguments {
     /// The database
     pub database: String,
-    /// A file of EDN; '-' is standard input
+    /// An EDN file, or '-' for standard input
     #[arg(default_value = "-")]
     pub file: PathBuf,
-    /// Commit under this id, by which it is done once however often it is sent; the input is one transaction
+    /// The transaction id, which makes retries idempotent; the input must be a single transaction
     #[arg(long, value_name = "UUID", conflicts_with = "dry_run")]
     pub id: Option<String>,
-    /// Commit nothing; report what would be committed
+    /// Report the result of each transaction without committing it
     #[arg(long)]
     pub dry_run: bool,
 }
 
 #[derive(Subcommand)]
 pub enum TxCommand {
-    /// Say 'committed T', or 'unknown' (exit code 15) for one that is not committed so far
+    /// Show whether a transaction is committed
+    ///
+    /// Prints 'committed T', or 'unknown' with exit code 15 if the transaction has not been committed so far.
     Status {
         /// The database
         database: String,
-        /// The id that the transaction was sent under, a UUID
+        /// The UUID that the transaction was submitted with
         id: String,
     },
 }
 
 #[derive(Subcommand)]
 pub enum ClusterCommand {
-    /// Show the members: who leads, who votes, who is behind
+    /// Show the role, voting status and replication lag of each member
     Status {
-        /// How the answer is printed
+        /// The output format
         #[arg(long, value_enum, default_value = "text")]
         format: StatusFormat,
     },
-    /// Take in a new member, started with an empty data directory; it has no vote until it is promoted
+    /// Add a new member as a learner
+    ///
+    /// Start its process with an empty data directory. It does not vote until it is promoted.
     Add {
-        /// Its number, as in its configuration and certificate
+        /// The node id, as in the member's configuration and certificate
         node: u64,
-        /// Where the other members reach it
+        /// The address that other members use to connect to it
         #[arg(value_name = "HOST:PORT")]
         address: String,
     },
-    /// Give a member a vote, as soon as it has what the others have
+    /// Promote a learner to a voter once it has caught up
     Promote {
-        /// Its number
+        /// The node id of the member
         node: u64,
         #[command(flatten)]
         wait: WaitArguments,
     },
-    /// Take a member out of the group; stop its process afterwards
+    /// Remove a member from the cluster
+    ///
+    /// Stop its process afterwards.
     Remove {
-        /// Its number
+        /// The node id of the member
         node: u64,
     },
-    /// Take out every member whose number is above this one, the highest first; stop their processes afterwards. Where
-    /// there is none it does nothing
+    /// Remove all members with a node id above the given one
+    ///
+    /// Members are removed in descending order of id. Stop their processes afterwards. If there are no such members,
+    /// the command does nothing.
     Shrink {
-        /// The highest number that stays
+        /// The highest node id to keep
         #[arg(value_parser = clap::value_parser!(u64).range(1..))]
         last: u64,
     },
-    /// Fill a member that has lost its data: its process runs again, with the same configuration and an empty data
-    /// directory
+    /// Resynchronize a member that has lost its data
+    ///
+    /// First restart its process with the same configuration and an empty data directory.
     Replace {
-        /// Its number
+        /// The node id of the member
         node: u64,
-        /// Where the other members reach it now [default: where it was]
+        /// The member's new address [default: its previous address]
         #[arg(value_name = "HOST:PORT")]
         address: Option<String>,
         #[command(flatten)]
         wait: WaitArguments,
     },
-    /// Hand leadership to another member
+    /// Transfer leadership to another member
     Transfer {
-        /// Its number
+        /// The node id of the member
         node: u64,
     },
 }
 
 #[derive(Args)]
 pub struct WaitArguments {
-    /// Give up waiting after this long; the group goes on filling the member: 30s, 10m
-    #[arg(long, value_name = "D", value_parser = duration, default_value = "10m")]
+    /// How long to wait, such as 30s or 10m; the member continues to catch up after a timeout
+    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "10m")]
     pub timeout: Duration,
 }
 
 #[derive(Args)]
 pub struct ViewArguments {
-    /// The database as of a t, a transaction's id or an #inst, inclusive
-    #[arg(long, value_name = "X", value_parser = time_point)]
+    /// Read the database as of this t, transaction id or #inst (inclusive)
+    #[arg(long, value_name = "TIME", value_parser = time_point)]
     pub as_of: Option<v1::TimePoint>,
-    /// Only what came after a t, a transaction's id or an #inst
-    #[arg(long, value_name = "X", value_parser = time_point)]
+    /// Read only datoms added after this t, transaction id or #inst
+    #[arg(long, value_name = "TIME", value_parser = time_point)]
     pub since: Option<v1::TimePoint>,
-    /// Every assertion and retraction
+    /// Include all past assertions and retractions
     #[arg(long)]
     pub history: bool,
-    /// Only datoms of which this predicate holds: its name, or a call over ?e ?a ?v ?tx ?added, as
-    /// '(doc/visible? ?e "ana")'; may be given several times
+    /// Read only datoms that satisfy this predicate; may be repeated
+    ///
+    /// Specify the name of a function, or a call that uses ?e, ?a, ?v, ?tx and ?added.
+    ///
+    /// Example: --filter '(doc/visible? ?e "ana")'
     #[arg(long, value_name = "EDN")]
     pub filter: Vec<String>,
-    /// As if the transactions of this file, an EDN vector each, were committed first; may be given several times
+    /// Speculatively apply the transactions in this file first, one per EDN vector; may be repeated
     #[arg(long, value_name = "FILE")]
     pub with: Vec<PathBuf>,
-    /// Give up after this long: 250ms, 30s, 2m
-    #[arg(long, value_name = "D", value_parser = duration)]
+    /// The time limit, such as 250ms, 30s or 2m
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub timeout: Option<Duration>,
 }
 
 #[derive(Args)]
 pub struct PageArguments {
-    /// At most this many rows
+    /// The maximum number of rows to return
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
     pub limit: Option<i64>,
-    /// Leave out this many rows first
+    /// The number of rows to skip
     #[arg(long, value_name = "N", default_value = "0", value_parser = clap::value_parser!(i64).range(0..))]
     pub offset: i64,
 }
 
-/// What is asked of which database.
+/// The arguments that `query` and `explain` share.
 #[derive(Args)]
 pub struct QueryRequestArguments {
-    /// The database, which is the query's $
+    /// The database, which is bound to $ in the query
     pub database: String,
-    /// The query: EDN, vector or map form
+    /// The query as EDN, in vector or map form
     pub query: String,
-    /// A further input, EDN, in the order of :in; #annals/db {:name "x" :as-of 5} is a database
+    /// A query input as EDN; repeat it for each input, in the order of :in
+    ///
+    /// An input can also be another database.
+    ///
+    /// Example: --arg '#annals/db {:name "x" :as-of 5}'
     #[arg(long = "arg", value_name = "EDN", allow_hyphen_values = true)]
     pub args: Vec<String>,
-    /// A file of further inputs, each one EDN form
+    /// A file with additional query inputs, one EDN form each
     #[arg(long, value_name = "FILE")]
     pub args_file: Option<PathBuf>,
     #[command(flatten)]
@@ -383,10 +427,10 @@ pub struct QueryRequestArguments {
 pub struct QueryArguments {
     #[command(flatten)]
     pub request: QueryRequestArguments,
-    /// How the answer is printed [default: table on a terminal, else edn]
+    /// The output format [default: table on a terminal, otherwise edn]
     #[arg(long, value_enum)]
     pub format: Option<Format>,
-    /// Print rows, time, and the steps of the plan with their clauses and rows in and out to standard error
+    /// Print the row count, the elapsed time, and each plan step's clause and row counts to standard error
     #[arg(long)]
     pub stats: bool,
 }
@@ -395,10 +439,10 @@ pub struct QueryArguments {
 pub struct ExplainArguments {
     #[command(flatten)]
     pub request: QueryRequestArguments,
-    /// Run the query to its end, drop its rows, and show rows, time and segments of each step
+    /// Execute the query, discard its result, and show the rows, time and segments of each step
     #[arg(long)]
     pub analyze: bool,
-    /// How the plan is printed
+    /// The output format
     #[arg(long, value_enum, default_value = "text")]
     pub format: ExplainFormat,
 }
@@ -423,14 +467,14 @@ pub enum Format {
 pub struct PullArguments {
     /// The database
     pub database: String,
-    /// The pull pattern: EDN
+    /// The pull pattern as EDN
     pub pattern: String,
-    /// The entity: an id, an ident or a lookup ref
+    /// The entity: an entity id, an ident or a lookup ref
     #[arg(allow_negative_numbers = true)]
     pub entity: String,
     #[command(flatten)]
     pub view: ViewArguments,
-    /// How the answer is printed
+    /// The output format
     #[arg(long, value_enum, default_value = "edn")]
     pub format: PullFormat,
 }
@@ -456,10 +500,10 @@ pub struct DatomsArguments {
     /// The index
     #[arg(value_enum)]
     pub index: IndexName,
-    /// Leading components in the order of the index: EDN
+    /// The leading components of the datoms as EDN, in index order
     #[arg(allow_negative_numbers = true)]
     pub components: Vec<String>,
-    /// From the components on to the end of the index, not only what begins with them
+    /// Start at the components and continue to the end of the index, instead of matching them
     #[arg(long)]
     pub seek: bool,
     #[command(flatten)]
@@ -472,15 +516,15 @@ pub struct DatomsArguments {
 pub struct EntityArguments {
     /// The database
     pub database: String,
-    /// The entity: an id, an ident or a lookup ref
+    /// The entity: an entity id, an ident or a lookup ref
     #[arg(allow_negative_numbers = true)]
     pub entity: String,
-    /// Only what it has under these keys: attributes, or ':p/_friend' for what refers to it
+    /// The attributes to show; a reverse attribute such as :person/_friend shows incoming references
     #[arg(value_name = "KEY")]
     pub keys: Vec<String>,
     #[command(flatten)]
     pub view: ViewArguments,
-    /// How the answer is printed
+    /// The output format
     #[arg(long, value_enum, default_value = "edn")]
     pub format: PullFormat,
 }
@@ -489,12 +533,12 @@ pub struct EntityArguments {
 pub struct IndexRangeArguments {
     /// The database
     pub database: String,
-    /// The attribute, unique or indexed: EDN
+    /// The attribute as EDN; it must be unique or indexed
     pub attribute: String,
-    /// The least value, inclusive: EDN
+    /// The lower bound as EDN (inclusive)
     #[arg(long, value_name = "EDN", default_value = "nil", allow_hyphen_values = true)]
     pub start: String,
-    /// The value to stop before: EDN
+    /// The upper bound as EDN (exclusive)
     #[arg(long, value_name = "EDN", default_value = "nil", allow_hyphen_values = true)]
     pub end: String,
     #[command(flatten)]
@@ -513,22 +557,22 @@ pub enum WalkedIndex {
 pub struct IndexPullArguments {
     /// The database
     pub database: String,
-    /// avet: entities by value; aevt: those that a reference attribute of many values leads to
+    /// The index: avet for entities by value, or aevt for the targets of a cardinality-many reference attribute
     #[arg(value_enum)]
     pub index: WalkedIndex,
-    /// The pull pattern: EDN
+    /// The pull pattern as EDN
     pub pattern: String,
-    /// The attribute, then the value or entity to start from, inclusive: EDN
+    /// The attribute, optionally followed by the value or entity to start at (inclusive), as EDN
     #[arg(required = true, num_args = 1..=2, value_name = "START", allow_negative_numbers = true)]
     pub start: Vec<String>,
-    /// From the start, or the end, downwards
+    /// Iterate in descending order, from the start value or else from the end
     #[arg(long)]
     pub reverse: bool,
     #[command(flatten)]
     pub view: ViewArguments,
     #[command(flatten)]
     pub page: PageArguments,
-    /// How the maps are printed
+    /// The output format
     #[arg(long, value_enum, default_value = "edn")]
     pub format: PullFormat,
 }
@@ -537,18 +581,18 @@ pub struct IndexPullArguments {
 pub struct LogArguments {
     /// The database
     pub database: String,
-    /// The first transaction: a t, a transaction's id or an #inst
+    /// Start at this t, transaction id or #inst (inclusive)
     #[arg(long, value_name = "T", value_parser = time_point)]
     pub from: Option<v1::TimePoint>,
-    /// The transaction to stop before
+    /// Stop at this t, transaction id or #inst (exclusive)
     #[arg(long, value_name = "T", value_parser = time_point)]
     pub to: Option<v1::TimePoint>,
     #[command(flatten)]
     pub view: ViewArguments,
-    /// At most this many transactions
+    /// The maximum number of transactions to list
     #[arg(long, value_name = "N")]
     pub limit: Option<u64>,
-    /// Leave out this many transactions first
+    /// The number of transactions to skip
     #[arg(long, value_name = "N", default_value = "0")]
     pub offset: u64,
 }

@@ -30,7 +30,7 @@ pub enum BackupCommand {
         #[arg(value_name = "LOCATION")]
         location: String,
     },
-    /// Remove older restore points
+    /// Remove older restore points from a backup
     Prune {
         /// The directory or URL of the backup
         #[arg(value_name = "LOCATION")]
@@ -49,7 +49,7 @@ pub struct RestoreArguments {
     /// The directory or URL of the backup
     #[arg(value_name = "LOCATION")]
     pub location: String,
-    /// The name of the database in the backup, or the id that 'annals backup list' shows for an earlier one of that name
+    /// The name of the database in the backup, or the listed id of an earlier database with that name
     pub database: String,
     /// The name of the restored database [default: its name in the backup]
     #[arg(long = "as", value_name = "NAME")]
@@ -85,7 +85,7 @@ pub struct VerifyArguments {
 
 #[derive(Args)]
 pub struct CloneArguments {
-    /// The source: the directory or URL of a store or backup, or `cluster` for the profile's cluster
+    /// The source: the directory or URL of a store or backup, or 'cluster' for the profile's cluster
     pub from: String,
     /// The destination: a directory, or a URL such as s3://bucket/copy
     pub to: String,
@@ -95,7 +95,7 @@ pub struct CloneArguments {
 pub enum StoreCommand {
     /// Copy a running cluster's databases to a new store, and print the steps to switch to it
     Move {
-        /// The currently configured store, or `cluster` if each member has its own
+        /// The currently configured store, or 'cluster' if each member has its own
         from: String,
         /// The new store: a directory that all processes share, or a URL such as s3://bucket/annals
         to: String,
@@ -104,7 +104,7 @@ pub enum StoreCommand {
 
 #[derive(Args)]
 pub struct FollowArguments {
-    /// The source: the directory or URL of a store or backup, or `cluster` for the profile's cluster
+    /// The source: the directory or URL of a store or backup, or 'cluster' for the profile's cluster
     pub from: String,
     /// The destination: a directory, or a URL such as s3://bucket/copy
     pub to: String,

@@ -6,19 +6,20 @@ use clap::{Args, Subcommand, ValueEnum};
 
 #[derive(Subcommand)]
 pub enum CertCommand {
-    /// Make a certificate authority: ca.pem and ca.key
+    /// Create a certificate authority (ca.pem and ca.key)
     Ca {
-        /// The cluster the certificates are for
+        /// The id of the cluster that the CA issues certificates for
         #[arg(long, value_name = "ID", default_value = "annals")]
         cluster: String,
         #[command(flatten)]
         directory: CertDirectory,
     },
-    /// Make a certificate for a transactor or a peer server
+    /// Issue a certificate for a transactor or a peer server
     Node {
-        /// The node's name in its certificate
+        /// The node name in the certificate
         name: String,
-        /// Host names and addresses that clients reach it by, beside those of the certificate that is replaced
+        /// A host name or IP address that clients connect to; may be repeated. The hosts of a replaced certificate are
+        /// kept
         #[arg(long, value_name = "HOST", default_values = ["localhost", "127.0.0.1", "::1"])]
         host: Vec<String>,
         #[command(flatten)]
@@ -26,14 +27,15 @@ pub enum CertCommand {
         #[command(flatten)]
         directory: CertDirectory,
     },
-    /// Make a certificate for a client
+    /// Issue a client certificate
     Client {
-        /// The client's name in its certificate
+        /// The client name in the certificate
         name: String,
-        /// What it may do: read; write as well; create and delete databases and care for the cluster as well
+        /// The role: a reader can read, a writer can also write, and an admin can also create and delete databases and
+        /// manage the cluster
         #[arg(long, value_enum, default_value = "admin")]
         role: ClientRole,
-        /// The only database it may use; may be given several times [default: all]
+        /// Restrict access to this database; may be repeated [default: all databases]
         #[arg(long, value_name = "NAME", num_args = 1..)]
         database: Vec<String>,
         #[command(flatten)]
@@ -52,14 +54,14 @@ pub enum ClientRole {
 
 #[derive(Args)]
 pub struct CertValidity {
-    /// How many days it is valid
+    /// The validity period in days
     #[arg(long, value_name = "N", default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..=3650))]
     pub days: u32,
 }
 
 #[derive(Args)]
 pub struct CertDirectory {
-    /// The folder of the authority, and where the new files go
+    /// The directory that contains the CA and receives the new files
     #[arg(long, value_name = "DIR", default_value = "pki")]
     pub dir: PathBuf,
 }

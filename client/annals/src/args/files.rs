@@ -90,7 +90,7 @@ pub struct ImportArguments {
     /// The character between cells, or 'tab' [default: detected]
     #[arg(long, value_name = "CHARACTER", value_parser = separator)]
     pub separator: Option<u8>,
-    /// What quotes mean in a table [default: double, unless that may join rows]
+    /// How quotes in a table are interpreted [default: double, unless that could merge rows]
     #[arg(long, value_enum)]
     pub quotes: Option<QuoteStyle>,
     /// The key that holds the records of a JSON document, such as results or data.items; '.' is the document itself
@@ -108,7 +108,7 @@ pub struct ImportArguments {
 }
 
 impl ImportArguments {
-    /// How the files are read.
+    /// The options that determine how the files are parsed.
     pub fn reading(&self) -> Reading {
         let tabs = self.format == Some(FileFormat::Tsv);
         Reading {
@@ -202,16 +202,16 @@ fn separator(text: &str) -> Result<u8, String> {
 pub struct ExportArguments {
     /// The database
     pub database: String,
-    /// Where to; '-' is standard output
+    /// The output file, or '-' for standard output
     #[arg(default_value = "-")]
     pub file: PathBuf,
-    /// The format [default: by the file's name, else edn]
+    /// The format [default: detected from the file name, otherwise edn]
     #[arg(long, value_enum)]
     pub format: Option<FileFormat>,
-    /// Only attributes of this namespace, and entities that have one; may be given several times
+    /// Export only the attributes of this namespace, and the entities that have them; may be repeated
     #[arg(long, value_name = "NAMESPACE")]
     pub only: Vec<String>,
-    /// Write over a file that is there
+    /// Overwrite an existing file
     #[arg(long)]
     pub force: bool,
 }

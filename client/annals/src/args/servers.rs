@@ -1,16 +1,16 @@
-//! The arguments of server processes, and of the commands that look after their configurations.
+//! The arguments of the server commands, `annals config` and `annals doctor`.
 
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-/// What a process is told beside its environment.
+/// The configuration sources of a process other than its environment.
 #[derive(Args)]
 pub struct ProcessSettings {
-    /// The configuration, TOML; may be left out where the environment says enough
+    /// The TOML configuration file; optional if the environment sets all required keys
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// Sets a key of the configuration, whatever the file and the environment say; may be given several times
+    /// Set a configuration key, overriding the file and the environment; may be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
 }
@@ -19,25 +19,25 @@ pub struct ProcessSettings {
 pub struct ServerArguments {
     #[command(flatten)]
     pub settings: ProcessSettings,
-    /// Stop when standard input closes, as a child of 'annals dev' does
+    /// Stop when standard input is closed; 'annals dev' uses this for its child processes
     #[arg(long, hide = true)]
     pub stop_with_input: bool,
 }
 
 #[derive(Subcommand)]
 pub enum ConfigCommand {
-    /// Show the value of every key, and where it was said
+    /// Show the effective value and the source of every configuration key
     Show(ConfigArguments),
-    /// Explain a key: what it means, its default, its variable
+    /// Show the description, default and environment variable of a configuration key
     Explain {
-        /// The key with its table, as tls.cert
+        /// The full name of the key, such as tls.cert
         key: String,
     },
-    /// Read a configuration as its process would, and say what is wrong with it
+    /// Validate a configuration without starting its process
     Check(ConfigArguments),
-    /// Print a configuration with every key, explained
+    /// Print a configuration template that documents every key
     Init {
-        /// Whose
+        /// The kind of configuration
         #[arg(value_enum)]
         kind: ConfigKind,
     },
@@ -45,12 +45,12 @@ pub enum ConfigCommand {
 
 #[derive(Args)]
 pub struct ConfigArguments {
-    /// The file; may be left out where the environment says enough
+    /// The TOML configuration file; optional if the environment sets all required keys
     pub file: Option<PathBuf>,
-    /// Whose configuration it is [default: what its keys say]
+    /// The kind of configuration [default: detected from its keys]
     #[arg(long = "for", value_enum, value_name = "KIND")]
     pub kind: Option<ConfigKind>,
-    /// Sets a key, as for the process; may be given several times
+    /// Set a configuration key, overriding the file and the environment; may be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
 }
