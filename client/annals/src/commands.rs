@@ -177,9 +177,9 @@ async fn from_group_or_peers<T>(
     };
     let answer = peers.await.map_err(|error| {
         Error::new(error.code(), format!("{why}, and {}", error.message()))
-            .hint("check that the servers run, and the endpoints and certificates of the profile")
+            .hint("check that the servers are running, and that the profile's endpoints and certificates are correct")
     })?;
-    note(format_args!("{why}: this is what the peer servers know"));
+    note(format_args!("{why}; showing information from the peer servers instead"));
     Ok(answer)
 }
 
@@ -195,7 +195,7 @@ async fn catch_up(client: &Client, database: &str) {
     if let Err(error) = client.sync(database, None, CATCH_UP_TIMEOUT).await
         && matches!(error.kind(), Kind::Unavailable | Kind::Interrupted)
     {
-        note("the group has not said what is newest: an answer may be older");
+        note("could not get the latest transaction from the transactors; the result may be stale");
     }
 }
 

@@ -28,7 +28,7 @@ pub fn check(args: &[String]) -> Result<(), Failure> {
 /// What is no EDN. A lookup ref without its brackets is told how it is written.
 pub fn check_entity(text: &str) -> Result<(), Failure> {
     let Err(error) = read_one(text) else { return Ok(()) };
-    let meant = lookup_ref(text).map(|form| format!("a lookup ref is written {form}: {}", word(&form)));
+    let meant = lookup_ref(text).map(|form| format!("write a lookup ref as {form}: {}", word(&form)));
     let error = if let Some(hint) = meant { error.hint(hint) } else { error };
     Err(Failure::in_source(error, text))
 }
@@ -44,7 +44,7 @@ fn lookup_ref(text: &str) -> Option<String> {
 /// What to say of inputs that are symbols, when nothing is found.
 pub fn symbols(args: &[String]) -> Option<String> {
     let symbol = args.iter().find(|text| read_one(text).is_ok_and(|form| form.as_symbol().is_some()))?;
-    Some(format!("nothing is found; --arg {symbol} is a symbol, and {}", written(symbol)))
+    Some(format!("no results; --arg {symbol} was parsed as a symbol; {}", written(symbol)))
 }
 
 /// How the value that somebody means is written, and typed into a shell.
@@ -59,14 +59,14 @@ fn written(text: &str) -> String {
             let decimal = number(text, Decimal::Comma).filter(|_| text.contains(','));
             match (millis, uuid(text), decimal) {
                 (Some(millis), ..) => ("an instant", Some(Edn::instant(millis).to_string())),
-                (_, Some(bits), _) => ("a uuid", Some(Edn::uuid(bits).to_string())),
+                (_, Some(bits), _) => ("a UUID", Some(Edn::uuid(bits).to_string())),
                 (.., Some(decimal)) => ("a number", Some(decimal)),
-                _ => ("a text", None),
+                _ => ("a string", None),
             }
         }
     };
     let form = form.unwrap_or_else(|| Edn::string(text).to_string());
-    format!("{what} is written {form}: --arg {}", word(&form))
+    format!("write {what} as {form}: --arg {}", word(&form))
 }
 
 #[cfg(test)]
@@ -74,14 +74,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_people_type_is_told_as_edn() {
+    fn common_inputs_get_their_edn_form_as_a_hint() {
         let cases = [
-            ("2026-12-18", "an instant is written #inst \"2026-12-18\": --arg '#inst \"2026-12-18\"'"),
-            ("18.12.2026", "an instant is written #inst \"2026-12-18T00:00:00.000-00:00\": "),
-            ("f81d4fae-7dec-11d0-a765-00a0c91e6bf6", "a uuid is written #uuid \"f81d"),
-            ("1,5", "a number is written 1.5: --arg 1.5"),
-            (":a/b \"x\"", "a lookup ref is written [:a/b \"x\"]: --arg '[:a/b \"x\"]'"),
-            ("New York", "a text is written \"New York\": --arg '\"New York\"'"),
+            ("2026-12-18", "write an instant as #inst \"2026-12-18\": --arg '#inst \"2026-12-18\"'"),
+            ("18.12.2026", "write an instant as #inst \"2026-12-18T00:00:00.000-00:00\": "),
+            ("f81d4fae-7dec-11d0-a765-00a0c91e6bf6", "write a UUID as #uuid \"f81d"),
+            ("1,5", "write a number as 1.5: --arg 1.5"),
+            (":a/b \"x\"", "write a lookup ref as [:a/b \"x\"]: --arg '[:a/b \"x\"]'"),
+            ("New York", "write a string as \"New York\": --arg '\"New York\"'"),
         ];
         for (text, expected) in cases {
             assert!(written(text).starts_with(expected), "{}", written(text));

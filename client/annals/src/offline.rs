@@ -55,7 +55,7 @@ async fn url_of(store: &str) -> Result<String, Error> {
     let url = location.url();
     let is_there = tokio::task::spawn_blocking(move || Store::open(&url)?.is_there()).await;
     if !is_there.map_err(|panic| Error::new(Code::Internal, panic.to_string()))?? {
-        return Err(Error::new(Code::FileNotFound, format!("there is no store in {location}"))
+        return Err(Error::new(Code::FileNotFound, format!("no store found in {location}"))
             .hint("specify a backup, or the directory 'store' in a member's data directory"));
     }
     Ok(location.url())

@@ -8,7 +8,7 @@ use annals_wire::v1::time_point::Point;
 
 /// Reads a t, a transaction's entity id, or an instant (`#inst "2024-01-01"`, or the text alone).
 pub fn time_point(text: &str) -> Result<TimePoint, String> {
-    let wrong = || format!("'{text}' is no t, transaction id or #inst");
+    let wrong = || format!("'{text}' is not a valid t, transaction id or #inst");
     let instant_text = format!("#inst \"{}\"", text.trim_matches('"'));
     let form = read_one(text).ok().filter(|form| matches!(form.node, Node::Long(_) | Node::Instant(_)));
     let form = form.or_else(|| read_one(&instant_text).ok()).ok_or_else(wrong)?;
@@ -22,8 +22,8 @@ pub fn time_point(text: &str) -> Result<TimePoint, String> {
 
 /// Reads a duration: `250ms`, `30s`, `2m`.
 pub fn duration(text: &str) -> Result<Duration, String> {
-    let duration =
-        humantime::parse_duration(text).map_err(|error| format!("{error}; write 250ms, 30s or 2m"))?;
+    let duration = humantime::parse_duration(text)
+        .map_err(|error| format!("{error}; expected a duration such as 250ms, 30s or 2m"))?;
     match duration.as_millis() {
         0 => Err("must be at least 1ms".to_string()),
         ms if ms > u128::from(u32::MAX) => Err("must be less than 49 days".to_string()),

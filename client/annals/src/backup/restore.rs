@@ -80,7 +80,7 @@ pub(super) fn newest_root(database: &Kept) -> Result<Hash, Error> {
     match (newer, last) {
         (None, Some(last)) => Ok(last.root),
         (None, None) => {
-            Err(Error::new(Code::DataLoss, "the backup has no restore point of that database left"))
+            Err(Error::new(Code::DataLoss, "the backup has no remaining restore point for that database"))
         }
         (Some(point), last) => {
             let (code, why) = (point.error.code(), point.error.message());
@@ -108,7 +108,10 @@ fn root_at(store: &Store, scratch: &Store, database: &Kept, t: T) -> Result<Hash
     let latest = latest.filter(|_| (1..=last).contains(&t.0)).ok_or_else(|| {
         Error::new(
             Code::InvalidArgument,
-            format!("the backup of '{}' has t 1 to {last}, not {}", database.name, t.0),
+            format!(
+                "the backup of '{}' covers t 1 to {last}, which does not include t {}",
+                database.name, t.0
+            ),
         )
     })?;
 

@@ -24,26 +24,28 @@ pub async fn run(client: &Client, command: ClusterCommand) -> Outcome {
         ClusterCommand::Add { node, address } => {
             with_spinner(format!("adding node {node} at {address}"), client.add_member(node, &address))
                 .await?;
-            line(format_args!("node {node} is being filled; then: annals cluster promote {node}"))?;
+            line(format_args!(
+                "node {node} was added as a learner and is catching up; next: annals cluster promote {node}"
+            ))?;
         }
         ClusterCommand::Promote { node, wait } => {
             with_spinner(format!("node {node} is catching up"), client.promote_member(node, wait.timeout))
                 .await?;
-            line(format_args!("node {node} votes"))?;
+            line(format_args!("node {node} is now a voter"))?;
         }
         ClusterCommand::Remove { node } => {
             client.remove_member(node).await?;
-            line(format_args!("node {node} is no member any more; stop its process"))?;
+            line(format_args!("node {node} was removed from the cluster; stop its process"))?;
         }
         ClusterCommand::Shrink { last } => shrink(client, last).await?,
         ClusterCommand::Replace { node, address, wait } => {
             let replaced = client.replace_member(node, address.as_deref(), wait.timeout);
             with_spinner(format!("replacing node {node}"), replaced).await?;
-            line(format_args!("node {node} is filled and in its place"))?;
+            line(format_args!("node {node} was replaced and has caught up"))?;
         }
         ClusterCommand::Transfer { node } => {
             client.transfer_leader(node).await?;
-            line(format_args!("node {node} leads"))?;
+            line(format_args!("node {node} is now the leader"))?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -70,10 +72,10 @@ async fn shrink(client: &Client, last: u64) -> Result<(), crate::failure::Failur
                 _ => return Err(error.into()),
             }
         }
-        line(format_args!("node {node} is no member any more"))?;
+        line(format_args!("node {node} was removed from the cluster"))?;
     }
     if leaving.is_empty() {
-        line(format_args!("no member has a number above {last}"))?;
+        line(format_args!("no member has a node id above {last}"))?;
     }
     Ok(())
 }
@@ -96,6 +98,6 @@ fn as_text(status: &v1::StatusResponse) -> String {
         let votes = if member.voter { "yes" } else { "no" };
         table.add_row([&member.id, role, votes, &behind, &member.endpoint]);
     }
-    let changing = if status.changing { "  a member joins or leaves at this moment" } else { "" };
+    let changing = if status.changing { "  membership change in progress" } else { "" };
     format!("cluster {}  term {}{changing}\n{table}", status.cluster_id, status.term)
 }

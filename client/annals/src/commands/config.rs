@@ -25,7 +25,7 @@ pub fn run(command: ConfigCommand) -> Outcome {
             let (kind, settings) = settings(&arguments)?;
             print_warnings(kind, &settings);
             check(kind, &settings)?;
-            line(format_args!("{} is in order", kind.title()))?;
+            line(format_args!("{} is valid", kind.title()))?;
         }
         ConfigCommand::Init { kind } => print(manual::sample(kind_of(kind)))?,
     }
@@ -66,8 +66,11 @@ pub fn guessed(file: Option<&Path>) -> Result<Kind, Error> {
             return Ok(kind);
         }
     }
-    Err(Error::new(Code::Config, "neither cluster_id nor endpoints is said: whose configuration is it?")
-        .hint("say it with --for transactor, peer-server or profile, or say that key"))
+    Err(Error::new(
+        Code::Config,
+        "cannot detect the kind of configuration: neither cluster_id nor endpoints is set",
+    )
+    .hint("set one of these keys, or specify --for transactor, peer-server or profile"))
 }
 
 /// Reads the configuration as its process does.
@@ -100,8 +103,9 @@ fn shown(kind: Kind, settings: &Settings) -> Result<String, Error> {
     }
     let width =
         lines.iter().map(|(line, _)| line.chars().count()).filter(|width| *width < 60).max().unwrap_or(0);
-    let mut text =
-        settings.path().map_or_else(String::new, |path| format!("# lines are those of {}\n", path.display()));
+    let mut text = settings
+        .path()
+        .map_or_else(String::new, |path| format!("# line numbers refer to {}\n", path.display()));
     for (line, origin) in lines {
         let _ = writeln!(text, "{line:width$}  # {origin}");
     }
@@ -131,7 +135,7 @@ fn explained(name: &str) -> Result<String, Error> {
         let _ = writeln!(text, "{path}, in {}", kind.title());
         let _ = writeln!(text, "    {meaning}");
         let _ = writeln!(text, "    default: {default}");
-        let _ = writeln!(text, "    in the environment: {}", manual::variable(path));
+        let _ = writeln!(text, "    environment variable: {}", manual::variable(path));
     }
     match unknown {
         Some(error) if text.is_empty() => Err(error),

@@ -29,9 +29,12 @@ pub async fn run(arguments: DevArguments) -> Outcome {
     let layout = Layout::open(&arguments.data)?;
     let many = arguments.nodes > 1 || arguments.peers > 1;
     if many && arguments.memory {
-        return Err(Error::new(Code::Unsupported, "--memory is for one process")
-            .hint("leave out --nodes and --peers, or --memory")
-            .into());
+        return Err(Error::new(
+            Code::Unsupported,
+            "--memory is not supported with more than one transactor or peer server",
+        )
+        .hint("omit either --memory, or --nodes and --peers")
+        .into());
     }
     let mut signals = Signals::listen().map_err(internal)?;
     let mut running = if many {
@@ -122,7 +125,7 @@ fn announcement(layout: &Layout, arguments: &DevArguments, profile: &Profile, st
         annals.push_str(&format!(" --profile {}", shell::word(&file.to_string_lossy())));
     }
     let kept = if arguments.memory {
-        "nothing is kept (--memory)".to_string()
+        "in memory only (--memory)".to_string()
     } else {
         layout.data().display().to_string()
     };
@@ -140,7 +143,7 @@ fn announcement(layout: &Layout, arguments: &DevArguments, profile: &Profile, st
         )
     };
     format!(
-        "annals is ready after {:.2} s\n\n  endpoint  {}\n  data      {kept}\n  profile   {}\n\nTry, in another terminal, in this folder:\n\n{commands}\nCtrl-C stops it.\n",
+        "annals is ready after {:.2} s\n\n  endpoint  {}\n  data      {kept}\n  profile   {}\n\nTry these commands in another terminal, from this directory:\n\n{commands}\nPress Ctrl-C to stop.\n",
         started.elapsed().as_secs_f64(),
         profile.endpoints.join(", "),
         file.display(),

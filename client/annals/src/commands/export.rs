@@ -78,7 +78,7 @@ pub async fn run(client: &Client, arguments: &ExportArguments) -> Outcome {
     drop(bar);
     omissions.warnings(&attributes, format).into_iter().for_each(note);
     if !is_output {
-        note(format_args!("{count} entities as of t {t} are in {}", arguments.file.display()));
+        note(format_args!("exported {count} entities as of t {t} to {}", arguments.file.display()));
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -28,7 +28,7 @@ pub async fn run(client: &Client, arguments: &TransactArguments) -> Ended {
     }
     let first = input.next();
     if id.is_some() && input.next().is_some() {
-        let message = "one id is for one transaction, and the input has several";
+        let message = "--id requires a single transaction, but the input contains several";
         return Err(Error::new(Code::InvalidArgument, message).into());
     }
     let stream = client.transact_stream(&arguments.database, StreamOptions::default());

@@ -59,11 +59,11 @@ impl Omissions {
         let untyped = attributes.iter().filter(|(attribute, _)| attribute.value_type == Type::Any);
         let what = match format {
             FileFormat::Edn => "which numbers are references, in attributes without a declared type",
-            _ => "the types of values, in attributes without a declared type (EDN has them)",
+            _ => "the value types of attributes without a declared type (EDN preserves them)",
         };
         warnings.extend(warning(what, untyped.map(|(attribute, _)| attribute.ident.to_string())));
         if matches!(format, FileFormat::Csv | FileFormat::Tsv) {
-            let what = "schema that a table cannot hold (EDN and JSON have it)";
+            let what = "schema properties that a table cannot represent (EDN and JSON preserve them)";
             warnings.extend(warning(what, attributes.iter().filter_map(beyond_header)));
         }
         warnings

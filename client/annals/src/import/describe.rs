@@ -49,7 +49,7 @@ pub fn describe(file: &ImportFile, plan: &Plan) -> String {
     let key = if is_keyed {
         ""
     } else {
-        "\neach record is a new entity; --key COLUMN names the one that identifies them"
+        "\neach record is a new entity; use --key COLUMN to identify entities by a column"
     };
     format!("{text}\n{table}{key}")
 }
@@ -65,7 +65,7 @@ pub fn question(plan: &Plan) -> Option<String> {
     };
     what.push_str(&format!("import {} records", plan.records));
     if let Some(guessed) = &plan.adopted {
-        what.push_str(&format!(" as :{guessed}/…, which is guessed from their columns"));
+        what.push_str(&format!(" as :{guessed}/…, a namespace inferred from the columns"));
     }
     Some(what)
 }
@@ -132,7 +132,7 @@ mod tests {
             let source = Source::read(Path::new("a.csv"), text.into(), &Reading::default()).unwrap();
             question(&Plan::make(&source, name, &schema, &Choices::default()).unwrap())
         };
-        let guessed = "import 1 records as :person/…, which is guessed from their columns";
+        let guessed = "import 1 records as :person/…, a namespace inferred from the columns";
         assert_eq!(asked("person", "name,age\nAnn,old\n"), None);
         assert_eq!(asked("staff", "name,age\nAnn,old\n").as_deref(), Some(guessed));
         assert_eq!(

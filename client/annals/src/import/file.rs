@@ -244,7 +244,7 @@ fn bytes_of(path: &Path) -> Result<Vec<u8>, Error> {
 fn too_large(path: &Path) -> Error {
     Error::new(
         Code::MessageTooLarge,
-        format!("{} is larger than {} GiB", path.display(), MAX_FILE_BYTES >> 30),
+        format!("{} exceeds the maximum file size of {} GiB", path.display(), MAX_FILE_BYTES >> 30),
     )
     .hint("split it into several files and import them all")
     .with("limit", MAX_FILE_BYTES)

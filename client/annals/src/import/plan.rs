@@ -34,11 +34,11 @@ pub fn map_in(text: &str) -> Result<Option<Edn>, Error> {
     let mut forms = annals_edn::reader::Forms::new(text);
     let Some(form) = forms.next().transpose()? else { return Ok(None) };
     if let Some(extra) = forms.next().transpose()? {
-        let message = "a line must hold one entity map, but this one holds two forms";
+        let message = "expected one entity map per line, but found a second form";
         return Err(Error::new(annals_edn::Code::EdnTrailing, message).at(extra.span));
     }
     if form.as_map().is_none() {
-        let message = "a line must hold an entity map";
+        let message = "each line must contain an entity map";
         return Err(Error::new(annals_edn::Code::NotTransactionData, message)
             .at(form.span)
             .hint("send other transaction data with 'annals transact'"));

@@ -79,9 +79,9 @@ impl Children {
         while let Some(Ok((member, status))) = watches.join_next().await {
             let (name, config) = (&member.name, member.config.display());
             Outlet::stderr()
-                .send(format!("{name} ended: {status}; its configuration is {config}\n").as_bytes());
+                .send(format!("{name} exited ({status}); its configuration file is {config}\n").as_bytes());
         }
-        Error::new(Code::Unreachable, "every process of the cluster has ended")
+        Error::new(Code::Unreachable, "all processes of the cluster have exited")
     }
 
     /// Tells every process to stop and waits: peer servers first, then the transactor at `leader`, which publishes a
@@ -120,7 +120,7 @@ struct Process {
 impl Process {
     fn spawn(layout: &Layout, member: Member, command: &str, threads: usize) -> Result<Process, Error> {
         let cannot = |error: std::io::Error| {
-            Error::new(Code::Internal, format!("{} cannot be started: {error}", member.name))
+            Error::new(Code::Internal, format!("cannot start {}: {error}", member.name))
         };
         let log = layout.at(&format!("{}.log", member.name));
         let log = File::options().create(true).append(true).open(log).map_err(cannot)?;
@@ -158,7 +158,7 @@ impl Process {
         let name = &self.member.name;
         let failed = |why: &str| {
             Error::new(Code::Unreachable, format!("{name} {why}"))
-                .hint(format!("its output is in {name}.log"))
+                .hint(format!("see {name}.log in the data directory"))
         };
         loop {
             let line = tokio::time::timeout(READY_TIMEOUT, self.output.next_line()).await;
@@ -169,7 +169,7 @@ impl Process {
                         return Ok(());
                     }
                 }
-                _ => return Err(failed("ended before it was ready")),
+                _ => return Err(failed("exited before it was ready")),
             }
         }
     }

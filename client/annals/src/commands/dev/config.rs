@@ -68,7 +68,7 @@ fn listen_of(config: &Path) -> Result<Option<String>, Error> {
     let listen = text.lines().find_map(|line| line.strip_prefix("listen = "));
     match listen {
         Some(listen) => Ok(Some(listen.trim_matches('"').to_string())),
-        None => Err(Error::new(Code::Config, format!("{} has no line 'listen = …'", config.display()))),
+        None => Err(Error::new(Code::Config, format!("{} does not set 'listen'", config.display()))),
     }
 }
 
@@ -124,7 +124,7 @@ fn tls_section(text: &mut String, tls: &TlsFiles) -> Result<(), Error> {
 
 fn absolute(path: &Path) -> Result<PathBuf, Error> {
     std::path::absolute(path).map_err(|error| {
-        Error::new(Code::Config, format!("{} has no absolute form: {error}", path.display()))
+        Error::new(Code::Config, format!("cannot resolve {} to an absolute path: {error}", path.display()))
     })
 }
 
@@ -142,5 +142,5 @@ fn free_address() -> Result<String, Error> {
     TcpListener::bind("127.0.0.1:0")
         .and_then(|listener| listener.local_addr())
         .map(|address| address.to_string())
-        .map_err(|error| Error::new(Code::Config, format!("no free port: {error}")))
+        .map_err(|error| Error::new(Code::Config, format!("cannot find a free port: {error}")))
 }

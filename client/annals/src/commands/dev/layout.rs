@@ -38,7 +38,7 @@ impl Layout {
     /// `DATA_DIR_LOCKED` while another process uses it; `STORAGE`, `CONFIG`.
     pub fn open(data: &Path) -> Result<Layout, Error> {
         let storage = |error: io::Error| {
-            Error::new(Code::Storage, format!("{} cannot be used: {error}", data.display()))
+            Error::new(Code::Storage, format!("cannot use {} as the data directory: {error}", data.display()))
         };
         std::fs::create_dir_all(data).map_err(storage)?;
         let lock = File::create(data.join("lock")).map_err(storage)?;
@@ -49,7 +49,7 @@ impl Layout {
                     Code::DataDirLocked,
                     format!("{} is in use by another process", data.display()),
                 )
-                .hint("stop it, or choose another directory with --data DIR"));
+                .hint("stop that process, or choose another directory with --data DIR"));
             }
             Err(TryLockError::Error(error)) => return Err(storage(error)),
         }
@@ -85,7 +85,7 @@ impl Layout {
             .and_then(|()| directory.canonicalize())
             .map(|directory| format!("file://{}", directory.display()))
             .map_err(|error| {
-                Error::new(Code::Storage, format!("{} cannot be made: {error}", directory.display()))
+                Error::new(Code::Storage, format!("cannot create {}: {error}", directory.display()))
             })
     }
 

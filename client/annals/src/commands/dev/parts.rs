@@ -37,7 +37,7 @@ pub async fn start(layout: &Layout, arguments: &DevArguments) -> Result<Parts, E
 fn check_free(listen: &str) -> Result<(), Error> {
     std::net::TcpListener::bind(listen).map(drop).map_err(|error| {
         Error::new(Code::Config, format!("cannot listen on {listen}: {error}"))
-            .hint("choose another with --listen HOST:PORT; port 0 takes any free one")
+            .hint("choose another address with --listen HOST:PORT; port 0 selects a free port")
     })
 }
 

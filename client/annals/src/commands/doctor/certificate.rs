@@ -16,19 +16,19 @@ pub fn check(examined: &ExaminedProcess, findings: &mut Vec<Finding>) -> Option<
     let identity = match TlsIdentity::load(examined.tls.clone()) {
         Ok(identity) => identity,
         Err(error) => {
-            let hint = "make certificate and key together, by the authority that 'ca' names: annals cert node, client";
+            let hint = "issue a new certificate and key from the configured CA with 'annals cert node' or 'annals cert client'";
             findings.push(Finding::failure("certificate", error.message(), hint));
             return None;
         }
     };
     let facts = identity.facts()?;
     let left = facts.remaining(SystemTime::now());
-    let message = format!("key and authority fit it, and it ends in {}", human_duration(left));
+    let message = format!("matches the key and the CA, and expires in {}", human_duration(left));
     findings.push(match left < EXPIRY_WARNING {
         true => Finding::warning(
             "certificate",
             message,
-            "replace the files; a running process takes them by itself",
+            "renew the certificate; a running process reloads the files automatically",
         ),
         false => Finding::ok("certificate", message),
     });
@@ -39,11 +39,11 @@ pub fn check(examined: &ExaminedProcess, findings: &mut Vec<Finding>) -> Option<
     if let Some(address) = &examined.address {
         let host = address.rsplit_once(':').map_or(address.as_str(), |(host, _)| host);
         findings.push(match facts.is_for(host) {
-            true => Finding::ok("host name", format!("the certificate is for {host}")),
+            true => Finding::ok("host name", format!("the certificate is valid for {host}")),
             false => Finding::failure(
                 "host name",
-                format!("others reach this process at {host}, and the certificate is not for that name"),
-                "make the certificate anew with that name: annals cert node NAME --host HOST",
+                format!("the certificate is not valid for {host}, the advertised host of this process"),
+                "reissue the certificate for that host: annals cert node NAME --host HOST",
             ),
         });
     }
@@ -59,7 +59,7 @@ fn named(examined: &ExaminedProcess, principal: &Principal) -> Finding {
             None => Finding::failure(
                 "identity",
                 format!("{} has no role in any cluster", principal.name),
-                "make a certificate with a role: annals cert client NAME --role reader",
+                "issue a certificate with a role: annals cert client NAME --role reader",
             ),
         };
     };
@@ -71,8 +71,8 @@ fn named(examined: &ExaminedProcess, principal: &Principal) -> Finding {
         true => Finding::ok("identity", format!("the certificate names node {id}")),
         false => Finding::failure(
             "identity",
-            format!("the certificate is of {}, and not of node {id} in this cluster", principal.name),
-            "compare cluster_id and the id of the configuration with those that the certificate was made for",
+            format!("the certificate was issued to {}, not to node {id} of this cluster", principal.name),
+            "check that the configured cluster_id and node id match those in the certificate",
         ),
     }
 }

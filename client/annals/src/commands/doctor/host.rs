@@ -34,10 +34,10 @@ fn files() -> Finding {
     match getrlimit(Resource::Nofile).maximum {
         Some(limit) if limit < FILES_MIN => Finding::warning(
             "descriptors",
-            format!("a process may open {limit} files, connections among them"),
+            format!("the limit is only {limit} open files, including connections"),
             "raise the limit: LimitNOFILE=65536 in a systemd unit, ulimit -n in a shell",
         ),
-        Some(limit) => Finding::ok("descriptors", format!("a process may open {limit} files")),
+        Some(limit) => Finding::ok("descriptors", format!("the limit is {limit} open files")),
         None => Finding::ok("descriptors", "no limit"),
     }
 }
@@ -48,29 +48,33 @@ fn data(directory: &Path, findings: &mut Vec<Finding>) {
     // It is made at the first start, in the nearest folder that is there.
     let there = directory.ancestors().find(|path| path.exists()).filter(|path| path.is_dir());
     let Some((place, about)) = there.and_then(|path| Some((path, path.metadata().ok()?))) else {
-        let hint = "create the folder, or mount its volume";
-        return findings.push(Finding::failure("data", format!("{shown} cannot be made"), hint));
+        let hint = "create the directory, or mount its volume";
+        return findings.push(Finding::failure("data", format!("cannot create {shown}"), hint));
     };
     match time_writes(place) {
         Err(error) => {
-            let message = format!("{} cannot be written: {error}; {}", place.display(), owner(&about));
-            let hint = "give the folder to the user that runs the process (chown), or run it as its owner";
+            let message = format!("{} is not writable: {error}; {}", place.display(), owner(&about));
+            let hint =
+                "chown the directory to the user that runs the process, or run the process as its owner";
             return findings.push(Finding::failure("data", message, hint));
         }
         Ok(took) if took > WRITE_SLOW => findings.push(Finding::warning(
             "disk",
-            format!("a write of 4 KiB is on disk after {}; each commit waits for one", human_duration(took)),
-            "use a local SSD, and no network file system, for data_dir",
+            format!(
+                "the fsync latency of a 4 KiB write is {}; every commit waits for an fsync",
+                human_duration(took)
+            ),
+            "put data_dir on a local SSD, not on a network file system",
         )),
         Ok(took) => {
-            findings.push(Finding::ok("disk", format!("a write is on disk after {}", human_duration(took))))
+            findings.push(Finding::ok("disk", format!("the fsync latency is {}", human_duration(took))))
         }
     }
-    findings.push(Finding::ok("data", format!("{} can be written; {}", place.display(), owner(&about))));
+    findings.push(Finding::ok("data", format!("{} is writable; {}", place.display(), owner(&about))));
     if let Ok(disk) = statvfs(place) {
         let free = disk.f_bavail * disk.f_frsize;
-        let message = format!("{} MiB are free where {shown} is", free >> 20);
-        let hint = "make room, or move data_dir to a larger volume: a member that cannot write ends";
+        let message = format!("{} MiB free on the volume of {shown}", free >> 20);
+        let hint = "free up space, or move data_dir to a larger volume; a member exits if it cannot write";
         findings.push(match free {
             ..FREE_OUT => Finding::failure("space", message, hint),
             FREE_OUT..FREE_LOW => Finding::warning("space", message, hint),
@@ -80,7 +84,7 @@ fn data(directory: &Path, findings: &mut Vec<Finding>) {
 }
 
 fn owner(about: &Metadata) -> String {
-    format!("it belongs to user {}, and this is user {}", about.uid(), geteuid().as_raw())
+    format!("the owner is uid {}, and the current user is uid {}", about.uid(), geteuid().as_raw())
 }
 
 /// The median time until a small write is on disk.

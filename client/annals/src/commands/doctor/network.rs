@@ -20,13 +20,13 @@ pub async fn check(examined: &ExaminedProcess, identity: &TlsIdentity, findings:
             Ok(Ok(_)) => check_connection(examined, identity, address, findings).await,
             failed => {
                 let why = failed.map_or_else(
-                    |_| "no answer in time".to_owned(),
+                    |_| "timed out".to_owned(),
                     |found| match found {
                         Err(error) => error.to_string(),
                         Ok(_) => String::new(),
                     },
                 );
-                let hint = "correct the address, or the DNS of this machine";
+                let hint = "check the address and the DNS configuration of this host";
                 findings.push(Finding::failure(
                     "address",
                     format!("{address} does not resolve: {why}"),
@@ -46,7 +46,11 @@ async fn check_connection(
     let channel = match connect(address, identity, &ConnectOptions::client()) {
         Ok(channel) => channel,
         Err(error) => {
-            return findings.push(Finding::failure("address", error.message(), "write HOST:PORT"));
+            return findings.push(Finding::failure(
+                "address",
+                error.message(),
+                "specify the address as HOST:PORT",
+            ));
         }
     };
     let mut client = AdminServiceClient::new(channel);
@@ -54,7 +58,7 @@ async fn check_connection(
         let begun = Instant::now();
         let response =
             tokio::time::timeout(RESPONSE_TIMEOUT, client.status(v1::StatusRequest::default())).await;
-        let response = response.map_err(|_| "no answer in time".to_owned())?;
+        let response = response.map_err(|_| "timed out".to_owned())?;
         response
             .map(|response| (response, begun.elapsed()))
             .map_err(|status| from_status(&status).message().to_owned())
@@ -67,17 +71,17 @@ async fn check_connection(
     let (response, took) = match result {
         Ok(response) => response,
         Err(why) => {
-            let hint = "start it, or open its port to this machine; a member of a new group may start later";
+            let hint = "start that process, or open its port to this host; members of a new cluster can be started later";
             let message = if why.contains(address) { why } else { format!("{address}: {why}") };
             return findings.push(Finding::warning("reach", message, hint));
         }
     };
-    let message = format!("{address} answers in {}", human_duration(took));
+    let message = format!("{address} responds in {}", human_duration(took));
     findings.push(match took > examined.round_trip {
         true => Finding::warning(
             "reach",
             message,
-            "set [raft] for the distance, or move the processes closer together",
+            "increase the [raft] timeouts for this round-trip time, or move the processes closer together",
         ),
         false => Finding::ok("reach", message),
     });
@@ -93,9 +97,9 @@ fn clock(address: &str, theirs: SystemTime) -> Finding {
     match skew > MAX_CLOCK_SKEW {
         true => Finding::failure(
             "clock",
-            format!("this machine and {address} are {} apart", human_duration(skew)),
-            "set the clocks by NTP (chrony, systemd-timesyncd): certificates and times of transactions depend on them",
+            format!("the clocks of this host and {address} differ by {}", human_duration(skew)),
+            "synchronize the clocks with NTP (chrony, systemd-timesyncd); certificate validation and transaction timestamps depend on them",
         ),
-        false => Finding::ok("clock", format!("it agrees with that of {address}")),
+        false => Finding::ok("clock", format!("in sync with {address}")),
     }
 }

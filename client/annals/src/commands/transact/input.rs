@@ -83,7 +83,7 @@ impl Input {
             if bytes > WINDOW_BYTES {
                 let error = Error::new(Code::MessageTooLarge, format!("{name} is too large for one request"));
                 return Err(error
-                    .hint("a query with its arguments and speculative transactions can have 1 MiB")
+                    .hint("the maximum size of a query, including its arguments and speculative transactions, is 1 MiB")
                     .into());
             }
             Ok(text)
@@ -183,7 +183,7 @@ fn ignorable_prefix(text: &str) -> usize {
 
 fn too_large(text: &str) -> Error {
     let start = (text.len() - text.trim_start().len()) as u32;
-    Error::new(Code::TransactionTooLarge, "the form that starts here is larger than the limit of 8 MiB")
+    Error::new(Code::TransactionTooLarge, "the form that starts here exceeds the maximum size of 8 MiB")
         .at(Span { start, end: start + 1 })
         .hint("check for a missing quote or bracket, split it into several transactions, or use 'annals import'")
 }
