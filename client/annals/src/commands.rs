@@ -1,4 +1,4 @@
-//! One module a subcommand.
+//! Dispatches subcommands. Each has a module that interprets its arguments and prints its result.
 
 #[cfg(feature = "dev")]
 mod backup;
@@ -51,15 +51,15 @@ use crate::failure::Failure;
 use crate::offline::OfflineServer;
 use crate::output::note;
 
-/// How long the transactors may take to answer before the peer servers are asked; an election is shorter.
+/// How long to wait for the transactors before falling back to the peer servers. It is longer than an election.
 const TRANSACTOR_TIMEOUT: Duration = Duration::from_secs(3);
-/// The same before a read, which is kept waiting for so long whenever the group cannot answer.
+/// How long a read waits for the latest t. Every read is delayed by this much while the transactors are unavailable.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What a command ends with.
+/// The result of a command.
 pub type Outcome = Result<ExitCode, Failure>;
 
-/// Runs the command on a runtime of its own.
+/// Runs the command on a new runtime.
 pub fn run(arguments: Arguments) -> Outcome {
     let serves = serves(&arguments.command);
     let _last_lines = LastLines;
@@ -69,16 +69,16 @@ pub fn run(arguments: Arguments) -> Outcome {
     }
     let runtime = annals_transport::runtime::start(&mut Builder::new_multi_thread()).map_err(internal)?;
     let outcome = runtime.block_on(dispatch(arguments));
-    // What still runs on threads that block, an index build that was given up, ends with the process.
+    // Do not wait for blocking tasks, such as an abandoned index job.
     runtime.shutdown_background();
     match outcome {
-        // A server ends when it has to, whether anybody reads why or not.
+        // A server must exit even if nothing reads its standard error.
         Err(failure) if serves => Ok(ended(failure.into_error().map_or(Ok(()), Err))),
         outcome => outcome,
     }
 }
 
-/// The system refuses what every process needs.
+/// The error for a basic resource, such as threads or signal handlers, that the operating system denies.
 fn internal(error: std::io::Error) -> Error {
     Error::new(Code::Internal, error.to_string())
 }
@@ -151,7 +151,7 @@ fn serves(command: &Command) -> bool {
     }
 }
 
-/// Servers log from info on, commands only errors, unless told otherwise.
+/// The default log level is info for servers and error for other commands.
 fn start_logging(arguments: &Arguments, serves: bool) -> Result<(), Failure> {
     let level = arguments.log_level.as_deref().unwrap_or(if serves { "info" } else { "error" });
     let format = match arguments.log_format {
@@ -161,14 +161,14 @@ fn start_logging(arguments: &Arguments, serves: bool) -> Result<(), Failure> {
     Ok(annals_transport::telemetry::init(format, level)?)
 }
 
-/// What the transactors answer. Where none of them does, what the peer servers know, which the user is told.
+/// Returns the response of the transactors. If none responds, warns and returns that of the peer servers.
 async fn from_group_or_peers<T>(
     group: impl Future<Output = annals_client::Result<T>>,
     peers: impl Future<Output = annals_client::Result<T>>,
 ) -> Result<T, Error> {
     let why = match tokio::time::timeout(TRANSACTOR_TIMEOUT, group).await {
         Ok(Ok(answer)) => return Ok(answer),
-        // The profile names none.
+        // The profile lists no transactors.
         Ok(Err(error)) if error.code() == Code::Config => error.message().to_string(),
         Ok(Err(error)) if !matches!(error.kind(), Kind::Unavailable | Kind::Interrupted) => {
             return Err(error);
@@ -188,10 +188,10 @@ fn connect(profile: Option<&Path>) -> Result<Client, Error> {
     Ok(Client::new(&profile)?.telling(|error| note(format_args!("waiting: {}", error.message()))))
 }
 
-/// A process has seen nothing, so it asks the group how far `database` is: it reads then what the commands before it have
-/// written, at any peer server. Reads go on without the group too.
+/// Fetches the latest t of `database` from the transactors, so that this process sees the writes of earlier commands on
+/// any peer server. If the transactors are unavailable, the read proceeds with a warning.
 async fn catch_up(client: &Client, database: &str) {
-    // Whatever else is wrong, the read tells.
+    // The read itself reports any other error.
     if let Err(error) = client.sync(database, None, CATCH_UP_TIMEOUT).await
         && matches!(error.kind(), Kind::Unavailable | Kind::Interrupted)
     {
@@ -199,7 +199,7 @@ async fn catch_up(client: &Client, database: &str) {
     }
 }
 
-/// How the arguments of a reading command say to read.
+/// Builds the read options from the arguments of a command.
 async fn read(
     client: &Client,
     database: &str,

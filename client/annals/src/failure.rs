@@ -1,4 +1,4 @@
-//! How a command fails: what goes to standard error, and the exit code by kind.
+//! Command failures: the message on standard error, and the exit code for each kind of error.
 
 use std::process::ExitCode;
 
@@ -12,7 +12,7 @@ pub struct Failure {
     error: Error,
     source: String,
     origin: Origin,
-    /// standard output was closed by a reader that has seen enough, as `head` does
+    /// Standard output was closed by its reader, as `head` does.
     closed: bool,
 }
 
@@ -37,7 +37,7 @@ impl Failure {
         Failure::in_one_of(error, "component", components, source)
     }
 
-    /// The detail `name` of the error has the number of a text, from 1.
+    /// The error detail `name` is a 1-based index into `texts`.
     fn in_one_of(error: Error, name: &str, texts: &[String], other: &str) -> Failure {
         let number = error.details().iter().find(|(detail, _)| detail == name);
         let at = number.and_then(|(_, number)| number.parse::<usize>().ok());
@@ -45,7 +45,7 @@ impl Failure {
         Failure::in_source(error, text.map_or(other, String::as_str))
     }
 
-    /// The error without its source text; none if there is nothing to tell.
+    /// The error without its source text, or `None` if there is nothing to report.
     pub fn into_error(self) -> Option<Error> {
         (!self.closed).then_some(self.error)
     }
@@ -55,7 +55,7 @@ impl Failure {
         render_from(self.origin, &self.error, &self.source)
     }
 
-    /// Prints the error and answers with the exit code of its kind.
+    /// Prints the error and returns the exit code of its kind.
     pub fn report(&self) -> ExitCode {
         if self.closed {
             return ExitCode::SUCCESS;
@@ -71,7 +71,7 @@ impl From<Error> for Failure {
     }
 }
 
-/// Standard output is the one stream that commands hand on errors of.
+/// Commands propagate I/O errors only for standard output.
 impl From<std::io::Error> for Failure {
     fn from(error: std::io::Error) -> Failure {
         let closed = error.kind() == std::io::ErrorKind::BrokenPipe;

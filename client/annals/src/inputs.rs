@@ -1,5 +1,5 @@
-//! Inputs of queries as people type them: what is no EDN is refused with how it is written, and a word that is taken
-//! for a symbol is named where nothing is found.
+//! Validates query inputs from the command line. Invalid EDN is rejected with a hint that shows the correct form, and
+//! an empty result gets a hint if an input was parsed as a symbol.
 
 use annals_edn::{Edn, Error, instant, read_one};
 use annals_files::spelling::{DayOrder, Decimal, instant as date, number, uuid};
@@ -7,10 +7,10 @@ use annals_files::spelling::{DayOrder, Decimal, instant as date, number, uuid};
 use crate::failure::Failure;
 use crate::output::shell::word;
 
-/// Checks what was given as `--arg`, in their order.
+/// Validates the `--arg` values in order.
 ///
 /// # Errors
-/// The first that is no EDN.
+/// The first value that is not valid EDN.
 pub fn check(args: &[String]) -> Result<(), Failure> {
     for (at, text) in args.iter().enumerate() {
         if let Err(error) = read_one(text) {
@@ -22,10 +22,10 @@ pub fn check(args: &[String]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Checks what was given as an entity.
+/// Validates an entity argument.
 ///
 /// # Errors
-/// What is no EDN. A lookup ref without its brackets is told how it is written.
+/// Invalid EDN. A lookup ref without brackets gets a hint with the correct form.
 pub fn check_entity(text: &str) -> Result<(), Failure> {
     let Err(error) = read_one(text) else { return Ok(()) };
     let meant = lookup_ref(text).map(|form| format!("write a lookup ref as {form}: {}", word(&form)));
@@ -33,7 +33,7 @@ pub fn check_entity(text: &str) -> Result<(), Failure> {
     Err(Failure::in_source(error, text))
 }
 
-/// An attribute and a value without the brackets around them, with these.
+/// Adds brackets to `text` if it is an attribute followed by a value.
 fn lookup_ref(text: &str) -> Option<String> {
     let form = format!("[{}]", text.trim());
     let is_pair =
@@ -41,13 +41,13 @@ fn lookup_ref(text: &str) -> Option<String> {
     is_pair.then_some(form)
 }
 
-/// What to say of inputs that are symbols, when nothing is found.
+/// The hint for an empty result, if one of the inputs is a symbol.
 pub fn symbols(args: &[String]) -> Option<String> {
     let symbol = args.iter().find(|text| read_one(text).is_ok_and(|form| form.as_symbol().is_some()))?;
     Some(format!("no results; --arg {symbol} was parsed as a symbol; {}", written(symbol)))
 }
 
-/// How the value that somebody means is written, and typed into a shell.
+/// A hint with the EDN form of the value that was probably intended, and its shell quoting.
 fn written(text: &str) -> String {
     let (what, form) = match text.trim() {
         text if let Some(form) = lookup_ref(text) => ("a lookup ref", Some(form)),

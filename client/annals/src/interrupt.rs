@@ -1,20 +1,20 @@
-//! What a command does last when it is interrupted.
+//! Cleanup when a command is interrupted.
 
 use signal_hook::consts::SIGINT;
 use signal_hook::low_level::emulate_default_handler;
 
 use crate::output::progress;
 
-/// What shells know a command by that Ctrl-C has ended.
+/// The conventional exit code of a command that was ended by Ctrl-C.
 const INTERRUPTED: i32 = 130;
 
-/// From now on Ctrl-C does `last` and ends the process, wherever that is.
+/// Makes Ctrl-C call `last` and then terminate the process.
 pub fn on_interrupt(last: impl FnOnce() + Send + 'static) {
     tokio::spawn(async move {
         if tokio::signal::ctrl_c().await.is_ok() {
             progress::end();
             last();
-            // It dies by the signal, so that a loop of a shell ends with it.
+            // Terminate by the signal, so that an enclosing shell loop stops too.
             let _ = emulate_default_handler(SIGINT);
             std::process::exit(INTERRUPTED);
         }

@@ -1,4 +1,4 @@
-//! The `annals` command: a table of contents over its subcommands.
+//! The `annals` command: parses the arguments, runs a subcommand and reports its error.
 
 mod args;
 #[cfg(feature = "dev")]
@@ -20,8 +20,8 @@ use clap::Parser;
 
 use args::Arguments;
 
-/// Queries take and drop many blocks of a few kilobytes, on which the C library's allocator spends a third of a small
-/// query's time.
+/// Queries allocate and free many blocks of a few kilobytes. With the C library's allocator, that takes a third of the
+/// time of a small query.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

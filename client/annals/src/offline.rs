@@ -7,17 +7,17 @@ use annals_transport::{Authority, Identity, Role};
 use std::path::PathBuf;
 use tempfile::TempDir;
 
-/// The name that certificates need.
+/// The cluster id in the temporary certificates.
 const CLUSTER: &str = "store";
 
-/// The server, for as long as it is needed.
+/// An in-process peer server, which stops when this is dropped.
 pub struct OfflineServer {
     directory: TempDir,
     _server: PeerServer,
 }
 
 impl OfflineServer {
-    /// Serves the stores that a user names.
+    /// Serves the stores at the given locations.
     pub async fn start(stores: &[String]) -> Result<OfflineServer, Error> {
         let failed = |error: std::io::Error| Error::new(Code::Storage, error.to_string());
         let mut urls = Vec::new();
@@ -27,7 +27,7 @@ impl OfflineServer {
         let directory = tempfile::tempdir().map_err(failed)?;
         let authority = Authority::create(directory.path(), CLUSTER)?;
         let server = authority.issue(&Identity::node(CLUSTER, "reader")?, &[], directory.path(), "server")?;
-        // With every role: what cannot be done to a folder is refused for what it is.
+        // With the admin role, a write is rejected as unsupported instead of forbidden.
         let reader = Identity::client(CLUSTER, "reader", &[Role::Admin])?;
         let client = authority.issue(&reader, &[], directory.path(), "client")?;
         let server = PeerServer::start_on_stores(&urls, server).await?;
@@ -43,13 +43,13 @@ impl OfflineServer {
         Ok(this)
     }
 
-    /// The profile that leads to it.
+    /// The path of the profile that connects to this server.
     pub fn profile(&self) -> PathBuf {
         self.directory.path().join("profile.toml")
     }
 }
 
-/// The URL of a store that is there.
+/// The URL of an existing store.
 async fn url_of(store: &str) -> Result<String, Error> {
     let location = Location::from_argument(store)?;
     let url = location.url();

@@ -1,7 +1,7 @@
-//! How results are printed. EDN, JSON, NDJSON and CSV leave as rows arrive; a table waits for its column widths.
+//! Prints results. EDN, JSON, NDJSON and CSV are streamed as rows arrive; a table is buffered to compute column widths.
 //!
-//! A command writes to standard output through [`print()`], [`line()`] or a [`Printer`]: each tells when it cannot, and
-//! a reader that has seen enough ends the command well. std's own macros panic.
+//! Commands write to standard output through [`print()`], [`line()`] or a [`Printer`]. Unlike the standard macros,
+//! which panic, these return write errors, and a closed pipe ends the command successfully.
 
 pub mod csv;
 pub mod edn;
@@ -32,18 +32,18 @@ pub fn line(text: impl Display) -> std::io::Result<()> {
     print(format_args!("{text}\n"))
 }
 
-/// Tells the user something on standard error. Where nobody listens it is not worth a failure.
+/// Writes a line to standard error, and ignores write errors.
 pub fn note(text: impl Display) {
     progress::around(|| {
         let _ = writeln!(std::io::stderr().lock(), "{text}");
     });
 }
 
-/// Takes the rows of one result and prints them to standard output.
+/// Prints the rows of one result to standard output.
 pub trait Printer {
-    /// Takes one row.
+    /// Prints or buffers one row.
     fn row(&mut self, shape: &Shape, row: Row) -> std::io::Result<()>;
-    /// Prints what is left.
+    /// Prints the buffered rows and the end of the result.
     fn end(&mut self) -> std::io::Result<()>;
 }
 
@@ -62,7 +62,7 @@ pub fn printer(format: Format, header: &v1::ResultHeader) -> Box<dyn Printer> {
     }
 }
 
-/// The brackets of an answer and what stands between its elements, or nothing for a single value.
+/// The delimiters of a result and the separator between its elements. A single value has no delimiters.
 struct Sequence {
     open: &'static str,
     separator: &'static str,

@@ -1,4 +1,4 @@
-//! Points in time and durations as people write them on the command line.
+//! Parses points in time and durations from the command line.
 
 use std::time::Duration;
 

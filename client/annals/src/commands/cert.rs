@@ -1,4 +1,4 @@
-//! `annals cert`: an authority and the certificates it signs.
+//! `annals cert`: creates a CA and issues certificates.
 
 use std::process::ExitCode;
 use std::time::Duration;

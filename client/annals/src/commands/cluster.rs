@@ -1,4 +1,4 @@
-//! `annals cluster`: who belongs to the group of transactors, and who leads it.
+//! `annals cluster`: shows and changes the membership and leadership of the Raft group.
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
@@ -15,7 +15,7 @@ use crate::commands::Outcome;
 use crate::output::line;
 use crate::output::progress::Progress;
 
-/// While another change of the members is under way.
+/// The delay between attempts while another membership change is in progress.
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
 pub async fn run(client: &Client, command: ClusterCommand) -> Outcome {
@@ -57,7 +57,7 @@ async fn with_spinner<T>(what: String, call: impl Future<Output = T>) -> T {
     call.await
 }
 
-/// Takes the highest out first, so that whoever is interrupted leaves a group without gaps.
+/// Removes the highest id first, so that an interruption leaves no gaps in the ids.
 async fn shrink(client: &Client, last: u64) -> Result<(), crate::failure::Failure> {
     let members = client.status().await?.members;
     let numbers: BTreeSet<u64> = members.iter().filter_map(|member| member.id.parse().ok()).collect();
@@ -65,9 +65,9 @@ async fn shrink(client: &Client, last: u64) -> Result<(), crate::failure::Failur
     for node in &leaving {
         while let Err(error) = client.remove_member(*node).await {
             match error.code() {
-                // Another one that does the same was faster.
+                // A concurrent command has already removed it.
                 Code::MemberNotFound => break,
-                // The group ends a change that is under way by itself.
+                // The cluster completes a pending change automatically.
                 Code::MembershipChanging => tokio::time::sleep(RETRY_BACKOFF).await,
                 _ => return Err(error.into()),
             }

@@ -1,4 +1,4 @@
-//! `annals config`: what configurations say, may say, and get wrong.
+//! `annals config`: shows, explains, validates and generates configurations.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -48,7 +48,7 @@ fn settings(arguments: &ConfigArguments) -> Result<(Kind, Settings), Error> {
     Ok((kind, Settings::of_process(kind, arguments.file.as_deref(), &arguments.set)?))
 }
 
-/// Whose configuration the file, or else the environment, is: by the first of these keys that is said.
+/// Detects the kind of configuration from the first identifying key that the file or the environment sets.
 pub fn guessed(file: Option<&Path>) -> Result<Kind, Error> {
     const OWN: [(&str, Kind); 4] = [
         ("endpoints", Kind::Profile),
@@ -73,7 +73,7 @@ pub fn guessed(file: Option<&Path>) -> Result<Kind, Error> {
     .hint("set one of these keys, or specify --for transactor, peer-server or profile"))
 }
 
-/// Reads the configuration as its process does.
+/// Parses and validates the configuration as its process would.
 pub fn check(kind: Kind, settings: &Settings) -> Result<(), Error> {
     match kind {
         Kind::Transactor => annals_transactor::config::Config::of(settings).map(drop),
@@ -86,7 +86,7 @@ fn print_warnings(kind: Kind, settings: &Settings) {
     settings.doubts(kind).iter().for_each(|doubt| note(format_args!("warning: {doubt}")));
 }
 
-/// Every key as a line of TOML, with where it comes from.
+/// Every key as a line of TOML, with its source.
 fn shown(kind: Kind, settings: &Settings) -> Result<String, Error> {
     let (mut lines, times) = (Vec::new(), times(kind, settings));
     for key in manual::keys(kind) {
@@ -112,7 +112,7 @@ fn shown(kind: Kind, settings: &Settings) -> Result<String, Error> {
     Ok(text)
 }
 
-/// The times of a group, whose defaults follow from one another.
+/// The Raft timings, whose defaults are derived from each other.
 fn times(kind: Kind, settings: &Settings) -> Vec<(&'static str, u64)> {
     let config = (kind == Kind::Transactor).then(|| annals_transactor::config::Config::of(settings).ok());
     let Some(config) = config.flatten() else { return Vec::new() };
@@ -127,7 +127,7 @@ fn explained(name: &str) -> Result<String, Error> {
         let keys = manual::keys(kind);
         let Some(Key { path, default, meaning }) = keys.iter().find(|key| key.path == name) else {
             let error = annals_transport::settings::unknown(kind, name);
-            // A kind that has nearly that key knows best.
+            // Prefer the error of a kind that has a similar key.
             let is_near = error.hint_text().is_some_and(|hint| hint.starts_with("did you mean"));
             unknown = if is_near { Some(error) } else { unknown.or(Some(error)) };
             continue;

@@ -1,4 +1,4 @@
-//! `annals datoms`: one `[e a v tx added]` a line.
+//! `annals datoms`: prints one `[e a v tx added]` per line.
 
 use std::io::{BufWriter, Write};
 use std::process::ExitCode;
@@ -25,7 +25,7 @@ pub async fn run(client: &Client, arguments: &DatomsArguments) -> Outcome {
     print(found.map_err(|error| Failure::in_components(error, "", components))?).await
 }
 
-/// A row a line.
+/// Prints one row per line.
 pub async fn print(mut results: Results) -> Outcome {
     let mut out = BufWriter::new(std::io::stdout().lock());
     while let Some(row) = results.next().await? {

@@ -1,4 +1,4 @@
-//! `annals db`: the catalog.
+//! `annals db`: creates, lists, inspects and deletes databases.
 
 use std::process::ExitCode;
 

@@ -1,5 +1,5 @@
-//! `annals dev`: a whole database on this machine. One process holds a transactor and a peer server, the same parts
-//! that run apart elsewhere; `--nodes` and `--peers` start this executable again, once a part.
+//! `annals dev`: a local development cluster. By default, one process runs a transactor and a peer server, with the
+//! same code as in production. With `--nodes` or `--peers`, each server runs in a child process.
 
 pub mod children;
 mod config;
@@ -21,7 +21,7 @@ use crate::failure::Failure;
 use crate::output::shell;
 use layout::Layout;
 
-/// How long a cluster that is told to stop may take to name its leader.
+/// How long to wait for the cluster to report its leader during shutdown.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub async fn run(arguments: DevArguments) -> Outcome {
@@ -51,14 +51,14 @@ pub async fn run(arguments: DevArguments) -> Outcome {
     outcome.map(|()| ExitCode::SUCCESS)
 }
 
-/// The servers, in this process or in others.
+/// The servers, in this process or in child processes.
 enum Running {
     Here(parts::Parts),
     Children(children::Children),
 }
 
 impl Running {
-    /// Waits until clients are served.
+    /// Waits until the servers accept requests.
     async fn ready(&mut self) -> Result<(), Error> {
         match self {
             Running::Here(parts) => parts.ready().await,
@@ -66,7 +66,7 @@ impl Running {
         }
     }
 
-    /// Where peer servers and transactors listen.
+    /// The addresses of the peer servers and of the transactors.
     fn endpoints(&self) -> (Vec<String>, Vec<String>) {
         match self {
             Running::Here(parts) => parts.endpoints(),
@@ -74,7 +74,7 @@ impl Running {
         }
     }
 
-    /// Waits until the servers end by themselves.
+    /// Waits until the servers exit unexpectedly.
     async fn failed(&mut self) -> Error {
         match self {
             Running::Here(parts) => parts.failed().await,
@@ -91,7 +91,7 @@ impl Running {
     }
 }
 
-/// Where the leader listens, if the cluster can say so at once.
+/// The address of the leader, if the cluster reports it in time.
 async fn leader(layout: &Layout) -> Option<String> {
     let client = Client::new(&Profile::load(&layout.profile_file()).ok()?).ok()?;
     let status = tokio::time::timeout(STATUS_TIMEOUT, client.status()).await.ok()?.ok()?;

@@ -1,8 +1,7 @@
-//! `annals doctor`: what goes wrong in practice, looked for on the machine where a process runs or is to run.
+//! `annals doctor`: checks the host of a process for common problems.
 //!
-//! It reads the configuration as the process does, and changes nothing but a file of its own in the data directory,
-//! which it removes. Each finding that is not in order says a way out; the exit code is 1 if one keeps the process from
-//! its work.
+//! It reads the configuration as the process would, and writes only a temporary file in the data directory. Every
+//! warning and failure has a hint. The exit code is 1 if a problem would prevent the process from working.
 
 mod certificate;
 mod examined;
@@ -20,7 +19,7 @@ use crate::commands::Outcome;
 use crate::output::line;
 use examined::ExaminedProcess;
 
-/// What came of one look.
+/// The result of one check.
 pub struct Finding {
     check: &'static str,
     state: State,
@@ -77,7 +76,7 @@ pub async fn run(arguments: &ProcessSettings) -> Outcome {
     Ok(if has_failed { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
-/// For people: `3.2 ms`, `12 days`.
+/// Formats a duration, such as `3.2 ms` or `12 days`.
 fn human_duration(time: Duration) -> String {
     match time.as_secs() {
         0 => format!("{:.1} ms", time.as_secs_f64() * 1_000.0),

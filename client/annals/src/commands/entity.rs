@@ -20,7 +20,7 @@ pub async fn run(client: &Client, arguments: &EntityArguments) -> Outcome {
     Ok(ExitCode::SUCCESS)
 }
 
-/// One value on a line.
+/// Prints one value on a line.
 pub fn print(value: &Edn, format: PullFormat) -> std::io::Result<()> {
     match format {
         PullFormat::Edn => line(value),

@@ -21,13 +21,13 @@ use crate::interrupt::on_interrupt;
 use crate::output::note;
 use crate::output::progress::Progress;
 
-/// How long a peer may take to have what is acknowledged.
+/// How long to wait for the peer to catch up with the acknowledged transactions.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub async fn run(client: &Client, arguments: &ExportArguments) -> Outcome {
     let (database, format) = (&arguments.database, format::choose(arguments)?);
     let t = client.sync(database, None, CATCH_UP_TIMEOUT).await?;
-    // One value of the database, whatever is committed meanwhile.
+    // Read at a fixed basis, regardless of concurrent commits.
     let read = Read { with: With::new().at(t), ..Read::default() };
     let mut attributes = schema::declared(client, database, &read).await?;
     let is_wanted = |attribute: &Attribute| {

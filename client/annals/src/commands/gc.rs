@@ -11,7 +11,7 @@ use indicatif::HumanBytes;
 use crate::commands::Outcome;
 use crate::output::line;
 
-/// For the members to look at all that they have.
+/// How long the members may take to scan their stores.
 const COLLECTION_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub async fn run(client: &Client, dry_run: bool) -> Outcome {

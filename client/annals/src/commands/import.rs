@@ -27,12 +27,12 @@ use crate::interrupt::on_interrupt;
 use crate::output::progress::Progress;
 use crate::output::{line, note};
 
-/// Entities that a dry run shows.
+/// The number of entities that a dry run shows.
 const SHOWN: usize = 3;
-/// What to do about an import that did not finish.
+/// The hint for an import that did not finish.
 const RESUME_HINT: &str = "run the same command to resume";
 
-/// What all files came to.
+/// The totals over all files.
 #[derive(Default)]
 struct Total {
     tally: Tally,
@@ -116,7 +116,7 @@ fn confirm(file: &ImportFile, what: &str) -> Result<(), Error> {
     }
 }
 
-/// Reads everything and sends nothing; how many lines cannot be read.
+/// Parses the whole file without sending anything, and returns the number of invalid records.
 fn dry_run(file: &ImportFile) -> std::io::Result<usize> {
     let (unique, stage, mut rejections) = (HashSet::new(), Stage::Whole, Rejections::default());
     let (mut lines, mut count) = (file.lines(&unique, &stage), 0);
@@ -140,7 +140,7 @@ fn dry_run(file: &ImportFile) -> std::io::Result<usize> {
     Ok(rejections.count())
 }
 
-/// Imports a file; how many of its lines are refused.
+/// Imports a file, and returns the number of rejected records.
 async fn import(
     client: &Client,
     profile: Option<&Path>,
@@ -156,7 +156,7 @@ async fn import(
     Ok(rejections.count())
 }
 
-/// The error, which says that what was done need not be done again.
+/// Adds a hint to a transient error that the import can be resumed.
 fn resumable(error: Error) -> Error {
     if !matches!(error.kind(), Kind::Unavailable | Kind::Interrupted | Kind::Busy) {
         return error;
@@ -165,7 +165,7 @@ fn resumable(error: Error) -> Error {
     error.hint(hint)
 }
 
-/// Sends a file; what is refused, and what the names of the file became.
+/// Sends a file. Returns the rejected records, and the entity ids of the file's local names.
 async fn send_all(
     client: &Client,
     arguments: &ImportArguments,
@@ -190,7 +190,7 @@ async fn send_all(
     Ok((rejections, names))
 }
 
-/// Sends what a stage takes of the file; what its names became.
+/// Sends one stage of the file, and returns the entity ids of the local names that it resolved.
 async fn send(
     client: &Client,
     arguments: &ImportArguments,
@@ -201,7 +201,7 @@ async fn send(
     bar: &ProgressBar,
 ) -> Result<HashMap<String, u64>, Error> {
     let unique = unique_attributes(client, &arguments.database).await?;
-    // Those that know one another by names alone are one transaction.
+    // Entities that consist only of references to each other must be created in one transaction.
     let size = if matches!(stage, Stage::Bare(_)) { usize::MAX } else { arguments.batch as usize };
     let mut parts = prepare::start(file, unique, size, stage);
     let mut sender = Sender::new(client, &arguments.database, file, stage, rejections, bar);

@@ -1,4 +1,4 @@
-//! `annals log`: one `{:t 5 :data [[e a v tx added] …]}` a line.
+//! `annals log`: prints one `{:t 5 :data [[e a v tx added] …]}` per line.
 
 use std::io::{BufWriter, Write};
 use std::process::ExitCode;
@@ -39,7 +39,7 @@ pub async fn run(client: &Client, arguments: &LogArguments) -> Outcome {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Prints the transactions that are asked for. The stream counts datoms, so they are counted here.
+/// Applies the offset and limit. The server would count datoms, so transactions are counted here.
 struct Lines<W> {
     out: W,
     skip: u64,

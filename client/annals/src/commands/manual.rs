@@ -1,4 +1,4 @@
-//! `annals completions` and `annals man`: the command line as shells and readers of manuals want it.
+//! `annals completions` and `annals man`: generate shell completions and manual pages from the argument definitions.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -17,7 +17,7 @@ pub fn completions(shell: clap_complete::Shell) -> Outcome {
     Ok(ExitCode::SUCCESS)
 }
 
-/// A page a command: `annals.1`, `annals-db-create.1`, …
+/// Writes one page per command: `annals.1`, `annals-db-create.1` and so on.
 pub fn pages(directory: &Path) -> Outcome {
     let written = std::fs::create_dir_all(directory).and_then(|()| {
         clap_mangen::generate_to(Arguments::command().disable_help_subcommand(true), directory)

@@ -17,7 +17,7 @@ pub async fn run(client: &Client, arguments: &PullArguments) -> Outcome {
     let values =
         client.pull(&arguments.database, &arguments.pattern, &entities, &read).await.map_err(|error| {
             match error.code() {
-                // The entity is a text of its own, which the span does not tell from the pattern.
+                // These spans refer to the entity argument, not to the pattern.
                 Code::NotAnEntity
                 | Code::NotAKeyword
                 | Code::InvalidLookupRef

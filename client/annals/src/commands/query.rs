@@ -41,7 +41,7 @@ pub async fn run(client: &Client, arguments: &QueryArguments) -> Outcome {
     Ok(ExitCode::SUCCESS)
 }
 
-/// The further inputs of a query as EDN texts.
+/// The inputs of a query, other than its database, as EDN strings.
 pub fn inputs_of(request: &QueryRequestArguments) -> Result<Vec<String>, Failure> {
     inputs::check(&request.args)?;
     let mut args = request.args.clone();

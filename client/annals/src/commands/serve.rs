@@ -1,4 +1,4 @@
-//! `annals transactor` and `annals peer-server`: the same processes as the binaries of those names.
+//! `annals transactor` and `annals peer-server`: run the same servers as the standalone binaries.
 
 use std::io::Read;
 use std::net::SocketAddr;
@@ -27,7 +27,7 @@ pub async fn peer_server(arguments: &ServerArguments) -> Outcome {
     Ok(ExitCode::SUCCESS)
 }
 
-/// What the process is told by the file, the environment and flags.
+/// Combines the file, the environment and the flags, and logs any warnings.
 fn settings(kind: Kind, arguments: &ProcessSettings) -> Result<Settings, Error> {
     let settings = Settings::of_process(kind, arguments.config.as_deref(), &arguments.set)?;
     settings.doubts(kind).iter().for_each(|doubt| tracing::warn!("{doubt}"));
@@ -38,7 +38,7 @@ fn announce_ready(address: SocketAddr) {
     Outlet::stdout().send(format!("{READY_PREFIX}{address}\n").as_bytes());
 }
 
-/// Waits for a signal, or for the end of standard input where that is asked for.
+/// Waits for a signal or, if `with_input` is set, for the end of standard input.
 async fn stopped(mut signals: Signals, with_input: bool) {
     tokio::select! {
         () = signals.received() => {}
@@ -46,8 +46,8 @@ async fn stopped(mut signals: Signals, with_input: bool) {
     }
 }
 
-/// Waits until standard input ends, or for ever if that is not asked for. A thread of its own reads it, so that a
-/// read that never returns does not hold up the end of the process.
+/// Waits until standard input ends, or forever if not `enabled`. A dedicated thread reads it, so that a blocked read
+/// does not delay the exit.
 async fn input_closed(enabled: bool) {
     if !enabled {
         return std::future::pending().await;

@@ -1,4 +1,4 @@
-//! `annals status`: members and peers with their databases.
+//! `annals status`: lists the members and peers with their databases.
 
 use std::process::ExitCode;
 
@@ -12,9 +12,9 @@ use crate::args::StatusFormat;
 use crate::commands::{Outcome, from_group_or_peers};
 use crate::output::line;
 
-/// The characters of a line that databases are named in, where the terminal does not say.
+/// The width of the database column if the terminal width is unknown.
 const DATABASES_WIDTH: usize = 80;
-/// With fewer beside a process, its databases stand in a line below it.
+/// If the database column would be narrower than this, the databases are printed on the next line.
 const MIN_WIDTH: usize = 40;
 
 pub async fn run(client: &Client, format: StatusFormat) -> Outcome {
@@ -73,8 +73,8 @@ pub fn as_json(status: &v1::StatusResponse) -> Value {
     })
 }
 
-/// A line a process, and its databases beside or below it, as the terminal has room. What does not fit is counted; JSON
-/// has all.
+/// One line per process, with its databases next to or below it, depending on the terminal width. Databases that do not
+/// fit are counted; JSON lists all of them.
 fn as_text(status: &v1::StatusResponse, terminal: Option<usize>) -> String {
     let mut table = Table::new();
     table.load_style(NOTHING).set_header(["id", "role", "endpoint", "pid", "term"]);
@@ -105,9 +105,9 @@ fn as_text(status: &v1::StatusResponse, terminal: Option<usize>) -> String {
     text
 }
 
-/// As many as fit, those that lag first.
+/// Lists as many databases as fit, lagging ones first.
 fn databases(all: &[v1::DatabaseProgress], width: usize) -> String {
-    // What the others are counted in, if not all fit.
+    // Leave room for the count of those that do not fit.
     let width = width.saturating_sub(if all.len() > 1 { " and 60 more".len() } else { 0 });
     let mut sorted: Vec<_> = all.iter().collect();
     sorted.sort_by_key(|database| database.lag == 0);

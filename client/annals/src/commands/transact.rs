@@ -17,7 +17,7 @@ use crate::failure::Failure;
 use crate::output::{line, note};
 use input::{Form, Input};
 
-/// How long a peer may take to have what was committed.
+/// How long to wait for the peer to catch up with the committed transactions.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub async fn run(client: &Client, arguments: &TransactArguments) -> Ended {
@@ -45,8 +45,7 @@ pub async fn run(client: &Client, arguments: &TransactArguments) -> Ended {
     }
     sender.finish().await?;
     if let Some(t) = sender.last {
-        // The next command is a process that knows nothing of this one, and would read what its peer has: wait for it.
-        // What is committed stays so where the peer does not come up in time.
+        // Wait for the peer, so that the next command sees these writes. They are committed even if this times out.
         if let Err(error) = client.sync(&arguments.database, Some(t), CATCH_UP_TIMEOUT).await {
             note(format_args!("committed at t {t}, but queries may not see it yet: {}", error.message()));
         }
@@ -58,11 +57,11 @@ pub async fn run(client: &Client, arguments: &TransactArguments) -> Ended {
 /// Sends transactions and prints their reports.
 struct Sender {
     stream: TransactStream,
-    /// the transactions in flight, oldest first
+    /// The transactions in flight, oldest first.
     sent: VecDeque<Form>,
-    /// the t of the last that is committed
+    /// The t of the last committed transaction.
     last: Option<u64>,
-    /// how printing the reports went: whoever reads them may leave before all is committed
+    /// The first error from printing. Standard output may be closed before everything is committed.
     printed: std::io::Result<()>,
 }
 
@@ -96,7 +95,7 @@ impl Sender {
                 Ok(())
             }
             Outcome::Refused(error) => Err(form.window.failure(moved(error, form.span.start))),
-            // Behind a refusal, which ended the command.
+            // It follows a rejected transaction, which ended the command.
             Outcome::NotApplied => Ok(()),
         }
     }
@@ -112,7 +111,7 @@ async fn speculate(client: &Client, database: &str, input: Input) -> Ended {
     Ok(ExitCode::SUCCESS)
 }
 
-/// An error about a part of a text, as one about the whole.
+/// Converts a span within one form to a span within the window.
 fn moved(error: Error, by: u32) -> Error {
     match error.span() {
         Some(span) => error.moved_to(Span { start: span.start + by, end: span.end + by }),

@@ -1,4 +1,4 @@
-//! `annals tx status`: whether a transaction is committed, by the id it was sent under.
+//! `annals tx status`: looks up whether the transaction with a given id is committed.
 
 use std::process::ExitCode;
 
@@ -15,7 +15,7 @@ pub async fn run(client: &Client, command: TxCommand) -> Outcome {
     }
 }
 
-/// `committed T`; or `unknown`, and the exit code of what is not found.
+/// Prints `committed T`, or `unknown` with the exit code for not found.
 async fn status(client: &Client, database: &str, id: TxId) -> Outcome {
     match client.transaction_status(database, id).await? {
         Some(t) => {

@@ -6,20 +6,20 @@ use std::path::{Path, PathBuf};
 
 use annals_edn::{Code, Error};
 
-/// A file in the making; it is removed when this is dropped before it was finished.
+/// A partially written file, which is removed if this is dropped before it is finished.
 pub struct Draft {
-    /// where it lies until it is whole
+    /// The temporary path.
     pub aside: PathBuf,
     target: PathBuf,
-    /// a file that is there may be replaced
+    /// An existing file may be replaced.
     force: bool,
 }
 
 impl Draft {
-    /// Opens what is to become `path`. There is no draft of a device or a pipe, which is written as it is.
+    /// Opens a temporary file that will be renamed to `path`. A device or pipe is written directly, without a draft.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` for a file that is there, unless `force`; what the folder has against a new one.
+    /// `INVALID_ARGUMENT` if the file exists and `force` is not set; `FILE_NOT_FOUND` if it cannot be created.
     pub fn create(path: &Path, force: bool) -> Result<(File, Option<Draft>), Error> {
         check_free(path, force)?;
         let failed = |error: std::io::Error| unwritable(path, &error);
@@ -28,7 +28,7 @@ impl Draft {
             let file = File::options().write(true).open(path).map_err(failed)?;
             return Ok((file, None));
         }
-        // The name may be a link to the file that is meant.
+        // The path may be a symbolic link.
         let target = fs::canonicalize(path).unwrap_or_else(|_| path.to_path_buf());
         let mut name = target.file_name().unwrap_or_default().to_owned();
         name.push(format!(".{}.part", std::process::id()));
@@ -41,10 +41,10 @@ impl Draft {
         Ok((file, Some(draft)))
     }
 
-    /// Gives the file its name. All of it must be written.
+    /// Renames the file to its final name. All data must have been written.
     ///
     /// # Errors
-    /// As [`Draft::create`]: somebody else may have taken the name.
+    /// As [`Draft::create`], because another process may have created the file in the meantime.
     pub fn finish(self) -> Result<(), Error> {
         check_free(&self.target, self.force)?;
         fs::rename(&self.aside, &self.target).map_err(|error| unwritable(&self.target, &error))
@@ -53,7 +53,7 @@ impl Draft {
 
 impl Drop for Draft {
     fn drop(&mut self) {
-        // Once it has its name there is nothing left here.
+        // After a rename, the temporary file no longer exists.
         let _ = fs::remove_file(&self.aside);
     }
 }

@@ -11,11 +11,11 @@ use super::omissions::{Omission, Omissions};
 use super::references::{References, is_built_in, is_ref_slot, is_system, is_transaction, is_users, name_of};
 use super::schema::is_property;
 
-/// One entity: the name that it needs within the file, and its values by attribute.
+/// One entity: its local name, if it needs one, and its values by attribute.
 pub struct Entity {
-    /// if others refer to it by this name, or it refers to others so
+    /// Set if the entity refers to others by local names, or they refer to it that way.
     pub name: Option<Edn>,
-    /// in the order of the index
+    /// In index order.
     pub values: Vec<(Keyword, Vec<Edn>)>,
 }
 
@@ -24,20 +24,20 @@ pub struct Entities<'a> {
     rows: Results,
     attributes: HashMap<Keyword, &'a Attribute>,
     references: &'a References,
-    /// those with an ident, or those without
+    /// Whether to read the entities with an ident, or those without.
     with_ident: bool,
-    /// the first row of the next entity
+    /// The first row of the next entity.
     next: Option<(i64, Keyword, Edn)>,
     omissions: &'a mut Omissions,
-    /// only some namespaces are exported, so other attributes are omitted on request
+    /// Only some namespaces are exported, so other attributes are omitted on request.
     is_partial: bool,
 }
 
 impl<'a> Entities<'a> {
-    /// Those that have an ident, or those that have none, and what they have of `attributes`.
+    /// Starts reading the `attributes` of either the entities with an ident or those without.
     ///
     /// # Errors
-    /// As any listing of datoms.
+    /// A datoms request fails.
     pub async fn read(
         client: &Client,
         database: &str,
@@ -57,7 +57,7 @@ impl<'a> Entities<'a> {
     /// The next entity that has any value.
     ///
     /// # Errors
-    /// As any listing of datoms.
+    /// A datoms request fails.
     pub async fn next(&mut self) -> Result<Option<Entity>, Error> {
         let first = match self.next.take() {
             Some(row) => Some(row),
@@ -108,7 +108,7 @@ impl<'a> Entities<'a> {
         Some(reference)
     }
 
-    /// Why a fact is in no record; `None` if it is, or if it is derived, built in or not requested.
+    /// Why a fact is not exported; `None` if it is exported, derived, built in or not requested.
     fn omission(&self, id: i64, attribute: &Keyword) -> Option<Omission> {
         let declared = self.attributes.get(attribute);
         if declared.map_or(self.is_partial, |attribute| attribute.composite) {
@@ -125,7 +125,7 @@ impl<'a> Entities<'a> {
         }
     }
 
-    /// The next fact that belongs into the file.
+    /// The next fact to export.
     async fn row(&mut self) -> Result<Option<(i64, Keyword, Edn)>, Error> {
         while let Some(row) = self.rows.next().await? {
             let mut row = row.into_iter();

@@ -1,4 +1,4 @@
-//! Chooses the format of an export, and rejects a file name that promises another one.
+//! Chooses the format of an export, and rejects a file name whose extension indicates another format.
 
 use annals_edn::{Code, Error};
 

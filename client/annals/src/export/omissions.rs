@@ -1,4 +1,4 @@
-//! Counts what an export cannot carry, so that the command can name it.
+//! Counts the data that an export cannot represent, so that the command can report it.
 
 use std::collections::BTreeMap;
 

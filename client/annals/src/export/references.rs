@@ -8,7 +8,7 @@ use annals_files::plan::NAME_TAG;
 use annals_files::{Attribute, Type};
 use annals_wire::v1::{DatomsMode, IndexKind};
 
-/// What names an entity, wherever it is.
+/// An identifier of an entity that is valid in any database.
 enum Name {
     Ident(Keyword),
     Identity(Keyword, Edn),
@@ -52,7 +52,7 @@ pub fn is_ref_slot(slots: &[Type], at: usize) -> bool {
     slots.get(if slots.len() == 1 { 0 } else { at }) == Some(&Type::Ref)
 }
 
-/// True for an entity that users made, which is neither schema nor a transaction.
+/// True for a user entity, which is neither schema nor a transaction.
 pub fn is_users(entity: i64) -> bool {
     ![SCHEMA_PARTITION, TX_PARTITION].contains(&(entity >> PARTITION_SHIFT))
 }
@@ -61,23 +61,23 @@ pub fn is_users(entity: i64) -> bool {
 #[derive(Default)]
 pub struct References {
     targets: HashSet<i64>,
-    /// the targets of tuple slots, which cannot hold a map
+    /// The targets of tuple slots, which cannot hold a map.
     in_tuples: HashSet<i64>,
-    /// the targets that have no record
+    /// The targets that have no record.
     absent: HashSet<i64>,
     attributes: HashSet<i64>,
     names: HashMap<i64, Name>,
-    /// some attributes are not written
+    /// Some attributes are not exported.
     pub is_partial: bool,
-    /// those of [`SYSTEM`] that users' entities have
+    /// The attributes of [`SYSTEM`] that user entities have.
     pub system: Vec<&'static str>,
 }
 
 impl References {
-    /// Reads who is referred to by the attributes that are `written`, and what of `all` identifies them.
+    /// Reads the targets of the attributes that are `written`, and the attributes among `all` that identify them.
     ///
     /// # Errors
-    /// As any listing of datoms.
+    /// A datoms request fails.
     pub async fn read(
         client: &Client,
         database: &str,
@@ -173,13 +173,13 @@ impl References {
         matches!(self.names.get(&entity), Some(Name::Ident(_)))
     }
 
-    /// True for an entity that others name by a name of the file.
+    /// True for an entity that others refer to by a local name.
     pub fn needs_name(&self, entity: i64) -> bool {
         self.in_tuples.contains(&entity)
             || (self.targets.contains(&entity) && !self.names.contains_key(&entity))
     }
 
-    /// True if any entity needs a name of the file.
+    /// True if any entity needs a local name.
     pub fn has_names(&self) -> bool {
         self.targets.iter().any(|target| self.needs_name(*target) && !self.absent.contains(target))
     }
@@ -203,7 +203,7 @@ impl References {
     }
 }
 
-/// The name that an entity has within the file.
+/// The local name of an entity.
 pub fn name_of(entity: i64) -> Edn {
     Edn::tagged(NAME_TAG, Edn::string(format!("e{entity}")))
 }

@@ -8,22 +8,22 @@ const ATTRIBUTES: &str = "[:find [(pull ?a [* {:db/valueType [:db/ident]} {:db/c
                                              {:db/unique [:db/ident]}]) ...]
                            :where [_ :db.install/attribute ?a]]";
 
-/// What every database begins with is in these namespaces.
+/// The namespaces of the built-in attributes.
 const OURS: [&str; 2] = ["db", "annals"];
 
-/// All attributes, those of the system included.
+/// All attributes, including the built-in ones.
 ///
 /// # Errors
-/// As any query.
+/// The query fails.
 pub async fn known(client: &Client, database: &str, read: &Read) -> Result<Schema, Error> {
     Ok(Schema::of(&maps(client, database, read).await?))
 }
 
-/// The attributes that users declared, each with the transaction data that declares it. Those that others are made of
-/// come first.
+/// The user-defined attributes, each with the transaction data that declares it. Composites come after their
+/// components.
 ///
 /// # Errors
-/// As any query.
+/// The query fails.
 pub async fn declared(client: &Client, database: &str, read: &Read) -> Result<Vec<(Attribute, Edn)>, Error> {
     let maps = maps(client, database, read).await?;
     let mut declared: Vec<_> = maps

@@ -19,7 +19,7 @@ pub struct Writer<'a, W> {
     out: W,
     format: FileFormat,
     attributes: &'a [(Attribute, Edn)],
-    /// the columns of a table before those of the attributes
+    /// The columns of a table that precede those of the user-defined attributes.
     system: Vec<&'static str>,
     records: usize,
 }
@@ -37,14 +37,14 @@ impl<'a, W: Write> Writer<'a, W> {
         Writer { out, format, attributes, system, records: 0 }
     }
 
-    /// What declares the attributes: records of their own, or in a table the names of the columns.
+    /// Writes the attribute declarations: as records, or as the header of a table.
     pub fn schema(&mut self) -> std::io::Result<()> {
         let attributes = self.attributes;
         if let Some(separator) = self.separator() {
             let system = self.system.iter().map(|name| (*name).to_owned());
             let names: Vec<String> =
                 system.chain(self.columns().map(|attribute| cell::write(&header(attribute)))).collect();
-            // The mark tells spreadsheets that it is UTF-8.
+            // The byte order mark identifies UTF-8 to spreadsheets.
             self.out.write_all("\u{feff}".as_bytes())?;
             return csv::line(&mut self.out, separator, names.into_iter());
         }
@@ -53,7 +53,7 @@ impl<'a, W: Write> Writer<'a, W> {
         typed.try_for_each(|(_, declaration)| self.record(declaration.clone()))
     }
 
-    /// One entity.
+    /// Writes one entity.
     pub fn entity(&mut self, entity: Entity) -> std::io::Result<()> {
         if let Some(separator) = self.separator() {
             let cells = self.cells(&entity);
@@ -70,7 +70,7 @@ impl<'a, W: Write> Writer<'a, W> {
         self.record(Edn::map(name.into_iter().chain(values).collect()))
     }
 
-    /// The end of the file.
+    /// Writes the end of the file.
     pub fn end(&mut self) -> std::io::Result<()> {
         if self.format == FileFormat::Json {
             self.out.write_all(if self.records == 0 { b"[]\n" } else { b"]\n" })?;
@@ -129,9 +129,9 @@ impl<'a, W: Write> Writer<'a, W> {
     }
 }
 
-/// A column's name says all that its values need.
+/// A column name that includes the type and properties of its attribute.
 fn header(attribute: &Attribute) -> String {
-    // A name without a namespace keeps its colon, or it would be taken for words.
+    // A name without a namespace keeps its colon, so that an import reads it as a keyword.
     let colon = if attribute.ident.namespace().is_none() { ":" } else { "" };
     let mut header = format!("{colon}{}", attribute.ident.as_str());
     if attribute.value_type != Type::Any {
@@ -153,7 +153,7 @@ fn one(value: &Edn) -> String {
     }
 }
 
-/// One value stands as itself where it is not taken for a list.
+/// A single value is written as it is, unless it would be read as a list.
 fn several(values: &[Edn]) -> String {
     match values {
         [value] if !one(value).starts_with('[') => one(value),
@@ -161,7 +161,7 @@ fn several(values: &[Edn]) -> String {
     }
 }
 
-/// As JSON, in which a name of the file is an object with nothing but its name.
+/// Converts to JSON, in which a local name is an object with only a `db/id`.
 fn json(form: &Edn) -> Value {
     let entry = |(key, value): &(Edn, Edn)| match key.as_keyword() {
         Some(key) if key.namespace().is_none() => (format!(":{}", key.as_str()), json(value)),

@@ -8,10 +8,10 @@ use comfy_table::presets::NOTHING;
 
 use super::file::ImportFile;
 
-/// Sheets that are named beside the one that is read.
+/// The maximum number of other sheets that are listed.
 const SHEETS: usize = 5;
 
-/// The file in a line, then a line a column.
+/// One line about the file, then one line per column.
 pub fn describe(file: &ImportFile, plan: &Plan) -> String {
     let mut text = format!("{}: {} records", file.path.display(), plan.records);
     match file.source.separator().filter(|_| file.source.sheet().is_none()) {
@@ -54,7 +54,7 @@ pub fn describe(file: &ImportFile, plan: &Plan) -> String {
     format!("{text}\n{table}{key}")
 }
 
-/// What is to be agreed to, if anything is: new attributes, and a namespace that was guessed.
+/// The action that needs confirmation, if the plan declares attributes or has inferred its namespace.
 pub fn question(plan: &Plan) -> Option<String> {
     if plan.declared.is_empty() && plan.adopted.is_none() {
         return None;
@@ -70,7 +70,7 @@ pub fn question(plan: &Plan) -> Option<String> {
     Some(what)
 }
 
-/// Which sheet is read, and what others there are.
+/// Names the selected sheet and the other sheets.
 fn sheet(name: &str, others: &[String]) -> String {
     let quoted = |name: &String| format!("'{}'", shown(name));
     let mut text = format!(" in the sheet '{}'", shown(name));
@@ -107,7 +107,7 @@ fn row(column: &Described) -> [String; 4] {
     [shown(&column.column), attribute.ident.to_string(), value_type, note]
 }
 
-/// A name from a file must not drive the terminal.
+/// Escapes a name from a file, so that it cannot inject terminal commands.
 fn shown(name: &str) -> String {
     name.escape_debug().to_string()
 }

@@ -16,22 +16,22 @@ use super::plan::{self, Line};
 use super::rejects_file::original;
 use super::stages::{Stage, name_of};
 
-/// The largest file. It is held in memory while it is imported.
+/// The maximum file size. A file is held in memory while it is imported.
 pub const MAX_FILE_BYTES: u64 = 4 << 30;
 
-/// One file to import, read whole.
+/// One file to import, held in memory.
 pub struct ImportFile {
-    /// as named on the command line
+    /// The path as given on the command line.
     pub path: PathBuf,
-    /// its records
+    /// Its records.
     pub source: Source,
-    /// what they say; EDN speaks for itself
+    /// The column mapping. EDN needs none.
     plan: Option<Plan>,
-    /// how many runs of its import came to the end before this one
+    /// The number of earlier runs of this import that finished.
     pub run: u64,
-    /// of its bytes, however they are read
+    /// The digest of its bytes.
     content: [u8; 32],
-    /// of its bytes, and of how they are read
+    /// The digest of its bytes and of the options that interpret them.
     digest: [u8; 32],
 }
 
@@ -45,18 +45,18 @@ impl ImportFile {
         Ok(ImportFile { path: path.to_path_buf(), source, plan: None, run: 0, content, digest: content })
     }
 
-    /// The file's name without folder and ending; that of the original, if it holds records that were refused.
+    /// The file stem. For a rejects file, it is that of the original file.
     pub fn name(&self) -> String {
         let name = self.path.file_stem().filter(|_| self.path != Path::new("-"));
         name.map(|name| original(&name.to_string_lossy()).to_owned()).unwrap_or_default()
     }
 
-    /// What the columns are taken for; none of EDN.
+    /// The column mapping, or `None` for EDN.
     pub fn plan(&self) -> Option<&Plan> {
         self.plan.as_ref()
     }
 
-    /// Takes the records as `plan` says. Read in another way, the file is another one.
+    /// Sets the column mapping. With a different mapping, the file has different transaction ids.
     pub fn follow(&mut self, plan: Plan, reading: &Reading) {
         let mut hasher = blake3::Hasher::new();
         hasher.update(b"annals import 2\0").update(&self.digest).update(plan.fingerprint().as_bytes());
@@ -80,17 +80,17 @@ impl ImportFile {
         self.plan = Some(plan);
     }
 
-    /// Places for records, of which some may hold none.
+    /// The number of record positions, some of which may be empty.
     pub fn len(&self) -> usize {
         self.source.len()
     }
 
-    /// True if records refer to one another by names of the file.
+    /// True if records refer to each other by local names.
     pub fn has_names(&self) -> bool {
         self.source.holds(if self.plan.is_some() { ID } else { NAME_TAG })
     }
 
-    /// Reads the records one after another, as far as `stage` is concerned.
+    /// Returns a reader of the parts of the records that belong to `stage`.
     pub fn lines<'a>(&'a self, unique: &'a HashSet<Keyword>, stage: &'a Stage) -> Lines<'a> {
         Lines {
             file: self,
@@ -102,8 +102,8 @@ impl ImportFile {
         }
     }
 
-    /// True if the file can be imported any number of times, and nothing is there twice: every entity that it speaks of
-    /// is named by one of `identities`, or was there before.
+    /// True if importing the file repeatedly creates no duplicates: every entity in it is identified by one of
+    /// `identities`, or already exists.
     pub fn is_repeatable(&self, identities: &HashSet<Keyword>) -> bool {
         let stage = Stage::Whole;
         let mut lines = self.lines(identities, &stage);
@@ -118,15 +118,15 @@ impl ImportFile {
         id_of(&hasher)
     }
 
-    /// The id of the transaction that only says something about a run, counted from 0.
+    /// The id of a marker transaction of a run. Runs are numbered from 0.
     pub fn mark_id(&self, database: &str, run: u64, mark: &str) -> TxId {
         let mut hasher = self.hasher(database, run);
         hasher.update(mark.as_bytes());
         id_of(&hasher)
     }
 
-    /// The id of the transaction that tells how a command with these `options` took the file first, whatever it is
-    /// taken for now.
+    /// The id of the transaction that records the first column mapping for these `options`. It does not depend on the
+    /// current mapping.
     pub fn origin_id(&self, database: &str, options: &str) -> TxId {
         let mut hasher = blake3::Hasher::new();
         let (start, name) = (b"annals import origin".as_slice(), self.name());
@@ -157,9 +157,9 @@ pub struct Lines<'a> {
     records: Records<'a>,
     unique: &'a HashSet<Keyword>,
     stage: &'a Stage,
-    /// those of the records so far
+    /// The local names of the records read so far.
     names: HashSet<String>,
-    /// the records so far that have no value
+    /// The records read so far that have no value.
     empty: Vec<usize>,
 }
 
@@ -169,10 +169,10 @@ impl Lines<'_> {
         self.empty
     }
 
-    /// What record `at` says; `None` if nothing at this stage. To be asked in order.
+    /// The transaction data of record `at`, or `None` if it has none in this stage. Records must be read in order.
     ///
     /// # Errors
-    /// What cannot be read, or is no entity map.
+    /// The record cannot be parsed, or is not an entity map.
     pub fn read(&mut self, at: usize) -> Result<Option<Line>, Error> {
         let piece = self.file.source.piece(at);
         let form = match &self.file.plan {
@@ -188,7 +188,7 @@ impl Lines<'_> {
             return Ok(None);
         }
         if self.file.plan.is_none() && matches!(self.stage, Stage::Whole) {
-            // As it stands there, so that errors point into it.
+            // Send the original text, so that error spans refer to it.
             let text = piece[..form.span.end as usize].to_string();
             return Ok(Some(Line::new(at, &form, text, self.unique)));
         }
@@ -201,14 +201,14 @@ impl Lines<'_> {
             (Stage::References(names), Some(name)) if !names.contains_key(&name) => {
                 return Err(unmade(&name));
             }
-            // It is there, and gets its references.
+            // The entity already exists, and this adds its references.
             (Stage::References(_), Some(_)) => line.among_others(!repeated),
             _ => line.among_others(false),
         }))
     }
 }
 
-/// Of an entity that was refused, nobody shall find half.
+/// The error for later parts of a rejected entity, which must not be imported partially.
 fn unmade(name: &str) -> Error {
     Error::new(Code::NotAnEntity, format!("the first record named {name:?} was not imported"))
         .hint("correct that record, and import both")
@@ -250,7 +250,7 @@ fn too_large(path: &Path) -> Error {
     .with("limit", MAX_FILE_BYTES)
 }
 
-/// The error, which says which file it is about.
+/// Prefixes the message of `error` with the path.
 pub fn about(path: &Path, error: &Error) -> Error {
     let rewritten = Error::new(error.code(), format!("{}: {}", path.display(), error.message()));
     match error.hint_text() {

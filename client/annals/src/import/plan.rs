@@ -11,15 +11,15 @@ use std::collections::{HashMap, HashSet};
 
 use annals_edn::{Edn, Error, Keyword, Node};
 
-/// What one line says, as far as batching cares.
+/// One line, with the properties that affect batching.
 pub struct Line {
-    /// its number, from 0
+    /// Its index, from 0.
     pub at: usize,
-    /// its entity map as transaction data
+    /// Its entity map as transaction data.
     pub text: String,
-    /// an earlier stage has sent another part of it
+    /// An earlier stage has sent another part of it.
     pub is_rest: bool,
-    /// said again it could come to something else: an entity of it has no key, or is given another
+    /// It is not idempotent: one of its entities has no key, or gets a new one.
     pub only_once: bool,
     tempid: bool,
     may_replace: bool,
@@ -29,7 +29,7 @@ pub struct Line {
 /// The entity map that a line of EDN holds; `None` for a line without a form.
 ///
 /// # Errors
-/// Malformed EDN, or a form that is no map.
+/// Malformed EDN, or a form that is not a map.
 pub fn map_in(text: &str) -> Result<Option<Edn>, Error> {
     let mut forms = annals_edn::reader::Forms::new(text);
     let Some(form) = forms.next().transpose()? else { return Ok(None) };
@@ -47,7 +47,7 @@ pub fn map_in(text: &str) -> Result<Option<Edn>, Error> {
 }
 
 impl Line {
-    /// Line `at`, whose map `form` stands in `text`.
+    /// Line `at`, whose `text` was parsed as the map `form`.
     pub fn new(at: usize, form: &Edn, text: String, unique: &HashSet<Keyword>) -> Line {
         let mut line = Line {
             at,
@@ -62,7 +62,7 @@ impl Line {
         line
     }
 
-    /// The same line, whose tempids are names that hold within the file: it may travel with others.
+    /// Marks the tempids of the line as local names of the file, so that it can be batched with other lines.
     pub fn among_others(self, is_rest: bool) -> Line {
         Line { tempid: false, is_rest, ..self }
     }
@@ -117,25 +117,26 @@ fn is_tempid(value: &Edn) -> bool {
     }
 }
 
-/// A run of lines that travel together.
+/// Consecutive lines that are sent together.
 #[derive(Default)]
 pub struct Batch {
-    /// the lines that can be sent, in order
+    /// The lines that can be sent, in order.
     pub lines: Vec<Line>,
-    /// the numbers of the first line and of the one behind the last, those included that cannot be sent
+    /// The range of line indexes, including lines that cannot be sent.
     pub range: std::ops::Range<usize>,
-    /// a line cannot be sent as long as the schema is what it is: the others go one by one, so that it may follow them
+    /// A line cannot be sent with the current schema. The others are sent individually, so that a later run can add it.
     pub is_split: bool,
 }
 
 impl Batch {
-    /// True when one transaction could differ from line by line, if what [`Batch::shared`] names is there already.
+    /// True if one transaction could give a different result than one per line, provided that a value of
+    /// [`Batch::shared`] already exists.
     pub fn may_differ(&self) -> bool {
         self.lines.iter().any(|line| line.may_replace) && !self.shared().is_empty()
     }
 
-    /// The unique attributes that several lines name, with all the values named. Which value a line replaces is not
-    /// known here, but it is one that the database has; so only values that are there already can be at stake.
+    /// The unique attributes that several lines use, with all their values. A line can replace only a value that is
+    /// already in the database, so only those values matter.
     pub fn shared(&self) -> Vec<(&Keyword, Vec<&Edn>)> {
         let mut named: HashMap<&Keyword, (usize, bool, Vec<&Edn>)> = HashMap::new();
         for line in &self.lines {
@@ -153,11 +154,11 @@ impl Batch {
     }
 }
 
-/// Cuts lines into batches; lines with tempids stand alone. Depends on the lines and the size only, not on which of
-/// them can be sent.
+/// Groups lines into batches; a line with a tempid is a batch of its own. The boundaries depend only on the lines and
+/// the batch size, not on which lines can be sent.
 pub struct Batcher {
     size: usize,
-    /// lines in the open batch, those included that cannot be sent
+    /// The number of lines in the open batch, including those that cannot be sent.
     count: usize,
     open: Batch,
 }
@@ -168,7 +169,7 @@ impl Batcher {
         Batcher { size, count: 0, open: Batch::default() }
     }
 
-    /// Takes the next line; the batches that are whole by it, at most two.
+    /// Adds the next line, and returns the batches that this completes, at most two.
     pub fn take(&mut self, line: Line) -> impl Iterator<Item = Batch> + use<> {
         let alone = line.tempid;
         let before = self.make_room(line.at, alone);
@@ -176,14 +177,15 @@ impl Batcher {
         before.into_iter().chain(if alone { self.close() } else { None })
     }
 
-    /// Counts a line that cannot be sent, for ever or as long as the schema is what it is; the batch before it, if whole.
+    /// Counts a line that cannot be sent, either permanently or with the current schema. Returns the previous batch if
+    /// it is complete.
     pub fn pass(&mut self, at: usize, for_ever: bool) -> Option<Batch> {
         let before = self.make_room(at, false);
         self.open.is_split |= !for_ever;
         before
     }
 
-    /// Lets line `at` into the open batch, or into a new one; the old one then.
+    /// Extends the open batch to line `at`, or starts a new batch and returns the previous one.
     fn make_room(&mut self, at: usize, alone: bool) -> Option<Batch> {
         let before = if alone || self.count == self.size { self.close() } else { None };
         if self.count == 0 {

@@ -11,20 +11,20 @@ use super::file::ImportFile;
 use super::plan::{Batch, Batcher};
 use super::stages::Stage;
 
-/// Parts parsed and not sent yet.
+/// The maximum number of parts that are parsed but not yet sent.
 const AHEAD: usize = 16;
 
-/// What a file holds, in order.
+/// The parts of a file, in order.
 pub enum Part {
-    /// lines to send together
+    /// Lines to send together.
     Batch(Batch),
-    /// a line that cannot be sent
+    /// A line that cannot be sent.
     Bad { at: usize, error: Error },
-    /// the records that are skipped because they have no value
+    /// The records that are skipped because they have no value.
     Empty(Vec<usize>),
 }
 
-/// The parts of `file`, prepared while they are taken. Ends with the file, or when the receiver is dropped.
+/// Starts parsing `file` in the background. Parsing stops at the end of the file, or when the receiver is dropped.
 pub fn start(
     file: &Arc<ImportFile>,
     unique: HashSet<Keyword>,
@@ -39,7 +39,7 @@ pub fn start(
     parts
 }
 
-/// Parses line by line and hands over what is whole, until `out` wants no more.
+/// Parses line by line and passes each complete part to `out`, until that returns false.
 fn parse(
     file: &ImportFile,
     unique: &HashSet<Keyword>,
@@ -54,7 +54,7 @@ fn parse(
                 line.into_iter().flat_map(|line| batcher.take(line)).all(|batch| out(Part::Batch(batch)))
             }
             Err(error) => {
-                // What the database lacks may be there when the file is imported again.
+                // A missing entity may exist when the file is imported again.
                 let before = batcher.pass(at, error.code() != Code::NotAnEntity);
                 before.is_none_or(|batch| out(Part::Batch(batch))) && out(Part::Bad { at, error })
             }

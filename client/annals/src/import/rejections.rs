@@ -37,13 +37,13 @@ struct Kind {
 }
 
 impl Rejections {
-    /// How many records.
+    /// The number of rejected records.
     pub fn count(&self) -> usize {
         self.records.len()
     }
 
-    /// Record `at` is refused, or, if its entity `is_made`, what it says of others; whether that is news. The error
-    /// points into the record, if it points anywhere.
+    /// Registers record `at` as rejected, or only its references if its entity `is_made`. Returns false if it was
+    /// already registered. The span of `error`, if any, refers to the record.
     pub fn add(&mut self, file: &ImportFile, at: usize, error: Error, is_made: bool) -> bool {
         if self.records.insert(at, is_made).is_some() {
             return false;
@@ -60,7 +60,7 @@ impl Rejections {
                 Some((line, column)) => format!("{line}:{column}"),
                 None => file.source.line(at).to_string(),
             };
-            // Where it is stands before it.
+            // The position is printed as a prefix instead.
             let error = render(&error.without_span(), "");
             note(format_args!("{}:{place}: {error}", file.path.display()));
         }
@@ -108,7 +108,7 @@ impl Rejections {
     }
 }
 
-/// How corrections are to be written where the columns of the file differed in it.
+/// The number and date formats to use in corrections, if the columns of the file used different ones.
 fn spelled(file: &ImportFile) -> String {
     let Some(plan) = file.plan() else { return String::new() };
     let ways = [(plan.mixed_numbers, ", numbers like 1234.5"), (plan.mixed_dates, ", dates like 2026-12-31")];

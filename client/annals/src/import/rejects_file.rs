@@ -14,13 +14,13 @@ use super::stages::Names;
 use crate::args::ImportArguments;
 use crate::output::shell::{program, word};
 
-/// What its name has more than that of the file it comes from: `items.rejected.csv`, `items.rejected-2.csv`.
+/// The suffix that is added to the original file name: `items.rejected.csv`, `items.rejected-2.csv`.
 const MARK: &str = ".rejected";
 
-/// Records by number. True of those that are imported but for their references to others.
+/// Rejected records by index. The value is true if only the record's references were rejected.
 pub type RejectedRecords = BTreeMap<usize, bool>;
 
-/// The name, without ending, of the file that refused records came from, or else the name as it is.
+/// Strips the suffix of a rejects file from a file stem, if it has one.
 pub fn original(name: &str) -> &str {
     let is_number = |rest: &str| rest.strip_prefix('-').is_some_and(|number| number.parse::<u32>().is_ok());
     match name.rsplit_once(MARK) {
@@ -29,11 +29,11 @@ pub fn original(name: &str) -> &str {
     }
 }
 
-/// Writes refused records beside their file, and ids for those of its names that are in `names`. What is there already
-/// is kept, since somebody may be correcting it; if it is the same, nothing is written.
+/// Writes the rejected records next to their file, replacing the local names in `names` with entity ids. An existing
+/// file is never overwritten, because the user may be editing it; an identical one is reused.
 ///
 /// # Errors
-/// Those of the folder.
+/// The file cannot be created or written.
 pub fn save(file: &ImportFile, rejected: &RejectedRecords, names: &Names) -> std::io::Result<PathBuf> {
     let mut digest = blake3::Hasher::new();
     write(&mut digest, file, rejected, names)?;
@@ -87,7 +87,7 @@ fn write(
             None => piece,
         }
     });
-    // The mark tells spreadsheets that it is UTF-8, and whoever says the encoding of the original again.
+    // The byte order mark identifies UTF-8 to spreadsheets, and overrides the --encoding of the original file.
     if source.format == Format::Csv || source.encoding != "UTF-8" {
         write!(out, "\u{feff}")?;
     }
@@ -99,7 +99,7 @@ fn write(
         writeln!(out, "[")?;
     }
     for piece in pieces {
-        // No text of JSON holds a line break as it is.
+        // JSON strings cannot contain literal line breaks, so this changes only whitespace.
         let is_json = matches!(source.format, Format::Json | Format::Ndjson);
         let piece = if is_json { piece.replace(['\r', '\n'], " ") } else { piece };
         writeln!(out, "{piece}")?;
@@ -107,7 +107,7 @@ fn write(
     if is_vector { writeln!(out, "]") } else { Ok(()) }
 }
 
-/// The command that imports the file `rejects_file` as `file` was imported.
+/// The command that imports `rejects_file` with the options that were used for `file`.
 pub fn command(
     profile: Option<&Path>,
     arguments: &ImportArguments,
@@ -118,7 +118,7 @@ pub fn command(
     options.extend(profile.map(|profile| ("--profile", profile.display().to_string())));
     options.extend(arguments.key.clone().map(|key| ("--key", key)));
     if let Some(plan) = file.plan() {
-        // What other records decided, or another name of the file.
+        // Make explicit what was inferred from the other records or from the original file name.
         if plan.namespace != file.name() {
             options.push(("--namespace", plan.namespace.clone()));
         }
@@ -158,7 +158,7 @@ pub fn command(
         word(&rejects_file.display().to_string())
     );
     for (flag, value) in options {
-        // A value that looks like an option must stand with its own.
+        // A value that looks like an option must be attached with '='.
         let between = if value.starts_with('-') { '=' } else { ' ' };
         command.push_str(&format!(" {flag}{between}{}", word(&value)));
     }

@@ -19,14 +19,14 @@ use crate::output::shell::word;
 const BEGUN: &str = "begun";
 /// The mark of the last one.
 const ENDED: &str = "ended";
-/// What the origin says before the namespace, and behind it, before the id of the first transaction of the first run.
+/// The text of the origin before and after the namespace. The id of the first run's first transaction follows.
 const ORIGIN: [&str; 2] = ["import into the namespace ", ", begun by "];
 
-/// What the user decides, and else the namespace that the same command took before: by now the attributes of the
-/// database may suggest another, in which all rows would be new.
+/// The user's choices. The namespace defaults to the one that the same command used before: the current schema might
+/// suggest another, in which every row would be imported again.
 ///
 /// # Errors
-/// As any pull.
+/// The pull request fails.
 pub async fn choices(
     client: &Client,
     arguments: &ImportArguments,
@@ -39,12 +39,12 @@ pub async fn choices(
     Ok(choices)
 }
 
-/// Begins a run of the file, or goes on with one. When the last came to the end, a new one is begun if it is asked for,
-/// or if nothing can double by it; otherwise the last is gone through again, for what it had to refuse.
+/// Begins or resumes a run. After a finished run, a new one begins only with `--again` or if it cannot create
+/// duplicates. Otherwise the finished run is replayed, which retries its rejected records.
 ///
 /// # Errors
-/// `INVALID_ARGUMENT` for another size of batches than the run was begun with, and for columns that are taken for
-/// something else than at first; nobody answers, no right.
+/// `INVALID_ARGUMENT` if the batch size or the column mapping differs from that of the first attempt, and any error of
+/// a request.
 pub async fn begin(client: &Client, arguments: &ImportArguments, file: &mut ImportFile) -> Result<(), Error> {
     let (database, batch) = (&arguments.database, arguments.batch);
     let ended = ended(client, database, file).await?;
@@ -66,8 +66,8 @@ pub async fn begin(client: &Client, arguments: &ImportArguments, file: &mut Impo
     })
 }
 
-/// Tells what the columns are taken for, or makes sure that it is what they were taken for first. If it is not, this
-/// goes on only where it was begun so, or where nothing can double by it.
+/// Records the column mapping, or compares it with the recorded one. A different mapping is accepted only with
+/// `--again`, if this run was begun with it, or if it cannot create duplicates.
 async fn keep_origin(client: &Client, arguments: &ImportArguments, file: &ImportFile) -> Result<(), Error> {
     let (Some(plan), database) = (file.plan(), &arguments.database) else { return Ok(()) };
     let text = origin(&plan.namespace, file.mark_id(database, 0, BEGUN));
@@ -84,7 +84,7 @@ async fn keep_origin(client: &Client, arguments: &ImportArguments, file: &Import
     {
         return Ok(());
     }
-    // Somebody may have begun it a moment ago.
+    // Another process may have just begun the import.
     client.sync(database, None, DEFAULT_TIMEOUT).await?;
     let first = first_namespace(client, arguments, file).await?;
     let hint = match first.filter(|first| *first != plan.namespace) {
@@ -96,7 +96,7 @@ async fn keep_origin(client: &Client, arguments: &ImportArguments, file: &Import
     Err(Error::new(Code::InvalidArgument, message).hint(hint))
 }
 
-/// The id of the origin. It follows from all that decides what columns are taken for, but for the database's schema.
+/// The id of the origin. It is derived from everything that determines the column mapping, except the schema.
 fn origin_id(arguments: &ImportArguments, file: &ImportFile) -> TxId {
     file.origin_id(&arguments.database, &arguments.taking())
 }
@@ -111,7 +111,7 @@ fn namespace_in(origin: &str) -> Option<&str> {
     origin.strip_prefix(before)?.rsplit_once(behind).map(|(namespace, _)| namespace)
 }
 
-/// The namespace that the origin tells, if there is one.
+/// The namespace that the origin records, if there is one.
 async fn first_namespace(
     client: &Client,
     arguments: &ImportArguments,
@@ -123,7 +123,7 @@ async fn first_namespace(
     Ok(origin.and_then(namespace_in).map(str::to_owned))
 }
 
-/// True if nothing is there twice, however often the file is imported.
+/// True if importing the file repeatedly creates no duplicates.
 async fn is_repeatable(client: &Client, database: &str, file: &ImportFile) -> Result<bool, Error> {
     let known = schema::known(client, database, &Read::default()).await?;
     let identities = known.iter().filter(|attribute| attribute.unique == Some(Unique::Identity));
@@ -131,16 +131,16 @@ async fn is_repeatable(client: &Client, database: &str, file: &ImportFile) -> Re
     Ok(file.is_repeatable(&identities))
 }
 
-/// Remembers that the run came to the end of the file.
+/// Records that the run has finished.
 ///
 /// # Errors
-/// As any transaction.
+/// The transaction fails.
 pub async fn end(client: &Client, database: &str, file: &ImportFile) -> Result<(), Error> {
     let id = file.mark_id(database, file.run, ENDED);
     client.transact_as(database, "[]", id, DEFAULT_TIMEOUT).await.map(drop)
 }
 
-/// How many runs came to the end. None begins before the last has, so few of them need to be asked for.
+/// The number of finished runs. Runs finish in order, so an exponential search finds it.
 async fn ended(client: &Client, database: &str, file: &ImportFile) -> Result<u64, Error> {
     let (mut ended, mut step) = (0, 1);
     while has_ended(client, database, file, ended + step - 1).await? {

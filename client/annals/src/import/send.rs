@@ -24,19 +24,19 @@ use super::stages::Stage;
 /// How long to wait for the next outcome, retries included.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// What importing came to.
+/// The counts of an import.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// lines committed by this run
+    /// Lines committed by this run.
     pub lines: usize,
-    /// lines that an earlier run had committed
+    /// Lines that an earlier run had committed.
     pub skipped: usize,
-    /// datoms committed by this run
+    /// Datoms committed by this run.
     pub datoms: u64,
 }
 
 impl Tally {
-    /// Counts those of another part too.
+    /// Adds the counts of another part.
     pub fn add(&mut self, other: Tally) {
         self.lines += other.lines;
         self.skipped += other.skipped;
@@ -44,25 +44,25 @@ impl Tally {
     }
 }
 
-/// What is one transaction.
+/// The content of one transaction.
 enum Work {
     /// A batch as a whole.
     Whole(Arc<Batch>),
-    /// That a batch goes line by line: nothing, under the id that the whole would have.
+    /// An empty transaction under the id of a batch, which marks the batch as split.
     Split(Arc<Batch>),
-    /// The line at this place in its batch.
+    /// The line at this index of its batch.
     Line(Arc<Batch>, usize),
 }
 
 impl Work {
-    /// A batch line by line.
+    /// The split marker of a batch, followed by its lines.
     fn lines_of(batch: &Arc<Batch>) -> impl DoubleEndedIterator<Item = Work> + use<'_> {
         let lines = (0..batch.lines.len()).map(|place| Work::Line(Arc::clone(batch), place));
         std::iter::once(Work::Split(Arc::clone(batch))).chain(lines)
     }
 }
 
-/// Importing one file into one database.
+/// Sends one file to one database.
 pub struct Sender<'a> {
     client: &'a Client,
     database: &'a str,
@@ -73,17 +73,18 @@ pub struct Sender<'a> {
     stream: TransactStream,
     /// To be sent, in order.
     todo: VecDeque<Work>,
-    /// Under way, oldest first.
+    /// In flight, oldest first.
     sent: VecDeque<Work>,
-    /// How much may be under way: little after a refusal, because everything behind one is sent again.
+    /// The maximum number of transactions in flight. It shrinks after a rejection, because everything after a rejected
+    /// transaction is sent again.
     window: usize,
     tally: Tally,
-    /// What the names of the file became at this stage.
+    /// The entity ids of the local names that this stage resolved.
     names: HashMap<String, u64>,
 }
 
 impl<'a> Sender<'a> {
-    /// Sends what `stage` takes of `file`; `bar` counts the lines that are done with.
+    /// A sender of one stage of `file`. `bar` counts the finished lines.
     pub fn new(
         client: &'a Client,
         database: &'a str,
@@ -98,27 +99,28 @@ impl<'a> Sender<'a> {
         Sender { client, database, file, stage, rejections, bar, stream, todo, sent, window, tally, names }
     }
 
-    /// What has been done so far.
+    /// The counts so far.
     pub fn tally(&self) -> Tally {
         self.tally
     }
 
-    /// What the names of the file became.
+    /// The entity ids of the local names.
     pub fn into_names(self) -> HashMap<String, u64> {
         self.names
     }
 
-    /// Sends one batch: whole if that is the same as line by line, else its lines.
+    /// Sends a batch as one transaction if that gives the same result, and otherwise line by line.
     ///
     /// # Errors
-    /// Only what stops the import: nobody answers, no right, no such database. Refused lines are reported and counted.
+    /// Only errors that stop the import, such as an unavailable cluster, a missing permission or an unknown database.
+    /// Rejected lines are reported and counted.
     pub async fn batch(&mut self, batch: Batch) -> Result<(), Error> {
         let batch = Arc::new(batch);
         let mut is_split = batch.is_split;
         if !is_split && batch.may_differ() {
-            // What it depends on may be under way.
+            // Transactions that it depends on may be in flight.
             self.finish().await?;
-            // What it meets may be its own work of an earlier run.
+            // The existing values may come from this batch in an earlier run.
             is_split = self.meets(&batch).await? && !self.committed(self.id_of(&batch)).await?;
         }
         if is_split {
@@ -129,7 +131,7 @@ impl<'a> Sender<'a> {
         self.send().await
     }
 
-    /// Waits until everything is decided.
+    /// Waits for the outcomes of all transactions.
     ///
     /// # Errors
     /// As [`Sender::batch`].
@@ -141,7 +143,7 @@ impl<'a> Sender<'a> {
         Ok(())
     }
 
-    /// Sends what there is to send.
+    /// Sends the queued transactions.
     async fn send(&mut self) -> Result<(), Error> {
         while let Some(work) = self.todo.front() {
             if self.stream.is_full() || self.sent.len() >= self.window {
@@ -170,14 +172,14 @@ impl<'a> Sender<'a> {
         self.file.id(self.database, self.stage, batch.range.clone())
     }
 
-    /// Takes the outcome of the oldest under way.
+    /// Handles the outcome of the oldest transaction in flight.
     async fn outcome(&mut self) -> Result<(), Error> {
         let Some((_, outcome)) = self.stream.next().await? else { return Ok(()) };
         let Some(work) = self.sent.pop_front() else { return Ok(()) };
         match outcome {
             Outcome::Committed(report) => self.committed_now(&work, report),
             Outcome::Refused(error) => self.rejected_now(work, error).await?,
-            // Taken where the refusal is.
+            // These outcomes are consumed when the preceding rejection is handled.
             Outcome::NotApplied => {
                 return Err(Error::new(
                     Code::Internal,
@@ -207,7 +209,7 @@ impl<'a> Sender<'a> {
         }
     }
 
-    /// A refused batch goes line by line, then everything behind it again.
+    /// Requeues a rejected batch line by line, followed by everything that was sent after it.
     async fn rejected_now(&mut self, work: Work, error: Error) -> Result<(), Error> {
         let is_known = error.code() == Code::TransactionIdReused;
         let continues = match &work {
@@ -263,9 +265,9 @@ impl<'a> Sender<'a> {
         self.rejections.skip(lines);
     }
 
-    /// Keeps a line that is not imported, or, if its entity `is_made`, not all of it, with the reason.
+    /// Registers a rejected line with its error. If its entity `is_made`, only its references were rejected.
     pub fn rejected(&mut self, at: usize, error: Error, is_made: bool) {
-        // What is made was counted then.
+        // A line whose entity was created has already been counted.
         if self.rejections.add(self.file, at, error, is_made) && !is_made {
             self.bar.inc(1);
         }
@@ -282,7 +284,7 @@ fn text_of(batch: &Batch) -> String {
     text
 }
 
-/// The error as one about the file's own text, or about none where another text was sent.
+/// Adjusts the span to the text in the file, or removes it if a different text was sent.
 fn placed(error: Error, line: &Line, piece: &str) -> Error {
     match error.span().filter(|_| piece.starts_with(&line.text)) {
         // A bracket was sent before the line.
@@ -293,7 +295,7 @@ fn placed(error: Error, line: &Line, piece: &str) -> Error {
     }
 }
 
-/// What an earlier run committed under the same id was made of other bytes.
+/// The error for a transaction id that an earlier run used for different content.
 fn read_otherwise(file: &ImportFile, work: &Work) -> Error {
     let at = match work {
         Work::Whole(batch) | Work::Split(batch) => batch.range.start,
@@ -307,7 +309,7 @@ fn read_otherwise(file: &ImportFile, work: &Work) -> Error {
     .hint("attributes that the file refers to have changed since then")
 }
 
-/// The error in the words of the file, and the way out where an import has another than a transaction.
+/// Rewords a tempid error in terms of the file format, with a hint that applies to imports.
 fn hinted(error: Error, format: Format) -> Error {
     if error.code() != Code::TempidNotAnEntity {
         return error;
@@ -334,14 +336,14 @@ fn hinted(error: Error, format: Format) -> Error {
     }
 }
 
-/// True for refusals that another grouping of the lines, or none, may turn: the data is at fault, not the way there.
+/// True if the data caused the rejection, so that sending the lines individually may succeed.
 fn is_about_the_data(error: &Error) -> bool {
     let data = matches!(error.kind(), Kind::Incorrect | Kind::Conflict | Kind::Unsupported);
     let size = matches!(error.code(), Code::TransactionTooLarge | Code::MessageTooLarge);
     (data || size) && !matches!(error.code(), Code::DbName | Code::Config | Code::TransactionIdReused)
 }
 
-/// True for a value that a query can be given as it is: no nested entity, no lookup ref.
+/// True for a value that can be a query input as it is, unlike a nested entity or a lookup ref.
 fn is_plain(value: &Edn) -> bool {
     !matches!(value.node, Node::Map(_) | Node::Vector(_) | Node::List(_) | Node::Set(_) | Node::Nil)
 }

@@ -11,24 +11,24 @@ use std::sync::Arc;
 use annals_edn::{Edn, Node};
 use annals_files::plan::{ID, NAME_TAG};
 
-/// What names became.
+/// The entity id of each local name.
 pub type Names = Arc<HashMap<String, u64>>;
 
 /// Which part of a file is sent.
 #[derive(Clone, Debug)]
 pub enum Stage {
-    /// all of it: it has no names
+    /// The whole file, which has no local names.
     Whole,
-    /// what records say without names of others
+    /// The attributes that do not refer to local names.
     Entities,
-    /// named records that consist of references to others
+    /// Named records that consist only of references.
     Bare(Names),
-    /// the references to others
+    /// The references to local names.
     References(Names),
 }
 
 impl Stage {
-    /// Tells the ids of transactions of different stages apart.
+    /// Distinguishes the transaction ids of different stages.
     pub fn mark(&self) -> &'static [u8] {
         match self {
             Stage::Whole => b"",
@@ -38,8 +38,8 @@ impl Stage {
         }
     }
 
-    /// What is sent of an entity map at this stage. One of a name that a record before it has had is `repeated`: it waits
-    /// until the entity has an id, for a tempid holds within one transaction only.
+    /// The part of an entity map that is sent in this stage. A record is `repeated` if an earlier one has the same
+    /// name. It waits until the entity has an id, because a tempid is local to one transaction.
     pub fn part(&self, form: Edn, repeated: bool) -> Option<Edn> {
         if matches!(self, Stage::Whole) {
             return Some(form);
@@ -85,7 +85,7 @@ fn has_name(form: &Edn) -> bool {
     }
 }
 
-/// With ids for names. One that is not known yet is a tempid, which holds within the transaction.
+/// Replaces local names with entity ids. An unresolved name becomes a tempid.
 fn resolved(form: Edn, names: &Names) -> Edn {
     if let Some(name) = name_in(&form) {
         let id = names.get(name).and_then(|id| i64::try_from(*id).ok());

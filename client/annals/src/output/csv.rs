@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::json::to_json;
 use super::{Out, Printer, column_names};
 
-/// Prints a line of names and a line a row.
+/// Prints a header line, then one line per row.
 pub struct CsvPrinter {
     out: Out,
     names: Option<Vec<String>>,

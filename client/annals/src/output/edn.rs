@@ -1,4 +1,4 @@
-//! EDN in the shape of the find spec, a row a line.
+//! EDN output in the shape of the find spec, one row per line.
 
 use std::io::Write;
 

@@ -35,7 +35,7 @@ pub fn to_json(form: &Edn) -> Value {
     }
 }
 
-/// What JSON has no number for, by the names that JavaScript has.
+/// The JavaScript name of a value that JSON cannot represent as a number.
 fn named(value: f64) -> &'static str {
     match value {
         _ if value.is_nan() => "NaN",
@@ -98,7 +98,7 @@ impl Printer for JsonPrinter {
     }
 }
 
-/// Prints one JSON value a line.
+/// Prints one JSON value per line.
 pub struct NdjsonPrinter {
     out: Out,
 }

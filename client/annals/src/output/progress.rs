@@ -1,5 +1,5 @@
-//! How far a long command is: a line on a terminal, nothing elsewhere. There is one at a time, and what is told
-//! meanwhile goes around it.
+//! The progress bar of a long-running command, shown only on a terminal. There is at most one, and it is suspended
+//! while messages are printed.
 
 use std::fmt::Write;
 use std::io::IsTerminal;
@@ -16,12 +16,12 @@ const TICK: Duration = Duration::from_millis(200);
 /// The bar that is shown.
 static SHOWN: Mutex<Option<ProgressBar>> = Mutex::new(None);
 
-/// A bar that is taken away when it is dropped.
+/// A progress bar that is cleared when it is dropped.
 pub struct Progress(ProgressBar);
 
 impl Progress {
-    /// Shows a bar where somebody sees it. In `template`, `{pace}` is how fast it goes, and how long it will take if a
-    /// `total` is known.
+    /// Shows a bar if standard error is a terminal. In `template`, `{pace}` is the rate, followed by the remaining time
+    /// if `total` is known.
     pub fn start(total: Option<u64>, template: &str, message: String) -> Progress {
         let target = match std::io::stderr().is_terminal() {
             true => ProgressDrawTarget::stderr(),
@@ -50,14 +50,14 @@ impl Drop for Progress {
     }
 }
 
-/// Takes the bar away, if there is one.
+/// Clears the bar, if there is one.
 pub fn end() {
     if let Some(bar) = shown().take() {
         bar.finish_and_clear();
     }
 }
 
-/// Does `tell`, which writes to the terminal, where the bar is not in its way.
+/// Calls `tell`, which writes to the terminal, with the bar suspended.
 pub fn around(tell: impl FnOnce()) {
     match &*shown() {
         Some(bar) => bar.suspend(tell),
@@ -69,7 +69,7 @@ fn shown() -> MutexGuard<'static, Option<ProgressBar>> {
     SHOWN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The pace up to the last step: while nothing moves, it says what it said.
+/// The rate as of the last step. It does not change while there is no progress.
 #[derive(Clone, Default)]
 struct Pace {
     steps: u64,

@@ -1,6 +1,6 @@
-//! Commands that are printed to be pasted into a shell.
+//! Formats commands that the user can paste into a shell.
 
-/// A word of a command, in quotes where the shell would see more than a word.
+/// Quotes `text` as one shell word, if necessary.
 pub fn word(text: &str) -> String {
     let is_plain = |c: char| c.is_alphanumeric() || "-_./:,@%+=".contains(c);
     if !text.is_empty() && text.chars().all(is_plain) {
@@ -9,7 +9,7 @@ pub fn word(text: &str) -> String {
     format!("'{}'", text.replace('\'', "'\\''"))
 }
 
-/// How the shell finds this program: by its name if that leads here, else by its path from this folder.
+/// The command that runs this executable: its name if `PATH` resolves to it, otherwise its path.
 pub fn program() -> String {
     let name = "annals";
     let Ok(here) = std::env::current_exe().and_then(|path| path.canonicalize()) else {

@@ -1,11 +1,11 @@
-//! The steps of a plan with the rows that went in and came out, as `--stats` prints them.
+//! Formats the steps of a plan with their input and output row counts, for `--stats`.
 
 use std::fmt::Write;
 
 use annals_client::Edn;
 use annals_edn::Node;
 
-/// A line a step, those inside another indented; `plan` is the data of an explanation.
+/// One line per step, with nested steps indented. `plan` is the EDN form of an explanation.
 pub fn lines(plan: &Edn) -> String {
     let mut text = String::new();
     if let Some(run) = entry(plan, "run") {

@@ -1,4 +1,4 @@
-//! A table for a terminal. Control characters in values are shown escaped, so that data cannot drive the terminal.
+//! Table output for terminals. Control characters are escaped, so that data cannot inject terminal commands.
 
 use std::io::Write;
 

@@ -1,8 +1,8 @@
-//! Several processes: this executable started again, once a transactor and once a peer server.
+//! Runs each transactor and peer server of a development cluster as a child process of this executable.
 //!
-//! Each child has a configuration file that stays as it was first written, so that addresses survive restarts and a
-//! killed child can be started again by hand. A child stops when its standard input closes, so none outlives its
-//! parent; it says on standard output when it is ready.
+//! Each child has a persistent configuration file, so that addresses survive restarts and a killed child can be
+//! restarted manually. A child reports readiness on standard output, and stops when its standard input closes, so that
+//! it never outlives its parent.
 
 use std::fs::File;
 use std::process::Stdio;
@@ -22,18 +22,18 @@ use crate::args::DevArguments;
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a child may take to drain.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
-/// How many threads answer calls, told to the runtime.
+/// The environment variable that sets the number of worker threads.
 const THREADS: &str = "TOKIO_WORKER_THREADS";
-/// How a child says that it is ready, and where it listens.
+/// The prefix of the line in which a child reports that it is ready, followed by its address.
 pub const READY_PREFIX: &str = "ready at ";
 
-/// The processes of a cluster on this machine.
+/// The child processes of a development cluster.
 pub struct Children {
     transactors: Vec<Process>,
     peers: Vec<Process>,
 }
 
-/// Starts the transactors, then the peer servers. They become ready in their own time.
+/// Starts the transactors, then the peer servers, without waiting for readiness.
 pub fn start(layout: &Layout, arguments: &DevArguments) -> Result<Children, Error> {
     let members = config::transactors(layout, arguments.nodes)?;
     let addresses: Vec<String> = members.iter().map(|member| member.address.clone()).collect();
@@ -42,13 +42,13 @@ pub fn start(layout: &Layout, arguments: &DevArguments) -> Result<Children, Erro
     let spawn = |members: Vec<Member>, command, threads: usize| -> Result<Vec<Process>, Error> {
         members.into_iter().map(|member| Process::spawn(layout, member, command, threads)).collect()
     };
-    // All transactors are busy at the same time: more threads than cores only wait for one another.
+    // All transactors are busy at the same time, so they share the cores.
     let transactors = spawn(members, "transactor", (cores / addresses.len().max(1)).max(1))?;
     Ok(Children { transactors, peers: spawn(peers, "peer-server", cores)? })
 }
 
 impl Children {
-    /// Waits until every process has said that it is ready.
+    /// Waits until every process has reported that it is ready.
     pub async fn ready(&mut self) -> Result<(), Error> {
         for process in self.transactors.iter_mut().chain(&mut self.peers) {
             process.ready().await?;
@@ -56,14 +56,14 @@ impl Children {
         Ok(())
     }
 
-    /// Where the peer servers and the transactors listen.
+    /// The addresses of the peer servers and of the transactors.
     pub fn endpoints(&self) -> (Vec<String>, Vec<String>) {
         let of =
             |processes: &[Process]| processes.iter().map(|process| process.member.address.clone()).collect();
         (of(&self.peers), of(&self.transactors))
     }
 
-    /// A lost process is reported, not mourned: the cluster is there to survive it. Ends when none is left.
+    /// Reports each process that exits, which the cluster is designed to survive. Returns when all have exited.
     pub async fn failed(&mut self) -> Error {
         let mut ends = Vec::new();
         for process in self.transactors.iter_mut().chain(&mut self.peers) {
@@ -84,8 +84,8 @@ impl Children {
         Error::new(Code::Unreachable, "all processes of the cluster have exited")
     }
 
-    /// Tells every process to stop and waits: peer servers first, then the transactor at `leader`, which publishes a
-    /// last index while the others are there to agree, then those.
+    /// Stops all processes and waits for them: first the peer servers, then the transactor at `leader`, which needs a
+    /// quorum to publish its last index, then the other transactors.
     pub async fn stop(mut self, leader: Option<&str>) {
         stop_all(&mut self.peers).await;
         let leads = |process: &Process| leader.is_some_and(|leader| process.member.address == leader);
@@ -107,7 +107,7 @@ async fn stop_all(processes: &mut [Process]) {
     }
 }
 
-/// One child process and the task that waits for its end.
+/// One child process, and the task that waits for it to exit.
 struct Process {
     member: Member,
     /// Closing it tells the child to stop.
@@ -125,7 +125,7 @@ impl Process {
         let log = layout.at(&format!("{}.log", member.name));
         let log = File::options().create(true).append(true).open(log).map_err(cannot)?;
         let mut process = Command::new(std::env::current_exe().map_err(cannot)?);
-        // What the environment says is meant for one process, and each of these has a file that says all.
+        // `ANNALS_` variables would apply to every child, and each child has a complete configuration file.
         let ours = std::env::vars_os().map(|(name, _)| name);
         for name in ours.filter(|name| name.as_encoded_bytes().starts_with(b"ANNALS_")) {
             process.env_remove(name);
@@ -141,7 +141,7 @@ impl Process {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(log)
-            // A group of its own: Ctrl-C is for the parent, which stops its children in order.
+            // Use a separate process group, so that only the parent receives Ctrl-C and can stop the children in order.
             .process_group(0)
             .kill_on_drop(true)
             .spawn()

@@ -1,4 +1,5 @@
-//! The configuration files of a development cluster, written once and then left alone.
+//! Generates the configuration files of a development cluster. A transactor's file is written once; a peer server's
+//! file is rewritten at every start.
 
 use std::fmt::Write;
 use std::net::TcpListener;
@@ -9,7 +10,7 @@ use annals_transport::TlsFiles;
 
 use super::layout::{CLUSTER, Layout};
 
-/// A process of the cluster: its name, its configuration file and where it listens.
+/// A process of the cluster: its name, configuration file and listen address.
 #[derive(Clone)]
 pub struct Member {
     pub name: String,
@@ -38,7 +39,7 @@ pub fn transactors(layout: &Layout, count: u16) -> Result<Vec<Member>, Error> {
     Ok(members)
 }
 
-/// The peer servers `peer-1` to `peer-COUNT`; the first listens where it was asked to.
+/// The peer servers `peer-1` to `peer-COUNT`. The first one listens on `listen`.
 pub fn peers(
     layout: &Layout,
     count: u16,
@@ -87,7 +88,7 @@ fn transactor(
     let _ = writeln!(text, "listen = \"{}\"", member.address);
     let _ = writeln!(text, "store = \"{}\"", layout.store()?);
     let _ = writeln!(text, "bootstrap = {}", id == 1);
-    // On one machine nobody is lost by mistake: a member whose folder was emptied is filled again unasked.
+    // On a single host, it is safe for a member with an empty data directory to rejoin automatically.
     let _ = writeln!(text, "rejoin = true");
     text.push_str("members = [\n");
     for (at, member) in members.iter().enumerate() {
@@ -110,7 +111,7 @@ fn peer(layout: &Layout, member: &Member, transactors: &[String], tls: &TlsFiles
     Ok(text)
 }
 
-/// A development machine has other things to do, too.
+/// A small cache, because a development host also runs other applications.
 const CACHE: &str = "\n[cache]\nmemory = \"512MiB\"\n";
 
 fn tls_section(text: &mut String, tls: &TlsFiles) -> Result<(), Error> {
@@ -137,7 +138,7 @@ fn write(file: &Path, text: &str) -> Result<(), Error> {
         .map_err(|error| Error::new(Code::Storage, format!("{} cannot be written: {error}", file.display())))
 }
 
-/// An address that is free now. Another process may take it before the child does; then the child says so.
+/// An address that is currently free. If another process binds it first, the child reports the error.
 fn free_address() -> Result<String, Error> {
     TcpListener::bind("127.0.0.1:0")
         .and_then(|listener| listener.local_addr())

@@ -1,13 +1,13 @@
-//! The data directory of `annals dev`: what lies where, and the lock that keeps a second process out.
+//! The layout of the data directory of `annals dev`, and the lock that excludes a second process.
 //!
 //! ```text
 //! DIR/lock             held while running
-//! DIR/profile.toml     there while ready
-//! DIR/pki/             the authority and the certificates
+//! DIR/profile.toml     exists while the servers are ready
+//! DIR/pki/             the CA and the certificates
 //! DIR/store/           segments and roots, shared by all processes
 //! DIR/NAME.toml        configuration of a process
 //! DIR/NAME/            data of a transactor
-//! DIR/NAME.log         output of a process, with several
+//! DIR/NAME.log         log of a child process
 //! ```
 
 use std::fs::{File, TryLockError};
@@ -32,7 +32,7 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// Makes the directory if need be, locks it, and has certificates ready.
+    /// Creates the directory if necessary, locks it, and prepares the certificates.
     ///
     /// # Errors
     /// `DATA_DIR_LOCKED` while another process uses it; `STORAGE`, `CONFIG`.
@@ -72,13 +72,13 @@ impl Layout {
         self.data.join(name)
     }
 
-    /// The certificate of a process, made or renewed.
+    /// The certificate of a process, issued or renewed if necessary.
     pub fn node(&self, name: &str) -> Result<TlsFiles, Error> {
         let identity = Identity::node(CLUSTER, name)?;
         self.authority.ensure(&identity, &[], &self.data.join("pki"), name)
     }
 
-    /// Where the shared store is, as configuration names it.
+    /// The URL of the shared store.
     pub fn store(&self) -> Result<String, Error> {
         let directory = self.data.join("store");
         std::fs::create_dir_all(&directory)
@@ -106,7 +106,7 @@ impl Layout {
         }
     }
 
-    /// Takes the profile away: nobody is ready.
+    /// Removes the profile, to indicate that the servers are not ready.
     pub fn remove_profile(&self) {
         let _ = std::fs::remove_file(self.profile_file());
     }

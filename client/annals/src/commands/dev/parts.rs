@@ -1,4 +1,4 @@
-//! One process: a transactor and a peer server side by side, talking over loopback as they would anywhere.
+//! Runs a transactor and a peer server in this process. They communicate over loopback as separate processes would.
 
 use annals_edn::{Code, Error};
 use annals_peer_server::PeerServer;
@@ -11,13 +11,13 @@ use super::config;
 use super::layout::Layout;
 use crate::args::DevArguments;
 
-/// The two parts.
+/// The two servers.
 pub struct Parts {
     transactor: Node<DbEngine>,
     server: PeerServer,
 }
 
-/// Starts both. They become ready in their own time.
+/// Starts both servers without waiting for readiness.
 pub async fn start(layout: &Layout, arguments: &DevArguments) -> Result<Parts, Error> {
     check_free(&arguments.listen)?;
     let members = config::transactors(layout, 1)?;
@@ -33,7 +33,7 @@ pub async fn start(layout: &Layout, arguments: &DevArguments) -> Result<Parts, E
     Ok(Parts { transactor, server })
 }
 
-/// Refuses an address in use before anything is started or written for it.
+/// Rejects an address that is in use before anything is started or written.
 fn check_free(listen: &str) -> Result<(), Error> {
     std::net::TcpListener::bind(listen).map(drop).map_err(|error| {
         Error::new(Code::Config, format!("cannot listen on {listen}: {error}"))
@@ -48,12 +48,12 @@ impl Parts {
         self.server.ready().await
     }
 
-    /// Where the peer server and the transactor listen.
+    /// The addresses of the peer server and of the transactor.
     pub fn endpoints(&self) -> (Vec<String>, Vec<String>) {
         (vec![self.server.local_addr().to_string()], vec![self.transactor.local_addr().to_string()])
     }
 
-    /// Waits until one of them ends by itself.
+    /// Waits until the peer server fails.
     pub async fn failed(&mut self) -> Error {
         self.server.failed().await
     }

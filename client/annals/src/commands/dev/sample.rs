@@ -5,14 +5,14 @@ use std::time::Duration;
 use annals_client::{Client, Error, TxId};
 use annals_wire::v1;
 
-/// Its name.
+/// The name of the sample database.
 pub const NAME: &str = "sample";
 const SCHEMA: &str = include_str!("../../../sample/schema.edn");
 const COUNTRIES: &str = include_str!("../../../sample/countries.edn");
 const CATALOGUE: &str = include_str!("../../../sample/catalogue.edn");
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Makes and fills the sample database. Loading it again changes nothing: its transactions have fixed ids.
+/// Creates and loads the sample database. This is idempotent, because its transactions have fixed ids.
 pub async fn load(client: &Client) -> Result<(), Error> {
     client.create_database(NAME, v1::DatabaseOptions::default(), true).await?;
     client.transact_as(NAME, SCHEMA.trim_start(), id(b"sample schema 1"), TIMEOUT).await?;

@@ -1,4 +1,4 @@
-//! The certificate: that key, chain and time are right, and that it names whom it should.
+//! Checks the certificate: its key, chain, validity period, identity and host names.
 
 use std::time::{Duration, SystemTime};
 
@@ -8,10 +8,10 @@ use annals_transport::identity::Principal;
 use super::examined::ExaminedProcess;
 use super::{Finding, human_duration};
 
-/// Time to see to a new one.
+/// A certificate that expires within this time causes a warning.
 const EXPIRY_WARNING: Duration = Duration::from_secs(14 * 86_400);
 
-/// The identity, if others will take it.
+/// Adds the findings about the certificate, and returns the TLS identity if it can be loaded.
 pub fn check(examined: &ExaminedProcess, findings: &mut Vec<Finding>) -> Option<TlsIdentity> {
     let identity = match TlsIdentity::load(examined.tls.clone()) {
         Ok(identity) => identity,

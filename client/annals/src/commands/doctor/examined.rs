@@ -1,4 +1,4 @@
-//! What the checks need of a configuration, whosever it is.
+//! The settings that the checks need, extracted from any kind of configuration.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,28 +8,28 @@ use annals_edn::Error;
 use annals_transport::settings::Kind;
 use annals_transport::{Settings, TlsFiles};
 
-/// The way to another process may take so long where nothing says better.
+/// The maximum round-trip time, unless the configuration implies another.
 const ROUND_TRIP: Duration = Duration::from_millis(100);
 
-/// A process to be.
+/// The process whose configuration is checked.
 pub struct ExaminedProcess {
-    /// The cluster that its certificate should name; clients have no say in that.
+    /// The cluster id that its certificate must contain. A client profile has none.
     pub cluster: Option<String>,
-    /// Its id there.
+    /// Its node id.
     pub id: Option<String>,
-    /// Where others reach it.
+    /// Its advertised address.
     pub address: Option<String>,
     pub tls: TlsFiles,
     pub data_dir: Option<PathBuf>,
-    /// The processes that it calls.
+    /// The addresses that it connects to.
     pub others: Vec<String>,
-    /// The longest that an answer of theirs may take.
+    /// The maximum acceptable round-trip time to those addresses.
     pub round_trip: Duration,
 }
 
 impl ExaminedProcess {
     /// # Errors
-    /// Those of the configuration.
+    /// The configuration is invalid.
     pub fn of(kind: Kind, settings: &Settings) -> Result<ExaminedProcess, Error> {
         match kind {
             Kind::Transactor => annals_transactor::config::Config::of(settings).map(transactor),

@@ -1,4 +1,4 @@
-//! The machine: descriptors, and the disk where the data directory is.
+//! Checks the host: the file descriptor limit, and the disk that holds the data directory.
 
 use std::fs::{File, Metadata};
 use std::io::Write;
@@ -12,13 +12,13 @@ use rustix::process::{Resource, geteuid, getrlimit};
 use super::examined::ExaminedProcess;
 use super::{Finding, human_duration};
 
-/// A process that has fewer runs out with its connections and segments.
+/// With a lower limit, connections and segments can exhaust the file descriptors.
 const FILES_MIN: u64 = 4_096;
-/// Writes that are timed; the median counts.
+/// The number of timed writes, of which the median is reported.
 const WRITES: usize = 21;
-/// What a log can live with, and what makes every transaction slow.
+/// A higher fsync latency noticeably slows every transaction.
 const WRITE_SLOW: Duration = Duration::from_millis(10);
-/// Less free space is trouble soon, or now.
+/// Less free space than this is a warning, and less than `FREE_OUT` is a failure.
 const FREE_LOW: u64 = 5 << 30;
 const FREE_OUT: u64 = 256 << 20;
 
@@ -45,7 +45,7 @@ fn files() -> Finding {
 fn data(directory: &Path, findings: &mut Vec<Finding>) {
     let directory = std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
     let shown = directory.display();
-    // It is made at the first start, in the nearest folder that is there.
+    // The directory is created at the first start, so check its nearest existing ancestor.
     let there = directory.ancestors().find(|path| path.exists()).filter(|path| path.is_dir());
     let Some((place, about)) = there.and_then(|path| Some((path, path.metadata().ok()?))) else {
         let hint = "create the directory, or mount its volume";
@@ -87,7 +87,7 @@ fn owner(about: &Metadata) -> String {
     format!("the owner is uid {}, and the current user is uid {}", about.uid(), geteuid().as_raw())
 }
 
-/// The median time until a small write is on disk.
+/// The median latency of a small write followed by an fsync.
 fn time_writes(directory: &Path) -> std::io::Result<Duration> {
     let path = directory.join(format!(".annals-doctor-{}", std::process::id()));
     let timed = File::create(&path).and_then(|mut file| {
@@ -101,7 +101,7 @@ fn time_writes(directory: &Path) -> std::io::Result<Duration> {
         times.sort();
         Ok(times[WRITES / 2])
     });
-    // Where it could not be made there is nothing to remove.
+    // The file does not exist if it could not be created.
     let _ = std::fs::remove_file(&path);
     timed
 }

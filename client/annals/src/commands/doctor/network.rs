@@ -1,4 +1,4 @@
-//! The other processes: that their names resolve, that they answer, how soon, and what their clocks say.
+//! Checks the other processes: name resolution, reachability, round-trip time and clock skew.
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -9,9 +9,9 @@ use annals_wire::{from_status, v1};
 use super::examined::ExaminedProcess;
 use super::{Finding, human_duration};
 
-/// For one answer.
+/// The timeout of one DNS lookup or request.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Clocks may differ so much, of which a second is how exactly they are told.
+/// The maximum clock skew, including the one-second resolution of the `date` header.
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(2);
 
 pub async fn check(examined: &ExaminedProcess, identity: &TlsIdentity, findings: &mut Vec<Finding>) {
