@@ -596,3 +596,6 @@ pub struct LogArguments {
     #[arg(long, value_name = "N", default_value = "0")]
     pub offset: u64,
 }
+
+#[cfg(test)]
+mod tests;
