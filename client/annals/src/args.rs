@@ -6,6 +6,7 @@
 #[cfg(feature = "dev")]
 mod backup;
 mod certs;
+mod cluster;
 mod files;
 mod repl;
 #[cfg(feature = "dev")]
@@ -24,6 +25,7 @@ pub use backup::{
     StoreCommand, VerifyArguments,
 };
 pub use certs::{CertCommand, CertDirectory, CertValidity, ClientRole};
+pub use cluster::ClusterCommand;
 pub use files::{ExportArguments, FileFormat, ImportArguments};
 pub use repl::ReplArguments;
 #[cfg(feature = "dev")]
@@ -295,73 +297,6 @@ pub enum TxCommand {
         /// The UUID that the transaction was submitted with
         id: String,
     },
-}
-
-#[derive(Subcommand)]
-pub enum ClusterCommand {
-    /// Show the role, voting status and replication lag of each member
-    Status {
-        /// The output format
-        #[arg(long, value_enum, default_value = "text")]
-        format: StatusFormat,
-    },
-    /// Add a new member as a learner
-    ///
-    /// Start its process with an empty data directory. It does not vote until it is promoted.
-    Add {
-        /// The node id, as in the member's configuration and certificate
-        node: u64,
-        /// The address that other members use to connect to it
-        #[arg(value_name = "HOST:PORT")]
-        address: String,
-    },
-    /// Promote a learner to a voter once it has caught up
-    Promote {
-        /// The node id of the member
-        node: u64,
-        #[command(flatten)]
-        wait: WaitArguments,
-    },
-    /// Remove a member from the cluster
-    ///
-    /// Stop its process afterwards.
-    Remove {
-        /// The node id of the member
-        node: u64,
-    },
-    /// Remove all members with a node id above the given one
-    ///
-    /// Members are removed in descending order of id. Stop their processes afterwards. If there are no such members,
-    /// the command does nothing.
-    Shrink {
-        /// The highest node id to keep
-        #[arg(value_parser = clap::value_parser!(u64).range(1..))]
-        last: u64,
-    },
-    /// Resynchronize a member that has lost its data
-    ///
-    /// First restart its process with the same configuration and an empty data directory.
-    Replace {
-        /// The node id of the member
-        node: u64,
-        /// The member's new address [default: its previous address]
-        #[arg(value_name = "HOST:PORT")]
-        address: Option<String>,
-        #[command(flatten)]
-        wait: WaitArguments,
-    },
-    /// Transfer leadership to another member
-    Transfer {
-        /// The node id of the member
-        node: u64,
-    },
-}
-
-#[derive(Args)]
-pub struct WaitArguments {
-    /// How long to wait, such as 30s or 10m; the member continues to catch up after a timeout
-    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "10m")]
-    pub timeout: Duration,
 }
 
 #[derive(Args)]
