@@ -1,5 +1,5 @@
-//! The one error of the product: a [`Kind`] that says what the caller must do, a [`Code`] that says what happened,
-//! a message, and where there is source text the [`Span`] at fault and a hint that mends it.
+//! The error type that all crates share. An error has a [`Kind`] that tells the caller how to react, a [`Code`] that
+//! identifies the cause, and a message. It can also have a hint, and the [`Span`] of the invalid source text.
 
 mod code;
 
@@ -9,31 +9,32 @@ use std::fmt;
 use crate::tree::Span;
 pub use code::Code;
 
-/// What the caller must do about an error: the nine anomaly categories. Decides the gRPC status and the exit code.
+/// The anomaly category of an error, which tells the caller how to react. It determines the gRPC status and the exit
+/// code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Kind {
-    /// Nobody answered; the same call may succeed later.
+    /// The service is unavailable. The same request may succeed later.
     Unavailable,
-    /// Stopped before it was done: cancelled, or its deadline passed.
+    /// The request was cancelled or exceeded its deadline.
     Interrupted,
-    /// The caller's request is wrong and will stay wrong.
+    /// The request is invalid, and retrying it will not help.
     Incorrect,
-    /// The caller may not do this.
+    /// The caller is not authorized.
     Forbidden,
-    /// Not offered by this version.
+    /// This version does not support the operation.
     Unsupported,
-    /// The thing named does not exist.
+    /// The requested resource does not exist.
     NotFound,
-    /// The database's state is against it (cas, unique).
+    /// The request conflicts with the current state, as with a failed compare-and-swap or a uniqueness violation.
     Conflict,
-    /// A defect or damage on our side.
+    /// An internal error or data corruption.
     Fault,
-    /// Too much at once; retry after a pause.
+    /// A resource limit was reached. Retry after a delay.
     Busy,
 }
 
 impl Kind {
-    /// Every kind.
+    /// All kinds.
     pub const ALL: [Kind; 9] = [
         Kind::Unavailable,
         Kind::Interrupted,
@@ -46,7 +47,7 @@ impl Kind {
         Kind::Busy,
     ];
 
-    /// What a process exits with that fails with it: 10 to 18, the kinds in their order.
+    /// The exit code of a process that fails with this kind: 10 to 18, in declaration order.
     #[must_use]
     pub fn exit_code(self) -> u8 {
         match self {
@@ -78,24 +79,29 @@ impl Kind {
         }
     }
 
-    /// What it means for the caller, in one sentence.
+    /// A short description of this kind for users.
     #[must_use]
     pub fn meaning(self) -> &'static str {
         match self {
-            Kind::Unavailable => "Nobody answered; the same call may succeed later.",
-            Kind::Interrupted => "Stopped before it was done: cancelled, or its deadline passed.",
-            Kind::Incorrect => "The request is wrong and stays wrong: correct it.",
-            Kind::Forbidden => "The caller may not do this.",
-            Kind::Unsupported => "This version does not offer it.",
-            Kind::NotFound => "The thing named does not exist.",
-            Kind::Conflict => "The state of the database is against it: read again and decide anew.",
-            Kind::Fault => "A defect or damage on our side.",
-            Kind::Busy => "Too much at once: retry after a pause, or ask for less.",
+            Kind::Unavailable => "The service is unavailable. The same request may succeed later.",
+            Kind::Interrupted => "The request was cancelled or exceeded its deadline before it completed.",
+            Kind::Incorrect => "The request is invalid. Correct it before retrying.",
+            Kind::Forbidden => "The caller is not authorized to perform this operation.",
+            Kind::Unsupported => "This version does not support the operation.",
+            Kind::NotFound => "The requested resource does not exist.",
+            Kind::Conflict => {
+                "The request conflicts with the current state. Read the state again before deciding \
+                 whether to retry."
+            }
+            Kind::Fault => "An internal error or data corruption occurred on the server.",
+            Kind::Busy => {
+                "A resource limit was reached. Retry after a delay, or reduce the size of the request."
+            }
         }
     }
 }
 
-/// An error as callers and users see it. One pointer wide; building one allocates, passing one on does not.
+/// An error reported to callers and users. It is one pointer wide: creating it allocates, but moving it does not.
 #[derive(Clone)]
 pub struct Error(Box<Inner>);
 
@@ -109,12 +115,12 @@ struct Inner {
 }
 
 impl Error {
-    /// A `code` with a `message` in lower case without a full stop.
+    /// Creates an error. The `message` should be in lower case, without a final period.
     pub fn new(code: Code, message: impl Into<String>) -> Self {
         Self(Box::new(Inner { code, message: message.into(), span: None, hint: None, details: Vec::new() }))
     }
 
-    /// Points at the source text at fault; keeps an earlier, more exact span.
+    /// Sets the span of the invalid source text, unless the error already has a more precise one.
     #[must_use]
     pub fn at(mut self, span: Span) -> Self {
         if self.0.span.is_none() && !span.is_none() {
@@ -123,65 +129,65 @@ impl Error {
         self
     }
 
-    /// The same error about another text, in which the span lies elsewhere.
+    /// Replaces the span, so that the error refers to a different source text.
     #[must_use]
     pub fn moved_to(mut self, span: Span) -> Self {
         self.0.span = Some(span);
         self
     }
 
-    /// The same error without a place: the text it points into is not the caller's.
+    /// Removes the span. Use this if the span refers to text that the caller did not provide.
     #[must_use]
     pub fn without_span(mut self) -> Self {
         self.0.span = None;
         self
     }
 
-    /// What the user can do about it.
+    /// Adds a hint that tells the user how to fix the error.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.0.hint = Some(hint.into());
         self
     }
 
-    /// A named fact of the message, machine-readable: `attribute`, `value`, `limit`, …
+    /// Adds a machine-readable detail, such as `attribute`, `value` or `limit`.
     #[must_use]
     pub fn with(mut self, name: impl Into<Cow<'static, str>>, value: impl fmt::Display) -> Self {
         self.0.details.push((name.into(), value.to_string()));
         self
     }
 
-    /// What happened.
+    /// The error code.
     #[must_use]
     pub fn code(&self) -> Code {
         self.0.code
     }
 
-    /// What the caller must do.
+    /// The error kind.
     #[must_use]
     pub fn kind(&self) -> Kind {
         self.0.code.kind()
     }
 
-    /// One sentence.
+    /// The error message.
     #[must_use]
     pub fn message(&self) -> &str {
         &self.0.message
     }
 
-    /// The source text at fault.
+    /// The span of the invalid source text, if any.
     #[must_use]
     pub fn span(&self) -> Option<Span> {
         self.0.span
     }
 
-    /// What the user can do about it.
+    /// The hint, if any.
     #[must_use]
     pub fn hint_text(&self) -> Option<&str> {
         self.0.hint.as_deref()
     }
 
-    /// The named facts.
+    /// The machine-readable details, as names and values.
     #[must_use]
     pub fn details(&self) -> &[(Cow<'static, str>, String)] {
         &self.0.details

@@ -1,7 +1,8 @@
-//! Instants: RFC 3339 text, in the partial forms Clojure reads too, to milliseconds since 1970 and back.
+//! Conversion between instants (milliseconds since 1970) and RFC 3339 text, including the partial forms that Clojure
+//! accepts.
 //!
-//! The calendar is the proleptic Gregorian one. Years beyond four digits carry a sign (`+12345-01-01`), as ISO 8601 has
-//! it, so that every instant of 64 bits can be written and read back.
+//! Dates use the proleptic Gregorian calendar. As in ISO 8601, a year with more than four digits has a sign
+//! (`+12345-01-01`), so every 64-bit instant can be written and parsed again.
 
 use std::fmt;
 
@@ -9,19 +10,19 @@ use crate::{Code, Error};
 
 const DAY_MS: i64 = 86_400_000;
 
-/// Milliseconds since 1970 of `2020`, `2020-02`, `2020-02-03`, `2020-02-03T04`, …, `2020-02-03T04:05:06.789+01:00`.
-/// Without an offset it is UTC. Digits past the milliseconds are dropped.
+/// Returns the milliseconds since 1970 for `2020`, `2020-02`, `2020-02-03`, `2020-02-03T04`, …,
+/// `2020-02-03T04:05:06.789+01:00`. The default offset is UTC. Digits beyond milliseconds are truncated.
 ///
 /// # Errors
-/// `EDN_BAD_INST` for text of another form and for dates and times that do not exist.
+/// `EDN_BAD_INST` if the format is invalid, or if the date or time does not exist.
 pub fn parse(text: &str) -> Result<i64, Error> {
-    let bad = |why: &str| Error::new(Code::EdnBadInst, format!("{text:?} is not an instant: {why}"));
+    let bad = |why: &str| Error::new(Code::EdnBadInst, format!("invalid instant {text:?}: {why}"));
     let mut cursor = Cursor(text);
     let parts = cursor.parts().filter(|_| cursor.0.is_empty());
     let parts =
-        parts.ok_or_else(|| bad("expected the form 2020-02-03T04:05:06.789-00:00 or a beginning of it"))?;
+        parts.ok_or_else(|| bad("expected the format 2020-02-03T04:05:06.789-00:00 or a prefix of it"))?;
     parts.check().map_err(bad)?;
-    parts.millis().ok_or_else(|| bad("it is beyond 64 bits of milliseconds"))
+    parts.millis().ok_or_else(|| bad("out of range for 64-bit milliseconds"))
 }
 
 #[derive(Default)]
@@ -42,14 +43,12 @@ impl Parts {
     fn check(&self) -> Result<(), &'static str> {
         let leap_second = self.minute == 59 && self.second == 60;
         match () {
-            () if !(1..=12).contains(&self.month) => Err("there is no such month"),
-            () if !(1..=days_in_month(self.year, self.month)).contains(&self.day) => {
-                Err("there is no such day")
-            }
-            () if self.hour > 23 => Err("there is no such hour"),
-            () if self.minute > 59 => Err("there is no such minute"),
-            () if self.second > 59 && !leap_second => Err("there is no such second"),
-            () if self.offset_hour > 23 || self.offset_minute > 59 => Err("there is no such offset"),
+            () if !(1..=12).contains(&self.month) => Err("month out of range"),
+            () if !(1..=days_in_month(self.year, self.month)).contains(&self.day) => Err("day out of range"),
+            () if self.hour > 23 => Err("hour out of range"),
+            () if self.minute > 59 => Err("minute out of range"),
+            () if self.second > 59 && !leap_second => Err("second out of range"),
+            () if self.offset_hour > 23 || self.offset_minute > 59 => Err("time zone offset out of range"),
             () => Ok(()),
         }
     }
@@ -63,7 +62,7 @@ impl Parts {
     }
 }
 
-/// What is left of the text.
+/// The unparsed remainder of the input.
 struct Cursor<'a>(&'a str);
 
 impl Cursor<'_> {
@@ -141,10 +140,10 @@ impl Cursor<'_> {
     }
 }
 
-/// Writes `2020-01-01T00:00:00.000-00:00`.
+/// Writes an instant in the format `2020-01-01T00:00:00.000-00:00`.
 ///
 /// # Errors
-/// Those of `out`.
+/// Propagates errors from `out`.
 pub fn write(out: &mut impl fmt::Write, millis: i64) -> fmt::Result {
     let (year, month, day) = civil_from_days(millis.div_euclid(DAY_MS));
     let in_day = millis.rem_euclid(DAY_MS);
@@ -196,7 +195,7 @@ fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
     era * 146_097 + day_of_era - 719_468
 }
 
-/// Year, month and day, both from 1, of the day that is so many after the first of 1970.
+/// Converts days since 1970-01-01 to a year, month and day. The month and day start at 1.
 #[inline]
 #[must_use]
 pub fn civil_from_days(days: i64) -> (i64, i64, i64) {

@@ -1,12 +1,12 @@
-//! EDN, the notation that queries, tx-data, schema and results are written in, and the product's one error type.
+//! EDN, the notation for queries, transaction data, schemas and results, and the error type that all crates share.
 //!
-//! What it is: a reader with spans and limits, a writer, and the value tree between them. What it is not: it knows
-//! nothing of databases, attributes or queries. Called by every crate. Owns nothing, keeps no state, does no I/O.
-//! Reading fails with a spanned [`Error`]; depth and size are limited, so hostile input costs time linear in its length.
+//! The crate provides a reader that tracks spans, a writer, and the syntax tree that they share. It does not depend on
+//! databases, attributes or queries, keeps no state and performs no I/O. Parse errors are [`Error`]s with a span. Depth
+//! and size are limited, so parsing takes linear time even on hostile input.
 //!
-//! Layout: [`tree`] the values, [`reader`] text to tree, [`instant`] dates and times, [`writer`] tree to text, [`error`]
-//! kinds, codes and errors, [`mod@render`] an error shown under its line of source,
-//! [`suggest`] names that may have been meant.
+//! Modules: [`tree`] (syntax tree), [`reader`] (parsing), [`instant`] (dates and times), [`writer`] (printing),
+//! [`error`] (error kinds and codes), [`mod@render`] (errors with a source excerpt) and [`suggest`] (spelling
+//! suggestions).
 
 pub mod error;
 pub mod instant;

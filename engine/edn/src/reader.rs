@@ -1,9 +1,10 @@
-//! Text to tree: one pass over the bytes, time linear in the length of the text.
+//! The EDN parser. It makes one pass over the input and takes linear time.
 //!
-//! Nesting is limited to [`DEPTH_LIMIT`], so hostile input can neither exhaust the stack nor cost more than a constant
-//! factor; number literals are limited to [`number::DIGITS_LIMIT`] digits, because reading one costs the square of them.
-//! Beyond EDN proper, what Clojure reads: namespaced maps, `##Inf ##-Inf ##NaN`, and what code has more than data (see
-//! [`code`]). Any tag but `#inst` and `#uuid` becomes [`Node::Tagged`]; what it means is its consumer's business.
+//! Nesting is limited to [`DEPTH_LIMIT`], so hostile input cannot overflow the stack or increase the cost by more than
+//! a constant factor. Number literals are limited to [`number::DIGITS_LIMIT`] digits, because parsing one takes
+//! quadratic time. In addition to standard EDN, the parser accepts namespaced maps, `##Inf ##-Inf ##NaN` and some
+//! Clojure code syntax (see [`code`]). Tags other than `#inst` and `#uuid` become [`Node::Tagged`], which the caller
+//! interprets.
 
 pub mod number;
 
@@ -19,21 +20,21 @@ use crate::{Code, Edn, Error, Keyword, Node, Span};
 use names::NameCache;
 pub use names::is_name;
 
-/// How deep collections, tags and discards may nest in one another.
+/// The maximum nesting depth of collections, tags and discarded forms.
 pub const DEPTH_LIMIT: usize = 128;
 
-/// How many bytes one text may have, because a [`Span`] counts in 32 bits.
+/// The maximum size of the input in bytes. A [`Span`] uses 32-bit offsets.
 pub const TEXT_LIMIT_BYTES: usize = u32::MAX as usize - 1;
 
-/// Reads exactly one form.
+/// Parses exactly one form.
 ///
 /// # Errors
-/// An `EDN_*` code with the span at fault, `VALUE_OUT_OF_RANGE` for numbers that no type holds, `EDN_TRAILING` when a
-/// second form follows, `EDN_UNEXPECTED_EOF` when there is none.
+/// An `EDN_*` code with the span of the invalid text, `VALUE_OUT_OF_RANGE` for a number that no type can represent,
+/// `EDN_TRAILING` if a second form follows, or `EDN_UNEXPECTED_EOF` if there is no form.
 pub fn read_one(text: &str) -> Result<Edn, Error> {
     let mut forms = Forms::new(text);
     let Some(form) = forms.next().transpose()? else {
-        return Err(Error::new(Code::EdnUnexpectedEof, "expected a form, found the end of the text"));
+        return Err(Error::new(Code::EdnUnexpectedEof, "expected a form, found end of input"));
     };
     match forms.next().transpose()? {
         None => Ok(form),
@@ -41,28 +42,29 @@ pub fn read_one(text: &str) -> Result<Edn, Error> {
     }
 }
 
-/// Reads all top-level forms of `text`.
+/// Parses all top-level forms of `text`.
 ///
 /// # Errors
-/// As [`read_one`], save that any number of forms is right.
+/// The same as [`read_one`], except that any number of forms is accepted.
 pub fn read_all(text: &str) -> Result<Vec<Edn>, Error> {
     Forms::new(text).collect()
 }
 
-/// The top-level forms of a text, read one at a time; each form's `span` is its byte range. Ends at the first error.
+/// An iterator over the top-level forms of a string. Each form's `span` is its byte range. Iteration stops at the first
+/// error.
 pub struct Forms<'a> {
     reader: Reader<'a>,
     ended: bool,
 }
 
 impl<'a> Forms<'a> {
-    /// Starts at the beginning of `text`, past a byte order mark.
+    /// Starts at the beginning of `text`, skipping a byte order mark.
     #[must_use]
     pub fn new(text: &'a str) -> Self {
         Self { reader: Reader::new(text), ended: false }
     }
 
-    /// How many bytes have been read so far; for progress reports.
+    /// The number of bytes read so far, for progress reporting.
     #[must_use]
     pub fn position(&self) -> usize {
         self.reader.at
@@ -82,10 +84,10 @@ impl Iterator for Forms<'_> {
     }
 }
 
-/// What stands next in the text.
+/// The next item in the input.
 enum Next {
     Form(Edn),
-    /// A closing bracket; the reader stands past it.
+    /// A closing bracket, which has been consumed.
     Close(u8),
     End,
 }
@@ -96,7 +98,7 @@ struct Reader<'a> {
     /// The next byte to read; always on a character boundary.
     at: usize,
     names: NameCache,
-    /// Unescaped text of the string being read; kept to be used again.
+    /// A reusable buffer for the unescaped contents of a string.
     scratch: String,
 }
 
@@ -108,20 +110,23 @@ impl<'a> Reader<'a> {
 
     fn top_level(&mut self) -> Result<Option<Edn>, Error> {
         if self.bytes.len() > TEXT_LIMIT_BYTES {
-            let message = format!("the text has {} bytes, more than {TEXT_LIMIT_BYTES}", self.bytes.len());
+            let message = format!(
+                "input of {} bytes exceeds the maximum size of {TEXT_LIMIT_BYTES} bytes",
+                self.bytes.len()
+            );
             return Err(Error::new(Code::MessageTooLarge, message).with("limit", TEXT_LIMIT_BYTES));
         }
         match self.next(0)? {
             Next::Form(form) => Ok(Some(form)),
             Next::End => Ok(None),
             Next::Close(close) => {
-                let message = format!("`{}` closes nothing", char::from(close));
+                let message = format!("unmatched closing delimiter `{}`", char::from(close));
                 Err(Error::new(Code::EdnUnbalanced, message).at(self.span(self.at - 1)))
             }
         }
     }
 
-    /// The span from `start` to where the reader stands.
+    /// The span from `start` to the current position.
     fn span(&self, start: usize) -> Span {
         span(start, self.at)
     }
@@ -130,7 +135,7 @@ impl<'a> Reader<'a> {
         self.bytes.get(self.at).copied()
     }
 
-    /// Passes whitespace, commas and comments.
+    /// Skips whitespace, commas and comments.
     fn skip_blank(&mut self) {
         while let Some(&byte) = self.bytes.get(self.at) {
             match CLASS[usize::from(byte)] {
@@ -146,7 +151,7 @@ impl<'a> Reader<'a> {
         self.at += rest.iter().position(|&byte| byte == b'\n').unwrap_or(rest.len());
     }
 
-    /// The next form, past discarded ones, at nesting `depth`.
+    /// Reads the next form at nesting `depth`, skipping discarded forms.
     fn next(&mut self, depth: usize) -> Result<Next, Error> {
         loop {
             self.skip_blank();
@@ -176,17 +181,17 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The form that must follow, for tags and discards.
+    /// Reads the form that must follow a tag or a discard marker.
     fn following(&mut self, start: usize, depth: usize, what: &str) -> Result<Edn, Error> {
         self.check_depth(depth, start)?;
         let opener = self.span(start);
         match self.next(depth + 1)? {
             Next::Form(form) => Ok(form),
             Next::Close(_) => {
-                Err(Error::new(Code::EdnBadTagged, format!("no form follows {what}")).at(opener))
+                Err(Error::new(Code::EdnBadTagged, format!("expected a form after {what}")).at(opener))
             }
             Next::End => {
-                Err(Error::new(Code::EdnUnexpectedEof, format!("no form follows {what}")).at(opener))
+                Err(Error::new(Code::EdnUnexpectedEof, format!("expected a form after {what}")).at(opener))
             }
         }
     }
@@ -195,11 +200,11 @@ impl<'a> Reader<'a> {
         if depth < DEPTH_LIMIT {
             return Ok(());
         }
-        let message = format!("forms nest more than {DEPTH_LIMIT} deep");
+        let message = format!("forms exceed the maximum nesting depth of {DEPTH_LIMIT}");
         Err(Error::new(Code::EdnTooDeep, message).at(span(start, start + 1)).with("limit", DEPTH_LIMIT))
     }
 
-    /// A form that begins with `#`; nothing when it was a discard.
+    /// Reads a form that starts with `#`. Returns `None` for a discarded form.
     fn dispatch(&mut self, start: usize, depth: usize) -> Result<Option<Node>, Error> {
         match self.bytes.get(start + 1) {
             Some(b'{') => self.set(start, depth).map(Some),
@@ -230,11 +235,11 @@ impl<'a> Reader<'a> {
     }
 
     fn not_a_tag(&self, start: usize) -> Error {
-        let error = Error::new(Code::EdnInvalidToken, "`#` begins no form here")
+        let error = Error::new(Code::EdnInvalidToken, "unexpected character after `#`")
             .at(span(start, self.at.max(start + 1)));
         match self.bytes.get(start + 1) {
             Some(b'(') => error.hint("EDN has no function literals"),
-            _ => error.hint("`#` is followed by `{`, `_`, `:`, `#` or a tag such as inst"),
+            _ => error.hint("`#` must be followed by `{`, `_`, `:`, `#` or a tag such as inst"),
         }
     }
 
@@ -246,11 +251,9 @@ impl<'a> Reader<'a> {
             "Inf" => Ok(Node::Double(f64::INFINITY)),
             "-Inf" => Ok(Node::Double(f64::NEG_INFINITY)),
             "NaN" => Ok(Node::Double(f64::NAN)),
-            other => {
-                Err(Error::new(Code::EdnInvalidToken, format!("no symbolic value is called `##{other}`"))
-                    .at(self.span(start))
-                    .hint("there are ##Inf, ##-Inf and ##NaN"))
-            }
+            other => Err(Error::new(Code::EdnInvalidToken, format!("unknown symbolic value `##{other}`"))
+                .at(self.span(start))
+                .hint("use ##Inf, ##-Inf or ##NaN")),
         }
     }
 
@@ -272,7 +275,7 @@ impl<'a> Reader<'a> {
             return number::parse(token).map_err(|error| error.at(span));
         }
         if first == b'.' && second.is_some_and(u8::is_ascii_digit) {
-            return Err(Error::new(Code::EdnInvalidNumber, format!("`{token}` is not a number"))
+            return Err(Error::new(Code::EdnInvalidNumber, format!("invalid number `{token}`"))
                 .at(span)
                 .hint(format!("write 0{token}")));
         }
@@ -284,7 +287,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Passes and returns all up to the next blank, bracket, quote, backslash or comment.
+    /// Consumes and returns the input up to the next whitespace, bracket, quote, backslash or comment.
     fn token(&mut self) -> &'a str {
         let start = self.at;
         let rest = &self.bytes[start..];
@@ -302,20 +305,20 @@ fn span(start: usize, end: usize) -> Span {
 
 fn instant_node(form: &Edn) -> Result<Node, Error> {
     let Node::Str(text) = &form.node else {
-        return Err(Error::new(Code::EdnBadInst, "#inst takes a string").at(form.span));
+        return Err(Error::new(Code::EdnBadInst, "#inst requires a string").at(form.span));
     };
     instant::parse(text).map(Node::Instant).map_err(|error| error.at(form.span))
 }
 
 fn uuid_node(form: &Edn) -> Result<Node, Error> {
     let Node::Str(text) = &form.node else {
-        return Err(Error::new(Code::EdnBadUuid, "#uuid takes a string").at(form.span));
+        return Err(Error::new(Code::EdnBadUuid, "#uuid requires a string").at(form.span));
     };
     match parse_uuid(text) {
         Some(bits) => Ok(Node::Uuid(bits.into())),
-        None => Err(Error::new(Code::EdnBadUuid, format!("{text:?} is not a uuid"))
+        None => Err(Error::new(Code::EdnBadUuid, format!("invalid UUID {text:?}"))
             .at(form.span)
-            .hint("a uuid is 32 hexadecimal digits in groups of 8-4-4-4-12")),
+            .hint("a UUID is 32 hexadecimal digits in groups of 8-4-4-4-12")),
     }
 }
 
@@ -333,7 +336,7 @@ pub fn parse_uuid(text: &str) -> Option<u128> {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Class {
-    /// Part of a number or name; whether it may be is judged there.
+    /// Part of a number or name, which is validated later.
     Token,
     Blank,
     Comment,

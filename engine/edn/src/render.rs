@@ -1,16 +1,17 @@
-//! An error as a person reads it: what happened, the line of source it happened in with carets under it, and the hint.
+//! Formats an error for display: the message, the source line with carets under the span, and the hint.
 
 use std::fmt::Write;
 
 use crate::{Error, Span};
 
-/// Characters of a source line that are shown; of longer ones, a window around the span.
+/// The maximum number of characters shown from a source line. Longer lines are cut to a window around the span.
 const WIDTH: usize = 100;
 /// Characters shown before the span in a window.
 const LEAD: usize = 40;
 
-/// The error's code and message, and, where it has a span within `source`, line and column, the text of the line, and a
-/// run of carets under the span's part of it; then the hint. Ends without a newline. Linear in the source's length.
+/// Formats the code, message and hint of an error. If the error has a span in `source`, the output includes the line
+/// and column, and the source line with carets under the span. There is no trailing newline. Takes time linear in the
+/// length of `source`.
 #[must_use]
 pub fn render(error: &Error, source: &str) -> String {
     render_from(Origin::default(), error, source)
@@ -50,7 +51,7 @@ pub fn render_from(origin: Origin, error: &Error, source: &str) -> String {
     out
 }
 
-/// The line of a span's beginning, cut to what is shown of it.
+/// The visible part of the line on which a span starts.
 struct Excerpt {
     /// Counted from one.
     line: usize,
@@ -98,7 +99,7 @@ impl Excerpt {
     }
 }
 
-/// Tabs and other control characters take one column each, so that the carets stand right.
+/// Replaces tabs and other control characters with one column each, so that the carets line up.
 fn visible(c: char) -> char {
     match c {
         '\t' => ' ',
@@ -124,7 +125,7 @@ mod tests {
     fn carets_stand_under_the_span() {
         let source = "[:find ?e\n\t:where [?e :a 1e999]]\r\n";
         let error = read_all(source).expect_err("too large").hint("smaller");
-        let expected = "error VALUE_OUT_OF_RANGE: 1e999 is beyond the largest double (line 2, column 16)\n \
+        let expected = "error VALUE_OUT_OF_RANGE: 1e999 is out of range for a double (line 2, column 16)\n \
                         2 |  :where [?e :a 1e999]]\n   |                ^^^^^\n  hint: smaller";
         assert_eq!(render(&error, source), expected);
     }

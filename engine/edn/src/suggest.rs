@@ -1,7 +1,7 @@
-//! What may have been meant by a name that nobody knows.
+//! Spelling suggestions for unknown names.
 
-/// The name most like `name`, if one is near enough to have been meant: by letters to insert, delete, replace or swap with
-/// a neighbour.
+/// Returns the known name that is most similar to `name`, if it is close enough to be a likely typo. The distance
+/// counts insertions, deletions, substitutions and transpositions of adjacent characters.
 pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     // Nobody means so long a name, and comparing takes the product of both lengths.
     let name = name.char_indices().nth(64).map_or(name, |(end, _)| &name[..end]);

@@ -1,4 +1,4 @@
-//! The value tree. Every form carries its [`Span`]; equality and hashing ignore spans.
+//! The EDN syntax tree. Every form has a [`Span`], which equality and hashing ignore.
 
 mod access;
 mod identity;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bigdecimal::BigDecimal;
 use bigdecimal::num_bigint::BigInt;
 
-/// Byte range `start..end` of a form in its source text; `0..0` when the form was made by a program.
+/// The byte range `start..end` of a form in its source text, or `0..0` if the form was not parsed from text.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Span {
     /// First byte.
@@ -19,21 +19,21 @@ pub struct Span {
 }
 
 impl Span {
-    /// A span of no source text.
+    /// The span of a form that has no source text.
     pub const NONE: Span = Span { start: 0, end: 0 };
 
-    /// True for a form that came from no text.
+    /// Whether the span has no source text.
     #[must_use]
     pub fn is_none(self) -> bool {
         self.end == 0
     }
 }
 
-/// A keyword, kept as its text without the colon: `person/name`. Clones share the text.
+/// A keyword, stored without the leading colon: `person/name`. Clones share the string.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Keyword(Arc<str>);
 
-/// A symbol, kept as its text: `?e`, `$`, `count`, `clojure.core/str`.
+/// A symbol, such as `?e`, `$`, `count` or `clojure.core/str`.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Symbol(Arc<str>);
 
@@ -48,18 +48,18 @@ fn split(text: &str) -> (Option<&str>, &str) {
 macro_rules! name_type {
     ($name:ident, $colon:literal) => {
         impl $name {
-            /// From the text without a colon.
+            /// Creates a name from a string without a leading colon.
             pub fn new(text: impl Into<Arc<str>>) -> Self {
                 Self(text.into())
             }
 
-            /// The whole text, without a colon.
+            /// The full name, without a leading colon.
             #[must_use]
             pub fn as_str(&self) -> &str {
                 &self.0
             }
 
-            /// The shared text.
+            /// The shared string.
             #[must_use]
             pub fn shared(&self) -> &Arc<str> {
                 &self.0
@@ -71,7 +71,7 @@ macro_rules! name_type {
                 split(&self.0).0
             }
 
-            /// The part after the slash, or the whole.
+            /// The part after the slash, or the full name if there is no namespace.
             #[must_use]
             pub fn name(&self) -> &str {
                 split(&self.0).1
@@ -95,13 +95,13 @@ macro_rules! name_type {
 name_type!(Keyword, ":");
 name_type!(Symbol, "");
 
-/// The 128 bits of a uuid. They are aligned as a word, or every form and every value would be a third larger for their sake.
+/// A 128-bit UUID. It is word-aligned, because 16-byte alignment would make every form and value a third larger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(C, packed(8))]
 pub struct Uuid(u128);
 
 impl Uuid {
-    /// As a number, the first digit highest.
+    /// The UUID as a big-endian integer.
     #[must_use]
     pub fn bits(self) -> u128 {
         self.0
@@ -114,16 +114,16 @@ impl From<u128> for Uuid {
     }
 }
 
-/// One form: a node and where it stood.
+/// An EDN form: a node and its source location.
 #[derive(Clone, Debug)]
 pub struct Edn {
-    /// What it is.
+    /// The contents of the form.
     pub node: Node,
-    /// Where it stood in the source text.
+    /// The location in the source text.
     pub span: Span,
 }
 
-/// What a form is. Maps and sets keep their written order.
+/// The contents of a form. Maps and sets keep their source order.
 #[derive(Clone, Debug)]
 pub enum Node {
     /// `nil`
@@ -163,7 +163,7 @@ pub enum Node {
 }
 
 impl Edn {
-    /// A form made by a program.
+    /// Creates a form without a span.
     #[must_use]
     pub fn new(node: Node) -> Self {
         Self { node, span: Span::NONE }

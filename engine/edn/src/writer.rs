@@ -1,7 +1,8 @@
-//! Tree to text: the canonical one-line form, which reads back equal. Allocates nothing but the text's own growth.
+//! Prints forms in a canonical single-line format that parses back to an equal form. The only allocation is the growth
+//! of the output string.
 //!
-//! Elements are separated by one space, commas are not written; maps and sets keep their order. Names are written as
-//! they are, so a keyword or symbol that a program made from text that [`crate::is_name`] rejects does not read back.
+//! Elements are separated by one space, without commas. Maps and sets keep their order. Names are printed verbatim, so
+//! a keyword or symbol constructed from a string that [`crate::is_name`] rejects cannot be parsed again.
 
 #[cfg(test)]
 mod tests;
@@ -13,7 +14,7 @@ use bigdecimal::BigDecimal;
 use crate::instant;
 use crate::{Edn, Node};
 
-/// Appends `form` to `out`, a string that can be used again for the next one.
+/// Appends `form` to `out`, which can be reused for several forms.
 pub fn write(out: &mut String, form: &Edn) {
     write_node(out, &form.node).expect("writing to a string cannot fail");
 }
@@ -79,10 +80,10 @@ fn write_entries(out: &mut impl Write, entries: &[(Edn, Edn)]) -> fmt::Result {
     out.write_char('}')
 }
 
-/// The fewest digits that read back as the same double; always with a point or an exponent.
+/// Writes the shortest representation that parses to the same double. It always has a decimal point or an exponent.
 ///
 /// # Errors
-/// Those of `out`.
+/// Propagates errors from `out`.
 pub fn write_double(out: &mut impl Write, value: f64) -> fmt::Result {
     match value {
         _ if value.is_nan() => out.write_str("##NaN"),
@@ -92,7 +93,7 @@ pub fn write_double(out: &mut impl Write, value: f64) -> fmt::Result {
     }
 }
 
-/// Digits and scale: `1.50M`, and `1E+3M` or `1E-9M` where plain digits would be padded.
+/// Writes digits and scale: `1.50M`, or `1E+3M` and `1E-9M` if plain notation would need padding.
 fn write_decimal(out: &mut impl Write, value: &BigDecimal) -> fmt::Result {
     let (unscaled, scale) = value.as_bigint_and_scale();
     let text = unscaled.to_string();
@@ -139,7 +140,7 @@ fn write_uuid(out: &mut impl Write, bits: u128) -> fmt::Result {
     )
 }
 
-/// The text in quotes; what could not be seen, or would turn the text around it, is escaped.
+/// Writes a quoted string, escaping invisible and bidirectional characters.
 fn write_string(out: &mut impl Write, text: &str) -> fmt::Result {
     out.write_char('"')?;
     let mut run = 0;
@@ -165,7 +166,7 @@ fn write_string(out: &mut impl Write, text: &str) -> fmt::Result {
     out.write_char('"')
 }
 
-/// All of these lie in the basic plane, so that four hexadecimal digits hold them.
+/// All such characters are in the Basic Multilingual Plane, so four hexadecimal digits are enough.
 fn must_escape(c: char) -> bool {
     c.is_control()
         || matches!(

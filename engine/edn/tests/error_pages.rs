@@ -1,4 +1,4 @@
-//! docs/errors: a page for each error code, made from the table of codes. `ANNALS_REGENERATE=1` writes them anew.
+//! Checks that docs/errors has a current page for each error code. `ANNALS_REGENERATE=1` rewrites the pages.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fmt::Write;
@@ -12,13 +12,13 @@ const WIDTH: usize = 120;
 const INTRODUCTION: &str = "\
 # Errors
 
-Every error has a *kind*, which says what the caller must do, a *code*, which says what happened, a message, and where
-there is source text the place at fault and a hint. Facts of the message also stand by name in the details of the
-status: `form` and `path` (which form of a transaction, counted from 0, and the attributes on the way into it),
-`attribute`, `value`, `expected`, `entity`, `holder` (the entity that has a unique value already), `limit`, `seen`.
-[contract.md](../contract.md#errors) tells how a program reads them.
+Every error has a *kind*, which tells the caller how to react, a *code*, which identifies the cause, and a message.
+Errors in source text also have a position and a hint. The values in the message are available by name in the details of
+the status: `form` (the zero-based index of a transaction form), `path` (the attributes that lead into that form),
+`attribute`, `value`, `expected`, `entity`, `holder` (the entity that already has a unique value), `limit` and `seen`.
+See [gRPC API](../contract.md#errors) for how to read them in an application.
 
-These pages are made from the table of codes in engine/edn/src/error/code.rs:
+These pages are generated from the table of codes in engine/edn/src/error/code.rs:
 `ANNALS_REGENERATE=1 cargo test -p annals-edn --test error_pages`.
 ";
 

@@ -1,7 +1,8 @@
-//! Many values at once: batches of rows, rows by key, sorting.
+//! Bulk operations on values: row batches, keyed tables and sorting.
 //!
-//! Reading order: [`frame`] batches, [`key_table`] rows by key, on [`int_map`] and [`sharded_table`], [`text_places`]
-//! texts by place, [`radix_sort`] sorting by a word, [`sort`] by several columns, [`pace`] long work in pieces.
+//! Reading order: [`frame`] (batches), [`key_table`] (rows by key, built on [`int_map`] and [`sharded_table`]),
+//! [`text_places`] (strings by address), [`radix_sort`] (sorting by one word), [`sort`] (sorting by several columns)
+//! and [`pace`] (cancellation checks).
 
 pub(crate) mod frame;
 pub(crate) mod int_map;

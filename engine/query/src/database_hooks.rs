@@ -1,4 +1,4 @@
-//! What the database calls back: stored functions and the predicates of filtered values.
+//! Callbacks from the database: stored functions and the predicates of filtered database values.
 
 pub(crate) mod filter;
 pub(crate) mod functions;

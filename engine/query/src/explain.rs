@@ -1,6 +1,7 @@
-//! A plan explained: a tree of operators with what the planner expects of each, and what a measured run took.
+//! The explanation of a plan: a tree of operators with the planner's estimates and, after a measured run, the actual
+//! costs.
 //!
-//! [`words`] says what a step does, [`show`] makes text and EDN of the tree.
+//! [`words`] describes each step, and [`show`] renders the tree as text and as EDN.
 
 mod show;
 mod words;
@@ -18,101 +19,102 @@ use crate::values::variable::{VarId, VarSet};
 
 use words::VariableNames;
 
-/// What a query would do, or has done. `Display` shows it as text, [`Explanation::to_edn`] as data.
+/// The plan of a query, with measurements if it was run. `Display` formats it as text, and [`Explanation::to_edn`] as
+/// data.
 #[derive(Clone, Debug, Default)]
 pub struct Explanation {
-    /// how many steps, those of inner pipelines included
+    /// The number of steps, including those of nested pipelines.
     pub steps: usize,
-    /// rows that are expected
+    /// The estimated number of rows.
     pub rows: f64,
-    /// what it is expected to take, nanoseconds
+    /// The estimated run time in nanoseconds.
     pub nanos: f64,
-    /// the variable in whose order rows leave while they are found; without one they are sorted at the end
+    /// The variable in whose order rows are streamed, or `None` if they are sorted at the end.
     pub streams: Option<String>,
-    /// repeats are impossible, so nobody looks for them
+    /// Whether the plan cannot produce duplicates, so that deduplication is skipped.
     pub distinct: bool,
-    /// how the plan came about
+    /// How the plan was obtained.
     pub planned: Option<Planned>,
-    /// what the run took
+    /// The measurements of the run.
     pub ran: Option<Ran>,
-    /// the steps, first to last
+    /// The steps in execution order.
     pub operators: Vec<Operator>,
-    /// what makes the result of their rows
+    /// The operators that build the result.
     pub result: Vec<Operator>,
 }
 
-/// How a plan came about.
+/// How a plan was obtained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Planned {
-    /// it was known from an earlier run
+    /// Whether the plan came from the cache.
     pub cached: bool,
-    /// nanoseconds; of one that is known what it took to find it
+    /// The planning time in nanoseconds. For a cached plan, the time that it took to find it.
     pub nanos: u64,
 }
 
-/// What a whole run took.
+/// The measurements of a complete run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Ran {
-    /// rows of the result
+    /// The number of result rows.
     pub rows: u64,
-    /// nanoseconds, planning and pulls aside
+    /// The run time in nanoseconds, excluding planning and pulls.
     pub nanos: u64,
-    /// rows that scans and look-ups read
+    /// The number of rows read by scans and lookups.
     pub datoms: u64,
-    /// rows that all steps produced
+    /// The number of rows produced by all steps.
     pub produced: u64,
-    /// segments that were read, from the cache or the store
+    /// The number of segments read from the cache or the store.
     pub segments: u64,
-    /// bytes of these, decoded
+    /// The decoded size of those segments in bytes.
     pub bytes: u64,
 }
 
-/// One operator.
+/// One operator of a plan.
 #[derive(Clone, Debug, Default)]
 pub struct Operator {
-    /// number of the step; none for what makes the result
+    /// The step number, or `None` for an operator that builds the result.
     pub step: Option<usize>,
-    /// one word: scan, look-up, hash-join, …
+    /// The kind of operator, such as `scan`, `look-up` or `hash-join`.
     pub kind: &'static str,
-    /// what it does
+    /// A description of the operator.
     pub text: String,
-    /// the clause that it comes from
+    /// The source clause.
     pub clause: Option<String>,
-    /// the rule in whose body that stands
+    /// The rule that contains the clause.
     pub rule: Option<String>,
-    /// the index that is read
+    /// The index that is read.
     pub index: Option<&'static str>,
-    /// which part of it
+    /// The range of the index that is read.
     pub range: Option<String>,
-    /// what it joins by
+    /// The join keys.
     pub keys: Vec<String>,
-    /// variables that it binds and somebody needs
+    /// The variables that it binds for later steps.
     pub binds: Vec<String>,
-    /// rows that are expected, and nanoseconds; none for what is not estimated
+    /// The estimated rows and nanoseconds, if there is an estimate.
     pub expected: Option<(f64, f64)>,
-    /// what it took, inner operators included
+    /// The measurements, including those of nested operators.
     pub actual: Option<Actual>,
-    /// what runs inside it
+    /// The nested pipelines.
     pub inner: Vec<Inner>,
 }
 
-/// What an operator took in a measured run.
+/// The measurements of one operator.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Actual {
-    /// rows it was given
+    /// The number of input rows.
     pub rows_in: u64,
-    /// rows it made
+    /// The number of output rows.
     pub rows_out: u64,
-    /// time, batches and segments; none where only rows were counted
+    /// The time, batches and segments, or `None` if only rows were counted.
     pub spent: Option<Spent>,
 }
 
-/// A pipeline inside an operator.
+/// A pipeline nested in an operator.
 #[derive(Clone, Debug, Default)]
 pub struct Inner {
-    /// which: "branch 1", "body", …
+    /// A label such as "branch 1" or "body".
     pub label: String,
-    /// its steps
+    /// The steps of the pipeline.
     pub operators: Vec<Operator>,
 }
 

@@ -1,11 +1,11 @@
-//! Functions, predicates and aggregates: which there are, how many arguments they take, what they answer.
+//! The built-in functions, predicates and aggregates, with their arities and implementations.
 //!
-//! Reading order: [`names`] what a symbol means, the tables of scalar functions ([`scalar`] and the files by subject),
-//! [`refusal`] how they refuse, [`callee`] what stands for a function where one is taken, [`database`] those that read,
-//! [`batch`] calls over columns, [`kernels`] over typed ones, [`aggregate`].
+//! Reading order: [`names`] (name resolution), [`scalar`] and the files by topic (scalar functions), [`refusal`]
+//! (errors and limits), [`callee`] (function arguments), [`database`] (functions that read a database), [`batch`]
+//! (calls on columns), [`kernels`] (calls on typed columns) and [`aggregate`].
 //!
-//! Names are resolved when a query is parsed; a call at run time costs no look-up. A call that fails marks its row
-//! ([`Evaluated::errors`]) and goes on, so that which error a query reports does not depend on its plan.
+//! Names are resolved when a query is parsed, so a call needs no lookup at run time. A failed call marks its row
+//! ([`Evaluated::errors`]) and execution continues, so the error that a query reports does not depend on its plan.
 
 pub(crate) mod aggregate;
 mod batch;
@@ -51,8 +51,8 @@ pub(crate) use text::plain as plain_text;
 /// What a function makes of one row.
 pub(crate) type CallResult = Result<Datum, Error>;
 
-/// A function or predicate of a clause. The variants that a planner or executor treats specially stand alone; all
-/// others are [`Function::Scalar`].
+/// A function or predicate in a clause. Those that the planner or executor treats specially have their own variant, and
+/// all others are [`Function::Scalar`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Function {
     /// `< <= > >=`: two arguments, any types; may become bounds of a scan
@@ -87,19 +87,19 @@ pub enum Function {
     Untuple,
     /// `(q query $ …)`
     Query,
-    /// `(fulltext $ :a "words")`: refused
+    /// `(fulltext $ :a "words")`, which is rejected as unsupported.
     Fulltext,
     /// `(tx-ids ?log start end)`
     TxIds,
     /// `(tx-data ?log ?tx)`
     TxData,
-    /// what a value stands for in a place of a pattern on a database; nobody writes it
+    /// Resolves a value for a position of a database pattern. Only the planner creates this call.
     Identify(Role),
-    /// every pure function of one value from values
+    /// Any other pure function.
     Scalar(Scalar),
 }
 
-/// A pure function: index into the table of scalar functions.
+/// A pure function, as an index into the table of scalar functions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Scalar(pub(crate) u16);
 
@@ -124,7 +124,7 @@ pub enum Aggregate {
     Avg,
     /// `(median ?x)`
     Median,
-    /// a stored query function, by the number of the constant that spells it out
+    /// A stored query function, as the index of the constant that holds its definition.
     Stored(u32),
     /// `(variance ?x)`, of the population
     Variance,
@@ -143,7 +143,7 @@ pub enum Aggregate {
 /// One argument of a batch of calls.
 #[derive(Clone, Copy)]
 pub enum Operand<'a> {
-    /// a value a row
+    /// One value per row.
     Column(&'a DatumColumn),
     /// one value for all rows
     Const(&'a Datum),
@@ -151,7 +151,7 @@ pub enum Operand<'a> {
     Db(&'a Db),
     /// a relation given as input: its rows
     Relation(&'a Datum),
-    /// the query of a nested `q`, as written (a datum would forget which were lists)
+    /// The query of a nested `q` as written, because a datum does not distinguish lists from vectors.
     Form(&'a Edn),
 }
 
@@ -171,12 +171,12 @@ impl Operand<'_> {
     }
 }
 
-/// What a batch of calls answered: a value a row, and of the rows that failed, ascending, why (their value is nil).
+/// The results of a batch of calls.
 #[derive(Debug)]
 pub struct Evaluated {
-    /// a value a row
+    /// One value per row. The value of a failed row is nil.
     pub column: DatumColumn,
-    /// failed rows
+    /// The rows that failed, in ascending order, with their errors.
     pub errors: Vec<(u32, Error)>,
 }
 
@@ -185,8 +185,8 @@ pub(crate) fn stops(error: &Error) -> bool {
     matches!(error.code(), Code::Cancelled | Code::DeadlineExceeded)
 }
 
-/// What functions need of the run that calls them: nested queries, and an account of calls within calls. The executor
-/// gives one; `query` is the query form, `args` its arguments.
+/// The services that the executor provides to functions: running nested queries, and counting the calls that functions
+/// make. `query` is the query form and `args` are its arguments.
 pub trait Nested {
     /// Runs `query` and answers its result.
     ///

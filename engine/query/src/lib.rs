@@ -1,12 +1,12 @@
-//! Datalog queries and pull over database values: parse, check, plan, run.
+//! Datalog queries and pull on database values: parsing, validation, planning and execution.
 //!
-//! What it is not: it knows no socket, clock or source of randomness. Deadlines reach it as a cancel flag, seeds as
-//! parameters. Called by the peer library, and by the transactor for stored functions.
+//! The crate does not use sockets, clocks or random sources. Callers pass deadlines as a cancellation flag and seeds as
+//! parameters. It is used by the peer library, and by the transactor for stored functions.
 //!
-//! Layers, from the ground up; a file uses its own and those below: [`values`] one value, [`batches`] many, [`functions`]
-//! what queries call, [`syntax`] text to a checked query, [`sources`] what patterns read, [`mod@pull`] trees of entities,
-//! [`plan`] the order of work, [`run`] rows through steps, [`explain`] the plan told, [`result`] rows to the answer,
-//! [`prepared`] ready once and run often, [`database_hooks`] what the database calls back.
+//! A file can use its own layer and the layers before it: [`values`] (single values), [`batches`] (bulk operations),
+//! [`functions`] (query functions), [`syntax`] (parsing and validation), [`sources`] (data sources), [`mod@pull`]
+//! (entity trees), [`plan`] (planning), [`run`] (execution), [`explain`] (plan output), [`result`] (result
+//! construction), [`prepared`] (prepared queries) and [`database_hooks`] (callbacks from the database).
 
 mod batches;
 mod database_hooks;

@@ -1,7 +1,7 @@
-//! Planning: a checked query to its logical form, the logical form to steps.
+//! Query planning: converts a validated query to its logical form, and the logical form to steps.
 //!
-//! Reading order: [`logical`] the form that is planned, [`statistics`] how many rows there are, [`steps`] what runs,
-//! [`search`] the cheapest order, [`result_order`] in which order the result is wanted.
+//! Reading order: [`logical`] (the logical form), [`statistics`] (cardinality estimates), [`steps`] (the physical
+//! plan), [`search`] (join ordering) and [`result_order`] (the required order of the result).
 
 pub(crate) mod logical;
 pub(crate) mod result_order;

@@ -1,7 +1,7 @@
-//! A query made ready once and run often: parsed, checked and lowered; plans are cached by shape.
+//! Prepared queries, which are parsed, validated and lowered once and can be run many times. Plans are cached by shape.
 //!
 //! A plan never contains a literal. It depends on the query, the schemas, the shapes of the arguments, and the order of
-//! magnitude of each range that the planner counted; these are the key under which [`Prepared`] keeps it.
+//! magnitude of each range that the planner counted. [`Prepared`] uses these as the cache key.
 
 pub mod answer;
 pub(crate) mod bind;
@@ -84,10 +84,10 @@ impl DbShape {
 }
 
 impl Prepared {
-    /// Parses, checks and lowers `query` (list, map or text) for arguments like `args`.
+    /// Parses, validates and lowers `query` (a list, map or string) for arguments with the shape of `args`.
     ///
     /// # Errors
-    /// Whatever is wrong with the query before it runs, with span and hint.
+    /// Any error that can be detected before execution, with a span and a hint.
     pub fn new(query: &Edn, args: &[Argument]) -> Result<Prepared, Error> {
         Prepared::of(parsed(query, args)?, args)
     }
@@ -107,14 +107,14 @@ impl Prepared {
         Ok(Prepared { checked, logic, shapes, stored, plans, point, nested, resources: None })
     }
 
-    /// The same, run on the free cores of `resources` where that pays, and on their disk where memory does not suffice.
-    /// Answers are the same without.
+    /// Lets the query use the idle cores of `resources` if that is faster, and their disk if it runs out of memory.
+    /// This does not change the result.
     #[must_use]
     pub fn using(self, resources: Arc<Resources>) -> Prepared {
         Prepared { resources: Some(resources), nested: Arc::default(), ..self }
     }
 
-    /// True when the query can run on `args` as it is; otherwise prepare it anew.
+    /// Whether the query can run on `args`. If not, it must be prepared again.
     #[must_use]
     pub fn fits(&self, args: &[Argument]) -> bool {
         Linked::still_holds(&self.stored, args)
@@ -126,25 +126,25 @@ impl Prepared {
                 .all(|((i, argument), shape)| has_shape(&self.checked.query, i, argument, shape))
     }
 
-    /// The query as it was checked.
+    /// The validated query.
     #[must_use]
     pub fn checked(&self) -> &CheckedQuery {
         &self.checked
     }
 
-    /// Runs on `args`; rows come as they are asked for.
+    /// Runs the query on `args`. Rows are computed on demand.
     ///
     /// # Errors
-    /// Of the arguments; those of the run itself come from [`Rows::next`].
+    /// If the arguments are invalid. Execution errors are returned by [`Rows::next`].
     pub fn run<'a>(&self, args: &'a [Argument], ctx: QueryCtx<'a>) -> Result<Rows<'a>, Error> {
         self.start(args, ctx, None, None)
     }
 
-    /// As [`Prepared::run`], going on after the rows that `position` tells of. The result is a suffix of that of `run`
-    /// on the same arguments, wherever the first part ran.
+    /// Like [`Prepared::run`], but resumes after `position`. The result is a suffix of the result of `run` on the same
+    /// arguments, regardless of where the first part ran.
     ///
     /// # Errors
-    /// As [`Prepared::run`].
+    /// The same as [`Prepared::run`].
     pub fn run_from<'a>(
         &self,
         args: &'a [Argument],
@@ -154,10 +154,11 @@ impl Prepared {
         self.start(args, ctx, Some(position), None)
     }
 
-    /// As [`Prepared::run`], by a plan picked at random among all valid ones: the answer is the same, which tests show.
+    /// Like [`Prepared::run`], with a plan chosen at random from all valid plans. Tests use this to check that the
+    /// result does not depend on the plan.
     ///
     /// # Errors
-    /// As [`Prepared::run`].
+    /// The same as [`Prepared::run`].
     pub fn run_any_plan<'a>(
         &self,
         args: &'a [Argument],
@@ -167,10 +168,10 @@ impl Prepared {
         self.start(args, ctx, None, Some(SeededChoices(seed)))
     }
 
-    /// The plan that a run on `args` would take. Nothing is run. With a timer, what planning takes is told too.
+    /// Returns the plan for `args` without running it. With a timer, it also reports the planning time.
     ///
     /// # Errors
-    /// As [`Prepared::run`].
+    /// The same as [`Prepared::run`].
     pub fn explain(&self, args: &[Argument], timer: Option<Timer<'_>>) -> Result<Explanation, Error> {
         let started = timer.map_or(0, |timer| timer.elapsed());
         let bound = bind::sketch(&self.checked, &self.logic, args)?;
@@ -181,11 +182,11 @@ impl Prepared {
         Ok(Explanation { planned, ..explain.explanation() })
     }
 
-    /// Runs on `args` to the end, pulls included, and tells what each step took. The rows are dropped. What `position`
-    /// tells of and what goes beyond `limit` rows is left out, as where a result is delivered.
+    /// Runs the query to completion, including pulls, and reports the cost of each step. The rows are discarded. As in
+    /// a normal run, rows up to `position` and beyond `limit` are skipped.
     ///
     /// # Errors
-    /// As [`Prepared::run`], and those of the run and of pulls.
+    /// The same as [`Prepared::run`], and errors from execution and pulls.
     pub fn analyze(
         &self,
         args: &[Argument],

@@ -1,8 +1,8 @@
-//! Pull: trees of data about entities, in batches.
+//! Pull: retrieves trees of entity data in batches.
 //!
-//! A pattern is parsed once, laid out for a database's schema ([`layout`]) and then run over any number of
-//! entities at once ([`run`]): every attribute of a level is read for all its entities by one pass over the index.
-//! [`index`] walks an index and pulls what it finds.
+//! A pattern is parsed once, resolved against a schema ([`layout`]), and then applied to any number of entities at once
+//! ([`run`]). Each attribute of a level is read for all of its entities in one pass over the index. [`index`] scans an
+//! index and pulls each entity that it finds.
 
 pub mod entity;
 pub mod index;

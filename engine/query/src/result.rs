@@ -1,8 +1,8 @@
-//! Rows to the answer: sorted, grouped, cut and put into the shape that `:find` asks for.
+//! Builds the result from rows: sorting, grouping, offset and limit, and the shape that `:find` specifies.
 //!
-//! Reading order: [`shape`] what follows from query and plan, [`rows`] the result under way, [`builder`] sorting it,
-//! [`group`] aggregates, [`early_distinct`] and [`greatest_rows`] what spares it work, [`shaper`] rows as EDN.
-//! What cannot leave as it is found waits in a [`collector`], or [`on_disk`].
+//! Reading order: [`shape`] (properties derived from the query and plan), [`rows`] (the result stream), [`builder`]
+//! (sorting), [`group`] (aggregates), [`early_distinct`] and [`greatest_rows`] (optimizations) and [`shaper`] (rows as
+//! EDN). Rows that cannot be streamed are buffered in a [`collector`] or [`on_disk`].
 
 pub(crate) mod builder;
 pub(crate) mod collector;

@@ -1,9 +1,9 @@
-//! Running: batches of rows through the steps of a plan.
+//! Query execution: passes batches of rows through the steps of a plan.
 //!
-//! Reading order: [`budget`] what a run may use, [`meter`] what it takes, [`context`] what it reads, [`nested`] queries
-//! within it, [`paced`] many rows in pieces, [`pipeline`] pipelines; then the steps: [`lookup`], [`join`], [`row_steps`],
-//! [`exists`], [`union`], [`closure`], [`fixpoint`]. [`resources`] are what a process lends to all runs; [`parallel`]
-//! spreads one over its cores, with [`shared_tables`].
+//! Reading order: [`budget`] (resource limits), [`meter`] (measurements), [`context`] (shared state), [`nested`]
+//! (nested queries), [`paced`] (cancellation checks) and [`pipeline`], followed by the steps: [`lookup`], [`join`],
+//! [`row_steps`], [`exists`], [`union`], [`closure`] and [`fixpoint`]. [`resources`] are shared by all queries of a
+//! process. [`parallel`] distributes one query across cores, using [`shared_tables`].
 
 pub(crate) mod budget;
 pub(crate) mod closure;

@@ -1,8 +1,9 @@
-//! What patterns read. One trait, four kinds: a database value, a range of events, the transaction table, a relation.
+//! The data sources of patterns. One trait has four implementations: a database value, a range of log events, the
+//! transaction table and a relation.
 //!
-//! A pattern is asked in two ways: a *scan* of everything that its fixed positions leave, and a *look-up* for a sorted
-//! set of keys in one position. Both work with any subset of the positions fixed; a source that has no look-up of a
-//! kind says so and the engine hashes a scan instead. QuerySources keep no state between calls.
+//! A pattern is evaluated either as a *scan* of all rows that match its fixed positions, or as a *lookup* of a sorted
+//! set of keys in one position. Both work with any subset of fixed positions. If a source does not support a lookup,
+//! the engine builds a hash table from a scan instead. Sources keep no state between calls.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -79,7 +80,7 @@ impl Fields {
     pub(crate) fn take(&mut self, position: usize) -> Result<FrameColumn, Error> {
         let column = self.cols.get_mut(position).and_then(Option::take);
         let column = column.or_else(|| (self.rows == 0).then(|| FrameColumn::Data(DatumColumn::empty())));
-        column.ok_or_else(|| Error::new(Code::Internal, "a source left out a column that was asked for"))
+        column.ok_or_else(|| Error::new(Code::Internal, "a data source did not return a requested column"))
     }
 }
 

@@ -1,7 +1,7 @@
-//! Text to a checked query: grammar, names, and what must hold before anything runs.
+//! Parsing and validation of queries: grammar, name resolution and the checks before execution.
 //!
-//! Reading order: [`ast`] the tree, [`mod@parse`] EDN to tree, [`mod@check`] what must hold, [`clause_text`] back to text;
-//! [`pull_pattern`] what a pull asks for, [`stored`] functions that a database keeps.
+//! Reading order: [`ast`] (the syntax tree), [`mod@parse`] (EDN to tree), [`mod@check`] (validation), [`clause_text`]
+//! (tree to text), [`pull_pattern`] (pull patterns) and [`stored`] (stored functions).
 
 pub mod ast;
 pub mod check;

@@ -1,4 +1,4 @@
-//! One value: what it is, how it compares, what it identifies in a database.
+//! Single values: their representation, their comparison and their resolution in a database.
 
 pub mod argument;
 pub(crate) mod bit_set;

@@ -1,10 +1,11 @@
-//! The engine against an evaluator that is too simple to be wrong: random schemas, data, views and queries; every answer
-//! equal and in the same order, for plans picked at random too, for clauses in another order, with indexes and without,
-//! read from novelty and from segments, in two parts, and of an as-of view and the database that was stopped then.
+//! Differential tests of the engine against a naive evaluator, on random schemas, data, views and queries. Results must
+//! be equal and in the same order for random plans, for reordered clauses, with and without indexes, from novelty and
+//! from segments, when read in two parts, and between an as-of view and the database as it was at that time.
 //!
-//! No order of clauses may take much more work than another, but for one query in a hundred: several recursive rules at once.
+//! No clause order may take much more work than another. One query in a hundred is exempt, to allow for several
+//! recursive rules at once.
 //!
-//! `ANNALS_ROUNDS=n` runs n databases (20 without it), `ANNALS_SEED=s` begins at seed s.
+//! `ANNALS_ROUNDS=n` runs n databases (default 20), and `ANNALS_SEED=s` starts at seed s.
 
 #![allow(clippy::print_stdout)]
 

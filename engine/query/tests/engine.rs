@@ -1,4 +1,4 @@
-//! The query engine as its callers see it: prepare, run, resume, stop.
+//! Tests of the query engine through its public API: prepare, run, resume and cancel.
 
 #[path = "engine/beyond.rs"]
 mod beyond;

@@ -1,4 +1,4 @@
-//! Stored functions in transactions: determinism, fuel, and work that must end.
+//! Stored functions in transactions: determinism, fuel and termination.
 
 use annals_db::{Call, Code, Context, Db, Fuel, Function, Functions, Incarnation, Keyword, Limits, Options};
 use annals_edn::{Edn, Error, read_one};

@@ -1,6 +1,7 @@
-//! Values, columns and datoms of a database as values and chunks, and back.
+//! Conversion between database values, columns and datoms and their protobuf messages.
 //!
-//! A column travels in the cheapest kind that holds it. Nothing is boxed per row unless the rows mix types.
+//! A column is encoded in the most compact kind that can represent it. Values are boxed per row only if a column has
+//! mixed types.
 
 mod column;
 mod datoms;
@@ -24,31 +25,31 @@ use crate::v1;
 use crate::v1::value::Kind;
 use crate::value::{bigdec, bigdec_text, bigint, invalid, nil, uuid, uuid_bytes};
 
-/// Which database of a name, as messages have it: 16 bytes.
+/// Encodes an incarnation as 16 bytes.
 #[must_use]
 pub fn incarnation_to_wire(incarnation: Incarnation) -> Bytes {
     Bytes::copy_from_slice(&incarnation.to_bytes())
 }
 
-/// The same from a message; none if it has not 16 bytes.
+/// Decodes an incarnation. Returns `None` unless there are exactly 16 bytes.
 #[must_use]
 pub fn incarnation_from_wire(bytes: &[u8]) -> Option<Incarnation> {
     bytes.try_into().ok().map(Incarnation::from_bytes)
 }
 
-/// The refusal of a name that no database has.
+/// The error for a database that does not exist.
 #[must_use]
 pub fn not_found(name: &str) -> Error {
     let message = match name {
-        "" => "the call names no database".to_owned(),
-        _ => format!("there is no database '{name}'"),
+        "" => "the request does not specify a database".to_owned(),
+        _ => format!("database '{name}' does not exist"),
     };
     Error::new(Code::DbNotFound, message)
         .with("database", name)
-        .hint("'annals db list' names the databases; 'annals db create NAME' makes one")
+        .hint("list the databases with 'annals db list', or create one with 'annals db create NAME'")
 }
 
-/// A value as a message.
+/// Converts a value to a message.
 #[must_use]
 pub fn value_to_wire(value: ValueRef<'_>) -> v1::Value {
     v1::Value {
@@ -78,10 +79,11 @@ fn slot_to_wire(slot: Option<&Value>) -> v1::Value {
     slot.map_or_else(nil, |value| value_to_wire(value.as_ref()))
 }
 
-/// A message that a server wrote, as a value; `None` is nil. In tokens of earlier versions nil has no kind.
+/// Converts a message written by a server to a value, or to `None` for nil. Tokens from earlier versions encode nil as
+/// a value without a kind.
 ///
 /// # Errors
-/// [`annals_edn::Code::InvalidArgument`] for what no attribute can hold.
+/// [`annals_edn::Code::InvalidArgument`] if the value cannot be stored in an attribute.
 pub fn value_from_wire(value: &v1::Value) -> Result<Option<Value>, Error> {
     let Some(kind) = &value.kind else { return Ok(None) };
     Ok(Some(match kind {
@@ -103,7 +105,7 @@ pub fn value_from_wire(value: &v1::Value) -> Result<Option<Value>, Error> {
         Kind::TupleValue(list) | Kind::VectorValue(list) => {
             Value::Tuple(list.values.iter().map(value_from_wire).collect::<Result<Arc<[_]>, _>>()?)
         }
-        other => return Err(invalid("value of an attribute", format!("{other:?}"))),
+        other => return Err(invalid("attribute value", format!("{other:?}"))),
     }))
 }
 

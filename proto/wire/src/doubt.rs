@@ -1,4 +1,4 @@
-//! Whether a call that was sent again finds its own work.
+//! Tracks whether an earlier attempt of a retried request may have taken effect.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -6,18 +6,19 @@ use tonic::Status;
 
 use crate::may_have_acted;
 
-/// Whether an attempt of a call may have done its work and not told: then a later one finds it done.
+/// Records whether an attempt of a request may have taken effect without a response. If so, a retry can find that the
+/// work is already done.
 #[derive(Default)]
 pub struct Doubt(AtomicBool);
 
 impl Doubt {
-    /// Makes one attempt.
+    /// Runs one attempt.
     ///
     /// # Errors
-    /// The attempt's own.
+    /// Returns the error of the attempt.
     pub async fn over<A>(&self, attempt: impl Future<Output = Result<A, Status>>) -> Result<A, Status> {
         let before = self.0.swap(true, Ordering::Relaxed);
-        // One that is given up leaves the doubt behind.
+        // If this future is dropped, the flag stays set.
         let answer = attempt.await;
         if answer.as_ref().err().is_none_or(|status| !may_have_acted(status)) {
             self.0.store(before, Ordering::Relaxed);
@@ -25,7 +26,7 @@ impl Doubt {
         answer
     }
 
-    /// Whether some attempt may have done it.
+    /// Whether any attempt may have taken effect.
     #[must_use]
     pub fn remains(&self) -> bool {
         self.0.load(Ordering::Relaxed)

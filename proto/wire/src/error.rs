@@ -1,9 +1,10 @@
-//! The product's error as a gRPC status and back.
+//! Conversion between [`Error`] and gRPC statuses.
 //!
-//! The status carries `google.rpc.Status` in `grpc-status-details-bin`, with one `google.rpc.ErrorInfo`: reason = the
-//! code, domain = `annals`, metadata = `anomaly` (the kind), `span` (`start..end`), `hint`, and the error's own facts;
-//! and one `annals.v1.ErrorDetail`: the code as a number of the contract, and the place. Everything is cut to fit, with
-//! other headers, the 8 KiB of trailers that gRPC libraries take.
+//! The `grpc-status-details-bin` trailer contains a `google.rpc.Status` with two details. In the
+//! `google.rpc.ErrorInfo`, the reason is the error code, the domain is `annals`, and the metadata contains `anomaly`
+//! (the kind), `span` (`start..end`), `hint` and the error's own details. The `annals.v1.ErrorDetail` contains the
+//! numeric code and the error location. Fields are truncated so that all trailers fit in the 8 KiB that gRPC libraries
+//! accept.
 
 use std::collections::BTreeMap;
 use std::error::Error as _;
@@ -16,15 +17,15 @@ use tonic::Status;
 use crate::place::{self, parse_span};
 use crate::v1;
 
-/// The domain of our reasons.
+/// The `domain` of the `google.rpc.ErrorInfo` in Annals errors.
 pub const ERROR_DOMAIN: &str = "annals";
 
 const ERROR_INFO_URL: &str = "type.googleapis.com/google.rpc.ErrorInfo";
 const ERROR_DETAIL_URL: &str = "type.googleapis.com/annals.v1.ErrorDetail";
-/// Of the name of a fact, and of the field at fault.
+/// The maximum length of a detail name or a field path.
 const NAME_BYTES_MAX: usize = 80;
 const MESSAGE_BYTES_MAX: usize = 1024;
-/// Of the message as a header, where most but letters and digits takes three bytes.
+/// The maximum length of the message header, in which most characters other than letters and digits take three bytes.
 const MESSAGE_HEADER_BYTES_MAX: usize = 1536;
 const FACT_BYTES_MAX: usize = 320;
 const FACTS_MAX: usize = 8;
@@ -60,7 +61,7 @@ struct ErrorInfo {
     metadata: BTreeMap<String, String>,
 }
 
-/// The gRPC code of an error. The kind decides; within a kind a few codes have a status of their own.
+/// The gRPC code for an error code. It follows from the kind, except for a few codes that have their own status.
 #[must_use]
 pub fn grpc_code(code: Code) -> tonic::Code {
     match (code.kind(), code) {
@@ -81,17 +82,17 @@ pub fn grpc_code(code: Code) -> tonic::Code {
     }
 }
 
-/// The gRPC code of one error. A point in time that lies ahead is not waited for, so nobody shall ask for it again.
+/// The gRPC code for an error. The server does not wait for a future point in time, so that error must not be retried.
 fn grpc_code_of(error: &Error) -> tonic::Code {
     let lies_ahead =
         error.code() == Code::BasisNotReached && error.details().iter().any(|(name, _)| name == AS_OF);
     if lies_ahead { tonic::Code::OutOfRange } else { grpc_code(error.code()) }
 }
 
-/// The fact that a view of the future was asked for.
+/// The detail that marks a request for a view of the future.
 pub const AS_OF: &str = "as-of";
 
-/// The error as a status with details.
+/// Converts an error to a status with details.
 #[must_use]
 pub fn to_status(error: &Error) -> Status {
     let code = grpc_code_of(error);
@@ -107,7 +108,7 @@ pub fn to_status(error: &Error) -> Status {
     Status::with_details(code, cut_for_header(message), details.encode_to_vec().into())
 }
 
-/// A status as one message, for answers that are not a call's own: the `google.rpc.Status` of its details.
+/// Encodes a status as the `google.rpc.Status` in its details, for embedding in a response message.
 #[must_use]
 pub fn encode_status(status: &Status) -> Bytes {
     if !status.details().is_empty() {
@@ -117,16 +118,16 @@ pub fn encode_status(status: &Status) -> Bytes {
     RpcStatus { code, message, details: Vec::new() }.encode_to_vec().into()
 }
 
-/// The status that [`encode_status`] encoded.
+/// Decodes a status that was encoded by [`encode_status`].
 #[must_use]
 pub fn decode_status(details: Bytes) -> Status {
     let Ok(RpcStatus { code, message, .. }) = RpcStatus::decode(details.clone()) else {
-        return Status::unknown("a refusal that is no google.rpc.Status");
+        return Status::unknown("the error response is not a valid google.rpc.Status");
     };
     Status::with_details(tonic::Code::from_i32(code), message, details)
 }
 
-/// What the contract itself says of an error.
+/// The typed error detail defined by the API.
 fn detail(error: &Error) -> v1::ErrorDetail {
     let code = v1::ErrorCode::from_str_name(&format!("ERROR_CODE_{}", error.code().as_str()));
     let place = place::of(error)
@@ -167,14 +168,14 @@ fn cut_for_header(text: &str) -> &str {
     text.char_indices().find(too_long).map_or(text, |(end, _)| &text[..end])
 }
 
-/// The error a status stands for. A status of ours comes back as it was; of another origin (a proxy, the transport
-/// below us) it becomes the nearest code.
+/// Converts a status to an error. An Annals status yields the original error. A status from another source, such as a
+/// proxy or the transport, is mapped to the closest code.
 #[must_use]
 pub fn from_status(status: &Status) -> Error {
     ours(status).unwrap_or_else(|| foreign(status))
 }
 
-/// The error of a status that an Annals process made. Its message may be longer than the header's.
+/// Decodes a status created by an Annals process. The message can be longer than the one in the header.
 fn ours(status: &Status) -> Option<Error> {
     let RpcStatus { message, details, .. } = RpcStatus::decode(status.details()).ok()?;
     let value = |url| details.iter().find(|any| any.type_url == url).map(|any| any.value.clone());
@@ -204,17 +205,19 @@ fn from_info(code: tonic::Code, message: &str, info: ErrorInfo) -> Error {
     error
 }
 
-/// True when a connection broke or was not to be had, so that nobody answered: the very same call may be sent again,
-/// elsewhere or later. A status with a cause was made on this side, whatever its code: the transport names the reason
-/// of a GOAWAY or a reset by it. `UNKNOWN`, which no Annals process answers, is said of a connection that ended before
+/// Whether the connection failed or could not be established, so that no server responded. The same request can then be
+/// retried elsewhere or later.
+///
+/// A status with a source error was created locally, whatever its code, which the transport uses for the reason of a
+/// GOAWAY or a reset. Annals processes never return `UNKNOWN`, so that code indicates a connection that closed before
 /// the call.
 #[must_use]
 pub fn is_broken(status: &Status) -> bool {
     status.code() == tonic::Code::Unknown || status.source().is_some() || is_of_a_balancer(status)
 }
 
-/// A balancer that has lost its server answers with a web page, or ends the answer within a message. tonic takes either
-/// for a malformed message, and tells which it was in words only.
+/// Whether the status comes from a load balancer that lost its backend, and either returned an HTML page or truncated
+/// the response. tonic reports both as a malformed message, and distinguishes them only in the message text.
 fn is_of_a_balancer(status: &Status) -> bool {
     const SIGNS: [&str; 4] = ["with status: 502", "with status: 503", "with status: 504", "Unexpected EOF"];
     status.code() == tonic::Code::Internal
@@ -222,8 +225,8 @@ fn is_of_a_balancer(status: &Status) -> bool {
         && SIGNS.iter().any(|sign| status.message().contains(sign))
 }
 
-/// True when the call may have done its work, though this is all that came of it: it was sent, and nobody said that it
-/// was not done.
+/// Whether the request may have taken effect despite this status: it was sent, and no server reported that it was not
+/// applied.
 #[must_use]
 pub fn may_have_acted(status: &Status) -> bool {
     if !is_broken(status) {
@@ -240,28 +243,33 @@ pub fn may_have_acted(status: &Status) -> bool {
     true
 }
 
-/// A status that no Annals process made.
+/// Converts a status that was not created by an Annals process.
 fn foreign(status: &Status) -> Error {
     let chain = source_chain(status);
     if chain.contains("received fatal alert") || chain.contains("CertificateRequired") {
-        return Error::new(Code::Unauthenticated, format!("the server refused our certificate: {chain}"))
-            .hint("use the certificate of this cluster: see tls.cert and tls.key of the profile");
+        return Error::new(
+            Code::Unauthenticated,
+            format!("the server rejected the client certificate: {chain}"),
+        )
+        .hint("use a certificate issued for this cluster; check tls.cert and tls.key in the profile");
     }
     if chain.contains("invalid peer certificate") {
         return Error::new(
             Code::Unauthenticated,
             format!("the server's certificate is not trusted: {chain}"),
         )
-        .hint("see tls.ca of the profile, and that the endpoint's host name is in the certificate");
+        .hint(
+            "check tls.ca in the profile, and check that the certificate includes the endpoint's host name",
+        );
     }
     if status.code() == tonic::Code::Cancelled && chain.contains("Timeout expired") {
-        return Error::new(Code::DeadlineExceeded, "the call's deadline has passed");
+        return Error::new(Code::DeadlineExceeded, "the request exceeded its deadline");
     }
     let code = if is_broken(status) { Code::Unreachable } else { nearest(status.code()) };
     Error::new(code, if chain.is_empty() { status.message().to_owned() } else { chain })
 }
 
-/// Message and causes, each once, joined with colons.
+/// Joins the message and its distinct causes with colons.
 fn source_chain(status: &Status) -> String {
     let mut text = status.message().to_owned();
     let mut source = status.source();

@@ -1,5 +1,5 @@
-//! The feed's messages as bytes made once. A committed transaction is encoded when it is applied; each subscriber's
-//! stream only copies those bytes behind a length.
+//! Pre-encoded feed messages. A committed transaction is encoded once, when it is applied. Each subscriber's stream
+//! only copies those bytes after a length prefix.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
@@ -13,7 +13,7 @@ use crate::v1;
 const FRAMES_OF_BATCH: u32 = 1;
 const BATCH_OF_RESPONSE: u32 = 2;
 
-/// A frame as the field of a frame batch: key, length, message.
+/// Encodes a frame as a field of a frame batch: key, length and message.
 #[must_use]
 pub fn encode_frame(frame: &v1::Frame) -> Bytes {
     let length = frame.encoded_len();
@@ -24,16 +24,16 @@ pub fn encode_frame(frame: &v1::Frame) -> Bytes {
     out.freeze()
 }
 
-/// What a feed sends.
+/// An item sent on the feed.
 #[derive(Debug)]
 pub enum FeedItem {
-    /// Any message but frames.
+    /// Any message other than frames.
     Message(v1::SubscribeResponse),
-    /// Frames that [`encode_frame`] made, oldest first.
+    /// Frames encoded by [`encode_frame`], oldest first.
     Frames(Vec<Bytes>),
 }
 
-/// The codec of the feed's server side: [`FeedItem`] out, `SubscribeRequest` in.
+/// The server-side codec of the feed. It encodes [`FeedItem`] and decodes `SubscribeRequest`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FeedCodec;
 

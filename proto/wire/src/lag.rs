@@ -1,10 +1,11 @@
-//! How far the processes of a status are behind one another.
+//! Computes the replication lag of the processes in a status response.
 
 use std::collections::HashMap;
 
 use crate::v1;
 
-/// Tells each database's lag against the newest t that any process of the answer has, where it does not know a greater.
+/// Sets the lag of each database relative to the latest t of any process in the response, unless a greater lag is
+/// already reported.
 pub fn fill_lag(status: &mut v1::StatusResponse) {
     let mut newest = HashMap::new();
     let all = status.members.iter().chain(&status.peers).flat_map(|process| &process.databases);

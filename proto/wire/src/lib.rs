@@ -1,11 +1,11 @@
-//! The contract in Rust: the generated types of `proto/annals/v1`, and the conversions between them and the
-//! product's own types, one border a file. Only this crate knows prost; it knows neither sockets nor TLS.
+//! The gRPC API in Rust: the types generated from `proto/annals/v1`, and conversions between them and the domain types,
+//! one per file. This is the only crate that uses prost. It does not use sockets or TLS.
 //!
-//! Layout: [`error`] errors as gRPC statuses, [`place`] where in a request they are; [`doubt`] calls that are sent
-//! again; [`sizes`] answers that clients can take; [`lag`] who is behind whom; [`value`] EDN as values; [`rows`]
-//! reading chunks; [`services`] what services there are; [`v1`] generated code, kept in the tree so that a build needs
-//! no protobuf compiler; with the feature `db`, for those who hold a database, [`db`] values, columns and datoms. The
-//! thin client builds without it.
+//! Modules: [`error`] (errors as gRPC statuses), [`error_location`] (the position of an error in a request),
+//! [`maybe_applied`] (retried requests), [`sizes`] (response size limits), [`lag`] (replication lag), [`value`] (EDN as
+//! protobuf values), [`rows`] (reading chunks), [`services`] (service and method names) and [`v1`] (generated code,
+//! checked in so that the build needs no protobuf compiler). The feature `db` adds [`db`] (database values, columns and
+//! datoms). The thin client builds without it.
 
 #[cfg(feature = "db")]
 pub mod db;

@@ -1,7 +1,7 @@
-//! Where in a request an error is: the field, and the part of its text.
+//! The location of an error in a request: the field, and the range within its text.
 //!
-//! Errors carry the place as facts ([`FIELD`] and the others), which travel as `SourcePlace` of the contract and not
-//! among the facts of the message.
+//! An error stores its location in details such as [`FIELD`]. These are sent as a `SourcePlace` message, separately
+//! from the other details.
 
 use std::fmt::Display;
 
@@ -9,14 +9,14 @@ use annals_edn::{Error, Span};
 
 use crate::v1;
 
-/// The field at fault, as in `SourcePlace`.
+/// The name of the detail that holds the invalid field, as in `SourcePlace`.
 pub const FIELD: &str = "field";
 const BYTES: &str = "bytes";
 const LINE: &str = "line";
 const COLUMN: &str = "column";
 
-/// The error as one of `field`, which holds `text` if it is a text that the error's span points into. An error that has
-/// a field keeps it.
+/// Attributes the error to `field`. If the error's span refers to the text of that field, pass it as `text`. An error
+/// that already has a field is returned unchanged.
 #[must_use]
 pub fn in_field(error: Error, field: impl Display, text: Option<&str>) -> Error {
     if fact(&error, FIELD).is_some() {
@@ -31,12 +31,12 @@ pub fn in_field(error: Error, field: impl Display, text: Option<&str>) -> Error 
     error.with(BYTES, format_args!("{}..{}", span.start, span.end)).with(LINE, line).with(COLUMN, column)
 }
 
-/// Whether a fact of an error tells its place.
+/// Whether a detail is part of the error location.
 pub(crate) fn is_place(name: &str) -> bool {
     matches!(name, FIELD | BYTES | LINE | COLUMN)
 }
 
-/// The place of an error, if it has one.
+/// The location of an error, if it has one.
 pub(crate) fn of(error: &Error) -> Option<v1::SourcePlace> {
     let number = |name| fact(error, name).and_then(|text| text.parse().ok()).unwrap_or_default();
     let bytes = fact(error, BYTES).and_then(parse_span).unwrap_or(Span::NONE);
@@ -49,7 +49,7 @@ pub(crate) fn of(error: &Error) -> Option<v1::SourcePlace> {
     })
 }
 
-/// The error with a place that was received.
+/// Adds a received location to an error.
 pub(crate) fn with(error: Error, place: &v1::SourcePlace) -> Error {
     let error = error.with(FIELD, &place.field);
     match place.line {

@@ -1,7 +1,7 @@
-//! Reading the rows of a chunk, cell by cell.
+//! Cell-by-cell access to the rows of a chunk.
 //!
-//! [`Rows::new`] checks a chunk once, so that a hostile or damaged one cannot make a later access fail; then every cell
-//! is O(1) and borrowed.
+//! [`Rows::new`] validates a chunk once, so a hostile or corrupt chunk cannot make a later access fail. Each cell is
+//! then borrowed in O(1).
 
 use annals_edn::{Code, Edn, Error, Keyword, Node, Symbol};
 
@@ -11,7 +11,7 @@ use crate::v1::column::Kind;
 use crate::v1::value::Kind as ValueKind;
 use crate::value::{self, invalid};
 
-/// One cell.
+/// One cell of a chunk.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Cell<'a> {
     /// An entity id.
@@ -42,11 +42,11 @@ pub enum Cell<'a> {
     BigDec(&'a str),
     /// Bytes.
     Bytes(&'a [u8]),
-    /// Anything else, nil included.
+    /// Any other value, including nil.
     Value(&'a v1::Value),
 }
 
-/// A checked chunk.
+/// A validated chunk.
 pub struct Rows<'a> {
     len: usize,
     columns: Vec<Column<'a>>,
@@ -66,7 +66,8 @@ enum Column<'a> {
     Records(Vec<v1::Value>),
 }
 
-/// A text column with the ends of its texts; UTF-8 is checked whole and at each end.
+/// A text column with the end offset of each value. The data is validated as UTF-8, and each offset is on a character
+/// boundary.
 struct Texts<'a> {
     kind: TextKind,
     data: &'a [u8],
@@ -74,47 +75,48 @@ struct Texts<'a> {
 }
 
 impl<'a> Rows<'a> {
-    /// Checks the chunk: every column is of known kind and has every row.
+    /// Validates that every column has a known kind and the right number of rows.
     ///
     /// # Errors
-    /// [`Code::InvalidArgument`].
+    /// [`Code::InvalidArgument`] if the chunk is malformed.
     pub fn new(chunk: &'a v1::Chunk) -> Result<Self, Error> {
         let len = chunk.row_count as usize;
         let columns = chunk.columns.iter().map(Column::new).collect::<Result<Vec<_>, _>>()?;
         match columns.iter().all(|column| column.len() == len) {
             true => Ok(Self { len, columns }),
-            false => Err(Error::new(Code::InvalidArgument, "the columns of a chunk differ in length")),
+            false => Err(Error::new(Code::InvalidArgument, "the columns of a chunk have different lengths")),
         }
     }
 
-    /// Rows.
+    /// The number of rows.
     #[must_use]
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// True without rows.
+    /// Whether there are no rows.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Columns.
+    /// The number of columns.
     #[must_use]
     pub fn width(&self) -> usize {
         self.columns.len()
     }
 
-    /// The cell of a row and column. Panics outside [`Rows::len`] and [`Rows::width`]. O(1).
+    /// Returns a cell in O(1). Panics if `row` or `column` is not less than [`Rows::len`] or [`Rows::width`],
+    /// respectively.
     #[must_use]
     pub fn cell(&self, row: usize, column: usize) -> Cell<'_> {
         self.columns[column].cell(row)
     }
 
-    /// The cell as EDN. Panics as [`Rows::cell`].
+    /// Returns a cell as EDN. Panics in the same cases as [`Rows::cell`].
     ///
     /// # Errors
-    /// [`Code::InvalidArgument`] if a number on the wire is not one.
+    /// [`Code::InvalidArgument`] if an encoded number is invalid.
     pub fn edn(&self, row: usize, column: usize) -> Result<Edn, Error> {
         Ok(match self.cell(row, column) {
             Cell::Ref(id) => Node::Long(id.cast_signed()),
@@ -136,10 +138,10 @@ impl<'a> Rows<'a> {
         .into())
     }
 
-    /// A whole row as EDN.
+    /// Returns a row as EDN.
     ///
     /// # Errors
-    /// As [`Rows::edn`].
+    /// The same as [`Rows::edn`].
     pub fn row(&self, row: usize) -> Result<Vec<Edn>, Error> {
         (0..self.width()).map(|column| self.edn(row, column)).collect()
     }
@@ -208,7 +210,7 @@ fn dictionary(column: &v1::DictionaryColumn) -> Result<Column<'_>, Error> {
     }
 }
 
-/// The maps that stand column by column.
+/// Converts a record column to one map per row.
 fn records(column: &v1::RecordColumn) -> Result<Vec<v1::Value>, Error> {
     let rows = column.row_count as usize;
     let mut maps: Option<Vec<v1::ValueMap>> = None;
@@ -221,7 +223,7 @@ fn records(column: &v1::RecordColumn) -> Result<Vec<v1::Value>, Error> {
             false => field.present.len() == rows && values.len() == having,
         };
         if !is_sound {
-            return Err(invalid("record column", format!("{} values of {rows} rows", values.len())));
+            return Err(invalid("record column", format!("{} values for {rows} rows", values.len())));
         }
         let places = (0..rows).filter(|row| field.present.get(*row).copied().unwrap_or(true));
         // Only now is it known that the rows are there.
@@ -280,12 +282,15 @@ impl<'a> Texts<'a> {
             ends.push(end);
         }
         if end != column.data.len() {
-            return Err(invalid("text column", format!("{end} of {} bytes", column.data.len())));
+            return Err(invalid(
+                "text column",
+                format!("the lengths add up to {end} bytes, but the data has {}", column.data.len()),
+            ));
         }
         if kind != TextKind::Bytes {
             let text = std::str::from_utf8(&column.data).map_err(|error| invalid("text", error))?;
             if ends.iter().any(|&end| !text.is_char_boundary(end)) {
-                return Err(invalid("text", "a length ends within a character"));
+                return Err(invalid("text", "a value ends in the middle of a character"));
             }
         }
         Ok(Self { kind, data: &column.data, ends })

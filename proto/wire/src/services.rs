@@ -1,17 +1,17 @@
-//! The services of the contract and their methods by name, as its descriptors list them.
+//! The names of the gRPC services and methods, read from the descriptors.
 
 use prost::Message as _;
 use prost_types::{FileDescriptorProto, FileDescriptorSet};
 
 use crate::v1::FILE_DESCRIPTOR_SET;
 
-/// The full names of all services, `annals.v1.QueryService` and so on, whether a process has them or not.
+/// The full names of all services in the API, such as `annals.v1.QueryService`. A process may serve only some of them.
 #[must_use]
 pub fn service_names() -> Vec<String> {
     files().iter().flat_map(names).collect()
 }
 
-/// Every method as calls name it in their path without the first slash, `annals.v1.QueryService/Query` and so on.
+/// The request paths of all methods without the leading slash, such as `annals.v1.QueryService/Query`.
 #[must_use]
 pub fn method_names() -> Vec<String> {
     let of_file = |file: &FileDescriptorProto| {

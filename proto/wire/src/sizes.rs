@@ -1,26 +1,26 @@
-//! Answers that clients can take: a gRPC library refuses a message over its limit, and then a committed transaction
-//! looks like a failure.
+//! Keeps responses within the client's size limit. A gRPC library rejects an oversized message, which would make a
+//! committed transaction appear to have failed.
 
 use annals_edn::{Code, Error};
 use prost::Message;
 
 use crate::v1;
 
-/// What gRPC libraries take in one message unless they are told otherwise.
+/// The default maximum message size of gRPC libraries.
 pub const ANSWER_BYTES: u32 = 4 << 20;
-/// What the Rust client takes that cannot say so, being as old as the first contract.
+/// The maximum message size of the first Rust client, which predates the `answer_bytes` field.
 const FIRST_CLIENT_BYTES: u32 = 64 << 20;
-/// What stands around a report in its answer.
+/// The space reserved for the rest of the response around a report.
 const ENVELOPE_BYTES: usize = 64;
 
-/// What a caller takes that says nothing: its library tells.
+/// The size limit of a caller that does not specify one, inferred from its gRPC library.
 #[must_use]
 pub fn taken<M>(request: &tonic::Request<M>) -> u32 {
     let agent = request.metadata().get("user-agent").and_then(|agent| agent.to_str().ok());
     if agent.is_some_and(|agent| agent.starts_with("tonic/")) { FIRST_CLIENT_BYTES } else { ANSWER_BYTES }
 }
 
-/// Puts what the caller takes where its request leaves that open.
+/// Sets the caller's default size limit in a request that does not specify one.
 #[must_use]
 pub fn settled<M>(
     mut request: tonic::Request<M>,
@@ -34,13 +34,13 @@ pub fn settled<M>(
     request
 }
 
-/// How many bytes an answer may have; `asked` is 0 where the client says nothing.
+/// The maximum response size in bytes. `asked` is 0 if the client did not specify a limit.
 #[must_use]
 pub fn limit(asked: u32) -> usize {
     if asked == 0 { ANSWER_BYTES as usize } else { asked as usize }
 }
 
-/// A report of at most `limit` bytes: without its datoms if need be, and with as many tempids as fit.
+/// Truncates a report to `limit` bytes. Omits the datoms if necessary, and keeps as many tempids as fit.
 #[must_use]
 pub fn fitted(mut report: v1::TransactionReport, limit: usize) -> v1::TransactionReport {
     report.tempid_count = report.tempids.len() as u64;
@@ -58,16 +58,16 @@ pub fn fitted(mut report: v1::TransactionReport, limit: usize) -> v1::Transactio
     report
 }
 
-/// The answer, if the client can take it.
+/// Returns the response if it is within the client's size limit.
 ///
 /// # Errors
-/// `MESSAGE_TOO_LARGE`.
+/// `MESSAGE_TOO_LARGE` otherwise.
 pub fn checked<A: Message>(answer: A, limit: usize, hint: &str) -> Result<A, Error> {
     let seen = answer.encoded_len();
     if seen <= limit {
         return Ok(answer);
     }
-    let message = format!("the answer has {seen} bytes, and the client takes {limit}");
+    let message = format!("response of {seen} bytes exceeds the client's limit of {limit} bytes");
     Err(Error::new(Code::MessageTooLarge, message).hint(hint).with("limit", limit).with("seen", seen))
 }
 

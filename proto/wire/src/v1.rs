@@ -1,5 +1,5 @@
-//! Generated from `proto/annals/v1/*.proto`. Never edited: `tests/generated.rs` says whether it is current, and with
-//! `ANNALS_REGENERATE=1` brings it up to date.
+//! Generated from `proto/annals/v1/*.proto`. Do not edit the generated code. `tests/generated.rs` checks that it is
+//! current, and regenerates it if `ANNALS_REGENERATE=1` is set.
 
 #![allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic, clippy::unwrap_used, rustdoc::all)]
 

@@ -1,9 +1,10 @@
-//! EDN and values on the wire.
+//! Conversion between EDN forms and protobuf values.
 //!
-//! EDN has fewer types than values: a ref reads as a long, a tuple as a vector, and a float, a URI and bytes are tagged
-//! `#float 1.5`, `#uri "…"`, `#bytes "base64"`. Parts nested more than [`NESTING_MAX`] levels deep travel as text.
+//! EDN has fewer types than the API. A ref becomes a long and a tuple becomes a vector. Floats, URIs and bytes become
+//! the tagged forms `#float 1.5`, `#uri "…"` and `#bytes "base64"`. Anything nested more than [`NESTING_MAX`] levels
+//! deep is sent as EDN text.
 //!
-//! What a client gives as values becomes forms, never text: [`requested`].
+//! Client values are converted directly to forms, never to text. See [`requested`].
 
 use std::str::FromStr;
 use std::sync::Arc;
@@ -19,18 +20,18 @@ use bytes::Bytes;
 use crate::v1;
 use crate::v1::value::Kind;
 
-/// How deep values nest as messages. Protobuf runtimes stop at 100 messages, and a level takes two.
+/// The maximum nesting depth of value messages. Protobuf runtimes allow 100 nested messages, and each level uses two.
 pub const NESTING_MAX: usize = 32;
-/// Tags a number of a request that takes the type of its place, until that is known.
+/// The tag of an untyped number in a request, until its type is resolved.
 pub(crate) const OPEN_NUMBER: &str = "annals/number";
 
-/// A form as a value. Linear in its size.
+/// Converts a form to a value, in linear time.
 #[must_use]
 pub fn from_edn(form: &Edn) -> v1::Value {
     v1::Value { kind: Some(kind(&form.node, 0)) }
 }
 
-/// The value that is nothing.
+/// The nil value.
 #[must_use]
 pub fn nil() -> v1::Value {
     v1::Value { kind: Some(Kind::NilValue(true)) }
@@ -85,25 +86,25 @@ fn tagged(tag: &Symbol, form: &Edn, depth: usize) -> Kind {
     }
 }
 
-/// A value of an answer as a form. Linear in its size.
+/// Converts a value in a response to a form, in linear time.
 ///
 /// # Errors
-/// [`Code::FormatUnsupported`] for a value of a kind that is not known here, [`Code::InvalidArgument`] if a number,
-/// character or uuid is not one.
+/// [`Code::FormatUnsupported`] if the kind of the value is unknown, or [`Code::InvalidArgument`] if a number, character
+/// or UUID is invalid.
 pub fn to_edn(value: &v1::Value) -> Result<Edn, Error> {
     read(value, Side::Server)
 }
 
-/// A value that a client gives, as a form. What has a name (keywords, symbols, tags) must have a legal one, so that the
-/// form can be stored, printed and read again as what it is. Linear in its size.
+/// Converts a value from a client to a form, in linear time. Keywords, symbols and tags must have valid names, so that
+/// the form can be stored, printed and parsed again unchanged.
 ///
 /// # Errors
-/// [`Code::InvalidArgument`] for what is no value, and for one without a kind.
+/// [`Code::InvalidArgument`] if the value is invalid or has no kind.
 pub fn requested(value: &v1::Value) -> Result<Edn, Error> {
     read(value, Side::Client)
 }
 
-/// Who says it.
+/// The sender of a value.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Side {
     Server,
@@ -151,23 +152,26 @@ fn read(value: &v1::Value, side: Side) -> Result<Edn, Error> {
 
 fn unknown(side: Side) -> Error {
     match side {
-        Side::Server => {
-            Error::new(Code::FormatUnsupported, "a value is of a kind that this client does not know")
-                .hint("use a client of the server's version")
+        Side::Server => Error::new(
+            Code::FormatUnsupported,
+            "the response contains a value kind that this client does not support",
+        )
+        .hint("upgrade the client to the server's version"),
+        Side::Client => {
+            Error::new(Code::InvalidArgument, "value kind is missing or not supported by this server")
+                .hint("set one of the kinds of Value; use nil_value for nil")
         }
-        Side::Client => Error::new(Code::InvalidArgument, "a value has no kind that this server knows")
-            .hint("set one of the kinds of Value; nothing is nil_value"),
     }
 }
 
-/// Refuses what a client may not say though it can be encoded.
+/// Rejects values that can be encoded but are not allowed from a client.
 fn check(kind: &Kind) -> Result<(), Error> {
     match kind {
         Kind::KeywordValue(text) => check_keyword(text),
         Kind::SymbolValue(text) => check_symbol(text),
         Kind::TaggedValue(tagged) => check_symbol(&tagged.tag),
         Kind::BigintValue(text) | Kind::BigdecValue(text) if text.len() > number::DIGITS_LIMIT => {
-            let message = format!("the number has more than {} digits", number::DIGITS_LIMIT);
+            let message = format!("number exceeds the maximum of {} digits", number::DIGITS_LIMIT);
             Err(Error::new(Code::ValueOutOfRange, message).with("limit", number::DIGITS_LIMIT))
         }
         // As the reader of text does, which also bounds the exponent.
@@ -176,23 +180,23 @@ fn check(kind: &Kind) -> Result<(), Error> {
     }
 }
 
-/// The name of a keyword is given without its colon.
+/// Validates the name of a keyword, which must not include the colon.
 pub(crate) fn check_keyword(text: &str) -> Result<(), Error> {
     if is_name(text) && !text.starts_with(':') {
         return Ok(());
     }
-    let error = Error::new(Code::EdnInvalidToken, format!("{text:?} is not the name of a keyword"));
+    let error = Error::new(Code::EdnInvalidToken, format!("invalid keyword name {text:?}"));
     Err(match text.strip_prefix(':').filter(|rest| is_name(rest)) {
-        Some(rest) => error.hint(format!("leave the colon away: {rest}")),
-        None => error.hint("text is a string_value"),
+        Some(rest) => error.hint(format!("omit the leading colon: {rest}")),
+        None => error.hint("use string_value for arbitrary text"),
     })
 }
 
 pub(crate) fn check_symbol(text: &str) -> Result<(), Error> {
     match read_one(text) {
         Ok(Edn { node: Node::Symbol(symbol), .. }) if symbol.as_str() == text => Ok(()),
-        _ => Err(Error::new(Code::EdnInvalidToken, format!("{text:?} is not a symbol"))
-            .hint("text is a string_value")),
+        _ => Err(Error::new(Code::EdnInvalidToken, format!("invalid symbol {text:?}"))
+            .hint("use string_value for arbitrary text")),
     }
 }
 
@@ -233,7 +237,7 @@ pub(crate) fn bigint(text: &str) -> Result<BigInt, Error> {
     BigInt::from_str(text).map_err(|_| invalid("bigint", text))
 }
 
-/// As EDN writes it, without the `M`: an exponent stays one, so that `1E+300M` is short.
+/// Formats a bigdec as in EDN, without the `M`. Exponents are preserved, so `1E+300M` stays short.
 pub(crate) fn bigdec_text(value: &Arc<BigDecimal>) -> String {
     let mut text = Node::BigDec(value.clone()).to_string();
     text.pop();
@@ -245,7 +249,7 @@ pub(crate) fn bigdec(text: &str) -> Result<BigDecimal, Error> {
 }
 
 pub(crate) fn invalid(what: &str, found: impl std::fmt::Display) -> Error {
-    Error::new(Code::InvalidArgument, format!("not a {what} on the wire: {found}"))
+    Error::new(Code::InvalidArgument, format!("invalid {what} in message: {found}"))
 }
 
 #[cfg(test)]

@@ -1,21 +1,21 @@
-//! The codes of the product's errors: one a situation, each with what it means and what to do about it.
+//! The table of error codes, with a description and advice for each.
 //!
-//! The table is the source of docs/errors, which tests/error_pages.rs writes. Within a kind the order counts: of
-//! several things wrong with a transaction the first in this table is told.
+//! tests/error_pages.rs generates docs/errors from this table. The order within a kind matters: if a transaction has
+//! several errors, the one that comes first in the table is reported.
 
 use super::Kind;
 
 macro_rules! codes {
     ($($kind:ident { $($variant:ident => $text:literal, $meaning:literal, $remedy:literal;)* })*) => {
-        /// What happened. One variant a situation; its text is stable and documented.
+        /// The cause of an error. The name of each code is stable and documented.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum Code { $($(#[doc = $meaning] $variant),*),* }
 
         impl Code {
-            /// Every code, in the order of the table.
+            /// All codes, in the order of the table.
             pub const ALL: &'static [Code] = &[$($(Code::$variant),*),*];
 
-            /// The stable name, UPPER_SNAKE.
+            /// The stable name, in UPPER_SNAKE_CASE.
             #[must_use]
             pub fn as_str(self) -> &'static str {
                 match self { $($(Code::$variant => $text),*),* }
@@ -27,19 +27,19 @@ macro_rules! codes {
                 match self { $($(Code::$variant => Kind::$kind),*),* }
             }
 
-            /// What happened, in one or two sentences.
+            /// A short description of the error.
             #[must_use]
             pub fn meaning(self) -> &'static str {
                 match self { $($(Code::$variant => $meaning),*),* }
             }
 
-            /// What to do about it.
+            /// Advice on how to resolve the error.
             #[must_use]
             pub fn remedy(self) -> &'static str {
                 match self { $($(Code::$variant => $remedy),*),* }
             }
 
-            /// The code of that name.
+            /// Looks up a code by its stable name.
             #[must_use]
             pub fn from_name(name: &str) -> Option<Code> {
                 Code::ALL.iter().copied().find(|code| code.as_str() == name)
@@ -51,392 +51,392 @@ macro_rules! codes {
 codes! {
     Unavailable {
         NotLeader => "NOT_LEADER",
-            "The member that was asked does not lead the group, and could not pass the call on in time.",
-            "Ask again; the client library tries the other members by itself.";
+            "The member that received the request is not the leader, and could not forward the request in time.",
+            "Retry the request. The client library tries the other members automatically.";
         NotApplied => "NOT_APPLIED",
-            "A transaction before this one in its stream was not committed, so this one was not applied.",
-            "Deal with the one that was refused, then send this one again under the same id; the client library does so by itself.";
+            "The transaction was not applied because an earlier transaction in the same stream was not committed.",
+            "Handle the rejected transaction, then resend this one with the same id. The client library does this automatically.";
         UnknownOutcome => "UNKNOWN_OUTCOME",
-            "The call was sent, and no answer came: it may or may not have been done.",
-            "Ask `annals tx status ID`, or send the same bytes under the same transaction id again: it is done once at most.";
+            "The request was sent but no response arrived, so it may or may not have taken effect.",
+            "Run `annals tx status ID`, or resend the same bytes with the same transaction id. The transaction is applied at most once.";
         Unreachable => "UNREACHABLE",
-            "No server answered at the addresses known.",
-            "Check addresses, network and certificates; the call was not done.";
+            "No server responded at any known address.",
+            "Check the addresses, the network and the certificates. The request was not executed.";
         NotReady => "NOT_READY",
-            "The server is starting, and cannot answer yet.",
-            "Wait until its `/readyz` says so, or ask another.";
+            "The server is starting and cannot serve requests yet.",
+            "Wait until its `/readyz` endpoint reports that it is ready, or use another server.";
         Draining => "DRAINING",
-            "The server is shutting down and takes no new work.",
-            "Ask another server; the client library does it by itself.";
+            "The server is shutting down and does not accept new requests.",
+            "Retry on another server. The client library does this automatically.";
         SegmentUnavailable => "SEGMENT_UNAVAILABLE",
-            "A segment of the index is in no store that could be reached.",
-            "Check the store and the members that hold it; nothing is lost as long as one has it.";
+            "An index segment was not found in any reachable store.",
+            "Check the store and the members that hold the segment. No data is lost as long as one of them has a copy.";
         BasisNotReached => "BASIS_NOT_REACHED",
-            "The database value asked for is newer than the newest this server knows, and did not come in time.",
-            "Wait longer, or read at a lower t. A peer far behind shows in `annals cluster status`.";
+            "The server did not catch up to the requested basis in time.",
+            "Increase the timeout, or read at an earlier t. Use `annals cluster status` to find lagging peers.";
         StreamStalled => "STREAM_STALLED",
-            "The receiver of a stream took nothing for too long, so it was cut.",
-            "Read faster, or take the result page by page; the last token resumes it.";
+            "The stream was closed because the receiver did not read from it for too long.",
+            "Read the stream faster, or fetch the result in pages. The last resume token continues the result.";
     }
     Interrupted {
         Cancelled => "CANCELLED",
-            "The call was cancelled by its caller.",
-            "Nothing, if that was meant. A transaction that was cancelled may still be committed.";
+            "The caller cancelled the request.",
+            "No action is needed if this was intended. A cancelled transaction may still be committed.";
         DeadlineExceeded => "DEADLINE_EXCEEDED",
-            "The time that the call had ran out.",
-            "Give it more time, or ask for less. A transaction may still be committed: its status tells.";
+            "The request did not complete before its deadline.",
+            "Increase the timeout, or reduce the size of the request. A transaction may still be committed, so check its status.";
     }
     Incorrect {
         EdnUnexpectedEof => "EDN_UNEXPECTED_EOF",
-            "The text ends inside a form.",
-            "Close what the span shows to be open.";
+            "The input ends in the middle of a form.",
+            "Close the form that starts at the reported position.";
         EdnUnbalanced => "EDN_UNBALANCED",
-            "A closing bracket has no opening one, or one of another kind.",
-            "Balance the brackets at the span.";
+            "A closing bracket has no opening bracket, or does not match it.",
+            "Correct the brackets at the reported position.";
         EdnTooDeep => "EDN_TOO_DEEP",
-            "Forms nest deeper than the reader goes; the limit is in the message.",
-            "Flatten the text.";
+            "Forms exceed the maximum nesting depth, which the message states.",
+            "Reduce the nesting depth.";
         EdnInvalidString => "EDN_INVALID_STRING",
-            "A string or character holds an escape that does not exist, or bytes that are no UTF-8.",
-            "Write one of the escapes of EDN, and encode the text as UTF-8.";
+            "A string or character contains an invalid escape sequence or invalid UTF-8.",
+            "Use a valid EDN escape sequence, and encode the input as UTF-8.";
         EdnInvalidToken => "EDN_INVALID_TOKEN",
-            "Some characters make no keyword, symbol, number or other token.",
-            "Look at the span; text belongs in quotes.";
+            "The input contains characters that do not form a valid keyword, symbol, number or other token.",
+            "Check the reported position. Strings must be enclosed in double quotes.";
         EdnInvalidNumber => "EDN_INVALID_NUMBER",
-            "A token that begins like a number is none, or lies beyond what its type holds.",
-            "Write it as EDN does: `42`, `42N`, `1.5`, `1.5M`.";
+            "A number is malformed or out of range for its type.",
+            "Use EDN number syntax: `42`, `42N`, `1.5` or `1.5M`.";
         EdnDuplicateKey => "EDN_DUPLICATE_KEY",
-            "A map has one key twice, or a set one element.",
-            "Drop one of them.";
+            "A map contains a duplicate key, or a set contains a duplicate element.",
+            "Remove the duplicate.";
         EdnOddMap => "EDN_ODD_MAP",
-            "A map has a key without a value.",
-            "Give the last key its value.";
+            "A map contains a key without a value.",
+            "Add a value for the last key.";
         EdnUnknownTag => "EDN_UNKNOWN_TAG",
-            "A form carries a tag that is not known where it stands.",
+            "A form has a tag that is not supported in this context.",
             "Use `#inst`, `#uuid`, `#uri`, `#bytes` or `#float`.";
         EdnBadInst => "EDN_BAD_INST",
-            "An `#inst` is no point in time.",
-            "Write it like `#inst \"2026-01-31T12:00:00.000Z\"`.";
+            "An `#inst` literal is not a valid timestamp.",
+            "Use the format `#inst \"2026-01-31T12:00:00.000Z\"`.";
         EdnBadUuid => "EDN_BAD_UUID",
-            "A `#uuid` is no uuid.",
-            "Write 32 hexadecimal digits in the groups 8-4-4-4-12.";
+            "A `#uuid` literal is not a valid UUID.",
+            "Write 32 hexadecimal digits in groups of 8-4-4-4-12.";
         EdnBadTagged => "EDN_BAD_TAGGED",
-            "A tag has no form after it, or one that it cannot have.",
-            "Write a form of the right kind after the tag.";
+            "The form after a tag is missing or is not valid for that tag.",
+            "Follow the tag with a form of the type that it requires.";
         EdnTrailing => "EDN_TRAILING",
-            "One form was expected, and more follows it.",
-            "Send one form; wrap several in a vector.";
+            "The input contains more than one form, but only one is expected.",
+            "Send a single form. To send several, enclose them in a vector.";
         NilValue => "NIL_VALUE",
-            "A fact cannot have nil as its value.",
-            "Leave the attribute out. To remove a value write `[:db/retract e a]` or `[:db/retract e a v]`.";
+            "The value of a datom cannot be nil.",
+            "Omit the attribute. To remove a value, use `[:db/retract e a]` or `[:db/retract e a v]`.";
         NotTransactionData => "NOT_TRANSACTION_DATA",
-            "A form is neither an operation nor an entity map, or an operation has the wrong parts.",
-            "Write `[:db/add e a v]`, `[:db/retract e a v]`, `[:db/retract e a]`, `{:attribute value}`, or a call of a function.";
+            "A form is neither an operation nor an entity map, or an operation has the wrong arguments.",
+            "Use `[:db/add e a v]`, `[:db/retract e a v]`, `[:db/retract e a]`, `{:attribute value}` or a function call.";
         NotAnEntity => "NOT_AN_ENTITY",
-            "What stands where an entity or an attribute is needed names none.",
-            "Idents and lookup refs find what was there before the transaction: to name an entity within it use a tempid, and install attributes in an earlier one.";
+            "An entity or attribute identifier could not be resolved.",
+            "Idents and lookup refs are resolved against the database before the transaction. Use a tempid to refer to an entity created in the same transaction, and install attributes in an earlier transaction.";
         NotAnAttribute => "NOT_AN_ATTRIBUTE",
-            "An ident that names an entity stands where an attribute is needed, and the entity is no attribute.",
+            "An ident is used as an attribute, but the entity that it identifies is not an attribute.",
             "Use the ident of an attribute.";
         NotAKeyword => "NOT_A_KEYWORD",
-            "A keyword is needed, and something else is given.",
-            "Write `:like/this`. Operations on what is already there take no tempid.";
+            "A keyword was expected, but another type of value was found.",
+            "Use a keyword such as `:like/this`. Operations on existing entities do not accept tempids.";
         NotADataFunction => "NOT_A_DATA_FUNCTION",
-            "The first part of an operation names no transaction function.",
-            "Use `:db/add`, `:db/retract`, `:db/cas`, `:db/retractEntity`, or the ident of a stored function.";
+            "The first element of an operation is not a transaction function.",
+            "Use `:db/add`, `:db/retract`, `:db/cas`, `:db/retractEntity` or the ident of a stored function.";
         WrongTypeForAttribute => "WRONG_TYPE_FOR_ATTRIBUTE",
-            "A value does not have the type of its attribute.",
-            "Numbers are not converted: a double is written `5.0`, a bigint `5N`, a bigdec `5M`. The detail `expected` has the type.";
+            "A value does not match the type of its attribute.",
+            "Use the type given in the `expected` detail. Numbers are not converted implicitly: write `5.0` for a double, `5N` for a bigint and `5M` for a bigdec.";
         DatomsConflict => "DATOMS_CONFLICT",
-            "A transaction says two things that cannot both be so: two values of one attribute that takes one, or one fact asserted and retracted. The details `d1` and `d2` have them.",
-            "A transaction is a set without order. Leave one of the two out, or send two transactions.";
+            "A transaction contains two conflicting datoms: it asserts two values for an attribute of cardinality one, or both asserts and retracts the same fact. The details `d1` and `d2` contain the datoms.",
+            "Remove one of the datoms, or use two transactions. The operations in a transaction are unordered.";
         InvalidCas => "INVALID_CAS",
-            "The new value of a `:db/cas` is nil.",
-            "Use `[:db/retract e a v]`, which does nothing where the fact does not hold.";
+            "The new value of a `:db/cas` operation is nil.",
+            "Use `[:db/retract e a v]`, which has no effect if the entity does not have that value.";
         InvalidCasMany => "INVALID_CAS_MANY",
-            "A `:db/cas` is about an attribute that takes many values.",
-            "Compare and swap needs an attribute of cardinality one; add and retract single values instead.";
+            "A `:db/cas` operation uses an attribute of cardinality many.",
+            "Compare-and-swap requires an attribute of cardinality one. Add and retract individual values instead.";
         InvalidEntityId => "INVALID_ENTITY_ID",
-            "A number is no entity id, or one that this database never gave away.",
-            "Use a tempid for a new entity. Ids below 2^42 may be chosen freely.";
+            "A number is not a valid entity id, or is an id that this database has not allocated.",
+            "Use a tempid for a new entity. Applications can choose any id below 2^42.";
         InvalidLookupRef => "INVALID_LOOKUP_REF",
-            "A lookup ref is not a pair of attribute and value.",
-            "Write `[:unique/attribute value]`.";
+            "A lookup ref is not a pair of an attribute and a value.",
+            "Use the form `[:unique/attribute value]`.";
         LookupRefAttrNotUnique => "LOOKUP_REF_ATTR_NOT_UNIQUE",
             "A lookup ref uses an attribute that is not unique.",
-            "Use a unique attribute, or make this one unique.";
+            "Use a unique attribute, or make this attribute unique.";
         InvalidNestedEntity => "INVALID_NESTED_ENTITY",
-            "A nested map does not say which entity it is, and is not part of its parent.",
-            "Give it a `:db/id` or a unique identity, or declare the attribute `:db/isComponent true`.";
+            "A nested map has no identity and is not a component of its parent.",
+            "Add a `:db/id` or a unique identity attribute to the map, or set `:db/isComponent true` on the referencing attribute.";
         TempidNotAnEntity => "TEMPID_NOT_AN_ENTITY",
-            "A tempid stands as a value, and no form says anything about it.",
-            "Say something about it, or correct its name: strings in a reference are tempids.";
+            "A tempid is used only as a value, and has no attributes in the transaction.",
+            "Assert at least one attribute for the tempid, or correct its spelling. A string value of a reference attribute is treated as a tempid.";
         PastTxInstant => "PAST_TX_INSTANT",
-            "The `:db/txInstant` given is before that of the last transaction.",
-            "Transactions are imported in the order of their instants.";
+            "The specified `:db/txInstant` is earlier than that of the previous transaction.",
+            "Import transactions in chronological order.";
         FutureTxInstant => "FUTURE_TX_INSTANT",
-            "The `:db/txInstant` given is later than the clock of the writer.",
-            "Give an instant that has passed.";
+            "The specified `:db/txInstant` is later than the current time on the writer.",
+            "Specify an instant in the past.";
         ResetTxInstant => "RESET_TX_INSTANT",
-            "The `:db/txInstant` of an earlier transaction would be changed or retracted.",
-            "It stays as it is; say what you have to say with an attribute of your own.";
+            "The transaction would change or retract the `:db/txInstant` of an earlier transaction.",
+            "Transaction times are immutable. Store the other time in an attribute of your own.";
         SchemaWithoutInstall => "SCHEMA_WITHOUT_INSTALL",
-            "The schema partition would get an entity that is neither attribute nor partition.",
-            "Install an attribute, or put the entity into another partition.";
+            "The transaction would add an entity to the schema partition that is neither an attribute nor a partition.",
+            "Install the entity as an attribute, or create it in another partition.";
         NotInSystemPartition => "NOT_IN_SYSTEM_PARTITION",
-            "A property of attributes is given to an entity that is no schema element.",
-            "An ordinary entity cannot become an attribute: install one under a new ident.";
+            "The transaction sets a schema property on an entity that is not part of the schema.",
+            "An ordinary entity cannot become an attribute. Install an attribute with a new ident.";
         AttributeIdentMissing => "ATTRIBUTE_IDENT_MISSING",
-            "An attribute would be installed without a name.",
-            "Give it a `:db/ident`.";
+            "An attribute definition has no ident.",
+            "Add a `:db/ident` to the definition.";
         InvalidInstallAttribute => "INVALID_INSTALL_ATTRIBUTE",
-            "An attribute cannot be installed as it is described; the message says what does not fit.",
-            "An attribute needs `:db/ident`, `:db/valueType` and `:db/cardinality`, and properties that go together.";
+            "An attribute definition is invalid. The message gives the reason.",
+            "Specify `:db/ident`, `:db/valueType` and `:db/cardinality`, and make sure that the other properties are compatible.";
         InvalidAlterAttribute => "INVALID_ALTER_ATTRIBUTE",
-            "An attribute cannot be changed so. The detail `error` says which rule forbids it, and others name the data in the way.",
-            "See the code in `error`: UNSUPPORTED_ALTER_SCHEMA, CARDINALITY_VIOLATION, UNIQUE_WITHOUT_INDEX or UNIQUE_VIOLATION.";
+            "The change to the attribute is not allowed. The `error` detail identifies the violated rule, and other details identify the conflicting data.",
+            "See the code in the `error` detail: UNSUPPORTED_ALTER_SCHEMA, CARDINALITY_VIOLATION, UNIQUE_WITHOUT_INDEX or UNIQUE_VIOLATION.";
         UniqueWithoutIndex => "UNIQUE_WITHOUT_INDEX",
-            "In INVALID_ALTER_ATTRIBUTE: an attribute that has or had data is not indexed by value, so it cannot become unique yet.",
+            "A cause of INVALID_ALTER_ATTRIBUTE: an attribute with current or historical data cannot become unique until it is indexed by value.",
             "Assert `:db/index true`, wait for the index job, then assert `:db/unique`.";
         UniqueViolation => "UNIQUE_VIOLATION",
-            "In INVALID_ALTER_ATTRIBUTE: two entities have one value of an attribute that would become unique.",
-            "Change or retract one of the two values that the details name.";
+            "A cause of INVALID_ALTER_ATTRIBUTE: the attribute cannot become unique because two entities have the same value.",
+            "Change or retract one of the two values listed in the details.";
         CardinalityViolation => "CARDINALITY_VIOLATION",
-            "In INVALID_ALTER_ATTRIBUTE: an entity has several values of an attribute that would take one.",
-            "Retract all but one value of each entity.";
+            "A cause of INVALID_ALTER_ATTRIBUTE: the attribute cannot change to cardinality one because an entity has several values.",
+            "Retract all but one value from each entity.";
         UnsupportedAlterSchema => "UNSUPPORTED_ALTER_SCHEMA",
-            "In INVALID_ALTER_ATTRIBUTE: the property never changes once it is installed.",
-            "Install an attribute under a new ident, and move the data.";
+            "A cause of INVALID_ALTER_ATTRIBUTE: the property cannot be changed after the attribute is installed.",
+            "Install an attribute with a new ident, and migrate the data.";
         InvalidTupleValue => "INVALID_TUPLE_VALUE",
-            "A value does not have the slots of its tuple attribute.",
-            "A tuple has 2 to 8 slots, of the attribute's types; nil is an empty slot.";
+            "A value does not match the definition of its tuple attribute.",
+            "Provide 2 to 8 elements of the types that the attribute declares. Use nil for an empty element.";
         AttrPred => "ATTR_PRED",
-            "A predicate of the attribute (`:db.attr/preds`) does not accept the value.",
-            "Give a value that it accepts; the details name predicate, attribute and value.";
+            "An attribute predicate (`:db.attr/preds`) rejected the value.",
+            "Use a value that satisfies the predicate. The details identify the predicate, the attribute and the value.";
         EntityAttr => "ENTITY_ATTR",
-            "An entity lacks an attribute that the spec it was checked against (`:db/ensure`) requires.",
-            "Give it the attribute that the details name, in the same transaction.";
+            "An entity is missing an attribute that its entity spec (`:db/ensure`) requires.",
+            "Add the attribute listed in the details to the entity, in the same transaction.";
         EntityPred => "ENTITY_PRED",
-            "A predicate of an entity spec (`:db.entity/preds`) does not accept an entity as it would be after the transaction.",
-            "Change what the transaction says about the entity.";
+            "A predicate of an entity spec (`:db.entity/preds`) rejected the state of the entity after the transaction.",
+            "Change the transaction so that the entity satisfies the predicate.";
         CycleInAffinity => "CYCLE_IN_AFFINITY",
-            "Tempids want each other's partition, and none has one.",
-            "Give one of them a partition with `:db/force-partition`.";
+            "Tempids take their partitions from each other in a cycle, and none of them specifies one.",
+            "Assign a partition to one of the tempids with `:db/force-partition`.";
         InvalidExcision => "INVALID_EXCISION",
-            "An excision asks for what stays, like the schema and the instants of transactions, or its parts do not go together.",
-            "Excise an entity or an attribute of your own, by a new entity for each: `{:db/excise e :db.excise/attrs [:a/b :c/d]}`.";
+            "An excision has incompatible options, or targets data that cannot be excised, such as the schema or transaction times.",
+            "Excise only your own entities and attributes, and use a new entity for each excision: `{:db/excise e :db.excise/attrs [:a/b :c/d]}`.";
         ReservedNamespace => "RESERVED_NAMESPACE",
-            "An ident lies in a namespace that the database keeps for itself: `db`, `annals`, and what begins with `db.` or `annals.`.",
-            "Choose another namespace.";
+            "An ident is in a reserved namespace: `db`, `annals`, or one that starts with `db.` or `annals.`.",
+            "Use another namespace.";
         ValueOutOfRange => "VALUE_OUT_OF_RANGE",
-            "A value is larger than values may be. The details `limit` and `seen` have both sizes.",
-            "Store it in several values or outside the database, or raise the limit in `[limits]` of the transactors.";
+            "A value exceeds the maximum size. The details `limit` and `seen` give the maximum and the actual size.",
+            "Split the value, store it outside the database, or raise the limit in the `[limits]` section of the transactor configuration.";
         TransactionTooLarge => "TX_TOO_LARGE",
-            "A transaction is over a limit: the details `limit` and `seen` have both sizes.",
-            "Split it into several, or raise the limit in `[limits]` of the transactors.";
+            "A transaction exceeds a size limit. The details `limit` and `seen` give the maximum and the actual size.",
+            "Split the transaction, or raise the limit in the `[limits]` section of the transactor configuration.";
         FuelExhausted => "FUEL_EXHAUSTED",
-            "The stored functions of a transaction do more work than one may.",
-            "Narrow the queries of the functions, split the transaction, or raise `fuel` among the limits.";
+            "The stored functions in a transaction exceeded the limit on the work that they can perform.",
+            "Make the queries in the functions more selective, split the transaction, or raise `fuel` in the `[limits]` section.";
         TransactionIdReused => "TX_ID_REUSED",
-            "A transaction id was used before, for other bytes.",
-            "Draw a new id for every transaction, and keep it only to send the very same bytes again.";
+            "The transaction id was already used for a transaction with different data.",
+            "Generate a new id for every transaction. Reuse an id only to resend exactly the same bytes.";
         TransactionIdInvalid => "TX_ID_INVALID",
-            "A transaction id is no uuid, or is given in the tx-data.",
-            "Send it with the request, as 16 bytes; version 7 is best.";
+            "The transaction id is not a valid UUID, or is specified in the transaction data.",
+            "Pass the id in the request as 16 bytes. A UUIDv7 is recommended.";
         QueryEmpty => "QUERY_EMPTY",
-            "The text of a query is empty.",
-            "Write `[:find … :where …]`.";
+            "The query is empty.",
+            "Write a query of the form `[:find … :where …]`.";
         InvalidQuery => "INVALID_QUERY",
-            "A query is not built as queries are.",
-            "Look at the span: sections are `:find`, `:with`, `:in`, `:where`, `:order-by`, `:limit` and `:offset`.";
+            "The query is malformed.",
+            "Check the reported position. The sections of a query include `:find`, `:with`, `:in`, `:where`, `:order-by`, `:limit` and `:offset`.";
         InvalidClause => "INVALID_CLAUSE",
-            "A clause of a query is none that exists.",
-            "Look at the span and the hint.";
+            "A query clause is malformed.",
+            "Check the reported position and follow the hint.";
         InvalidAggregate => "INVALID_AGGREGATE",
-            "No aggregate has that name, or it is given the wrong arguments.",
-            "Use one that the guide lists.";
+            "An aggregate is unknown or has the wrong arguments.",
+            "Use one of the aggregates listed in docs/query-functions.md.";
         UnboundQueryVariables => "UNBOUND_QUERY_VARIABLES",
-            "`:find` or `:with` names a variable that no clause binds.",
-            "Bind it in `:where` or `:in`, or correct its name.";
+            "A variable in `:find` or `:with` is not bound by any clause.",
+            "Bind the variable in `:where` or `:in`, or correct its spelling.";
         InsufficientBinding => "INSUFFICIENT_BINDING",
-            "A clause needs variables that nothing before it or around it can bind.",
-            "Bind the variables that the message names.";
+            "A clause requires variables that no other clause or input can bind.",
+            "Bind the variables listed in the message.";
         NotABindingForm => "NOT_A_BINDING_FORM",
-            "Something stands where a variable, a tuple or a collection of them binds a result.",
-            "Write `?x`, `[?x ?y]`, `[?x ...]` or `[[?x ?y]]`.";
+            "A binding form was expected: a variable, a tuple, a collection or a relation.",
+            "Use `?x`, `[?x ?y]`, `[?x ...]` or `[[?x ?y]]`.";
         InvalidDataSource => "INVALID_DATA_SOURCE",
-            "A clause reads from something that is no database and no collection of rows.",
-            "Pass a database for `$`, or rows for a source of your own.";
+            "A clause reads from a data source that is neither a database nor a collection of rows.",
+            "Pass a database for `$`, or a collection of rows for a custom data source.";
         TooFewInputs => "TOO_FEW_INPUTS",
-            "`:in` names more inputs than arguments are given.",
-            "Pass one argument for each input; the first database is passed by itself.";
+            "The query received fewer arguments than `:in` declares.",
+            "Pass one argument for each input. The first database is passed automatically.";
         ArgsMismatch => "ARGS_MISMATCH",
-            "The arguments do not fit the inputs of `:in`.",
-            "Pass as many as there are inputs, each of the kind its input binds.";
+            "The arguments do not match the inputs in `:in`.",
+            "Pass one argument for each input, in the shape that its binding form requires.";
         UnknownFunction => "UNKNOWN_FUNCTION",
-            "No function of queries has that name.",
-            "Use one that the guide lists; the hint may have the one that was meant.";
+            "The query calls an unknown function.",
+            "Use one of the functions listed in docs/query-functions.md. The hint may suggest a similar name.";
         UnknownRule => "UNKNOWN_RULE",
-            "No rule of that name and number of arguments is given.",
-            "Pass the rule in the rules that `%` binds.";
+            "No rule with this name and number of arguments is defined.",
+            "Include the rule in the rules passed for `%`.";
         InvalidRule => "INVALID_RULE",
-            "A rule is not built as rules are.",
-            "A rule is `[(name ?arguments) clauses]`; the span shows which is not.";
+            "A rule is malformed.",
+            "Check the rule at the reported position. A rule has the form `[(name ?arguments) clauses]`.";
         Unstratifiable => "UNSTRATIFIABLE",
-            "A rule calls itself through `not`, which has no meaning.",
-            "Take the negation out of the recursion.";
+            "A rule calls itself through `not`, so its result is undefined.",
+            "Move the negation out of the recursion.";
         FunctionFailed => "FUNCTION_FAILED",
-            "A function cannot be computed from what it was given.",
-            "The message says which argument is in the way; a clause before it may filter such rows.";
+            "A function could not be evaluated for its arguments.",
+            "The message identifies the invalid argument. Add an earlier clause that filters out such rows.";
         InvalidFunction => "INVALID_FUNCTION",
-            "The body of a stored function cannot be one: a part is unknown, or its query could never run.",
-            "The message names the part. docs/functions.md has the grammar.";
+            "The body of a stored function is invalid: it has an unknown key, or its query could never run.",
+            "Correct the part identified in the message. See docs/functions.md for the grammar.";
         FunctionRefused => "FUNCTION_REFUSED",
-            "A stored function refuses its arguments: what it requires of them does not hold.",
-            "The message is the function's own.";
+            "A stored function rejected its arguments because they do not meet its requirements.",
+            "See the message, which is defined by the function.";
         DivisionByZero => "DIVISION_BY_ZERO",
-            "A divisor is zero.",
-            "Filter such rows with a clause: `[(not= ?x 0)]`.";
+            "A function attempted to divide by zero.",
+            "Filter out such rows with a clause such as `[(not= ?x 0)]`.";
         IntegerOverflow => "INTEGER_OVERFLOW",
-            "A result of integers does not fit 64 bits.",
-            "Compute with bigints: `(+ ?x 0N)`.";
+            "The result of an integer operation does not fit in 64 bits.",
+            "Use bigint arithmetic, for example `(+ ?x 0N)`.";
         AttributeNotIndexed => "ATTRIBUTE_NOT_INDEXED",
-            "An index by value was asked for an attribute that is not in it.",
-            "Read `:aevt`, or assert `:db/index true`.";
+            "The request reads the value index, but the attribute is not indexed by value.",
+            "Read the `:aevt` index instead, or assert `:db/index true` for the attribute.";
         InvalidPull => "INVALID_PULL",
-            "A pull pattern or the request of an index-pull is not built as they are.",
-            "Look at the span.";
+            "A pull pattern or an index-pull request is malformed.",
+            "Check the reported position.";
         InvalidAttrSpec => "INVALID_ATTR_SPEC",
-            "An element of a pull pattern is no attribute, or one with options or a sub-pattern that it cannot have.",
-            "Write `:attribute`, `[:attribute :option value]` or `{:reference [pattern]}`.";
+            "An element of a pull pattern is not an attribute, or has invalid options or an invalid subpattern.",
+            "Use `:attribute`, `[:attribute :option value]` or `{:reference [pattern]}`.";
         InvalidRecurLimit => "INVALID_RECUR_LIMIT",
-            "The depth of a recursion in a pull pattern is not a positive number.",
-            "Write a number from 1 on, or `...`.";
+            "The recursion depth in a pull pattern is not a positive number.",
+            "Use a depth of at least 1, or `...` for unlimited recursion.";
         PullDuplicateAttribute => "PULL_DUPLICATE_ATTRIBUTE",
-            "A pull pattern names one attribute twice.",
-            "Name it once, or give one of them another name with `:as`.";
+            "A pull pattern contains the same attribute twice.",
+            "List the attribute only once, or rename one occurrence with `:as`.";
         InvalidView => "INVALID_VIEW",
-            "The operation does not work on this view of the database: a history, or the past.",
-            "Use the present, or a view that the message names.";
+            "The operation is not supported on this view of the database, such as a history view or a past state.",
+            "Use the current database, or a view that the message suggests.";
         InvalidArgument => "INVALID_ARGUMENT",
-            "An argument of a call is not what it may be; the message says which.",
+            "A request has an invalid argument. The message identifies it.",
             "Correct the argument.";
         DbName => "DB_NAME",
-            "The name of a database is not one.",
+            "The database name is invalid.",
             "Use up to 128 letters, digits and hyphens.";
         CursorInvalid => "CURSOR_INVALID",
-            "A resume token is damaged, or not one of this product.",
-            "Send the request again without a token.";
+            "The resume token is corrupt or was not issued by Annals.",
+            "Resend the request without a token.";
         CursorMismatch => "CURSOR_MISMATCH",
-            "A resume token belongs to another request.",
-            "Send the request that it was given for.";
+            "The resume token belongs to a different request.",
+            "Use the token only with the request that it was issued for.";
         CursorExpired => "CURSOR_EXPIRED",
-            "A resume token is too old.",
-            "Send the request again without a token.";
+            "The resume token has expired.",
+            "Resend the request without a token.";
         BasisCollected => "BASIS_COLLECTED",
-            "What the database was at that t can no longer be told: an index job dropped rows it needs, or the database keeps no history.",
-            "Read at a later t, or the present. The log still tells what each transaction said.";
+            "The state of the database at this t is no longer available. Either an index job discarded the required data, or the database does not keep history.",
+            "Read at a later t, or read the current database. The log still contains the datoms of each transaction.";
         Config => "CONFIG",
-            "The configuration is wrong; the message says where.",
-            "Compare it with docs/configuration.md, which lists every key, its default and its bounds.";
+            "The configuration is invalid. The message identifies the setting.",
+            "See docs/configuration.md, which lists every key with its default and its valid range.";
         DataDirInvalid => "DATA_DIR_INVALID",
-            "A data directory is not one of this product, of another member, or incomplete.",
-            "Check the path; never copy a data directory between members.";
+            "The data directory is incomplete, belongs to another member, or was not created by Annals.",
+            "Check the path. Never copy a data directory between members.";
         FormatUnsupported => "FORMAT_UNSUPPORTED",
-            "Data is in a format that this version does not know.",
-            "Use the version that wrote it, or a newer one.";
+            "The data is in a format that this version does not support.",
+            "Use the version that wrote the data, or a later one.";
     }
     Forbidden {
         Unauthenticated => "UNAUTHENTICATED",
-            "The caller did not show who it is.",
-            "Present a client certificate of this cluster, or a key and secret that it knows.";
+            "The caller could not be authenticated.",
+            "Connect with a client certificate issued by the cluster's CA. See docs/access.md.";
         RoleMissing => "ROLE_MISSING",
-            "The caller may not do this.",
-            "Ask an administrator for the role that the details name.";
+            "The caller does not have the role that this operation requires.",
+            "Ask an administrator for the role listed in the details.";
         XformNotAllowed => "XFORM_NOT_ALLOWED",
-            "A function is not on the list of those that `:xform` may call.",
-            "Use one of the list in the hint.";
+            "The function is not allowed in `:xform`.",
+            "Use one of the functions listed in the hint.";
     }
     Unsupported {
         Unsupported => "UNSUPPORTED",
-            "This version does not offer that.",
-            "The hint says what there is instead, where there is something.";
+            "This version does not support the requested feature.",
+            "See the hint for an alternative, if there is one.";
     }
     NotFound {
         DbNotFound => "DB_NOT_FOUND",
-            "There is no database of that name.",
-            "`annals db list` shows those that are there; `annals db create` makes one.";
+            "The database does not exist.",
+            "List the databases with `annals db list`, or create one with `annals db create`.";
         MemberNotFound => "MEMBER_NOT_FOUND",
-            "The group has no member of that number, or none in that part.",
-            "`annals cluster status` shows the members.";
+            "The cluster has no member with this id, or the member does not have the required role.",
+            "List the members with `annals cluster status`.";
         FileNotFound => "FILE_NOT_FOUND",
             "A file does not exist or cannot be read.",
             "Check the path.";
     }
     Conflict {
         CasFailed => "CAS_FAILED",
-            "The value that a `:db/cas` compares with is not the one that the entity has. The detail `value` has that one.",
-            "Read again, and decide anew.";
+            "The expected value of a `:db/cas` operation does not match the current value. The `value` detail contains the current value.",
+            "Read the entity again, and retry if the change still applies.";
         UniqueConflict => "UNIQUE_CONFLICT",
-            "A unique value would belong to two entities, or a tempid be two entities by its unique values. The detail `holder` has the entity that has the value.",
-            "Use the entity that has it, or another value. To move a value, retract it from its holder in the same transaction.";
+            "Two entities would have the same unique value, or the unique values of a tempid resolve to two different entities. The `holder` detail identifies the entity that has the value.",
+            "Use the existing entity or a different value. To move a value to another entity, retract it from its current holder in the same transaction.";
         FunctionConflict => "FUNCTION_CONFLICT",
-            "A stored function refuses: the database is not in the state that it requires.",
-            "The message is the function's own. Read again, and decide anew.";
+            "A stored function rejected the transaction because the database is not in the required state.",
+            "See the message, which is defined by the function. Read the data again, and retry if the change still applies.";
         DbExists => "DB_EXISTS",
-            "A database of that name is there already.",
-            "Use it (`--if-not-exists`), or choose another name.";
+            "A database with this name already exists.",
+            "Use the existing database (`--if-not-exists`), or choose another name.";
         MembershipChanging => "MEMBERSHIP_CHANGING",
-            "Another change of the group's members is under way, and there is one at a time.",
-            "Wait until `annals cluster status` shows none, then ask again.";
+            "Another membership change is in progress. Only one can run at a time.",
+            "Wait until `annals cluster status` shows no change in progress, then retry.";
         MemberAlive => "MEMBER_ALIVE",
-            "A member that would be replaced or added is there, and takes part.",
-            "Nothing, if its number was mistaken. To take it out of the group use `annals cluster remove`.";
+            "The member to be replaced or added already exists and is active.",
+            "Check the member id. To remove the member from the cluster, use `annals cluster remove`.";
         QuorumAtRisk => "QUORUM_AT_RISK",
-            "After the change fewer than a majority of the voters would be there and up to date, and writing would stop.",
-            "Bring back the members that the message names, or add others, then ask again.";
+            "After the change, fewer than a majority of the voters would be available and up to date, so writes would stop.",
+            "Bring the members listed in the message back online, or add other members, then retry.";
         DataDirLocked => "DATA_DIR_LOCKED",
-            "Another process uses the data directory.",
-            "Stop it, or give this one a directory of its own.";
+            "Another process is using the data directory.",
+            "Stop the other process, or use a different data directory.";
         Diverged => "DIVERGED",
-            "What came does not continue what is there.",
-            "Copy a database that was put back to an older state to another place. Else nothing: readers start again.";
+            "The incoming data has a different transaction history from the existing data.",
+            "If you are copying a database that was restored to an earlier state, copy it to a new location. Otherwise no action is needed, because readers restart automatically.";
     }
     Fault {
         Internal => "INTERNAL",
-            "A defect of ours.",
-            "Report it, with the request and the server's log.";
+            "An internal error occurred. This is a bug in Annals.",
+            "Report the bug, and include the request and the server log.";
         DataLoss => "DATA_LOSS",
-            "Data at rest is damaged and no other copy was found.",
-            "Restore the files from a backup or another member.";
+            "Stored data is corrupt, and no other copy was found.",
+            "Restore the files from a backup or from another member.";
         Storage => "STORAGE",
-            "The disk or the store failed.",
-            "The message names the file and the hint what to look at: whether it is mounted, who may write there, how many files may be open. Nothing is lost by it; the server tries again by itself where that can help.";
+            "A disk or store operation failed.",
+            "Check the file in the message and follow the hint. Common causes are an unmounted volume, missing write permission and the limit on open files. This error does not lose data, and the server retries automatically if a retry can help.";
         DamagedLog => "DAMAGED_LOG",
-            "The Raft log of a member is damaged, or gone.",
-            "In a group of several, move the member's data directory away, start it with an empty one, and run `annals cluster replace` with its number: the others fill it again. Never empty the directory without that: a member that forgot what it confirmed can lose what others trust it to hold.";
+            "The Raft log of a member is corrupt or missing.",
+            "In a cluster with several members, move the member's data directory aside, start the member with an empty one, and run `annals cluster replace` with its id. The member then catches up from the others. Never empty the directory without replacing the member: a member that loses acknowledged entries can cause the loss of committed data.";
     }
     Busy {
         Overloaded => "OVERLOADED",
-            "Too much is under way.",
-            "Try again after a pause; the client library does it by itself.";
+            "Too many requests are in progress.",
+            "Retry after a delay. The client library does this automatically.";
         MessageTooLarge => "MESSAGE_TOO_LARGE",
-            "A message is over the limit of its connection.",
-            "Send less at once.";
+            "A message exceeds the maximum size for its connection.",
+            "Send or request less data at a time.";
         QueryTooComplex => "QUERY_TOO_COMPLEX",
-            "A query has more clauses than are planned, or nests too deep.",
-            "Split it into several.";
+            "The query has too many clauses or is nested too deeply.",
+            "Split it into several queries.";
         MemoryBudgetExceeded => "MEMORY_BUDGET_EXCEEDED",
-            "A query needs more memory than it may have.",
-            "Narrow it, or raise its budget.";
+            "The query exceeded its memory limit.",
+            "Make the query more selective, or raise the limit.";
         RowsBudgetExceeded => "ROWS_BUDGET_EXCEEDED",
-            "A query would make more rows than it may.",
-            "Narrow it, or raise its budget.";
+            "The query exceeded its row limit.",
+            "Make the query more selective, or raise the limit.";
         PullTooDeep => "PULL_TOO_DEEP",
-            "A pull goes deeper than it may.",
-            "Bound the recursion.";
+            "The pull exceeded the maximum depth.",
+            "Limit the recursion depth.";
         DiskFull => "DISK_FULL",
             "The disk of a server is full.",
-            "Make room; reading goes on meanwhile.";
+            "Free some disk space. Reads continue to work in the meantime.";
     }
 }

@@ -1,11 +1,11 @@
-//! What Clojure code has more than data: type hints and quotes, which are read and ignored, since here nothing is
-//! compiled or evaluated, and regular expressions, which become `#regex "…"`.
+//! Clojure code syntax that is not part of EDN. Type hints and quotes are parsed and ignored, because nothing is
+//! compiled or evaluated. Regular expression literals become `#regex "…"`.
 
 use super::Reader;
 use crate::{Code, Edn, Error, Node, Symbol};
 
 impl Reader<'_> {
-    /// The form behind a type hint or a quote; the reader stands on its mark.
+    /// Reads the form after a type hint or a quote, starting at the marker.
     pub(super) fn marked(&mut self, depth: usize) -> Result<Edn, Error> {
         let start = self.at;
         self.at += 1;
@@ -15,23 +15,22 @@ impl Reader<'_> {
         let hint = self.following(start, depth, "`^`")?;
         let is_hint = matches!(hint.node, Node::Symbol(_) | Node::Keyword(_) | Node::Str(_) | Node::Map(_));
         if !is_hint {
-            let error = Error::new(Code::EdnInvalidToken, "not a type hint").at(hint.span);
+            let error = Error::new(Code::EdnInvalidToken, "invalid type hint").at(hint.span);
             return Err(error.hint("a type hint is the name of a type: ^String ?x"));
         }
         let form = self.following(start, depth, "the type hint")?;
         match &form.node {
             Node::Symbol(_) | Node::List(_) | Node::Vector(_) | Node::Set(_) | Node::Map(_) => Ok(form),
             _ => {
-                let error =
-                    Error::new(Code::EdnInvalidToken, "a type hint stands before a value that has its type");
+                let error = Error::new(Code::EdnInvalidToken, "a type hint cannot be applied to a literal");
                 Err(error
                     .at(self.span(start))
-                    .hint("hints belong to variables and collections; leave this one away"))
+                    .hint("remove the type hint; hints apply only to variables and collections"))
             }
         }
     }
 
-    /// `#"\w+"`, which begins at `start`. A backslash in it is one of the expression.
+    /// Reads a literal such as `#"\w+"` that begins at `start`. Backslashes belong to the regular expression.
     pub(super) fn pattern(&mut self, start: usize) -> Result<Node, Error> {
         self.at = start + 2;
         loop {

@@ -5,11 +5,11 @@ use std::collections::HashSet;
 use super::{Next, Reader, span};
 use crate::{Code, Edn, Error, Keyword, Node, Span, Symbol};
 
-/// Up to this many keys that are no collections are compared pairwise; more go through a hash table.
+/// The maximum number of scalar keys that are compared pairwise. Larger collections use a hash table.
 const PAIRWISE_LIMIT: usize = 8;
 
 impl Reader<'_> {
-    /// A list, vector or map; the reader stands on its opening bracket.
+    /// Reads a list, vector or map, starting at its opening bracket.
     pub(super) fn collection(&mut self, start: usize, open: u8, depth: usize) -> Result<Node, Error> {
         self.check_depth(depth, start)?;
         self.at += 1;
@@ -20,7 +20,7 @@ impl Reader<'_> {
         }
     }
 
-    /// A set; the reader stands on its `#`.
+    /// Reads a set, starting at its `#`.
     pub(super) fn set(&mut self, start: usize, depth: usize) -> Result<Node, Error> {
         self.check_depth(depth, start)?;
         self.at += 2;
@@ -29,7 +29,7 @@ impl Reader<'_> {
         Ok(Node::Set(items))
     }
 
-    /// `#:ns{…}`; the reader stands on its `#`.
+    /// Reads `#:ns{…}`, starting at its `#`.
     pub(super) fn namespaced_map(&mut self, start: usize, depth: usize) -> Result<Node, Error> {
         self.check_depth(depth, start)?;
         self.at += 2;
@@ -37,12 +37,12 @@ impl Reader<'_> {
         let prefix = span(start, self.at);
         let namespace = self.names.keyword(token, prefix)?;
         if token.contains('/') {
-            return Err(Error::new(Code::EdnInvalidToken, format!("`{token}` is not a namespace")).at(prefix));
+            return Err(Error::new(Code::EdnInvalidToken, format!("invalid namespace `{token}`")).at(prefix));
         }
         self.skip_blank();
         if self.peek() != Some(b'{') {
             return Err(
-                Error::new(Code::EdnInvalidToken, "a namespace prefix is followed by no map").at(prefix)
+                Error::new(Code::EdnInvalidToken, "expected a map after the namespace prefix").at(prefix)
             );
         }
         self.at += 1;
@@ -68,11 +68,9 @@ impl Reader<'_> {
         let mut entries = Vec::new();
         while let Some(mut key) = self.element(opener, b'}', depth)? {
             let Some(value) = self.element(opener, b'}', depth)? else {
-                return Err(Error::new(
-                    Code::EdnOddMap,
-                    format!("the map's key {} has no value", shown(&key)),
-                )
-                .at(key.span));
+                return Err(
+                    Error::new(Code::EdnOddMap, format!("map key {} has no value", shown(&key))).at(key.span)
+                );
             };
             if let Some(namespace) = namespace {
                 qualify(&mut key, namespace);
@@ -83,7 +81,7 @@ impl Reader<'_> {
         Ok(entries)
     }
 
-    /// The next element of the collection opened at `opener`, nothing once `close` is passed.
+    /// Reads the next element of the collection opened at `opener`. Returns `None` after consuming `close`.
     fn element(&mut self, opener: Span, close: u8, depth: usize) -> Result<Option<Edn>, Error> {
         match self.next(depth + 1)? {
             Next::Form(form) => Ok(Some(form)),
@@ -91,8 +89,7 @@ impl Reader<'_> {
             Next::Close(found) => Err(self.mismatch(opener, found, close)),
             Next::End => {
                 let bracket = &self.text[opener.start as usize..opener.end as usize];
-                Err(Error::new(Code::EdnUnexpectedEof, format!("`{bracket}` opened here is never closed"))
-                    .at(opener))
+                Err(Error::new(Code::EdnUnexpectedEof, format!("unclosed delimiter `{bracket}`")).at(opener))
             }
         }
     }
@@ -100,13 +97,16 @@ impl Reader<'_> {
     fn mismatch(&self, opener: Span, found: u8, close: u8) -> Error {
         let bracket = &self.text[opener.start as usize..opener.end as usize];
         let line = self.bytes[..opener.start as usize].iter().filter(|&&byte| byte == b'\n').count() + 1;
-        Error::new(Code::EdnUnbalanced, format!("`{}` does not close `{bracket}`", char::from(found)))
-            .at(span(self.at - 1, self.at))
-            .hint(format!("`{bracket}`, opened in line {line}, is closed by `{}`", char::from(close)))
+        Error::new(
+            Code::EdnUnbalanced,
+            format!("closing delimiter `{}` does not match `{bracket}`", char::from(found)),
+        )
+        .at(span(self.at - 1, self.at))
+        .hint(format!("close the `{bracket}` on line {line} with `{}`", char::from(close)))
     }
 }
 
-/// Gives a key of a namespaced map its namespace; `_` takes one away.
+/// Adds the namespace to a key of a namespaced map. The namespace `_` is removed instead.
 fn qualify(key: &mut Edn, namespace: &str) {
     let qualified = |own: Option<&str>, name: &str| match own {
         None => Some(format!("{namespace}/{name}")),
@@ -146,7 +146,7 @@ fn check_distinct<'e, I: Iterator<Item = &'e Edn>>(
     match repeated {
         None => Ok(()),
         Some(item) => {
-            let message = format!("the {what} {} stands twice in the {whole}", shown(item));
+            let message = format!("duplicate {what} {} in {whole}", shown(item));
             Err(Error::new(Code::EdnDuplicateKey, message).at(item.span))
         }
     }

@@ -1,4 +1,4 @@
-//! Keywords and symbols: which texts are names, and a small cache so that a name used often is allocated once.
+//! Validation of keywords and symbols, and a small cache that allocates each frequently used name only once.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ impl NameCache {
     pub(super) fn keyword(&mut self, token: &str, span: Span) -> Result<Keyword, Error> {
         if token.starts_with(':') {
             return Err(
-                invalid(':', token, span).hint("EDN has no auto-resolved keywords; write the namespace out")
+                invalid(':', token, span).hint("EDN has no auto-resolved keywords; write the full namespace")
             );
         }
         self.name(token).map(Keyword::new).ok_or_else(|| invalid(':', token, span))
@@ -61,12 +61,12 @@ fn invalid(sigil: char, token: &str, span: Span) -> Error {
     let shown: String = token.chars().take(80).flat_map(char::escape_debug).collect();
     let name = format!("{sigil}{shown}");
     let kind = if sigil == ':' { "keyword" } else { "symbol" };
-    Error::new(Code::EdnInvalidToken, format!("`{}` is not a {kind}", name.trim_start())).at(span)
+    Error::new(Code::EdnInvalidToken, format!("invalid {kind} `{}`", name.trim_start())).at(span)
 }
 
-/// True for a text that reads back as the name of one keyword or symbol: letters, digits and `. * + ! - _ ? $ % & = < >
-/// | ' # :`, at most one namespace before a slash. Control, format and bidirectional characters are no part of names,
-/// because two names that look alike must be alike.
+/// Whether a string parses as the name of a single keyword or symbol. A name consists of letters, digits and `. * + ! -
+/// _ ? $ % & = < > | ' # :`, with at most one namespace before a slash. Control, format and bidirectional characters
+/// are not allowed, because names that look the same must be equal.
 #[must_use]
 pub fn is_name(text: &str) -> bool {
     let letters = text.bytes().all(|byte| byte >= 0x80 || is_name_byte(byte));
@@ -90,7 +90,7 @@ fn has_name_shape(text: &str) -> bool {
     }
 }
 
-/// Characters that show as nothing, as space, or that turn the text around them.
+/// Whether a character is invisible, renders as a space, or changes the direction of the surrounding text.
 pub(crate) fn is_invisible(c: char) -> bool {
     c.is_control()
         || c.is_whitespace()

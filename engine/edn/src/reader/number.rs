@@ -7,20 +7,20 @@ use bigdecimal::num_bigint::BigInt;
 
 use crate::{Code, Error, Node};
 
-/// Digits of the longest number literal, and the largest exponent of a bigdec either way: what a number of this kind
-/// costs to read, compare and print grows with the square of it.
+/// The maximum number of digits in a number literal, and the maximum magnitude of a bigdec exponent. The cost of
+/// parsing, comparing and printing a number is quadratic in its digits.
 pub const DIGITS_LIMIT: usize = 10_000;
 
-/// The number that `token` spells: a long, a bigint (`N`, or beyond 64 bits), a double or a bigdec (`M`).
+/// Parses `token` as a long, a bigint (suffix `N`, or more than 64 bits), a double or a bigdec (suffix `M`).
 ///
 /// # Errors
-/// `EDN_INVALID_NUMBER`, or `VALUE_OUT_OF_RANGE` for a double beyond the largest and for numbers past [`DIGITS_LIMIT`].
+/// `EDN_INVALID_NUMBER`, or `VALUE_OUT_OF_RANGE` if a double overflows or a number exceeds [`DIGITS_LIMIT`].
 pub fn parse(token: &str) -> Result<Node, Error> {
     let parts = Parts::of(token).ok_or_else(|| invalid(token))?;
     if token.len() > DIGITS_LIMIT {
         return Err(Error::new(
             Code::ValueOutOfRange,
-            format!("the number has more than {DIGITS_LIMIT} digits"),
+            format!("number exceeds the maximum of {DIGITS_LIMIT} digits"),
         )
         .with("limit", DIGITS_LIMIT));
     }
@@ -81,7 +81,7 @@ fn digits(text: &str) -> (&str, &str) {
     text.split_at(text.bytes().position(|byte| !byte.is_ascii_digit()).unwrap_or(text.len()))
 }
 
-/// The exponent with its sign, and the rest; nothing when `e` is followed by no digits.
+/// Splits off the signed exponent. Returns `None` if `e` is not followed by digits.
 fn exponent(text: &str) -> Option<(Option<&str>, &str)> {
     let Some(rest) = text.strip_prefix(['e', 'E']) else { return Some((None, text)) };
     let sign = usize::from(rest.starts_with(['+', '-']));
@@ -106,8 +106,8 @@ fn double(token: &str) -> Result<Node, Error> {
     match token.parse::<f64>() {
         Ok(double) if double.is_finite() => Ok(Node::Double(double)),
         Ok(_) => {
-            Err(Error::new(Code::ValueOutOfRange, format!("{} is beyond the largest double", shown(token)))
-                .hint("write ##Inf or ##-Inf for infinity, or M after it for a bigdec"))
+            Err(Error::new(Code::ValueOutOfRange, format!("{} is out of range for a double", shown(token)))
+                .hint("write ##Inf or ##-Inf for infinity, or add the suffix M for a bigdec"))
         }
         Err(_) => Err(invalid(token)),
     }
@@ -120,7 +120,7 @@ fn decimal(token: &str, parts: &Parts<'_>) -> Result<Node, Error> {
     let Some(exponent) = exponent.ok().filter(|exponent| (-limit..=limit).contains(exponent)) else {
         return Err(Error::new(
             Code::ValueOutOfRange,
-            format!("the exponent of {} is beyond {limit}", shown(token)),
+            format!("the exponent of {} exceeds the maximum magnitude of {limit}", shown(token)),
         )
         .with("limit", limit));
     };
@@ -134,12 +134,12 @@ fn shown(token: &str) -> String {
 }
 
 fn invalid(token: &str) -> Error {
-    let error = Error::new(Code::EdnInvalidNumber, format!("`{}` is not a number", shown(token)));
+    let error = Error::new(Code::EdnInvalidNumber, format!("invalid number `{}`", shown(token)));
     if token.contains('/') {
         return error.hint("EDN has no ratios; write a double or a bigdec");
     }
     if token.trim_start_matches(['+', '-']).starts_with('0') {
-        return error.hint("integers have no leading zero; octal and hexadecimal are not EDN");
+        return error.hint("remove the leading zero; EDN has no octal or hexadecimal integers");
     }
     error
 }

@@ -6,7 +6,7 @@ use super::{CLASS, Class, Reader, span};
 use crate::{Code, Error};
 
 impl Reader<'_> {
-    /// A string; the reader stands on its opening quote. One allocation, the result.
+    /// Reads a string, starting at its opening quote. Allocates only the result.
     pub(super) fn string(&mut self) -> Result<Arc<str>, Error> {
         let start = self.at;
         self.at += 1;
@@ -18,12 +18,12 @@ impl Reader<'_> {
         self.escaped_string(start, run)
     }
 
-    /// Passes bytes up to the next quote or backslash; returns where they began.
+    /// Skips to the next quote or backslash, and returns the start of the skipped bytes.
     pub(super) fn plain_run(&mut self, opener: usize) -> Result<usize, Error> {
         let run = self.at;
         let found = self.bytes[run..].iter().position(|&byte| matches!(byte, b'"' | b'\\'));
         let Some(length) = found else {
-            let error = Error::new(Code::EdnUnexpectedEof, "the string opened here is never closed");
+            let error = Error::new(Code::EdnUnexpectedEof, "unterminated string");
             return Err(error.at(span(opener, opener + 1)));
         };
         self.at = run + length;
@@ -44,7 +44,7 @@ impl Reader<'_> {
         }
     }
 
-    /// One escape; the reader stands on its backslash.
+    /// Reads an escape sequence, starting at its backslash.
     fn escape(&mut self) -> Result<char, Error> {
         let start = self.at;
         self.at += 2;
@@ -58,7 +58,7 @@ impl Reader<'_> {
             Some(b'"') => '"',
             Some(b'u') => return self.unicode_escape(start),
             Some(b'0'..=b'7') => return self.octal_escape(start),
-            _ => return Err(self.bad_escape(start, "is not an escape")),
+            _ => return Err(self.bad_escape(start, "is not a valid escape sequence")),
         };
         Ok(plain)
     }
@@ -71,16 +71,16 @@ impl Reader<'_> {
                 let low = self.four_hex(start)?;
                 let pair = 0x1_0000 + ((unit - 0xd800) << 10) + (low.wrapping_sub(0xdc00) & 0x3ff);
                 let whole = (0xdc00..=0xdfff).contains(&low).then(|| char::from_u32(pair)).flatten();
-                whole.ok_or_else(|| self.bad_escape(start, "is half of a surrogate pair"))
+                whole.ok_or_else(|| self.bad_escape(start, "is an unpaired surrogate"))
             }
-            _ => char::from_u32(unit).ok_or_else(|| self.bad_escape(start, "is half of a surrogate pair")),
+            _ => char::from_u32(unit).ok_or_else(|| self.bad_escape(start, "is an unpaired surrogate")),
         }
     }
 
     fn four_hex(&mut self, start: usize) -> Result<u32, Error> {
         let digits = self.text.get(self.at..self.at + 4).filter(|text| is_hex(text));
         let Some(digits) = digits else {
-            return Err(self.bad_escape(start, "lacks four hexadecimal digits"));
+            return Err(self.bad_escape(start, "requires four hexadecimal digits"));
         };
         self.at += 4;
         Ok(u32::from_str_radix(digits, 16).expect("the digits were checked"))
@@ -90,7 +90,8 @@ impl Reader<'_> {
         let digits =
             self.bytes[start + 1..].iter().take(3).take_while(|byte| matches!(byte, b'0'..=b'7')).count();
         self.at = start + 1 + digits;
-        octal(&self.text[start + 1..self.at]).ok_or_else(|| self.bad_escape(start, "is beyond \\377"))
+        octal(&self.text[start + 1..self.at])
+            .ok_or_else(|| self.bad_escape(start, "exceeds the maximum octal escape \\377"))
     }
 
     fn bad_escape(&self, start: usize, why: &str) -> Error {
@@ -104,29 +105,28 @@ impl Reader<'_> {
             format!("`{}` in a string {why}", shown.escape_debug().to_string().replace("\\\\", "\\")),
         )
         .at(span(start, end))
-        .hint("the escapes are \\t \\r \\n \\b \\f \\\\ \\\" \\uXXXX and octal \\0 to \\377")
+        .hint("valid escape sequences are \\t \\r \\n \\b \\f \\\\ \\\" \\uXXXX and octal \\0 to \\377")
     }
 
-    /// A character; the reader stands on its backslash.
+    /// Reads a character literal, starting at its backslash.
     pub(super) fn character(&mut self) -> Result<char, Error> {
         let start = self.at;
         let Some(first) = self.text[start + 1..].chars().next() else {
-            return Err(
-                Error::new(Code::EdnUnexpectedEof, "no character follows `\\`").at(span(start, start + 1))
-            );
+            return Err(Error::new(Code::EdnUnexpectedEof, "expected a character after `\\`")
+                .at(span(start, start + 1)));
         };
         self.at = start + 1 + first.len_utf8();
         let first_ends_it = first.is_ascii() && CLASS[first as usize] == Class::Blank;
         if first_ends_it && first != ',' {
-            return Err(Error::new(Code::EdnInvalidToken, "no character follows `\\`")
+            return Err(Error::new(Code::EdnInvalidToken, "expected a character after `\\`")
                 .at(span(start, start + 1))
-                .hint("the blank characters are written \\space \\tab \\newline \\return"));
+                .hint("write whitespace characters as \\space, \\tab, \\newline or \\return"));
         }
         self.token();
         let name = &self.text[start + 1..self.at];
         character_named(name, first).ok_or_else(|| {
             let shown: String = name.chars().take(40).flat_map(char::escape_debug).collect();
-            Error::new(Code::EdnInvalidToken, format!("`\\{shown}` is not a character"))
+            Error::new(Code::EdnInvalidToken, format!("invalid character literal `\\{shown}`"))
                 .at(span(start, self.at))
         })
     }

@@ -1,4 +1,4 @@
-//! What reads, as what, with which span; what is refused, with which code; and what hostile texts cost.
+//! Tests of parsed values and spans, error codes, and the cost of hostile input.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! Making forms in programs, and asking what a form is.
+//! Constructors and accessors for forms.
 
 use std::sync::Arc;
 
@@ -32,13 +32,13 @@ impl Edn {
         Self::new(Node::Double(value))
     }
 
-    /// An integer of any size.
+    /// An arbitrary-precision integer.
     #[must_use]
     pub fn bigint(value: BigInt) -> Self {
         Self::new(Node::BigInt(Arc::new(value)))
     }
 
-    /// A decimal of any size; its scale is kept.
+    /// An arbitrary-precision decimal. Its scale is preserved.
     #[must_use]
     pub fn bigdec(value: BigDecimal) -> Self {
         Self::new(Node::BigDec(Arc::new(value)))
@@ -49,12 +49,12 @@ impl Edn {
         Self::new(Node::Str(text.into()))
     }
 
-    /// A keyword from its text without the colon: `person/name`.
+    /// A keyword, given without the leading colon: `person/name`.
     pub fn keyword(text: impl Into<Arc<str>>) -> Self {
         Self::new(Node::Keyword(Keyword::new(text)))
     }
 
-    /// A symbol from its text.
+    /// A symbol.
     pub fn symbol(text: impl Into<Arc<str>>) -> Self {
         Self::new(Node::Symbol(Symbol::new(text)))
     }
@@ -83,13 +83,13 @@ impl Edn {
         Self::new(Node::Vector(items))
     }
 
-    /// `#{…}`; the caller sees to it that no two items are equal.
+    /// `#{…}`. The caller must ensure that the items are distinct.
     #[must_use]
     pub fn set(items: Vec<Edn>) -> Self {
         Self::new(Node::Set(items))
     }
 
-    /// `{…}`; the caller sees to it that no two keys are equal.
+    /// `{…}`. The caller must ensure that the keys are distinct.
     #[must_use]
     pub fn map(entries: Vec<(Edn, Edn)>) -> Self {
         Self::new(Node::Map(entries))
@@ -106,19 +106,19 @@ impl Edn {
         matches!(self.node, Node::Nil)
     }
 
-    /// True for a form that holds forms: a list, vector, set, map or tagged form.
+    /// Whether the form contains other forms: a list, vector, set, map or tagged form.
     #[must_use]
     pub fn is_collection(&self) -> bool {
         matches!(self.node, Node::List(_) | Node::Vector(_) | Node::Set(_) | Node::Map(_) | Node::Tagged(..))
     }
 
-    /// The same form as if made by a program: without spans.
+    /// Removes all spans from the form.
     #[must_use]
     pub fn without_spans(self) -> Self {
         self.placed(&|_| Span::NONE)
     }
 
-    /// The same form with every span `by` bytes further on, as if other text stood before its own.
+    /// Shifts every span in the form forward by `by` bytes.
     #[must_use]
     pub fn moved(self, by: u32) -> Self {
         self.placed(&|span| match span.is_none() {
@@ -141,31 +141,31 @@ impl Edn {
         Edn { node, span: place(self.span) }
     }
 
-    /// The boolean it is.
+    /// The value, if the form is a boolean.
     #[must_use]
     pub fn as_bool(&self) -> Option<bool> {
         if let Node::Bool(value) = self.node { Some(value) } else { None }
     }
 
-    /// The 64-bit integer it is.
+    /// The value, if the form is a 64-bit integer.
     #[must_use]
     pub fn as_long(&self) -> Option<i64> {
         if let Node::Long(value) = self.node { Some(value) } else { None }
     }
 
-    /// The string it is.
+    /// The value, if the form is a string.
     #[must_use]
     pub fn as_str(&self) -> Option<&str> {
         if let Node::Str(text) = &self.node { Some(text) } else { None }
     }
 
-    /// The keyword it is.
+    /// The value, if the form is a keyword.
     #[must_use]
     pub fn as_keyword(&self) -> Option<&Keyword> {
         if let Node::Keyword(keyword) = &self.node { Some(keyword) } else { None }
     }
 
-    /// The symbol it is.
+    /// The value, if the form is a symbol.
     #[must_use]
     pub fn as_symbol(&self) -> Option<&Symbol> {
         if let Node::Symbol(symbol) = &self.node { Some(symbol) } else { None }
@@ -195,26 +195,26 @@ impl Edn {
         if let Node::Set(items) = &self.node { Some(items) } else { None }
     }
 
-    /// The entries of a map, as written.
+    /// The entries of a map, in source order.
     #[must_use]
     pub fn as_map(&self) -> Option<&[(Edn, Edn)]> {
         if let Node::Map(entries) = &self.node { Some(entries) } else { None }
     }
 
-    /// The tag and the form under it.
+    /// The tag and the inner form of a tagged form.
     #[must_use]
     pub fn as_tagged(&self) -> Option<(&str, &Edn)> {
         if let Node::Tagged(tag, form) = &self.node { Some((tag.as_str(), form)) } else { None }
     }
 
-    /// The value under a keyword, given without its colon, when it is a map that has it. Linear in the map's size.
+    /// Looks up a keyword, given without its colon, if the form is a map. Takes time linear in the size of the map.
     #[must_use]
     pub fn get(&self, keyword: &str) -> Option<&Edn> {
         let has_name = |key: &Edn| key.as_keyword().is_some_and(|found| found.as_str() == keyword);
         self.as_map()?.iter().find(|(key, _)| has_name(key)).map(|(_, value)| value)
     }
 
-    /// What kind of form it is, in words for messages: `a string`, `a map`.
+    /// The type of the form for use in messages, such as `a string` or `a map`.
     #[must_use]
     pub fn kind_name(&self) -> &'static str {
         match &self.node {

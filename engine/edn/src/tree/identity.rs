@@ -1,8 +1,8 @@
-//! Equality and hashing of forms, total and blind to spans, so that any form can be a map key.
+//! Equality and hashing of forms. Both are total and ignore spans, so any form can be a map key.
 //!
-//! Two forms are equal when they read as the same thing: doubles by their bits, decimals by digits and scale, `1` and
-//! `1N` apart, lists and vectors apart, maps and sets in any order. (Equality of *values* in a database is another
-//! relation and lives with them.) Comparing and hashing cost time linear in the forms' size for each level of nesting
+//! Doubles are compared by their bits, and decimals by digits and scale. `1` differs from `1N`, and a list differs from
+//! a vector. The order of entries in maps and sets is ignored. (Database values have a different equality, which is
+//! defined with them.) Comparing and hashing take time linear in the size of the forms, multiplied by the nesting depth
 //! of maps and sets.
 
 use std::collections::{HashMap, HashSet};
@@ -19,7 +19,8 @@ impl PartialEq for Edn {
 impl Eq for Edn {}
 
 impl Edn {
-    /// Whether `other` is the same form at the same places, so that errors about one point into the other's text.
+    /// Whether `other` is equal and has the same spans, so that an error about one form is also valid for the other's
+    /// source text.
     #[must_use]
     pub fn stands_as(&self, other: &Edn) -> bool {
         let pair = |(a, b): (&Edn, &Edn)| a.stands_as(b);

@@ -1,4 +1,4 @@
-//! What is written reads back equal, for any form.
+//! Round-trip tests: every printed form parses back to an equal form.
 
 use bigdecimal::BigDecimal;
 use bigdecimal::num_bigint::BigInt;

@@ -1,7 +1,8 @@
-//! Batches of rows between operators: one column a variable, constants unmaterialised, failed rows marked.
+//! The batches of rows passed between operators. A batch has one column per variable, does not materialize constants,
+//! and marks failed rows.
 //!
-//! What it is not: a relation with names; columns are found by variable number. A variable that is not bound yet, or
-//! not needed any more, is [`FrameColumn::Absent`] and costs nothing.
+//! Columns are identified by variable number, not by name. A variable that is not yet bound or no longer needed is
+//! [`FrameColumn::Absent`] and has no cost.
 
 use annals_db::{Column, DecimalColumn, PackedColumn, Value, ValueRef};
 use annals_edn::{Code, Error};
@@ -60,7 +61,7 @@ impl DataFrame {
     pub(crate) fn bound(&self, var: VarId) -> Result<&FrameColumn, Error> {
         match self.col(var) {
             FrameColumn::Absent if self.rows > 0 => {
-                Err(Error::new(Code::Internal, "a step reads a variable that no step before it has bound"))
+                Err(Error::new(Code::Internal, "a step reads a variable that no earlier step binds"))
             }
             col => Ok(col),
         }

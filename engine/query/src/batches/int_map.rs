@@ -1,4 +1,5 @@
-//! Machine words to numbers: direct addressing where the words lie close together, as entity ids do, else a hash table.
+//! A map from machine words to numbers. It uses direct addressing for dense keys such as entity ids, and a hash table
+//! otherwise.
 
 use crate::batches::key_table::{finish_hash, mix};
 use crate::batches::sharded_table::ShardedTable;

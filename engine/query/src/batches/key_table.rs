@@ -1,8 +1,8 @@
-//! Rows by key: one table under distinct, hash joins, groups and the tables of recursive rules.
+//! A table of rows by key, used for deduplication, hash joins, grouping and the tables of recursive rules.
 //!
-//! Keys are compared by *identity* (see `annals_db::value`). One or two integer columns are kept as machine words; any
-//! other key is hashed column by column, and the first row of each key is kept beside the table. Ids of keys are given
-//! in order of first appearance, so iterating by id never shows a hash order. Insertion and look-up are O(1).
+//! Keys are compared by *identity* (see `annals_db::value`). A key of one or two integer columns is stored as machine
+//! words. Any other key is hashed column by column, and its first row is stored next to the table. Key ids are assigned
+//! in order of first appearance, so iteration by id never exposes hash order. Insertion and lookup are O(1).
 
 use std::hash::{Hash, Hasher};
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! Long work in pieces: between two of them somebody is asked whether to go on.
+//! Splits long operations into pieces, and checks between pieces whether to continue.
 
 use annals_edn::Error;
 

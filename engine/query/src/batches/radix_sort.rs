@@ -1,5 +1,4 @@
-//! Sorting numbered rows by a machine word: digit by digit where the words lie close together, as ids and ranks do.
-//! O(n) then.
+//! Sorts numbered rows by one machine word. Dense keys, such as ids and ranks, are radix-sorted in O(n).
 
 /// Fewer rows are compared.
 const MIN_ROWS: usize = 256;

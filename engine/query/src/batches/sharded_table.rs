@@ -1,8 +1,8 @@
-//! A hash table that never moves all that it holds at once. An ordinary one does whenever it grows, and of millions of keys
-//! that takes longer than a query may go on once it was stopped.
+//! A hash table that never rehashes all of its entries at once. With millions of keys, a full rehash would take longer
+//! than a cancelled query is allowed to keep running.
 //!
-//! Once it is large it is many tables, which grow each for itself. They have unequal shares of the items, so that they do
-//! not grow at the same time.
+//! A large table is split into shards that grow independently. The shards receive unequal shares of the items, so they
+//! do not all grow at the same time.
 
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;

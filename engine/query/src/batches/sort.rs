@@ -1,11 +1,11 @@
-//! The canonical order: sort and distinct in one operator.
+//! Sorts rows in canonical order and removes duplicates, in one operator.
 //!
-//! Rows are sorted key by key: the first key's values become 64-bit codes that sort as the values do, ties are sorted
-//! by the next key, and so on; a value whose code is only a prefix (text) is compared in full among equals. Input that
-//! is already in order costs one pass. O(n log n) comparisons of machine words, no hash, no allocation per row.
+//! Rows are sorted one key at a time. The values of the first key are mapped to order-preserving 64-bit codes, ties are
+//! sorted by the next key, and so on. If a code is only a prefix, as for strings, ties are compared in full. Sorted
+//! input takes one pass. Otherwise the cost is O(n log n) word comparisons, with no hashing and no allocation per row.
 //!
-//! Rows that are equal by identity but print differently (decimals of another scale) lie side by side, the least in
-//! index order first, so that distinct keeps that one.
+//! Rows that are equal by identity but print differently (decimals with different scales) end up adjacent. The least in
+//! index order comes first, and deduplication keeps that one.
 
 use std::cell::RefCell;
 use std::cmp::Ordering;

@@ -1,5 +1,5 @@
-//! Texts told apart by where they lie. Joins copy a text from row to row as a view of the place it was read from, so rows
-//! of one place have one text; to hash each place once is enough where texts repeat.
+//! Identifies strings by their address. Joins copy a string between rows as a view of its original location, so rows
+//! with the same address have the same string. A repeated string then needs to be hashed only once.
 
 use annals_db::{Column, TextColumn};
 

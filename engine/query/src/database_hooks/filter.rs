@@ -1,9 +1,9 @@
-//! Database values filtered by a predicate that the database keeps.
+//! Database values filtered by a stored predicate.
 //!
-//! The predicate is named as data: a call like `(doc/visible? ?e "ana")` over the variables `?e ?a ?v ?tx ?added` of a
-//! datom and constants, or its name alone, for a call with as many of these, in this order, as it has parameters. It is
-//! asked as one query for a whole batch of datoms. `$` is the value without its filters, in the same view but for `since`;
-//! the predicate itself is the one that the value at its basis has.
+//! A filter is data. It is either a call such as `(doc/visible? ?e "ana")`, whose arguments are constants and the datom
+//! variables `?e ?a ?v ?tx ?added`, or a bare predicate name, which receives as many of these variables as it has
+//! parameters. The filter runs as one query per batch of datoms. `$` is the unfiltered database value in the same view,
+//! without `since`. The definition of the predicate is taken from the basis of the value.
 
 use std::sync::Arc;
 
@@ -23,12 +23,12 @@ const DATOM: [&str; 5] = ["?e", "?a", "?v", "?tx", "?added"];
 /// The number of a row of the batch.
 const ROW: &str = "?annals/row";
 
-/// The same value with only the datoms of which `predicate` holds. Of several filters all must hold, whatever their
-/// order and that of views.
+/// Returns a database value that contains only the datoms that satisfy `predicate`. A datom must satisfy all filters,
+/// regardless of the order in which filters and views are applied.
 ///
 /// # Errors
-/// `INVALID_VIEW` for what is no predicate of a datom, `UNKNOWN_FUNCTION`, `NOT_A_DATA_FUNCTION`, `ARGS_MISMATCH`, and
-/// what is wrong with the body. Reads of the filtered value fail where the predicate does.
+/// `INVALID_VIEW` if `predicate` is not a datom predicate, `UNKNOWN_FUNCTION`, `NOT_A_DATA_FUNCTION`, `ARGS_MISMATCH`,
+/// or an error in the function body. If the predicate fails during a read, the read fails.
 pub fn filter(db: &Db, predicate: &Edn) -> Result<Db, Error> {
     let question = FilterQuery::of(&db.present(), predicate)?;
     question.prepared(&db.unfiltered(), &no_rows())?;
@@ -66,11 +66,11 @@ impl FilterQuery {
             (Some(args), _) => args.to_vec(),
             (None, Some(stored)) => DATOM.iter().take(stored.arity()).map(|name| symbol(name)).collect(),
             (None, None) => {
-                let message = format!("no predicate is called {name} in this database");
+                let message = format!("predicate {name} does not exist in this database");
                 return Err(Error::new(Code::UnknownFunction, message)
                     .at(predicate.span)
                     .with("function", &name)
-                    .hint("only a stored predicate may stand without its arguments"));
+                    .hint("only a stored predicate can be used without arguments"));
             }
         };
         check_arguments(predicate, &args)?;
@@ -152,20 +152,22 @@ fn named(predicate: &Edn) -> Result<(Symbol, Option<&[Edn]>), Error> {
         }
         _ => of(predicate).map(|name| (name, None)),
     };
-    found.ok_or_else(|| unfit(predicate, "a filter names a predicate"))
+    found.ok_or_else(|| unfit(predicate, "a filter must be a predicate name or a predicate call"))
 }
 
 fn unfit(predicate: &Edn, message: &str) -> Error {
-    Error::new(Code::InvalidView, format!("{message}: {predicate}")).at(predicate.span).hint(
-        "write :filter my/visible?, or a call over ?e ?a ?v ?tx ?added: :filter (my/visible? ?e \"ana\")",
-    )
+    Error::new(Code::InvalidView, format!("{message}: {predicate}"))
+        .at(predicate.span)
+        .hint("write :filter my/visible?, or a call on ?e ?a ?v ?tx ?added: :filter (my/visible? ?e \"ana\")")
 }
 
 fn check_arguments(predicate: &Edn, args: &[Edn]) -> Result<(), Error> {
     for arg in args {
         let Node::Symbol(name) = &arg.node else { continue };
         if !DATOM.contains(&name.as_str()) {
-            return Err(unfit(predicate, &format!("{name} is no part of a datom")).with("argument", name));
+            return Err(
+                unfit(predicate, &format!("{name} is not a component of a datom")).with("argument", name)
+            );
         }
     }
     Ok(())

@@ -1,8 +1,8 @@
-//! Stored functions: the first kind, written in Datalog with templates (docs/design/functions.md).
+//! Stored functions written in Datalog with templates (docs/design/functions.md).
 //!
-//! What it is: the implementation of [`annals_db::Functions`]. What it is not: it finds no bodies and expands no forms,
-//! which is the business of the transaction. Called by the transactor and by speculation. It owns compiled bodies, by
-//! their text. Everything is bounded by the fuel of the call.
+//! This module implements [`annals_db::Functions`] for the transactor and for speculation. The transaction, not this
+//! module, looks up function bodies and expands forms. Compiled bodies are cached by their text. All work is bounded by
+//! the fuel of the call.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -20,7 +20,7 @@ use crate::values::datum::Datum;
 /// Compiled bodies kept; when more come, all are forgotten and the busy ones return by themselves.
 const KEPT: usize = 1024;
 
-/// Evaluates stored functions, and keeps what it compiled.
+/// Evaluates stored functions and caches their compiled form.
 #[derive(Default)]
 pub struct Datalog {
     bodies: Mutex<FxHashMap<Arc<str>, Arc<CompiledFunction>>>,
@@ -44,7 +44,7 @@ impl Functions for Datalog {
         let compiled = self.compiled(function)?;
         let body = &compiled.body;
         let FunctionKind::Transaction(transaction) = &body.kind else {
-            let message = format!("{} is no transaction function: it has no :tx", function.name);
+            let message = format!("{} is not a transaction function because it has no :tx", function.name);
             return Err(Error::new(Code::NotADataFunction, message));
         };
         check_arity(&function.name, body, call.args.len())?;
@@ -145,8 +145,8 @@ fn stand(
 fn refused(name: &Keyword, refusal: &Refusal) -> Error {
     let code = if refusal.conflict { Code::FunctionConflict } else { Code::FunctionRefused };
     let message = match &refusal.message {
-        Some(message) => format!("{name} refuses: {message}"),
-        None => format!("{name} refuses: what it requires does not hold"),
+        Some(message) => format!("{name} rejected the transaction: {message}"),
+        None => format!("{name} rejected the transaction: a requirement is not met"),
     };
     Error::new(code, message)
 }
@@ -156,7 +156,7 @@ struct FuelledFunction<'f>(&'f Fuel);
 
 impl Nested for FuelledFunction<'_> {
     fn run(&self, _: &Edn, _: &[Operand<'_>]) -> Result<Datum, Error> {
-        Err(Error::new(Code::Internal, "a built-in predicate asks no query"))
+        Err(Error::new(Code::Internal, "a built-in predicate cannot run a query"))
     }
 
     fn called(&self, calls: usize, _: usize) -> Result<(), Error> {
@@ -167,7 +167,7 @@ impl Nested for FuelledFunction<'_> {
 fn ask_built_in(name: &Symbol, call: &Call<'_>) -> Result<Edn, Error> {
     let function = crate::functions::Function::resolve(name, call.args.len())?;
     if function.reads() {
-        let message = format!("{name} reads a database, so it is no predicate by itself");
+        let message = format!("{name} reads a database, so it cannot be used directly as a predicate");
         return Err(Error::new(Code::UnknownFunction, message).with("function", name));
     }
     let args = call.args.iter().map(Datum::from_edn).collect::<Result<Vec<_>, _>>()?;

@@ -1,4 +1,4 @@
-//! The queries of stored functions at work: prepared for the schema that they run on, and run under fuel.
+//! Runs the queries of stored functions. They are prepared for the current schema and limited by fuel.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! An explanation as text, a line an operator with what belongs to it below, and as EDN.
+//! Renders an explanation as EDN, or as text with one line per operator and its details below it.
 
 use std::fmt::{self, Write};
 
@@ -154,7 +154,8 @@ fn time(nanos: f64) -> String {
 }
 
 impl Explanation {
-    /// As data: maps with keywords. Times are microseconds, estimates doubles, counts longs.
+    /// Returns the plan as maps with keyword keys. Times are in microseconds, estimates are doubles, and counts are
+    /// longs.
     #[must_use]
     pub fn to_edn(&self) -> Edn {
         let mut entries = vec![

@@ -1,4 +1,4 @@
-//! Steps in words: names of variables, what is read, what is bound.
+//! Descriptions of plan steps: variable names, the data that is read and the variables that are bound.
 
 use std::cell::RefCell;
 use std::ops::Bound;

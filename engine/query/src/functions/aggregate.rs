@@ -1,7 +1,7 @@
-//! Aggregates: one group of values to one datum.
+//! Aggregates, which reduce a group of values to one datum.
 //!
-//! Sums of doubles are exact until the end ([`exact`]), so the answer does not depend on the order of the rows. Where
-//! comparison ties values that print differently, the least in index order is shown.
+//! Sums of doubles are exact until the final rounding ([`exact`]), so the result does not depend on row order. If
+//! values compare equal but print differently, the least in index order is returned.
 
 mod exact;
 mod fixed;
@@ -28,11 +28,11 @@ use exact::Exact;
 use sums::Sums;
 
 impl Aggregate {
-    /// Aggregates the values at `rows`, which are not empty, in any order. `seed` decides `rand` and `sample`, which
-    /// draw from the group in index order.
+    /// Aggregates the values at `rows`, which must not be empty and can be in any order. `seed` determines the result
+    /// of `rand` and `sample`, which draw from the group in index order.
     ///
     /// # Errors
-    /// `FUNCTION_FAILED` for values it cannot take, `INTEGER_OVERFLOW`.
+    /// `FUNCTION_FAILED` for unsupported values, or `INTEGER_OVERFLOW`.
     pub fn apply(self, values: &DatumColumn, rows: &[u32], seed: u64) -> Result<Datum, Error> {
         self.apply_to(Group { values, rows, check: &|_| Ok(()) }, seed)
     }
@@ -40,9 +40,10 @@ impl Aggregate {
     /// The same, for as long as the group's `check` lets it go on.
     pub(crate) fn apply_to(self, group: Group<'_>, seed: u64) -> Result<Datum, Error> {
         match self {
-            Aggregate::Stored(_) => {
-                Err(Error::new(Code::Internal, "a stored aggregate is a query, not a function"))
-            }
+            Aggregate::Stored(_) => Err(Error::new(
+                Code::Internal,
+                "a stored aggregate must be run as a query, not called as a function",
+            )),
             Aggregate::Count => Ok(Datum::long(group.rows.len() as i64)),
             Aggregate::CountDistinct => Ok(Datum::long(group.distinct()?.len() as i64)),
             Aggregate::Distinct => Ok(Datum::set(group.data(&group.distinct()?))),
@@ -155,7 +156,7 @@ impl Group<'_> {
 
     fn draw(&self, n: u64, mut seed: u64) -> Result<Vec<Datum>, Error> {
         if n > MAX_DRAWN {
-            let message = format!("rand is asked for {n} values, and gives at most {MAX_DRAWN}");
+            let message = format!("rand can return at most {MAX_DRAWN} values, but {n} were requested");
             return Err(Error::new(Code::FunctionFailed, message).with("limit", MAX_DRAWN).with("seen", n));
         }
         let all = self.sorted(&[SortKey::index(0)], false)?;

@@ -1,4 +1,5 @@
-//! Calls over columns. What has no kernel ([`super::kernels`]) goes row by row through [`Function::call`].
+//! Evaluates calls on columns. A function without a kernel ([`super::kernels`]) is evaluated row by row with
+//! [`Function::call`].
 
 use annals_db::{Column, Value};
 use annals_edn::{Code, Edn, Error};
@@ -16,7 +17,7 @@ use crate::values::datum::{Datum, DatumColumn};
 type FailedRows = Vec<(u32, Error)>;
 
 impl Function {
-    /// Calls the function once a row, `rows` times.
+    /// Calls the function once for each of `rows` rows.
     #[must_use]
     pub fn eval_batch(self, args: &[Operand<'_>], rows: usize, nested: &dyn Nested) -> Evaluated {
         if let Some(column) = typed(args, rows).and_then(|args| self.eval_kernel(&args, rows)) {
@@ -28,8 +29,8 @@ impl Function {
         }
     }
 
-    /// As [`Function::eval_batch`] for predicates: the rows, ascending, for which the answer is neither nil nor
-    /// false, and the rows that failed.
+    /// Like [`Function::eval_batch`], for predicates. Returns the rows whose result is neither nil nor false, in
+    /// ascending order, and the rows that failed.
     #[must_use]
     pub fn filter_batch(
         self,
@@ -58,10 +59,10 @@ impl Function {
         (selected, errors)
     }
 
-    /// One call of a function that reads nothing.
+    /// Calls a function that does not read a database.
     ///
     /// # Errors
-    /// `FUNCTION_FAILED` and its kin.
+    /// `FUNCTION_FAILED` or a related code.
     pub fn call(self, args: &[Datum]) -> Result<Datum, Error> {
         self.call_within(args, &OutsideRuns)
     }
@@ -81,7 +82,7 @@ impl Function {
                 Eval::OfValues(eval) => eval(args),
                 Eval::OfFunctions(eval, _) => eval(args, nested),
             },
-            _ => Err(Error::new(Code::Internal, format!("{} is no pure function", self.name()))),
+            _ => Err(Error::new(Code::Internal, format!("{} is not a pure function", self.name()))),
         }
     }
 }
@@ -91,7 +92,7 @@ struct OutsideRuns;
 
 impl Nested for OutsideRuns {
     fn run(&self, _: &Edn, _: &[Operand<'_>]) -> Result<Datum, Error> {
-        Err(Error::new(Code::Internal, "a function by itself asks no query"))
+        Err(Error::new(Code::Internal, "a function cannot run a query outside an enclosing query"))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Scalar functions on the bits of longs. Shifts count modulo 64, as the hardware does.
+//! Bitwise functions on longs. Shift counts are taken modulo 64, as in hardware.
 
 use annals_edn::Error;
 

@@ -1,6 +1,9 @@
-//! What stands for a function where a function takes one. It is data, so that it can be written, given and bound: the
-//! name of a function that reads nothing; a keyword, a set, a map or a vector, which look up; or what `partial`,
-//! `comp`, `juxt` and `complement` answer, which is their call as a vector: `[partial + 1]`.
+//! The function arguments of higher-order functions. They are plain data, so they can be written in a query, passed as
+//! inputs and bound to variables.
+//!
+//! A function argument is the name of a function that does not read a database; a keyword, set, map or vector, which
+//! performs a lookup; or the result of `partial`, `comp`, `juxt` or `complement`, which is represented as the call in a
+//! vector: `[partial + 1]`.
 
 use annals_db::Value;
 use annals_edn::{Code, Edn, Error, Symbol};
@@ -61,8 +64,8 @@ impl Callee {
             Datum::Value(Value::Keyword(_)) => Ok(Callee::Key(datum.clone())),
             Datum::Set(_) | Datum::Map(_) => Ok(Callee::Held(datum.clone())),
             Datum::Value(Value::Tuple(_)) | Datum::Vector(_) => Callee::made(datum),
-            _ => Err(Error::new(Code::FunctionFailed, format!("{} is no function", show(datum)))
-                .hint("a function is given by its name; a keyword, a set or a map looks up")),
+            _ => Err(Error::new(Code::FunctionFailed, format!("{} is not a function", show(datum)))
+                .hint("pass a function name, or a keyword, set or map to use as a lookup")),
         }
     }
 
@@ -71,12 +74,12 @@ impl Callee {
         let stored = name.namespace().is_some_and(|namespace| !namespace.starts_with("clojure."));
         match Function::named(name) {
             Ok((function, _)) if function.reads() => {
-                let message = format!("{name} reads a database, so it is given to no function");
+                let message = format!("{name} reads a database, so it cannot be passed to another function");
                 Err(Error::new(Code::UnknownFunction, message).with("function", name).hint(each))
             }
             Ok((function, arity)) => Ok(Callee::Named(name.clone(), function, arity)),
             Err(error) if stored && error.code() == Code::UnknownFunction => {
-                Err(error.hint(format!("if the database holds it, {each}")))
+                Err(error.hint(format!("if it is a stored function, {each}")))
             }
             Err(error) => Err(error),
         }

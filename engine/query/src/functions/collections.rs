@@ -1,4 +1,4 @@
-//! Scalar functions that ask collections, and the commonest that make them.
+//! Scalar functions that inspect collections, and the most common collection constructors.
 
 use annals_db::Value;
 use annals_edn::{Code, Error};
@@ -78,7 +78,7 @@ pub(super) fn nth(args: &[Datum]) -> CallResult {
         (Some(item), _) => Ok(item),
         (None, None) if args[0] == Datum::Nil => Ok(Datum::Nil),
         (None, Some(default)) => Ok(default.clone()),
-        (None, None) => Err(wrong("nth", "a collection and a position in it", &args[1])),
+        (None, None) => Err(wrong("nth", "a collection and a valid index", &args[1])),
     }
 }
 
@@ -195,12 +195,15 @@ pub(super) fn range(args: &[Datum]) -> CallResult {
         [end] => (0, end, 1),
         [start, end] => (start, end, 1),
         [start, end, step] if step != 0 => (start, end, step),
-        _ => return Err(wrong("range", "a step other than 0", &args[2])),
+        _ => return Err(wrong("range", "a nonzero step", &args[2])),
     };
     let count = (i128::from(end) - i128::from(start) + i128::from(step) - i128::from(step.signum()))
         / i128::from(step);
     if count > i128::from(MAX_RANGE) {
-        return Err(Error::new(Code::FunctionFailed, format!("a range has at most {MAX_RANGE} elements")));
+        return Err(Error::new(
+            Code::FunctionFailed,
+            format!("range can return at most {MAX_RANGE} elements"),
+        ));
     }
     Ok(Datum::vector((0..count.max(0) as i64).map(|at| Datum::long(start + at * step)).collect()))
 }

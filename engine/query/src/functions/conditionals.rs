@@ -1,4 +1,5 @@
-//! `if`, `and`, `or` and their relatives as functions. Their arguments are values already, so nothing short-circuits.
+//! `if`, `and`, `or` and related forms as functions. Their arguments are already evaluated, so they do not
+//! short-circuit.
 
 use annals_edn::{Code, Error};
 

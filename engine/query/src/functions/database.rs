@@ -1,4 +1,4 @@
-//! Functions that read: `get-else`, `get-some`, `missing?`, nested `q`, those that name entities, and those of the log.
+//! Functions that read a database: `get-else`, `get-some`, `missing?`, nested `q`, entity resolution and log access.
 
 use std::sync::Arc;
 
@@ -128,15 +128,18 @@ fn one(
         Function::Identify(role) => {
             Ok(identify::found(database(function, operands)?, role, &args[1])?.into())
         }
-        _ => Err(Error::new(Code::Unsupported, format!("{} is not offered", function.name()))),
+        _ => Err(Error::new(Code::Unsupported, format!("{} is not supported", function.name()))),
     }
 }
 
 fn database<'a>(function: Function, operands: &[Operand<'a>]) -> Result<&'a Db, Error> {
     match operands.first() {
         Some(Operand::Db(db)) => Ok(db),
-        _ => Err(Error::new(Code::InvalidDataSource, format!("{} reads a database", function.name()))
-            .hint(format!("write ({} $ …)", function.name()))),
+        _ => Err(Error::new(
+            Code::InvalidDataSource,
+            format!("{} requires a database argument", function.name()),
+        )
+        .hint(format!("write ({} $ …)", function.name()))),
     }
 }
 
@@ -164,9 +167,9 @@ fn one_valued(db: &Db, attribute: &Datum) -> Result<Arc<Attribute>, Error> {
     match attribute.cardinality {
         Cardinality::One => Ok(attribute),
         Cardinality::Many => {
-            let message = format!("{} has many values", attribute.ident);
+            let message = format!("attribute {} has cardinality many", attribute.ident);
             Err(Error::new(Code::FunctionFailed, message)
-                .hint("get-else and get-some take attributes of one value"))
+                .hint("use get-else and get-some only with attributes of cardinality one"))
         }
     }
 }
@@ -181,7 +184,8 @@ fn get_else(db: &Db, e: &Datum, attribute: &Datum, default: &Datum) -> Result<Da
 }
 
 fn nil_default() -> Error {
-    Error::new(Code::FunctionFailed, "nil is no default").hint("use missing?, or another default")
+    Error::new(Code::FunctionFailed, "the default value cannot be nil")
+        .hint("use another default value, or use missing?")
 }
 
 /// `get-else` of one attribute over a column of ids, in one pass over the index.
@@ -288,7 +292,7 @@ fn query(operands: &[Operand<'_>], row: usize, args: &[Datum], nested: &dyn Nest
     let form = match operands.first() {
         Some(Operand::Form(form)) => *form,
         Some(Operand::Db(_) | Operand::Relation(_)) | None => {
-            return Err(Error::new(Code::InvalidQuery, "the first argument of q is a query")
+            return Err(Error::new(Code::InvalidQuery, "the first argument of q must be a query")
                 .hint("write (q [:find …] $)"));
         }
         Some(Operand::Column(_) | Operand::Const(_)) => {
@@ -324,7 +328,7 @@ fn tx_ids(db: &Db, start: &Datum, end: &Datum) -> Result<Datum, Error> {
     let (start, end) = (point("tx-ids", db, start, T(1))?, point("tx-ids", db, end, past)?);
     let (start, end) = db.log_range(start, end);
     if end.0.saturating_sub(start.0) > MAX_LOG_TRANSACTIONS as u64 {
-        let message = format!("a call of tx-ids reads at most {MAX_LOG_TRANSACTIONS} transactions");
+        let message = format!("tx-ids can read at most {MAX_LOG_TRANSACTIONS} transactions per call");
         return Err(Error::new(Code::FunctionFailed, message));
     }
     let ids = (start.0.max(1)..end.0).map(|t| Datum::Value(Value::Ref(EntityId::of_tx(T(t)))));

@@ -117,7 +117,7 @@ pub(super) fn value_of(args: &[Datum]) -> CallResult {
         [Datum::Value(Value::Long(digits)), scale] => {
             result(BigDecimal::new((*digits).into(), scale_argument(NAME, scale)?))
         }
-        [digits, _] => Err(wrong(NAME, "a long before a scale", digits)),
+        [digits, _] => Err(wrong(NAME, "a long when a scale is given", digits)),
         _ => convert(NAME, &args[0], printed),
     }
 }
@@ -228,7 +228,7 @@ pub(super) fn move_point(function: &str, direction: i64, args: &[Datum]) -> Call
 pub(super) fn exactly(function: &str, convert: fn(&[Datum]) -> CallResult, args: &[Datum]) -> CallResult {
     match operand(function, &args[0])?.is_integer() {
         true => convert(args),
-        false => Err(wrong(function, "a decimal without a fraction", &args[0])),
+        false => Err(wrong(function, "a decimal without a fractional part", &args[0])),
     }
 }
 

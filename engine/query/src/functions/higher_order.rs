@@ -1,4 +1,5 @@
-//! Functions that take functions. What is a lazy sequence elsewhere is a vector here, so all of it is counted at once.
+//! Higher-order functions. They return vectors where Clojure returns lazy sequences, so the whole result is counted at
+//! once.
 
 use annals_edn::Error;
 
@@ -193,7 +194,7 @@ fn descends(name: &str, comparator: &Datum) -> Result<bool, Error> {
             Ok(matches!(by, Comparison::Greater | Comparison::GreaterOrEqual))
         }
         Callee::Named(_, function, _) if function.name() == "compare" => Ok(false),
-        _ => Err(wrong(name, "< or > to sort by", comparator)),
+        _ => Err(wrong(name, "< or > as the comparator", comparator)),
     }
 }
 

@@ -1,7 +1,7 @@
-//! Regular expressions as Java reads them, in the syntax of the crate that matches them.
+//! Translates Java regular expressions to the syntax of the `regex` crate.
 //!
-//! `\w \d \s` and the classes of POSIX hold ASCII alone, `(?i)` ignores the case of A to Z alone, `.` ends at every kind
-//! of line end. `(?u)` and `(?U)` ask for the case, and for the classes, of all letters.
+//! As in Java, `\w \d \s` and the POSIX classes match only ASCII, `(?i)` ignores case only for A to Z, and `.` does not
+//! match any line terminator. `(?u)` enables Unicode case folding, and `(?U)` enables Unicode classes.
 
 use std::convert::Infallible;
 

@@ -1,7 +1,7 @@
-//! Calls on whole typed columns, without a value a row.
+//! Vectorized calls on typed columns, which avoid creating a value per row.
 //!
-//! A kernel answers for all rows or not at all. Where one row would fail, give nil or not fit its word, the batch is
-//! called row by row, so answers and errors are defined in one place only.
+//! A kernel handles either all rows or none. If any row would fail, return nil or overflow, the batch is evaluated row
+//! by row, so results and errors are defined in only one place.
 
 mod numbers;
 mod texts;

@@ -32,7 +32,7 @@ pub(super) fn add_entry(function: &str, all: &mut Vec<(Datum, Datum)>, entry: &D
     }
     match entry.items().as_deref() {
         Some([key, value]) => all.push((key.clone(), value.clone())),
-        _ => return Err(wrong(function, "pairs for a map", entry)),
+        _ => return Err(wrong(function, "key-value pairs for a map", entry)),
     }
     Ok(())
 }
@@ -76,7 +76,7 @@ fn assoc_vector(mut all: Vec<Datum>, args: &[Datum]) -> CallResult {
             (Datum::Value(Value::Long(n)), Some(_)) => usize::try_from(*n).ok().filter(|at| *at <= all.len()),
             _ => None,
         };
-        match at.ok_or_else(|| wrong("assoc", "positions and values for a vector", &pair[0]))? {
+        match at.ok_or_else(|| wrong("assoc", "valid indexes and values for a vector", &pair[0]))? {
             at if at == all.len() => all.push(pair[1].clone()),
             at => all[at] = pair[1].clone(),
         }

@@ -1,5 +1,5 @@
-//! Methods of Java's dates and texts that queries for Datomic call, where no function of Clojure does the same, and the
-//! parts of an instant. All in UTC.
+//! Java date and string methods that Datomic queries call and that have no Clojure equivalent, and accessors for the
+//! fields of an instant. All times are in UTC.
 
 use annals_db::{EntityId, Partition, T, Value};
 use annals_edn::{Error, instant};
@@ -107,7 +107,7 @@ pub(super) fn compare_any(args: &[Datum]) -> CallResult {
 pub(super) fn compare_to(args: &[Datum]) -> CallResult {
     match (&args[0], &args[1]) {
         (Datum::Value(x), Datum::Value(y)) if x.value_type() == y.value_type() => compare_any(args),
-        (x, y) => Err(wrong(".compareTo", &format!("a value of the type of {}", show(x)), y)),
+        (x, y) => Err(wrong(".compareTo", &format!("a value of the same type as {}", show(x)), y)),
     }
 }
 

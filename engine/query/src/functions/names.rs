@@ -1,4 +1,4 @@
-//! What the symbols of calls and aggregates mean, and how many arguments they take.
+//! Resolves the names of functions and aggregates, and checks their arity.
 
 use annals_edn::suggest::nearest;
 use annals_edn::{Code, Error, Symbol};
@@ -68,10 +68,10 @@ const CHANGE: [&str; 9] = [
 ];
 
 impl Function {
-    /// The function of that name, called with so many arguments.
+    /// Resolves a function by name and number of arguments.
     ///
     /// # Errors
-    /// `UNKNOWN_FUNCTION` with the nearest name; `ARGS_MISMATCH`; `UNSUPPORTED` for `fulltext`.
+    /// `UNKNOWN_FUNCTION` with the most similar name, `ARGS_MISMATCH`, or `UNSUPPORTED` for `fulltext`.
     pub fn resolve(name: &Symbol, args: usize) -> Result<Function, Error> {
         // Without an argument this constructor reads the clock.
         if args == 0 && name.as_str() == "java.util.Date." {
@@ -86,7 +86,7 @@ impl Function {
     pub(super) fn named(name: &Symbol) -> Result<(Function, Arity), Error> {
         let plain = plain(name.as_str());
         if plain == "fulltext" {
-            return Err(Error::new(Code::Unsupported, "fulltext search is not offered")
+            return Err(Error::new(Code::Unsupported, "fulltext search is not supported")
                 .hint("use re-find or clojure.string/includes? on the attribute"));
         }
         special(plain)
@@ -94,7 +94,7 @@ impl Function {
             .ok_or_else(|| unknown(name, plain))
     }
 
-    /// Whether a function stands in that position of so many arguments.
+    /// Whether the argument at `position` is a function, in a call with `args` arguments.
     #[must_use]
     pub fn takes_function(self, position: usize, args: usize) -> bool {
         match self {
@@ -105,7 +105,7 @@ impl Function {
         }
     }
 
-    /// Whether the constant in that position decides what is read, and so belongs to the shape of a plan.
+    /// Whether a constant at `position` determines what is read, and is therefore part of the shape of a plan.
     #[must_use]
     pub fn decides_plan(self, position: usize) -> bool {
         match self {
@@ -116,7 +116,7 @@ impl Function {
         }
     }
 
-    /// Whether it reads a database or runs a query: then its arguments may be sources.
+    /// Whether the function reads a database or runs a query. Only such functions accept data sources as arguments.
     #[must_use]
     pub fn reads(self) -> bool {
         matches!(
@@ -136,7 +136,7 @@ impl Function {
         )
     }
 
-    /// Its name as written without a namespace.
+    /// The name of the function, without a namespace.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -164,11 +164,9 @@ pub(super) fn plain(name: &str) -> &str {
 }
 
 fn unknown(name: &Symbol, plain: &str) -> Error {
-    let error =
-        Error::new(Code::UnknownFunction, format!("no function is named {name}")).with("function", name);
+    let error = Error::new(Code::UnknownFunction, format!("unknown function {name}")).with("function", name);
     if CHANGE.contains(&plain) {
-        return error
-            .hint("a query answers the same whenever it is asked: give the time or the id as an input");
+        return error.hint("queries are deterministic; pass the time or the id as an input");
     }
     if Aggregate::is_named(name) {
         return error.hint(Aggregate::placement_hint(name));
@@ -180,7 +178,7 @@ fn unknown(name: &Symbol, plain: &str) -> Error {
     };
     match near {
         Some(near) => error.hint(format!("did you mean {near}?")),
-        None => error.hint("docs/query-functions.md lists what queries may call"),
+        None => error.hint("see docs/query-functions.md for the available functions"),
     }
 }
 
@@ -218,7 +216,7 @@ fn mismatch(name: &Symbol, (least, most): Arity, args: usize) -> Error {
     };
     Error::new(Code::ArgsMismatch, format!("{name} takes {takes}, not {args}"))
         .with("function", name)
-        .hint(format!("call {name} with {takes}; docs/query-functions.md says what each is"))
+        .hint(format!("call {name} with {takes}; see docs/query-functions.md"))
 }
 
 impl Aggregate {
@@ -236,10 +234,10 @@ impl Aggregate {
         )
     }
 
-    /// The aggregate of that name, with or without a number before the variable.
+    /// Resolves an aggregate by name, with an optional count before the variable.
     ///
     /// # Errors
-    /// `INVALID_AGGREGATE` with the nearest name; `ARGS_MISMATCH`.
+    /// `INVALID_AGGREGATE` with the most similar name, or `ARGS_MISMATCH`.
     pub fn resolve(name: &Symbol, number: Option<u64>) -> Result<Aggregate, Error> {
         let plain = plain(name.as_str());
         Ok(match (plain, number) {
@@ -266,14 +264,15 @@ impl Aggregate {
 }
 
 fn unknown_aggregate(name: &Symbol, plain: &str) -> Error {
-    let error = Error::new(Code::InvalidAggregate, format!("no aggregate is named {name}"));
+    let error = Error::new(Code::InvalidAggregate, format!("unknown aggregate {name}"));
     let error = error.with("aggregate", name);
     if Function::named(name).is_ok() {
-        return error
-            .hint(format!("{name} is a function: bind its result in :where, [({name} …) ?y], and find ?y"));
+        return error.hint(format!(
+            "{name} is a function; bind its result in :where with [({name} …) ?y], then use ?y in :find"
+        ));
     }
     match nearest(plain, AGGREGATES.iter().copied().chain(["sample", "pull"])) {
         Some(near) => error.hint(format!("did you mean {near}?")),
-        None => error.hint(format!("the aggregates are {} sample", AGGREGATES.join(" "))),
+        None => error.hint(format!("the available aggregates are {} sample", AGGREGATES.join(" "))),
     }
 }

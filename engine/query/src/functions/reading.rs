@@ -1,4 +1,4 @@
-//! Scalar functions between text and values: parsing, printing, reading.
+//! Scalar functions that convert between strings and values: parsing, printing and reading.
 
 use annals_db::Value;
 use annals_edn::{Code, Error, Node};
@@ -47,7 +47,7 @@ fn required(function: &str, args: &[Datum], parse: fn(&[Datum]) -> CallResult) -
     match parse(args)? {
         Datum::Nil => {
             let message = format!(
-                "{function} takes the text of a number, not {}",
+                "{function} takes a string that contains a number, not {}",
                 crate::values::datum::show(&args[0])
             );
             Err(Error::new(Code::FunctionFailed, message))

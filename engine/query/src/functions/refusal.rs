@@ -1,4 +1,4 @@
-//! How functions refuse what they are given.
+//! The size limits of function results, and the errors for invalid arguments.
 
 use annals_db::identify::MAX_DECIMAL_DIGITS;
 use annals_edn::{Code, Error};
@@ -24,7 +24,7 @@ pub(super) fn wrong(function: &str, wanted: &str, datum: &Datum) -> Error {
 
 /// `FUNCTION_FAILED`: the answer would take so much memory that a few more calls would fill it.
 pub(super) fn too_large() -> Error {
-    Error::new(Code::FunctionFailed, "the result of the function is too large")
+    Error::new(Code::FunctionFailed, "the function result exceeds the size limit")
         .with(
             "limit",
             format!(

@@ -1,4 +1,5 @@
-//! Regular expressions, in time linear in the text. One is `#"…"`, what `re-pattern` makes, or a string.
+//! Regular expression functions, which match in linear time. A pattern is a `#"…"` literal, a result of `re-pattern`,
+//! or a string.
 
 use std::cell::RefCell;
 
@@ -50,7 +51,7 @@ fn compile(pattern: &str, whole: bool) -> Result<Regex, Error> {
         translated = format!(r"\A(?:{translated})\z");
     }
     RegexBuilder::new(&translated).size_limit(MAX_COMPILED_BYTES).build().map_err(|error| match error {
-        regex::Error::CompiledTooBig(_) => invalid(pattern, "it is too large"),
+        regex::Error::CompiledTooBig(_) => invalid(pattern, "pattern is too large"),
         other => {
             let text = other.to_string();
             invalid(pattern, text.lines().last().unwrap_or_default().trim_start_matches("error: "))
@@ -62,7 +63,9 @@ fn invalid(pattern: &str, reason: &str) -> Error {
     let error = Error::new(Code::FunctionFailed, format!("invalid regular expression: {reason}"));
     let error = error.with("pattern", pattern);
     match reason.contains("not supported") {
-        true => error.hint("back-references and look-around are not offered: matching takes linear time"),
+        true => {
+            error.hint("backreferences and lookaround are not supported, so that matching takes linear time")
+        }
         false => error,
     }
 }
@@ -224,10 +227,10 @@ fn group(text: &str, regex: &Regex) -> Option<(usize, usize)> {
 }
 
 fn no_group(text: &str, regex: &Regex) -> Error {
-    let message = format!("a dollar sign in {text:?} names no group of the regular expression");
+    let message = format!("a dollar sign in {text:?} does not refer to a group of the regular expression");
     Error::new(Code::FunctionFailed, message)
         .with("groups", regex.captures_len() - 1)
-        .hint(r"groups are $1 and ${name}, the whole match is $0; a dollar sign is \$")
+        .hint(r"write $1 or ${name} for a group, $0 for the whole match, and \$ for a literal dollar sign")
 }
 
 /// Without a limit, or with 0, empty parts at the end are dropped; a limit above 0 is the most parts, one below 0 none.
@@ -236,7 +239,7 @@ pub(super) fn split(args: &[Datum]) -> CallResult {
     let limit = match args.get(2) {
         None => 0,
         Some(Datum::Value(Value::Long(n))) => *n,
-        Some(datum) => return Err(wrong("split", "a whole number of parts", datum)),
+        Some(datum) => return Err(wrong("split", "an integer limit", datum)),
     };
     compiled(pattern, false, |regex| {
         let mut parts = parts(regex, whole, usize::try_from(limit).ok().filter(|most| *most > 0));

@@ -1,4 +1,4 @@
-//! The table of scalar functions: name, number of arguments, what is called. One line a function.
+//! The table of scalar functions, one per line: name, arity and implementation.
 
 use std::cmp::Ordering;
 

@@ -1,4 +1,4 @@
-//! Scalar functions that make one sequence of others. What is a lazy sequence elsewhere is a vector here.
+//! Scalar functions that transform sequences. They return vectors where Clojure returns lazy sequences.
 
 use annals_db::Value;
 use annals_edn::{Code, Error};
@@ -92,7 +92,7 @@ pub(super) fn drop_last(args: &[Datum]) -> CallResult {
 /// A size of at least one.
 fn size(function: &str, datum: &Datum) -> Result<usize, Error> {
     let found = how_many(datum).filter(|size| *size > 0);
-    found.ok_or_else(|| wrong(function, "a number above 0 and a collection", datum))
+    found.ok_or_else(|| wrong(function, "a positive number and a collection", datum))
 }
 
 pub(super) fn take_nth(args: &[Datum]) -> CallResult {
@@ -103,7 +103,7 @@ pub(super) fn take_nth(args: &[Datum]) -> CallResult {
 pub(super) fn repeat(args: &[Datum]) -> CallResult {
     let count = counted("repeat", &args[0])?;
     if count > MAX_RANGE as usize {
-        let message = format!("repeat makes at most {MAX_RANGE} elements");
+        let message = format!("repeat can return at most {MAX_RANGE} elements");
         return Err(Error::new(Code::FunctionFailed, message));
     }
     Ok(Datum::vector(vec![args[1].clone(); count]))
@@ -164,7 +164,7 @@ pub(super) fn subvec(args: &[Datum]) -> CallResult {
         (Some(start), Some(end)) if start <= end && end <= all.len() => {
             Ok(Datum::vector(all[start..end].to_vec()))
         }
-        _ => Err(wrong("subvec", "positions in the vector", &args[1])),
+        _ => Err(wrong("subvec", "indexes within the vector", &args[1])),
     }
 }
 
@@ -176,7 +176,7 @@ pub(super) fn pop(args: &[Datum]) -> CallResult {
     let mut all = vector_items("pop", &args[0])?;
     match all.pop() {
         Some(_) => Ok(Datum::vector(all)),
-        None => Err(wrong("pop", "a vector with elements", &args[0])),
+        None => Err(wrong("pop", "a non-empty vector", &args[0])),
     }
 }
 

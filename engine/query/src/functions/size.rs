@@ -1,4 +1,4 @@
-//! How much functions may make: one answer, and all that are held at a time.
+//! Size limits for a single function result, and for all results held at one time.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Functions and aggregates called with written values.
+//! Tests of functions and aggregates on literal values.
 
 mod columns;
 

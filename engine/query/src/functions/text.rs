@@ -1,4 +1,4 @@
-//! Scalar functions on text and names. Positions in text are characters (code points).
+//! Scalar functions on strings and names. String positions count characters (code points).
 
 use std::fmt::{Debug, LowerExp};
 use std::sync::Arc;
@@ -157,13 +157,13 @@ pub(super) fn subs(args: &[Datum]) -> CallResult {
     let whole = text("subs", &args[0])?;
     let index = |datum: &Datum| match datum {
         Datum::Value(Value::Long(n)) if *n >= 0 => Ok(*n as usize),
-        _ => Err(wrong("subs", "positions in the string", datum)),
+        _ => Err(wrong("subs", "indexes within the string", datum)),
     };
     let start = index(&args[1])?;
     let len = whole.chars().count();
     let end = args.get(2).map_or(Ok(len), index)?;
     if start > end || end > len {
-        return Err(wrong("subs", "positions in the string", args.last().expect("subs has arguments")));
+        return Err(wrong("subs", "indexes within the string", args.last().expect("subs has arguments")));
     }
     Ok(Datum::text(&whole.chars().skip(start).take(end - start).collect::<String>()))
 }
@@ -310,7 +310,7 @@ pub(super) fn index_of(args: &[Datum]) -> CallResult {
     let from = match args.get(2) {
         None => 0,
         Some(Datum::Value(Value::Long(n))) => usize::try_from(*n).unwrap_or(0),
-        Some(datum) => return Err(wrong("index-of", "a position in the string", datum)),
+        Some(datum) => return Err(wrong("index-of", "an index within the string", datum)),
     };
     let start = whole.char_indices().map(|(at, _)| at).chain([whole.len()]).nth(from);
     let found = start.and_then(|start| whole[start..].find(part).map(|at| at + start));

@@ -1,4 +1,4 @@
-//! Text that functions make of pieces.
+//! A builder for the strings that functions return.
 
 use annals_edn::Error;
 

@@ -1,9 +1,9 @@
-//! The logical form that plans are searched in: conjunctions of nodes over numbered variables.
+//! The logical form of a query: conjunctions of nodes over numbered variables.
 //!
-//! Made by [`lower`] from a checked query: constants are variables whose value binding knows, rules that do not recurse
-//! are gone (their bodies stand in their callers), attributes are resolved against the schema. No literal is left, so
-//! one logical form serves every query of its shape. [`equality_joins`] and [`extremum`] rewrite it; [`point_query`] and
-//! [`transitive_closure`] recognise forms that have a plan of their own.
+//! [`lower`] builds it from a validated query. Constants become variables whose values are supplied at bind time,
+//! non-recursive rules are inlined, and attributes are resolved against the schema. No literals remain, so one logical
+//! form serves all queries of the same shape. [`equality_joins`] and [`extremum`] rewrite it. [`point_query`] and
+//! [`transitive_closure`] recognize forms that have specialized plans.
 
 pub(crate) mod equality_joins;
 pub(crate) mod extremum;

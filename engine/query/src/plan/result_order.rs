@@ -1,4 +1,4 @@
-//! In which order the result is wanted, and whether a scan can deliver it.
+//! Determines the required order of the result, and whether a scan can produce it.
 
 use annals_db::ValueType;
 

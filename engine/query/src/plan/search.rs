@@ -1,11 +1,10 @@
-//! The search for a plan: the cheapest order of nodes, by estimated cost.
+//! Searches for the order of nodes with the lowest estimated cost.
 //!
-//! Partial orders grow by one node at a time ([`partial_order`]); of those that hold the same nodes only the cheapest
-//! goes on, and of all of one length only the most promising. For up to eight patterns or so nothing is lost that way
-//! (it is the dynamic programme over sets of nodes); for more it is a beam, and beyond 64 nodes it takes the most
-//! promising node each time. The order in which clauses were written only breaks ties. A scan that delivers the order
-//! of the result saves the sort and is priced so. With a seed the search picks at random among all valid ways: tests
-//! run such plans and expect the same bytes.
+//! Partial orders are extended one node at a time ([`partial_order`]). The search keeps only the cheapest order for
+//! each set of nodes, and only the most promising orders of each length. This is exact dynamic programming for up to
+//! about eight patterns, a beam search for more, and a greedy search beyond 64 nodes. The written order of the clauses
+//! only breaks ties. A scan that produces the result order avoids a sort, and its cost reflects that. Given a seed, the
+//! search chooses randomly among all valid plans. Tests run such plans and expect identical output.
 
 pub(crate) mod cost;
 mod partial_order;
@@ -383,5 +382,8 @@ impl Frontier {
 }
 
 fn stuck() -> Error {
-    Error::new(Code::InsufficientBinding, "no order of the clauses binds every variable before it is needed")
+    Error::new(
+        Code::InsufficientBinding,
+        "the clauses cannot be ordered so that every variable is bound before it is used",
+    )
 }

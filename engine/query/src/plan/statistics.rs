@@ -1,9 +1,10 @@
-//! How many rows a pattern has: counted ranges, which cost O(log n) and read no leaf, and distinct entities and values
-//! of an attribute, from the root's statistics and evenly spread places of novelty. What a value or bounds leave of an
-//! attribute that AVET does not hold is told from some of its values ([`value_sample`]).
+//! Cardinality estimates for patterns. Index ranges are counted in O(log n) without reading leaves. The numbers of
+//! distinct entities and values of an attribute come from the root's statistics and from evenly spaced samples of
+//! novelty. For an attribute that is not in AVET, the selectivity of a value or range is estimated from a sample
+//! ([`value_sample`]).
 //!
-//! Every range that was asked for is remembered, so that the next run of the same query can count them again and take
-//! another plan only when an order of magnitude changed.
+//! Every counted range is recorded. The next run of the query counts these ranges again, and is replanned only if a
+//! count has changed by an order of magnitude.
 
 pub(crate) mod value_sample;
 

@@ -1,11 +1,11 @@
-//! The physical form: pipelines of steps over batches of rows.
+//! The physical plan: pipelines of steps that process batches of rows.
 //!
-//! A pipeline takes seed rows (one row of constants for the whole query) and passes them through its steps; every
-//! step keeps the order of its input, so that what the first scan delivers in order arrives in order. Steps may own
-//! pipelines: the build side of a hash join, the body of a not, the branches of an or, the rules of a fixpoint.
+//! A pipeline passes seed rows through its steps. For the whole query, the seed is one row of constants. Every step
+//! preserves the order of its input, so the order of the first scan is the order of the output. Steps can contain
+//! pipelines: the build side of a hash join, the body of a `not`, the branches of an `or` and the rules of a fixpoint.
 //!
-//! Reading order: [`build`] steps from an order of nodes, [`distinctness`] proofs that no row repeats, [`magic_sets`]
-//! and [`tail_recursion`] recursive rules.
+//! Reading order: [`build`] (steps from an order of nodes), [`distinctness`] (proofs that rows are distinct), and
+//! [`magic_sets`] and [`tail_recursion`] (recursive rules).
 
 mod build;
 mod distinctness;

@@ -1,4 +1,4 @@
-//! A whole answer at once.
+//! Runs a query and returns its complete result.
 
 use annals_edn::{Edn, Error};
 
@@ -7,10 +7,10 @@ pub use crate::result::shaper::Shaper;
 use crate::run::budget::QueryCtx;
 use crate::values::argument::Argument;
 
-/// Runs a query to its end and shapes the whole answer.
+/// Runs a query to completion and returns its result in the shape that `:find` specifies.
 ///
 /// # Errors
-/// Those of the run, and of pulls.
+/// Errors from execution and pulls.
 pub fn answer<'a>(prepared: &'a Prepared, args: &'a [Argument], ctx: QueryCtx<'a>) -> Result<Edn, Error> {
     let mut shaper = Shaper::new(prepared.checked(), args)?.cancelled_by(ctx.cancel);
     let mut rows = prepared.run(args, ctx)?;

@@ -1,4 +1,4 @@
-//! Arguments to what a run works with: sources, the value of each fixed variable, the rows of inputs.
+//! Binds arguments for a run: data sources, the values of fixed variables, and the rows of inputs.
 
 use std::sync::Arc;
 
@@ -164,19 +164,19 @@ fn pattern_constants(query: &Query, db: &Db, pattern: &Pattern) -> Result<(), Er
 }
 
 fn missing(input: usize) -> Error {
-    Error::new(Code::TooFewInputs, format!("input {} has no argument", input + 1))
+    Error::new(Code::TooFewInputs, format!("missing argument for input {}", input + 1))
 }
 
 /// An argument as a value.
 pub(crate) fn datum(argument: &Argument) -> Result<Datum, Error> {
     match argument {
         Argument::Data(datum) if holds_failure(datum) => {
-            Err(Error::new(Code::ArgsMismatch, "an input is the result of a call that failed"))
+            Err(Error::new(Code::ArgsMismatch, "an input is the result of a failed call"))
         }
         Argument::Data(datum) => Ok(datum.clone()),
         Argument::Form(form) => Datum::from_edn(form),
         Argument::Db(_) | Argument::Events(..) | Argument::Transactions(..) => {
-            Err(Error::new(Code::ArgsMismatch, "a database is given where the query binds a value"))
+            Err(Error::new(Code::ArgsMismatch, "a database was passed for an input that expects a value"))
         }
     }
 }
@@ -305,7 +305,7 @@ impl Binder<'_, '_> {
         }
         let given = self.argument(form.input)?;
         let refuse = || {
-            let message = format!("input {} is no collection", form.input + 1);
+            let message = format!("input {} is not a collection", form.input + 1);
             Error::new(Code::ArgsMismatch, message)
         };
         let mut rows: Vec<Vec<Datum>> = Vec::new();
@@ -365,7 +365,10 @@ impl Binder<'_, '_> {
 }
 
 fn short(input: usize, len: usize) -> Error {
-    Error::new(Code::ArgsMismatch, format!("input {} has a tuple of {len}, which is too short", input + 1))
+    Error::new(
+        Code::ArgsMismatch,
+        format!("input {} contains a tuple of length {len}, which is too short for its binding", input + 1),
+    )
 }
 
 /// The least text after all that begin with `prefix`: its last character that has a next one is replaced by that.

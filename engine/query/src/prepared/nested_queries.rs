@@ -1,8 +1,8 @@
 //! Nested queries: `[(q '[:find …] $ ?x) ?result]`.
 //!
-//! What a call is asked is numbered and answered once in a run. Of the rest as much as can is asked at once
-//! ([`at_once`]) and finds the same so ([`value_places`]); where something fails, halves of it are, down to the one
-//! that fails by itself.
+//! Each distinct argument tuple of a call is numbered and evaluated once per run. New tuples are evaluated in one batch
+//! ([`at_once`]) if that gives the same results ([`value_places`]). A batch that fails is bisected until the failing
+//! tuple is found.
 
 mod allowance;
 mod answers;
@@ -73,7 +73,7 @@ impl NestingGuard {
     fn enter() -> Result<NestingGuard, Error> {
         let depth = DEPTH.get() + 1;
         if depth > MAX_NESTED {
-            let message = format!("queries are nested more than {MAX_NESTED} deep");
+            let message = format!("nested queries exceed the maximum depth of {MAX_NESTED}");
             return Err(Error::new(Code::QueryTooComplex, message).with("limit", MAX_NESTED));
         }
         DEPTH.set(depth);

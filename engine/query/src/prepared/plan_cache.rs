@@ -1,7 +1,7 @@
-//! The plans that a prepared query keeps, by the order of magnitude of each range that the planner counted.
+//! The plan cache of a prepared query, keyed by the order of magnitude of each range that the planner counted.
 //!
-//! Read by every run, without a lock; written when a new plan was made. Ranges without a parameter are counted once for
-//! each state of the databases, the others for each run.
+//! Every run reads the cache without a lock, and it is written only when a new plan is created. Ranges without
+//! parameters are counted once per database state, and the others once per run.
 
 use std::sync::Arc;
 

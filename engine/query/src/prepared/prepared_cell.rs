@@ -1,4 +1,4 @@
-//! Queries prepared when they are first needed, and kept for as long as they fit what they are asked.
+//! Queries that are prepared on first use, and reused for as long as they are valid for their arguments.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -10,14 +10,14 @@ use crate::values::argument::Argument;
 /// The most queries that one cell keeps.
 const MOST: usize = 8;
 
-/// The queries that were prepared last, and what their owner notes about them.
+/// A cache of the most recently prepared queries, each with a note from its owner.
 pub struct PreparedCell<Note = ()>(Mutex<Vec<Arc<PreparedWithNote<Note>>>>);
 
 /// A prepared query and its owner's note.
 pub struct PreparedWithNote<Note> {
-    /// the query
+    /// The prepared query.
     pub prepared: Arc<Prepared>,
-    /// what is said about it
+    /// The owner's note.
     pub note: Note,
 }
 
@@ -28,16 +28,17 @@ impl<Note> Default for PreparedCell<Note> {
 }
 
 impl<Note> PreparedCell<Note> {
-    /// The query that was prepared last, if there is one.
+    /// The most recently prepared query, if any.
     pub fn newest(&self) -> Option<Arc<Prepared>> {
         let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         kept.last().map(|known| known.prepared.clone())
     }
 
-    /// What is kept, if it fits `args` and its note still `holds`; else what `prepare` makes, which is kept from now on.
+    /// Returns a cached query that fits `args` and whose note satisfies `holds`. If there is none, calls `prepare` and
+    /// caches the result.
     ///
     /// # Errors
-    /// Those of `prepare`.
+    /// Propagates errors from `prepare`.
     pub fn get(
         &self,
         args: &[Argument],

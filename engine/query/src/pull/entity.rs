@@ -1,4 +1,4 @@
-//! Entities found by what names them, and shown in whole.
+//! Looks up entities by identifier and returns all of their attributes.
 
 use std::sync::Arc;
 
@@ -9,21 +9,22 @@ use crate::pull::MAX_PULL_DEPTH;
 pub use crate::values::entity::{Entity, Navigated};
 
 impl Entity {
-    /// The entity that an id, ident or lookup ref identifies; `None` where it identifies none. An id always does.
+    /// Resolves an id, ident or lookup ref to an entity, or to `None` if there is no match. An id always resolves.
     ///
     /// # Errors
-    /// `INVALID_VIEW` for a history, those of identifiers.
+    /// `INVALID_VIEW` for a history view, or an error for an invalid identifier.
     pub fn find(db: &Db, identifier: &Edn) -> Result<Option<Entity>, Error> {
         Entity::identified(db, || {
             crate::pull::identify(db, identifier).map_err(|error| error.at(identifier.span))
         })
     }
 
-    /// Everything about it: a map of its attributes and `:db/id`, with components in whole, sets for cardinality many,
-    /// and `{:db/id n}` or the ident for other entities. O(datoms of it and its components).
+    /// Returns a map of `:db/id` and all attributes. Components are expanded, attributes of cardinality many are sets,
+    /// and other entities are their ident or `{:db/id n}`. Takes time linear in the datoms of the entity and its
+    /// components.
     ///
     /// # Errors
-    /// `PULL_TOO_DEEP` where components nest deeper than pulls do; as [`Entity::get`].
+    /// `PULL_TOO_DEEP` if components exceed the maximum pull depth, and the errors of [`Entity::get`].
     pub fn touch(&self) -> Result<Edn, Error> {
         let mut nodes =
             vec![TouchedEntity { entity: self.clone(), parent: None, depth: 0, held: Vec::new() }];
@@ -70,9 +71,9 @@ impl TouchedEntity {
             false => Ok(TouchedEntity { entity, parent: Some(parent), depth, held: Vec::new() }),
             true => Err(Error::new(
                 Code::PullTooDeep,
-                format!("components nest deeper than {MAX_PULL_DEPTH} entities"),
+                format!("component entities exceed the maximum nesting depth of {MAX_PULL_DEPTH}"),
             )
-            .hint("pull with a pattern that names what is wanted")),
+            .hint("use a pull pattern that lists the required attributes")),
         }
     }
 }
@@ -112,11 +113,11 @@ fn assembled(nodes: Vec<TouchedEntity>) -> Edn {
     forms.into_iter().next().unwrap_or_else(Edn::nil)
 }
 
-/// For each of `identifiers` its entity: touched, or, where `keys` are given, a map of what it has under them. Nil
-/// where nothing is identified.
+/// Returns a map for each of `identifiers`, with the given `keys` or, if there are none, with all attributes. An
+/// identifier that does not resolve yields nil.
 ///
 /// # Errors
-/// As [`Entity::find`] and [`Entity::touch`].
+/// The same as [`Entity::find`] and [`Entity::touch`].
 pub fn entities(db: &Db, identifiers: &[Edn], keys: &[Keyword]) -> Result<Vec<Edn>, Error> {
     let one = |identifier: &Edn| {
         let Some(entity) = Entity::find(db, identifier)? else { return Ok(Edn::nil()) };

@@ -1,4 +1,4 @@
-//! Walking an index and pulling what it finds.
+//! Index pull: scans an index and applies a pull pattern to each entity.
 
 use std::collections::VecDeque;
 use std::ops::Bound;
@@ -14,49 +14,50 @@ use crate::syntax::pull_pattern::Pattern;
 use crate::values::datum::Datum;
 use crate::values::identify;
 
-/// A walk along one attribute: in `:avet` its entities in the order of its values, in `:aevt` its values, which are
-/// references, in the order of its entities.
+/// An index pull on one attribute. `:avet` yields the entities that have the attribute, ordered by value. `:aevt`
+/// yields the referenced entities, ordered by the referencing entity.
 #[derive(Clone, Debug)]
 pub struct IndexPull {
-    /// the attribute
+    /// The attribute to scan.
     pub attribute: Arc<Attribute>,
     /// [`Index::Avet`] or [`Index::Aevt`]
     pub index: Index,
-    /// where it starts, inclusive: a value, or an entity as a ref; `None`: at the end it comes from
+    /// The inclusive start position: a value, or an entity as a ref. `None` starts at the first entry in the scan
+    /// direction.
     pub start: Option<Value>,
-    /// greatest first
+    /// Whether to scan in descending order.
     pub reverse: bool,
-    /// without the first so many, in the direction of the walk
+    /// The number of entities to skip, in the scan direction.
     pub offset: usize,
-    /// at most so many
+    /// The maximum number of entities.
     pub limit: Option<usize>,
-    /// what is pulled
+    /// The pull pattern.
     pub selector: Pattern,
 }
 
-/// Pulls as the request map `{:index :avet :selector […] :start [:a v?] :reverse b :offset n :limit n}` says.
+/// Runs the request `{:index :avet :selector […] :start [:a v?] :reverse b :offset n :limit n}`.
 ///
 /// # Errors
-/// `INVALID_PULL`, `ATTRIBUTE_NOT_INDEXED`, and those of [`Pattern::parse`] and [`Pull`].
+/// `INVALID_PULL`, `ATTRIBUTE_NOT_INDEXED`, and the errors of [`Pattern::parse`] and [`Pull`].
 pub fn index_pull(db: &Db, request: &Edn) -> Result<Vec<Edn>, Error> {
     IndexPull::parse(db, request)?.run(db)
 }
 
 impl IndexPull {
-    /// Reads a request map.
+    /// Parses a request map.
     ///
     /// # Errors
-    /// As [`index_pull`].
+    /// The same as [`index_pull`].
     pub fn parse(db: &Db, request: &Edn) -> Result<IndexPull, Error> {
         let invalid = |message: &str| Error::new(Code::InvalidPull, message).at(request.span);
         let index = match request.get("index").and_then(Edn::as_keyword).map(|name| name.as_str()) {
             Some("avet") => Index::Avet,
             Some("aevt") => Index::Aevt,
-            _ => return Err(invalid("index-pull walks :avet or :aevt")),
+            _ => return Err(invalid("the index of index-pull must be :avet or :aevt")),
         };
-        let selector = request.get("selector").ok_or_else(|| invalid("index-pull has a :selector"))?;
+        let selector = request.get("selector").ok_or_else(|| invalid("index-pull requires a :selector"))?;
         let Some(start) = request.get("start").and_then(Edn::as_seq) else {
-            return Err(invalid("the :start of index-pull is a vector of an attribute and a value"));
+            return Err(invalid("the :start of index-pull must be a vector of an attribute and a value"));
         };
         let reverse =
             ["reverse", "reverse?"].iter().any(|key| request.get(key).and_then(Edn::as_bool) == Some(true));
@@ -65,7 +66,7 @@ impl IndexPull {
             Some(form) => match form.as_long() {
                 Some(n) if n >= 0 => Ok(Some(n as usize)),
                 Some(-1) => Ok(None),
-                _ => Err(invalid("offset and limit are whole numbers")),
+                _ => Err(invalid("offset and limit must be non-negative integers")),
             },
         };
         let (offset, limit) = (number("offset")?.unwrap_or(0), number("limit")?);
@@ -73,14 +74,15 @@ impl IndexPull {
         Ok(IndexPull { reverse, offset, limit, ..asked })
     }
 
-    /// The walk along `index` from `start`, an attribute and a value or entity where wanted: forwards, to the end.
+    /// Creates a forward scan of `index` without a limit. `start` is an attribute, optionally followed by a value or
+    /// entity.
     ///
     /// # Errors
-    /// As [`index_pull`].
+    /// The same as [`index_pull`].
     pub fn new(db: &Db, index: Index, selector: &Edn, start: &[Edn]) -> Result<IndexPull, Error> {
         let selector = Pattern::parse(selector)?;
         let [attribute, rest @ ..] = start else {
-            let message = "index-pull starts at an attribute, and a value where one is given";
+            let message = "the :start of index-pull requires an attribute, optionally followed by a value";
             return Err(Error::new(Code::InvalidPull, message));
         };
         let attribute =
@@ -90,18 +92,19 @@ impl IndexPull {
             [] => None,
             [start] => Some(start_value(db, index, &attribute, start)?),
             [_, extra, ..] => {
-                let message =
-                    format!("{extra} is one too many: index-pull starts at an attribute and a value");
+                let message = format!(
+                    "unexpected {extra}: the :start of index-pull takes only an attribute and a value"
+                );
                 return Err(Error::new(Code::InvalidPull, message).at(extra.span));
             }
         };
         Ok(IndexPull { attribute, index, start, reverse: false, offset: 0, limit: None, selector })
     }
 
-    /// Walks and pulls.
+    /// Scans the index and pulls each entity.
     ///
     /// # Errors
-    /// As [`Pull`].
+    /// The same as [`Pull`].
     pub fn run(&self, db: &Db) -> Result<Vec<Edn>, Error> {
         let mut pull = Pull::new(db, &self.selector)?;
         let (mut walk, mut forms) = (self.walk(db)?, Vec::new());
@@ -113,14 +116,14 @@ impl IndexPull {
         }
     }
 
-    /// The entities to pull, in order, as they are asked for.
+    /// Returns a cursor over the entities to pull, in order.
     ///
     /// # Errors
-    /// `INVALID_VIEW` for a history; those of the store.
+    /// `INVALID_VIEW` for a history view, or an error from the store.
     pub fn walk<'a>(&self, db: &'a Db) -> Result<Walk<'a>, Error> {
         if db.view().history {
-            return Err(Error::new(Code::InvalidView, "a history has no entities to pull")
-                .hint("walk the database or an as-of view"));
+            return Err(Error::new(Code::InvalidView, "cannot pull from a history view")
+                .hint("use the current database or an as-of view"));
         }
         let columns = if self.index == Index::Avet { Columns::E } else { Columns::V };
         let batch = Batch::new((self.index == Index::Aevt).then_some(ValueType::Ref));
@@ -157,7 +160,7 @@ impl IndexPull {
 /// Entities pulled in one go.
 const WALKED: usize = 8192;
 
-/// The entities of a walk, as they are asked for.
+/// A cursor over the entities of an index pull.
 pub struct Walk<'a> {
     /// none when it is at its end
     scan: Option<Scan<'a>>,
@@ -170,10 +173,10 @@ pub struct Walk<'a> {
 }
 
 impl Walk<'_> {
-    /// At most `most` entities; none at the end.
+    /// Returns up to `most` entities, or none at the end.
     ///
     /// # Errors
-    /// Those of the store, and of filters.
+    /// Errors from the store or from filters.
     pub fn next(&mut self, most: usize) -> Result<Vec<u64>, Error> {
         let most = most.min(self.left);
         loop {
@@ -226,15 +229,17 @@ fn check(index: Index, attribute: &Attribute, rest: &[Edn]) -> Result<(), Error>
         Index::Avet if !attribute.in_avet() => {
             Err(Error::new(Code::AttributeNotIndexed, format!("{name} is not indexed by value"))
                 .with("attribute", name)
-                .hint("set :db/index or :db/unique on it"))
+                .hint("set :db/index or :db/unique on the attribute"))
         }
-        Index::Avet if many && rest.is_empty() => {
-            Err(Error::new(Code::InvalidPull, format!("{name} has many values, so :start needs a value too")))
-        }
-        Index::Aevt if !attribute.is_ref() || !many => {
-            Err(Error::new(Code::InvalidPull, format!("{name} is no reference with many values"))
-                .hint("along :aevt the entities referred to are pulled"))
-        }
+        Index::Avet if many && rest.is_empty() => Err(Error::new(
+            Code::InvalidPull,
+            format!("{name} has cardinality many, so :start also requires a value"),
+        )),
+        Index::Aevt if !attribute.is_ref() || !many => Err(Error::new(
+            Code::InvalidPull,
+            format!("{name} is not a reference attribute of cardinality many"),
+        )
+        .hint("use such an attribute with :aevt, which pulls the referenced entities")),
         _ => Ok(()),
     }
 }
@@ -246,7 +251,7 @@ fn start_value(db: &Db, index: Index, attribute: &Attribute, form: &Edn) -> Resu
         _ => identify::entity(db, &datum)?.map(Value::Ref),
     };
     value.ok_or_else(|| {
-        let message = format!("{form} is no value of {} to start from", attribute.ident);
+        let message = format!("{form} is not a valid start value for {}", attribute.ident);
         Error::new(Code::WrongTypeForAttribute, message).at(form.span).with("attribute", &attribute.ident)
     })
 }

@@ -1,4 +1,4 @@
-//! A pattern laid out for a database: attributes looked up, sub-patterns numbered, recursion tied.
+//! A pull pattern resolved for a database: attributes are looked up, subpatterns are numbered and recursion is linked.
 
 use std::sync::Arc;
 

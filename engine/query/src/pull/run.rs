@@ -1,8 +1,8 @@
-//! Pulling, level by level: all entities of a level at once, then those they refer to. No recursion on the stack, so
-//! depth is a matter of limits only.
+//! Executes a pull one level at a time: first all entities of a level, then the entities that they refer to. It does
+//! not recurse on the stack, so only the configured limits bound the depth.
 //!
-//! Down: [`read`] fills the levels, one pass over the index an attribute. Up: [`assemble`] makes maps, those of the
-//! last levels first.
+//! Going down, [`read`] fills the levels with one index pass per attribute. Going up, [`assemble`] builds the maps,
+//! deepest level first.
 
 mod assemble;
 mod read;
@@ -18,13 +18,13 @@ use crate::syntax::pull_pattern::Pattern;
 use crate::values::datum::Datum;
 use crate::values::identify;
 
-/// The most entities that one pull may visit, an entity on several paths of a recursion counted once a path.
+/// The maximum number of entities that one pull can visit. In a recursion, an entity counts once for each path to it.
 pub const MAX_VISITED: usize = 4_000_000;
 
-/// The deepest that recursion and components may lead.
+/// The maximum depth of recursion and of nested components.
 pub const MAX_PULL_DEPTH: u32 = 1_000;
 
-/// A pattern ready to be pulled from one database, any number of times.
+/// A pull pattern resolved for one database. It can be run any number of times.
 pub struct Pull<'a> {
     db: &'a Db,
     layout: Layout,
@@ -110,19 +110,19 @@ struct PullRun<'p, 'a> {
 }
 
 impl<'a> Pull<'a> {
-    /// Lays `pattern` out for `db`.
+    /// Resolves `pattern` for `db`.
     ///
     /// # Errors
-    /// `INVALID_VIEW` for a history.
+    /// `INVALID_VIEW` for a history view.
     pub fn new(db: &'a Db, pattern: &Pattern) -> Result<Pull<'a>, Error> {
         if db.view().history {
-            return Err(Error::new(Code::InvalidView, "a history has no entities to pull")
-                .hint("pull from the database or from an as-of view"));
+            return Err(Error::new(Code::InvalidView, "cannot pull from a history view")
+                .hint("use the current database or an as-of view"));
         }
         Ok(Pull { db, layout: Layout::new(pattern, db.schema()), cancel: &NEVER })
     }
 
-    /// The same, stopped with `CANCELLED` soon after `cancel` is set.
+    /// Makes the pull fail with `CANCELLED` soon after `cancel` is set.
     #[must_use]
     pub fn cancelled_by(self, cancel: &'a AtomicBool) -> Pull<'a> {
         Pull { cancel, ..self }
@@ -136,11 +136,11 @@ impl<'a> Pull<'a> {
         }
     }
 
-    /// One form an entity, in the order given: a map, or nil where nothing was found or asked.
+    /// Returns one form per entity, in order: a map, or nil if nothing was found or requested.
     ///
     /// # Errors
-    /// `PULL_TOO_DEEP`, `INVALID_ATTR_SPEC` for a sub-pattern on values that are no references, `CANCELLED`, those of
-    /// the store.
+    /// `PULL_TOO_DEEP`, `INVALID_ATTR_SPEC` for a subpattern on an attribute that is not a reference, `CANCELLED`, or
+    /// an error from the store.
     pub fn run(&mut self, entities: &[u64]) -> Result<Vec<Edn>, Error> {
         let mut unique = entities.to_vec();
         let ascending = unique.is_sorted_by(|x, y| x < y);
@@ -170,27 +170,27 @@ impl<'a> Pull<'a> {
     }
 }
 
-/// Pulls `pattern` for one entity, given by id, ident or lookup ref. Nil where nothing is identified.
+/// Pulls `pattern` for one entity, given by id, ident or lookup ref. Returns nil if the identifier does not resolve.
 ///
 /// # Errors
-/// Of the identifier, and of [`Pull`].
+/// An error for an invalid identifier, and the errors of [`Pull`].
 pub fn pull(db: &Db, pattern: &Pattern, entity: &Edn) -> Result<Edn, Error> {
     let forms = pull_many(db, pattern, std::slice::from_ref(entity))?;
     Ok(forms.into_iter().next().unwrap_or_else(Edn::nil))
 }
 
-/// Pulls `pattern` for each of `entities`, in one go.
+/// Pulls `pattern` for all `entities` in one batch.
 ///
 /// # Errors
-/// As [`pull`].
+/// The same as [`pull`].
 pub fn pull_many(db: &Db, pattern: &Pattern, entities: &[Edn]) -> Result<Vec<Edn>, Error> {
     pull_many_until(db, pattern, entities, &NEVER)
 }
 
-/// As [`pull_many`], stopped soon after `cancel` is set.
+/// Like [`pull_many`], but stops soon after `cancel` is set.
 ///
 /// # Errors
-/// As [`pull`], and `CANCELLED`.
+/// The same as [`pull`], and `CANCELLED`.
 pub fn pull_many_until(
     db: &Db,
     pattern: &Pattern,

@@ -1,4 +1,4 @@
-//! Pulls from a small database: a family with a cycle, components, more values than are shown.
+//! Pull tests on a small database with a reference cycle, components, and more values than the limit.
 
 use annals_db::{Context, Db, Incarnation, Limits, NoFunctions, Options, transact};
 use annals_edn::{Code, Edn, read_one};

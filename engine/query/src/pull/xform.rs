@@ -1,4 +1,4 @@
-//! The functions that `:xform` may name.
+//! The functions allowed in `:xform`.
 
 use annals_edn::{Edn, Error, Keyword, Node, Symbol};
 
@@ -53,7 +53,7 @@ fn refuse_unless_nil(function: &str, value: &Edn) -> Result<Edn, Error> {
         Node::Nil => Ok(Edn::nil()),
         _ => Err(Error::new(
             annals_edn::Code::FunctionFailed,
-            format!("{function} does not take {}", value.kind_name()),
+            format!("{function} does not accept {}", value.kind_name()),
         )),
     }
 }

@@ -1,4 +1,4 @@
-//! Rows as they were found to rows of the result: sorted and made distinct, or grouped.
+//! Converts the rows of a pipeline to result rows, by sorting and deduplicating them or by grouping them.
 
 use annals_edn::{Code, Error};
 
@@ -98,7 +98,10 @@ impl ResultBuilder<'_, '_> {
         let main = query.sources.iter().position(|source| source.name.as_str() == "$");
         let db = main.and_then(|at| self.context.sources.database(SourceId(at as u16)));
         let ([ask, rules, _], Some(db)) = (spelled, db) else {
-            return Err(Error::new(Code::Internal, "a stored aggregate is spelled out with its database"));
+            return Err(Error::new(
+                Code::Internal,
+                "a stored aggregate was not resolved against its database",
+            ));
         };
         let rules = Some(rules).filter(|rules| !rules.is_nil()).map(Operand::Form);
         let args: Vec<Operand<'_>> =

@@ -1,5 +1,5 @@
-//! Where the rows of a pipeline end when all must be seen before the first is given out. It holds as little as it can:
-//! groups instead of their rows, and under a limit only the rows that may be among the first.
+//! Buffers the rows of a pipeline if all of them must be seen before the first is returned. To save memory, it keeps
+//! groups instead of their rows and, with a limit, only the rows that can be among the first.
 
 use annals_db::Value;
 use annals_edn::{Code, Error};

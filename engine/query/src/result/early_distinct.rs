@@ -1,5 +1,5 @@
-//! Rows that were found before, left out before the result is sorted. Sorting drops them all in the end; where most
-//! rows repeat others it would sort the same few values thousands of times.
+//! Removes duplicate rows before the result is sorted. The sort would also remove them, but if most rows are
+//! duplicates, it would sort the same few values thousands of times.
 
 use annals_edn::Error;
 

@@ -1,8 +1,8 @@
-//! `:order-by ?v :limit n` where an index has `?v` in order: the first rows of the result are found near one end of it.
+//! Optimizes `:order-by ?v :limit n` if an index is sorted by `?v`, by reading only one end of the index.
 //!
-//! From the least on rows stream (see `rows`). Scans do not run backwards, so the greatest are found by a guess: the
-//! query runs on the values from one on, beyond which counting says that enough lie. If too few rows come of them, it runs
-//! again from further back. All rows from there on are seen, so the first ones are those of the whole result.
+//! Ascending results are streamed (see `rows`). Scans cannot run backward, so a descending query uses range counts to
+//! guess a lower bound with enough values above it, and runs on those values. If that yields too few rows, it runs
+//! again with a lower bound. All rows above the bound are seen, so the first rows are the same as in the full result.
 
 use std::ops::Bound;
 use std::sync::Arc;

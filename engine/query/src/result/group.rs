@@ -1,6 +1,7 @@
-//! Aggregates: distinct rows of the basis, grouped by the find columns that are not aggregated.
+//! Aggregation: groups the distinct rows by the `:find` columns that are not aggregated.
 //!
-//! Rows are not kept. Each batch is numbered by group and handed to an accumulator for each column of the result.
+//! Rows are not retained. The rows of each batch are assigned group numbers and passed to one accumulator per result
+//! column.
 
 use std::hash::{Hash, Hasher};
 

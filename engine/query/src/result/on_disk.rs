@@ -1,7 +1,7 @@
-//! A result whose rows or groups do not fit the memory of its query.
+//! Spills a result to disk if its rows or groups exceed the query's memory limit.
 //!
-//! Rows are sorted on a disk. For aggregates they are sorted by group first, so that few groups are open at a time, and
-//! the answers are sorted again.
+//! Rows are sorted externally. For aggregates, they are first sorted by group, so that few groups are open at a time,
+//! and the aggregated rows are then sorted again.
 
 mod blocks;
 pub(crate) mod external_sort;

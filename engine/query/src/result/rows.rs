@@ -1,8 +1,8 @@
-//! The result: batches of rows in canonical order, computed as they are asked for.
+//! The result of a query: batches of rows in canonical order, computed on demand.
 //!
-//! Where the driving scan delivers the order, rows leave before the scan ends: those with one lead value are sorted and
-//! made distinct among themselves (or pass as they are, where one lead value means one row). Otherwise the result is
-//! made as a [`whole`]. Offset and limit come last.
+//! If the driving scan produces the result order, rows are streamed before the scan ends. Rows with the same lead value
+//! are sorted and deduplicated together, unless each lead value has only one row. Otherwise the [`whole`] result is
+//! materialized. Offset and limit are applied last.
 
 mod whole;
 
@@ -36,12 +36,12 @@ use crate::values::datum::{Datum, DatumColumn};
 /// Rows of a batch that is cut out of a sorted result.
 const CHUNK: usize = 4096;
 
-/// Some rows of the result, a column for each find element. A pull's column holds the entity.
+/// A batch of result rows, with one column per `:find` element. The column of a pull expression contains the entity.
 #[derive(Clone, Debug, Default)]
 pub struct RowBatch {
-    /// how many rows
+    /// The number of rows.
     pub rows: usize,
-    /// by find element
+    /// One column per `:find` element.
     pub columns: Vec<DatumColumn>,
 }
 
@@ -67,18 +67,18 @@ impl RowBatch {
     }
 }
 
-/// How far a result has been taken; the same query on the same arguments goes on from here on any machine.
+/// A position in a result. The same query with the same arguments can resume from it on any host.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Position {
-    /// rows taken so far
+    /// The number of rows returned so far.
     pub rows: u64,
-    /// the value that rows are sorted by first, of the last row taken, where a scan can start from it
+    /// The value of the first sort column in the last row returned, if a scan can start from it.
     pub lead: Option<Datum>,
-    /// rows up to here that have this lead value, those of the offset included
+    /// The number of rows so far with this lead value, including those skipped by the offset.
     pub with_lead: u64,
 }
 
-/// A query's result under way.
+/// The result stream of a running query.
 pub struct Rows<'a> {
     checked: Arc<CheckedQuery>,
     logic: Arc<LogicalPlan>,
@@ -184,10 +184,11 @@ impl<'a> Rows<'a> {
         }
     }
 
-    /// The next rows, in canonical order; `None` at the end.
+    /// Returns the next rows in canonical order, or `None` at the end.
     ///
     /// # Errors
-    /// Of functions that failed on a row given out, of budgets, `CANCELLED`, and of the store.
+    /// If a function failed on a returned row, a limit was exceeded, the query was cancelled (`CANCELLED`), or the
+    /// store failed.
     #[allow(clippy::should_implement_trait)]
     pub fn next(&mut self) -> Result<Option<RowBatch>, Error> {
         match self.context.resources.clone() {
@@ -249,13 +250,13 @@ impl<'a> Rows<'a> {
         }
     }
 
-    /// How far the result has been taken.
+    /// The current position in the result.
     #[must_use]
     pub fn position(&self) -> &Position {
         &self.position
     }
 
-    /// What the run has done so far.
+    /// The work done so far.
     #[must_use]
     pub fn counters(&self) -> Counters {
         let mut counters = self.budget.counters.borrow().clone();
@@ -265,7 +266,7 @@ impl<'a> Rows<'a> {
         counters
     }
 
-    /// The plan with what the run has taken so far; with time and segments if the run is measured.
+    /// The plan with the row counts so far, and with time and segments if the run is measured.
     #[must_use]
     pub fn explanation(&self) -> Explanation {
         let (measured, nested) = (self.measured(), self.context.nested.runs());

@@ -1,4 +1,4 @@
-//! What follows from a query and its plan for the rows of the result: by what they are sorted, and whether a scan does it.
+//! Derives from a query and its plan how the result rows are sorted, and whether a scan produces that order.
 
 use std::sync::Arc;
 

@@ -1,8 +1,9 @@
-//! Rows to the shape that `:find` asks for: pulls done, in EDN.
+//! Converts rows to EDN in the shape that `:find` specifies, and executes pull expressions.
 //!
-//! A relation is a set of vectors, or a vector of vectors where rows may repeat (under `:with`, and with pulls) or have
-//! an order that was asked for (`:order-by`); a collection a vector; a scalar a value; a tuple a vector; with return maps
-//! each row a map. Nothing found is `#{}`, `[]` or `nil`. Rows keep the canonical order, in sets too. Ids are numbers.
+//! A relation is a set of vectors. It is a vector of vectors if rows can repeat (`:with`, pull expressions) or are
+//! ordered (`:order-by`). A collection or tuple is a vector, and a scalar is a single value. With return maps, each row
+//! is a map. An empty result is `#{}`, `[]` or `nil`. Rows keep the canonical order, even in sets. Entity ids are
+//! numbers.
 
 use std::sync::atomic::AtomicBool;
 
@@ -18,7 +19,7 @@ use crate::values::argument::Argument;
 use crate::values::datum::{Datum, DatumColumn, value_to_edn};
 use crate::values::identify;
 
-/// Makes EDN of batches of rows.
+/// Converts batches of rows to EDN.
 pub struct Shaper<'a> {
     query: &'a Query,
     /// by find element
@@ -26,10 +27,10 @@ pub struct Shaper<'a> {
 }
 
 impl<'a> Shaper<'a> {
-    /// For the rows of one run; reads the pull patterns among the arguments.
+    /// Creates a shaper for one run, and parses the pull patterns among the arguments.
     ///
     /// # Errors
-    /// Of the patterns; `INVALID_VIEW` for a pull from a history.
+    /// If a pattern is invalid, or `INVALID_VIEW` for a pull from a history view.
     pub fn new(checked: &'a CheckedQuery, args: &'a [Argument]) -> Result<Shaper<'a>, Error> {
         let query = &checked.query;
         let pulls =
@@ -37,7 +38,7 @@ impl<'a> Shaper<'a> {
         Ok(Shaper { query, pulls })
     }
 
-    /// The same, its pulls stopped soon after `cancel` is set.
+    /// Makes pulls stop soon after `cancel` is set.
     #[must_use]
     pub fn cancelled_by(mut self, cancel: &'a AtomicBool) -> Shaper<'a> {
         for slot in &mut self.pulls {
@@ -46,7 +47,7 @@ impl<'a> Shaper<'a> {
         self
     }
 
-    /// True when some column is a pull, so that [`Shaper::column`] reads the database.
+    /// Whether any column is a pull expression, in which case [`Shaper::column`] reads the database.
     #[must_use]
     pub fn pulls(&self) -> bool {
         self.pulls.iter().any(Option::is_some)
@@ -58,10 +59,10 @@ impl<'a> Shaper<'a> {
         self.pulls[at].is_some()
     }
 
-    /// The forms of column number `at` of a batch; of a pull those of all its entities at once.
+    /// Returns the forms of column `at` in a batch. A pull expression is run for all of its entities at once.
     ///
     /// # Errors
-    /// Of pulls.
+    /// If a pull fails.
     pub fn column(&mut self, at: usize, batch: &RowBatch) -> Result<Vec<Edn>, Error> {
         let column = &batch.columns[at];
         match &mut self.pulls[at] {
@@ -75,10 +76,10 @@ impl<'a> Shaper<'a> {
         }
     }
 
-    /// The rows of a batch, a form a find element.
+    /// Returns the rows of a batch, with one form per `:find` element.
     ///
     /// # Errors
-    /// Of pulls.
+    /// If a pull fails.
     pub fn rows(&mut self, batch: &RowBatch) -> Result<Vec<Vec<Edn>>, Error> {
         let width = self.pulls.len();
         let columns = (0..width).map(|at| self.column(at, batch)).collect::<Result<Vec<_>, _>>()?;
@@ -86,7 +87,7 @@ impl<'a> Shaper<'a> {
         Ok((0..batch.rows).map(|_| columns.iter_mut().filter_map(Iterator::next).collect()).collect())
     }
 
-    /// One row as it stands in the answer: a vector or a map.
+    /// Builds one row of the result, as a vector or a map.
     #[must_use]
     pub fn row(&self, cells: Vec<Edn>) -> Edn {
         match &self.query.return_map {
@@ -95,7 +96,7 @@ impl<'a> Shaper<'a> {
         }
     }
 
-    /// The whole answer of all rows.
+    /// Builds the complete result from all rows.
     #[must_use]
     pub fn shape(&self, rows: Vec<Vec<Edn>>) -> Edn {
         let mut rows = rows.into_iter();
@@ -113,7 +114,7 @@ impl<'a> Shaper<'a> {
 }
 
 impl Query {
-    /// Whether a relation is a set: no two rows are equal, and their order was not asked for.
+    /// Whether a relation is a set, meaning that its rows are distinct and no order was requested.
     #[must_use]
     pub fn is_set(&self) -> bool {
         !self.rows_may_repeat() && self.order_by.is_empty()

@@ -1,4 +1,4 @@
-//! What a query may use and what it has used: the cancel flag, limits, counters, and the time of each step.
+//! The resource limits and usage of a query: the cancellation flag, limits, counters and the time of each step.
 
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,29 +8,29 @@ use annals_edn::{Code, Error};
 
 use crate::run::meter::{Meter, Timer};
 
-/// What a query may use, and how it is stopped.
+/// The limits and the cancellation flag of a query.
 #[derive(Clone, Copy)]
 pub struct QueryCtx<'a> {
-    /// set from outside: the query stops at its next batch with `CANCELLED`
+    /// If this is set, the query fails with `CANCELLED` at its next batch.
     pub cancel: &'a AtomicBool,
-    /// budgets
+    /// The resource limits.
     pub limits: QueryLimits,
-    /// tells the time for the budget of time and for measuring; without one neither is done
+    /// The timer for the time limit and for measurements. Without it, both are disabled.
     pub timer: Option<Timer<'a>>,
-    /// what the databases count their reading in (see [`annals_db::Db::counting`]): with it each step is measured
+    /// The read counters of the databases (see [`annals_db::Db::counting`]). If set, each step is measured.
     pub reads: Option<&'a Reads>,
 }
 
-/// The budgets of one query.
+/// The resource limits of one query.
 #[derive(Clone, Copy, Debug)]
 pub struct QueryLimits {
-    /// rows that all steps together may produce
+    /// The maximum number of rows produced by all steps.
     pub rows: u64,
-    /// rows that scans and look-ups together may read
+    /// The maximum number of rows read by all scans and lookups.
     pub datoms: u64,
-    /// bytes that rows held at one time may take, about
+    /// The approximate maximum size in bytes of the rows held at one time.
     pub bytes: usize,
-    /// nanoseconds since the timer of the [`QueryCtx`] was started
+    /// The time limit, in nanoseconds since the timer of the [`QueryCtx`] was started.
     pub time: u64,
 }
 
@@ -44,8 +44,7 @@ impl Default for QueryLimits {
 pub(crate) const STEP: &str = "step";
 
 /// What to do about a budget of rows or bytes.
-const NARROW: &str =
-    "narrow the step named, or raise the limit of whoever runs the query ([limits] of a peer server)";
+const NARROW: &str = "make the reported step more selective, or raise the limit ([limits] on a peer server)";
 /// A query that has made more gives way to others.
 const SMALL_ROWS: u64 = 1_000;
 
@@ -57,16 +56,16 @@ impl Default for QueryCtx<'_> {
     }
 }
 
-/// What a run has done so far.
+/// The work that a run has done so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// rows that scans and look-ups read
+    /// The number of rows read by scans and lookups.
     pub datoms: u64,
-    /// rows that all steps produced
+    /// The number of rows produced by all steps.
     pub produced: u64,
-    /// rows that were paired, copied or sorted in bulk
+    /// The number of rows paired, copied or sorted in bulk.
     pub moved: u64,
-    /// rows that each step took and produced, by number of step
+    /// The input and output row counts of each step, by step number.
     pub steps: Vec<(u64, u64)>,
 }
 
@@ -127,7 +126,7 @@ impl Budget<'_> {
         }
         let limit = self.ctx.limits.datoms;
         if self.counters.borrow().datoms > limit {
-            let message = format!("the query read more than {limit} rows");
+            let message = format!("the query exceeded the limit of {limit} rows read");
             return Err(Error::new(Code::RowsBudgetExceeded, message).with("limit", limit).hint(NARROW));
         }
         Ok(())
@@ -135,9 +134,12 @@ impl Budget<'_> {
 
     fn out_of_time(&self) -> Error {
         let limit = self.ctx.limits.time.div_ceil(1_000_000);
-        Error::new(Code::DeadlineExceeded, format!("the query ran longer than its limit of {limit} ms"))
+        Error::new(Code::DeadlineExceeded, format!("the query exceeded its timeout of {limit} ms"))
             .with("limit", format!("{limit} ms"))
-            .hint("allow more time (timeout_ms, --timeout), or narrow the step named: explain shows where time goes")
+            .hint(
+                "increase the timeout (timeout_ms, --timeout), or make the reported step more selective; \
+                 explain shows where the time is spent",
+            )
     }
 
     /// Counts what a step did and holds it to the budget.
@@ -156,7 +158,7 @@ impl Budget<'_> {
             return Ok(());
         }
         let limit = self.ctx.limits.rows;
-        let message = format!("the steps of the query produced more than {limit} rows");
+        let message = format!("the query exceeded the limit of {limit} rows produced by all steps");
         Err(Error::new(Code::RowsBudgetExceeded, message).with("limit", limit).with(STEP, step).hint(NARROW))
     }
 
@@ -203,7 +205,7 @@ impl Budget<'_> {
         if bytes <= limit {
             return Ok(());
         }
-        let message = format!("intermediate rows of the query take more than {limit} bytes");
+        let message = format!("intermediate results exceeded the query's memory limit of {limit} bytes");
         let error = Error::new(Code::MemoryBudgetExceeded, message).with("limit", limit);
         Err(error.with("bytes", bytes).hint(NARROW))
     }
@@ -226,7 +228,7 @@ impl Budget<'_> {
         if rows <= limit {
             return Ok(());
         }
-        let message = format!("a step of the query produced more than {limit} rows");
+        let message = format!("the query exceeded the limit of {limit} rows produced by one step");
         Err(Error::new(Code::RowsBudgetExceeded, message).with("limit", limit).hint(NARROW))
     }
 }

@@ -1,4 +1,4 @@
-//! The step of a transitive closure: from whichever end is bound, or whole.
+//! The transitive closure step. It starts from whichever end is bound, or computes the whole closure.
 
 mod graph;
 
@@ -49,7 +49,7 @@ impl ClosureJoin {
             return Ok(frame.select(&every, keep));
         }
         let [FrameColumn::Data(from), FrameColumn::Data(to)] = &pairs.cols[..] else {
-            return Err(Error::new(Code::Internal, "a closure is made of two columns"));
+            return Err(Error::new(Code::Internal, "a transitive closure requires two columns"));
         };
         let mut joined = DataFrame::empty(frame.cols.len());
         if frame.rows == 1 {

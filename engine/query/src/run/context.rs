@@ -1,4 +1,5 @@
-//! What every operator of one run works with beside its budget: sources, constants, what others have made.
+//! The state that all operators of a run share, apart from the budget: data sources, constants and intermediate
+//! results.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Steps that only ask whether there is something: rows pass, or fail to, by what a body finds for them.
+//! Existence tests: steps that keep or drop each row depending on whether a body has a match for it.
 
 pub(crate) mod extremum;
 

@@ -1,8 +1,8 @@
-//! Recursive rules: tables filled round by round, each round from what the last one added (semi-naive).
+//! Semi-naive evaluation of recursive rules: each round derives new rows from those that the previous round added.
 //!
-//! The tables live as long as the step: a later batch adds its demands to what is known and goes on from there.
-//! Iteration ends because tables hold distinct rows of values that exist; where a rule computes new values without
-//! end, the budget of rows stops it. No recursion on the native stack, whatever the depth of the data.
+//! The tables live as long as the step, so a later batch adds its demands and continues from the known rows. Iteration
+//! terminates because the tables contain distinct rows of existing values. If a rule computes new values indefinitely,
+//! the row limit stops it. Evaluation does not recurse on the native stack, regardless of the depth of the data.
 
 use std::cell::RefCell;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Joins with rows that lie in memory: hash joins, inputs, tables of recursive rules.
+//! Joins with in-memory rows: hash joins, inputs and the tables of recursive rules.
 
 use std::sync::Arc;
 
@@ -193,7 +193,7 @@ fn indexed(
     frame: &DataFrame,
 ) -> Result<(JoinTable, Vec<VarId>), Error> {
     let Some(Some(rows)) = run.context.inputs.get(input.input) else {
-        return Err(Error::new(Code::Internal, "an input that is joined was not bound"));
+        return Err(Error::new(Code::Internal, "a joined input is not bound"));
     };
     let mut held = DataFrame::empty(frame.cols.len());
     held.rows = rows.rows;
@@ -226,7 +226,7 @@ impl BatchOperator for InputJoin {
 pub(super) fn argument_positions(args: &[VarId], keys: &[VarId]) -> Result<Vec<usize>, Error> {
     let position = |key: &VarId| {
         let found = args.iter().position(|arg| arg == key);
-        found.ok_or_else(|| Error::new(Code::Internal, "a rule is joined by what is no argument of it"))
+        found.ok_or_else(|| Error::new(Code::Internal, "a join variable is not an argument of the rule"))
     };
     keys.iter().map(position).collect()
 }
@@ -247,7 +247,7 @@ impl BatchOperator for TableJoin {
     fn apply(&mut self, run: Execution<'_, '_>, frame: DataFrame, keep: &VarSet) -> Result<DataFrame, Error> {
         let read = &*self.read;
         let tables = run.tables.ok_or_else(|| {
-            Error::new(Code::Internal, "a table is read outside of the recursive rule that fills it")
+            Error::new(Code::Internal, "a table was read outside the recursive rule that populates it")
         })?;
         let table = &tables.tables[read.table];
         let (from, to) = match read.part {

@@ -1,5 +1,5 @@
-//! Batched look-ups: the keys of a batch, sorted and made distinct, are asked of the source in one pass, and what is
-//! found is put beside the rows in their own order.
+//! Batched lookups. The keys of a batch are sorted, deduplicated and looked up in one pass, and the matches are joined
+//! to the rows in their original order.
 
 pub(crate) mod entity_table;
 pub(crate) mod few_keys;
@@ -104,7 +104,7 @@ impl BatchOperator for LookupJoin {
         let lookup = &*self.lookup;
         let keys = DistinctKeys::of(run, frame.bound(lookup.key)?, frame.rows)?;
         let source = run.context.sources.get(lookup.pattern.source);
-        let source = source.ok_or_else(|| Error::new(Code::InvalidDataSource, "no such source"))?;
+        let source = source.ok_or_else(|| Error::new(Code::InvalidDataSource, "unknown data source"))?;
         let found = ask.found(run, source, &keys.distinct, lookup.many);
         let found = found.map_err(|error| error.at(at))?;
         run.budget.read(found.input.len());
@@ -176,7 +176,8 @@ impl LookupRequest {
         let heavy = few && source.weight(&self.request, self.by, keys)? > HEAVY;
         if !heavy {
             let found = source.lookup(&self.request, self.by, keys)?;
-            return found.ok_or_else(|| Error::new(Code::Internal, "the source has no such look-up"));
+            return found
+                .ok_or_else(|| Error::new(Code::Internal, "the data source does not support this lookup"));
         }
         let (mut found, mut request) = (FoundRows::default(), self.request.clone());
         request.identity = self.by == sources::V;
@@ -276,7 +277,8 @@ impl LookupRequest {
     ) -> Result<(), Error> {
         let found = |(i, var): &(usize, VarId)| {
             let col = cols.get(*i).cloned().flatten();
-            let col = col.ok_or_else(|| Error::new(Code::Internal, "a look-up lacks what is compared"))?;
+            let col =
+                col.ok_or_else(|| Error::new(Code::Internal, "a lookup is missing the column to compare"))?;
             Ok((col, frame.col(*var)))
         };
         let held: Vec<(FrameColumn, &FrameColumn)> =

@@ -1,6 +1,6 @@
-//! What each step of a measured run takes. Other runs have no meter and pay for none.
+//! Measures each step of a run. Unmeasured runs have no meter and no overhead.
 //!
-//! The engine has no clock of its own: one is given, as a function that tells nanoseconds.
+//! The engine has no clock of its own. The caller provides one as a function that returns nanoseconds.
 
 use std::cell::RefCell;
 
@@ -8,10 +8,10 @@ use annals_db::segment::Reads;
 
 use crate::run::budget::Counters;
 
-/// Nanoseconds since some moment; never goes back.
+/// A monotonic clock that returns nanoseconds since an arbitrary origin.
 pub type Clock<'a> = &'a (dyn Fn() -> u64 + Sync);
 
-/// A clock and when it was started.
+/// A clock and a start time.
 #[derive(Clone, Copy)]
 pub struct Timer<'a> {
     clock: Clock<'a>,
@@ -20,19 +20,19 @@ pub struct Timer<'a> {
 }
 
 impl<'a> Timer<'a> {
-    /// Starts now.
+    /// Creates a timer that starts now.
     #[must_use]
     pub fn new(clock: Clock<'a>) -> Timer<'a> {
         Timer::since(clock, clock())
     }
 
-    /// One that was started when the clock said so.
+    /// Creates a timer that started at the clock reading `started`.
     #[must_use]
     pub fn since(clock: Clock<'a>, started: u64) -> Timer<'a> {
         Timer { clock, started, give_way: || {} }
     }
 
-    /// The same; a query that has made a thousand rows calls `give_way` between its batches.
+    /// Makes a query call `give_way` between batches once it has produced a thousand rows.
     #[must_use]
     pub fn giving_way(self, give_way: fn()) -> Timer<'a> {
         Timer { give_way, ..self }
@@ -45,16 +45,16 @@ impl<'a> Timer<'a> {
     }
 }
 
-/// Time and reading.
+/// The time and reads of a step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Spent {
-    /// batches
+    /// The number of batches.
     pub calls: u64,
-    /// nanoseconds
+    /// The time in nanoseconds.
     pub nanos: u64,
-    /// segments read, from the cache or the store
+    /// The number of segments read from the cache or the store.
     pub segments: u64,
-    /// bytes of these, decoded
+    /// The decoded size of those segments in bytes.
     pub bytes: u64,
 }
 

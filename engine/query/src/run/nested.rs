@@ -1,4 +1,4 @@
-//! Queries within queries, as the run of the outer one sees them.
+//! The interface through which an outer query runs nested queries.
 
 use std::sync::Arc;
 

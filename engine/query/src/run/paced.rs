@@ -1,5 +1,5 @@
-//! Work on many rows in pieces: between two of them the run looks at its cancel flag and its budgets. What is small
-//! takes the way without pieces.
+//! Splits operations on many rows into pieces, and checks the cancellation flag and the limits between pieces. Small
+//! inputs are processed in one piece.
 
 use annals_edn::Error;
 use smallvec::SmallVec;

@@ -1,9 +1,9 @@
-//! One pipeline on several threads.
+//! Runs one pipeline on several threads.
 //!
-//! Its work is cut into *morsels*: ranges of its scan or, where it begins with few rows or with steps that must see all,
-//! slices of what those make. Each thread takes the next morsel through operators of its own into a sink of its own.
-//! The query's thread works until none is left. Between two morsels it calls helpers while cores are free, and these
-//! leave when other queries come.
+//! The work is divided into *morsels*, which are ranges of the scan. If the pipeline starts with few rows, or with
+//! steps that must see all rows, the morsels are slices of their output instead. Each thread passes the next morsel
+//! through its own operators into its own sink. The query's thread works until no morsels remain. Between morsels, it
+//! starts helper threads if cores are idle. Helpers stop when other queries arrive.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;

@@ -1,8 +1,8 @@
-//! A pipeline at work: frames are pulled from its scan and pushed through the other steps, one batch at a time.
+//! Executes a pipeline. Batches are pulled from its scan and pushed through the other steps, one at a time.
 //!
-//! A pipeline has at most one step that yields many batches from one (its scan); every other step maps a
-//! batch to a batch and keeps its order. So pulling is a loop, not a recursion, whatever the length of the
-//! plan.
+//! A pipeline has at most one step, its scan, that produces several batches from one. Every other step maps one batch
+//! to one batch and preserves its order. Execution is therefore a loop without recursion, regardless of the length of
+//! the plan.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -370,8 +370,10 @@ fn ask_source<'a, R>(
         ScanPattern::Data(pattern) => (pattern.source, pattern.at),
         ScanPattern::Tuple(pattern) => (pattern.source, pattern.at),
     };
-    let source =
-        context.sources.get(source).ok_or_else(|| Error::new(Code::InvalidDataSource, "no such source"))?;
+    let source = context
+        .sources
+        .get(source)
+        .ok_or_else(|| Error::new(Code::InvalidDataSource, "unknown data source"))?;
     ask(source).map_err(|error| error.at(at))
 }
 
@@ -397,7 +399,7 @@ fn request(
         match left.col(var) {
             FrameColumn::Const(datum) => fixed[i] = Some(datum.clone()),
             FrameColumn::Data(_) | FrameColumn::Decimals(_) => {
-                return Err(Error::new(Code::Internal, "a scan would bind what rows have already"));
+                return Err(Error::new(Code::Internal, "a scan binds a variable that is already bound"));
             }
             FrameColumn::Absent if keep(var) => outs.push((i, var)),
             FrameColumn::Absent => {}
@@ -533,6 +535,6 @@ struct MisplacedScan;
 
 impl BatchOperator for MisplacedScan {
     fn apply(&mut self, _: Execution<'_, '_>, _: DataFrame, _: &VarSet) -> Result<DataFrame, Error> {
-        Err(Error::new(Code::Internal, "a pipeline has a second scan"))
+        Err(Error::new(Code::Internal, "a pipeline has more than one scan"))
     }
 }

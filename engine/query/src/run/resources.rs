@@ -1,4 +1,4 @@
-//! What a process lends to all its queries: its cores, and a place on a disk.
+//! The resources that all queries of a process share: CPU cores and disk space for spilling.
 
 use std::cell::Cell;
 use std::io::{self, Read, Seek, Write};
@@ -10,7 +10,7 @@ const PART_ROWS: usize = 16_384;
 /// A core is left to other queries until so many parts were done without one coming.
 const CALM_PARTS: usize = 32;
 
-/// Cores and disk, shared by the queries that are [`crate::Prepared::using`] them.
+/// The cores and disk space shared by the queries that are [`crate::Prepared::using`] them.
 pub struct Resources {
     cores: usize,
     pub(crate) threads_per_query: usize,
@@ -24,7 +24,7 @@ pub struct Resources {
     reserved: AtomicUsize,
 }
 
-/// Where rows go that do not fit the memory of their query.
+/// Temporary storage for rows that exceed the memory limit of their query.
 pub trait SpillSpace: Send + Sync {
     /// A new, empty file that is gone once it is dropped.
     ///
@@ -33,7 +33,7 @@ pub trait SpillSpace: Send + Sync {
     fn create(&self) -> io::Result<Box<dyn SpillFile>>;
 }
 
-/// Written from front to end, then read in any order.
+/// A temporary file that is written sequentially and then read in any order.
 pub trait SpillFile: Read + Write + Seek + Send {}
 
 impl<F: Read + Write + Seek + Send> SpillFile for F {}
@@ -53,7 +53,7 @@ thread_local! {
 }
 
 impl Resources {
-    /// Queries take more threads than their own while fewer than `cores` are at work on any of them.
+    /// Lets queries start helper threads while fewer than `cores` threads are running queries.
     #[must_use]
     pub fn new(cores: usize) -> Resources {
         let (busy, arrivals, reserved) = Default::default();
@@ -68,19 +68,20 @@ impl Resources {
         }
     }
 
-    /// The same, with at most so many threads for one query, its own included.
+    /// Sets the maximum number of threads per query, including its own.
     #[must_use]
     pub fn with_threads_per_query(self, threads: usize) -> Resources {
         Resources { threads_per_query: threads.min(self.cores), ..self }
     }
 
-    /// The same, where a thread takes about so many rows at a time. Queries of a few times as many get no second thread.
+    /// Sets the approximate number of rows that a thread processes at a time. A query with only a few times as many
+    /// rows runs on one thread.
     #[must_use]
     pub fn with_part_rows(self, rows: usize) -> Resources {
         Resources { part_rows: rows.max(1), ..self }
     }
 
-    /// The same, with a place for what is sorted or grouped and does not fit the memory.
+    /// Sets the storage for sorts and groupings that exceed the memory limit.
     #[must_use]
     pub fn with_spill(self, space: impl SpillSpace + 'static) -> Resources {
         Resources { spill: Some(Box::new(space)), ..self }

@@ -1,4 +1,4 @@
-//! Steps on what rows already hold: equalities, predicates, functions, distinct.
+//! Steps that use only the values already in a row: equalities, predicates, functions and deduplication.
 
 use std::sync::Arc;
 
@@ -180,14 +180,14 @@ impl<'c> CallableRows<'c> {
                     (_, FrameColumn::Data(data)) => Operand::Column(data),
                     (_, FrameColumn::Const(datum)) => Operand::Const(datum),
                     (_, FrameColumn::Absent | FrameColumn::Decimals(_)) => {
-                        return Err(defect("a call has an argument that is not bound"));
+                        return Err(defect("a call has an unbound argument"));
                     }
                 },
                 CallArg::Source(source) => {
                     match (context.sources.database(*source), context.sources.relation(*source)) {
                         (Some(db), _) => Operand::Db(db),
                         (None, Some(relation)) => Operand::Relation(&relation.datum),
-                        (None, None) => return Err(defect("a call has a source that is not there")),
+                        (None, None) => return Err(defect("a call refers to an unknown data source")),
                     }
                 }
                 CallArg::Form(form) => Operand::Form(form),
@@ -360,7 +360,7 @@ impl<'b> UnnestedResults<'b> {
             return Ok(());
         }
         let items = result.items().ok_or_else(|| {
-            Error::new(Code::FunctionFailed, "the function's result is no collection, as its binding wants")
+            Error::new(Code::FunctionFailed, "the function must return a collection for this binding")
         })?;
         match self.binding {
             Binding::Tuple(slots) => self.row(row, slots, &items),
@@ -376,19 +376,25 @@ impl<'b> UnnestedResults<'b> {
             Binding::Relation(slots) => {
                 for item in items {
                     let tuple = item.items().ok_or_else(|| {
-                        Error::new(Code::FunctionFailed, "the function's result is no collection of tuples")
+                        Error::new(Code::FunctionFailed, "the function must return a collection of tuples")
                     })?;
                     self.row(row, slots, &tuple)?;
                 }
                 Ok(())
             }
-            Binding::Blank | Binding::Scalar(_) => Err(defect("one value is bound as if it were several")),
+            Binding::Blank | Binding::Scalar(_) => {
+                Err(defect("a scalar binding was used to bind several values"))
+            }
         }
     }
 
     fn row(&mut self, row: u32, slots: &[Option<VarId>], items: &[Datum]) -> Result<(), Error> {
         if items.len() < slots.len() {
-            let message = format!("a tuple of {} is too short for a binding of {}", items.len(), slots.len());
+            let message = format!(
+                "a tuple of length {} is too short for a binding of length {}",
+                items.len(),
+                slots.len()
+            );
             return Err(Error::new(Code::FunctionFailed, message));
         }
         self.rows.push(row);

@@ -1,4 +1,4 @@
-//! What steps build once in a run, for all its threads.
+//! Tables that are built once per run and shared by all of its threads.
 
 use std::sync::{Arc, Mutex, PoisonError};
 

@@ -1,4 +1,4 @@
-//! Steps with pipelines inside that run on distinct values: their seeds, and or.
+//! The `or` step, and the deduplicated seed rows on which nested pipelines run.
 
 use std::hash::BuildHasher;
 use std::sync::Arc;
@@ -128,7 +128,7 @@ pub(crate) fn seeds_of(frame: &DataFrame, seed: VarId) -> Result<IntegerColumn<'
     match key_table::ints(frame.col(seed)) {
         Some(seeds) => Ok(seeds),
         None if frame.rows == 0 => Ok(IntegerColumn::Refs(&[])),
-        None => Err(Error::new(Code::Internal, "a pipeline lost the numbers of its seeds")),
+        None => Err(Error::new(Code::Internal, "a pipeline lost the row numbers of its seeds")),
     }
 }
 

@@ -1,8 +1,9 @@
-//! Patterns on a database value.
+//! Evaluates patterns on a database value.
 //!
-//! A known attribute is read from AEVT, from AVET where its values are kept there, or from EAVT for one entity; an
-//! unknown one from EAVT, or from the ranges of every attribute that can hold the value. Look-ups go to the database's
-//! batched probes; what these cannot answer (retractions, unknown attributes) is scanned key by key.
+//! A known attribute is read from AEVT, from AVET if it is indexed by value, or from EAVT for a single entity. An
+//! unknown attribute is read from EAVT, or from the ranges of all attributes that can hold the value. Lookups use the
+//! database's batched probes. Cases that these do not support (retractions and unknown attributes) are scanned one key
+//! at a time.
 
 mod cursor;
 pub(crate) mod keys;

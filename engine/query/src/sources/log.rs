@@ -1,8 +1,8 @@
-//! Patterns on the log: a range of events, and the transaction table.
+//! Evaluates patterns on the log: a range of events, or the transaction table.
 //!
-//! Events are what transactions asserted and retracted in `start..end`, in order of the log: the positions of a database
-//! pattern. The transaction table has one row a transaction: its entity and its instant. Queries reach both through
-//! `tx-data` and `tx-ids`; live queries will read events as the difference between two bases.
+//! Events are the assertions and retractions of the transactions in `start..end`, in log order, with the same positions
+//! as a database pattern. The transaction table has one row per transaction, with its entity and its instant. Queries
+//! access them through `tx-data` and `tx-ids`. Live queries will read events as the difference between two bases.
 
 use annals_db::{Column, Db, EntityId, T, ValueType};
 use annals_edn::{Code, Error};
@@ -75,7 +75,10 @@ fn check_width(request: &ScanRequest, width: usize) -> Result<(), Error> {
     if terms <= width {
         return Ok(());
     }
-    Err(Error::new(Code::InvalidDataSource, format!("a pattern of {terms} terms on rows of {width}")))
+    Err(Error::new(
+        Code::InvalidDataSource,
+        format!("the pattern has {terms} terms, but the rows have only {width} columns"),
+    ))
 }
 
 impl LogCursor<'_> {

@@ -1,4 +1,4 @@
-//! Patterns on a relation: a collection of tuples, or a map as pairs, given as an input.
+//! Evaluates patterns on an input relation: a collection of tuples, or a map as key-value pairs.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ impl Relation {
         let refuse = || {
             Error::new(
                 Code::InvalidDataSource,
-                "a data source is a database, a collection of tuples or a map",
+                "a data source must be a database, a collection of tuples or a map",
             )
         };
         let rows = datum.items().ok_or_else(refuse)?;
@@ -47,7 +47,10 @@ impl<'a> Source<'a> for Arc<Relation> {
     fn scan(&self, request: &ScanRequest) -> Result<Box<dyn Cursor + Send + 'a>, Error> {
         let width = self.cols.len();
         if request.wanted.len() > width && self.rows > 0 {
-            let message = format!("a pattern of {} terms on tuples of {width}", request.wanted.len());
+            let message = format!(
+                "the pattern has {} terms, but the tuples have only {width} elements",
+                request.wanted.len()
+            );
             return Err(Error::new(Code::InvalidDataSource, message));
         }
         let fixed: Vec<(usize, FrameColumn)> = request

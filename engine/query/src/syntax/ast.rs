@@ -1,10 +1,10 @@
-//! The query as a tree: what [`mod@super::parse`] makes of EDN and what the planner plans from once [`mod@super::check`]
-//! has passed it.
+//! The syntax tree of a query. [`mod@super::parse`] builds it from EDN, [`mod@super::check`] validates it, and the
+//! planner consumes it.
 //!
-//! Normalised: `or` is an or-join and `not` a not-join, names are numbers, a variable inside a not, an or or a rule
-//! that is not joined with the outside has a number of its own, so equal numbers mean the same variable everywhere.
-//! Constants stand in one table and are referred to by number: two queries that differ only in constants that are
-//! not `structural` have equal trees (spans never compare), which is what plans are cached by.
+//! The tree is normalized. `or` becomes an or-join, `not` becomes a not-join, and names become numbers. A variable that
+//! is local to a `not`, an `or` or a rule gets its own number, so equal numbers always denote the same variable.
+//! Constants are stored in one table and referenced by index. Two queries that differ only in constants that are not
+//! `structural` have equal trees (spans are ignored), and the plan cache relies on this.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -24,12 +24,12 @@ pub struct ConstId(pub u32);
 pub struct SourceId(pub u16);
 
 impl SourceId {
-    /// In a rule's body: the source that the rule was called on. In a call of a rule by a query without `$`: none, which
-    /// is enough for rules that read nothing.
+    /// In a rule body, the data source that the rule was called on. In a rule call from a query without `$`, no data
+    /// source, which is sufficient for rules that read nothing.
     pub const CALLER: SourceId = SourceId(u16::MAX);
 }
 
-/// Where something stood in the query's text. Compares equal to every other, so that trees compare by meaning.
+/// A location in the query text. All locations compare equal, so that trees are compared by structure.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct At(pub Span);
 
@@ -45,58 +45,58 @@ impl Hash for At {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
-/// A whole query.
+/// A parsed query.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Query {
-    /// what is found, in which shape
+    /// The columns and shape of the result.
     pub find: Find,
     /// `:keys`, `:syms` or `:strs`
     pub return_map: Option<ReturnMap>,
-    /// variables that keep rows apart and are not shown
+    /// Variables that keep rows distinct but are not returned.
     pub with: Vec<VarId>,
-    /// one an argument, in order
+    /// One input per argument, in order.
     pub inputs: Vec<Input>,
-    /// `:where`, a conjunction, in the order written
+    /// The clauses of `:where`, in source order.
     pub clauses: Vec<Clause>,
-    /// what the result is sorted by before the canonical order
+    /// The sort keys that take precedence over the canonical order.
     pub order_by: Vec<OrderKey>,
-    /// at most so many rows
+    /// The maximum number of rows.
     pub limit: Option<u64>,
-    /// without the first so many
+    /// The number of rows to skip.
     pub offset: u64,
-    /// every variable, those of rules included
+    /// All variables, including those of rules.
     pub vars: Vec<Var>,
-    /// every source that `:in` names
+    /// All data sources in `:in`.
     pub sources: Vec<Source>,
-    /// every constant of the query and its rules
+    /// All constants of the query and its rules.
     pub constants: Vec<Constant>,
-    /// the rules that `%` holds; empty before [`mod@crate::syntax::check`]
+    /// The rules passed for `%`. Empty until [`mod@crate::syntax::check`] has run.
     pub rules: Vec<Rule>,
 }
 
-/// A variable's name. Two variables of one name in different scopes are two entries.
+/// The name of a variable. Variables with the same name in different scopes have separate entries.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Var {
-    /// with its question mark
+    /// The name, including the question mark.
     pub name: Symbol,
 }
 
-/// A data source and the input that it is.
+/// A data source and its input.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Source {
-    /// with its dollar sign
+    /// The name, including the dollar sign.
     pub name: Symbol,
     /// index into [`Query::inputs`]
     pub input: usize,
 }
 
-/// A literal. Only a structural one (an attribute, a function argument that decides what is read) takes part in
-/// equality: the rest are the parameters of a plan.
+/// A literal. Only structural literals (attributes, and function arguments that determine what is read) affect
+/// equality. The others are parameters of the plan.
 #[derive(Clone, Debug)]
 pub struct Constant {
     /// the form as written
     pub form: Edn,
-    /// it decides the plan
+    /// Whether the literal affects the plan.
     pub structural: bool,
 }
 
@@ -120,7 +120,7 @@ impl Hash for Constant {
 /// The shape of the result.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Find {
-    /// set of rows, column, one value or one row
+    /// Relation, collection, scalar or tuple.
     pub shape: FindShape,
     /// the columns
     pub elements: Vec<FindElem>,
@@ -152,22 +152,22 @@ pub enum FindElem {
         var: VarId,
         /// what is pulled
         pattern: PullSpec,
-        /// where it stood
+        /// The source location.
         at: At,
     },
     /// `(sum ?x)`
     Aggregate {
-        /// which, with its constant arguments
+        /// The aggregate, with its constant arguments.
         aggregate: Aggregate,
         /// the variable aggregated
         var: VarId,
-        /// where it stood
+        /// The source location.
         at: At,
     },
 }
 
 impl FindElem {
-    /// The variable that the column is made of.
+    /// The variable that the column is computed from.
     #[must_use]
     pub fn var(&self) -> VarId {
         match self {
@@ -176,7 +176,7 @@ impl FindElem {
     }
 }
 
-/// Where a pull's pattern comes from.
+/// The source of a pull pattern.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum PullSpec {
     /// written in the query
@@ -185,12 +185,12 @@ pub enum PullSpec {
     Input(usize),
 }
 
-/// What the keys of result maps are.
+/// The keys of return maps.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ReturnMap {
     /// keyword, symbol or string
     pub kind: KeyKind,
-    /// one a column
+    /// One key per column.
     pub names: Vec<Symbol>,
 }
 
@@ -218,8 +218,7 @@ pub enum Input {
     Binding(Binding, At),
 }
 
-/// How a value becomes variables, for inputs and for what functions return. A variable may stand in it twice: then
-/// both must be equal.
+/// A binding form for an input or a function result. If a variable appears twice, both values must be equal.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Binding {
     /// `_`
@@ -235,7 +234,7 @@ pub enum Binding {
 }
 
 impl Binding {
-    /// The variables it binds, as often as they stand in it.
+    /// The variables that it binds, including repetitions.
     pub fn vars(&self) -> impl Iterator<Item = VarId> + '_ {
         let (one, many): (Option<VarId>, &[Option<VarId>]) = match self {
             Binding::Blank => (None, &[]),
@@ -269,12 +268,12 @@ pub enum Arg {
     Source(SourceId),
 }
 
-/// One condition.
+/// One clause.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Clause {
     /// `[$ e a v tx op]`, on a database or on a relation, whichever the source is
     Pattern(Pattern),
-    /// `[(f args)]`: rows for which it is neither false nor nil
+    /// `[(f args)]`: keeps the rows for which the result is neither false nor nil.
     Predicate(Call),
     /// `[(f args) binding]`
     Function(Call, Binding),
@@ -287,7 +286,7 @@ pub enum Clause {
 }
 
 impl Clause {
-    /// Where it stood.
+    /// The source location.
     #[must_use]
     pub fn span(&self) -> Span {
         match self {
@@ -300,14 +299,14 @@ impl Clause {
     }
 }
 
-/// A data pattern. On a database at most five terms, in the order e, a, v, tx, op; those not written are blanks.
+/// A data pattern. On a database it has at most five terms, in the order e, a, v, tx, op. Omitted terms are blanks.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Pattern {
-    /// where it reads
+    /// The data source.
     pub source: SourceId,
-    /// as many as written
+    /// The terms as written.
     pub terms: Vec<Term>,
-    /// where it stood
+    /// The source location.
     pub at: At,
 }
 
@@ -349,97 +348,97 @@ impl Pattern {
     }
 }
 
-/// A call of a function. `number` is its place among the calls as written: of several failing calls the least is
+/// A function call. `number` is its position among the calls in source order. If several calls fail, the first is
 /// reported.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Call {
-    /// which
+    /// The function.
     pub function: Function,
-    /// its arguments, sources included
+    /// The arguments, including data sources.
     pub args: Vec<Arg>,
-    /// place among all calls of the query and its rules
+    /// The position among all calls of the query and its rules.
     pub number: u32,
-    /// where it stood
+    /// The source location.
     pub at: At,
 }
 
-/// Rows for which the conjunction has no solution. All of `join` are bound outside; other variables are local.
+/// Keeps the rows for which the conjunction has no solution. All variables in `join` are bound outside, and the others
+/// are local.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Not {
     /// variables shared with the outside
     pub join: Vec<VarId>,
     /// a conjunction
     pub clauses: Vec<Clause>,
-    /// where it stood
+    /// The source location.
     pub at: At,
 }
 
-/// Rows for which some branch has a solution. What a branch does not bind of `join` must be bound outside. Other
-/// variables are local to a branch.
+/// Keeps the rows for which some branch has a solution. A variable in `join` that a branch does not bind must be bound
+/// outside. Other variables are local to a branch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Or {
     /// variables shared with the outside, the required ones first
     pub join: Vec<VarId>,
-    /// how many of `join`, from the first, were written as required; what else must be bound depends
-    /// on the clauses
+    /// The number of leading `join` variables that are declared as required. The clauses can require others.
     pub required: usize,
     /// conjunctions
     pub branches: Vec<Vec<Clause>>,
-    /// where it stood
+    /// The source location.
     pub at: At,
 }
 
 /// A call of a rule.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct RuleCall {
-    /// the source its body reads
+    /// The data source that the rule body reads.
     pub source: SourceId,
     /// its name
     pub name: Symbol,
     /// index into [`Query::rules`], set by [`mod@crate::syntax::check`]
     pub rule: usize,
-    /// one a head variable
+    /// One argument per head variable.
     pub args: Vec<Term>,
-    /// where it stood
+    /// The source location.
     pub at: At,
 }
 
-/// All rules of one name: a union.
+/// The union of all definitions of a rule.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Rule {
     /// its name
     pub name: Symbol,
-    /// how many arguments it takes
+    /// The number of arguments.
     pub arity: usize,
-    /// those that were written as required: `(rule [?a] ?b)`; what else must be bound depends on the clauses
+    /// Which arguments are declared as required, as in `(rule [?a] ?b)`. The clauses can require others.
     pub required: Vec<bool>,
-    /// one a rule of that name
+    /// One branch per definition.
     pub branches: Vec<Branch>,
     /// its strongly connected component, callees first; rules of one component are mutually recursive
     pub component: usize,
-    /// it calls itself, directly or not
+    /// Whether the rule calls itself, directly or indirectly.
     pub recursive: bool,
 }
 
-/// One rule of a name. Its variables are its own.
+/// One definition of a rule. Its variables are local.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Branch {
-    /// one an argument
+    /// One variable per argument.
     pub head: Vec<VarId>,
-    /// where each of these stood
+    /// The source location of each head variable.
     pub head_at: Vec<At>,
     /// a conjunction
     pub clauses: Vec<Clause>,
-    /// where it stood
+    /// The source location.
     pub at: At,
 }
 
 /// One key of `:order-by`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct OrderKey {
-    /// index into the find elements, or past them into `with`
+    /// An index into the `:find` elements followed by the `with` variables.
     pub column: usize,
-    /// greatest first
+    /// Whether to sort in descending order.
     pub descending: bool,
 }
 
@@ -456,8 +455,8 @@ impl Query {
         &self.constants[id.0 as usize].form
     }
 
-    /// The distinct variables that the result is made of: those of the find elements in order, then `:with`. Rows are
-    /// distinct by these before aggregation.
+    /// The distinct variables of the result: those of the `:find` elements in order, then those of `:with`. Rows are
+    /// deduplicated on these before aggregation.
     #[must_use]
     pub fn basis(&self) -> Vec<VarId> {
         let mut vars: Vec<VarId> = Vec::new();
@@ -488,7 +487,7 @@ pub(crate) fn visit_clauses<'c>(clauses: &'c [Clause], visit: &mut impl FnMut(&'
     }
 }
 
-/// Calls `visit` for every variable that `clause` shares with what stands around it, as often as it stands there.
+/// Calls `visit` for each occurrence of a variable that `clause` shares with its context.
 pub fn visit_vars(clause: &Clause, visit: &mut impl FnMut(VarId)) {
     let mut term = |term: &Term| {
         if let Term::Var(var) = term {

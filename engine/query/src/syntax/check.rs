@@ -1,8 +1,8 @@
-//! Everything that can be wrong with a query before it runs: binding, arity, safety, rules, inputs.
+//! Validates a query before execution: bindings, arity, safety, rules and inputs.
 //!
-//! Reading order: [`arguments`] inputs against what is given for them, [`calls`] rules and calls of them,
-//! [`components`] recursion and strata, [`safety`] what must be bound before a clause can run, [`canonical`] the order of
-//! the result, [`given`] inputs that identify entities.
+//! Reading order: [`arguments`] (inputs and their arguments), [`calls`] (rules and rule calls), [`components`]
+//! (recursion and stratification), [`safety`] (required bindings), [`canonical`] (result order) and [`given`] (inputs
+//! that identify entities).
 
 mod arguments;
 mod calls;
@@ -24,7 +24,7 @@ use annals_edn::{Edn, Error};
 use crate::syntax::ast::{ConstId, OrderKey, Query, SourceId, VarId};
 pub use crate::values::identify::Role;
 
-/// What an argument is, as far as checking and planning care.
+/// The properties of an argument that affect validation and planning.
 #[derive(Clone, Debug)]
 pub enum InputShape {
     /// a database value
@@ -33,53 +33,53 @@ pub enum InputShape {
     Data,
 }
 
-/// A query that can run: normalised, its rules in it, every variable bound by something.
+/// A validated query. It is normalized, includes its rules, and has no unbound variables.
 #[derive(Clone, Debug)]
 pub struct CheckedQuery {
     /// the query, with [`Query::rules`] filled and called rules resolved
     pub query: Query,
-    /// variables of inputs that stand where a database has entities, attributes or typed values: clauses use
-    /// `resolved`, functions and the result use `given`
+    /// Input variables that are used where a database expects an entity, an attribute or a typed value. Clauses use
+    /// `resolved`, while functions and the result use `given`.
     pub given: Vec<Given>,
-    /// constants in calls of rules that stand where a database has entities, attributes or typed values
+    /// Constants in rule calls that are used where a database expects an entity, an attribute or a typed value.
     pub identifiers: Vec<Identifier>,
-    /// the order of the result: basis variables (see [`Query::basis`]) by which rows are sorted after `order_by`,
-    /// all of them, entities first (tests/conformance/annals/order.edn); `column` indexes the basis
+    /// The sort keys that apply after `order_by`: all basis variables (see [`Query::basis`]), entities first
+    /// (tests/conformance/annals/order.edn). `column` is an index into the basis.
     pub canonical: Vec<OrderKey>,
     /// for each source, whether it is a database
     pub databases: Vec<bool>,
 }
 
-/// An input variable in two forms. Whoever binds inputs resolves each given value against the source; one that
-/// resolves to nothing gives no row.
+/// An input variable in its original and resolved forms. When inputs are bound, each value is resolved against the data
+/// source. A value that does not resolve yields no row.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Given {
-    /// as the caller gave it; bound by the input only
+    /// The original value, which only the input binds.
     pub given: VarId,
-    /// as the database knows it
+    /// The resolved value.
     pub resolved: VarId,
     /// the database
     pub source: SourceId,
-    /// as what
+    /// How the value is resolved.
     pub role: Role,
 }
 
-/// A constant given to a rule that identifies something. One that identifies nothing matches nothing.
+/// A constant rule argument that is used as an identifier. If it does not resolve, it matches nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Identifier {
     /// as written
     pub constant: ConstId,
     /// the database
     pub source: SourceId,
-    /// as what
+    /// How the value is resolved.
     pub role: Role,
 }
 
-/// Checks `query` with the rules given as `%` (if it has that input) and what the arguments are.
+/// Validates `query` against the shapes of its arguments and the rules passed for `%`, if it has that input.
 ///
 /// # Errors
 /// `UNBOUND_QUERY_VARIABLES`, `INSUFFICIENT_BINDING`, `UNKNOWN_RULE`, `INVALID_RULE`, `UNSTRATIFIABLE`,
-/// `TOO_FEW_INPUTS`, `ARGS_MISMATCH` and their kin, with span and hint.
+/// `TOO_FEW_INPUTS`, `ARGS_MISMATCH` or a related code, with a span and a hint.
 pub fn check(query: &Query, rules: Option<&Edn>, inputs: &[InputShape]) -> Result<CheckedQuery, Error> {
     let mut query = query.clone();
     let databases = arguments::check(&query, inputs)?;

@@ -1,4 +1,4 @@
-//! Clauses as text, as they were written or near it: what explaining and errors show.
+//! Formats clauses approximately as they were written, for plans and error messages.
 
 use annals_edn::Edn;
 

@@ -1,6 +1,7 @@
-//! EDN to tree. Knows the grammar, nothing of databases: names of attributes stay constants.
+//! Parses EDN into a syntax tree. The parser does not use a database, so attribute names remain constants.
 //!
-//! Reading order: [`sections`] cuts a query into its parts, [`names`] numbers what is named, then one file a part.
+//! Reading order: [`sections`] splits a query into sections, [`names`] numbers its names, and the remaining files parse
+//! one section each.
 
 mod clauses;
 mod find;
@@ -19,11 +20,11 @@ use crate::syntax::ast::{Find, FindShape, Query};
 use names::Names;
 use sections::Sections;
 
-/// Parses a query in list form, map form, or as text.
+/// Parses a query in list form, in map form or as a string.
 ///
 /// # Errors
-/// `INVALID_QUERY`, `INVALID_CLAUSE`, `NOT_A_BINDING_FORM`, `UNKNOWN_FUNCTION`, `INVALID_AGGREGATE`, `INVALID_PULL` and
-/// their kin, each with the span at fault; for text also `EDN_…`.
+/// `INVALID_QUERY`, `INVALID_CLAUSE`, `NOT_A_BINDING_FORM`, `UNKNOWN_FUNCTION`, `INVALID_AGGREGATE`, `INVALID_PULL` or
+/// a related code, with a span. A string can also cause an `EDN_…` error.
 pub fn parse(form: &Edn) -> Result<Query, Error> {
     if let Node::Str(text) = &form.node {
         return parse_text(text);
@@ -57,11 +58,11 @@ pub fn parse(form: &Edn) -> Result<Query, Error> {
     })
 }
 
-/// Only what a query takes: its inputs and sources. Nothing else of it is looked at, which may call functions that only
-/// a database knows.
+/// Parses only the inputs and data sources of a query. The rest is ignored, because it can call stored functions that
+/// only a database can resolve.
 ///
 /// # Errors
-/// As [`parse`], of its sections and of `:in`.
+/// The errors of [`parse`] that concern the sections and `:in`.
 pub fn parse_inputs(form: &Edn) -> Result<Query, Error> {
     let held;
     let form = match &form.node {
@@ -90,17 +91,17 @@ pub fn parse_inputs(form: &Edn) -> Result<Query, Error> {
     })
 }
 
-/// Parses a query given as text.
+/// Parses a query from a string.
 ///
 /// # Errors
-/// As [`parse`]; `QUERY_EMPTY` for text without a form.
+/// The same as [`parse`], and `QUERY_EMPTY` if the string contains no form.
 pub fn parse_text(text: &str) -> Result<Query, Error> {
     if annals_edn::Forms::new(text).next().is_none() {
         return Err(Error::new(Code::QueryEmpty, "the query is empty").hint("write [:find … :where …]"));
     }
     let form = annals_edn::read_one(text)?;
     match form.node {
-        Node::Str(_) => Err(invalid(form.span, "a query is a vector or a map, not text in text")),
+        Node::Str(_) => Err(invalid(form.span, "a query must be a vector or a map, not a quoted string")),
         _ => parse(&form),
     }
 }

@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use annals_edn::{Edn, Keyword};
 
-/// A pull pattern: what is wanted of an entity.
+/// A pull pattern, which selects the attributes to return for an entity.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Pattern {
-    /// `*`; the key of the id is text when the star was
+    /// The wildcard `*`. If it was written as a string, the key of the id is a string too.
     pub wildcard: Option<Wildcard>,
-    /// `:db/id` is asked for, under this key
+    /// The result key of `:db/id`, if it is requested.
     pub id: Option<Edn>,
     /// the attributes, in the order written
     pub specs: Vec<Spec>,
@@ -23,11 +23,11 @@ pub struct Pattern {
 pub enum Wildcard {
     /// `*`
     Symbol,
-    /// `"*"`: keys become text
+    /// `"*"`: the keys are strings.
     Text,
 }
 
-/// One attribute wanted.
+/// One requested attribute.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Spec {
     /// the attribute's ident, without the underscore of a reverse one
@@ -36,26 +36,26 @@ pub struct Spec {
     pub reverse: bool,
     /// the key in the result
     pub key: Edn,
-    /// the most values of a card-many or reverse attribute; `None`: all
+    /// The maximum number of values of a cardinality-many or reverse attribute, or `None` for all.
     pub limit: Option<i64>,
-    /// for entities without a value
+    /// The default for entities without a value.
     pub default: Option<Edn>,
-    /// applied to the value
+    /// The function applied to the value.
     pub xform: Option<Xform>,
-    /// what is wanted of the entities referred to
+    /// The subpattern for referenced entities.
     pub sub: Option<Sub>,
 }
 
-/// What is wanted of the entities that a reference leads to.
+/// The subpattern for referenced entities.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Sub {
-    /// a pattern of their own
+    /// An explicit subpattern.
     Pattern(Arc<Pattern>),
-    /// the pattern that this spec stands in, so many times; `None`: without end
+    /// A recursion of the enclosing pattern to this depth, or without a limit if `None`.
     Recur(Option<u64>),
 }
 
-/// The functions that `:xform` may name.
+/// The functions allowed in `:xform`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Xform {
     /// `str`
@@ -72,11 +72,11 @@ pub enum Xform {
     ReadString,
 }
 
-/// How many values of an attribute are pulled unless the pattern says otherwise.
+/// The default limit on the number of values pulled for an attribute.
 pub const DEFAULT_LIMIT: i64 = 1000;
 
 impl Xform {
-    /// The function of that name, with or without `clojure.core/`.
+    /// Resolves a function name, with or without `clojure.core/`.
     #[must_use]
     pub fn resolve(name: &str) -> Option<Xform> {
         Some(match name.strip_prefix("clojure.core/").unwrap_or(name) {

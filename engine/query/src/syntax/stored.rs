@@ -1,7 +1,7 @@
-//! Stored functions as they are written: in Datalog with templates (docs/functions.md).
+//! The syntax of stored functions, which are written in Datalog with templates (docs/functions.md).
 //!
-//! Reading order: [`body`] the grammar, [`ask`] the queries of a body, [`template`] forms with variables, [`link`] calls in
-//! queries, [`predicate`] predicates as rules.
+//! Reading order: [`body`] (the grammar), [`ask`] (the queries of a body), [`template`] (forms with variables),
+//! [`link`] (calls in queries) and [`predicate`] (predicates as rules).
 
 pub(crate) mod ask;
 pub(crate) mod body;

@@ -1,4 +1,4 @@
-//! What a query is given.
+//! The arguments of a query.
 
 use std::sync::Arc;
 
@@ -15,11 +15,12 @@ pub enum Argument {
     Db(Db),
     /// a value, a tuple, a collection or a relation
     Data(Datum),
-    /// the same as a form; also rules, a pull pattern. Errors point into rules that were [`Edn::moved`] behind the query
+    /// A value as a form, or rules or a pull pattern. Error spans can refer to rules that were [`Edn::moved`] to follow
+    /// the query text.
     Form(Edn),
-    /// as a source: what the transactions `start..end` of a database asserted and retracted, `[e a v tx op]`
+    /// A data source of the assertions and retractions in the transactions `start..end`: `[e a v tx op]`.
     Events(Db, T, T),
-    /// as a source: the transactions `start..end` of a database, `[tx instant]`
+    /// A data source of the transactions `start..end`: `[tx instant]`.
     Transactions(Db, T, T),
 }
 

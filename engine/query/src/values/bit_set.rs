@@ -1,4 +1,4 @@
-//! Sets of small numbers.
+//! Bit sets of small integers.
 
 /// A set of small numbers, as bits. Numbers below 64, which nearly all are, take no memory of their own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

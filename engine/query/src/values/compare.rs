@@ -34,7 +34,7 @@ pub enum Comparison {
 }
 
 impl Comparison {
-    /// Whether it holds of two values that compare so.
+    /// Whether two values with this ordering satisfy the comparison.
     #[must_use]
     pub fn holds(self, order: Ordering) -> bool {
         match self {
@@ -45,7 +45,7 @@ impl Comparison {
         }
     }
 
-    /// Whether it holds of two data; of NaN no comparison does.
+    /// Whether `x` and `y` satisfy the comparison. Any comparison with NaN is false.
     #[must_use]
     pub fn holds_of(self, x: &Datum, y: &Datum) -> bool {
         let nan = |datum: &Datum| datum.value().is_some_and(|value| is_nan(&value.as_ref()));

@@ -1,9 +1,9 @@
-//! What flows through a query: stored values, and what only functions, aggregates and inputs make (nil, characters,
-//! sets, maps, regular expressions, entities).
+//! The values in a query: stored values, and those that only functions, aggregates and inputs produce (nil, characters,
+//! sets, maps, regular expressions and entities).
 //!
-//! A vector of stored values and nils is always a [`Value::Tuple`], of any length, so that an input `[1 "a"]` and a
-//! stored tuple are one; [`Datum::Vector`] is only for vectors that hold something else. Build them by
-//! [`Datum::vector`]. Equality and hashing are *identity*, [`Datum::cmp_index`] is *index order* with nil lowest.
+//! A vector of stored values and nils is always a [`Value::Tuple`], whatever its length, so the input `[1 "a"]` equals
+//! a stored tuple. [`Datum::Vector`] is only for vectors with other elements. Use [`Datum::vector`] to construct
+//! either. Equality and hashing use *identity*. [`Datum::cmp_index`] uses *index order*, with nil first.
 
 mod edn;
 
@@ -17,16 +17,16 @@ pub use edn::{show, value_to_edn};
 
 use crate::values::entity::Entity;
 
-/// One value, stored or made.
+/// A stored or computed value.
 #[derive(Clone, Debug)]
 pub enum Datum {
     /// `nil`
     Nil,
-    /// whatever can be stored, and vectors of such
+    /// A storable value, or a vector of storable values.
     Value(Value),
     /// `\a`
     Char(char),
-    /// a vector with something that cannot be stored in it
+    /// A vector with an element that cannot be stored.
     Vector(Arc<[Datum]>),
     /// sorted in index order, distinct
     Set(Arc<[Datum]>),
@@ -34,13 +34,13 @@ pub enum Datum {
     Map(Arc<[(Datum, Datum)]>),
     /// `#"\w+"`
     Regex(Arc<str>),
-    /// a map that is read as it is asked
+    /// An entity whose attributes are read on demand.
     Entity(Arc<Entity>),
-    /// what stands for the result of a call that failed while a query runs; no answer holds it
+    /// A placeholder for the result of a failed call during execution. It never appears in a result.
     Failed,
 }
 
-/// A column of what flows: typed where every row is a stored value.
+/// A column of query values. It is typed if every row is a stored value.
 #[derive(Clone, Debug)]
 pub enum DatumColumn {
     /// stored values: the hot path
@@ -50,7 +50,7 @@ pub enum DatumColumn {
 }
 
 impl Datum {
-    /// A vector in its one form.
+    /// Creates a vector in its canonical representation.
     #[must_use]
     pub fn vector(items: Vec<Datum>) -> Datum {
         if items.iter().any(|item| !matches!(item, Datum::Nil | Datum::Value(_))) {
@@ -71,7 +71,7 @@ impl Datum {
         Datum::Set(items.into())
     }
 
-    /// A map; of equal keys the first wins.
+    /// Creates a map. If keys are equal, the first entry is kept.
     #[must_use]
     pub fn map(mut entries: Vec<(Datum, Datum)>) -> Datum {
         entries.sort_by(|x, y| x.0.cmp_index(&y.0));
@@ -106,7 +106,7 @@ impl Datum {
         }
     }
 
-    /// Neither nil nor false: what a predicate asks.
+    /// Whether the value is neither nil nor false, and so satisfies a predicate.
     #[must_use]
     pub fn truthy(&self) -> bool {
         !matches!(self, Datum::Nil | Datum::Value(Value::Boolean(false)))
@@ -125,7 +125,7 @@ impl Datum {
         }
     }
 
-    /// Index order; nil first, what cannot be stored last.
+    /// Compares in index order, with nil first and values that cannot be stored last.
     #[must_use]
     pub fn cmp_index(&self, other: &Datum) -> Ordering {
         match (self, other) {
@@ -236,7 +236,7 @@ impl DatumColumn {
         DatumColumn::Stored(column)
     }
 
-    /// Rows.
+    /// The number of rows.
     #[must_use]
     pub fn len(&self) -> usize {
         match self {
@@ -245,13 +245,13 @@ impl DatumColumn {
         }
     }
 
-    /// True without rows.
+    /// Whether there are no rows.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Row `i`; allocates for text of a typed column.
+    /// Returns row `i`. Allocates for a string in a typed column.
     #[must_use]
     pub fn get(&self, i: usize) -> Datum {
         match self {
@@ -285,7 +285,7 @@ impl DatumColumn {
         }
     }
 
-    /// Appends a value; one that cannot be stored turns the column into one of anything (O(n), once).
+    /// Appends a value. A value that cannot be stored converts the column to an untyped one, once, in O(n).
     pub fn push(&mut self, datum: Datum) {
         match (&mut *self, datum) {
             (DatumColumn::Stored(column), Datum::Value(value)) => column.push(value.as_ref()),

@@ -1,7 +1,8 @@
-//! An entity as a map that is read as it is asked: attribute by attribute, along references in both directions.
+//! An entity as a lazy map. Attributes are read on demand, and references can be followed in both directions.
 //!
-//! References to entities with an ident are shown as the ident. Cardinality many and reverse references make sets, the
-//! reverse of a component attribute a single entity. Two are equal when they are one entity of one value.
+//! A reference to an entity with an ident is represented by the ident. Attributes of cardinality many and reverse
+//! references yield sets, except that the reverse of a component attribute yields a single entity. Two entities are
+//! equal if they have the same id and the same database value.
 
 use std::fmt::{self, Debug};
 use std::sync::Arc;
@@ -14,21 +15,21 @@ use crate::values::datum::{Datum, value_to_edn};
 /// An attribute and its values.
 pub(crate) type AttributeValues = (Arc<Attribute>, Vec<Value>);
 
-/// One entity of a database value. Cheap to clone; reads nothing until it is asked.
+/// An entity in a database value. It is cheap to clone, and reads attributes on demand.
 #[derive(Clone)]
 pub struct Entity {
     db: Db,
     id: EntityId,
 }
 
-/// What an entity has under a key.
+/// The value of an entity's attribute.
 #[derive(Clone, PartialEq)]
 pub enum Navigated {
-    /// a value that is no reference
+    /// A value that is not a reference.
     Value(Value),
     /// a reference to an entity with this ident
     Ident(Keyword),
-    /// a reference to any other
+    /// A reference to an entity without an ident.
     Entity(Entity),
     /// cardinality many, and reverse references, in index order
     Set(Vec<Navigated>),
@@ -59,29 +60,29 @@ impl Entity {
         identify: impl FnOnce() -> Result<Option<EntityId>, Error>,
     ) -> Result<Option<Entity>, Error> {
         if db.view().history {
-            return Err(Error::new(Code::InvalidView, "a history has no entities")
-                .hint("take the entity of the database or of an as-of view"));
+            return Err(Error::new(Code::InvalidView, "entities cannot be read from a history view")
+                .hint("read the entity from the current database or from an as-of view"));
         }
         Ok(identify()?.map(|id| Entity { db: db.clone(), id }))
     }
 
-    /// Its id.
+    /// The entity id.
     #[must_use]
     pub fn id(&self) -> EntityId {
         self.id
     }
 
-    /// What it is read from.
+    /// The database value that the entity is read from.
     #[must_use]
     pub fn db(&self) -> &Db {
         &self.db
     }
 
-    /// What it has under an attribute, or under `:ns/_name` what refers to it; `None` without any, and for an unknown
-    /// attribute. One look-up.
+    /// Returns the value of an attribute or, for `:ns/_name`, the entities that refer to this one. Returns `None` if
+    /// there is no value or the attribute is unknown. Performs one lookup.
     ///
     /// # Errors
-    /// Only of the store, and of filters.
+    /// Errors from the store or from filters.
     pub fn get(&self, key: &Keyword) -> Result<Option<Navigated>, Error> {
         if let Some(attribute) = self.db.schema().attribute_of(key) {
             return self.forward(&attribute.clone());
@@ -97,10 +98,10 @@ impl Entity {
         }
     }
 
-    /// The attributes that it has, in index order.
+    /// The attributes of the entity, in index order.
     ///
     /// # Errors
-    /// As [`Entity::get`].
+    /// The same as [`Entity::get`].
     pub fn keys(&self) -> Result<Vec<Keyword>, Error> {
         Ok(self.read()?.into_iter().map(|(attribute, _)| attribute.ident.clone()).collect())
     }
@@ -157,7 +158,7 @@ impl Entity {
 }
 
 impl Navigated {
-    /// As data: entities as `{:db/id n}`.
+    /// Converts the value to EDN, with entities as `{:db/id n}`.
     #[must_use]
     pub fn to_edn(&self) -> Edn {
         match self {

@@ -1,4 +1,5 @@
-//! Constants and inputs against a database: identifiers of entities and attributes, values of an attribute's type.
+//! Resolves constants and inputs against a database: entity and attribute identifiers, and values of an attribute's
+//! type.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use bigdecimal::{BigDecimal, ToPrimitive};
 
 use crate::values::datum::{Datum, show};
 
-/// What a value stands for in a place of a pattern.
+/// How a value in a pattern position is interpreted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Role {
     /// an entity: id, ident or lookup ref
@@ -21,11 +22,11 @@ pub enum Role {
     ValueOf(AttrId),
 }
 
-/// The entity that an id, ident or lookup ref names. `None`: nothing is named so.
+/// Resolves an id, ident or lookup ref to an entity, or to `None` if there is no match.
 ///
 /// # Errors
-/// `NOT_A_KEYWORD` for what cannot identify, `INVALID_LOOKUP_REF`, `LOOKUP_REF_ATTR_NOT_UNIQUE`, `NOT_AN_ENTITY` for a
-/// lookup ref of an unknown attribute.
+/// `NOT_A_KEYWORD` if the value is not an identifier, `INVALID_LOOKUP_REF`, `LOOKUP_REF_ATTR_NOT_UNIQUE`, or
+/// `NOT_AN_ENTITY` for a lookup ref with an unknown attribute.
 pub fn entity(db: &Db, datum: &Datum) -> Result<Option<EntityId>, Error> {
     match datum {
         Datum::Value(Value::Ref(e)) => Ok(Some(*e)),
@@ -82,24 +83,26 @@ pub(crate) fn found(db: &Db, role: Role, datum: &Datum) -> Result<Option<Value>,
 }
 
 fn no_identifier(datum: &Datum) -> Error {
-    Error::new(Code::NotAKeyword, format!("{} identifies no entity", show(datum)))
-        .hint("entities are identified by id, ident or lookup ref")
+    Error::new(Code::NotAKeyword, format!("{} is not a valid entity identifier", show(datum)))
+        .hint("use an entity id, an ident or a lookup ref")
 }
 
 /// The error for an identifier that is well formed and names no entity.
 pub(crate) fn names_nothing(datum: &Datum) -> Error {
-    Error::new(Code::NotAnEntity, format!("{} names no entity", show(datum)))
-        .hint("entities are named by id, by an ident that is there, or by a lookup ref")
+    Error::new(Code::NotAnEntity, format!("{} does not identify an entity", show(datum)))
+        .hint("use an entity id, an existing ident or a lookup ref")
 }
 
 fn lookup(db: &Db, slots: &[Option<Value>], datum: &Datum) -> Result<Option<EntityId>, Error> {
     let [Some(attr), value] = slots else {
-        let message = format!("{} is no lookup ref", show(datum));
-        return Err(Error::new(Code::InvalidLookupRef, message).hint("a lookup ref is [attribute value]"));
+        let message = format!("invalid lookup ref {}", show(datum));
+        return Err(
+            Error::new(Code::InvalidLookupRef, message).hint("write a lookup ref as [attribute value]")
+        );
     };
     let attribute = attribute(db, &Datum::Value(attr.clone()))?;
     if attribute.unique.is_none() {
-        let message = format!("{} is not unique", attribute.ident);
+        let message = format!("attribute {} is not unique", attribute.ident);
         return Err(Error::new(Code::LookupRefAttrNotUnique, message).with("attribute", &attribute.ident));
     }
     let Some(value) = value else { return Ok(None) };
@@ -118,11 +121,11 @@ fn lookup(db: &Db, slots: &[Option<Value>], datum: &Datum) -> Result<Option<Enti
     }
 }
 
-/// The attribute that an ident or id names.
+/// Resolves an ident or id to an attribute.
 ///
 /// # Errors
-/// `NOT_AN_ENTITY` for an unknown one where attributes are declared, `NOT_AN_ATTRIBUTE` for something else,
-/// `NOT_A_KEYWORD` for what cannot name one.
+/// `NOT_AN_ENTITY` for an unknown attribute if attributes must be declared, `NOT_AN_ATTRIBUTE` for another kind of
+/// entity, or `NOT_A_KEYWORD` if the value is not an identifier.
 pub fn attribute(db: &Db, datum: &Datum) -> Result<Arc<Attribute>, Error> {
     let entity = match datum {
         Datum::Value(Value::Keyword(ident)) => db.schema().entid(ident),
@@ -136,9 +139,10 @@ pub fn attribute(db: &Db, datum: &Datum) -> Result<Arc<Attribute>, Error> {
             let hint = match datum {
                 Datum::Value(Value::Symbol(name)) if name.namespace().is_some() => format!("write :{name}"),
                 Datum::Value(Value::String(name)) => format!("write :{name}"),
-                _ => "attributes are named by keywords".to_owned(),
+                _ => "use a keyword to identify an attribute".to_owned(),
             };
-            let error = Error::new(Code::NotAKeyword, format!("{} names no attribute", show(datum)));
+            let error =
+                Error::new(Code::NotAKeyword, format!("{} is not a valid attribute name", show(datum)));
             return Err(error.hint(hint));
         }
     };
@@ -153,13 +157,13 @@ pub fn attribute(db: &Db, datum: &Datum) -> Result<Arc<Attribute>, Error> {
     };
     let found = entity.as_attr().and_then(|a| db.schema().attribute(a));
     found.cloned().ok_or_else(|| {
-        Error::new(Code::NotAnAttribute, format!("{} is no attribute", show(datum)))
+        Error::new(Code::NotAnAttribute, format!("{} is not an attribute", show(datum)))
             .with("attribute", show(datum))
     })
 }
 
 fn unknown_attribute(db: &Db, datum: &Datum) -> Error {
-    let error = Error::new(Code::NotAnEntity, format!("no attribute is named {}", show(datum)));
+    let error = Error::new(Code::NotAnEntity, format!("unknown attribute {}", show(datum)));
     let error = error.with("attribute", show(datum));
     let Datum::Value(Value::Keyword(ident)) = datum else { return error };
     let attributes = db.schema().attributes().map(|attribute| attribute.ident.as_str());
@@ -169,7 +173,7 @@ fn unknown_attribute(db: &Db, datum: &Datum) -> Error {
     }
 }
 
-/// Whether an error says that something identifies no entity or attribute.
+/// Whether the code means that an entity or attribute identifier did not resolve.
 #[must_use]
 pub fn is_unidentified(code: Code) -> bool {
     matches!(
@@ -182,11 +186,11 @@ pub fn is_unidentified(code: Code) -> bool {
     )
 }
 
-/// `datum` as a value of `attribute`, to look up or compare with: entity identifiers for references, `8N` for longs.
-/// `None`: no value of the attribute can be equal to it.
+/// Coerces `datum` to the type of `attribute` for a lookup or comparison. It accepts entity identifiers for references,
+/// and `8N` for longs. Returns `None` if no value of the attribute can equal it.
 ///
 /// # Errors
-/// As [`entity`] for references; an unresolvable identifier is `NOT_AN_ENTITY`.
+/// The same as [`entity`] for references. An identifier that does not resolve is `NOT_AN_ENTITY`.
 pub fn value(db: &Db, attribute: &Attribute, datum: &Datum) -> Result<Option<Value>, Error> {
     let Datum::Value(value) = datum else { return Ok(None) };
     let Some(ty) = attribute.value_type else {
@@ -200,7 +204,7 @@ pub fn value(db: &Db, attribute: &Attribute, datum: &Datum) -> Result<Option<Val
         },
         (ValueType::Keyword, Value::String(text)) => match text.strip_prefix(':') {
             Some(name) => Ok(Some(Value::Keyword(Keyword::new(name)))),
-            None => Err(Error::new(Code::NotAKeyword, format!("{} is no keyword", show(datum)))
+            None => Err(Error::new(Code::NotAKeyword, format!("{} is not a keyword", show(datum)))
                 .hint(format!("write :{text}"))
                 .with("attribute", &attribute.ident)),
         },

@@ -1,7 +1,8 @@
 //! Arithmetic on numbers of any two types.
 //!
-//! Widening: a double (or float) makes the result a double, else a bigdec a bigdec, else a bigint a bigint; longs stay
-//! longs and overflow is an error. Division of integers is integer division; by zero it is an error even for doubles.
+//! If either operand is a double or float, the result is a double. Otherwise it is a bigdec if either is a bigdec, and
+//! a bigint if either is a bigint. Two longs yield a long, and overflow is an error. Dividing integers performs integer
+//! division. Division by zero is an error, even for doubles.
 
 use std::sync::Arc;
 
@@ -54,10 +55,10 @@ impl Number {
         })
     }
 
-    /// `datum` as a number.
+    /// Converts `datum` to a number.
     ///
     /// # Errors
-    /// `FUNCTION_FAILED` when it is none.
+    /// `FUNCTION_FAILED` if it is not a number.
     pub fn from_datum(datum: &Datum) -> Result<Number, Error> {
         let value = datum.value().map(Value::as_ref);
         value.as_ref().and_then(Number::of).ok_or_else(|| not_a_number(datum))
@@ -133,7 +134,8 @@ pub fn not_a_number(datum: &Datum) -> Error {
 /// `INTEGER_OVERFLOW`.
 #[must_use]
 pub fn overflow() -> Error {
-    Error::new(Code::IntegerOverflow, "the result is beyond 64 bits").hint("use bigints: 1N")
+    Error::new(Code::IntegerOverflow, "the result is out of range for a 64-bit integer")
+        .hint("use a bigint operand, such as 1N")
 }
 
 /// `DIVISION_BY_ZERO`.
@@ -142,10 +144,10 @@ pub fn zero_divisor() -> Error {
     Error::new(Code::DivisionByZero, "division by zero")
 }
 
-/// One of the four operations.
+/// Applies an arithmetic operation.
 ///
 /// # Errors
-/// `INTEGER_OVERFLOW`, `DIVISION_BY_ZERO`, `FUNCTION_FAILED` for a decimal quotient without end.
+/// `INTEGER_OVERFLOW`, `DIVISION_BY_ZERO`, or `FUNCTION_FAILED` for a non-terminating decimal quotient.
 pub fn calculate(operation: Arithmetic, x: &Number, y: &Number) -> Result<Number, Error> {
     match x.rank().max(y.rank()) {
         0 => long(operation, x, y),
@@ -282,10 +284,10 @@ fn whole_double(operation: IntegerDivision, x: f64, y: f64) -> f64 {
     }
 }
 
-/// All arguments by one operation: sum, difference (or negation), product, quotient.
+/// Folds an operation over all arguments: sum, difference (or negation), product or quotient.
 ///
 /// # Errors
-/// As [`calculate`], and `FUNCTION_FAILED` for what is no number.
+/// The same as [`calculate`], and `FUNCTION_FAILED` if an argument is not a number.
 pub fn fold(operation: Arithmetic, args: &[Datum]) -> Result<Datum, Error> {
     let start = Number::Long(i64::from(operation == Arithmetic::Multiply));
     let numbers = args.iter().map(Number::from_datum).collect::<Result<Vec<_>, _>>()?;

@@ -1,8 +1,8 @@
-//! Variables by number, and sets of them.
+//! Numbered variables and sets of variables.
 
 use crate::values::bit_set::BitSet;
 
-/// A variable of a query, by its number there.
+/// A variable, identified by its number in the query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct VarId(pub u32);
 

@@ -1,4 +1,4 @@
-//! Small random databases with a past: random schemas, and the same facts told in several ways.
+//! Small random databases with history: random schemas, and the same facts in several representations.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! A disk for queries, in memory.
+//! An in-memory spill disk.
 
 use std::io::{self, Cursor};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! The evaluator that is too simple to be wrong: rows are maps from variable to value, patterns are tried on every
-//! datom, rules are computed whole, round by round.
+//! The naive reference evaluator. Rows are maps from variables to values, patterns are matched against every datom, and
+//! rules are computed in full, round by round.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, HashSet};

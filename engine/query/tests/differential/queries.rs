@@ -1,4 +1,4 @@
-//! Random queries as text. Many are illegal; the check says so and they are passed over.
+//! Generates random query text. Many of the queries fail validation and are skipped.
 
 use super::data::{ENTITIES, value};
 use super::random::Random;

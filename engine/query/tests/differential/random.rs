@@ -1,4 +1,4 @@
-//! Numbers from a seed.
+//! A seeded random number generator.
 
 /// splitmix64.
 pub struct Random(pub u64);

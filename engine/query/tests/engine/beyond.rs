@@ -1,4 +1,4 @@
-//! The latest, the least, the first of each: a not that looks for something beyond a row costs what its body has.
+//! Latest, least or first per group: a `not` that looks for a greater or lesser value costs no more than its body.
 
 use annals_db::Db;
 

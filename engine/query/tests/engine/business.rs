@@ -1,4 +1,5 @@
-//! Questions over many rows: the same bytes on any number of threads, in memory and on a disk, wherever the data lie.
+//! Analytical queries on many rows give identical output on any number of threads, in memory and on disk, and wherever
+//! the data is stored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

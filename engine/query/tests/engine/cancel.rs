@@ -1,7 +1,8 @@
-//! How much is done after the cancel flag is set, in rows: no step, sort or copy is long without a look at it.
+//! Measures in rows how much work is done after cancellation. No step, sort or copy may run long without checking the
+//! flag.
 //!
-//! The clock that a run is lent is read at every look, so a clock that sets the flag sets it at a look of one's choice. A
-//! run is deterministic: what lies between two looks is the difference of two runs stopped at them.
+//! A run reads its injected clock at every check, so a test clock can set the flag at a chosen check. Runs are
+//! deterministic, so the work between two checks is the difference between two runs that were cancelled at them.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 

@@ -1,4 +1,4 @@
-//! `(= ?x ?y)` between values of patterns is a join: it costs what the same variable in both places costs.
+//! `(= ?x ?y)` on values from patterns is a join, and costs the same as using one variable in both patterns.
 
 use annals_db::Db;
 use annals_query::QueryCtx;

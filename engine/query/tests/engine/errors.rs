@@ -1,4 +1,4 @@
-//! Which error a query reports does not depend on its plan.
+//! The error that a query reports does not depend on its plan.
 
 use annals_edn::{Code, read_one};
 use annals_query::{Argument, Prepared, QueryCtx};

@@ -1,4 +1,4 @@
-//! A clause whose variables nobody asks for is a test: however much it finds for a row, the row comes out once.
+//! A clause whose variables are unused is an existence test: a row is returned once, however many matches it has.
 
 use annals_db::Db;
 use annals_edn::Code;

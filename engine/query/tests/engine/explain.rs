@@ -1,6 +1,6 @@
-//! What explaining shows. The texts are golden: a change of plan, order or cost is seen here.
+//! Golden tests of plan output, which reveal any change of plan, order or cost.
 //!
-//! `ANNALS_REGENERATE=1 cargo test -p annals-query --test engine explain` writes them anew.
+//! `ANNALS_REGENERATE=1 cargo test -p annals-query --test engine explain` regenerates the expected text.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! Questions about one thing: whatever is read often is read in another way, and answers what it did before.
+//! Point queries: frequently read data switches to another access path, and the results stay the same.
 
 use annals_db::{Db, Incarnation, Options, T};
 use annals_query::QueryCtx;

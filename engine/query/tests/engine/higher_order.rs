@@ -1,4 +1,4 @@
-//! Functions that call functions: their calls are work of the query, and held to its budgets while they are made.
+//! Calls made by higher-order functions count toward the query's limits while they run.
 
 use annals_edn::Code;
 use annals_query::{QueryCtx, QueryLimits};

@@ -1,5 +1,5 @@
-//! Entities, attributes and numbers that a query finds or computes by another name than the place has that takes
-//! them.
+//! Entities, attributes and numbers that a query finds or computes in a different representation than the pattern
+//! position requires.
 
 use annals_db::{Db, Incarnation, Options};
 

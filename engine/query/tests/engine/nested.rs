@@ -1,4 +1,4 @@
-//! Nested queries: asked as the planner likes to, they answer what each row would be answered by itself.
+//! Nested queries give the same results under any plan as one evaluation per row.
 
 use annals_db::{Db, T};
 use annals_edn::{Code, Edn, Error};

@@ -1,4 +1,4 @@
-//! Whatever order the clauses are written in: the same rows in the same order, and about the same work.
+//! Every clause order gives the same rows in the same order, with about the same amount of work.
 
 use annals_db::Db;
 use annals_query::{Argument, Datum, QueryCtx};

@@ -1,4 +1,4 @@
-//! The same bytes by every plan, and by the naive order of clauses.
+//! Every plan gives identical output, and so does the naive clause order.
 
 use annals_db::T;
 use annals_query::{Argument, QueryCtx};

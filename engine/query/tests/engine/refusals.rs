@@ -1,4 +1,4 @@
-//! What is wrong with a query is said before it runs: code, place in the text, and what would mend it.
+//! Invalid queries are rejected before execution, with a code, a position and a hint.
 
 use annals_edn::{Code, Edn, Error};
 use annals_query::{Prepared, QueryCtx};
@@ -18,7 +18,13 @@ const CASES: &[Case] = &[
         "aggregate",
     ),
     ("[:find (sum (* 2 ?a)) :where [_ :p/age ?a]]", "", Code::InvalidQuery, "(* 2 ?a)", "[(* 2 ?a) ?y]"),
-    ("[:find (max (count ?a)) :where [_ :p/age ?a]]", "", Code::InvalidQuery, "(count ?a)", "do not nest"),
+    (
+        "[:find (max (count ?a)) :where [_ :p/age ?a]]",
+        "",
+        Code::InvalidQuery,
+        "(count ?a)",
+        "cannot be nested",
+    ),
     ("[:find (inc ?a) :where [_ :p/age ?a]]", "", Code::InvalidAggregate, "(inc ?a)", "is a function"),
     ("[:find ?s :where [_ :p/age ?a] [(sum ?a) ?s]]", "", Code::UnknownFunction, "sum", "only in :find"),
     (
@@ -71,7 +77,7 @@ const CASES: &[Case] = &[
         "[[(r [?x] ?y) [?x :p/boss ?y]]]",
         Code::InsufficientBinding,
         "(r ?x ?y)",
-        "?x is not bound in the call of the rule r",
+        "?x is not bound in the call to rule r",
     ),
     (
         "[:find ?e :where (or [?e :p/age ?v] (and [?e :p/boss ?b] [?b :p/size ?v]))]",
@@ -85,7 +91,7 @@ const CASES: &[Case] = &[
     ("[:find ?r :where [(map incc [1]) ?r]]", "", Code::UnknownFunction, "incc", "did you mean inc?"),
     ("[:find ?r :where [(map my/f [1]) ?r]]", "", Code::UnknownFunction, "my/f", "[(my/f ?x) ?y]"),
     ("[:find ?r :where [(map entity [1]) ?r]]", "", Code::UnknownFunction, "entity", "reads a database"),
-    ("[:find ?r :where [(map 5 [1]) ?r]]", "", Code::FunctionFailed, "5", "is no function"),
+    ("[:find ?r :where [(map 5 [1]) ?r]]", "", Code::FunctionFailed, "5", "is not a function"),
     ("[:find ?r :where [(map (partial) [1]) ?r]]", "", Code::ArgsMismatch, "(partial)", "at least 1"),
     (
         "[:find ?r :where [(map (fn [x] x) [1]) ?r]]",
@@ -99,7 +105,7 @@ const CASES: &[Case] = &[
         "",
         Code::InvalidClause,
         "?n",
-        "make the function first",
+        "bind the function first",
     ),
     (
         "[:find ?e :in $ % :where (r ?e 1)]",
@@ -120,13 +126,13 @@ const CASES: &[Case] = &[
     ("[:find ?e :where [?e :p/name ?n] (not [?e :p/aeg 3])]", "", Code::NotAnEntity, ":p/aeg", ":p/age"),
     ("[:find ?e :in $ % :where (r ?e)]", "[[(r ?x) [?x :p/bos]]]", Code::NotAnEntity, "", ":p/boss"),
     ("[:find ?e :where [[:p/naem 3] :p/boss ?e]]", "", Code::NotAnEntity, "[:p/naem 3]", ":p/name"),
-    ("[:find ?e :where [?e :p/boss :who/ever]]", "", Code::NotAnEntity, ":who/ever", "names no entity"),
+    ("[:find ?e :where [?e :p/boss :who/ever]]", "", Code::NotAnEntity, ":who/ever", "does not identify"),
     (
         "[:find ?n :where [:p/email \"e@x\" :p/name ?n]]",
         "",
         Code::NotAKeyword,
         "\"e@x\"",
-        "of its own: [:p/email \"e@x\"]",
+        "[:p/email \"e@x\"]",
     ),
     (
         "[:find ?e :in $ % :where (r ?e)]",

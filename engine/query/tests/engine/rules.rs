@@ -1,4 +1,4 @@
-//! Recursive rules, however they are written and whichever end is bound, by closure and by fixpoint.
+//! Recursive rules in every formulation and with either end bound, evaluated as a closure and as a fixpoint.
 
 use annals_db::Db;
 use annals_query::{Datum, QueryCtx};

@@ -1,4 +1,4 @@
-//! Schemas, seeds and questions in the forms that Datomic's own samples have.
+//! Schemas, seed data and queries in the style of Datomic's samples.
 
 use annals_db::{Context, Db, Incarnation, Limits, NoFunctions, Options, transact};
 use annals_edn::{Code, Edn, read_one};

@@ -1,4 +1,4 @@
-//! What a whole answer looks like: a set where rows have no order of their own, a vector where one was asked for.
+//! The shape of a complete result: a set if the rows are unordered, and a vector if an order was requested.
 
 use annals_query::QueryCtx;
 

@@ -1,4 +1,4 @@
-//! Selective clauses come first where no index by value tells that they are selective, too.
+//! Selective clauses run first, even without a value index to show that they are selective.
 
 use annals_db::Db;
 

@@ -1,4 +1,4 @@
-//! Rows leave before the scan ends, any run goes on where another stopped, and queries stop when told to.
+//! Rows are streamed before the scan ends, any run can resume where another stopped, and queries stop when cancelled.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

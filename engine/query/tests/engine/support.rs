@@ -1,4 +1,4 @@
-//! A small population, and what tests do with queries.
+//! A small sample database and query helpers for tests.
 
 use std::sync::Arc;
 

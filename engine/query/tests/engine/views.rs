@@ -1,4 +1,4 @@
-//! Filtered values, entities and walks, on values in memory and in every composition of views.
+//! Filtered database values, entities and index pulls, on in-memory values and in every combination of views.
 
 use annals_db::{Code, Context, Db, Function, Incarnation, Index, Keyword, Limits, Options, T, transact};
 use annals_edn::{Edn, read_one};

@@ -1,4 +1,4 @@
-//! Columns.
+//! Encoding and decoding of columns.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -16,10 +16,10 @@ use crate::v1::TextKind;
 use crate::v1::column::Kind;
 use crate::value::{bigdec, bigdec_text, bigint, invalid};
 
-/// Distinct keywords up to which a column of them travels as a dictionary.
+/// The maximum number of distinct keywords in a dictionary-encoded column.
 const DICTIONARY_MAX: usize = 256;
 
-/// Rows `rows` of a column. Linear in the rows.
+/// Encodes a range of rows from a column, in linear time.
 #[must_use]
 pub fn column_to_wire(column: &Column, rows: Range<usize>) -> v1::Column {
     let kind = match column {
@@ -39,7 +39,7 @@ pub fn column_to_wire(column: &Column, rows: Range<usize>) -> v1::Column {
     v1::Column { kind: Some(kind) }
 }
 
-/// The same for a client that reads rows up to that format (`StreamOptions.row_format`).
+/// Like [`column_to_wire`], for a client that supports row formats up to `format` (`StreamOptions.row_format`).
 #[must_use]
 pub fn column_in_format(column: &Column, rows: Range<usize>, format: u32) -> v1::Column {
     if format >= 2
@@ -51,7 +51,7 @@ pub fn column_in_format(column: &Column, rows: Range<usize>, format: u32) -> v1:
     column_to_wire(column, rows)
 }
 
-/// Values of one type, if that has a kind of column.
+/// Encodes values that all have the same type, if there is a column kind for that type.
 fn of_one_type(values: &[Value]) -> Option<Kind> {
     let ty = values.first()?.value_type();
     if values.iter().any(|value| value.value_type() != ty) {
@@ -105,7 +105,7 @@ pub(super) fn text_column<'a>(
     v1::TextColumn { kind: kind as i32, data: data.into(), lengths }
 }
 
-/// Keywords repeat: as a dictionary where few are distinct.
+/// Encodes keywords, as a dictionary if few of them are distinct.
 fn keywords(texts: &TextColumn, rows: Range<usize>) -> Kind {
     let mut known: HashMap<&[u8], u32> = HashMap::new();
     let mut entries: Vec<&[u8]> = Vec::new();
@@ -125,10 +125,11 @@ fn keywords(texts: &TextColumn, rows: Range<usize>) -> Kind {
     Kind::Dictionary(v1::DictionaryColumn { entries, codes })
 }
 
-/// A received column, `rows` long.
+/// Decodes a column with `rows` rows.
 ///
 /// # Errors
-/// [`annals_edn::Code::InvalidArgument`] if it is unsound or holds what no attribute can.
+/// [`annals_edn::Code::InvalidArgument`] if the column is malformed or has a value that cannot be stored in an
+/// attribute.
 pub fn column_from_wire(column: &v1::Column, rows: usize) -> Result<Column, Error> {
     match &column.kind {
         Some(Kind::Refs(refs)) if refs.ids.iter().all(|&id| id <= EntityId::MAX.0) => {
@@ -145,7 +146,7 @@ pub fn column_from_wire(column: &v1::Column, rows: usize) -> Result<Column, Erro
 fn same_length(rows: usize, column: Column) -> Result<Column, Error> {
     match column.len() == rows {
         true => Ok(column),
-        false => Err(invalid("column", format!("{} rows of {rows}", column.len()))),
+        false => Err(invalid("column", format!("found {} rows, expected {rows}", column.len()))),
     }
 }
 

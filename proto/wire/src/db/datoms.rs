@@ -1,4 +1,4 @@
-//! Datoms as a chunk: columns e, a, v, tx, added, where a is the attribute's ident.
+//! Encodes datoms as a chunk with the columns e, a, v, tx and added, where a is the attribute's ident.
 
 use std::collections::HashMap;
 
@@ -10,8 +10,8 @@ use crate::v1;
 use crate::v1::TextKind;
 use crate::v1::column::Kind;
 
-/// What a transaction did, its `:db/txInstant` first, which stands in the transaction table and not among the datoms of
-/// its body. `ident` names an attribute, once.
+/// Encodes the datoms of a transaction. The first is its `:db/txInstant`, which is stored in the transaction table
+/// instead of the body. `ident` is called once per attribute to get its name.
 #[must_use]
 pub fn datoms_of(body: &TxBody, ident: impl Fn(AttrId) -> String) -> v1::Chunk {
     let (e, v) = (EntityId::of_tx(body.t), ValueRef::Instant(body.instant));
@@ -22,7 +22,7 @@ pub fn datoms_of(body: &TxBody, ident: impl Fn(AttrId) -> String) -> v1::Chunk {
     chunk.finish()
 }
 
-/// A chunk of datoms under construction.
+/// A builder for a chunk of datoms.
 #[derive(Default)]
 pub struct DatomChunk {
     with_t: bool,
@@ -39,25 +39,25 @@ pub struct DatomChunk {
 }
 
 impl DatomChunk {
-    /// Columns e, a, v, tx, added.
+    /// Creates a builder with the columns e, a, v, tx and added.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Columns t, e, a, v, tx, added: the log's.
+    /// Creates a builder with the columns of the log: t, e, a, v, tx and added.
     #[must_use]
     pub fn with_t() -> Self {
         Self { with_t: true, ..Self::default() }
     }
 
-    /// For a client that reads rows up to that format.
+    /// Sets the latest row format that the client supports.
     #[must_use]
     pub fn in_format(self, format: u32) -> Self {
         Self { format, ..self }
     }
 
-    /// Appends a datom; `ident` names its attribute where that is not yet known to the chunk.
+    /// Appends a datom. `ident` is called to get the name of its attribute if the chunk does not have it yet.
     pub fn push(&mut self, datom: DatomRef<'_>, ident: impl FnOnce(AttrId) -> String) {
         self.e.push(datom.e.0);
         let idents = &mut self.idents;
@@ -76,25 +76,25 @@ impl DatomChunk {
         self.bytes += 20 + weight(&datom);
     }
 
-    /// Datoms so far.
+    /// The number of datoms appended.
     #[must_use]
     pub fn len(&self) -> usize {
         self.e.len()
     }
 
-    /// True before the first.
+    /// Whether no datoms have been appended.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.e.is_empty()
     }
 
-    /// About how many bytes the chunk will take.
+    /// The estimated size of the chunk in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// The chunk; tokens and counts are the caller's to fill in. Empties the builder.
+    /// Returns the chunk and resets the builder. The caller sets the resume token and the counts.
     #[must_use]
     pub fn finish(&mut self) -> v1::Chunk {
         let done =
@@ -118,7 +118,7 @@ impl DatomChunk {
     }
 }
 
-/// About how many bytes the value takes.
+/// The estimated size of the value in bytes.
 fn weight(datom: &DatomRef<'_>) -> usize {
     match datom.v {
         ValueRef::String(text) | ValueRef::Symbol(text) | ValueRef::Uri(text) | ValueRef::Keyword(text) => {

@@ -1,5 +1,5 @@
-//! What clients give as values, as the forms that the engine takes. Text stays text: nothing here is printed and read
-//! again, so whatever a string holds, it is one string.
+//! Converts structured client input to the forms that the engine accepts. Nothing is printed and parsed again, so the
+//! contents of a string are never interpreted as EDN.
 
 use std::ops::Range;
 
@@ -13,10 +13,10 @@ use crate::v1::entity_ref::Ref;
 use crate::v1::transaction_data::Data;
 use crate::value::{check_keyword, check_symbol, invalid, requested};
 
-/// Transaction data for `db`, which says of which types numbers are.
+/// Converts transaction data to a form. The schema of `db` determines the types of untyped numbers.
 ///
 /// # Errors
-/// Of the text, with its span; of the values.
+/// If the EDN text or a value is invalid. Errors in text have a span.
 pub fn tx_data(db: &Db, given: &v1::TransactionData) -> Result<Edn, Error> {
     match &given.data {
         Some(Data::Edn(text)) => read_one(text),
@@ -27,39 +27,40 @@ pub fn tx_data(db: &Db, given: &v1::TransactionData) -> Result<Edn, Error> {
             Ok(Edn::vector(forms))
         }
         None => {
-            Err(Error::new(Code::InvalidArgument, "the transaction holds no data that this server knows")
-                .hint("set edn or forms of TransactionData"))
+            Err(Error::new(Code::InvalidArgument, "transaction data is missing or in an unsupported format")
+                .hint("set the edn or forms field of TransactionData"))
         }
     }
 }
 
-/// An identifier of an entity.
+/// Converts an entity identifier to a form.
 ///
 /// # Errors
-/// Of the text, with its span; of the value of a lookup ref.
+/// If the EDN text or the value of a lookup ref is invalid. Errors in text have a span.
 pub fn entity(db: &Db, given: &v1::EntityRef) -> Result<Edn, Error> {
     match &given.r#ref {
         Some(Ref::Id(id)) if *id <= EntityId::MAX.0 => Ok(Edn::long(id.cast_signed())),
         Some(Ref::Id(id)) => {
-            Err(Error::new(Code::InvalidEntityId, format!("{id} is beyond the greatest entity id")))
+            Err(Error::new(Code::InvalidEntityId, format!("{id} exceeds the maximum entity id")))
         }
         Some(Ref::Ident(name)) => check_keyword(name).map(|()| Edn::keyword(name.as_str())),
         Some(Ref::Lookup(v1::LookupRef { attribute, value })) => {
             check_keyword(attribute)?;
-            let value = value.as_ref().ok_or_else(|| invalid("lookup ref", "it has no value"))?;
+            let value = value.as_ref().ok_or_else(|| invalid("lookup ref", "missing value"))?;
             let mut parts = vec![Edn::keyword(attribute.as_str()), requested(value)?];
             Numbers::of(db).in_reference(&mut parts);
             Ok(Edn::vector(parts))
         }
         Some(Ref::Edn(text)) => read_one(text),
-        None => Err(invalid("reference to an entity", "it names none")),
+        None => Err(invalid("entity reference", "no identifier is set")),
     }
 }
 
-/// Components of an index, or where a walk along one starts. Those at `values` are values of the attribute among them.
+/// Converts index components, or the start position of an index scan, to forms. The components in the range `values`
+/// are values of the attribute among the components.
 ///
 /// # Errors
-/// Of the values.
+/// If a value is invalid.
 pub fn listed(db: &Db, given: &[v1::Value], values: &Range<usize>) -> Result<Vec<Edn>, Error> {
     let read = |(at, value)| requested(value).map_err(|error| error.with("component", at + 1));
     let mut forms = given.iter().enumerate().map(read).collect::<Result<Vec<Edn>, Error>>()?;
@@ -67,17 +68,17 @@ pub fn listed(db: &Db, given: &[v1::Value], values: &Range<usize>) -> Result<Vec
     Ok(forms)
 }
 
-/// Rows as a vector of vectors, or, as a `collection`, of the values of their one column.
+/// Converts rows to a vector of vectors or, if `collection` is set, to a vector of the values in their only column.
 ///
 /// # Errors
-/// Of the columns and values.
+/// If a column or a value is invalid.
 pub fn rows(chunk: &v1::Chunk, collection: bool) -> Result<Edn, Error> {
     let rows = Rows::new(chunk)?;
     if rows.width() == 0 && !rows.is_empty() {
-        return Err(invalid("chunk of rows", "it has no columns"));
+        return Err(invalid("chunk of rows", "no columns"));
     }
     if collection && rows.width() > 1 {
-        let message = format!("{} columns are given where the query binds one", rows.width());
+        let message = format!("the input has {} columns, but the query binds one", rows.width());
         return Err(Error::new(Code::ArgsMismatch, message));
     }
     let row = |at| match collection {

@@ -1,10 +1,10 @@
-//! What one transaction may be.
+//! Conversion of transaction limits.
 
 use annals_db::Limits;
 
 use crate::v1;
 
-/// Limits for a peer.
+/// Encodes the limits for a peer.
 #[must_use]
 pub fn limits_to_wire(limits: &Limits) -> v1::TransactionLimits {
     let Limits { datoms, bytes, string_bytes, blob_bytes, nesting, fuel } = *limits;
@@ -18,7 +18,7 @@ pub fn limits_to_wire(limits: &Limits) -> v1::TransactionLimits {
     }
 }
 
-/// The limits that a transactor decides by. What does not fit this machine is as much as it can count.
+/// Decodes the limits of a transactor. A limit that does not fit this platform's integer size saturates.
 #[must_use]
 pub fn limits_from_wire(limits: &v1::TransactionLimits) -> Limits {
     let count = |n: u64| usize::try_from(n).unwrap_or(usize::MAX);

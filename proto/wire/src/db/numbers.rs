@@ -1,7 +1,7 @@
-//! Numbers of languages that have one type of them.
+//! Type resolution for numbers from languages that have only one number type.
 //!
-//! Such a number (`number_value`) takes the type of the attribute that it is a value of. Elsewhere it is a long if it
-//! is whole, else a double. Forms are changed where they lie; each function is linear in their size.
+//! Such a number (`number_value`) is converted to the type of its attribute. Without an attribute, it becomes a long if
+//! it is a whole number, and a double otherwise. Forms are modified in place, in linear time.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,20 +14,20 @@ use bigdecimal::{BigDecimal, FromPrimitive};
 
 use crate::value::{OPEN_NUMBER, float_node};
 
-/// Gives numbers their types by the schema of a database, if there is one.
+/// Resolves the types of untyped numbers, using the schema of a database if there is one.
 #[derive(Clone, Copy)]
 pub struct Numbers<'a> {
     db: Option<&'a Db>,
 }
 
 impl<'a> Numbers<'a> {
-    /// By the schema of `db`.
+    /// Uses the schema of `db`.
     #[must_use]
     pub fn of(db: impl Into<Option<&'a Db>>) -> Numbers<'a> {
         Numbers { db: db.into() }
     }
 
-    /// Whether a form has a number without a type.
+    /// Whether a form contains an untyped number.
     #[must_use]
     pub fn are_in(form: &Edn) -> bool {
         match &form.node {
@@ -40,7 +40,7 @@ impl<'a> Numbers<'a> {
         }
     }
 
-    /// In tx-data.
+    /// Resolves the numbers in transaction data.
     pub fn in_forms(self, forms: &mut [Edn]) {
         for form in forms {
             match &mut form.node {
@@ -51,8 +51,8 @@ impl<'a> Numbers<'a> {
         }
     }
 
-    /// `[:db/add e a v]`, `[:db/retract e a v]`, `[:db/cas e a old new]`; what a function is given is only its own to
-    /// know.
+    /// Resolves the numbers in `[:db/add e a v]`, `[:db/retract e a v]` and `[:db/cas e a old new]`. The argument types
+    /// of other functions are not known.
     fn in_operation(self, parts: &mut [Edn]) {
         let operation = parts.first().and_then(Edn::as_keyword);
         let about_facts = operation
@@ -69,7 +69,8 @@ impl<'a> Numbers<'a> {
         }
     }
 
-    /// In components of an index, of which those at `values` are values of the attribute among them.
+    /// Resolves the numbers in index components. The components in the range `values` are values of the attribute among
+    /// the components.
     pub fn in_components(self, forms: &mut [Edn], values: &Range<usize>) {
         let attribute = forms.iter().take(2).find_map(|form| self.attribute(form));
         for (at, form) in forms.iter_mut().enumerate() {
@@ -77,14 +78,14 @@ impl<'a> Numbers<'a> {
         }
     }
 
-    /// In `[attribute value]`.
+    /// Resolves the numbers in a lookup ref, `[attribute value]`.
     pub fn in_reference(self, parts: &mut [Edn]) {
         if let [attribute, value] = parts {
             self.in_value(self.attribute(attribute), value);
         }
     }
 
-    /// In a value of `attribute`, several of them, or one of none.
+    /// Resolves the numbers in one or more values of `attribute`, or in a value without an attribute.
     pub fn in_value(self, attribute: Option<&Attribute>, form: &mut Edn) {
         let ty = attribute.and_then(|attribute| attribute.value_type);
         match &mut form.node {

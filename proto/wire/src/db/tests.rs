@@ -1,4 +1,4 @@
-//! Values, columns and datoms there and back.
+//! Round-trip tests for values, columns and datoms.
 
 use annals_db::{AttrId, Column, Datom, EntityId, T, Value, ValueRef, ValueType};
 use prost::Message;

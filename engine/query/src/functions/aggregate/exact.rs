@@ -1,8 +1,8 @@
-//! A sum of doubles, of longs and of their squares without any rounding until it is asked for.
+//! An exact sum of doubles, longs and their squares, which is rounded only when it is read.
 //!
-//! The sum is a signed number in 32-bit limbs from 2^-2148 (the square of the least double) to beyond 2^2048 (that of
-//! the greatest), 1.1 KB. Limbs are 64 bits wide, so 2^30 additions need no carrying. An addition touches at most
-//! five limbs.
+//! The sum is a signed number in 32-bit limbs that range from 2^-2148 (the square of the smallest double) to beyond
+//! 2^2048 (the square of the largest), and takes 1.1 KB. Each limb is stored in 64 bits, so 2^30 additions need no
+//! carry. An addition touches at most five limbs.
 
 use bigdecimal::num_bigint::{BigInt, Sign};
 use bigdecimal::{Signed, ToPrimitive, Zero};

@@ -1,5 +1,5 @@
-//! Exact sums of doubles that are not too far apart: as integers of 128 bits, each a multiple of one small power of two.
-//! [`super::exact`] is for the others.
+//! Exact sums of doubles of similar magnitude, as 128-bit multiples of one small power of two. [`super::exact`] handles
+//! all other cases.
 
 use super::exact::{self, Exact};
 

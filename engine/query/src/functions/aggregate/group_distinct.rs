@@ -1,4 +1,4 @@
-//! How many distinct values all groups have, counted batch by batch.
+//! Counts the distinct values of each group, one batch at a time.
 
 use annals_db::Column;
 

@@ -1,4 +1,5 @@
-//! The least or greatest value of all groups, batch by batch. Of values that tie the least in index order stays.
+//! Tracks the minimum or maximum of each group, one batch at a time. Ties are resolved to the least value in index
+//! order.
 
 use std::cmp::Ordering;
 

@@ -1,7 +1,7 @@
-//! The sums of all groups, added to batch by batch.
+//! Accumulates the sum of each group, one batch at a time.
 //!
-//! Numbers of the kind that came first are added as integers of 128 bits. What is of another kind or does not fit goes
-//! into a general sum of its group. Both are exact, so it does not matter which took what, or in which order.
+//! Numbers of the first type seen are added as 128-bit integers. Numbers of other types, and those that do not fit, go
+//! into a general sum for the group. Both sums are exact, so the result does not depend on the split or on the order.
 
 use annals_db::{Column, Decimal};
 use annals_edn::Error;

@@ -1,6 +1,7 @@
-//! One column of the result for all groups, worked out as batches come.
+//! Computes one result column for all groups as batches arrive.
 //!
-//! Answers are those of [`Aggregate::apply`], in whatever order rows come and however they are shared among threads.
+//! The results equal those of [`Aggregate::apply`], regardless of row order and of how rows are distributed among
+//! threads.
 
 use std::cmp::Ordering;
 

@@ -1,4 +1,4 @@
-//! The exact sum of any numbers, of one group.
+//! The exact sum of one group, for numbers of any type.
 
 use annals_db::{Column, Value};
 use annals_edn::Error;

@@ -1,4 +1,4 @@
-//! Kernels on longs, doubles and decimals, widened as [`crate::values::number`] has it.
+//! Kernels on longs, doubles and decimals, with the widening rules of [`crate::values::number`].
 
 use std::borrow::Cow;
 

@@ -1,4 +1,4 @@
-//! Kernels and accumulators beside values one by one: the same answers and errors, digits and scales included.
+//! Checks that kernels and accumulators match row-by-row evaluation in results and errors, including digits and scales.
 
 use annals_db::{Decimal, Value};
 use annals_edn::Symbol;

@@ -1,9 +1,9 @@
-//! Equalities that are joins: `[(= ?x ?y)]` of two values that patterns bind says what one variable in both places says,
-//! and `[(= ?x 5)]` what the constant in the pattern says.
+//! Rewrites equality predicates as joins. `[(= ?x ?y)]` on two values bound by patterns is equivalent to using one
+//! variable in both patterns, and `[(= ?x 5)]` is equivalent to a constant in the pattern.
 //!
-//! As predicates they are asked of every pair of rows; as joins an index or a hash table answers them. Only values are
-//! taken of which `=` and identity are the same: not numbers with a fraction, which are equal whatever their scale or sign
-//! of zero, and not tuples, which may hold such.
+//! A predicate is evaluated for every pair of rows, whereas a join can use an index or a hash table. The rewrite
+//! applies only to types for which `=` is the same as identity. This excludes fractional numbers, whose equality
+//! ignores the scale and the sign of zero, and tuples, which can contain them.
 
 use annals_db::ValueType;
 use rustc_hash::FxHashMap;

@@ -1,12 +1,11 @@
-//! Clauses that ask for something greater or less:
-//! `(not-join [?c ?t] [?o :order/customer ?c] [?o :order/at ?u] [(< ?t ?u)])` keeps the latest of each customer.
+//! Optimizes clauses that test whether a greater or lesser value exists. For example, `(not-join [?c ?t] [?o
+//! :order/customer ?c] [?o :order/at ?u] [(< ?t ?u)])` keeps the latest order of each customer.
 //!
-//! Whether there is a greater one hangs on the greatest alone. So the clauses run without the comparison, once for each
-//! value of what else they share with the outside, where they would pair everything of a customer with everything.
+//! Whether a greater value exists depends only on the maximum. The clauses therefore run without the comparison, once
+//! per value of their other join variables, instead of comparing all pairs of a customer's orders.
 //!
-//! [`isolate`] finds such clauses among others, as in
-//! `(not-join [?o] [?o :order/customer ?c] [?o :order/at ?t] [?p :order/customer ?c] [?p :order/at ?u] [(< ?t ?u)])`,
-//! and makes one node of them.
+//! [`isolate`] finds such clauses among others, as in `(not-join [?o] [?o :order/customer ?c] [?o :order/at ?t] [?p
+//! :order/customer ?c] [?p :order/at ?u] [(< ?t ?u)])`, and combines them into one node.
 
 use super::{AttributeTerm, Call, CallArg, ClauseId, Conjunction, Node, OrNode};
 use crate::functions::{Comparison, Function};

@@ -1,5 +1,5 @@
-//! Checked query to logical form: constants become variables, non-recursive rules their bodies, and values that name
-//! something what they name ([`names`]). [`binding`] tells what clauses need and bind.
+//! Lowers a validated query to its logical form. Constants become variables, non-recursive rules are inlined, and
+//! identifiers are resolved ([`names`]). [`binding`] computes the variables that clauses require and bind.
 
 mod binding;
 mod names;
@@ -191,8 +191,9 @@ impl Lowering<'_> {
             self.written.push(WrittenClause { clause: clause.clone(), rule });
             return Ok(());
         }
-        let message =
-            format!("the query has more than {MAX_EXPANDED_CLAUSES} clauses once its rules stand in it");
+        let message = format!(
+            "the query exceeds the maximum of {MAX_EXPANDED_CLAUSES} clauses after its rules are expanded"
+        );
         Err(Error::new(Code::QueryTooComplex, message).with("limit", MAX_EXPANDED_CLAUSES))
     }
 

@@ -1,5 +1,5 @@
-//! Queries about one entity: found by its id or a unique value, and followed from entity to value. However many datoms
-//! there are, there is one way to run them, so nothing is counted and one plan serves for good.
+//! Recognizes point queries, which start at one entity, identified by id or unique value, and navigate from entity to
+//! value. They have only one sensible plan at any database size, so they need no statistics and are never replanned.
 
 use annals_db::Unique;
 

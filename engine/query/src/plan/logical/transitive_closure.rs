@@ -1,5 +1,5 @@
-//! Recognises recursive rules that are the transitive closure of a relation, however they are written: left-linear,
-//! right-linear, double-linear, or several of these at once.
+//! Recognizes recursive rules that compute the transitive closure of a relation, whether they are left-linear,
+//! right-linear, doubly recursive or a combination of these.
 
 use rustc_hash::FxHashMap;
 

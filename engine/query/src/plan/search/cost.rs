@@ -1,8 +1,8 @@
-//! What one more node would cost and how many rows it would leave: the ways that the search chooses from.
+//! The cost model: the cost and the output row count of each way to add a node to a plan.
 //!
-//! Both are lines over the number of rows before it, and depend on nothing else but which of the node's variables are
-//! bound and whether its value comes from the same attribute, so that a node is priced once for all orders that are
-//! alike in this. Unit costs are nanoseconds measured on the executor; only their ratios matter.
+//! Both are linear functions of the number of input rows. Otherwise they depend only on which of the node's variables
+//! are bound, and on whether its value comes from the same attribute, so a node is costed once for all orders that
+//! agree in these respects. Unit costs are nanoseconds measured on the executor. Only their ratios matter.
 
 mod range_bounds;
 

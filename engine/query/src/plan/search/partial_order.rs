@@ -1,8 +1,8 @@
-//! Partial orders of nodes, and what a search knows of the nodes whichever order it looks at.
+//! Partial orders of nodes, and the information about nodes that does not depend on the order.
 //!
-//! A partial order is a few numbers and two sets of bits; its nodes are found by going back along a trail that all
-//! orders share. To look at one more node copies nothing: a copy is made only of an order that goes on. Nodes that cost
-//! next to nothing are taken by themselves, as soon as what they need is bound.
+//! A partial order consists of a few numbers and two bit sets. Its nodes are recovered by following a trail that all
+//! orders share. Evaluating another node copies nothing, and an order is copied only if it is kept. Nodes with
+//! negligible cost are added automatically as soon as their inputs are bound.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;

@@ -1,9 +1,9 @@
-//! Clauses that together only tell whether there is something: `[?l :label/country ?c] [?r :release/labels ?l]` where
-//! nobody asks for ?l and ?r, and one variable, ?c, ties them to the rest.
+//! Finds groups of clauses that only test for existence. An example is `[?l :label/country ?c] [?r :release/labels
+//! ?l]`, if ?l and ?r are not used elsewhere and only ?c connects the clauses to the rest of the query.
 //!
-//! As joins they make a row of every label and release of a country for every row that has the country. As one `exists`
-//! they are asked once for each country, and make no rows. Which is better hangs on where a query is narrow, so the search
-//! chooses between the clauses and the whole.
+//! As joins, these clauses produce a row for every label and release of a country, for each input row with that
+//! country. As one `exists`, they run once per country and produce no rows. The better choice depends on which part of
+//! the query is selective, so the search considers both.
 
 use std::ops::Range;
 

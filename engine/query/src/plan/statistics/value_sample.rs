@@ -1,5 +1,5 @@
-//! How the values of an attribute are spread, told from a few of them: what counting cannot tell where AVET does not hold
-//! the attribute, and how much more often than others popular values come.
+//! Estimates the value distribution of an attribute from a sample. This provides selectivity for attributes that are
+//! not in AVET, and the skew toward frequent values.
 
 use std::cmp::Ordering;
 use std::ops::Bound;

@@ -1,4 +1,5 @@
-//! An order of nodes to steps: what each keeps, where repeats are dropped, which pipelines stand inside.
+//! Converts an order of nodes to steps. Decides which variables each step keeps, where duplicates are removed, and
+//! which pipelines are nested.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -175,7 +176,7 @@ impl Search<'_, '_> {
             AccessMethod::Lookup(by) => {
                 let many = self.may_be_many(pattern, by);
                 let key = by.key(pattern);
-                let key = key.ok_or_else(|| Error::new(Code::Internal, "a look-up starts from nothing"))?;
+                let key = key.ok_or_else(|| Error::new(Code::Internal, "a lookup has no key"))?;
                 StepKind::Lookup(Arc::new(LookupStep { pattern: pattern.clone(), by, key, many }))
             }
             AccessMethod::Hash(index) => {

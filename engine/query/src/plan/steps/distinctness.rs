@@ -1,5 +1,5 @@
-//! Proves that rows are distinct, so that no set need be kept: what the variables that are kept determine, by
-//! cardinality and uniqueness of attributes, must cover everything that made rows.
+//! Proves that rows are distinct, so that deduplication can be skipped. The retained variables must functionally
+//! determine every variable that produced rows, based on the cardinality and uniqueness of attributes.
 
 use annals_db::{Cardinality, Unique};
 use rustc_hash::FxHashMap;

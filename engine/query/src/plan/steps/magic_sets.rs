@@ -1,11 +1,13 @@
-//! Recursive rules to tables: per rule and set of bound arguments one table of answers and one of demands.
+//! Compiles recursive rules to tables: one answer table and one demand table for each rule and set of bound arguments.
 //!
-//! The demand transformation ("magic sets"): what a call binds seeds the demand; every rule of an answer table starts
-//! from its demand, and every recursive call in a body adds to the demand of the table that it reads. It works
-//! whichever way a rule is written, because what is bound before a call is found by connection, not by the written
-//! order. A call that binds nothing evaluates the rule whole. Where every call comes last there is a better form
-//! ([`super::tail_recursion`]). Each rule that reads tables becomes one version for each table it reads, which takes
-//! that table's newest rows, the ones before it whole and the ones after it without the newest.
+//! This is the demand transformation ("magic sets"). The bound arguments of a call seed the demand table. Every rule of
+//! an answer table starts from its demand, and every recursive call adds to the demand of the table that it reads. The
+//! variables bound before a call are found by connectivity, so the written order of the clauses does not matter. A call
+//! without bound arguments evaluates the whole rule. If all recursive calls are tail calls, [`super::tail_recursion`]
+//! provides a better plan.
+//!
+//! A rule that reads tables is compiled to one version per table. Each version reads the newest rows of that table, all
+//! rows of the preceding tables, and all but the newest rows of the following tables.
 
 use std::collections::VecDeque;
 

@@ -1,10 +1,11 @@
-//! Recursive rules whose calls of themselves come last: what such a call answers is what its caller answers.
+//! Optimizes recursive rules in which every recursive call is a tail call, whose answers are also the answers of its
+//! caller.
 //!
-//! With one argument bound, `(r ?x ?y)` by `[?x :next ?t] (r ?t ?y)` asks for what every node on the way reaches;
-//! demand alone computes the answers of each of them, which is quadratic along a chain. But the answers of a last call
-//! are those of the first call too, so they are filed under it at once: each demand is kept beside the arguments that
-//! it goes back to, and only branches without a call give answers. Linear along a chain, whatever rules call each other
-//! in turn.
+//! With one argument bound, the rule `(r ?x ?y)` with the body `[?x :next ?t] (r ?t ?y)` demands the reachable set of
+//! every node on the path. Magic sets alone compute each of these sets, which is quadratic on a chain. Here the answers
+//! of a tail call are recorded directly under the original call. Each demand is stored with the arguments that it
+//! originates from, and only branches without a recursive call produce answers. The cost is linear on a chain, even for
+//! mutually recursive rules.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! How long the questions of a batch of rows go on being asked.
+//! Limits how long the nested query keeps being evaluated for one batch of rows.
 
 use annals_edn::Error;
 

@@ -1,4 +1,4 @@
-//! What one call of a nested query has been asked, and the answers; rows of a run as answers.
+//! The argument tuples of one nested query call and their results, and the conversion of rows to such results.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

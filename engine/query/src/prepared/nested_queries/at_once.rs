@@ -1,6 +1,6 @@
-//! One run of a nested query for many arguments: `[:find (max ?t) . :in $ ?g :where …]` becomes
-//! `[:find ?g (max ?t) :in $ [[?g]] :where …]`. What differs from row to row is one more relation to join with, wherever
-//! the planner likes to; it comes back beside the result, which is taken apart by it.
+//! Evaluates a nested query for many argument tuples in one run. `[:find (max ?t) . :in $ ?g :where …]` becomes `[:find
+//! ?g (max ?t) :in $ [[?g]] :where …]`. The varying arguments become an input relation that the planner can join
+//! anywhere. They are returned with the result, which is then partitioned by them.
 
 use std::sync::Arc;
 
@@ -115,7 +115,10 @@ pub(super) fn split(
         ids = numbers.find(&answered.iter().collect::<Vec<_>>(), found.rows);
     }
     if ids.contains(&NONE) {
-        return Err(Error::new(Code::Internal, "a nested query answered what it was not asked"));
+        return Err(Error::new(
+            Code::Internal,
+            "a nested query returned a result for arguments that it was not given",
+        ));
     }
     Ok((found, RowGroups::new(&ids, count, check)?))
 }

@@ -1,8 +1,9 @@
-//! Whether one run for many questions finds what a run for each of them does.
+//! Decides whether a batched run of a nested query gives the same results as one run per argument tuple.
 //!
-//! A pattern takes the value that one run is given for what that stands for: ":a/b" for a keyword, :a/b for the entity of
-//! this name, 8 for 8N. Many values are joined as they are. Where a known attribute tells what they stand for they were
-//! resolved before ([`crate::syntax::check::Given`]); left are attributes of keywords, and patterns on any attribute.
+//! A pattern coerces a scalar input: ":a/b" to a keyword, :a/b to the entity with that ident, and 8 to 8N. The values
+//! of a relation input are joined without coercion. If the attribute is known, such values have already been resolved
+//! ([`crate::syntax::check::Given`]). The remaining cases are keyword attributes and patterns with a variable
+//! attribute.
 
 use annals_db::ValueType;
 

@@ -1,4 +1,4 @@
-//! The way up: maps from what was read.
+//! The upward pass of a pull: builds maps from the data that was read.
 
 use annals_edn::{Edn, Error};
 

@@ -1,4 +1,4 @@
-//! The way down: what the entities of each level have, and who comes after them.
+//! The downward pass of a pull: reads the attributes of each level, and finds the entities of the next.
 
 use std::sync::Arc;
 
@@ -47,8 +47,8 @@ impl PullRun<'_, '_> {
             self.pull.check()?;
             self.nodes += self.visits[next].nodes.len();
             if self.nodes > MAX_VISITED {
-                let message = format!("the pull visits more than {MAX_VISITED} entities");
-                return Err(Error::new(Code::PullTooDeep, message).hint("bound the recursion"));
+                let message = format!("the pull exceeded the limit of {MAX_VISITED} entities");
+                return Err(Error::new(Code::PullTooDeep, message).hint("limit the recursion depth"));
             }
             let read = self.visit(next)?;
             self.visits[next].read = read;
@@ -76,8 +76,8 @@ impl PullRun<'_, '_> {
     fn step(&mut self, parent: PulledNode, entity: u64, left: u32) -> Result<PulledNode, Error> {
         let depth = self.steps[parent.path as usize].depth + 1;
         if depth > MAX_PULL_DEPTH {
-            let message = format!("the pull goes deeper than {MAX_PULL_DEPTH} entities");
-            return Err(Error::new(Code::PullTooDeep, message).hint("bound the recursion"));
+            let message = format!("the pull exceeded the maximum depth of {MAX_PULL_DEPTH}");
+            return Err(Error::new(Code::PullTooDeep, message).hint("limit the recursion depth"));
         }
         let mut above = parent.path;
         let mut seen = false;
@@ -136,7 +136,8 @@ impl PullRun<'_, '_> {
             (values, is_ref) = (ids, true);
         }
         if !is_ref && child != ReferencedEntities::Value && !values.is_empty() {
-            let message = format!("{} is no reference, so it has no sub-pattern", attribute.ident);
+            let message =
+                format!("{} is not a reference attribute, so it cannot have a subpattern", attribute.ident);
             return Err(Error::new(Code::InvalidAttrSpec, message).with("attribute", &attribute.ident));
         }
         let spans = spans(&input, keys, limit);
@@ -378,6 +379,6 @@ fn ids(values: &Column) -> Option<Column> {
 fn reference(values: &Column, at: u32) -> Result<u64, Error> {
     match values.get(at as usize) {
         ValueRef::Ref(e) => Ok(e.0),
-        _ => Err(Error::new(Code::Internal, "a reference is no id")),
+        _ => Err(Error::new(Code::Internal, "a reference value is not an entity id")),
     }
 }

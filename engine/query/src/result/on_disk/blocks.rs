@@ -1,8 +1,9 @@
-//! Rows in a temporary file. No other run reads it, so its form is promised to nobody.
+//! Rows in a temporary file. Only the same run reads the file, so its format is not stable.
 //!
 //! ```text
-//! block   its columns, one after the other, each as its rows; the marks of the rows, if one may have failed
-//! row     1 kind; then a value as segments have it, or a long: how many rows follow as its parts, or its place in memory
+//! block   the columns in sequence, each as a list of rows, then the row marks if any row may have failed
+//! row     1 kind, then a value in segment encoding, or a long: the number of element rows that follow, or the
+//!         position of the value in memory
 //! ```
 
 use std::io::{self, SeekFrom};
@@ -158,6 +159,12 @@ pub(super) fn weight(frame: &DataFrame) -> usize {
 }
 
 fn refused(error: io::Error) -> Error {
-    Error::new(Code::MemoryBudgetExceeded, format!("the rows of the query fit neither its memory nor the disk: {error}"))
-        .hint("narrow the query, or give a peer server more of either: limits.bytes, queries.spill_dir, queries.spill")
+    Error::new(
+        Code::MemoryBudgetExceeded,
+        format!("the query exceeded its memory limit and could not spill to disk: {error}"),
+    )
+    .hint(
+        "make the query more selective, or give the peer server more memory or disk space \
+         (limits.bytes, queries.spill_dir, queries.spill)",
+    )
 }

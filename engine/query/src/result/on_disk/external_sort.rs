@@ -1,7 +1,8 @@
-//! Sorting more rows than the memory holds: sorted runs go into a file in blocks, and are merged from there.
+//! External merge sort. Sorted runs are written to a file in blocks and then merged.
 //!
-//! The first row of each block stays in memory. Blocks are read in the order of these, so all rows before the first of the
-//! next block have been read and can leave. What stays behind is at most a block of each run.
+//! The first row of each block stays in memory, and blocks are read in the order of these rows. All rows that precede
+//! the first row of the next block have therefore been read and can be emitted. At most one block per run remains
+//! buffered.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,5 @@
-//! A result that is made as a whole: on the free cores, or on one; and once more, on a disk, if memory did not suffice.
+//! Materializes a complete result, on the idle cores or on a single one. If memory runs out, the query is run again
+//! with spilling to disk.
 
 use annals_edn::{Code, Error};
 

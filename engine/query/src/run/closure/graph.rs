@@ -1,7 +1,8 @@
-//! The graph under a transitive closure: nodes interned to dense numbers, neighbours fetched level by level and kept.
+//! The graph of a transitive closure. Nodes are interned as dense numbers, and neighbors are fetched level by level and
+//! cached.
 //!
-//! Reaching from one node costs one batched look-up a level; reaching from many shares what is fetched. The whole
-//! closure reads the relation once and searches from every node over plain arrays. O(edges reached) for each start.
+//! A search from one node costs one batched lookup per level, and searches from several nodes share the cache. The full
+//! closure reads the relation once, then searches from every node using plain arrays. Each search is O(edges reached).
 
 use std::ops::Bound;
 
@@ -172,7 +173,8 @@ impl Graph {
         let ids = keys.iter().map(|(id, _)| *id).collect();
         let ids = DatumColumn::Stored(annals_db::Column::Ref(ids));
         let found = edge_source(run, pattern)?.lookup(&edge_request(pattern, &[other]), by, &ids)?;
-        let mut found = found.ok_or_else(|| Error::new(Code::Internal, "the source has no such look-up"))?;
+        let mut found = found
+            .ok_or_else(|| Error::new(Code::Internal, "the data source does not support this lookup"))?;
         run.budget.read(found.input.len());
         let rows = found.input.len();
         let data = found.fields.take(other)?;
@@ -309,7 +311,7 @@ fn edge_source<'e, 'a>(
     pattern: &DataPattern,
 ) -> Result<&'e (dyn Source<'a> + 'a), Error> {
     let found = run.context.sources.get(pattern.source);
-    found.ok_or_else(|| Error::new(Code::InvalidDataSource, "no such source"))
+    found.ok_or_else(|| Error::new(Code::InvalidDataSource, "unknown data source"))
 }
 
 fn edge_request(pattern: &DataPattern, wanted: &[usize]) -> ScanRequest {

@@ -1,5 +1,4 @@
-//! Rows for which a body finds something greater, or less, than they have, or nothing such: the greatest or least of each
-//! seed decides.
+//! Tests whether a body has a greater or lesser value than each row, using only the maximum or minimum for each seed.
 
 use std::sync::Arc;
 

@@ -1,6 +1,8 @@
-//! A whole attribute by entity, for keys that come by the thousand and in no order: the product of each order line.
+//! Loads a whole attribute into a table by entity, for thousands of unordered keys, such as the product of each order
+//! line.
 //!
-//! The index wants keys sorted and has a way to each leaf. Here a key costs two accesses, after one scan.
+//! An index lookup needs sorted keys and a descent to each leaf. With this table, a key costs two memory accesses after
+//! one initial scan.
 
 use annals_db::Column;
 use annals_edn::Error;

@@ -1,6 +1,6 @@
-//! Look-ups for few rows, as in a question about one thing: each key is sought by itself in the one piece that the
-//! attribute lies in, and what is found goes straight into a column. Sorting the keys, asking for all of them in one go
-//! and pairing the answers with the rows makes thousands of look-ups cheap, and would be most of the work for these.
+//! Lookups for small batches, as in a query about one entity. Each key is searched individually in the one structure
+//! that holds the attribute, and matches are written directly to a column. Sorting keys and matching results back to
+//! rows pays off for thousands of lookups, but would dominate the cost here.
 
 use annals_db::{Column, Dense, Index, Value, ValueType};
 use smallvec::SmallVec;

@@ -1,4 +1,4 @@
-//! Rows of database scans, as the query engine takes them.
+//! Adapts database scans to the row format of the query engine.
 
 use std::ops::Bound;
 

@@ -1,4 +1,4 @@
-//! Keys of a look-up, as the index has them.
+//! Converts lookup keys to their representation in the index.
 
 use std::borrow::Cow;
 

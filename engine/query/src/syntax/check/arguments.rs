@@ -1,4 +1,4 @@
-//! The inputs of a query against what is given for them.
+//! Checks the inputs of a query against its arguments.
 
 use annals_edn::{Code, Error, Node, Span, Symbol};
 
@@ -14,21 +14,27 @@ pub(crate) fn check(query: &Query, inputs: &[InputShape]) -> Result<Vec<bool>, E
     let (wanted, given) = (query.inputs.len(), inputs.len());
     if given < wanted {
         let span = span(&query.inputs[given]);
-        let error =
-            Error::new(Code::TooFewInputs, format!("the query takes {wanted} inputs, {given} are given"));
-        return Err(error.at(span).hint("give one argument for each name of :in, in that order"));
+        let error = Error::new(
+            Code::TooFewInputs,
+            format!("wrong number of query inputs: expected {wanted}, got {given}"),
+        );
+        return Err(error.at(span).hint("pass one argument for each input of :in, in the same order"));
     }
     if given > wanted {
-        let message = format!("the query takes {wanted} inputs, {given} are given");
-        return Err(Error::new(Code::ArgsMismatch, message).hint("every argument is named in :in"));
+        let message = format!("wrong number of query inputs: expected {wanted}, got {given}");
+        return Err(
+            Error::new(Code::ArgsMismatch, message).hint("declare an input in :in for every argument")
+        );
     }
     for (input, shape) in query.inputs.iter().zip(inputs) {
         if let (InputShape::Db(_), Input::Rules(at) | Input::Pull(_, at) | Input::Binding(_, at)) =
             (shape, input)
         {
-            let error =
-                Error::new(Code::InvalidArgument, "a database is given for an input that is no source");
-            return Err(error.at(at.0).hint("names of sources begin with $"));
+            let error = Error::new(
+                Code::InvalidArgument,
+                "a database was passed for an input that is not a data source",
+            );
+            return Err(error.at(at.0).hint("start the name of a data source with $"));
         }
     }
     let is_db = |source: &crate::syntax::ast::Source| matches!(inputs[source.input], InputShape::Db(_));
@@ -58,9 +64,9 @@ pub(crate) fn check_sources(query: &Query, databases: &[bool]) -> Result<(), Err
             Clause::Pattern(pattern)
                 if pattern.terms.len() > MAX_TERMS && is_db(pattern.source) == Some(true) =>
             {
-                Err(Error::new(Code::InvalidClause, "a pattern on a database has at most five terms")
+                Err(Error::new(Code::InvalidClause, "a pattern on a database can have at most five terms")
                     .at(pattern.at.0)
-                    .hint("they are entity, attribute, value, transaction, operation"))
+                    .hint("the terms are entity, attribute, value, transaction and operation"))
             }
             Clause::Pattern(pattern)
                 if is_db(pattern.source) == Some(true)
@@ -79,12 +85,13 @@ pub(crate) fn check_sources(query: &Query, databases: &[bool]) -> Result<(), Err
 /// For `[name ?x]` in a query that is given no rules.
 fn no_rule(name: &Symbol, pattern: &Pattern) -> Error {
     let hint = match Function::resolve(name, pattern.terms.len() - 1) {
-        Ok(_) => format!("a call of a function has brackets of its own: [({name} …)]"),
+        Ok(_) => format!("enclose a function call in its own brackets: [({name} …)]"),
         Err(_) => {
-            "to call a rule add % to :in and give the rules; variables begin with a question mark".to_owned()
+            "to call a rule, add % to :in and pass the rules; a variable must start with a question mark"
+                .to_owned()
         }
     };
-    Error::new(Code::UnknownRule, format!("no rule is named {name}, and it is no entity"))
+    Error::new(Code::UnknownRule, format!("{name} is neither a known rule nor an entity"))
         .at(pattern.at.0)
         .with("rule", name)
         .hint(hint)
@@ -105,11 +112,11 @@ fn check_rules(query: &Query) -> Result<(), Error> {
     }
     let reading = reading(query);
     let Some(call) = sourceless.iter().find(|call| reading[call.rule]) else { return Ok(()) };
-    let message = format!("the rule {} reads a database, and the query has no default source", call.name);
+    let message = format!("rule {} reads a database, but the query has no default data source", call.name);
     let source = query.sources.first().map_or("$db", |source| source.name.as_str());
     Err(Error::new(Code::InvalidDataSource, message)
         .at(call.at.0)
-        .hint(format!("add $ to :in, or name the source: ({source} {} …)", call.name)))
+        .hint(format!("add $ to :in, or specify the data source: ({source} {} …)", call.name)))
 }
 
 /// By rule: whether it reads what it is called on, itself or through others.
@@ -144,7 +151,7 @@ fn check_call(call: &Call, is_db: &impl Fn(SourceId) -> Option<bool>) -> Result<
     for (position, arg) in call.args.iter().enumerate() {
         match arg {
             Arg::Source(_) if !call.function.reads() => {
-                let message = format!("{} takes no database", call.function.name());
+                let message = format!("{} does not accept a database argument", call.function.name());
                 return Err(Error::new(Code::InvalidClause, message).at(call.at.0));
             }
             Arg::Source(source) if reads_one && position == 0 && is_db(*source) == Some(false) => {
@@ -161,7 +168,7 @@ fn check_call(call: &Call, is_db: &impl Fn(SourceId) -> Option<bool>) -> Result<
 }
 
 fn not_a_database(function: &str, span: Span) -> Error {
-    Error::new(Code::InvalidDataSource, format!("{function} reads a database"))
+    Error::new(Code::InvalidDataSource, format!("{function} requires a database argument"))
         .at(span)
         .hint(format!("write ({function} $ …)"))
 }

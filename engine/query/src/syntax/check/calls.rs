@@ -1,4 +1,4 @@
-//! Rules joined to a query, and every call of a rule matched with its rule.
+//! Attaches rules to a query, and resolves every rule call.
 
 use annals_edn::suggest::nearest;
 use annals_edn::{Code, Edn, Error, Symbol};
@@ -44,7 +44,7 @@ pub(crate) fn limit(query: &Query) -> Result<(), Error> {
     if count <= MAX_CLAUSES {
         return Ok(());
     }
-    let message = format!("the query has {count} clauses, and {MAX_CLAUSES} are allowed");
+    let message = format!("the query has {count} clauses, which exceeds the maximum of {MAX_CLAUSES}");
     Err(Error::new(Code::QueryTooComplex, message).with("limit", MAX_CLAUSES))
 }
 
@@ -70,27 +70,27 @@ pub(crate) fn resolve(query: &mut Query, names: &[Symbol]) -> Result<(), Error> 
 
 fn arity(call: &RuleCall, takes: usize) -> Error {
     let arguments = if takes == 1 { "1 argument".to_owned() } else { format!("{takes} arguments") };
-    let message = format!("the rule {} takes {arguments}, not {}", call.name, call.args.len());
+    let message = format!("rule {} takes {arguments}, not {}", call.name, call.args.len());
     Error::new(Code::ArgsMismatch, message)
         .at(call.at.0)
         .with("rule", &call.name)
-        .hint("give one argument for each variable of the rule's head; _ stands for any")
+        .hint("pass one argument for each variable in the rule head; use _ to match any value")
 }
 
 fn unknown<'a>(call: &RuleCall, takes_rules: bool, known: impl Iterator<Item = &'a str>) -> Error {
-    let error = Error::new(Code::UnknownRule, format!("no rule is named {}", call.name)).at(call.at.0);
+    let error = Error::new(Code::UnknownRule, format!("unknown rule {}", call.name)).at(call.at.0);
     let error = error.with("rule", &call.name);
     match nearest(call.name.as_str(), known) {
         Some(near) => error.hint(format!("did you mean {near}?")),
         // Whoever calls a function wrote a clause without its vector.
         None if Function::resolve(&call.name, call.args.len()).is_ok() => {
-            error.hint(format!("a call of a function stands in a vector: [({} …)]", call.name))
+            error.hint(format!("enclose a function call in a vector: [({} …)]", call.name))
         }
         None if Aggregate::is_named(&call.name) => error.hint(Aggregate::placement_hint(&call.name)),
         None if !takes_rules => {
-            error.hint("add % to :in and give the rules; a call of a function stands in a vector")
+            error.hint("add % to :in and pass the rules; to call a function, enclose the call in a vector")
         }
-        None => error.hint("name a rule that is given for %"),
+        None => error.hint("call one of the rules passed for %"),
     }
 }
 

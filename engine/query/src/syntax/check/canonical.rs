@@ -1,4 +1,4 @@
-//! The order of the result: a function of the query alone.
+//! Derives the order of the result, which depends only on the query.
 
 use rustc_hash::FxHashSet;
 

@@ -1,4 +1,5 @@
-//! Recursion: the strongly connected components of rules, callees first, and that none recurses through a not.
+//! Finds the strongly connected components of the rules, callees first, and checks that no rule recurses through a
+//! `not`.
 
 use annals_edn::{Code, Error};
 
@@ -49,10 +50,10 @@ fn negation(query: &Query, components: &[usize]) -> Result<(), Error> {
             });
         }
         if let Some(call) = through_not {
-            let message = format!("the rule {} depends on its own absence, through {}", rule.name, call.name);
+            let message = format!("rule {} depends on its own negation through {}", rule.name, call.name);
             return Err(Error::new(Code::Unstratifiable, message)
                 .at(call.at.0)
-                .hint("a rule may not call itself inside not"));
+                .hint("a rule cannot call itself inside a not clause"));
         }
     }
     Ok(())

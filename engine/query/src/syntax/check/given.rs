@@ -1,7 +1,7 @@
-//! Inputs that identify entities: `:person/ann`, `[:email "ann"]`, `8N`.
+//! Inputs that identify entities, such as `:person/ann`, `[:email "ann"]` or `8N`.
 //!
-//! Where a database has ids, patterns see the id that such an input stands for; functions, the result and places of
-//! other values see what was given. So a variable of an input for which the two may differ becomes two.
+//! A pattern position that holds entity ids uses the id that such an input resolves to. Functions, the result and other
+//! positions use the original value. If the two can differ, the input variable is split in two.
 
 use annals_db::{Schema, ValueType};
 use annals_edn::Node;

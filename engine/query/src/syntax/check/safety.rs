@@ -1,8 +1,8 @@
-//! Safety: whether the clauses can run in some order such that everything is bound that must be when its turn comes.
+//! The safety check: whether the clauses can be ordered so that each one's required variables are bound before it runs.
 //!
-//! The order in which clauses are written does not matter: a clause runs as soon as what it needs is bound, and then
-//! binds the rest of its variables. What never can run is an error, and so is a variable that nothing binds. Of a rule
-//! this is asked for every combination of bound arguments that it is called with.
+//! The written order of the clauses does not matter. A clause can run as soon as its required variables are bound, and
+//! it then binds the others. A clause that can never run is an error, and so is a variable that is never bound. A rule
+//! is checked for every combination of bound arguments that it is called with.
 
 use annals_edn::{Code, Error};
 use rustc_hash::FxHashMap;
@@ -46,9 +46,9 @@ pub(crate) fn check(query: &Query, databases: &[bool]) -> Result<(), Error> {
     match query.with.iter().find(|var| !bound[var.0 as usize]) {
         Some(var) => {
             let name = query.name(*var);
-            Err(Error::new(Code::UnboundQueryVariables, format!("nothing binds {name}"))
+            Err(Error::new(Code::UnboundQueryVariables, format!("unbound variable {name}"))
                 .with("variable", name)
-                .hint("variables of :with are bound in :where"))
+                .hint("bind every variable of :with in :where"))
         }
         None => Ok(()),
     }
@@ -57,10 +57,10 @@ pub(crate) fn check(query: &Query, databases: &[bool]) -> Result<(), Error> {
 fn unbound(query: &Query, elem: &FindElem) -> Error {
     let (FindElem::Var(_, at) | FindElem::Pull { at, .. } | FindElem::Aggregate { at, .. }) = elem;
     let name = query.name(elem.var());
-    Error::new(Code::UnboundQueryVariables, format!("nothing binds {name}"))
+    Error::new(Code::UnboundQueryVariables, format!("unbound variable {name}"))
         .at(at.0)
         .with("variable", name)
-        .hint(format!("bind {name} by a clause of :where that is not in a not, or as an input"))
+        .hint(format!("bind {name} in :in, or in a :where clause outside any not clause"))
 }
 
 /// What is known of a rule called with some arguments bound.
@@ -240,7 +240,7 @@ impl<'a> Safety<'a> {
             None => {}
         }
         if self.chain == MAX_CHAIN {
-            let message = format!("more than {MAX_CHAIN} rules call one another in a row");
+            let message = format!("rule calls exceed the maximum depth of {MAX_CHAIN}");
             return Err(Error::new(Code::QueryTooComplex, message));
         }
         self.known.insert(adorned.clone(), RuleStatus::Open);
@@ -325,37 +325,40 @@ impl<'a> Safety<'a> {
         let names = missing.join(" ");
         let (message, hint) = match clause {
             Clause::Pattern(_) => (
-                "the pattern reads the whole database".to_owned(),
-                "name an attribute, or bind one of its variables",
+                "the pattern would scan the whole database".to_owned(),
+                "specify an attribute, or bind one of the pattern's variables",
             ),
             Clause::Predicate(call) | Clause::Function(call, _) => {
                 let unbound = self.names(call.vars(), bound);
                 (
-                    format!("{unbound} is not bound in the call of {}", call_name(call)),
-                    "bind it by a pattern or an input",
+                    format!("{unbound} is not bound in the call to {}", call_name(call)),
+                    "bind it with a pattern or an input",
                 )
             }
             Clause::Not(not) => match not.join.iter().all(|var| bound[var.0 as usize]) {
-                true => (self.inside(&not.clauses, &only(bound, &not.join)), "a not is a query of its own"),
+                true => (
+                    self.inside(&not.clauses, &only(bound, &not.join)),
+                    "a not clause is evaluated as a separate query",
+                ),
                 false => (
-                    format!("{names} is not bound outside the not"),
-                    "bind it outside, or name the variables that are joined in a not-join",
+                    format!("{names} is not bound outside the not clause"),
+                    "bind it outside the not clause, or list the join variables with not-join",
                 ),
             },
             Clause::Or(_) => (
                 format!(
-                    "a branch of the or does not bind {}",
-                    if names.is_empty() { "what it needs" } else { &names }
+                    "a branch of the or clause does not bind {}",
+                    if names.is_empty() { "its required variables" } else { &names }
                 ),
-                "every branch binds every variable that is joined, or it is bound outside",
+                "bind each join variable in every branch, or outside the or clause",
             ),
             Clause::Rule(call) if names.is_empty() || self.requires_blank(call) => (
-                format!("the rule {} needs an argument bound that is _ here", call.name),
-                "give it a variable that something else binds, or bind it in the rule",
+                format!("rule {} requires a bound argument, but the call passes _", call.name),
+                "pass a variable that another clause binds, or bind the argument in the rule",
             ),
             Clause::Rule(call) => (
-                format!("{} is not bound in the call of the rule {}", self.required(call, bound), call.name),
-                "bind an argument first, by a pattern, an input or a constant",
+                format!("{} is not bound in the call to rule {}", self.required(call, bound), call.name),
+                "bind the argument with a pattern or an input, or pass a constant",
             ),
         };
         Error::new(Code::InsufficientBinding, message).at(clause.span()).hint(hint)
@@ -377,11 +380,11 @@ impl<'a> Safety<'a> {
             let free = |(var, arg): (&VarId, &Term)| !is_given(arg, bound) && !used.contains(var);
             if let Some(at) = branch.head.iter().zip(&call.args).position(free) {
                 let name = query.name(branch.head[at]);
-                let message = format!("nothing binds {name} in the rule {}", call.name);
+                let message = format!("unbound variable {name} in rule {}", call.name);
                 return Some(
                     Error::new(Code::InsufficientBinding, message)
                         .at(branch.head_at[at].0)
-                        .hint(format!("bind {name} by a clause of the rule, or where the rule is called")),
+                        .hint(format!("bind {name} in a clause of the rule, or before calling the rule")),
                 );
             }
         }
@@ -416,7 +419,7 @@ impl<'a> Safety<'a> {
         match self.run(clauses, &mut bound) {
             Ok(stuck) => match stuck.first() {
                 Some(&first) => self.explain(&clauses[first], &bound).message().to_owned(),
-                None => "the not cannot run".to_owned(),
+                None => "the not clause cannot be evaluated".to_owned(),
             },
             Err(error) => error.message().to_owned(),
         }

@@ -1,4 +1,4 @@
-//! Checks on queries written out, on one database with a ref and a long attribute or none.
+//! Validation tests, without a database or on one with a ref attribute and a long attribute.
 
 use annals_db::{Db, Incarnation, Options};
 use annals_edn::{Code, Error, read_one};
@@ -54,7 +54,7 @@ fn a_rule_that_is_not_called_may_be_wrong() {
         error.expect_err("there is no such rule").hint_text().unwrap_or_default().to_owned()
     };
     assert_eq!(hint("(olders ?n)"), "did you mean older?");
-    assert_eq!(hint("(count ?n)"), "a call of a function stands in a vector: [(count …)]");
+    assert_eq!(hint("(count ?n)"), "enclose a function call in a vector: [(count …)]");
 }
 
 #[test]
@@ -138,7 +138,7 @@ fn an_argument_that_a_rule_requires_is_not_blank() {
     let rules = "[[(under [?b] ?e) [?e :boss ?b]]]";
     let error =
         checked("[:find ?e :in $ % :where (under _ ?e)]", rules, 1).expect_err("nothing is given for ?b");
-    assert_eq!(error.message(), "the rule under needs an argument bound that is _ here");
+    assert_eq!(error.message(), "rule under requires a bound argument, but the call passes _");
 }
 
 #[test]

@@ -21,10 +21,10 @@ fn is_empty_not(form: &Edn) -> bool {
 /// A clause is known by how it begins; whether its brackets are round or square means nothing.
 fn clause(form: &Edn, names: &mut Names) -> Result<Clause, Error> {
     let Some(items) = elements(form) else {
-        return Err(invalid(form, "not a clause")
-            .hint("clauses stand in brackets of their own: :where [?e :some/attribute ?x]"));
+        return Err(invalid(form, "invalid clause")
+            .hint("enclose each clause in its own brackets: :where [?e :some/attribute ?x]"));
     };
-    let Some((first, rest)) = items.split_first() else { return Err(invalid(form, "a clause is empty")) };
+    let Some((first, rest)) = items.split_first() else { return Err(invalid(form, "empty clause")) };
     if let Some(call) = called(first) {
         return expression(form, call, first.span, rest, names);
     }
@@ -36,7 +36,7 @@ fn clause(form: &Edn, names: &mut Names) -> Result<Clause, Error> {
         }
         None if names_one(first) => compound(form, items, names),
         None if is_list && variable(first).is_none() && !is_blank(first) => {
-            Err(invalid(form, "not a clause").hint("a call of a function stands in a vector: [(f ?x)]"))
+            Err(invalid(form, "invalid clause").hint("enclose a function call in a vector: [(f ?x)]"))
         }
         _ => pattern(form, items, names),
     }
@@ -56,15 +56,15 @@ fn scoped(form: &Edn, name: &Symbol, at: Span, rest: &[Edn], names: &mut Names) 
 }
 
 fn compound(form: &Edn, items: &[Edn], names: &mut Names) -> Result<Clause, Error> {
-    let [head, rest @ ..] = items else { return Err(invalid(form, "a clause is empty")) };
-    let Some(name) = plain_symbol(head) else { return Err(invalid(form, "not a clause")) };
+    let [head, rest @ ..] = items else { return Err(invalid(form, "empty clause")) };
+    let Some(name) = plain_symbol(head) else { return Err(invalid(form, "invalid clause")) };
     match name.as_str() {
         "not" => not(form, rest, names),
         "not-join" => not_join(form, rest, names),
         "or" => or(form, rest, names),
         "or-join" => or_join(form, rest, names),
-        "and" => Err(invalid(form, "and stands only in or and or-join")
-            .hint("clauses side by side are a conjunction already")),
+        "and" => Err(invalid(form, "an and clause is allowed only inside or and or-join")
+            .hint("remove the and; consecutive clauses already form a conjunction")),
         _ => rule_call(form, name, rest, names),
     }
 }
@@ -75,13 +75,13 @@ fn pattern(form: &Edn, items: &[Edn], names: &mut Names) -> Result<Clause, Error
         None => (names.default_source(form.span)?, items),
     };
     if items.is_empty() {
-        return Err(invalid(form, "a pattern is empty"));
+        return Err(invalid(form, "empty pattern"));
     }
     if let Node::Vector(parts) = &items[0].node
         && parts.iter().any(|part| variable(part).is_some())
     {
-        return Err(invalid(&items[0], "a variable stands in a lookup ref")
-            .hint("find the entity by a pattern of its own: [?e :a/name ?x]"));
+        return Err(invalid(&items[0], "a lookup ref cannot contain a variable")
+            .hint("match the entity with a separate pattern: [?e :a/name ?x]"));
     }
     let mut terms = Vec::with_capacity(items.len());
     for (position, item) in items.iter().enumerate() {
@@ -92,7 +92,8 @@ fn pattern(form: &Edn, items: &[Edn], names: &mut Names) -> Result<Clause, Error
 
 fn term(form: &Edn, structural: bool, names: &mut Names) -> Result<Term, Error> {
     match &form.node {
-        Node::Nil => Err(invalid(form, "nil matches nothing").hint("use _ for anything, or missing?")),
+        Node::Nil => Err(invalid(form, "nil never matches a value")
+            .hint("use _ to match any value, or missing? to test for a missing attribute")),
         _ if is_blank(form) => Ok(Term::Blank),
         Node::List(items)
             if items.iter().any(is_variable)
@@ -109,7 +110,9 @@ fn term(form: &Edn, structural: bool, names: &mut Names) -> Result<Term, Error> 
 
 fn expression(form: &Edn, items: &[Edn], at: Span, rest: &[Edn], names: &mut Names) -> Result<Clause, Error> {
     let number = names.call();
-    let [head, args @ ..] = items else { return Err(invalid(form, "a call names a function")) };
+    let [head, args @ ..] = items else {
+        return Err(invalid(form, "a call must start with a function name"));
+    };
     let (function, args) = match (plain_symbol(head), &head.node) {
         (Some(name), _) if matches!(name.as_str(), "pull" | "datomic.api/pull") => pull(args, at, names)?,
         (Some(name), _) => {
@@ -121,15 +124,15 @@ fn expression(form: &Edn, items: &[Edn], at: Span, rest: &[Edn], names: &mut Nam
         }
         (None, Node::Keyword(_) | Node::Set(_) | Node::Map(_)) => look_up(head, args, at, names)?,
         _ => {
-            return Err(invalid(form, "a call names a function")
-                .hint("functions are called by name, not by the value of a variable"));
+            return Err(invalid(form, "a call must start with a function name")
+                .hint("call the function by name; a variable cannot be called"));
         }
     };
     let call = Call { function, args, number, at: At(form.span) };
     match rest {
         [] => Ok(Clause::Predicate(call)),
         [binding] => Ok(Clause::Function(call, inputs::binding(binding, names)?)),
-        _ => Err(invalid(form, "a call has at most one binding form after it")),
+        _ => Err(invalid(form, "a call can have at most one binding form")),
     }
 }
 
@@ -166,7 +169,7 @@ fn pull(args: &[Edn], at: Span, names: &mut Names) -> Result<(Function, Vec<Arg>
 
 /// What nobody knows as a function may be a rule.
 fn unknown_function(error: Error, name: &Symbol, names: &Names) -> Error {
-    const RULE: &str = "a rule is called without the outer brackets: (rule ?x)";
+    const RULE: &str = "to call a rule, omit the outer brackets: (rule ?x)";
     let near = error.hint_text().filter(|hint| hint.starts_with("did you mean")).map(str::to_owned);
     match (names.takes_rules && !Aggregate::is_named(name), near) {
         (false, _) => error,
@@ -184,7 +187,8 @@ fn arguments(function: Function, forms: &[Edn], names: &mut Names) -> Result<Vec
             (_, Some(name)) => Arg::Source(names.source(name, form.span)?),
             _ if function == Function::Query && symbol(form).is_some_and(|name| name.as_str() == "%") => {
                 return Err(invalid(form, "% cannot be passed to a nested query").hint(
-                    "take the rules as an ordinary input, :in $ ?rules, and pass that: [(q [… :in $ % …] $ ?rules) ?x]",
+                    "declare the rules as an ordinary input, :in $ ?rules, and pass that variable: \
+                     [(q [… :in $ % …] $ ?rules) ?x]",
                 ));
             }
             _ => {
@@ -209,11 +213,11 @@ fn arguments(function: Function, forms: &[Edn], names: &mut Names) -> Result<Vec
 /// answer, wrongly.
 fn plain_data(form: &Edn) -> Result<(), Error> {
     match &form.node {
-        _ if variable(form).is_some() => Err(invalid(form, "a variable stands in a collection")
-            .hint("make the collection by a call: [(vector ?x 1) ?v]")),
+        _ if variable(form).is_some() => Err(invalid(form, "a collection literal cannot contain a variable")
+            .hint("build the collection with a function call: [(vector ?x 1) ?v]")),
         Node::List(items) if items.first().and_then(symbol).is_some_and(makes_callee) => {
             items[1..].iter().try_for_each(plain_data).map_err(|error| match items.iter().any(is_variable) {
-                true => error.hint("make the function first: [(partial + ?n) ?f] [(map ?f ?xs) ?ys]"),
+                true => error.hint("bind the function first: [(partial + ?n) ?f] [(map ?f ?xs) ?ys]"),
                 false => error,
             })
         }
@@ -225,14 +229,16 @@ fn plain_data(form: &Edn) -> Result<(), Error> {
             })
         }
         Node::List(items) if items.first().and_then(symbol).is_some_and(|name| name.as_str() == "fn") => {
-            Err(invalid(form, "functions are not written in a query")
-                .hint("name one, or call it for each element: [(identity ?xs) [?x ...]] [(* ?x ?x) ?y]"))
+            Err(invalid(form, "function literals are not supported in queries").hint(
+                "pass a function name, or call the function for each element: \
+                 [(identity ?xs) [?x ...]] [(* ?x ?x) ?y]",
+            ))
         }
         Node::List(items) if items.first().and_then(symbol).is_some() => {
             let is_function =
                 symbol(&items[0]).is_some_and(|name| Function::resolve(name, items.len() - 1).is_ok());
             let hint = aggregate_hint(form).filter(|_| !is_function);
-            Err(invalid(form, "calls do not nest")
+            Err(invalid(form, "function calls cannot be nested")
                 .hint(hint.as_deref().unwrap_or("bind the inner result first: [(* 2 ?x) ?y] [(< ?y 5)]")))
         }
         Node::List(items) | Node::Vector(items) | Node::Set(items) => items.iter().try_for_each(plain_data),
@@ -258,7 +264,9 @@ fn quoted(form: &Edn) -> Option<&Edn> {
 fn rule_call(form: &Edn, name: &Symbol, args: &[Edn], names: &mut Names) -> Result<Clause, Error> {
     let from = names.implied().unwrap_or(SourceId::CALLER);
     let args = args.iter().map(|arg| match source(arg) {
-        Some(_) => Err(invalid(form, "a database is no argument of a rule").hint("write ($db rule ?x)")),
+        Some(_) => {
+            Err(invalid(form, "a database cannot be an argument of a rule").hint("write ($db rule ?x)"))
+        }
         None => term(arg, false, names),
     });
     let args = args.collect::<Result<_, _>>()?;
@@ -272,10 +280,12 @@ fn not(form: &Edn, rest: &[Edn], names: &mut Names) -> Result<Clause, Error> {
 }
 
 fn not_join(form: &Edn, rest: &[Edn], names: &mut Names) -> Result<Clause, Error> {
-    let [head, body @ ..] = rest else { return Err(invalid(form, "not-join takes variables and clauses")) };
+    let [head, body @ ..] = rest else {
+        return Err(invalid(form, "not-join requires a vector of variables followed by clauses"));
+    };
     let (shared, required) = join_head(head, names)?;
     if required > 0 {
-        return Err(invalid(head, "all variables of not-join are required already"));
+        return Err(invalid(head, "not-join takes a flat vector: all of its variables are required"));
     }
     let clauses = inside(&shared, names, |names| conjunction(body, names))?;
     let join = shared.into_iter().map(|(_, var)| var).collect();
@@ -284,7 +294,7 @@ fn not_join(form: &Edn, rest: &[Edn], names: &mut Names) -> Result<Clause, Error
 
 fn or(form: &Edn, rest: &[Edn], names: &mut Names) -> Result<Clause, Error> {
     if rest.is_empty() {
-        return Err(invalid(form, "or has no branch"));
+        return Err(invalid(form, "an or clause requires at least one branch"));
     }
     let branches: Vec<Vec<Clause>> = rest.iter().map(|form| branch(form, names)).collect::<Result<_, _>>()?;
     let join = free(&branches[0]);
@@ -302,14 +312,16 @@ fn different_vars(form: &Edn, first: &FxHashSet<VarId>, vars: &FxHashSet<VarId>,
     let mut odd: Vec<&str> =
         first.symmetric_difference(vars).map(|var| names.vars[var.0 as usize].name.as_str()).collect();
     odd.sort_unstable();
-    invalid(form, format!("the branches of or use different variables: {}", odd.join(" ")))
-        .hint("name the variables to join in an or-join")
+    invalid(form, format!("the branches of the or clause use different variables: {}", odd.join(" ")))
+        .hint("list the join variables with or-join")
 }
 
 fn or_join(form: &Edn, rest: &[Edn], names: &mut Names) -> Result<Clause, Error> {
-    let [head, body @ ..] = rest else { return Err(invalid(form, "or-join takes variables and branches")) };
+    let [head, body @ ..] = rest else {
+        return Err(invalid(form, "or-join requires a vector of variables followed by branches"));
+    };
     if body.is_empty() {
-        return Err(invalid(form, "or-join has no branch"));
+        return Err(invalid(form, "or-join requires at least one branch"));
     }
     let (shared, required) = join_head(head, names)?;
     let mut branches = Vec::with_capacity(body.len());
@@ -326,7 +338,7 @@ fn branch(form: &Edn, names: &mut Names) -> Result<Vec<Clause>, Error> {
             if items.first().and_then(symbol).is_some_and(|name| name.as_str() == "and") =>
         {
             match items.len() {
-                1 => Err(invalid(form, "and is empty")),
+                1 => Err(invalid(form, "empty and clause")),
                 _ => conjunction(&items[1..], names),
             }
         }
@@ -337,14 +349,14 @@ fn branch(form: &Edn, names: &mut Names) -> Result<Vec<Clause>, Error> {
 /// `[?a ?b]` or `[[?a] ?b]`: the variables, and how many of them, from the first, are required.
 fn join_head(form: &Edn, names: &mut Names) -> Result<(Vec<(Symbol, VarId)>, usize), Error> {
     let Some(items) = elements(form) else {
-        return Err(invalid(form, "the variables to join stand in a vector"));
+        return Err(invalid(form, "the join variables must be in a vector"));
     };
     let (required, rest) = required_first(items);
     let mut shared: Vec<(Symbol, VarId)> = Vec::with_capacity(required.len() + rest.len());
     for item in required.iter().chain(rest) {
-        let name = variable(item).ok_or_else(|| invalid(item, "not a variable to join"))?;
+        let name = variable(item).ok_or_else(|| invalid(item, "expected a join variable"))?;
         if shared.iter().any(|(known, _)| known == name) {
-            return Err(invalid(item, format!("{name} is joined twice")));
+            return Err(invalid(item, format!("duplicate join variable {name}")));
         }
         shared.push((name.clone(), names.var(name)));
     }

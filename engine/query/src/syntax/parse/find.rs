@@ -56,20 +56,20 @@ fn column_var(form: &Edn, names: &mut Names) -> Result<VarId, Error> {
 
 /// A column that no clause or input mentions.
 fn unbound(name: &Symbol, form: &Edn) -> Error {
-    Error::new(Code::UnboundQueryVariables, format!("nothing binds {name}"))
+    Error::new(Code::UnboundQueryVariables, format!("unbound variable {name}"))
         .at(form.span)
         .with("variable", name)
-        .hint(format!("bind {name} by a clause of :where that is not in a not, or as an input"))
+        .hint(format!("bind {name} in :in, or in a :where clause outside any not clause"))
 }
 
 fn not_a_variable(form: &Edn) -> Error {
-    invalid(form.span, "a column of :find is a variable, an aggregate or a pull")
+    invalid(form.span, "an element of :find must be a variable, an aggregate or a pull expression")
 }
 
 fn pull(form: &Edn, args: &[Edn], names: &mut Names, inputs: &[Input]) -> Result<FindElem, Error> {
     let (from, var, pattern) = match args {
         [from, var, pattern] => {
-            let name = source(from).ok_or_else(|| invalid(from.span, "not a data source"))?;
+            let name = source(from).ok_or_else(|| invalid(from.span, "expected a data source"))?;
             (names.source(name, from.span)?, var, pattern)
         }
         [var, pattern] => (pulled_from(form, names, inputs)?, var, pattern),
@@ -79,8 +79,10 @@ fn pull(form: &Edn, args: &[Edn], names: &mut Names, inputs: &[Input]) -> Result
     let pattern = match symbol(pattern) {
         Some(name) if variable(pattern).is_none() => PullSpec::Input(pull_input(name, pattern, inputs)?),
         Some(_) => {
-            let error = Error::new(Code::InvalidPull, "a pull pattern is no variable").at(pattern.span);
-            return Err(error.hint("name it by a plain symbol in :in and here"));
+            let error = Error::new(Code::InvalidPull, "a pull pattern cannot be a variable").at(pattern.span);
+            return Err(
+                error.hint("use a symbol without a question mark, both in :in and in the pull expression")
+            );
         }
         None => PullSpec::Literal(Arc::new(Pattern::parse(pattern)?)),
     };
@@ -98,7 +100,7 @@ fn pulled_from(form: &Edn, names: &Names, inputs: &[Input]) -> Result<SourceId, 
 fn pull_input(name: &Symbol, form: &Edn, inputs: &[Input]) -> Result<usize, Error> {
     let found = inputs.iter().position(|input| matches!(input, Input::Pull(known, _) if known == name));
     found.ok_or_else(|| {
-        Error::new(Code::InvalidPull, format!("no input is named {name}"))
+        Error::new(Code::InvalidPull, format!("unknown input {name}"))
             .at(form.span)
             .hint(format!("add {name} to :in, or write the pattern as a vector"))
     })
@@ -123,7 +125,7 @@ fn aggregate(form: &Edn, name: &Symbol, args: &[Edn], names: &mut Names) -> Resu
             _ => {
                 // One that takes no number is wrong in another way.
                 Aggregate::resolve(name, Some(1)).map_err(|error| error.at(form.span))?;
-                let message = format!("the n of {name} is a whole number written out, 0 or more");
+                let message = format!("the count of {name} must be a non-negative integer literal");
                 return Err(invalid(number.span, message));
             }
         },
@@ -142,10 +144,10 @@ fn aggregate(form: &Edn, name: &Symbol, args: &[Edn], names: &mut Names) -> Resu
 fn call_in_aggregate(name: &Symbol, call: &Edn) -> Error {
     let hint = match aggregate_hint(call) {
         Some(_) => format!(
-            "aggregates do not nest: bind the inner one with a nested query, \
-             [(q [:find ?group {call} :where …] $) [[?group ?y]]], and find ({name} ?y) :with ?group"
+            "aggregates cannot be nested; bind the inner aggregate with a nested query, \
+             [(q [:find ?group {call} :where …] $) [[?group ?y]]], then use :find ({name} ?y) :with ?group"
         ),
-        None => format!("bind the result in :where first, [{call} ?y], and find ({name} ?y)"),
+        None => format!("bind the result in :where with [{call} ?y], then use ({name} ?y) in :find"),
     };
     invalid(call.span, format!("the aggregate {name} takes a variable, not a call")).hint(hint)
 }
@@ -156,7 +158,7 @@ pub(crate) fn with(sections: &Sections<'_>, names: &mut Names) -> Result<Vec<Var
     let mut vars = Vec::with_capacity(part.forms.len());
     for form in part.forms {
         let name = variable(form).ok_or_else(|| {
-            let error = invalid(form.span, ":with takes variables");
+            let error = invalid(form.span, ":with accepts only variables");
             match aggregate_hint(form) {
                 Some(hint) => error.hint(hint),
                 None => error,
@@ -174,23 +176,23 @@ pub(crate) fn return_map(sections: &Sections<'_>, find: &Find) -> Result<Option<
     let mut given = all.into_iter().filter_map(|(kind, part)| part.map(|part| (kind, part)));
     let Some((kind, part)) = given.next() else { return Ok(None) };
     if let Some((_, second)) = given.next() {
-        return Err(invalid(second.span, "a query has one of :keys, :syms and :strs"));
+        return Err(invalid(second.span, "a query can have only one of :keys, :syms and :strs"));
     }
     if find.shape != FindShape::Relation {
-        return Err(invalid(part.span, "return maps are for relations: find without brackets and dot"));
+        return Err(invalid(part.span, "return maps require a relation in :find, without brackets or a dot"));
     }
     let name = |form: &Edn| match symbol(form) {
         Some(name) if !name.as_str().starts_with(['?', '$', '%']) => Ok(name.clone()),
-        _ => Err(invalid(form.span, "the keys of return maps are plain symbols")),
+        _ => Err(invalid(form.span, "return map keys must be plain symbols")),
     };
     let names: Vec<Symbol> = part.forms.iter().map(name).collect::<Result<_, _>>()?;
     if names.len() != find.elements.len() {
-        let message = format!("{} columns but {} keys", find.elements.len(), names.len());
-        return Err(invalid(part.span, message).hint("give one symbol a column"));
+        let message = format!("the query has {} columns but {} keys", find.elements.len(), names.len());
+        return Err(invalid(part.span, message).hint("specify one key per column"));
     }
     let repeated = names.iter().enumerate().find(|(at, name)| names[..*at].contains(name));
     if let Some((at, name)) = repeated {
-        return Err(invalid(part.forms[at].span, format!("two columns have the key {name}")));
+        return Err(invalid(part.forms[at].span, format!("duplicate return map key {name}")));
     }
     Ok(Some(ReturnMap { kind, names }))
 }

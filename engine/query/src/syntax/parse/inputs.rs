@@ -24,14 +24,14 @@ fn input(number: usize, form: &Edn, before: &[Input], names: &mut Names) -> Resu
     let at = At(form.span);
     if let Some(name) = source(form) {
         if names.sources.iter().any(|known| known.name == *name) {
-            return Err(super::invalid(form.span, format!(":in names {name} twice")));
+            return Err(super::invalid(form.span, format!("duplicate input {name} in :in")));
         }
         return Ok(Input::Source(names.add_source(name, number), at));
     }
     match symbol(form) {
         Some(name) if name.as_str() == "%" => {
             match before.iter().any(|input| matches!(input, Input::Rules(_))) {
-                true => Err(super::invalid(form.span, ":in names % twice")),
+                true => Err(super::invalid(form.span, "duplicate input % in :in")),
                 false => {
                     names.takes_rules = true;
                     Ok(Input::Rules(at))
@@ -77,7 +77,7 @@ fn slot(form: &Edn, names: &mut Names) -> Result<Option<crate::syntax::ast::VarI
 }
 
 fn not_a_binding(form: &Edn) -> Error {
-    Error::new(Code::NotABindingForm, "not a binding form")
+    Error::new(Code::NotABindingForm, "invalid binding form")
         .at(form.span)
-        .hint("bindings are ?x, [?x ?y], [?x ...] and [[?x ?y]]")
+        .hint("use ?x, [?x ?y], [?x ...] or [[?x ?y]]")
 }

@@ -1,4 +1,4 @@
-//! Numbers for what is named: variables by scope, sources, constants, calls.
+//! Assigns numbers to variables (by scope), data sources, constants and calls.
 
 use annals_edn::{Code, Edn, Error, Span, Symbol};
 use rustc_hash::FxHashMap;
@@ -100,9 +100,9 @@ impl Names {
         }
         let found = self.sources.iter().position(|source| source.name == *name);
         found.map(|at| SourceId(at as u16)).ok_or_else(|| {
-            let error = Error::new(Code::InvalidDataSource, format!("no input is named {name}")).at(span);
+            let error = Error::new(Code::InvalidDataSource, format!("unknown input {name}")).at(span);
             match self.in_rule {
-                true => error.hint("a rule reads the source it is called on: ($other rule ?x)"),
+                true => error.hint("a rule reads the data source that it is called on: ($other rule ?x)"),
                 false => error.hint(format!("add {name} to :in")),
             }
         })
@@ -117,10 +117,10 @@ impl Names {
     pub(crate) fn default_source(&self, span: Span) -> Result<SourceId, Error> {
         self.default.ok_or_else(|| {
             let hint = match self.sources.first() {
-                Some(source) => format!("add $ to :in, or name the source that is meant: {}", source.name),
+                Some(source) => format!("add $ to :in, or specify the data source: {}", source.name),
                 None => "add $ to :in".to_owned(),
             };
-            Error::new(Code::InvalidDataSource, "the query has no default source").at(span).hint(hint)
+            Error::new(Code::InvalidDataSource, "the query has no default data source").at(span).hint(hint)
         })
     }
 

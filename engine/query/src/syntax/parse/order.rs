@@ -1,7 +1,7 @@
 //! `:order-by`, `:limit` and `:offset`.
 //!
-//! `:order-by` takes columns of `:find` or variables of `:with`, each followed by `:asc` (the default) or `:desc`;
-//! brackets around them are allowed and mean nothing.
+//! `:order-by` takes columns of `:find` or variables of `:with`, each optionally followed by `:asc` (the default) or
+//! `:desc`. Brackets around them are allowed and ignored.
 
 use annals_edn::{Edn, Error, Node};
 
@@ -26,7 +26,7 @@ pub(crate) fn order_by(
             (Node::Keyword(word), Some(key)) => match word.as_str() {
                 "asc" => key.descending = false,
                 "desc" => key.descending = true,
-                _ => return Err(invalid(form.span, "a direction is :asc or :desc")),
+                _ => return Err(invalid(form.span, "the sort direction must be :asc or :desc")),
             },
             _ => keys.push(OrderKey { column: column(form, find, with, names)?, descending: false }),
         }
@@ -51,8 +51,8 @@ fn column(form: &Edn, find: &Find, with: &[VarId], names: &Names) -> Result<usiz
         None => find.elements.iter().position(|elem| is_aggregate(form, elem, names)),
     };
     found.ok_or_else(|| {
-        invalid(form.span, "not a column to order by")
-            .hint("order by variables or aggregates of :find, or variables of :with")
+        invalid(form.span, "invalid :order-by column")
+            .hint("order by a variable or aggregate in :find, or by a variable in :with")
     })
 }
 
@@ -93,6 +93,6 @@ pub(crate) fn offset(sections: &Sections<'_>) -> Result<u64, Error> {
 fn whole(part: Section<'_>, name: &str) -> Result<u64, Error> {
     match part.forms {
         [Edn { node: Node::Long(n), .. }] if *n >= 0 => Ok(*n as u64),
-        _ => Err(invalid(part.span, format!(":{name} takes one whole number"))),
+        _ => Err(invalid(part.span, format!(":{name} requires a single non-negative integer"))),
     }
 }

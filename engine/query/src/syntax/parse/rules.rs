@@ -1,4 +1,5 @@
-//! Rules, as given for `%`: a vector of `[(name ?a ?b) clause …]`, the text of one, or nil.
+//! Parses the rules passed for `%`: a vector of `[(name ?a ?b) clause …]`, a string that contains such a vector, or
+//! nil.
 
 use annals_edn::{Code, Edn, Error, Node, Symbol};
 use rustc_hash::FxHashMap;
@@ -27,13 +28,14 @@ fn all(form: &Edn, names: &mut Names, clauses: &[Clause]) -> Result<Rules, Error
         Node::Nil => &[][..],
         Node::Set(items) => items,
         _ => elements(form).ok_or_else(|| {
-            invalid(form, "rules are a vector of rules")
-                .hint("such as [[(name ?a ?b) [?a :some/attribute ?b]]]")
+            invalid(form, "expected a vector of rules")
+                .hint("for example, [[(name ?a ?b) [?a :some/attribute ?b]]]")
         })?,
     };
     if forms.first().is_some_and(is_head) {
-        return Err(invalid(form, "this is one rule, not a vector of rules")
-            .hint("rules stand in brackets of their own, even a single one: [[(name ?a ?b) [?a :some/attribute ?b]]]"));
+        return Err(invalid(form, "expected a vector of rules, found a single rule").hint(
+            "enclose the rules in a vector, even a single one: [[(name ?a ?b) [?a :some/attribute ?b]]]",
+        ));
     }
     let mut written: Vec<(&Symbol, Vec<RuleForms<'_>>)> = Vec::new();
     let mut places: FxHashMap<&Symbol, usize> = FxHashMap::default();
@@ -101,14 +103,14 @@ struct RuleForms<'a> {
 impl<'a> RuleForms<'a> {
     fn of(form: &'a Edn) -> Result<(&'a Symbol, RuleForms<'a>), Error> {
         let Some([head_form, body @ ..]) = elements(form) else {
-            return Err(invalid(form, "a rule is a vector of a head and clauses"));
+            return Err(invalid(form, "a rule must be a vector of a head and clauses"));
         };
         let Some([name, vars @ ..]) = elements(head_form) else {
-            return Err(invalid(form, "a rule begins with its head")
+            return Err(invalid(form, "a rule must start with its head")
                 .hint("a rule is a vector of a head and clauses: [(name ?a ?b) [?a :some/attribute ?b]]"));
         };
         let name = plain_symbol(name)
-            .ok_or_else(|| invalid(head_form, "the head of a rule begins with its name"))?;
+            .ok_or_else(|| invalid(head_form, "a rule head must start with the rule name"))?;
         Ok((name, RuleForms { form, head_form, vars, body }))
     }
 }
@@ -121,10 +123,10 @@ fn add<'r>(
     rules: &'r mut Vec<Rule>,
 ) -> Result<&'r [Clause], Error> {
     if matches!(name.as_str(), "not" | "not-join" | "or" | "or-join" | "and") {
-        return Err(invalid(rule.head_form, format!("no rule can be named {name}")));
+        return Err(invalid(rule.head_form, format!("{name} is reserved and cannot be used as a rule name")));
     }
     if rule.body.is_empty() {
-        return Err(invalid(rule.form, format!("the rule {name} has no body")));
+        return Err(invalid(rule.form, format!("rule {name} has no body")));
     }
     let outer = names.enter();
     let parsed = head(rule.vars, names).and_then(|head| Ok((head, clauses::conjunction(rule.body, names)?)));
@@ -151,7 +153,7 @@ fn join<'r>(
     });
     let rule = &mut rules[at];
     if rule.arity != arity {
-        let message = format!("the rule {name} takes {} arguments here and {arity} there", rule.arity);
+        let message = format!("rule {name} is defined with both {} and {arity} arguments", rule.arity);
         return Err(invalid(head_form, message));
     }
     rule.required[..required].iter_mut().for_each(|required| *required = true);
@@ -169,17 +171,17 @@ struct RuleHead {
 
 fn head(items: &[Edn], names: &mut Names) -> Result<RuleHead, Error> {
     if let Some((item, hint)) = items.iter().find_map(|item| Some((item, aggregate_hint(item)?))) {
-        return Err(invalid(item, "an aggregate cannot appear in the head of a rule").hint(hint));
+        return Err(invalid(item, "an aggregate cannot appear in a rule head").hint(hint));
     }
     let (required, rest) = clauses::required_first(items);
     let mut vars: Vec<VarId> = Vec::with_capacity(required.len() + rest.len());
     for item in required.iter().chain(rest) {
         let Some(name) = variable(item) else {
-            return Err(invalid(item, "the head of a rule has only variables")
-                .hint("required ones stand first, in one vector"));
+            return Err(invalid(item, "a rule head can contain only variables")
+                .hint("list the required variables first, in one vector"));
         };
         if names.known_var(name).is_some() {
-            return Err(invalid(item, format!("{name} stands twice in the head of a rule")));
+            return Err(invalid(item, format!("duplicate variable {name} in the rule head")));
         }
         vars.push(names.var(name));
     }

@@ -1,4 +1,4 @@
-//! The parts of a query, cut out of the list or the map form.
+//! Splits a query in list or map form into its sections.
 
 use annals_edn::suggest::nearest;
 use annals_edn::{Code, Edn, Error, Node, Span};
@@ -36,7 +36,12 @@ impl<'a> Sections<'a> {
         let sections = match &form.node {
             Node::Vector(items) | Node::List(items) => Sections::of_list(items)?,
             Node::Map(entries) => Sections::of_map(entries)?,
-            _ => return Err(invalid(form.span, "a query is a vector, a map, or the text of one")),
+            _ => {
+                return Err(invalid(
+                    form.span,
+                    "a query must be a vector, a map, or a string that contains one",
+                ));
+            }
         };
         sections.complete(form.span)?;
         Ok(sections)
@@ -47,7 +52,10 @@ impl<'a> Sections<'a> {
         let mut at = 0;
         while at < items.len() {
             let Node::Keyword(name) = &items[at].node else {
-                return Err(invalid(items[at].span, "a query begins with a section such as :find"));
+                return Err(invalid(
+                    items[at].span,
+                    "a query must start with a section keyword such as :find",
+                ));
             };
             let rest = &items[at + 1..];
             let inside = |item: &Edn| match &item.node {
@@ -65,7 +73,7 @@ impl<'a> Sections<'a> {
         let mut sections = Sections::default();
         for (key, value) in entries {
             let Node::Keyword(name) = &key.node else {
-                return Err(invalid(key.span, "the keys of a query map are keywords such as :find"));
+                return Err(invalid(key.span, "the keys of a query map must be keywords such as :find"));
             };
             if !NAMES.contains(&name.as_str()) {
                 return Err(unknown(name.as_str(), key.span));
@@ -77,8 +85,9 @@ impl<'a> Sections<'a> {
                 Node::Nil => continue,
                 Node::Vector(items) | Node::List(items) => items,
                 _ => {
-                    return Err(invalid(value.span, format!("{name} takes a vector")).hint(
-                        "in a map each section is a vector: {:find [?x] :where [[?x :some/attribute]]}",
+                    return Err(invalid(value.span, format!("{name} requires a vector")).hint(
+                        "in the map form, write each section as a vector: \
+                         {:find [?x] :where [[?x :some/attribute]]}",
                     ));
                 }
             };
@@ -102,35 +111,36 @@ impl<'a> Sections<'a> {
             _ => return Err(unknown(name, part.span)),
         };
         if slot.replace(part).is_some() {
-            return Err(invalid(part.span, format!("a query has one :{name}")));
+            return Err(invalid(part.span, format!("duplicate :{name} section")));
         }
         Ok(())
     }
 
     fn complete(&self, span: Span) -> Result<(), Error> {
         let Some(find) = self.find else {
-            return Err(invalid(span, "the query has no :find").hint("begin with :find and what you want"));
+            return Err(invalid(span, "the query has no :find section")
+                .hint("start the query with :find and the variables to return"));
         };
         if find.forms.is_empty() {
             return Err(invalid(find.span, ":find is empty"));
         }
         if self.in_.is_none() && self.where_.is_none_or(|part| part.forms.is_empty()) {
             return Err(invalid(span, "the query has neither :in nor :where")
-                .hint("say in :where what is to be found, such as [?e :some/attribute ?x]"));
+                .hint("add a :where section with clauses such as [?e :some/attribute ?x]"));
         }
         Ok(())
     }
 }
 
 fn unknown(name: &str, span: Span) -> Error {
-    let error = Error::new(Code::InvalidQuery, format!("a query has no section :{name}")).at(span);
+    let error = Error::new(Code::InvalidQuery, format!("unknown query section :{name}")).at(span);
     match nearest(name, NAMES.iter().copied()) {
         Some(near) => error.hint(format!("did you mean :{near}?")),
         None if name.contains('/') => {
-            error.hint(format!("a clause of :where stands in brackets: [?e :{name} ?x]"))
+            error.hint(format!("enclose each :where clause in brackets: [?e :{name} ?x]"))
         }
         None => {
-            error.hint("the sections are :find :keys :syms :strs :with :in :where :order-by :limit :offset")
+            error.hint("valid sections are :find :keys :syms :strs :with :in :where :order-by :limit :offset")
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Queries read from text, legal and not.
+//! Parser tests for valid and invalid queries.
 
 use annals_edn::Code;
 

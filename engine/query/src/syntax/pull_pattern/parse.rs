@@ -1,4 +1,4 @@
-//! EDN to pattern.
+//! Parses EDN into a pull pattern.
 
 use std::sync::Arc;
 
@@ -7,11 +7,11 @@ use annals_edn::{Code, Edn, Error, Keyword, Node, Symbol};
 use super::{DEFAULT_LIMIT, Pattern, Spec, Sub, Wildcard, Xform};
 
 impl Pattern {
-    /// Parses a pattern, given as a vector or as the text of one.
+    /// Parses a pattern from a vector, or from a string that contains one.
     ///
     /// # Errors
-    /// `INVALID_PULL`, `INVALID_ATTR_SPEC`, `INVALID_RECUR_LIMIT`, `PULL_DUPLICATE_ATTRIBUTE`, `XFORM_NOT_ALLOWED`
-    /// for an `:xform` that is not on the list, each with the span at fault; for text also `EDN_…`.
+    /// `INVALID_PULL`, `INVALID_ATTR_SPEC`, `INVALID_RECUR_LIMIT`, `PULL_DUPLICATE_ATTRIBUTE` or `XFORM_NOT_ALLOWED`,
+    /// with a span. A string can also cause an `EDN_…` error.
     pub fn parse(form: &Edn) -> Result<Pattern, Error> {
         match &form.node {
             Node::Str(text) => pattern(&annals_edn::read_one(text)?),
@@ -25,7 +25,7 @@ fn pattern(form: &Edn) -> Result<Pattern, Error> {
         Node::Vector(items) | Node::List(items) => items.as_slice(),
         // A bare map asks for nothing, as in the original: its entries are no attributes.
         Node::Map(_) => &[],
-        _ => return Err(Error::new(Code::InvalidPull, "a pull pattern is a vector").at(form.span)),
+        _ => return Err(Error::new(Code::InvalidPull, "a pull pattern must be a vector").at(form.span)),
     };
     let mut pattern = Pattern { wildcard: None, id: None, specs: Vec::with_capacity(items.len()) };
     for item in items {
@@ -58,20 +58,20 @@ fn element(form: &Edn, pattern: &mut Pattern) -> Result<(), Error> {
 fn add(spec: Spec, form: &Edn, pattern: &mut Pattern) -> Result<(), Error> {
     let twice = |known: &Spec| known.attr == spec.attr && known.reverse == spec.reverse;
     if pattern.specs.iter().any(twice) {
-        let message = format!("{} stands twice in one pattern", spec.attr);
+        let message = format!("duplicate attribute {} in pull pattern", spec.attr);
         return Err(Error::new(Code::PullDuplicateAttribute, message)
             .at(form.span)
             .with("attribute", &spec.attr)
-            .hint("join the two into one"));
+            .hint("combine the two entries"));
     }
     pattern.specs.push(spec);
     Ok(())
 }
 
 fn invalid(form: &Edn) -> Error {
-    Error::new(Code::InvalidAttrSpec, "not an attribute of a pull pattern")
+    Error::new(Code::InvalidAttrSpec, "invalid attribute in pull pattern")
         .at(form.span)
-        .hint("attributes are keywords, or vectors of one and its options")
+        .hint("use a keyword, or a vector of a keyword and its options")
 }
 
 /// An attribute with or without options; `None` for `:db/id`, which is noted in the pattern.
@@ -185,9 +185,11 @@ fn default(form: &Edn) -> Option<Edn> {
 fn xform(form: &Edn) -> Result<Xform, Error> {
     let name: Option<&Symbol> = form.as_symbol();
     name.and_then(|name| Xform::resolve(name.as_str())).ok_or_else(|| {
-        Error::new(Code::XformNotAllowed, format!("{form} is not on the list of functions for :xform"))
+        Error::new(Code::XformNotAllowed, format!("function {form} is not allowed in :xform"))
             .at(form.span)
-            .hint("the list: str keyword symbol name namespace clojure.edn/read-string")
+            .hint(
+                "the allowed functions are str, keyword, symbol, name, namespace and clojure.edn/read-string",
+            )
     })
 }
 
@@ -197,8 +199,8 @@ fn sub_pattern(form: &Edn) -> Result<Sub, Error> {
         Node::Symbol(name) if name.as_str() == "..." => Ok(Sub::Recur(None)),
         Node::Str(text) if &**text == "..." => Ok(Sub::Recur(None)),
         Node::Long(n) if *n > 0 => Ok(Sub::Recur(Some(*n as u64))),
-        _ => Err(Error::new(Code::InvalidRecurLimit, "not a sub-pattern")
+        _ => Err(Error::new(Code::InvalidRecurLimit, "invalid subpattern")
             .at(form.span)
-            .hint("a sub-pattern is a vector, a depth of at least 1, or ...")),
+            .hint("use a vector, a recursion depth of at least 1, or ...")),
     }
 }

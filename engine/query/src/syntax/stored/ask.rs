@@ -1,4 +1,4 @@
-//! The queries of a body, made from its parts.
+//! Builds the queries of a function body from its parts.
 
 use std::sync::Arc;
 

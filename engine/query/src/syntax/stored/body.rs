@@ -1,4 +1,5 @@
-//! The grammar of a body: a map of keywords, each part checked as far as it can be without arguments.
+//! The grammar of a function body: a map with keyword keys. Each part is validated as far as possible without
+//! arguments.
 
 use annals_db::Db;
 use annals_edn::suggest::nearest;
@@ -69,9 +70,9 @@ impl Body {
     /// `INVALID_FUNCTION`, naming the part.
     pub(crate) fn parse(form: &Edn) -> Result<Body, Error> {
         if let Some(("db/fn", _)) = form.as_tagged() {
-            let message = "the function is code for another machine, which is kept but not run here";
+            let message = "the function is JVM code, which Annals stores but cannot run";
             return Err(Error::new(Code::NotADataFunction, message)
-                .hint("write it as data, as docs/functions.md shows, and transact it under the same ident"));
+                .hint("rewrite it as data (see docs/functions.md) and transact it under the same ident"));
         }
         let form = placeless(form);
         let parts = BodyEntries::of(&form)?;
@@ -119,7 +120,7 @@ impl Body {
 }
 
 fn invalid(part: &str, what: &str) -> Error {
-    Error::new(Code::InvalidFunction, format!("the function cannot be: {part}: {what}")).with("part", part)
+    Error::new(Code::InvalidFunction, format!("invalid stored function: {part}: {what}")).with("part", part)
 }
 
 /// The entries of a map.
@@ -130,15 +131,15 @@ struct BodyEntries<'a> {
 impl<'a> BodyEntries<'a> {
     fn of(form: &'a Edn) -> Result<BodyEntries<'a>, Error> {
         let Node::Map(entries) = &form.node else {
-            return Err(invalid("body", "it is no map"));
+            return Err(invalid("body", "expected a map"));
         };
         for (key, _) in entries {
             let name = key.as_keyword().map_or("", |name| name.as_str());
             if !KEYS.contains(&name) {
-                let error = invalid(&key.to_string(), "there is no such part");
+                let error = invalid(&key.to_string(), "unknown key");
                 return Err(match nearest(name, KEYS.into_iter()) {
                     Some(near) => error.hint(format!("did you mean :{near}?")),
-                    None => error.hint(format!("the parts are :{}", KEYS.join(" :"))),
+                    None => error.hint(format!("valid keys are :{}", KEYS.join(" :"))),
                 });
             }
         }
@@ -154,7 +155,7 @@ impl<'a> BodyEntries<'a> {
         match self.get(name).map(|form| &form.node) {
             None => Ok(None),
             Some(Node::Vector(items) | Node::List(items)) => Ok(Some(items)),
-            Some(_) => Err(invalid(&format!(":{name}"), "it is no vector")),
+            Some(_) => Err(invalid(&format!(":{name}"), "expected a vector")),
         }
     }
 
@@ -162,7 +163,7 @@ impl<'a> BodyEntries<'a> {
         match self.get("lang").map(|form| form.as_keyword().map_or("", |name| name.as_str())) {
             None | Some("datalog") => Ok(()),
             Some(_) => {
-                Err(invalid(":lang", "only :datalog is offered").with("error", Code::Unsupported.as_str()))
+                Err(invalid(":lang", "only :datalog is supported").with("error", Code::Unsupported.as_str()))
             }
         }
     }
@@ -175,11 +176,11 @@ fn params(parts: &BodyEntries<'_>) -> Result<Vec<FunctionParam>, Error> {
         variables(form, &mut vars);
         let blank = form.as_symbol().is_some_and(|name| name.as_str() == "_");
         if vars.is_empty() && !blank {
-            return Err(invalid(":params", &format!("{form} binds nothing"))
-                .hint("parameters are ?x, _, [?x ?y], [?x ...] and [[?x ?y]]"));
+            return Err(invalid(":params", &format!("{form} does not bind a variable"))
+                .hint("use ?x, _, [?x ?y], [?x ...] or [[?x ?y]] as a parameter"));
         }
         if let Some(twice) = vars.iter().find(|name| params.iter().any(|param| param.vars.contains(name))) {
-            return Err(invalid(":params", &format!("{twice} stands there twice")));
+            return Err(invalid(":params", &format!("duplicate parameter {twice}")));
         }
         let scalar = variable(form).cloned();
         params.push(FunctionParam { number, form: form.clone(), vars, scalar });
@@ -192,15 +193,15 @@ fn kind(parts: &BodyEntries<'_>, params: &[FunctionParam], asks: bool) -> Result
         let only = ["new", "else", "require"].into_iter().find(|name| parts.get(name).is_some());
         return match (only, parts.get("find")) {
             (Some(name), _) => {
-                Err(invalid(&format!(":{name}"), "only a transaction function, one with :tx, has it"))
+                Err(invalid(&format!(":{name}"), "allowed only in a transaction function, which has :tx"))
             }
             (None, Some(_)) => Ok(FunctionKind::Query),
             (None, None) if asks => Ok(FunctionKind::Predicate),
-            (None, None) => Err(invalid("body", "it has neither :tx nor :find nor :where")),
+            (None, None) => Err(invalid("body", "one of :tx, :find or :where is required")),
         };
     };
     if parts.get("find").is_some() {
-        return Err(invalid(":find", "a transaction function answers its :tx"));
+        return Err(invalid(":find", "not allowed in a transaction function, which returns its :tx"));
     }
     let new = new_variables(parts, params)?;
     let mut used = Vec::new();
@@ -209,14 +210,17 @@ fn kind(parts: &BodyEntries<'_>, params: &[FunctionParam], asks: bool) -> Result
     let is_param = |name: &Symbol| params.iter().any(|param| param.vars.contains(name));
     let row: Vec<Symbol> = used.into_iter().filter(|name| !is_scalar(name) && !new.contains(name)).collect();
     if let Some(unbound) = row.iter().find(|name| !asks && !is_param(name)) {
-        return Err(invalid(":tx", &format!("nothing binds {unbound}")));
+        return Err(invalid(":tx", &format!("unbound variable {unbound}")));
     }
     let otherwise = parts.get("else").map(otherwise).transpose()?;
     if let Some(DefaultAnswer::Forms(forms)) = &otherwise {
         let mut used = Vec::new();
         forms.iter().for_each(|form| variables(form, &mut used));
         if let Some(unbound) = used.iter().find(|name| !is_scalar(name) && !new.contains(name)) {
-            return Err(invalid(":else", &format!("{unbound} is no parameter, and there is no row")));
+            return Err(invalid(
+                ":else",
+                &format!("{unbound} is not a scalar parameter, so it is unbound when no row matches"),
+            ));
         }
     }
     Ok(FunctionKind::Transaction(TransactionTemplate { forms: forms.to_vec(), row, new, otherwise }))
@@ -225,9 +229,9 @@ fn kind(parts: &BodyEntries<'_>, params: &[FunctionParam], asks: bool) -> Result
 fn new_variables(parts: &BodyEntries<'_>, params: &[FunctionParam]) -> Result<Vec<Symbol>, Error> {
     let mut new: Vec<Symbol> = Vec::new();
     for form in parts.vector("new")?.unwrap_or_default() {
-        let name = variable(form).ok_or_else(|| invalid(":new", &format!("{form} is no variable")))?;
+        let name = variable(form).ok_or_else(|| invalid(":new", &format!("{form} is not a variable")))?;
         if new.contains(name) || params.iter().any(|param| param.vars.contains(name)) {
-            return Err(invalid(":new", &format!("{name} is another's already")));
+            return Err(invalid(":new", &format!("{name} is already in use")));
         }
         new.push(name.clone());
     }
@@ -238,7 +242,7 @@ fn otherwise(form: &Edn) -> Result<DefaultAnswer, Error> {
     match &form.node {
         Node::Vector(forms) | Node::List(forms) => Ok(DefaultAnswer::Forms(forms.clone())),
         Node::Map(_) => Ok(DefaultAnswer::Refuse(refusal(":else", form, &[])?)),
-        _ => Err(invalid(":else", "it is neither a vector of forms nor a map with a :message")),
+        _ => Err(invalid(":else", "expected a vector of forms or a map with a :message")),
     }
 }
 
@@ -246,13 +250,15 @@ fn requirement(form: &Edn, params: &[FunctionParam], rules: Option<&Edn>) -> Res
     let refusal = refusal(":require", form, &["where"])?;
     match form.get("where").filter(|clauses| clauses.as_seq().is_some_and(|clauses| !clauses.is_empty())) {
         Some(clauses) => Ok(Requirement { ask: BodyQuery::whether(params, rules, Some(clauses)), refusal }),
-        None => Err(invalid(":require", "it has no :where")),
+        None => Err(invalid(":require", "missing :where")),
     }
 }
 
 /// `{:message text :category :incorrect|:conflict}`, and the keys `also`.
 fn refusal(part: &str, form: &Edn, also: &[&str]) -> Result<Refusal, Error> {
-    let Node::Map(entries) = &form.node else { return Err(invalid(part, &format!("{form} is no map"))) };
+    let Node::Map(entries) = &form.node else {
+        return Err(invalid(part, &format!("expected a map, found {form}")));
+    };
     let mut refusal = Refusal { message: None, conflict: false };
     for (key, value) in entries {
         match (key.as_keyword().map_or("", |name| name.as_str()), &value.node) {
@@ -261,8 +267,8 @@ fn refusal(part: &str, form: &Edn, also: &[&str]) -> Result<Refusal, Error> {
             ("category", Node::Keyword(name)) if name.as_str() == "incorrect" => {}
             (other, _) if also.contains(&other) => {}
             _ => {
-                return Err(invalid(part, &format!("{key} {value} means nothing there"))
-                    .hint("it takes :message and a text, :category and :incorrect or :conflict"));
+                return Err(invalid(part, &format!("invalid entry {key} {value}"))
+                    .hint("use :message with a string, and :category with :incorrect or :conflict"));
             }
         }
     }

@@ -1,8 +1,8 @@
-//! Stored functions in queries: `[(my/f ?x) ?y]` becomes `[(q '[…] $ ?x) ?y]` before anything is parsed.
+//! Links stored functions into queries before parsing: `[(my/f ?x) ?y]` becomes `[(q '[…] $ ?x) ?y]`.
 //!
-//! Stored aggregates, `(my/spread ?x)` in `:find`, become `(annals/aggregate [query rules name] ?x)`.
+//! A stored aggregate in `:find`, such as `(my/spread ?x)`, becomes `(annals/aggregate [query rules name] ?x)`.
 //!
-//! Built-in names are never looked up, so that they mean the same in every database. Forms keep their places.
+//! Built-in names are never looked up, so they have the same meaning in every database. Forms keep their spans.
 
 use annals_db::{Db, Function as Stored, Keyword};
 use annals_edn::{Code, Edn, Error, Node, Symbol, read_one};
@@ -197,11 +197,11 @@ impl Linker<'_> {
         let ask =
             body.ask.as_ref().filter(|ask| matches!(body.kind, FunctionKind::Query) && ask.takes_all(1));
         let Some(ask) = ask else {
-            let message = format!("{} is no aggregate", stored.name);
+            let message = format!("{} is not an aggregate", stored.name);
             return Err(Error::new(Code::InvalidAggregate, message)
                 .at(form.span)
                 .with("aggregate", name)
-                .hint("an aggregate is a query function of one collection: {:params [[?x ...]] :find …}"));
+                .hint("use a query function that takes one collection: {:params [[?x ...]] :find …}"));
         };
         let rules = ask.rules().cloned().unwrap_or_else(Edn::nil);
         let spelled = Edn::vector(vec![ask.query.clone(), rules, Edn::new(Node::Symbol(name.clone()))]);

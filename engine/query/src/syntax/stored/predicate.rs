@@ -1,4 +1,4 @@
-//! Stored predicates as rules: what is asked of many arguments at once.
+//! Converts stored predicates to rules, so that they can be evaluated for many arguments at once.
 
 use annals_db::Function;
 use annals_edn::{Code, Edn, Error, Node, Symbol, read_one};
@@ -25,7 +25,7 @@ impl Predicate {
         match body.kind {
             FunctionKind::Predicate => Ok(Predicate { function: function.clone(), body }),
             _ => {
-                let message = format!("{} is no predicate: it has :tx or :find", function.name);
+                let message = format!("{} is not a predicate because it has :tx or :find", function.name);
                 Err(Error::new(Code::NotADataFunction, message).with("function", &function.name))
             }
         }

@@ -1,4 +1,4 @@
-//! Forms with variables in them.
+//! Templates: forms that contain variables.
 
 use annals_db::Fuel;
 use annals_edn::{Edn, Error, Node, Span, Symbol};

@@ -1,5 +1,5 @@
-//! Between data and EDN. Lists become vectors; `#float`, `#uri` and `#bytes` are stored types, `#regex` is a regular
-//! expression; other tags are refused.
+//! Conversion between query values and EDN. Lists become vectors. `#float`, `#uri` and `#bytes` denote stored types,
+//! and `#regex` denotes a regular expression. Other tags are rejected.
 
 use std::sync::Arc;
 
@@ -15,10 +15,10 @@ use crate::values::entity::id_map;
 const REGEX: &str = "regex";
 
 impl Datum {
-    /// A form as a datum.
+    /// Converts a form to a datum.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` for a tagged form of another tag.
+    /// `INVALID_ARGUMENT` for an unsupported tag.
     pub fn from_edn(form: &Edn) -> Result<Datum, Error> {
         Ok(Datum::Value(match &form.node {
             Node::Nil => return Ok(Datum::Nil),
@@ -43,7 +43,7 @@ impl Datum {
             Node::Instant(x) => Value::Instant(*x),
             Node::Uuid(x) => Value::Uuid(*x),
             Node::Tagged(tag, inner) => tagged(tag.as_str(), inner).ok_or_else(|| {
-                let message = format!("#{tag} is no value of a query");
+                let message = format!("invalid or unsupported #{tag} value in a query");
                 Error::new(Code::InvalidArgument, message).at(form.span)
             })?,
         }))
@@ -121,7 +121,7 @@ fn shortest(x: f32) -> f64 {
     }
 }
 
-/// A datum for a message, cut to a bearable length.
+/// Formats a datum for a message, truncating long values.
 #[must_use]
 pub fn show(datum: &Datum) -> String {
     const MAX_CHARS: usize = 80;

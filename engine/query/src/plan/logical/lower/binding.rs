@@ -1,4 +1,4 @@
-//! What conjunctions bind, and what must be bound before an or or a rule can run.
+//! Computes the variables that a conjunction binds, and those that must be bound before an `or` or a rule can run.
 
 use super::Lowering;
 use crate::plan::logical::{Conjunction, Node, RecursiveRule, RuleBranch};

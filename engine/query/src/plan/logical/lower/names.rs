@@ -1,12 +1,13 @@
-//! Values that name something: a keyword that the query finds, a lookup ref that it builds, the name of an attribute.
+//! Resolves identifiers that are computed at run time: keywords found by the query, lookup refs that it builds, and
+//! attribute names.
 //!
-//! Places of patterns take ids, and numbers of the attribute's type. A variable that stands in one, and that another
-//! clause gives a name or a number of another type, becomes two: as it is given, for functions and the result, and as
-//! the place takes it. [`Function::Identify`] makes the second of the first. What a clause can give is known from
-//! types ([`given`]), so where all give what is taken nothing changes. Inputs were taken apart before
-//! ([`crate::syntax::check::Given`]).
+//! Pattern positions require ids, or numbers of the attribute's type. If another clause binds the variable in such a
+//! position to an identifier or to a number of another type, the variable is split in two. The original value is used
+//! by functions and in the result, and [`Function::Identify`] converts it to the value that the pattern uses. The
+//! values that a clause can produce are inferred from types ([`given`]), so nothing changes if they already match.
+//! Inputs are split earlier ([`crate::syntax::check::Given`]).
 //!
-//! Each conjunction is looked at once, from the outside in; what an or gives was found when it was made.
+//! Each conjunction is visited once, outermost first. The output types of an `or` are computed when it is built.
 
 mod given;
 mod places;

@@ -1,4 +1,4 @@
-//! What comparisons with constants leave of the values of a pattern.
+//! Derives bounds on the values of a pattern from comparisons with constants.
 
 use std::ops::Bound;
 

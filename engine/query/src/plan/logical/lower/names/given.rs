@@ -1,4 +1,5 @@
-//! What clauses give variables, as far as places of patterns tell values apart. Known from types and constants.
+//! Infers from types and constants which kinds of values a clause binds, to the extent that pattern positions
+//! distinguish them.
 
 use annals_db::schema::TupleKind;
 use annals_db::{AttrId, Attribute, ValueType};

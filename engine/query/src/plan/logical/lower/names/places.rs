@@ -1,4 +1,4 @@
-//! Places of patterns and rules that take less than any value.
+//! The positions in patterns and rules that accept only certain values.
 
 use annals_db::ValueType;
 use smallvec::SmallVec;
