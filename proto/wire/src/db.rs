@@ -5,13 +5,13 @@
 
 mod column;
 mod datoms;
-mod given;
+mod input;
 mod limits;
 mod numbers;
 
 pub use column::{column_from_wire, column_in_format, column_to_wire};
 pub use datoms::{DatomChunk, datoms_of};
-pub use given::{entity, listed, rows, tx_data};
+pub use input::{entity, listed, rows, tx_data};
 pub use limits::{limits_from_wire, limits_to_wire};
 pub use numbers::Numbers;
 

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use prost::Message;
 use tonic::Status;
 
-use crate::place::{self, parse_span};
+use crate::error_location::{self, parse_span};
 use crate::v1;
 
 /// The `domain` of the `google.rpc.ErrorInfo` in Annals errors.
@@ -130,7 +130,7 @@ pub fn decode_status(details: Bytes) -> Status {
 /// The typed error detail defined by the API.
 fn detail(error: &Error) -> v1::ErrorDetail {
     let code = v1::ErrorCode::from_str_name(&format!("ERROR_CODE_{}", error.code().as_str()));
-    let place = place::of(error)
+    let place = error_location::of(error)
         .map(|place| v1::SourcePlace { field: cut(&place.field, NAME_BYTES_MAX).to_owned(), ..place });
     v1::ErrorDetail { code: code.unwrap_or_default().into(), place }
 }
@@ -139,7 +139,7 @@ fn metadata(error: &Error) -> BTreeMap<String, String> {
     let mut facts: BTreeMap<String, String> = error
         .details()
         .iter()
-        .filter(|(name, _)| !place::is_place(name))
+        .filter(|(name, _)| !error_location::is_location(name))
         .take(FACTS_MAX)
         .map(|(name, value)| (name.to_string(), cut(value, FACT_BYTES_MAX).to_owned()))
         .collect();
@@ -183,7 +183,7 @@ fn ours(status: &Status) -> Option<Error> {
     let error = from_info(status.code(), &message, info);
     let detail = value(ERROR_DETAIL_URL).and_then(|value| v1::ErrorDetail::decode(value).ok());
     Some(match detail.and_then(|detail| detail.place) {
-        Some(place) => place::with(error, &place),
+        Some(place) => error_location::with(error, &place),
         None => error,
     })
 }
@@ -327,7 +327,7 @@ mod tests {
                 .at(Span { start: 3, end: 9 })
                 .hint("declare it")
                 .with("attribute", ":a/b");
-            let error = place::in_field(error, "args[0]", Some("012345678 :a/b"));
+            let error = error_location::in_field(error, "args[0]", Some("012345678 :a/b"));
             let back = from_status(&to_status(&error));
             assert_eq!(format!("{back:?}"), format!("{error:?}"));
             let back = from_status(&decode_status(encode_status(&to_status(&error))));
@@ -376,7 +376,7 @@ mod tests {
             for n in 0..100 {
                 error = error.with(format!("attribute-{n}"), text.repeat(10_000));
             }
-            error = place::in_field(error, text.repeat(10_000), None);
+            error = error_location::in_field(error, text.repeat(10_000), None);
             let status = to_status(&error);
             let (parts, ()) = status.clone().into_http::<()>().into_parts();
             let bytes: usize =

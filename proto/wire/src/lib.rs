@@ -9,20 +9,30 @@
 
 #[cfg(feature = "db")]
 pub mod db;
-pub mod doubt;
 pub mod error;
+pub mod error_location;
 pub mod feed;
 pub mod lag;
-pub mod place;
+pub mod maybe_applied;
 pub mod rows;
 pub mod services;
 pub mod sizes;
 pub mod v1;
 pub mod value;
 
-pub use doubt::Doubt;
 pub use error::{from_status, is_broken, may_have_acted, to_status};
 pub use lag::fill_lag;
+pub use maybe_applied::MaybeApplied;
 pub use prost::Message;
 pub use rows::{Cell, Rows};
 pub use services::{method_names, service_names};
+
+// Names from earlier releases.
+#[doc(hidden)]
+pub use {error_location as place, maybe_applied::MaybeApplied as Doubt};
+
+/// The former name of [`maybe_applied`].
+#[doc(hidden)]
+pub mod doubt {
+    pub use crate::Doubt;
+}

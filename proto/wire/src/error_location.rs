@@ -32,7 +32,7 @@ pub fn in_field(error: Error, field: impl Display, text: Option<&str>) -> Error 
 }
 
 /// Whether a detail is part of the error location.
-pub(crate) fn is_place(name: &str) -> bool {
+pub(crate) fn is_location(name: &str) -> bool {
     matches!(name, FIELD | BYTES | LINE | COLUMN)
 }
 

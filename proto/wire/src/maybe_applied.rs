@@ -9,9 +9,9 @@ use crate::may_have_acted;
 /// Records whether an attempt of a request may have taken effect without a response. If so, a retry can find that the
 /// work is already done.
 #[derive(Default)]
-pub struct Doubt(AtomicBool);
+pub struct MaybeApplied(AtomicBool);
 
-impl Doubt {
+impl MaybeApplied {
     /// Runs one attempt.
     ///
     /// # Errors
