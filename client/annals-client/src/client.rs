@@ -16,7 +16,7 @@ use crate::Result;
 use crate::pool::Pool;
 use crate::profile::Profile;
 use crate::results::{Results, Source};
-use crate::seen::Seen;
+use crate::session_basis::SessionBasis;
 use crate::with::With;
 
 /// How long a call may take when the caller says nothing.
@@ -38,7 +38,7 @@ pub struct Client {
 pub(crate) struct Shared {
     pub(crate) peers: Pool,
     pub(crate) transactors: Pool,
-    pub(crate) seen: Seen,
+    pub(crate) basis: SessionBasis,
 }
 
 impl Shared {
@@ -74,14 +74,14 @@ impl Client {
         })?;
         let peers = Pool::new("peer server", profile.endpoints.clone(), identity.clone());
         let transactors = Pool::new("transactor", profile.transactors.clone(), identity);
-        Ok(Client { shared: Arc::new(Shared { peers, transactors, seen: Seen::default() }) })
+        Ok(Client { shared: Arc::new(Shared { peers, transactors, basis: SessionBasis::default() }) })
     }
 
     /// Calls wait for servers that cannot answer yet. When one has waited for some seconds, `tell` is told why.
     #[must_use]
-    pub fn telling(self, tell: fn(&Error)) -> Client {
-        self.shared.peers.tell_by(tell);
-        self.shared.transactors.tell_by(tell);
+    pub fn telling(self, on_wait: fn(&Error)) -> Client {
+        self.shared.peers.set_on_wait(on_wait);
+        self.shared.transactors.set_on_wait(on_wait);
         self
     }
 
@@ -98,11 +98,11 @@ impl Client {
     /// # Errors
     /// The query's own, with the span in its text; `UNREACHABLE` when no peer server answers in time.
     pub async fn query(&self, database: &str, query: &str, args: &[String], read: &Read) -> Result<Results> {
-        let request = self.asked(database, query, args, read);
+        let request = self.query_request(database, query, args, read);
         Results::open(self.clone(), database, Source::Query(request)).await
     }
 
-    pub(crate) fn asked(
+    pub(crate) fn query_request(
         &self,
         database: &str,
         query: &str,
@@ -188,7 +188,7 @@ impl Client {
         })
         .await?;
         if read.with.is_empty() {
-            self.shared.seen.note(database, &response.incarnation, response.basis_t);
+            self.shared.basis.record(database, &response.incarnation, response.basis_t);
         }
         response.values.iter().map(to_edn).collect()
     }
@@ -222,13 +222,13 @@ impl Client {
             }
             answer => answer?,
         };
-        self.known(response.database)
+        self.record_database(response.database)
     }
 
     /// The database that an answer tells of. Later reads see at least that.
-    pub(crate) fn known(&self, database: Option<v1::DatabaseInfo>) -> Result<v1::DatabaseInfo> {
+    pub(crate) fn record_database(&self, database: Option<v1::DatabaseInfo>) -> Result<v1::DatabaseInfo> {
         let database = database.ok_or_else(|| Error::new(Code::Internal, "the answer names no database"))?;
-        self.shared.seen.note(&database.name, &database.incarnation, database.t);
+        self.shared.basis.record(&database.name, &database.incarnation, database.t);
         Ok(database)
     }
 
@@ -263,14 +263,14 @@ impl Client {
             databases(channel).sync(request).await
         })
         .await?;
-        self.shared.seen.note(database, &response.incarnation, response.t);
+        self.shared.basis.record(database, &response.incarnation, response.t);
         Ok(response.t)
     }
 
     /// The database value that later calls mean: the view, at no less than the highest basis seen, or at the basis of
     /// its speculation.
     pub(crate) fn value(&self, database: &str, read: &Read) -> v1::DatabaseValue {
-        let seen = self.shared.seen.of(database);
+        let seen = self.shared.basis.of(database);
         let level = match (read.with.basis_t, &seen) {
             (Some(t), _) => Some(v1::read_level::Level::ExactlyT(t)),
             (None, Some(seen)) => Some(v1::read_level::Level::AtLeastT(seen.t)),
@@ -325,7 +325,7 @@ where
 pub(crate) async fn retry_each<Q, A, F, C>(
     pool: &Pool,
     timeout: Duration,
-    silence: Duration,
+    max_attempt_time: Duration,
     request: &Q,
     call: C,
 ) -> Result<A>
@@ -334,14 +334,14 @@ where
     F: Future<Output = Result<Response<A>, Status>>,
     C: Fn(Channel, Request<Q>) -> F,
 {
-    retry_over(pool, timeout, silence, request, Connections::to, call).await
+    retry_over(pool, timeout, max_attempt_time, request, Connections::to, call).await
 }
 
 /// The same over whatever leads to an endpoint.
 pub(crate) async fn retry_over<Q, A, W, F, C>(
     pool: &Pool,
     timeout: Duration,
-    silence: Duration,
+    max_attempt_time: Duration,
     request: &Q,
     way: fn(&Connections, &str) -> Result<W>,
     call: C,
@@ -353,11 +353,11 @@ where
 {
     let mut attempts = pool.attempts(Instant::now() + timeout);
     loop {
-        let patience = attempts.left().min(silence) + GRACE;
+        let attempt_timeout = attempts.left().min(max_attempt_time) + GRACE;
         let mut message = Request::new(request.clone());
-        message.set_timeout(patience);
+        message.set_timeout(attempt_timeout);
         // The request's own timeout begins when there is a connection.
-        match tokio::time::timeout(patience + GRACE, call(attempts.over(way)?, message)).await {
+        match tokio::time::timeout(attempt_timeout + GRACE, call(attempts.over(way)?, message)).await {
             Ok(Ok(answer)) => {
                 attempts.succeeded();
                 return Ok(answer.into_inner());

@@ -64,7 +64,7 @@ impl Client {
         })
         .await?;
         if read.with.is_empty() {
-            self.shared.seen.note(database, &response.incarnation, response.basis_t);
+            self.shared.basis.record(database, &response.incarnation, response.basis_t);
         }
         response.values.iter().map(to_edn).collect()
     }
@@ -84,7 +84,7 @@ impl Client {
         })
         .await?;
         if read.with.is_empty() {
-            self.shared.seen.note(database, &response.incarnation, response.basis_t);
+            self.shared.basis.record(database, &response.incarnation, response.basis_t);
         }
         Ok(response)
     }

@@ -31,14 +31,15 @@ impl Client {
         read: &Read,
         analyze: bool,
     ) -> Result<Explanation> {
-        let request = v1::ExplainRequest { query: Some(self.asked(database, query, args, read)), analyze };
+        let request =
+            v1::ExplainRequest { query: Some(self.query_request(database, query, args, read)), analyze };
         let timeout = timeout_of(&read.options);
         let response = retry(&self.shared.peers, timeout, &request, |channel, request| async move {
             queries(channel).explain(request).await
         })
         .await?;
         if read.with.is_empty() {
-            self.shared.seen.note(database, &response.incarnation, response.basis_t);
+            self.shared.basis.record(database, &response.incarnation, response.basis_t);
         }
         let v1::ExplainResponse { text, data, basis_t, .. } = response;
         Ok(Explanation { text, data: read_one(&data)?, basis_t })

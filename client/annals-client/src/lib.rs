@@ -18,12 +18,12 @@ pub mod members;
 pub mod pool;
 pub mod profile;
 pub mod results;
-mod seen;
+mod round_robin;
+mod session_basis;
 pub mod storage;
 pub mod stream;
 pub mod survey;
 pub mod transact;
-mod turns;
 pub mod with;
 
 pub use annals_edn::{Code, Edn, Error, Keyword, Kind, Node};

@@ -15,12 +15,12 @@ use tonic::transport::Channel;
 use tonic::{Response, Status};
 
 use crate::Result;
-use crate::turns::Turns;
+use crate::round_robin::RoundRobin;
 
 /// Between rounds over the endpoints.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 /// How long a call waits before it says for what: an election is shorter.
-const SILENT_WAIT: Duration = Duration::from_secs(3);
+const NOTIFY_DELAY: Duration = Duration::from_secs(3);
 
 /// The endpoints of one kind of process.
 pub struct Pool {
@@ -28,9 +28,9 @@ pub struct Pool {
     endpoints: Vec<String>,
     connections: Connections,
     preferred: AtomicUsize,
-    tell: OnceLock<fn(&Error)>,
+    on_wait: OnceLock<fn(&Error)>,
     /// where it balances
-    turns: OnceLock<Mutex<Turns>>,
+    round_robin: OnceLock<Mutex<RoundRobin>>,
 }
 
 /// One try of a call: which endpoint to use, how long is left, and how to go on when it fails.
@@ -38,7 +38,7 @@ pub struct Attempts<'a> {
     pool: &'a Pool,
     deadline: Instant,
     /// when to say what it waits for
-    tell_at: Option<Instant>,
+    notify_at: Option<Instant>,
     at: usize,
     failed: usize,
     /// The last error that a server returned in this round. It explains more than an endpoint that is down.
@@ -56,43 +56,43 @@ impl Pool {
             endpoints,
             connections,
             preferred: AtomicUsize::new(0),
-            tell: OnceLock::new(),
-            turns: OnceLock::new(),
+            on_wait: OnceLock::new(),
+            round_robin: OnceLock::new(),
         }
     }
 
     /// Tries for one call that may take until `deadline`.
     #[must_use]
     pub fn attempts(&self, deadline: Instant) -> Attempts<'_> {
-        let turn = self.turns().and_then(|mut turns| turns.next(Instant::now()));
+        let turn = self.round_robin().and_then(|mut round_robin| round_robin.next(Instant::now()));
         self.attempts_from(turn.unwrap_or_else(|| self.preferred.load(Ordering::Relaxed)), deadline)
     }
 
     /// The same, from where [`Attempts::at`] was.
     pub(crate) fn attempts_from(&self, at: usize, deadline: Instant) -> Attempts<'_> {
-        let tell_at = Some(Instant::now() + SILENT_WAIT);
-        Attempts { pool: self, deadline, tell_at, at, failed: 0, response: None, backoff: BACKOFF }
+        let notify_at = Some(Instant::now() + NOTIFY_DELAY);
+        Attempts { pool: self, deadline, notify_at, at, failed: 0, response: None, backoff: BACKOFF }
     }
 
     /// Calls begin with one endpoint after another from now on.
     pub(crate) fn balance(&self) {
-        self.turns.get_or_init(|| Mutex::new(Turns::new(self.endpoints.len())));
+        self.round_robin.get_or_init(|| Mutex::new(RoundRobin::new(self.endpoints.len())));
     }
 
-    fn turns(&self) -> Option<MutexGuard<'_, Turns>> {
-        self.turns.get().map(|turns| turns.lock().unwrap_or_else(PoisonError::into_inner))
+    fn round_robin(&self) -> Option<MutexGuard<'_, RoundRobin>> {
+        self.round_robin.get().map(|round_robin| round_robin.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Has `tell` told what a call waits for. The first to say so is heard.
-    pub(crate) fn tell_by(&self, tell: fn(&Error)) {
-        self.tell.get_or_init(|| tell);
+    pub(crate) fn set_on_wait(&self, on_wait: fn(&Error)) {
+        self.on_wait.get_or_init(|| on_wait);
     }
 
     /// Endpoint `at` does not do for now: the next calls begin with another, unless somebody has moved on already.
     pub(crate) fn move_on(&self, at: usize) {
         let _ = self.preferred.compare_exchange(at, at + 1, Ordering::Relaxed, Ordering::Relaxed);
-        if let Some(mut turns) = self.turns() {
-            turns.failed(at, Instant::now());
+        if let Some(mut round_robin) = self.round_robin() {
+            round_robin.failed(at, Instant::now());
         }
     }
 
@@ -129,7 +129,7 @@ impl Pool {
         }
         match answers.iter().any(|(_, answer)| answer.is_some()) {
             true => Ok(answers),
-            false => Err(self.gave_up(&failure)),
+            false => Err(self.final_error(&failure)),
         }
     }
 
@@ -138,7 +138,7 @@ impl Pool {
         &self.endpoints
     }
 
-    fn gave_up(&self, status: &Status) -> Error {
+    fn final_error(&self, status: &Status) -> Error {
         let last = from_status(status);
         if last.code() != Code::Unreachable || is_response(status) {
             return last;
@@ -184,8 +184,8 @@ impl Attempts<'_> {
     /// The endpoint answered: the next call starts with it.
     pub fn succeeded(&self) {
         self.pool.preferred.store(self.at, Ordering::Relaxed);
-        if let Some(mut turns) = self.pool.turns() {
-            turns.answered(self.at);
+        if let Some(mut round_robin) = self.pool.round_robin() {
+            round_robin.succeeded(self.at);
         }
     }
 
@@ -221,28 +221,28 @@ impl Attempts<'_> {
         let code = from_status(status).code();
         let hopeless = all_failed && matches!(code, Code::Unauthenticated | Code::BasisNotReached);
         if hopeless {
-            return Err(self.pool.gave_up(status));
+            return Err(self.pool.final_error(status));
         }
         if is_response(status) {
             self.response = Some(status.clone());
         }
         if self.left() <= pause {
-            return Err(self.pool.gave_up(self.response.as_ref().unwrap_or(status)));
+            return Err(self.pool.final_error(self.response.as_ref().unwrap_or(status)));
         }
         if all_failed {
             let response = self.response.take();
-            self.tell(response.as_ref().unwrap_or(status));
+            self.notify(response.as_ref().unwrap_or(status));
             tokio::time::sleep(pause).await;
         }
         Ok(())
     }
 
     /// Says what this call waits for, once, when it has waited for a while.
-    fn tell(&mut self, status: &Status) {
-        if let Some(tell) = self.pool.tell.get()
-            && self.tell_at.take_if(|at| Instant::now() >= *at).is_some()
+    fn notify(&mut self, status: &Status) {
+        if let Some(on_wait) = self.pool.on_wait.get()
+            && self.notify_at.take_if(|at| Instant::now() >= *at).is_some()
         {
-            tell(&self.pool.gave_up(status));
+            on_wait(&self.pool.final_error(status));
         }
     }
 }

@@ -177,7 +177,7 @@ impl Results {
                     self.note(first);
                     if !self.source.speculates() {
                         let v1::ResultHeader { incarnation, basis_t, .. } = &self.header;
-                        self.client.shared.seen.note(&self.database, incarnation, *basis_t);
+                        self.client.shared.basis.record(&self.database, incarnation, *basis_t);
                     }
                     return Ok(());
                 }

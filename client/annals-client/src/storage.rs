@@ -12,7 +12,7 @@ use crate::Result;
 use crate::client::{Client, retry};
 
 /// The most hashes of one question.
-const MOST_HASHES: usize = 1_024;
+const MAX_HASHES: usize = 1_024;
 /// For answers that need no index job.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -27,7 +27,7 @@ impl Client {
         let call = retry(&self.shared.transactors, timeout, &request, |channel, request| async move {
             AdminServiceClient::new(channel).checkpoint(request).await
         });
-        self.known(call.await?.database)
+        self.record_database(call.await?.database)
     }
 
     /// Removes the segments that nothing needs any more, wherever the group keeps them; only counts them in a dry run.
@@ -67,7 +67,7 @@ impl Client {
         let call = retry(&self.shared.transactors, timeout, &request, |channel, request| async move {
             AdminServiceClient::new(channel).restore_database(request).await
         });
-        self.known(call.await?.database)
+        self.record_database(call.await?.database)
     }
 
     /// What the transactor which answers has committed behind a position.
@@ -87,7 +87,7 @@ impl Client {
     /// `UNREACHABLE`.
     pub async fn lacking_segments(&self, hashes: &[Bytes]) -> Result<Vec<Bytes>> {
         let mut lacking = Vec::new();
-        for some in hashes.chunks(MOST_HASHES) {
+        for some in hashes.chunks(MAX_HASHES) {
             let request = v1::FetchRequest { hashes: some.to_vec(), names_only: true };
             let call = retry(&self.shared.transactors, TIMEOUT, &request, |channel, request| async move {
                 let mut answers = SegmentServiceClient::new(channel).fetch(request).await?.into_inner();

@@ -13,7 +13,7 @@ use crate::client::{Client, DEFAULT_TIMEOUT, databases, retry_each};
 use crate::pool::Pool;
 
 /// How long one process may be silent before the next is asked: one that is stopped must not hide the others.
-const SILENCE: Duration = Duration::from_secs(1);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// For the transactors to tell their status.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -24,9 +24,10 @@ impl Client {
     /// `UNREACHABLE`.
     pub async fn list_databases(&self) -> Result<Vec<v1::DatabaseInfo>> {
         let (pool, request) = (self.shared.catalog(), v1::ListDatabasesRequest {});
-        let answer = retry_each(pool, DEFAULT_TIMEOUT, SILENCE, &request, |channel, request| async move {
-            databases(channel).list_databases(request).await
-        });
+        let answer =
+            retry_each(pool, DEFAULT_TIMEOUT, ATTEMPT_TIMEOUT, &request, |channel, request| async move {
+                databases(channel).list_databases(request).await
+            });
         Ok(answer.await?.databases)
     }
 
@@ -37,12 +38,12 @@ impl Client {
     pub async fn status(&self) -> Result<v1::StatusResponse> {
         let (pool, request) = (&self.shared.transactors, v1::StatusRequest { whole_group: true });
         let ask = |channel| async move { AdminServiceClient::new(channel).status(request).await };
-        if let Ok(answers) = pool.ask_all(2 * SILENCE, ask).await
+        if let Ok(answers) = pool.ask_all(2 * ATTEMPT_TIMEOUT, ask).await
             && let Some(best) = answers.into_iter().filter_map(|(_, answer)| answer).max_by_key(knowledge)
         {
             return Ok(best);
         }
-        retry_each(pool, STATUS_TIMEOUT, SILENCE, &request, |channel, request| async move {
+        retry_each(pool, STATUS_TIMEOUT, ATTEMPT_TIMEOUT, &request, |channel, request| async move {
             AdminServiceClient::new(channel).status(request).await
         })
         .await
@@ -54,7 +55,7 @@ impl Client {
     /// `UNREACHABLE` when none answers.
     pub async fn databases_of_peers(&self) -> Result<Vec<v1::DatabaseInfo>> {
         let ask = |channel| async { databases(channel).list_databases(v1::ListDatabasesRequest {}).await };
-        let answers = self.shared.peers.ask_all(SILENCE, ask).await?;
+        let answers = self.shared.peers.ask_all(ATTEMPT_TIMEOUT, ask).await?;
         let mut found: Vec<_> = answers
             .into_iter()
             .filter_map(|(_, answer)| answer)
@@ -77,7 +78,7 @@ impl Client {
             members: unreachable(&self.shared.transactors, v1::ProcessRole::Unspecified),
             ..v1::StatusResponse::default()
         };
-        for (endpoint, answer) in self.shared.peers.ask_all(SILENCE, ask).await? {
+        for (endpoint, answer) in self.shared.peers.ask_all(ATTEMPT_TIMEOUT, ask).await? {
             let Some(answer) = answer else {
                 whole.peers.push(silent(endpoint, v1::ProcessRole::Peer));
                 continue;

@@ -151,7 +151,7 @@ impl Client {
     pub(crate) fn committed(&self, database: &str, response: v1::TransactResponse) -> Result<Report> {
         let report =
             response.report.ok_or_else(|| Error::new(Code::Internal, "the answer holds no report"))?;
-        self.shared.seen.note(database, &report.incarnation, report.t);
+        self.shared.basis.record(database, &report.incarnation, report.t);
         Report::of(report, response.replayed)
     }
 

@@ -64,7 +64,7 @@ impl Client {
             queries(channel).speculate(request).await
         })
         .await?;
-        self.shared.seen.note(database, &response.incarnation, response.basis_t);
+        self.shared.basis.record(database, &response.incarnation, response.basis_t);
         let reports = response.reports.into_iter().map(|report| Report::of(report, false));
         let reports = reports.collect::<Result<Vec<Report>>>()?;
         match reports.len() == read.with.tx_data.len() {
