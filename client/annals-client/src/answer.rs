@@ -1,4 +1,4 @@
-//! Rows in the shape that the find spec asked for.
+//! Converts rows to the shape that the find spec requests.
 
 use std::sync::Arc;
 
@@ -8,8 +8,9 @@ use annals_wire::v1;
 use crate::Result;
 use crate::results::{Results, Row};
 
-/// How rows become one EDN value: relation = a set of vectors, or a vector of vectors where rows may repeat;
-/// collection = a vector; scalar; tuple; return maps = a set (or vector) of maps; nothing found = `#{}`, `[]` or nil.
+/// Determines how rows become one EDN value. A relation is a set of vectors, or a vector of vectors if rows can repeat.
+/// With return keys, the rows are maps. A collection is a vector, and a scalar or tuple is a single value. An empty
+/// result is `#{}`, `[]` or nil.
 #[derive(Clone, Debug)]
 pub struct Shape {
     shape: v1::ResultShape,
@@ -17,7 +18,7 @@ pub struct Shape {
 }
 
 impl Shape {
-    /// The shape that a result's header announces.
+    /// The shape that a result header specifies.
     #[must_use]
     pub fn of(header: &v1::ResultHeader) -> Shape {
         let keys = header.return_keys.as_ref().map(|keys| {
@@ -27,7 +28,7 @@ impl Shape {
         Shape { shape: header.shape(), keys }
     }
 
-    /// One row as it stands in the answer: a vector, a map, or the value itself.
+    /// Converts one row to a vector, a map or a single value.
     #[must_use]
     pub fn row(&self, row: Row) -> Edn {
         match (self.shape, &self.keys) {
@@ -37,7 +38,7 @@ impl Shape {
         }
     }
 
-    /// All rows as one value.
+    /// Combines converted rows into one value.
     #[must_use]
     pub fn answer(&self, rows: Vec<Edn>) -> Edn {
         match self.shape {
@@ -64,7 +65,7 @@ fn return_key(kind: v1::ReturnKeyKind, name: &str) -> Edn {
 }
 
 impl Results {
-    /// Takes all rows and gives them the shape of the find spec.
+    /// Reads all remaining rows and returns them in the shape of the find spec.
     ///
     /// # Errors
     /// As [`Results::next`].

@@ -1,4 +1,4 @@
-//! The calls: queries, pulls, datoms, log, transactions, catalog and status.
+//! The client and its basic calls: queries, pulls, datoms, the log, and creating and deleting databases.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,14 +19,14 @@ use crate::results::{Results, Source};
 use crate::session_basis::SessionBasis;
 use crate::with::With;
 
-/// How long a call may take when the caller says nothing.
+/// The timeout of a call for which the caller specifies none.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
-/// How much longer than the server has a call waits for its answer: the server can say what it was at.
+/// How long the client waits beyond the server's deadline, so that the server's more specific error can arrive.
 pub(crate) const GRACE: Duration = Duration::from_millis(200);
-/// The most bytes of one message a client accepts. Servers cap chunks at 1 MiB.
+/// The maximum message size that the client accepts. Servers limit chunks to 1 MiB.
 pub(crate) const MESSAGE_BYTES: usize = 64 << 20;
 
-/// The newest format of rows that this client reads.
+/// The newest row format that this client can read.
 const ROW_FORMAT: u32 = 3;
 
 /// A client of one cluster. Clones share connections.
@@ -42,30 +42,32 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// Who creates and deletes databases: where no transactor is named, peer servers pass that on.
+    /// The endpoints that create and delete databases. If the profile lists no transactor, peer servers forward these
+    /// requests.
     pub(crate) fn catalog(&self) -> &Pool {
         if self.transactors.endpoints().is_empty() { &self.peers } else { &self.transactors }
     }
 }
 
-/// How a result is read: view, paging and limits. The default is the newest value, everything, 60 s.
+/// The options of a read: view, paging and limits. By default, all rows of the current database value are read, with a
+/// timeout of 60 s.
 #[derive(Clone, Debug, Default)]
 pub struct Read {
-    /// what of the database is seen
+    /// The view of the database: as of a time, since a time, or its history.
     pub view: v1::View,
-    /// paging, chunk size, statistics; `timeout_ms` 0 means 60 s
+    /// Paging, chunk size, statistics and timeout. A `timeout_ms` of 0 means 60 s.
     pub options: v1::StreamOptions,
-    /// transactions that are taken as if they were committed, before the view
+    /// Speculative transactions, which are applied before the view.
     pub with: With,
-    /// predicates of datoms, EDN, all of which must hold for what is shown: `f/open?`, `(f/open? ?e "ana")`
+    /// Predicates in EDN that every visible datom must satisfy, such as `f/open?` or `(f/open? ?e "ana")`.
     pub filters: Vec<String>,
 }
 
 impl Client {
-    /// A client of the cluster that `profile` names. Reads the certificates, connects on first use.
+    /// Creates a client of the cluster in `profile`. Reads the certificates immediately and connects on first use.
     ///
     /// # Errors
-    /// `CONFIG` when a certificate cannot be read.
+    /// `CONFIG` if a certificate cannot be read.
     pub fn new(profile: &Profile) -> Result<Client> {
         let identity = TlsIdentity::load(TlsFiles {
             ca: profile.ca.clone(),
@@ -77,7 +79,8 @@ impl Client {
         Ok(Client { shared: Arc::new(Shared { peers, transactors, basis: SessionBasis::default() }) })
     }
 
-    /// Calls wait for servers that cannot answer yet. When one has waited for some seconds, `tell` is told why.
+    /// Registers a callback for slow calls. Calls wait for unavailable servers; once a call has waited for a few
+    /// seconds, `on_wait` receives the reason.
     #[must_use]
     pub fn telling(self, on_wait: fn(&Error)) -> Client {
         self.shared.peers.set_on_wait(on_wait);
@@ -85,18 +88,19 @@ impl Client {
         self
     }
 
-    /// Spreads calls over all peer servers of the profile, those of its clones too. Without it they go to one, whose
-    /// caches are warm, for as long as that answers. Either way they see what this client has written or read.
+    /// Distributes the calls of this client and its clones over all peer servers in the profile. By default, calls go
+    /// to one peer server for as long as it responds, which keeps its caches warm. In both modes, reads see everything
+    /// that this client has written or read.
     #[must_use]
     pub fn balanced(self) -> Client {
         self.shared.peers.balance();
         self
     }
 
-    /// Runs a query. `args` are EDN texts in the order of `:in` without `$`.
+    /// Runs a query. `args` are EDN strings in the order of `:in`, without `$`.
     ///
     /// # Errors
-    /// The query's own, with the span in its text; `UNREACHABLE` when no peer server answers in time.
+    /// Any error in the query, with its span; `UNREACHABLE` if no peer server responds in time.
     pub async fn query(&self, database: &str, query: &str, args: &[String], read: &Read) -> Result<Results> {
         let request = self.query_request(database, query, args, read);
         Results::open(self.clone(), database, Source::Query(request)).await
@@ -118,7 +122,7 @@ impl Client {
         }
     }
 
-    /// Datoms of an index; `components` are EDN texts.
+    /// Reads the datoms of an index. `components` are EDN strings.
     ///
     /// # Errors
     /// As [`Client::query`].
@@ -141,7 +145,7 @@ impl Client {
         Results::open(self.clone(), database, Source::Datoms(request)).await
     }
 
-    /// The log between two points, `from` inclusive, `to` exclusive.
+    /// Reads the transaction log, starting at `from` (inclusive) and ending at `to` (exclusive).
     ///
     /// # Errors
     /// As [`Client::query`].
@@ -163,7 +167,8 @@ impl Client {
         Results::open(self.clone(), database, Source::Log(request)).await
     }
 
-    /// Pulls `pattern` for each of `entities` (EDN texts); one value an entity, nil where nothing is known.
+    /// Pulls `pattern` for each of `entities`, which are EDN strings. Returns one value per entity, which is nil if the
+    /// entity has no data.
     ///
     /// # Errors
     /// As [`Client::query`].
@@ -193,10 +198,10 @@ impl Client {
         response.values.iter().map(to_edn).collect()
     }
 
-    /// Creates a database; with `if_not_exists` an existing one is a success.
+    /// Creates a database. With `if_not_exists`, it is not an error if the database exists.
     ///
     /// # Errors
-    /// `DB_EXISTS`, `DB_NAME`, `UNSUPPORTED` options, `UNREACHABLE`.
+    /// `DB_EXISTS`, `DB_NAME`, `UNREACHABLE`, or `UNSUPPORTED` for an unsupported option.
     pub async fn create_database(
         &self,
         name: &str,
@@ -215,7 +220,7 @@ impl Client {
         };
         let transactors = self.shared.catalog();
         let response = match retry(transactors, DEFAULT_TIMEOUT, &request, create).await {
-            // By an earlier attempt, whose answer was lost.
+            // An earlier attempt created it, but its response was lost.
             Err(error) if error.code() == Code::DbExists && doubt.remains() => {
                 let request = v1::CreateDatabaseRequest { if_not_exists: true, ..request };
                 retry(transactors, DEFAULT_TIMEOUT, &request, create).await?
@@ -225,9 +230,10 @@ impl Client {
         self.record_database(response.database)
     }
 
-    /// The database that an answer tells of. Later reads see at least that.
+    /// Returns the database in a response and records its basis, so that later reads see at least that state.
     pub(crate) fn record_database(&self, database: Option<v1::DatabaseInfo>) -> Result<v1::DatabaseInfo> {
-        let database = database.ok_or_else(|| Error::new(Code::Internal, "the answer names no database"))?;
+        let database =
+            database.ok_or_else(|| Error::new(Code::Internal, "the response does not include a database"))?;
         self.shared.basis.record(&database.name, &database.incarnation, database.t);
         Ok(database)
     }
@@ -246,16 +252,17 @@ impl Client {
             doubt.over(async move { databases(channel).delete_database(request).await })
         };
         match retry(self.shared.catalog(), DEFAULT_TIMEOUT, &request, delete).await {
-            // An earlier attempt did it, whose answer was lost.
+            // An earlier attempt deleted it, but its response was lost.
             Err(error) if error.code() == Code::DbNotFound && doubt.remains() => Ok(()),
             answer => answer.map(drop),
         }
     }
 
-    /// Waits until a peer server has `database` at `t`, or at everything acknowledged before the call.
+    /// Waits until a peer server has reached `t` in `database`, or without `t`, every transaction that was acknowledged
+    /// before the call. Returns the t that it reached.
     ///
     /// # Errors
-    /// `BASIS_NOT_REACHED` when `timeout` passes first, `DB_NOT_FOUND`.
+    /// `BASIS_NOT_REACHED` if `timeout` expires first; `DB_NOT_FOUND`.
     pub async fn sync(&self, database: &str, t: Option<u64>, timeout: Duration) -> Result<u64> {
         let request =
             v1::SyncRequest { database: database.to_string(), t, timeout_ms: timeout.as_millis() as u32 };
@@ -267,8 +274,8 @@ impl Client {
         Ok(response.t)
     }
 
-    /// The database value that later calls mean: the view, at no less than the highest basis seen, or at the basis of
-    /// its speculation.
+    /// The database value for a request: the view at the highest basis seen so far or later, or at the fixed basis of a
+    /// speculation.
     pub(crate) fn value(&self, database: &str, read: &Read) -> v1::DatabaseValue {
         let seen = self.shared.basis.of(database);
         let level = match (read.with.basis_t, &seen) {
@@ -296,7 +303,7 @@ pub(crate) fn timeout_of(options: &v1::StreamOptions) -> Duration {
     }
 }
 
-/// The options of a result as they are sent: what the server is not told it cannot keep to.
+/// The stream options to send, with the client's defaults and limits filled in so that the server can enforce them.
 pub(crate) fn options_of(read: &Read) -> v1::StreamOptions {
     let timeout_ms = u32::try_from(timeout_of(&read.options).as_millis()).unwrap_or(u32::MAX);
     let answer_bytes = MESSAGE_BYTES as u32;
@@ -311,7 +318,7 @@ pub(crate) fn databases(channel: Channel) -> DatabaseServiceClient<Channel> {
     DatabaseServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES)
 }
 
-/// Sends an idempotent unary call until an endpoint of `pool` answers or `timeout` passes.
+/// Retries an idempotent unary call until an endpoint of `pool` responds or `timeout` expires.
 pub(crate) async fn retry<Q, A, F, C>(pool: &Pool, timeout: Duration, request: &Q, call: C) -> Result<A>
 where
     Q: Clone,
@@ -321,7 +328,8 @@ where
     retry_each(pool, timeout, timeout, request, call).await
 }
 
-/// The same for what every endpoint answers at once: one that is silent for `silence` is given up for the next.
+/// Like [`retry`], for calls that any endpoint can serve immediately. Fails over to the next endpoint after
+/// `max_attempt_time` without a response.
 pub(crate) async fn retry_each<Q, A, F, C>(
     pool: &Pool,
     timeout: Duration,
@@ -337,7 +345,7 @@ where
     retry_over(pool, timeout, max_attempt_time, request, Connections::to, call).await
 }
 
-/// The same over whatever leads to an endpoint.
+/// Like [`retry_each`], over the kind of connection that `way` returns.
 pub(crate) async fn retry_over<Q, A, W, F, C>(
     pool: &Pool,
     timeout: Duration,
@@ -356,14 +364,16 @@ where
         let attempt_timeout = attempts.left().min(max_attempt_time) + GRACE;
         let mut message = Request::new(request.clone());
         message.set_timeout(attempt_timeout);
-        // The request's own timeout begins when there is a connection.
+        // The request's own timeout starts only once the connection is established.
         match tokio::time::timeout(attempt_timeout + GRACE, call(attempts.over(way)?, message)).await {
             Ok(Ok(answer)) => {
                 attempts.succeeded();
                 return Ok(answer.into_inner());
             }
             Ok(Err(status)) => attempts.failed(status).await?,
-            Err(_) => attempts.elsewhere(&Status::deadline_exceeded("no answer in time")).await?,
+            Err(_) => {
+                attempts.elsewhere(&Status::deadline_exceeded("timed out waiting for a response")).await?
+            }
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Entities along an index and one by one, and how many datoms there are.
+//! Reading entities by index or by identifier, and database statistics.
 
 use annals_wire::v1;
 use annals_wire::value::to_edn;
@@ -7,24 +7,25 @@ use crate::client::{Client, MESSAGE_BYTES, Read, options_of, queries, retry, tim
 use crate::results::{Results, Source};
 use crate::{Edn, Result};
 
-/// A walk along one attribute: what is pulled, and from where.
+/// A scan along one attribute: the pattern to pull and the starting point.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Walk {
-    /// AVET: entities by value; AEVT: those that a reference attribute of cardinality many leads to
+    /// AVET returns entities in value order. AEVT returns the targets of a cardinality-many reference attribute.
     pub index: v1::IndexKind,
-    /// EDN: the pull pattern
+    /// The pull pattern, in EDN.
     pub selector: String,
-    /// EDN: the attribute, then the value or entity to start from, inclusive, where one is wanted
+    /// The attribute, optionally followed by the first value or entity (inclusive), in EDN.
     pub start: Vec<String>,
-    /// downwards
+    /// Whether to scan in descending order.
     pub reverse: bool,
 }
 
 impl Client {
-    /// Pulls along an index: rows of one column. `read.options` has offset and limit, in the direction of the walk.
+    /// Pulls a pattern for each entity along an index, and returns rows with one column. The offset and limit in
+    /// `read.options` apply in the direction of the scan.
     ///
     /// # Errors
-    /// `INVALID_PULL`, `ATTRIBUTE_NOT_INDEXED`, `INVALID_VIEW`; as [`Client::query`].
+    /// `INVALID_PULL`, `ATTRIBUTE_NOT_INDEXED`, `INVALID_VIEW`, and the errors of [`Client::query`].
     pub async fn index_pull(&self, database: &str, walk: &Walk, read: &Read) -> Result<Results> {
         let request = v1::IndexPullRequest {
             database: Some(self.value(database, read)),
@@ -38,11 +39,12 @@ impl Client {
         Results::open(self.clone(), database, Source::IndexPull(request)).await
     }
 
-    /// Entities as maps, one for each of `entities` (EDN texts), nil where nothing is identified: everything about it
-    /// with its components, or what it has under `keys` (EDN keywords, `:p/_friend` for what refers to it).
+    /// Returns a map for each of `entities`, which are EDN strings, or nil if no such entity exists. The map has all
+    /// attributes, including components, or only those in `keys`. Keys are EDN keywords, and `:p/_friend` selects
+    /// incoming references.
     ///
     /// # Errors
-    /// `INVALID_VIEW` for a history; as [`Client::query`].
+    /// `INVALID_VIEW` for a history view, and the errors of [`Client::query`].
     pub async fn entity(
         &self,
         database: &str,
@@ -69,7 +71,7 @@ impl Client {
         response.values.iter().map(to_edn).collect()
     }
 
-    /// How many datoms `database` has, by attribute. Reads the whole index.
+    /// Counts the datoms of `database` by attribute. Reads the entire index.
     ///
     /// # Errors
     /// As [`Client::query`].

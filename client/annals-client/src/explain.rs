@@ -1,4 +1,4 @@
-//! How a query would be run, or was.
+//! Query plans, with optional measurements.
 
 use annals_edn::{Edn, read_one};
 use annals_wire::v1;
@@ -6,20 +6,20 @@ use annals_wire::v1;
 use crate::Result;
 use crate::client::{Client, Read, queries, retry, timeout_of};
 
-/// A plan, and what its run took if it was run.
+/// A query plan, with measurements if the query was executed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Explanation {
-    /// for people, a line a step
+    /// The plan as readable text, one line per step.
     pub text: String,
-    /// the same as a map
+    /// The plan as a map.
     pub data: Edn,
-    /// the basis of the first database that is read, 0 without one
+    /// The basis of the first database that the query reads, or 0 if it reads none.
     pub basis_t: u64,
 }
 
 impl Client {
-    /// Explains a query with the inputs of [`Client::query`]. With `analyze` it is run to its end, the rows dropped, and
-    /// what each step took is told.
+    /// Explains a query, given the same inputs as [`Client::query`]. With `analyze`, the query runs to completion, its
+    /// rows are discarded, and each step is measured.
     ///
     /// # Errors
     /// As [`Client::query`].

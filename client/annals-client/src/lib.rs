@@ -1,14 +1,14 @@
-//! The thin client: queries, transactions and the catalog over gRPC, with no engine inside.
+//! The Rust client: queries, transactions and administration over gRPC, without an embedded engine.
 //!
-//! What it is: connections to peer servers and transactors by a [`Profile`], results that carry on elsewhere when
-//! their peer dies, transactions that are sent again under the same id until their outcome is known. What it is not:
-//! it caches nothing and evaluates nothing. Called by the `annals` command and by applications. It owns one HTTP/2
-//! connection an endpoint, opened on first use. Every call has a deadline; dropping a [`Results`] cancels its query.
+//! A [`Client`] connects to the peer servers and transactors listed in a [`Profile`]. If a peer server fails, results
+//! resume on another one, and transactions are retried under the same id until their outcome is known. The client
+//! caches no data and evaluates nothing. It opens one HTTP/2 connection per endpoint on first use. Every call has a
+//! deadline, and dropping a [`Results`] cancels its query. Both applications and the `annals` command use this crate.
 //!
-//! Layout: [`profile`] where to connect and as whom, [`pool`] connections with failover, [`client`] and [`entities`] the
-//! calls, [`survey`] what the cluster says about itself, [`results`] result streams, [`answer`] rows in the shape of the
-//! find spec, [`mod@transact`] transactions one by one, [`seen`] what reads do not go back behind, [`storage`] roots and
-//! segments, [`stream`] transactions in order, many under way, [`with`] speculation, [`mod@explain`] plans.
+//! Modules: [`profile`] has the connection settings and [`pool`] the connections with failover. [`client`] and
+//! [`entities`] have the basic calls, [`results`] and [`answer`] result streams and their shapes, [`mod@transact`] and
+//! [`stream`] single and pipelined transactions, [`with`] speculation, and [`mod@explain`] query plans. [`survey`],
+//! [`members`] and [`storage`] are for administration.
 
 pub mod answer;
 pub mod client;
@@ -36,5 +36,5 @@ pub use stream::{Outcome, StreamOptions, TransactStream};
 pub use transact::{Report, TxId};
 pub use with::With;
 
-/// What every call answers.
+/// The result type of every call.
 pub type Result<T, E = Error> = std::result::Result<T, E>;

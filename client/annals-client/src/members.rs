@@ -1,4 +1,4 @@
-//! Administration: who belongs to the group, and who leads it. Members are named by their numbers.
+//! Cluster membership and leadership. Members are identified by their node numbers.
 
 use std::time::Duration;
 
@@ -8,14 +8,14 @@ use annals_wire::v1::admin_service_client::AdminServiceClient;
 use crate::Result;
 use crate::client::{Client, retry};
 
-/// For changes that fill nobody.
+/// The timeout of changes that do not wait for a member to catch up.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Client {
-    /// Takes in the new member that waits at `addr`. It has no vote until it is promoted.
+    /// Adds the new member that listens at `addr`. It is a learner, without a vote, until it is promoted.
     ///
     /// # Errors
-    /// `MEMBER_ALIVE`: the number is taken. `UNREACHABLE`: the group, or the new member.
+    /// `MEMBER_ALIVE` if the number is in use; `UNREACHABLE` if the group or the new member does not respond.
     pub async fn add_member(&self, number: u64, addr: &str) -> Result<()> {
         let request = v1::AddMemberRequest { node_id: number, addr: addr.to_string() };
         let call = retry(&self.shared.transactors, TIMEOUT, &request, |channel, request| async move {
@@ -24,10 +24,10 @@ impl Client {
         call.await.map(drop)
     }
 
-    /// Gives a member a vote as soon as it has what the group has.
+    /// Promotes a learner to a voter as soon as it has caught up.
     ///
     /// # Errors
-    /// `MEMBER_NOT_FOUND`; `DEADLINE_EXCEEDED` while it is still being filled.
+    /// `MEMBER_NOT_FOUND`; `DEADLINE_EXCEEDED` if the member is still catching up.
     pub async fn promote_member(&self, number: u64, timeout: Duration) -> Result<()> {
         let request = v1::PromoteMemberRequest { node_id: number, timeout_ms: timeout.as_millis() as u32 };
         let call = retry(&self.shared.transactors, timeout, &request, |channel, request| async move {
@@ -36,7 +36,7 @@ impl Client {
         call.await.map(drop)
     }
 
-    /// Takes a member out of the group.
+    /// Removes a member from the group.
     ///
     /// # Errors
     /// `MEMBER_NOT_FOUND`, `QUORUM_AT_RISK`.
@@ -49,11 +49,12 @@ impl Client {
         call.await.map(drop)
     }
 
-    /// Puts the process at `addr`, started with an empty data directory, in the place of a lost member; without an
-    /// address the one that is where the lost one was.
+    /// Replaces a lost member with the process at `addr`, which was started with an empty data directory. The default
+    /// address is that of the lost member.
     ///
     /// # Errors
-    /// `MEMBER_ALIVE`, `MEMBER_NOT_FOUND`; `DEADLINE_EXCEEDED` while it is still being filled: the group goes on.
+    /// `MEMBER_ALIVE`, `MEMBER_NOT_FOUND`; `DEADLINE_EXCEEDED` if the member is still catching up, in which case the
+    /// replacement continues in the background.
     pub async fn replace_member(&self, number: u64, addr: Option<&str>, timeout: Duration) -> Result<()> {
         let (addr, timeout_ms) = (addr.unwrap_or_default().to_string(), timeout.as_millis() as u32);
         let request = v1::ReplaceMemberRequest { node_id: number, addr, timeout_ms };
@@ -63,10 +64,10 @@ impl Client {
         call.await.map(drop)
     }
 
-    /// Hands leadership to another member that votes.
+    /// Transfers leadership to another voting member.
     ///
     /// # Errors
-    /// `MEMBER_NOT_FOUND`, `INVALID_ARGUMENT`: it leads already, or has no vote.
+    /// `MEMBER_NOT_FOUND`; `INVALID_ARGUMENT` if the member is already the leader or is a learner.
     pub async fn transfer_leader(&self, number: u64) -> Result<()> {
         let request = v1::TransferLeaderRequest { to_node_id: number };
         let call = retry(&self.shared.transactors, TIMEOUT, &request, |channel, request| async move {

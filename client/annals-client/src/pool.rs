@@ -1,8 +1,8 @@
 //! Connections to the endpoints of one kind of process, with failover.
 //!
-//! A [`Pool`] prefers the endpoint that answered last (its caches are warm and its cursors live) and moves on when
-//! that one fails; one that balances takes them in turns. Connections are made on first use, once an endpoint, and
-//! shared by all calls.
+//! A [`Pool`] prefers the endpoint that responded last, which has warm caches and the open cursors, and fails over to
+//! the next one. A balanced pool uses its endpoints in round-robin order. Each endpoint has one connection, which is
+//! opened on first use and shared by all calls.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
@@ -17,9 +17,9 @@ use tonic::{Response, Status};
 use crate::Result;
 use crate::round_robin::RoundRobin;
 
-/// Between rounds over the endpoints.
+/// The backoff between rounds over all endpoints.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
-/// How long a call waits before it says for what: an election is shorter.
+/// How long a call waits before it reports the reason. A leader election takes less time.
 const NOTIFY_DELAY: Duration = Duration::from_secs(3);
 
 /// The endpoints of one kind of process.
@@ -29,15 +29,15 @@ pub struct Pool {
     connections: Connections,
     preferred: AtomicUsize,
     on_wait: OnceLock<fn(&Error)>,
-    /// where it balances
+    /// Set if the pool is balanced.
     round_robin: OnceLock<Mutex<RoundRobin>>,
 }
 
-/// One try of a call: which endpoint to use, how long is left, and how to go on when it fails.
+/// The retry state of one call: the current endpoint, the deadline and the backoff.
 pub struct Attempts<'a> {
     pool: &'a Pool,
     deadline: Instant,
-    /// when to say what it waits for
+    /// When to report the reason for waiting.
     notify_at: Option<Instant>,
     at: usize,
     failed: usize,
@@ -47,7 +47,7 @@ pub struct Attempts<'a> {
 }
 
 impl Pool {
-    /// A pool of `endpoints`; connects to nothing yet. `kind` is for messages: "peer server", "transactor".
+    /// Creates a pool of `endpoints` without connecting. `kind` appears in messages: "peer server" or "transactor".
     #[must_use]
     pub fn new(kind: &'static str, endpoints: Vec<String>, identity: TlsIdentity) -> Pool {
         let connections = Connections::new(identity, ConnectOptions::client());
@@ -61,20 +61,20 @@ impl Pool {
         }
     }
 
-    /// Tries for one call that may take until `deadline`.
+    /// Starts the attempts of a call that must finish by `deadline`.
     #[must_use]
     pub fn attempts(&self, deadline: Instant) -> Attempts<'_> {
         let turn = self.round_robin().and_then(|mut round_robin| round_robin.next(Instant::now()));
         self.attempts_from(turn.unwrap_or_else(|| self.preferred.load(Ordering::Relaxed)), deadline)
     }
 
-    /// The same, from where [`Attempts::at`] was.
+    /// Like [`Pool::attempts`], starting at an endpoint that [`Attempts::at`] returned.
     pub(crate) fn attempts_from(&self, at: usize, deadline: Instant) -> Attempts<'_> {
         let notify_at = Some(Instant::now() + NOTIFY_DELAY);
         Attempts { pool: self, deadline, notify_at, at, failed: 0, response: None, backoff: BACKOFF }
     }
 
-    /// Calls begin with one endpoint after another from now on.
+    /// Switches to round-robin selection of the first endpoint of each call.
     pub(crate) fn balance(&self) {
         self.round_robin.get_or_init(|| Mutex::new(RoundRobin::new(self.endpoints.len())));
     }
@@ -83,12 +83,12 @@ impl Pool {
         self.round_robin.get().map(|round_robin| round_robin.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Has `tell` told what a call waits for. The first to say so is heard.
+    /// Sets the callback that reports why a call is waiting. Only the first callback takes effect.
     pub(crate) fn set_on_wait(&self, on_wait: fn(&Error)) {
         self.on_wait.get_or_init(|| on_wait);
     }
 
-    /// Endpoint `at` does not do for now: the next calls begin with another, unless somebody has moved on already.
+    /// Marks endpoint `at` as failed. Later calls start at the next one, unless another call has already failed over.
     pub(crate) fn move_on(&self, at: usize) {
         let _ = self.preferred.compare_exchange(at, at + 1, Ordering::Relaxed, Ordering::Relaxed);
         if let Some(mut round_robin) = self.round_robin() {
@@ -96,10 +96,11 @@ impl Pool {
         }
     }
 
-    /// Asks every endpoint at once. Each with its answer, or none where it did not come within `limit`.
+    /// Calls all endpoints concurrently. Returns each with its response, or with `None` if it did not respond within
+    /// `limit`.
     ///
     /// # Errors
-    /// The last failure, when nobody answered.
+    /// The last failure, if no endpoint responded.
     pub(crate) async fn ask_all<A, F>(
         &self,
         limit: Duration,
@@ -115,7 +116,8 @@ impl Pool {
             .into_iter()
             .map(|channel| tokio::spawn(tokio::time::timeout(limit, ask(channel))))
             .collect();
-        let (mut answers, mut failure) = (Vec::new(), Status::unavailable("no answer in time"));
+        let (mut answers, mut failure) =
+            (Vec::new(), Status::unavailable("timed out waiting for a response"));
         for (endpoint, answer) in self.endpoints.iter().zip(asked) {
             let answer = match answer.await {
                 Ok(Ok(Ok(answer))) => Some(answer.into_inner()),
@@ -133,7 +135,7 @@ impl Pool {
         }
     }
 
-    /// The endpoints, as the profile names them.
+    /// The endpoints as they appear in the profile.
     pub(crate) fn endpoints(&self) -> &[String] {
         &self.endpoints
     }
@@ -145,7 +147,7 @@ impl Pool {
         }
         let endpoints = self.endpoints.join(", ");
         Error::new(Code::Unreachable, format!("no {} answered at {endpoints}: {}", self.kind, last.message()))
-            .hint("check that the server runs, and the endpoints and certificates of the profile")
+            .hint("check that the server is running and that the profile's endpoints and certificates are correct")
     }
 
     /// The channel of an endpoint.
@@ -153,35 +155,35 @@ impl Pool {
         self.connections.to(self.endpoint(at)?)
     }
 
-    /// One of the endpoints; behind the last they begin again.
+    /// The endpoint at an index, which wraps around.
     fn endpoint(&self, at: usize) -> Result<&str> {
         let endpoint = self.endpoints.get(at % self.endpoints.len().max(1));
-        let none = || Error::new(Code::Config, format!("the profile names no {}", self.kind));
+        let none = || Error::new(Code::Config, format!("the profile does not list a {}", self.kind));
         endpoint.map(String::as_str).ok_or_else(none)
     }
 }
 
 impl Attempts<'_> {
-    /// The channel to try now.
+    /// The channel for the current attempt.
     ///
     /// # Errors
-    /// `CONFIG` when the profile names no endpoint of this kind or an impossible one.
+    /// `CONFIG` if the profile has no endpoint of this kind, or an invalid one.
     pub fn channel(&self) -> Result<Channel> {
         self.pool.channel(self.at)
     }
 
-    /// What leads to the endpoint to try now.
+    /// The connection that `way` returns for the current endpoint.
     pub(crate) fn over<W>(&self, way: fn(&Connections, &str) -> Result<W>) -> Result<W> {
         way(&self.pool.connections, self.pool.endpoint(self.at)?)
     }
 
-    /// What is left until the deadline.
+    /// The time remaining until the deadline.
     #[must_use]
     pub fn left(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
     }
 
-    /// The endpoint answered: the next call starts with it.
+    /// Records that the endpoint responded, so that the next call starts with it.
     pub fn succeeded(&self) {
         self.pool.preferred.store(self.at, Ordering::Relaxed);
         if let Some(mut round_robin) = self.pool.round_robin() {
@@ -189,15 +191,15 @@ impl Attempts<'_> {
         }
     }
 
-    /// Which endpoint is tried now.
+    /// The index of the current endpoint.
     pub(crate) fn at(&self) -> usize {
         self.at
     }
 
-    /// Moves on if `status` says that this endpoint cannot answer, see [`Attempts::elsewhere`].
+    /// Fails over if `status` is transient; see [`Attempts::elsewhere`].
     ///
     /// # Errors
-    /// The error that `status` is, when trying elsewhere would not help or the deadline has passed.
+    /// `status` as an error, if retrying cannot help or the deadline has expired.
     pub async fn failed(&mut self, status: Status) -> Result<()> {
         if !is_transient(&status) {
             return Err(from_status(&status));
@@ -205,19 +207,18 @@ impl Attempts<'_> {
         self.elsewhere(&status).await
     }
 
-    /// Moves on to the next endpoint, pausing after each full round.
+    /// Fails over to the next endpoint, with a pause after each full round.
     ///
     /// # Errors
-    /// The error that `status` is, when waiting would not help or the deadline has passed.
+    /// `status` as an error, if waiting cannot help or the deadline has expired.
     pub(crate) async fn elsewhere(&mut self, status: &Status) -> Result<()> {
-        // Also where this call gives up: the next shall not begin with one that does not answer.
+        // Even if this call gives up, the next one must not start at an unresponsive endpoint.
         self.pool.move_on(self.at);
         self.at += 1;
         self.failed += 1;
         let all_failed = self.failed.is_multiple_of(self.pool.endpoints.len().max(1));
         let pause = if all_failed { self.backoff.pause() } else { Duration::ZERO };
-        // A certificate that is not trusted now will not be later; a basis that no endpoint has is not being waited
-        // for.
+        // Retrying does not fix an untrusted certificate, and the endpoints have already waited for the basis.
         let code = from_status(status).code();
         let hopeless = all_failed && matches!(code, Code::Unauthenticated | Code::BasisNotReached);
         if hopeless {
@@ -237,7 +238,7 @@ impl Attempts<'_> {
         Ok(())
     }
 
-    /// Says what this call waits for, once, when it has waited for a while.
+    /// Reports the reason for waiting, once per call, after [`NOTIFY_DELAY`].
     fn notify(&mut self, status: &Status) {
         if let Some(on_wait) = self.pool.on_wait.get()
             && self.notify_at.take_if(|at| Instant::now() >= *at).is_some()
@@ -252,7 +253,7 @@ fn is_response(status: &Status) -> bool {
     !status.details().is_empty()
 }
 
-/// True when another endpoint, or the same one later, may answer the very same call.
+/// Whether the same call may succeed at another endpoint, or later at the same one.
 #[must_use]
 pub fn is_transient(status: &Status) -> bool {
     is_broken(status) || {

@@ -1,4 +1,4 @@
-//! The profile: where the processes of a cluster are and which certificate to show them.
+//! The profile: the endpoints of a cluster and the client's certificate.
 
 use std::path::{Path, PathBuf};
 
@@ -11,28 +11,28 @@ use crate::Result;
 
 /// The environment variable that names a profile file.
 pub const PROFILE_VARIABLE: &str = "ANNALS_PROFILE";
-/// Where a profile lies when nothing else names one.
+/// The default location of the profile.
 pub const DEFAULT_PROFILE: &str = ".annals/profile.toml";
 
-/// Where to connect and as whom. Paths are relative to the profile's own file.
+/// Endpoints and credentials. Paths are relative to the profile file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Profile {
-    /// peer servers, `host:port`: queries and transactions go here
+    /// The peer servers, as `host:port`. They receive queries and transactions.
     pub endpoints: Vec<String>,
-    /// transactors, `host:port`: the catalog and administration
+    /// The transactors, as `host:port`. They receive catalog and administration requests.
     #[serde(default)]
     pub transactors: Vec<String>,
-    /// PEM file of the authority that signs the servers' certificates
+    /// The PEM file of the CA that signs the servers' certificates.
     pub ca: PathBuf,
-    /// PEM file of the client's certificate
+    /// The PEM file of the client certificate.
     pub cert: PathBuf,
-    /// PEM file of the client's key
+    /// The PEM file of the client's private key.
     pub key: PathBuf,
 }
 
 impl Profile {
-    /// The file to read: `given`, else `$ANNALS_PROFILE`, else `./.annals/profile.toml`.
+    /// The path of the profile: `given`, otherwise `$ANNALS_PROFILE`, otherwise `./.annals/profile.toml`.
     #[must_use]
     pub fn locate(given: Option<&Path>) -> PathBuf {
         match (given, std::env::var_os(PROFILE_VARIABLE)) {
@@ -42,8 +42,8 @@ impl Profile {
         }
     }
 
-    /// What the command line and the environment say: the file that [`Profile::locate`] finds, and over it the variables
-    /// `ANNALS_ENDPOINTS`, `ANNALS_TRANSACTORS`, `ANNALS_CA`, `ANNALS_CERT` and `ANNALS_KEY`, which do without a file.
+    /// Loads the file that [`Profile::locate`] selects. The variables `ANNALS_ENDPOINTS`, `ANNALS_TRANSACTORS`,
+    /// `ANNALS_CA`, `ANNALS_CERT` and `ANNALS_KEY` override its values, and can be used without a file.
     ///
     /// # Errors
     /// As [`Profile::load`].
@@ -57,22 +57,23 @@ impl Profile {
         if settings.is_empty() { Self::load(&file) } else { Self::of(&settings) }
     }
 
-    /// Reads a profile and makes its paths absolute to its own folder.
+    /// Reads a profile and resolves its paths relative to the directory that contains it.
     ///
     /// # Errors
-    /// `FILE_NOT_FOUND`, or `CONFIG` with the line at fault.
+    /// `FILE_NOT_FOUND`, or `CONFIG` with the invalid line.
     pub fn load(file: &Path) -> Result<Profile> {
         Self::of(&Settings::file(file).map_err(absent)?)
     }
 
-    /// Reads what `settings` say.
+    /// Builds a profile from `settings`.
     ///
     /// # Errors
-    /// `CONFIG` with the place at fault.
+    /// `CONFIG` with the location of the invalid setting.
     pub fn of(settings: &Settings) -> Result<Profile> {
         let mut profile: Profile = settings.read()?;
         if profile.endpoints.is_empty() && profile.transactors.is_empty() {
-            return Err(Error::new(Code::Config, "the profile names no endpoint").with("field", "endpoints"));
+            return Err(Error::new(Code::Config, "the profile does not list any endpoints")
+                .with("field", "endpoints"));
         }
         for (key, path) in [("ca", &mut profile.ca), ("cert", &mut profile.cert), ("key", &mut profile.key)] {
             settings.place_beside_file(key, path);
@@ -80,24 +81,24 @@ impl Profile {
         Ok(profile)
     }
 
-    /// Writes the profile whole or not at all.
+    /// Writes the profile atomically.
     ///
     /// # Errors
-    /// `STORAGE` when the folder cannot be written.
+    /// `STORAGE` if the directory is not writable.
     pub fn save(&self, file: &Path) -> Result<()> {
         let text = toml::to_string(self).expect("a profile is plain data");
         let draft = file.with_extension("toml.new");
         std::fs::write(&draft, text).and_then(|()| std::fs::rename(&draft, file)).map_err(|error| {
-            Error::new(Code::Storage, format!("the profile {} cannot be written: {error}", file.display()))
+            Error::new(Code::Storage, format!("cannot write the profile {}: {error}", file.display()))
         })
     }
 }
 
-/// What to do where there is no profile.
+/// Adds a hint to the error for a missing profile.
 fn absent(error: Error) -> Error {
     match error.code() {
         Code::FileNotFound => error.hint(
-            "start a server with 'annals dev', or name a profile with --profile FILE or $ANNALS_PROFILE",
+            "start a server with 'annals dev', or specify a profile with --profile FILE or $ANNALS_PROFILE",
         ),
         _ => error,
     }

@@ -1,7 +1,7 @@
-//! Result streams that outlive the peer server that began them.
+//! Result streams that survive the failure of a peer server.
 //!
-//! A [`Results`] holds the request and the token behind the last chunk it took. When the stream breaks before the
-//! trailer, the request goes to the next peer server with that token, and the rows continue as if nothing had been.
+//! A [`Results`] keeps the request and the resume token of the last chunk received. If the stream breaks before the
+//! trailer, it sends the request with that token to the next peer server, and no row is lost or repeated.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -16,10 +16,10 @@ use tonic::{Request, Status};
 use crate::Result;
 use crate::client::{Client, GRACE, queries, timeout_of};
 
-/// One row, a value a column.
+/// One row, with one value per column.
 pub type Row = Vec<Edn>;
 
-/// What a result is of.
+/// The request that produces a result.
 #[derive(Clone, Debug)]
 pub(crate) enum Source {
     Query(v1::QueryRequest),
@@ -29,7 +29,7 @@ pub(crate) enum Source {
 }
 
 impl Source {
-    /// Whether its basis is one that nobody committed.
+    /// Whether the request reads a speculative database value.
     fn speculates(&self) -> bool {
         let database = match self {
             Source::Query(request) => &request.database,
@@ -50,7 +50,7 @@ enum Event {
 
 type Events = Pin<Box<dyn Stream<Item = Result<Event, Status>> + Send>>;
 
-/// The rows of a query, of an index, of the log or of a walk, in order. Dropping it cancels the work on the server.
+/// The ordered rows of a query, an index scan, the log or an index pull. Dropping it cancels the work on the server.
 pub struct Results {
     client: Client,
     database: String,
@@ -61,7 +61,7 @@ pub struct Results {
     rows: VecDeque<Row>,
     trailer: Option<v1::ResultTrailer>,
     resumed: usize,
-    /// which peer server the events come from
+    /// The index of the peer server that is sending the events.
     endpoint: usize,
 }
 
@@ -84,28 +84,28 @@ impl Results {
         Ok(results)
     }
 
-    /// What the columns are and at which basis they were read.
+    /// The columns of the result and the basis at which it was read.
     #[must_use]
     pub fn header(&self) -> &v1::ResultHeader {
         &self.header
     }
 
-    /// Rows, time and statistics; there once [`Results::next`] has answered `None`.
+    /// The row count, elapsed time and statistics. Available after [`Results::next`] has returned `None`.
     #[must_use]
     pub fn trailer(&self) -> Option<&v1::ResultTrailer> {
         self.trailer.as_ref()
     }
 
-    /// How often the result was taken up on another connection.
+    /// The number of times that the result was resumed on another connection.
     #[must_use]
     pub fn resumed(&self) -> usize {
         self.resumed
     }
 
-    /// The next row, `None` behind the last.
+    /// Returns the next row, or `None` after the last one.
     ///
     /// # Errors
-    /// The query's own; `UNREACHABLE` when no peer server could carry on before the deadline.
+    /// Any error in the query; `UNREACHABLE` if no peer server could resume the result before the deadline.
     pub async fn next(&mut self) -> Result<Option<Row>> {
         loop {
             if let Some(row) = self.rows.pop_front() {
@@ -120,7 +120,8 @@ impl Results {
         }
     }
 
-    /// The next chunk as it travels, `None` behind the last. Not to be mixed with [`Results::next`] inside a chunk.
+    /// Returns the next chunk in wire format, or `None` after the last one. Do not call it while [`Results::next`] is
+    /// partway through a chunk.
     ///
     /// # Errors
     /// As [`Results::next`].
@@ -147,7 +148,7 @@ impl Results {
         }
     }
 
-    /// Sends the request, with the token of the last chunk, to the next peer server that answers with a header.
+    /// Sends the request with the latest resume token to one peer server after another, until one returns a header.
     async fn reopen(&mut self, broken: Option<Status>) -> Result<()> {
         let client = self.client.clone();
         let mut attempts = match broken {
@@ -160,7 +161,10 @@ impl Results {
         }
         loop {
             if attempts.left().is_zero() {
-                return Err(Error::new(Code::DeadlineExceeded, "the time for this result has passed"));
+                return Err(Error::new(
+                    Code::DeadlineExceeded,
+                    "the timeout expired before the result was complete",
+                ));
             }
             let opened = match self.source.send(attempts.channel()?, attempts.left()).await {
                 Ok(mut events) => match events.next().await {

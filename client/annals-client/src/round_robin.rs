@@ -1,11 +1,11 @@
-//! Whose turn it is where a client balances: every endpoint's, but for those that have failed lately.
+//! Round-robin endpoint selection that skips recently failed endpoints.
 
 use std::time::{Duration, Instant};
 
-/// An endpoint that has failed gets one call in so long, until it answers.
+/// A failed endpoint receives one call per interval until it responds.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Endpoints by number; behind the last they begin again.
+/// The rotation over endpoint indexes, which wrap around.
 pub(crate) struct RoundRobin {
     next: usize,
     skipped_until: Vec<Option<Instant>>,
@@ -16,7 +16,7 @@ impl RoundRobin {
         RoundRobin { next: 0, skipped_until: vec![None; endpoints.max(1)] }
     }
 
-    /// None while all rest.
+    /// The next endpoint, or `None` if all of them failed recently.
     pub(crate) fn next(&mut self, now: Instant) -> Option<usize> {
         let count = self.skipped_until.len();
         let mut in_turn = (self.next..self.next + count).map(|at| at % count);

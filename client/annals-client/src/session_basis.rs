@@ -1,15 +1,16 @@
-//! What a client has seen of each database: later reads ask for at least that, so a session never goes back.
+//! The latest basis that a client has seen of each database. Reads request at least that basis, which makes them
+//! monotonic.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
 
 use tonic::codegen::Bytes;
 
-/// The newest basis seen under each name.
+/// The latest basis by database name.
 #[derive(Default)]
 pub(crate) struct SessionBasis(Mutex<HashMap<String, Basis>>);
 
-/// A t, and the incarnation that it is of.
+/// A t and the incarnation that it belongs to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Basis {
     pub(crate) incarnation: Bytes,
@@ -17,18 +18,18 @@ pub(crate) struct Basis {
 }
 
 impl SessionBasis {
-    /// Of the database that had the name last.
+    /// The basis of the most recently seen database with this name.
     pub(crate) fn of(&self, name: &str) -> Option<Basis> {
-        self.0.lock().expect("no holder panics").get(name).cloned()
+        self.0.lock().expect("the lock is never poisoned").get(name).cloned()
     }
 
-    /// Remembers that `name` has reached `t`. One that was created anew begins anew.
+    /// Records that `name` has reached `t`. A new incarnation replaces the old basis.
     pub(crate) fn record(&self, name: &str, incarnation: &Bytes, t: u64) {
-        // Of a query that reads no database.
+        // The query did not read a database.
         if incarnation.is_empty() {
             return;
         }
-        let mut bases = self.0.lock().expect("no holder panics");
+        let mut bases = self.0.lock().expect("the lock is never poisoned");
         let newest = bases.entry(name.to_owned()).or_default();
         let t = if newest.incarnation == *incarnation { t.max(newest.t) } else { t };
         *newest = Basis { incarnation: incarnation.clone(), t };

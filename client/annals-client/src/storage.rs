@@ -1,5 +1,4 @@
-//! Databases as roots and segments: what backups copy, and what databases are made of again. For programs that hold
-//! segments; this crate hands them on unopened.
+//! Access to roots and segments, for backup and restore. This crate transfers segments without decoding them.
 
 use std::time::Duration;
 
@@ -11,16 +10,16 @@ use tonic::codegen::Bytes;
 use crate::Result;
 use crate::client::{Client, retry};
 
-/// The most hashes of one question.
+/// The maximum number of hashes per request.
 const MAX_HASHES: usize = 1_024;
-/// For answers that need no index job.
+/// The timeout of calls that do not wait for an index job.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Client {
-    /// Has the group publish an index of all that `database` has committed by now. The answer names its root.
+    /// Publishes an index that covers everything committed to `database` so far. The response identifies its root.
     ///
     /// # Errors
-    /// `DB_NOT_FOUND`; `INVALID_ARGUMENT` of an empty database; `DEADLINE_EXCEEDED`.
+    /// `DB_NOT_FOUND`; `INVALID_ARGUMENT` for an empty database; `DEADLINE_EXCEEDED`.
     pub async fn checkpoint(&self, database: &str, timeout: Duration) -> Result<v1::DatabaseInfo> {
         let timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
         let request = v1::CheckpointRequest { database: database.to_string(), timeout_ms };
@@ -30,7 +29,7 @@ impl Client {
         self.record_database(call.await?.database)
     }
 
-    /// Removes the segments that nothing needs any more, wherever the group keeps them; only counts them in a dry run.
+    /// Deletes unreferenced segments from every location in which the group stores them. A dry run only counts them.
     ///
     /// # Errors
     /// `UNREACHABLE`; `DEADLINE_EXCEEDED`.
@@ -46,11 +45,11 @@ impl Client {
         Ok(call.await?.places)
     }
 
-    /// Makes the database `name` of a root, once the group has all segments below it. It has a history of its own from
-    /// there on.
+    /// Creates the database `name` from a root. The group must already have all segments that the root references. From
+    /// then on, the database has its own history.
     ///
     /// # Errors
-    /// `DB_EXISTS`, `DB_NAME`; `SEGMENT_UNAVAILABLE` when something is missing.
+    /// `DB_EXISTS`, `DB_NAME`; `SEGMENT_UNAVAILABLE` if a segment is missing.
     pub async fn restore_database(
         &self,
         name: &str,
@@ -60,7 +59,7 @@ impl Client {
         let request = v1::RestoreDatabaseRequest {
             name: name.to_string(),
             root_hash,
-            // A second attempt finds what the first one has made.
+            // Lets a retry recognize the database that an earlier attempt created.
             incarnation: Bytes::copy_from_slice(uuid::Uuid::now_v7().as_bytes()),
             timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
         };
@@ -70,7 +69,7 @@ impl Client {
         self.record_database(call.await?.database)
     }
 
-    /// What the transactor which answers has committed behind a position.
+    /// Reads the transactions that the responding transactor has committed after a position.
     ///
     /// # Errors
     /// `DB_NOT_FOUND`; `UNREACHABLE`.
@@ -81,7 +80,7 @@ impl Client {
         call.await
     }
 
-    /// Those of `hashes` that the transactor which answers does not have.
+    /// Returns the `hashes` whose segments are missing on the responding transactor.
     ///
     /// # Errors
     /// `UNREACHABLE`.
@@ -102,7 +101,7 @@ impl Client {
         Ok(lacking)
     }
 
-    /// Gives the group segments, each as it is stored. Some megabytes at a time are best.
+    /// Uploads segments to the group in their stored encoding. A few megabytes per call work best.
     ///
     /// # Errors
     /// `UNREACHABLE`, `DISK_FULL`, `STORAGE`.

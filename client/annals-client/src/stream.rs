@@ -1,8 +1,9 @@
-//! Transactions in a stream: committed in the order sent, many under way at once, each applied once.
+//! Pipelined transactions: many are in flight at once, and each is committed once, in the order sent.
 //!
-//! A [`TransactStream`] holds what it has sent and not heard of. When its call breaks, it opens another, at the next
-//! peer server if need be, and sends that again under the same ids: what was committed is answered as replayed. After a
-//! refusal nothing that was sent behind it is applied; it is told so, transaction by transaction.
+//! A [`TransactStream`] keeps every transaction until its outcome arrives. If the call breaks, the stream opens a new
+//! one, on another peer server if necessary, and resends these transactions under the same ids. Those that were already
+//! committed are reported as replayed. After a rejection, the transactions already sent behind it are not applied, and
+//! each is reported as such.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -22,19 +23,19 @@ use crate::client::{Client, DEFAULT_TIMEOUT, MESSAGE_BYTES};
 use crate::pool::is_transient;
 use crate::transact::{Report, TxId};
 
-/// Transactions without an outcome: with so many a stream is full.
+/// The maximum number of transactions in flight on one stream.
 pub const MAX_IN_FLIGHT: usize = 1024;
-/// Their bytes: with so many a stream is full.
+/// The total size of the transactions in flight at which a stream is full.
 pub const MAX_BYTES_IN_FLIGHT: usize = 8 << 20;
-/// Between calls without a single answer.
+/// The backoff between calls that break without any response.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 
-/// What reports hold and how long to be patient.
+/// The options of a [`TransactStream`].
 #[derive(Clone, Copy, Debug)]
 pub struct StreamOptions {
-    /// whether reports hold their datoms
+    /// Whether reports include datoms.
     pub datoms: bool,
-    /// the longest time without an outcome while something is under way
+    /// The maximum time to wait for the next outcome while transactions are in flight.
     pub timeout: Duration,
 }
 
@@ -44,32 +45,32 @@ impl Default for StreamOptions {
     }
 }
 
-/// What became of a transaction.
+/// The outcome of a transaction.
 #[derive(Clone, Debug)]
 pub enum Outcome {
-    /// It is committed.
+    /// The transaction was committed.
     Committed(Report),
-    /// It is not applied, for this reason, and neither is anything sent behind it.
+    /// The transaction was rejected with this error. Those already sent after it are not applied either.
     Refused(Error),
-    /// It was sent behind a refused one, and is not applied.
+    /// The transaction was not applied, because an earlier one was rejected.
     NotApplied,
 }
 
-/// A stream of transactions to one database. Send while it is not full, take outcomes until there are none. Dropping it
-/// leaves what has no outcome undecided.
+/// A stream of transactions to one database. Send transactions while it is not full, and read outcomes until there are
+/// none. If it is dropped, the transactions in flight may or may not be committed.
 pub struct TransactStream {
     client: Client,
     database: String,
     options: StreamOptions,
-    /// Sent and without an outcome, oldest first.
+    /// The transactions in flight, oldest first.
     unanswered: VecDeque<Sent>,
     bytes: usize,
     call: Option<Call>,
-    /// Which peer server had the last call.
+    /// The index of the peer server that handled the last call.
     endpoint: usize,
-    /// A call broke since the last answer.
+    /// Set if a call has broken since the last response.
     broken: Option<Backoff>,
-    /// What is unanswered stands behind a refused transaction.
+    /// Whether the transactions in flight follow a rejected one.
     cut: bool,
     deadline: Instant,
 }
@@ -85,7 +86,7 @@ struct Call {
 }
 
 impl Client {
-    /// A stream of transactions to `database`. Opens its first call with the first transaction.
+    /// Creates a stream of transactions to `database`. The call is opened when the first transaction is sent.
     #[must_use]
     pub fn transact_stream(&self, database: &str, options: StreamOptions) -> TransactStream {
         TransactStream {
@@ -104,21 +105,22 @@ impl Client {
 }
 
 impl TransactStream {
-    /// True when an outcome must be taken before more can be sent. One transaction always has room.
+    /// Whether an outcome must be read before more can be sent. An empty stream accepts a transaction of any size.
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.unanswered.len() >= MAX_IN_FLIGHT || self.bytes >= MAX_BYTES_IN_FLIGHT
     }
 
-    /// Sends `tx_data` (EDN, one vector of forms) under `id`, behind everything sent before. Its outcome comes by
-    /// [`TransactStream::next`].
+    /// Sends `tx_data`, an EDN vector of forms, under `id`, after all earlier transactions. [`TransactStream::next`]
+    /// returns its outcome.
     ///
     /// # Errors
-    /// `OVERLOADED` when the stream is full. `UNREACHABLE`, or what refuses the stream as a whole, when a call is opened
-    /// for it; the transaction is under way all the same, and `next` tries again.
+    /// `OVERLOADED` if the stream is full. If a call has to be opened: `UNREACHABLE`, or an error that rejects the
+    /// whole stream. In those cases the transaction remains in flight, and `next` retries it.
     pub async fn send(&mut self, id: TxId, tx_data: impl Into<String>) -> Result<()> {
         if self.is_full() {
-            return Err(Error::new(Code::Overloaded, "the stream is full").hint("take an outcome first"));
+            return Err(Error::new(Code::Overloaded, "the transaction stream is full")
+                .hint("read an outcome before sending more transactions"));
         }
         if self.unanswered.is_empty() {
             self.deadline = Instant::now() + self.options.timeout;
@@ -126,7 +128,7 @@ impl TransactStream {
         let sent = Sent { id, tx_data: tx_data.into() };
         self.bytes += sent.tx_data.len();
         if let Some(call) = &self.call {
-            // There is room for all that may be unanswered; a call that has ended shows when its answers are read.
+            // The channel can hold every transaction in flight. A closed call is detected when its responses are read.
             let _ = call.requests.try_send(sent.message());
         }
         self.unanswered.push_back(sent);
@@ -136,11 +138,12 @@ impl TransactStream {
         Ok(())
     }
 
-    /// The outcome of the oldest transaction without one; `None` when there is none.
+    /// Returns the outcome of the oldest transaction in flight, or `None` if there is none.
     ///
     /// # Errors
-    /// `UNKNOWN_OUTCOME` when nothing was heard for the timeout; `UNREACHABLE` when nobody answers; what refuses the
-    /// stream as a whole (no right, no such database). Transactions without an outcome stay under way.
+    /// `UNKNOWN_OUTCOME` if no response arrives within the timeout; `UNREACHABLE` if no peer server responds; or an
+    /// error that rejects the whole stream, such as a missing permission or database. The transactions remain in
+    /// flight.
     pub async fn next(&mut self) -> Result<Option<(TxId, Outcome)>> {
         loop {
             if self.unanswered.is_empty() {
@@ -177,7 +180,7 @@ impl TransactStream {
         Some((id, Outcome::Refused(error)))
     }
 
-    /// Takes the oldest off the books.
+    /// Removes the oldest transaction in flight.
     fn answered(&mut self) -> Option<TxId> {
         let sent = self.unanswered.pop_front()?;
         self.bytes -= sent.tx_data.len();
@@ -188,7 +191,7 @@ impl TransactStream {
 
     async fn give_up_call(&mut self) {
         self.call = None;
-        // This peer server may be without a way to the writer while the next has one.
+        // This peer server may be cut off from the leader while the next one is not.
         self.client.shared.peers.move_on(self.endpoint);
         match &mut self.broken {
             Some(backoff) => tokio::time::sleep(backoff.pause()).await,
@@ -196,15 +199,15 @@ impl TransactStream {
         }
     }
 
-    /// Opens a call and sends everything unanswered again.
+    /// Opens a call and resends all transactions in flight.
     async fn open(&mut self) -> Result<()> {
         let client = self.client.clone();
         let mut attempts = client.shared.peers.attempts(self.deadline.into_std());
         loop {
-            // One more than may be unanswered: the start.
+            // One extra slot for the start message.
             let (requests, outbound) = mpsc::channel(MAX_IN_FLIGHT + 1);
             let first = std::iter::once(self.start()).chain(self.unanswered.iter().map(Sent::message));
-            // There is room for all of them, and the receiver is right here.
+            // Cannot fail: the channel has room for all of them, and the receiver is alive.
             first.for_each(|message| drop(requests.try_send(message)));
             let mut service =
                 TransactServiceClient::new(attempts.channel()?).max_decoding_message_size(MESSAGE_BYTES);
@@ -245,12 +248,12 @@ impl Sent {
     }
 }
 
-/// True for ends that say nothing about the transactions without an answer.
+/// Whether the call ended without revealing the outcome of the transactions in flight.
 fn breaks_only_the_call(status: &Status) -> bool {
     is_transient(status) || from_status(status).kind() == Kind::Interrupted
 }
 
 fn unheard(timeout: Duration) -> Error {
-    Error::new(Code::UnknownOutcome, format!("no transaction of the stream was answered for {timeout:?}"))
-        .hint("send the same transactions again under the same ids to learn their outcome")
+    Error::new(Code::UnknownOutcome, format!("the transaction stream received no response for {timeout:?}"))
+        .hint("retry the same transactions with the same ids to learn their outcomes")
 }

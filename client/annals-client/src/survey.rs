@@ -1,7 +1,7 @@
-//! What a cluster says about itself: its databases, members and peers.
+//! Cluster status: databases, members and peers.
 //!
-//! The transactors know. Where none of them answers the peer servers still tell what they follow, and each only of
-//! itself: all are asked.
+//! The transactors are authoritative. If none of them responds, the peer servers can still report the databases that
+//! they follow. Each peer server knows only its own state, so all of them are queried.
 
 use std::time::Duration;
 
@@ -12,13 +12,13 @@ use crate::Result;
 use crate::client::{Client, DEFAULT_TIMEOUT, databases, retry_each};
 use crate::pool::Pool;
 
-/// How long one process may be silent before the next is asked: one that is stopped must not hide the others.
+/// How long to wait for one process before trying the next, so that a hung process does not hide the others.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
-/// For the transactors to tell their status.
+/// The timeout of a status request to the transactors.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Client {
-    /// The databases of the group, by name.
+    /// Lists the databases, sorted by name.
     ///
     /// # Errors
     /// `UNREACHABLE`.
@@ -31,7 +31,7 @@ impl Client {
         Ok(answer.await?.databases)
     }
 
-    /// Members and peers of the group.
+    /// Returns the status of the group's members and peers.
     ///
     /// # Errors
     /// `UNREACHABLE`.
@@ -49,10 +49,11 @@ impl Client {
         .await
     }
 
-    /// The databases that peer servers follow, by name, each as the furthest of them has it.
+    /// Lists the databases that the peer servers follow, sorted by name. Each entry comes from the most up-to-date peer
+    /// server.
     ///
     /// # Errors
-    /// `UNREACHABLE` when none answers.
+    /// `UNREACHABLE` if no peer server responds.
     pub async fn databases_of_peers(&self) -> Result<Vec<v1::DatabaseInfo>> {
         let ask = |channel| async { databases(channel).list_databases(v1::ListDatabasesRequest {}).await };
         let answers = self.shared.peers.ask_all(ATTEMPT_TIMEOUT, ask).await?;
@@ -66,10 +67,11 @@ impl Client {
         Ok(found)
     }
 
-    /// What the peer servers say of themselves. Those that do not answer, and all transactors, are there as unreachable.
+    /// Returns the status that each peer server reports for itself. Peer servers that do not respond, and all
+    /// transactors, are listed as unreachable.
     ///
     /// # Errors
-    /// `UNREACHABLE` when none answers.
+    /// `UNREACHABLE` if no peer server responds.
     pub async fn status_of_peers(&self) -> Result<v1::StatusResponse> {
         let ask = |channel| async {
             AdminServiceClient::new(channel).status(v1::StatusRequest { whole_group: false }).await
@@ -94,7 +96,8 @@ impl Client {
     }
 }
 
-/// What a member without data says of the group is nothing, and the leader knows more than those who follow.
+/// Ranks status responses. A member without data knows nothing about the group, and the leader knows more than
+/// followers.
 fn knowledge(answer: &v1::StatusResponse) -> (bool, usize, u64) {
     let known = answer.members.iter().filter(|member| member.log_lag.is_some()).count();
     (answer.leader_id != 0, known, answer.term)

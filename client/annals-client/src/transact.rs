@@ -1,4 +1,4 @@
-//! Transactions: sent under an id that the client chose, and sent again under the same id until the outcome is known.
+//! Single transactions. Each has a client-chosen id and is retried under that id until its outcome is known.
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use crate::Result;
 use crate::client::{Client, DEFAULT_TIMEOUT, MESSAGE_BYTES, retry, retry_over};
 use crate::results::rows_of;
 
-/// The id of a transaction: 16 bytes chosen by the client. The same id with the same bytes is applied once.
+/// The id of a transaction: 16 bytes chosen by the client. Requests with the same id and data are applied only once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct TxId(pub [u8; 16]);
 
@@ -25,19 +25,19 @@ impl TxId {
         TxId(*Uuid::now_v7().as_bytes())
     }
 
-    /// The id that a UUID in any of its usual spellings is.
+    /// Parses a UUID in any of the common formats.
     ///
     /// # Errors
-    /// `TX_ID_INVALID` for what is none.
+    /// `TX_ID_INVALID` if `text` is not a UUID.
     pub fn parse(text: &str) -> Result<TxId> {
         let id = Uuid::parse_str(text).map_err(|error| {
-            Error::new(Code::TransactionIdInvalid, format!("{text} is no transaction id: {error}"))
-                .hint("a transaction id is a UUID; version 7 is best")
+            Error::new(Code::TransactionIdInvalid, format!("invalid transaction id {text:?}: {error}"))
+                .hint("use a UUID, preferably version 7")
         })?;
         Ok(TxId(*id.as_bytes()))
     }
 
-    /// The id that bytes stand for, the same on every machine (UUID version 8 of a digest).
+    /// Derives a deterministic id from a digest (UUID version 8).
     #[must_use]
     pub fn of_digest(digest: [u8; 16]) -> TxId {
         TxId(*uuid::Builder::from_custom_bytes(digest).into_uuid().as_bytes())
@@ -50,22 +50,23 @@ impl fmt::Display for TxId {
     }
 }
 
-/// What a committed transaction did.
+/// The effects of a committed transaction.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// its number
+    /// The transaction's number.
     pub t: u64,
-    /// its entity id
+    /// The transaction's entity id.
     pub tx: u64,
-    /// `:db/txInstant`, milliseconds since 1970
+    /// Its `:db/txInstant`, in milliseconds since 1970.
     pub instant_ms: i64,
-    /// tempids by name and what they became
+    /// Each tempid and the entity id that it resolved to.
     pub tempids: Vec<(String, u64)>,
-    /// `[e a v tx added]`, a as ident, the transaction's `:db/txInstant` first; empty where they were not asked for
+    /// The datoms as `[e a v tx added]`, with attributes as idents and `:db/txInstant` first. Empty if they were not
+    /// requested.
     pub datoms: Vec<Edn>,
-    /// how many datoms there are, also where they were not asked for
+    /// The number of datoms, even if they were not requested.
     pub datom_count: u64,
-    /// an earlier call had committed it
+    /// Whether an earlier request had already committed the transaction.
     pub replayed: bool,
 }
 
@@ -88,7 +89,7 @@ impl Report {
         ]))
     }
 
-    /// What a message says.
+    /// Converts a report from its wire format.
     pub(crate) fn of(report: v1::TransactionReport, replayed: bool) -> Result<Report> {
         let datoms = match &report.datoms {
             Some(rows) => rows_of(rows)?.into_iter().map(|row| Edn::new(Node::Vector(row))).collect(),
@@ -102,16 +103,16 @@ impl Report {
 }
 
 impl Client {
-    /// Commits `tx_data` (EDN, one vector of forms) under a new id.
+    /// Commits `tx_data`, an EDN vector of forms, under a new id.
     ///
     /// # Errors
-    /// The refusal; `UNKNOWN_OUTCOME` when nobody could say in time whether it is committed.
+    /// The reason for a rejection; `UNKNOWN_OUTCOME` if the outcome is still unknown when the timeout expires.
     pub async fn transact(&self, database: &str, tx_data: &str) -> Result<Report> {
         self.transact_as(database, tx_data, TxId::random(), DEFAULT_TIMEOUT).await
     }
 
-    /// Commits `tx_data` under `id`. Whatever fails on the way, the transaction is applied at most once: the call is
-    /// sent again under the same id until the outcome is known or `timeout` passes.
+    /// Commits `tx_data` under `id`. The request is retried under the same id until the outcome is known or `timeout`
+    /// expires, and the transaction is applied at most once.
     ///
     /// # Errors
     /// As [`Client::transact`].
@@ -147,15 +148,16 @@ impl Client {
         self.committed(database, answer.map_err(|error| outcome(error, id))?)
     }
 
-    /// The report of an answer. Later reads see what it did.
+    /// Returns the report in a response and records its basis, so that later reads see the transaction.
     pub(crate) fn committed(&self, database: &str, response: v1::TransactResponse) -> Result<Report> {
-        let report =
-            response.report.ok_or_else(|| Error::new(Code::Internal, "the answer holds no report"))?;
+        let report = response
+            .report
+            .ok_or_else(|| Error::new(Code::Internal, "the response does not include a report"))?;
         self.shared.basis.record(database, &report.incarnation, report.t);
         Report::of(report, response.replayed)
     }
 
-    /// The t of the committed transaction of that id, `None` if there is none.
+    /// Returns the t of the transaction with this id, or `None` if it has not been committed.
     ///
     /// # Errors
     /// `DB_NOT_FOUND`, `UNREACHABLE`.
@@ -173,11 +175,11 @@ impl Client {
     }
 }
 
-/// A call that may have reached the writer and was not answered has an unknown outcome; say so.
+/// Converts a timeout to `UNKNOWN_OUTCOME`, because the request may have reached the leader.
 fn outcome(error: Error, id: TxId) -> Error {
     match error.code() {
         Code::DeadlineExceeded | Code::UnknownOutcome => Error::new(Code::UnknownOutcome, error.message())
-            .hint(format!("ask for the status of {id}, or send the same transaction again under that id"))
+            .hint(format!("check the status of transaction {id}, or retry the same transaction with that id"))
             .with("tx-id", id),
         _ => error,
     }

@@ -1,4 +1,4 @@
-//! Speculation: reading a database as transactions would leave it that nobody commits.
+//! Speculation: reading a database as if some transactions had been committed.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -8,39 +8,39 @@ use crate::client::{Client, MESSAGE_BYTES, Read, queries, retry, timeout_of};
 use crate::transact::Report;
 use crate::{Code, Error, Result};
 
-/// Transactions to take as committed, in order. Empty: none. Nothing is held anywhere: each read carries them.
+/// A list of speculative transactions, applied in order. The server keeps no state for them: every read sends the list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct With {
     pub(crate) tx_data: Vec<String>,
-    /// what they follow; the newest where absent
+    /// The basis that they are applied to; the latest if `None`.
     pub(crate) basis_t: Option<u64>,
-    /// their clock
+    /// Their transaction time.
     pub(crate) instant_ms: i64,
 }
 
 impl With {
-    /// Nothing so far, at the newest basis of each read.
+    /// An empty list, applied to the latest basis at the time of each read.
     #[must_use]
     pub fn new() -> With {
         let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         With { instant_ms: i64::try_from(since_1970.as_millis()).unwrap_or(i64::MAX), ..With::default() }
     }
 
-    /// After one more transaction, EDN.
+    /// Appends a transaction, given in EDN.
     #[must_use]
     pub fn and(mut self, tx_data: impl Into<String>) -> With {
         self.tx_data.push(tx_data.into());
         self
     }
 
-    /// Following exactly `t`, so that every read sees one value whatever is committed meanwhile.
+    /// Fixes the basis at `t`, so that every read sees the same value regardless of later commits.
     #[must_use]
     pub fn at(mut self, t: u64) -> With {
         self.basis_t = Some(t);
         self
     }
 
-    /// True without transactions.
+    /// Whether the list is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.tx_data.is_empty()
@@ -48,11 +48,12 @@ impl With {
 }
 
 impl Client {
-    /// What the transactions of `read.with` would do: their reports, and the basis that the first would follow, to pin
-    /// later reads to with [`With::at`].
+    /// Evaluates the transactions in `read.with` without committing them. Returns the basis that they were applied to,
+    /// which can be passed to [`With::at`], and their reports.
     ///
     /// # Errors
-    /// The refusal of the first that is refused, with the detail `with`, its number; as [`Client::query`].
+    /// The error of the first rejected transaction, with its number in the detail `with`, and the errors of
+    /// [`Client::query`].
     pub async fn with(&self, database: &str, read: &Read) -> Result<(u64, Vec<Report>)> {
         let timeout = timeout_of(&read.options);
         let request = v1::SpeculateRequest {
@@ -69,7 +70,7 @@ impl Client {
         let reports = reports.collect::<Result<Vec<Report>>>()?;
         match reports.len() == read.with.tx_data.len() {
             true => Ok((response.basis_t, reports)),
-            false => Err(Error::new(Code::Internal, "the answer has another number of reports")),
+            false => Err(Error::new(Code::Internal, "the response has the wrong number of reports")),
         }
     }
 }
