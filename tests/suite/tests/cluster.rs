@@ -42,6 +42,8 @@ mod old_programs;
 mod outages;
 #[path = "cluster/outputs.rs"]
 mod outputs;
+#[path = "cluster/repl.rs"]
+mod repl;
 #[path = "cluster/round_trips.rs"]
 mod round_trips;
 #[path = "cluster/server.rs"]

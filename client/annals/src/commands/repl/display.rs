@@ -1,0 +1,155 @@
+//! Prints results with the printers of `annals query`, in bounded memory and without sending control characters from
+//! the data to a terminal.
+
+use std::io::{IsTerminal, Result};
+
+use annals_client::answer::Shape;
+use annals_client::{Edn, Node, Report, Row};
+use annals_wire::v1;
+
+use crate::args::Format;
+use crate::output::{Printer, line, printer};
+
+/// A table holds its rows until it is printed, so a longer result is printed as several tables.
+const TABLE_ROWS: usize = 1_000;
+/// The amount of text after which a table is printed with fewer rows.
+const TABLE_BYTES: usize = 1 << 20;
+
+/// The output format and its destination.
+#[derive(Clone, Copy)]
+pub struct Display {
+    format: Format,
+    is_terminal: bool,
+}
+
+/// One result that is being printed.
+pub struct Rows {
+    display: Display,
+    header: v1::ResultHeader,
+    shape: Shape,
+    printer: Box<dyn Printer>,
+    total: usize,
+    /// The rows and bytes that the current table holds.
+    held: (usize, usize),
+}
+
+impl Display {
+    /// The default format is a table on a terminal and EDN elsewhere.
+    pub fn new(format: Option<Format>) -> Display {
+        let is_terminal = std::io::stdout().is_terminal();
+        Display {
+            format: format.unwrap_or(if is_terminal { Format::Table } else { Format::Edn }),
+            is_terminal,
+        }
+    }
+
+    /// Starts printing a result.
+    pub fn rows(&self, header: v1::ResultHeader) -> Rows {
+        let (shape, printer) = (Shape::of(&header), printer(self.format, &header));
+        Rows { display: *self, header, shape, printer, total: 0, held: (0, 0) }
+    }
+
+    /// Prints rows with named columns.
+    pub fn table(&self, columns: &[&str], rows: impl IntoIterator<Item = Row>) -> Result<()> {
+        self.all(v1::ResultShape::Bag, columns, rows)
+    }
+
+    /// Prints a pulled map or nil; in a table, with one row per attribute.
+    pub fn entity(&self, entity: Edn) -> Result<()> {
+        if self.format != Format::Table {
+            return self.all(v1::ResultShape::Scalar, &["entity"], [vec![entity]]);
+        }
+        let entries = entity.as_map().unwrap_or_default().iter();
+        self.table(&["attribute", "value"], entries.map(|(key, value)| vec![key.clone(), value.clone()]))
+    }
+
+    /// Prints a transaction report; instead of a table, a summary and the tempids.
+    pub fn report(&self, report: &Report) -> Result<()> {
+        if self.format != Format::Table {
+            return self.all(v1::ResultShape::Scalar, &["report"], [vec![report.to_edn()]]);
+        }
+        let noun = if report.datom_count == 1 { "datom" } else { "datoms" };
+        line(format_args!("committed at t {}: {} {noun}", report.t, report.datom_count))?;
+        if report.tempids.is_empty() {
+            return Ok(());
+        }
+        let row =
+            |(name, entity): &(String, u64)| vec![Edn::string(name.as_str()), Edn::long(*entity as i64)];
+        self.table(&["tempid", "entity"], report.tempids.iter().map(row))
+    }
+
+    fn all(
+        &self,
+        shape: v1::ResultShape,
+        columns: &[&str],
+        rows: impl IntoIterator<Item = Row>,
+    ) -> Result<()> {
+        let names = columns.iter().map(ToString::to_string).collect();
+        let return_keys = Some(v1::ReturnKeys { kind: v1::ReturnKeyKind::Keyword.into(), names });
+        let mut output =
+            self.rows(v1::ResultHeader { shape: shape.into(), return_keys, ..Default::default() });
+        rows.into_iter().try_for_each(|row| output.push(row))?;
+        output.finish()
+    }
+}
+
+impl Rows {
+    pub fn push(&mut self, mut row: Row) -> Result<()> {
+        let Display { format, is_terminal } = self.display;
+        if format == Format::Table {
+            if self.held.0 >= TABLE_ROWS || self.held.1 >= TABLE_BYTES {
+                self.printer.end()?;
+                (self.printer, self.held) = (printer(format, &self.header), (0, 0));
+            }
+            self.held.0 += 1;
+            self.held.1 += row.iter().map(|value| value.to_string().len()).sum::<usize>();
+        } else if is_terminal {
+            row.iter_mut().for_each(|value| escape_value(value, format));
+        }
+        self.total += 1;
+        self.printer.row(&self.shape, row)
+    }
+
+    pub fn finish(mut self) -> Result<()> {
+        self.printer.end()?;
+        if self.display.format == Format::Table && self.total > self.held.0 {
+            line(format_args!("{} rows in total", self.total))?;
+        }
+        Ok(())
+    }
+}
+
+/// Escapes the characters that could drive a terminal or reorder its text. Newlines and tabs are kept.
+pub fn escape_controls(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for c in text.chars() {
+        let reorders = matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        if reorders || (c.is_control() && !matches!(c, '\n' | '\t')) {
+            escaped.extend(c.escape_default());
+        } else {
+            escaped.push(c);
+        }
+    }
+    escaped
+}
+
+/// Applies [`escape_controls`] to all text in a value. The EDN writer escapes strings and characters, but not names.
+fn escape_value(value: &mut Edn, format: Format) {
+    match &mut value.node {
+        Node::Str(text) if format != Format::Edn => *text = escape_controls(text).into(),
+        Node::Char(c) if format != Format::Edn => *value = Edn::string(escape_controls(&c.to_string())),
+        Node::Keyword(name) => *value = Edn::keyword(escape_controls(name.as_str())),
+        Node::Symbol(name) => *value = Edn::symbol(escape_controls(name.as_str())),
+        Node::List(items) | Node::Vector(items) | Node::Set(items) => {
+            items.iter_mut().for_each(|item| escape_value(item, format));
+        }
+        Node::Map(entries) => {
+            entries
+                .iter_mut()
+                .flat_map(|(key, value)| [key, value])
+                .for_each(|part| escape_value(part, format));
+        }
+        Node::Tagged(_, inner) => escape_value(inner, format),
+        _ => {}
+    }
+}

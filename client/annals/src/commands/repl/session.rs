@@ -1,0 +1,219 @@
+//! The state of a shell session, and the execution of its commands.
+
+use std::ops::ControlFlow;
+use std::time::{Duration, Instant};
+
+use annals_client::{Client, DEFAULT_TIMEOUT, Edn, Read, TxId};
+use annals_edn::{Code, Error, instant};
+use annals_wire::v1;
+use annals_wire::v1::time_point::Point;
+
+use super::command::{Call, Command, Setting, Source, help, parse};
+use super::display::{Display, escape_controls};
+use super::schema::Schema;
+use super::statements::{Statement, Stop};
+use crate::commands::{catch_up, from_group_or_peers};
+use crate::failure::Failure;
+use crate::output::{note, print};
+
+/// The current database and settings. The client makes later reads see the session's own transactions.
+pub struct Session {
+    client: Client,
+    display: Display,
+    database: Option<String>,
+    view: v1::View,
+    timeout: Duration,
+    timing: bool,
+    /// The transaction whose response is outstanding.
+    in_flight: Option<TxId>,
+}
+
+impl Session {
+    pub fn new(client: Client, display: Display) -> Session {
+        let (database, view, timing, in_flight) = Default::default();
+        Session { client, display, database, view, timeout: DEFAULT_TIMEOUT, timing, in_flight }
+    }
+
+    pub fn database(&self) -> Option<&str> {
+        self.database.as_deref()
+    }
+
+    /// The database and its view: `shop=> ` or `shop (as-of 5, history)=> `.
+    pub fn prompt(&self) -> String {
+        let as_of = self.view.as_of.map(|point| format!("as-of {}", point_text(point)));
+        let since = self.view.since.map(|point| format!("since {}", point_text(point)));
+        let history = self.view.history.then(|| "history".to_owned());
+        let view: Vec<String> = [as_of, since, history].into_iter().flatten().collect();
+        let database = self.database().unwrap_or("(no database)");
+        if view.is_empty() {
+            format!("{database}=> ")
+        } else {
+            format!("{database} ({})=> ", view.join(", "))
+        }
+    }
+
+    /// Switches to the current state of `database`. On failure the session is unchanged.
+    pub async fn connect(&mut self, database: &str) -> Result<(), Error> {
+        catch_up(&self.client, database).await;
+        let read = self.read(v1::View::default());
+        self.client.pull(database, "[:db/id]", &[":db/ident".to_owned()], &read).await?;
+        (self.database, self.view) = (Some(database.to_owned()), v1::View::default());
+        Ok(())
+    }
+
+    /// Executes a statement and prints its result. Breaks for `\q`.
+    pub async fn execute(&mut self, statement: &Statement) -> Result<ControlFlow<()>, Failure> {
+        let Some(command) = parse(&statement.text).map_err(|error| statement.failure(error))? else {
+            return Ok(ControlFlow::Continue(()));
+        };
+        let timed = self.timing && !matches!(command, Command::Set(_) | Command::Help | Command::Quit);
+        let started = Instant::now();
+        let flow = self.dispatch(command).await.map_err(|stop| match stop {
+            Stop::Failed(error) => statement.failure(error),
+            Stop::Output(error) => error.into(),
+        })?;
+        if timed {
+            note(format_args!("Time: {:.3} ms", started.elapsed().as_secs_f64() * 1e3));
+        }
+        Ok(flow)
+    }
+
+    /// The error to report after Ctrl-C has abandoned [`Session::execute`].
+    pub fn interrupted(&mut self) -> Error {
+        match self.in_flight.take().zip(self.database()) {
+            Some((id, database)) => Error::new(
+                Code::UnknownOutcome,
+                "stopped waiting for the transaction, which may still commit",
+            )
+            .hint(format!("check its outcome with 'annals tx status {database} {id}'")),
+            None => Error::new(Code::Cancelled, "statement cancelled"),
+        }
+    }
+
+    async fn dispatch(&mut self, command: Command<'_>) -> Result<ControlFlow<()>, Stop> {
+        match command {
+            Command::Query(call) => self.query(&call).await?,
+            Command::Explain { call, analyze } => self.explain(&call, analyze).await?,
+            Command::Pull { pattern, entity } => self.pull(pattern, entity).await?,
+            Command::Transact(transactions) => self.transact(&transactions).await?,
+            Command::Databases => self.databases().await?,
+            Command::Connect(database) => self.connect(database).await?,
+            Command::Describe(name) => self.schema().await?.describe(name, &self.display).await?,
+            Command::Functions => self.schema().await?.list_functions(&self.display).await?,
+            Command::Set(setting) => self.set(&setting),
+            Command::Help => print(help())?,
+            Command::Quit => return Ok(ControlFlow::Break(())),
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    async fn query(&self, call: &Call<'_>) -> Result<(), Stop> {
+        let (database, locate) = (self.latest().await?, |error| call.locate(error));
+        let (inputs, read) = (call.inputs(), self.read(self.view));
+        let mut results =
+            self.client.query(database, call.query.text, &inputs, &read).await.map_err(locate)?;
+        let mut output = self.display.rows(results.header().clone());
+        while let Some(row) = results.next().await.map_err(locate)? {
+            output.push(row)?;
+            // Lets Ctrl-C through even if the next rows have always arrived already.
+            tokio::task::coop::consume_budget().await;
+        }
+        Ok(output.finish()?)
+    }
+
+    async fn explain(&self, call: &Call<'_>, analyze: bool) -> Result<(), Stop> {
+        let (database, read) = (self.latest().await?, self.read(self.view));
+        let plan = self.client.explain(database, call.query.text, &call.inputs(), &read, analyze).await;
+        Ok(print(escape_controls(&plan.map_err(|error| call.locate(error))?.text))?)
+    }
+
+    async fn pull(&self, pattern: Source<'_>, entity: Source<'_>) -> Result<(), Stop> {
+        let (database, read) = (self.latest().await?, self.read(self.view));
+        let values = self.client.pull(database, pattern.text, &[entity.text.to_owned()], &read).await;
+        let values = values.map_err(|error| match error.code() {
+            Code::NotAnEntity | Code::NotAKeyword | Code::InvalidLookupRef | Code::LookupRefAttrNotUnique => {
+                entity.locate(error)
+            }
+            _ => pattern.locate(error),
+        })?;
+        Ok(self.display.entity(values.into_iter().next().unwrap_or_else(Edn::nil))?)
+    }
+
+    async fn transact(&mut self, transactions: &[Source<'_>]) -> Result<(), Stop> {
+        if self.view.as_of.is_some() {
+            let error =
+                Error::new(Code::InvalidArgument, "cannot commit a transaction while reading the past");
+            return Err(error.hint(r"return to the present with \as-of").into());
+        }
+        let database = self.selected()?.to_owned();
+        for data in transactions {
+            let id = *self.in_flight.insert(TxId::random());
+            let report = self.client.transact_as(&database, data.text, id, self.timeout).await;
+            self.in_flight = None;
+            self.display.report(&report.map_err(|error| data.locate(error))?)?;
+        }
+        Ok(())
+    }
+
+    async fn databases(&self) -> Result<(), Stop> {
+        let all = from_group_or_peers(self.client.list_databases(), self.client.databases_of_peers()).await?;
+        let row = |database: v1::DatabaseInfo| vec![Edn::string(database.name), Edn::long(database.t as i64)];
+        Ok(self.display.table(&["database", "t"], all.into_iter().map(row))?)
+    }
+
+    /// The schema as of the session's view. Under `since` or `history` it would be incomplete or ambiguous.
+    async fn schema(&self) -> Result<Schema<'_>, Error> {
+        let read = self.read(v1::View { as_of: self.view.as_of, ..v1::View::default() });
+        Ok(Schema { client: &self.client, database: self.latest().await?, read })
+    }
+
+    fn set(&mut self, setting: &Setting) {
+        match *setting {
+            Setting::AsOf(point) => self.view.as_of = point,
+            Setting::Since(point) => self.view.since = point,
+            Setting::History(on) => self.view.history = on.unwrap_or(!self.view.history),
+            Setting::Timing(Some(on)) => self.timing = on,
+            Setting::Timing(None) => {
+                self.timing = !self.timing;
+                note(if self.timing { "Timing is on." } else { "Timing is off." });
+            }
+            Setting::Format(format) => self.display = Display::new(Some(format)),
+            Setting::Timeout(timeout) => self.timeout = timeout,
+        }
+    }
+
+    /// The selected database, after catching up with what other clients have committed to it.
+    async fn latest(&self) -> Result<&str, Error> {
+        let database = self.selected()?;
+        catch_up(&self.client, database).await;
+        Ok(database)
+    }
+
+    fn selected(&self) -> Result<&str, Error> {
+        self.database().ok_or_else(|| {
+            Error::new(Code::InvalidArgument, "no database is selected")
+                .hint(r"list the databases with \l and connect to one with \c NAME")
+        })
+    }
+
+    fn read(&self, view: v1::View) -> Read {
+        let timeout_ms = u32::try_from(self.timeout.as_millis()).unwrap_or(u32::MAX);
+        Read {
+            view,
+            options: v1::StreamOptions { timeout_ms, ..v1::StreamOptions::default() },
+            ..Read::default()
+        }
+    }
+}
+
+fn point_text(point: v1::TimePoint) -> String {
+    match point.point {
+        Some(Point::TOrTx(t)) => t.to_string(),
+        Some(Point::InstantMs(millis)) => {
+            let mut text = String::new();
+            instant::write(&mut text, millis).expect("writing to a string cannot fail");
+            text.replace("-00:00", "Z").replace(".000Z", "Z")
+        }
+        None => String::new(),
+    }
+}

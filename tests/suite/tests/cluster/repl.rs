@@ -1,0 +1,212 @@
+//! `annals repl`, both as a script runner and on a pseudo-terminal, which util-linux `script` provides.
+
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::PermissionsExt;
+use std::process::{ChildStdin, Command, Stdio};
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
+
+use crate::server::{Folder, PATIENCE, Process, annals, errors};
+
+const SCHEMA: &str = "[{:db/ident :pet/name :db/valueType :db.type/string :db/cardinality :db.cardinality/one
+                        :db/unique :db.unique/identity :db/doc \"What it answers to\"}]\n";
+
+/// A server with the database `pets`, which has [`SCHEMA`] at t 1.
+fn start(test: &str) -> (Folder, Process) {
+    let folder = Folder::new(test);
+    let server = folder.dev(&["--memory"]);
+    assert!(folder.run(&["db", "create", "pets"], "").status.success());
+    assert!(folder.run(&["repl", "pets"], SCHEMA).status.success());
+    (folder, server)
+}
+
+/// The standard output of a script that must succeed.
+fn script(folder: &Folder, format: &str, text: &str) -> String {
+    let output = folder.run(&["repl", "pets", "--format", format], text);
+    assert!(output.status.success(), "{}", errors(&output));
+    String::from_utf8(output.stdout).expect("the output is UTF-8")
+}
+
+#[test]
+fn a_script_runs_every_kind_of_statement() {
+    let (folder, _server) = start("repl-script");
+    let text = r#"; a comment
+[{:pet/name "Rex ]; \"the\" dog"}]
+[{:pet/name "Tom"}]
+
+[:find ?n .
+ :in $ ?prefix
+ :where [_ :pet/name ?n] [(clojure.string/starts-with? ?n ?prefix)]] "Rex";
+\as-of 2
+[:find (count ?e) . :where [?e :pet/name]]
+\as-of
+\pull [:pet/name] [:pet/name
+                   "Tom"]
+\d
+\l
+\q
+not read"#;
+    // With a byte order mark and CRLF, as Windows editors save it.
+    let printed = script(&folder, "edn", &format!("\u{feff}{text}").replace('\n', "\r\n"));
+    let lines: Vec<&str> = printed.lines().collect();
+    assert!(lines[0].starts_with("{:t 2 ") && lines[1].starts_with("{:t 3 "), "{printed}");
+    let expected = [
+        r#""Rex ]; \"the\" dog""#,
+        "1",
+        r#"{:pet/name "Tom"}"#,
+        r#"[{:attribute :pet/name :type "string" :options "identity" :doc "What it answers to"}]"#,
+        r#"[{:database "pets" :t 3}]"#,
+    ];
+    assert_eq!(lines[2..], expected);
+    assert!(script(&folder, "edn", "\\d pet/name").contains(":db/unique :db.unique/identity"));
+    assert!(script(&folder, "edn", "\\explain analyze [:find ?e :where [?e :pet/name]]").contains("2 rows"));
+
+    let tables = script(&folder, "table", "[:find ?n :where [(range 2500) [?n ...]]]");
+    let counts: Vec<&str> = tables.lines().filter(|line| line.contains("rows")).collect();
+    assert_eq!(counts, ["1000 rows", "1000 rows", "500 rows", "2500 rows in total"]);
+}
+
+#[test]
+fn a_script_stops_at_its_first_error_and_marks_it() {
+    let (folder, _server) = start("repl-errors");
+    let cases = [
+        ("[:find ?e\n :where [?e :pet/nmae]]", 12, "(line 3, column 13)"),
+        ("[:find ?e :in $ % :where (p ?e)] [[(p ?e) [?e :pet/nmae]]]", 12, "(line 2, column 47)"),
+        ("  [{:pet/name 5}]", 12, "(line 2, column 15)"),
+        ("[:find (count ?e] :where [?e :pet/name]]", 12, "EDN_UNBALANCED"),
+        ("[{:pet/name \"Rex}]", 12, "(line 2, column 13)"),
+        ("\\c cats", 15, "(line 2, column 1)"),
+        ("\\d pet/nmae", 12, "did you mean :pet/name?"),
+        ("\\as-of 1", 12, "while reading the past (line 3, column 1)"),
+    ];
+    for (statement, code, message) in cases {
+        let output =
+            folder.run(&["repl", "pets"], &format!("; first\n{statement}\n[{{:pet/name :not-run}}]\n"));
+        assert_eq!(output.status.code(), Some(code), "{statement}: {}", errors(&output));
+        assert!(errors(&output).contains(message), "{statement}: {}", errors(&output));
+        assert_eq!(errors(&output).lines().filter(|line| line.starts_with("error ")).count(), 1);
+    }
+}
+
+#[test]
+fn ctrl_c_stops_the_query_on_the_server_and_keeps_the_shell() {
+    let (folder, _server) = start("repl-cancel");
+    // A second peer server, because that of `annals dev` does not serve metrics.
+    let [endpoint, metrics] = [TcpListener::bind("127.0.0.1:0"), TcpListener::bind("127.0.0.1:0")]
+        .map(|listener| listener.and_then(|free| free.local_addr()).expect("a free port").to_string());
+    let config = folder.path().join("peer-1.toml").display().to_string();
+    let (listen, health) = (format!("listen={endpoint}"), format!("health_listen={metrics}"));
+    let _peer = Process::start(&["peer-server", "--config", &config, "--set", &listen, "--set", &health]);
+
+    let mut terminal = Terminal::open(&folder, &endpoint);
+    terminal.run("\\timeout 10m");
+    terminal.send("[:find (count ?c) . :where [(range 100000) [?a ...]] [(range 100000) [?b ...]]\r");
+    terminal.send("[(* ?a ?b) ?c] [(neg? ?c)]]\r");
+    wait_for_metric(&metrics, "annals_queries_running 1");
+    terminal.send("\x03");
+    terminal.expect("error CANCELLED");
+    terminal.expect(PROMPT);
+    wait_for_metric(&metrics, "annals_queries_running 0");
+    assert!(terminal.run("[:find ?n :where [(* 6 7) ?n]]").contains("│ 42 │"));
+}
+
+#[test]
+fn a_terminal_has_completion_history_and_no_control_characters_from_data() {
+    let (folder, _server) = start("repl-terminal");
+    let endpoint = &folder.profile().endpoints[0];
+    let mut terminal = Terminal::open(&folder, endpoint);
+    terminal.send("[{:pet/n\t");
+    assert!(terminal.run(r#" "\u001b]0;title\u009b\u202e"}]"#).contains("committed at t 2"));
+    for format in ["table", "edn", "json", "ndjson", "csv"] {
+        terminal.run(&format!("\\format {format}"));
+        let printed = terminal.run("[:find ?n ?k :where [_ :pet/name ?n] [(keyword ?n) ?k]]");
+        assert_eq!(printed.matches("title").count(), 2, "{printed}");
+        assert!(!printed.contains("\x1b]") && !printed.contains(['\u{9b}', '\u{202e}']), "{printed:?}");
+    }
+    terminal.run("[:find (count-d\t ?e) :where\r[?e :pet/name]]");
+    drop(terminal);
+
+    let history = std::fs::metadata(folder.path().join("annals/history")).expect("the history is saved");
+    assert_eq!(history.permissions().mode() & 0o777, 0o600);
+    let recalled = Terminal::open(&folder, endpoint).run("\x1b[A");
+    assert!(recalled.contains("│ (count-distinct ?e) │") && recalled.contains("1 row"), "{recalled}");
+}
+
+/// The line editor enables bracketed paste when it starts to read, and disables it when the input is submitted.
+const PROMPT: &str = "\x1b[?2004h";
+const SUBMITTED: &str = "\x1b[?2004l";
+
+/// A shell on a pseudo-terminal.
+struct Terminal {
+    keys: ChildStdin,
+    output: mpsc::Receiver<Vec<u8>>,
+    unread: Vec<u8>,
+    _script: Process,
+}
+
+impl Terminal {
+    fn open(folder: &Folder, endpoint: &str) -> Terminal {
+        let mut child = Command::new("script")
+            .args(["-qfc", "stty cols 200 rows 50; exec \"$REPL\" repl pets", "/dev/null"])
+            .envs([("SHELL", "/bin/sh"), ("TERM", "xterm"), ("ANNALS_ENDPOINTS", endpoint)])
+            .env("REPL", annals())
+            .env("ANNALS_PROFILE", folder.profile_file())
+            .env("XDG_STATE_HOME", folder.path())
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("script from util-linux is installed");
+        let (keys, mut screen) = child.stdin.take().zip(child.stdout.take()).expect("both are pipes");
+        let (sender, output) = mpsc::channel();
+        std::thread::spawn(move || {
+            let mut buffer = [0; 4096];
+            while let Ok(length @ 1..) = screen.read(&mut buffer) {
+                let _ = sender.send(buffer[..length].to_vec());
+            }
+        });
+        let mut terminal = Terminal { keys, output, unread: Vec::new(), _script: Process::of(child) };
+        terminal.expect(PROMPT);
+        terminal
+    }
+
+    fn send(&mut self, keys: &str) {
+        self.keys.write_all(keys.as_bytes()).expect("the shell is running");
+    }
+
+    /// Types `keys` and Enter, and returns what is printed before the next prompt.
+    fn run(&mut self, keys: &str) -> String {
+        self.send(&format!("{keys}\r"));
+        self.expect(SUBMITTED);
+        self.expect(PROMPT)
+    }
+
+    /// Consumes and returns the output up to and including `text`.
+    fn expect(&mut self, text: &str) -> String {
+        loop {
+            if let Some(at) = self.unread.windows(text.len()).position(|window| window == text.as_bytes()) {
+                let consumed: Vec<u8> = self.unread.drain(..at + text.len()).collect();
+                return String::from_utf8_lossy(&consumed).into_owned();
+            }
+            match self.output.recv_timeout(PATIENCE) {
+                Ok(bytes) => self.unread.extend(bytes),
+                Err(error) => panic!("{error}: no {text:?} in {:?}", String::from_utf8_lossy(&self.unread)),
+            }
+        }
+    }
+}
+
+fn wait_for_metric(address: &str, sample: &str) {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let (mut stream, mut page) =
+            (TcpStream::connect(address).expect("metrics are served"), String::new());
+        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").expect("the request is sent");
+        stream.read_to_string(&mut page).expect("the response is text");
+        if page.lines().any(|line| line == sample) {
+            return;
+        }
+        assert!(Instant::now() < deadline, "no {sample:?} in {page}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
