@@ -1,0 +1,215 @@
+//! The Rust runner of the client conformance suite: executes JSON requests from standard input with this crate.
+//! tests/clients/conformance/README.md defines the protocol.
+
+mod values;
+
+use std::io::Write;
+use std::path::Path;
+use std::time::Duration;
+
+use annals_client::{
+    Client, Error, Node, Outcome, Profile, Read, Report, Result, Results, StreamOptions, TxId, With,
+};
+use annals_wire::v1::time_point::Point;
+use annals_wire::v1::{self, DatomsMode, IndexKind};
+use serde_json::{Map, Value, json};
+
+use values::{edn_text, from_json, items, string, to_json};
+
+/// The client of the last `connect` request, and the result of the last `open`.
+struct Runner {
+    client: Client,
+    timeout_ms: u32,
+    open: Option<Cursor>,
+}
+
+struct Cursor {
+    results: Results,
+    count: u64,
+    sum: i64,
+}
+
+#[tokio::main]
+async fn main() -> std::io::Result<()> {
+    let mut runner: Option<Runner> = None;
+    for line in std::io::stdin().lines() {
+        let request: Value = serde_json::from_str(&line?)?;
+        let result = match string(&request["op"]) {
+            "connect" => Runner::connect(&request).map(|new| runner = Some(new)).map(Value::from),
+            op => runner.as_mut().expect("connect is the first request").execute(op, &request).await,
+        };
+        let response = match result {
+            Ok(value) => json!({"ok": value}),
+            Err(error) => json!({"error": describe(&error, &request)}),
+        };
+        writeln!(std::io::stdout(), "{response}")?;
+    }
+    Ok(())
+}
+
+impl Runner {
+    fn connect(request: &Value) -> Result<Runner> {
+        let client = Client::new(&Profile::load(Path::new(string(&request["profile"])))?)?.balanced();
+        Ok(Runner { client, timeout_ms: timeout_ms(request).expect("connect has a timeout"), open: None })
+    }
+
+    async fn execute(&mut self, op: &str, request: &Value) -> Result<Value> {
+        let (client, db, read) = (&self.client, string(&request["db"]), self.read(request));
+        let text = |field: &str| edn_text(&request[field]);
+        let texts = |field: &str| items(&request[field]).iter().map(edn_text).collect::<Vec<_>>();
+        Ok(match op {
+            "create" => self.create(db, request).await?,
+            "delete" => client.delete_database(db).await?.into(),
+            "list" => client.list_databases().await?.into_iter().map(|database| database.name).collect(),
+            "transact" => {
+                report(&client.transact_as(db, &text("data"), TxId::random(), self.timeout()).await?)
+            }
+            "pipeline" => self.pipeline(db, texts("transactions")).await?,
+            "speculate" => {
+                let (_, reports) =
+                    client.with(db, &Read { with: read.with.and(text("data")), ..read }).await?;
+                report(reports.last().expect("one report per transaction"))
+            }
+            "query" => {
+                rows(client.query(db, string(&request["query"]), &texts("args"), &read).await?).await?
+            }
+            "pull" => {
+                to_json(&client.pull(db, string(&request["pattern"]), &[text("entity")], &read).await?[0])
+            }
+            "entity" => to_json(&client.entity(db, &[text("entity")], &[], &read).await?[0]),
+            "datoms" => {
+                let name = format!("INDEX_KIND_{}", string(&request["index"]).to_uppercase());
+                let index = IndexKind::from_str_name(&name).expect("a known index");
+                rows(client.datoms(db, index, DatomsMode::Datoms, &texts("components"), &read).await?).await?
+            }
+            "index_range" => {
+                let range = [format!(":{}", string(&request["attribute"])), text("start"), text("end")];
+                rows(client.datoms(db, IndexKind::Avet, DatomsMode::Range, &range, &read).await?).await?
+            }
+            "log" => {
+                rows(client.log(db, point(&request["start"]), point(&request["end"]), &read).await?).await?
+            }
+            "explain" => {
+                client.explain(db, string(&request["query"]), &texts("args"), &read, false).await?.text.into()
+            }
+            "open" => {
+                let results = client.query(db, string(&request["query"]), &texts("args"), &read).await?;
+                self.open = Some(Cursor { results, count: 0, sum: 0 });
+                Value::Null
+            }
+            "take" => self.take(request["count"].as_u64().expect("a count")).await?,
+            _ => panic!("unknown operation {op}"),
+        })
+    }
+
+    async fn create(&self, db: &str, request: &Value) -> Result<Value> {
+        let flexibility = match request["schema_on_read"].as_bool() {
+            Some(true) => v1::SchemaFlexibility::Read,
+            _ => v1::SchemaFlexibility::Write,
+        };
+        let keep_history = request["keep_history"].as_bool();
+        let options = v1::DatabaseOptions { schema_flexibility: flexibility.into(), keep_history };
+        self.client.create_database(db, options, request["if_not_exists"] == true).await?;
+        Ok(Value::Null)
+    }
+
+    async fn pipeline(&self, db: &str, transactions: Vec<String>) -> Result<Value> {
+        let mut stream =
+            self.client.transact_stream(db, StreamOptions { datoms: false, timeout: self.timeout() });
+        let (mut unsent, mut committed) = (transactions.into_iter(), Vec::new());
+        loop {
+            while !stream.is_full()
+                && let Some(data) = unsent.next()
+            {
+                stream.send(TxId::random(), data).await?;
+            }
+            match stream.next().await? {
+                Some((_, Outcome::Committed(report))) => committed.push(report.t),
+                Some((_, Outcome::Refused(error))) => {
+                    return Err(error.with("transaction", committed.len() + 1));
+                }
+                Some((_, Outcome::NotApplied)) | None => return Ok(committed.into()),
+            }
+        }
+    }
+
+    async fn take(&mut self, count: u64) -> Result<Value> {
+        let cursor = self.open.as_mut().expect("open precedes take");
+        for _ in 0..count {
+            let Some(row) = cursor.results.next().await? else { break };
+            cursor.count += 1;
+            cursor.sum += row[0].as_long().expect("the first column is a long");
+        }
+        Ok(json!({"count": cursor.count, "sum": cursor.sum.to_string()}))
+    }
+
+    fn read(&self, request: &Value) -> Read {
+        let (as_of, since) = (point(&request["as_of"]), point(&request["since"]));
+        let timeout_ms = timeout_ms(request).unwrap_or(self.timeout_ms);
+        Read {
+            view: v1::View { as_of, since, history: request["history"] == true },
+            options: v1::StreamOptions { timeout_ms, ..v1::StreamOptions::default() },
+            with: items(&request["with"]).iter().map(edn_text).fold(With::new(), With::and),
+            filters: Vec::new(),
+        }
+    }
+
+    fn timeout(&self) -> Duration {
+        Duration::from_millis(self.timeout_ms.into())
+    }
+}
+
+fn timeout_ms(request: &Value) -> Option<u32> {
+    request["timeout_ms"].as_u64()?.try_into().ok()
+}
+
+/// A `t` as a JSON number, or a `long` or `instant` value.
+fn point(value: &Value) -> Option<v1::TimePoint> {
+    let point = match value.as_i64() {
+        Some(t) => Point::TOrTx(t),
+        None => match from_json(value).node {
+            Node::Long(t) => Point::TOrTx(t),
+            Node::Instant(millis) => Point::InstantMs(millis),
+            _ => return None,
+        },
+    };
+    Some(v1::TimePoint { point: Some(point) })
+}
+
+async fn rows(mut results: Results) -> Result<Value> {
+    let mut rows: Vec<Value> = Vec::new();
+    while let Some(row) = results.next().await? {
+        rows.push(row.iter().map(to_json).collect());
+    }
+    Ok(rows.into())
+}
+
+fn report(report: &Report) -> Value {
+    let tempids: Map<String, Value> =
+        report.tempids.iter().map(|(name, id)| (name.clone(), id.to_string().into())).collect();
+    json!({"t": report.t, "tx": report.tx.to_string(), "instant": report.instant_ms.to_string(), "tempids": tempids})
+}
+
+fn describe(error: &Error, request: &Value) -> Value {
+    let (kind, code) = (error.kind().name(), error.code().as_str());
+    json!({"kind": kind, "code": code, "hint": error.hint_text(), "where": marked_line(error, request)})
+}
+
+/// The line of the request that the span of an error refers to, with carets under the span.
+fn marked_line(error: &Error, request: &Value) -> Option<String> {
+    let numbered = |detail: &str, field: &str| {
+        let (_, number) = error.details().iter().find(|(name, _)| name == detail)?;
+        items(&request[field]).get(number.parse::<usize>().ok()? - 1).map(edn_text)
+    };
+    let source = numbered("argument", "args")
+        .or_else(|| numbered("with", "with"))
+        .or_else(|| numbered("transaction", "transactions"))
+        .or_else(|| request["query"].as_str().or(request["pattern"].as_str()).map(str::to_owned))
+        .unwrap_or_else(|| edn_text(&request["data"]));
+    let span = error.span()?;
+    let (before, rest) = source.split_at_checked(span.start as usize)?;
+    let (before, rest) = (before.rsplit('\n').next()?, rest.lines().next()?);
+    let indent: String = before.chars().map(|c| if c == '\t' { c } else { ' ' }).collect();
+    let width = rest.char_indices().take_while(|(at, _)| *at < (span.end - span.start) as usize).count();
+    Some(format!("{before}{rest}\n{indent}{}", "^".repeat(width)))
+}
