@@ -275,9 +275,9 @@ impl Config {
         let mut config: Config = settings.read()?;
         let tls = &mut config.tls;
         for (key, file) in [("tls.ca", &mut tls.ca), ("tls.cert", &mut tls.cert), ("tls.key", &mut tls.key)] {
-            settings.place_beside_file(key, file);
+            settings.resolve_path(key, file);
         }
-        config.data_dir.iter_mut().for_each(|dir| settings.place_beside_file("data_dir", dir));
+        config.data_dir.iter_mut().for_each(|dir| settings.resolve_path("data_dir", dir));
         config.check()?;
         Ok(config)
     }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use annals_db::{Incarnation, Options};
 use annals_edn::{Code, Error};
-use annals_transport::metrics::{Counter, Durations};
+use annals_transport::telemetry::metrics::{Counter, Durations};
 use annals_wire::db::not_found;
 use tokio::time::Instant;
 

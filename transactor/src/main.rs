@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use annals_edn::Error;
 use annals_transactor::config::Config;
-use annals_transport::settings::Kind;
+use annals_transport::process::settings::Kind;
 use annals_transport::telemetry::LogFormat;
 use annals_transport::{Settings, process};
 use clap::Parser;
@@ -36,7 +36,7 @@ struct Arguments {
 /// Combines the configuration file, the environment and the flags.
 fn config(arguments: &Arguments) -> Result<Config, Error> {
     let settings = Settings::of_process(Kind::Transactor, arguments.config.as_deref(), &arguments.set)?;
-    settings.doubts(Kind::Transactor).iter().for_each(|doubt| tracing::warn!("{doubt}"));
+    settings.warnings(Kind::Transactor).iter().for_each(|warning| tracing::warn!("{warning}"));
     Config::of(&settings)
 }
 

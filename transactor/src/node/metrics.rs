@@ -8,8 +8,10 @@ use std::time::Duration;
 
 use annals_store::{cache, traffic};
 use annals_transport::Metrics;
-use annals_transport::metrics::definitions as metric;
-use annals_transport::metrics::{Counter, DATABASES, Report, tell_disk, tell_storage, tell_upkeep};
+use annals_transport::telemetry::metrics::definitions as metric;
+use annals_transport::telemetry::metrics::{
+    Counter, DATABASES, Report, record_caches, record_disk, record_storage,
+};
 
 use crate::config::Config;
 use crate::engine::Engine;
@@ -28,19 +30,19 @@ pub(crate) fn add<E: Engine>(
     let (group, index, data_dir, seen) =
         (group.clone(), config.index, config.data_dir.clone(), leaders.clone());
     metrics.add(move |report| {
-        report.tell(&metric::BUILD_INFO, &[group.parts().process.version, "transactor"], 1);
-        report.tell(&metric::LEADER_CHANGES, &[], seen.get());
-        report.tell(&metric::REPLAY_SECONDS, &[], replay.as_secs_f64());
-        report_raft(report, &group.parts().raft);
-        report_writer(report, &group);
-        report_databases(report, &group);
+        report.record(&metric::BUILD_INFO, &[group.parts().process.version, "transactor"], 1);
+        report.record(&metric::LEADER_CHANGES, &[], seen.get());
+        report.record(&metric::REPLAY_SECONDS, &[], replay.as_secs_f64());
+        record_raft(report, &group.parts().raft);
+        record_writer(report, &group);
+        record_databases(report, &group);
         if group.parts().engine.indexes() {
-            report.tell(&metric::NOVELTY_THRESHOLD, &[], index.threshold_bytes);
-            report.tell(&metric::NOVELTY_MAX, &[], index.max_bytes);
+            report.record(&metric::NOVELTY_THRESHOLD, &[], index.threshold_bytes);
+            report.record(&metric::NOVELTY_MAX, &[], index.max_bytes);
         }
-        tell_storage(report, &traffic::segments(), &traffic::requests());
-        tell_upkeep(report, &traffic::events(), &cache::sizes(), traffic::seconds(), traffic::retries());
-        tell_disk(report, data_dir.as_deref().unwrap_or(Path::new("")));
+        record_storage(report, &traffic::segments(), &traffic::requests());
+        record_caches(report, &traffic::events(), &cache::sizes(), traffic::seconds(), traffic::retries());
+        record_disk(report, data_dir.as_deref().unwrap_or(Path::new("")));
     });
     leaders
 }
@@ -65,50 +67,50 @@ pub(crate) async fn count_leaders(raft: RaftHandle, leaders: Arc<Counter>) {
     }
 }
 
-fn report_raft(report: &mut Report, raft: &RaftHandle) {
+fn record_raft(report: &mut Report, raft: &RaftHandle) {
     let status = raft.status();
     let status = status.borrow();
-    report.tell(&metric::HAS_LEADER, &[], u8::from(status.leader.is_some()));
-    report.tell(&metric::IS_LEADER, &[], u8::from(status.role == Role::Leader));
-    report.tell(&metric::TERM, &[], status.term);
-    report.tell(&metric::VOTERS, &[], status.members.values().filter(|(_, votes)| *votes).count());
+    report.record(&metric::HAS_LEADER, &[], u8::from(status.leader.is_some()));
+    report.record(&metric::IS_LEADER, &[], u8::from(status.role == Role::Leader));
+    report.record(&metric::TERM, &[], status.term);
+    report.record(&metric::VOTERS, &[], status.members.values().filter(|(_, votes)| *votes).count());
     let (committed, applied) = raft.progress();
-    report.tell(&metric::COMMITTED, &[], committed);
-    report.tell(&metric::APPLIED, &[], applied);
+    report.record(&metric::COMMITTED, &[], committed);
+    report.record(&metric::APPLIED, &[], applied);
     for (id, follower) in raft.followers() {
         let node = number_of(id).to_string();
-        report.tell(&metric::FOLLOWER_LAG, &[&node], follower.lag);
+        report.record(&metric::FOLLOWER_LAG, &[&node], follower.lag);
         if let Some(silence) = follower.silence {
-            report.tell(&metric::FOLLOWER_SILENCE, &[&node], silence.as_secs_f64());
+            report.record(&metric::FOLLOWER_SILENCE, &[&node], silence.as_secs_f64());
         }
     }
-    report.tell_durations(&metric::LOG_SYNC_SECONDS, &[], &DISK_TIMES.log_syncs);
-    report.tell_durations(&metric::SNAPSHOT_SECONDS, &[], &DISK_TIMES.snapshots);
+    report.record_durations(&metric::LOG_SYNC_SECONDS, &[], &DISK_TIMES.log_syncs);
+    report.record_durations(&metric::SNAPSHOT_SECONDS, &[], &DISK_TIMES.snapshots);
 }
 
-fn report_writer<E: Engine>(report: &mut Report, group: &GroupMember<E>) {
+fn record_writer<E: Engine>(report: &mut Report, group: &GroupMember<E>) {
     let (intake, jobs) = (&group.parts().intake, group.index_jobs());
     let done = intake.tally();
-    report.tell_durations(&metric::TRANSACTION_SECONDS, &[], &done.committed);
-    report.tell(&metric::TRANSACTION_DATOMS, &[], done.datoms.get());
-    report.tell(&metric::TRANSACTION_BYTES, &[], done.bytes.get());
-    report.tell(&metric::TRANSACTIONS_REFUSED, &[], done.refused.get());
-    report.tell(&metric::SLOWED_SECONDS, &[], done.slowed_us.get() as f64 / 1e6);
-    report.tell(&metric::QUEUED_BYTES, &[], intake.queued_bytes());
-    report.tell(&metric::NOVELTY, &[], group.committed().novelty_bytes());
-    report.tell_durations(&metric::INDEX_JOB_SECONDS, &[], &jobs.published);
-    report.tell(&metric::INDEX_JOBS_FAILED, &[], jobs.failed.get());
-    report.tell(&metric::INDEX_WRITTEN, &[], jobs.written_bytes.get());
-    report.tell(&metric::PEERS, &[], group.parts().subscribers.count());
+    report.record_durations(&metric::TRANSACTION_SECONDS, &[], &done.committed);
+    report.record(&metric::TRANSACTION_DATOMS, &[], done.datoms.get());
+    report.record(&metric::TRANSACTION_BYTES, &[], done.bytes.get());
+    report.record(&metric::TRANSACTIONS_REFUSED, &[], done.refused.get());
+    report.record(&metric::SLOWED_SECONDS, &[], done.slowed_us.get() as f64 / 1e6);
+    report.record(&metric::QUEUED_BYTES, &[], intake.queued_bytes());
+    report.record(&metric::NOVELTY, &[], group.committed().novelty_bytes());
+    report.record_durations(&metric::INDEX_JOB_SECONDS, &[], &jobs.published);
+    report.record(&metric::INDEX_JOBS_FAILED, &[], jobs.failed.get());
+    report.record(&metric::INDEX_WRITTEN, &[], jobs.written_bytes.get());
+    report.record(&metric::PEERS, &[], group.parts().subscribers.count());
 }
 
-fn report_databases<E: Engine>(report: &mut Report, group: &GroupMember<E>) {
+fn record_databases<E: Engine>(report: &mut Report, group: &GroupMember<E>) {
     let mut slots = group.committed().all();
-    report.tell(&metric::DATABASES, &[], slots.len());
+    report.record(&metric::DATABASES, &[], slots.len());
     slots.sort_by(|a, b| a.name.cmp(&b.name));
     for slot in slots.iter().take(DATABASES) {
         let tip = slot.tip();
-        report.tell(&metric::DATABASE_T, &[&slot.name], tip.t);
-        report.tell(&metric::INDEXED_T, &[&slot.name], tip.root.map_or(0, |root| root.covers_t));
+        report.record(&metric::DATABASE_T, &[&slot.name], tip.t);
+        report.record(&metric::INDEXED_T, &[&slot.name], tip.root.map_or(0, |root| root.covers_t));
     }
 }

@@ -41,18 +41,18 @@ impl<E: Engine> Watcher<E> {
         loop {
             if let Err(fault) = self.group.sound() {
                 ready.send_replace(false);
-                readiness.doomed(fault.message().to_owned()).await;
+                readiness.report_fatal(fault.message().to_owned()).await;
                 return std::future::pending().await;
             }
-            let lacks = self.lacks();
-            if lacks != known {
-                match &lacks {
+            let problem = self.problem();
+            if problem != known {
+                match &problem {
                     Some(why) => tracing::info!("not ready: {why}"),
                     None => tracing::info!(node = self.group.parts().raft.number(), "ready"),
                 }
-                known.clone_from(&lacks);
-                ready.send_replace(lacks.is_none());
-                readiness.lacks(PART, lacks).await;
+                known.clone_from(&problem);
+                ready.send_replace(problem.is_none());
+                readiness.report_problem(PART, problem).await;
                 readiness.set(State::Ready).await;
             }
             // Silence and lag change without an event.
@@ -61,7 +61,7 @@ impl<E: Engine> Watcher<E> {
     }
 
     /// Returns why this member is not ready, or `None` if it is.
-    fn lacks(&mut self) -> Option<String> {
+    fn problem(&mut self) -> Option<String> {
         if let Some(what) = self.waits.borrow().clone() {
             return Some(what);
         }

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use annals_transport::metrics::Durations;
+use annals_transport::telemetry::metrics::Durations;
 
 /// The durations of log syncs and snapshot writes in this process.
 #[derive(Default)]

@@ -62,7 +62,7 @@ impl SegmentSink for ProgressSink<'_> {
     }
 
     fn pace(&self) -> Pace {
-        Pace::new(annals_transport::runtime::give_way)
+        Pace::new(annals_transport::process::runtime::give_way)
     }
 }
 
