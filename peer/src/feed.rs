@@ -29,7 +29,7 @@ use reception::Reception;
 /// A transactor that says nothing for this long is taken for dead: heartbeats come twice a second.
 const SILENCE: Duration = Duration::from_secs(3);
 /// After all transactors have failed.
-const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2)).with_jitter();
 /// The most bytes of one feed message: a batch is 1 MiB, a large transaction travels alone.
 const MESSAGE_BYTES: usize = 64 << 20;
 /// While frames come, how old what the transactors know of this peer may become. Heartbeats do the rest.

@@ -18,7 +18,7 @@ use crate::Result;
 use crate::round_robin::RoundRobin;
 
 /// The backoff between rounds over all endpoints.
-const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1)).with_jitter();
 /// How long a call waits before it reports the reason. A leader election takes less time.
 const NOTIFY_DELAY: Duration = Duration::from_secs(3);
 

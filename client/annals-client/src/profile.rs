@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use annals_edn::{Code, Error};
 use annals_transport::Settings;
-use annals_transport::settings::Kind;
+use annals_transport::process::settings::Kind;
 use serde::{Deserialize, Serialize};
 
 use crate::Result;
@@ -76,7 +76,7 @@ impl Profile {
                 .with("field", "endpoints"));
         }
         for (key, path) in [("ca", &mut profile.ca), ("cert", &mut profile.cert), ("key", &mut profile.key)] {
-            settings.place_beside_file(key, path);
+            settings.resolve_path(key, path);
         }
         Ok(profile)
     }

@@ -28,7 +28,7 @@ pub const MAX_IN_FLIGHT: usize = 1024;
 /// The total size of the transactions in flight at which a stream is full.
 pub const MAX_BYTES_IN_FLIGHT: usize = 8 << 20;
 /// The backoff between calls that break without any response.
-const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1)).with_jitter();
 
 /// The options of a [`TransactStream`].
 #[derive(Clone, Copy, Debug)]

@@ -39,9 +39,9 @@ use std::time::Duration;
 
 use annals_client::{Client, Profile, Read, With};
 use annals_edn::{Code, Error, Kind};
-use annals_transport::outlet::LastLines;
 use annals_transport::process::ended;
-use annals_transport::runtime::need_threads;
+use annals_transport::process::runtime::need_threads;
+use annals_transport::telemetry::writer::LastLines;
 use annals_wire::v1;
 use tokio::runtime::Builder;
 
@@ -67,7 +67,8 @@ pub fn run(arguments: Arguments) -> Outcome {
     if serves {
         need_threads()?;
     }
-    let runtime = annals_transport::runtime::start(&mut Builder::new_multi_thread()).map_err(internal)?;
+    let runtime =
+        annals_transport::process::runtime::start(&mut Builder::new_multi_thread()).map_err(internal)?;
     let outcome = runtime.block_on(dispatch(arguments));
     // Do not wait for blocking tasks, such as an abandoned index job.
     runtime.shutdown_background();

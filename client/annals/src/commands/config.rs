@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use annals_client::Profile;
 use annals_edn::{Code, Error};
 use annals_transport::Settings;
-use annals_transport::settings::{Key, Kind, manual};
+use annals_transport::process::settings::{self, Key, Kind};
 
 use crate::args::{ConfigArguments, ConfigCommand, ConfigKind};
 use crate::commands::Outcome;
@@ -27,7 +27,7 @@ pub fn run(command: ConfigCommand) -> Outcome {
             check(kind, &settings)?;
             line(format_args!("{} is valid", kind.title()))?;
         }
-        ConfigCommand::Init { kind } => print(manual::sample(kind_of(kind)))?,
+        ConfigCommand::Init { kind } => print(settings::sample(kind_of(kind)))?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -58,11 +58,11 @@ pub fn guessed(file: Option<&Path>) -> Result<Kind, Error> {
     ];
     let file = file.map(Settings::file).transpose()?;
     let is_set = |key: &str| match &file {
-        Some(settings) => settings.said(key).map(|said| said.is_some()),
+        Some(settings) => settings.lookup(key).map(|said| said.is_some()),
         None => Ok(false),
     };
     for (key, kind) in OWN {
-        if is_set(key)? || std::env::var_os(manual::variable(key)).is_some() {
+        if is_set(key)? || std::env::var_os(settings::variable(key)).is_some() {
             return Ok(kind);
         }
     }
@@ -83,14 +83,14 @@ pub fn check(kind: Kind, settings: &Settings) -> Result<(), Error> {
 }
 
 fn print_warnings(kind: Kind, settings: &Settings) {
-    settings.doubts(kind).iter().for_each(|doubt| note(format_args!("warning: {doubt}")));
+    settings.warnings(kind).iter().for_each(|doubt| note(format_args!("warning: {doubt}")));
 }
 
 /// Every key as a line of TOML, with its source.
 fn shown(kind: Kind, settings: &Settings) -> Result<String, Error> {
     let (mut lines, times) = (Vec::new(), times(kind, settings));
-    for key in manual::keys(kind) {
-        lines.push(match settings.said(&key.path)? {
+    for key in settings::keys(kind) {
+        lines.push(match settings.lookup(&key.path)? {
             Some((value, origin)) => (format!("{} = {value}", key.path), origin.to_string()),
             None if key.is_required() => (format!("# {} =", key.path), "missing".to_owned()),
             None if key.default == "none" => (format!("# {} =", key.path), "not set".to_owned()),
@@ -124,9 +124,9 @@ fn explained(name: &str) -> Result<String, Error> {
     let mut text = String::new();
     let mut unknown = None;
     for kind in Kind::ALL {
-        let keys = manual::keys(kind);
+        let keys = settings::keys(kind);
         let Some(Key { path, default, meaning }) = keys.iter().find(|key| key.path == name) else {
-            let error = annals_transport::settings::unknown(kind, name);
+            let error = annals_transport::process::settings::unknown(kind, name);
             // Prefer the error of a kind that has a similar key.
             let is_near = error.hint_text().is_some_and(|hint| hint.starts_with("did you mean"));
             unknown = if is_near { Some(error) } else { unknown.or(Some(error)) };
@@ -135,7 +135,7 @@ fn explained(name: &str) -> Result<String, Error> {
         let _ = writeln!(text, "{path}, in {}", kind.title());
         let _ = writeln!(text, "    {meaning}");
         let _ = writeln!(text, "    default: {default}");
-        let _ = writeln!(text, "    environment variable: {}", manual::variable(path));
+        let _ = writeln!(text, "    environment variable: {}", settings::variable(path));
     }
     match unknown {
         Some(error) if text.is_empty() => Err(error),

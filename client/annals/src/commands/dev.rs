@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use annals_client::{Client, Profile};
 use annals_edn::{Code, Error};
-use annals_transport::Outlet;
+use annals_transport::NonBlockingWriter;
 use annals_transport::process::Signals;
 
 use crate::args::DevArguments;
@@ -114,7 +114,7 @@ async fn serve(
         let client = Client::new(&Profile::load(&layout.profile_file())?)?;
         sample::load(&client).await?;
     }
-    Outlet::stdout().send(announcement(layout, arguments, &profile, started).as_bytes());
+    NonBlockingWriter::stdout().send(announcement(layout, arguments, &profile, started).as_bytes());
     Err(running.failed().await.into())
 }
 

@@ -53,7 +53,7 @@ pub async fn run(arguments: &ProcessSettings) -> Outcome {
     let settings = Settings::of_process(kind, arguments.config.as_deref(), &arguments.set)?;
     let examined = ExaminedProcess::of(kind, &settings)?;
     let mut findings = vec![Finding::ok("configuration", format!("{} is valid", kind.title()))];
-    let doubts = settings.doubts(kind).into_iter();
+    let doubts = settings.warnings(kind).into_iter();
     findings
         .extend(doubts.map(|doubt| Finding::warning("environment", doubt, "rename or remove the variable")));
     findings.extend(host::check(&examined));

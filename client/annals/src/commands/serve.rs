@@ -6,8 +6,8 @@ use std::process::ExitCode;
 
 use annals_edn::Error;
 use annals_transport::process::Signals;
-use annals_transport::settings::Kind;
-use annals_transport::{Outlet, Settings};
+use annals_transport::process::settings::Kind;
+use annals_transport::{NonBlockingWriter, Settings};
 
 use super::dev::children::READY_PREFIX;
 use crate::args::{ProcessSettings, ServerArguments};
@@ -30,12 +30,12 @@ pub async fn peer_server(arguments: &ServerArguments) -> Outcome {
 /// Combines the file, the environment and the flags, and logs any warnings.
 fn settings(kind: Kind, arguments: &ProcessSettings) -> Result<Settings, Error> {
     let settings = Settings::of_process(kind, arguments.config.as_deref(), &arguments.set)?;
-    settings.doubts(kind).iter().for_each(|doubt| tracing::warn!("{doubt}"));
+    settings.warnings(kind).iter().for_each(|doubt| tracing::warn!("{doubt}"));
     Ok(settings)
 }
 
 fn announce_ready(address: SocketAddr) {
-    Outlet::stdout().send(format!("{READY_PREFIX}{address}\n").as_bytes());
+    NonBlockingWriter::stdout().send(format!("{READY_PREFIX}{address}\n").as_bytes());
 }
 
 /// Waits for a signal or, if `with_input` is set, for the end of standard input.

@@ -9,7 +9,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
-use annals_transport::{CancellationToken, Outlet};
+use annals_transport::{CancellationToken, NonBlockingWriter};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::sync::watch;
@@ -78,7 +78,7 @@ impl Children {
         }
         while let Some(Ok((member, status))) = watches.join_next().await {
             let (name, config) = (&member.name, member.config.display());
-            Outlet::stderr()
+            NonBlockingWriter::stderr()
                 .send(format!("{name} exited ({status}); its configuration file is {config}\n").as_bytes());
         }
         Error::new(Code::Unreachable, "all processes of the cluster have exited")

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 use annals_client::Profile;
 use annals_edn::{Code, Error};
-use annals_transport::identity::Role;
+use annals_transport::auth::identity::Role;
 use annals_transport::{Authority, Identity, TlsFiles};
 
 /// The cluster id of every development cluster.

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use annals_transport::TlsIdentity;
-use annals_transport::identity::Principal;
+use annals_transport::auth::identity::Principal;
 
 use super::examined::ExaminedProcess;
 use super::{Finding, human_duration};

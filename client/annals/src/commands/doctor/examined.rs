@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use annals_client::Profile;
 use annals_edn::Error;
-use annals_transport::settings::Kind;
+use annals_transport::process::settings::Kind;
 use annals_transport::{Settings, TlsFiles};
 
 /// The maximum round-trip time, unless the configuration implies another.
