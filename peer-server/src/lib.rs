@@ -10,18 +10,16 @@
 //! request means, [`stream`] from a producer to a client, [`cursor`] tokens and producers, [`forward`] to the writer,
 //! `clock` what the engine is lent, `metrics` what it tells in numbers.
 
-mod clock;
+pub mod api;
+mod compat;
 pub mod config;
-pub mod cursor;
 pub mod forward;
+pub mod grpc;
 mod metrics;
-pub mod plans;
-pub mod request;
 pub mod server;
-pub mod services;
-mod speculate;
-pub mod stream;
 
+#[doc(hidden)]
+pub use compat::{cursor, plans, request, services, stream};
 pub use config::Config;
 pub use server::{PeerServer, run, run_as};
 

@@ -7,7 +7,7 @@ use annals_transport::Metrics;
 use annals_transport::metrics::definitions as metric;
 use annals_transport::metrics::{DATABASES, Report, tell_storage, tell_upkeep};
 
-use crate::services::Shared;
+use crate::api::Shared;
 
 /// Adds the numbers of a peer server.
 pub(crate) fn add(metrics: &Metrics, shared: Arc<Shared>) {

@@ -14,13 +14,14 @@ use annals_transport::{
 use annals_wire::v1;
 
 use crate::Result;
+use crate::api::Shared;
+use crate::api::read::cursor::parked::Parked;
+use crate::api::read::plans::Plans;
+use crate::api::read::stream::Workers;
 use crate::config::{Config, Queries};
-use crate::cursor::parked::Parked;
 use crate::forward::Forward;
+use crate::grpc::routes;
 use crate::metrics;
-use crate::plans::Plans;
-use crate::services::{Shared, routes};
-use crate::stream::Workers;
 
 /// How long running results may take to end once the server drains.
 const DRAIN_LIMIT: Duration = Duration::from_secs(10);

@@ -19,8 +19,8 @@ use tokio_stream::{Stream, StreamExt};
 use tonic::Status;
 
 use crate::Result;
-use crate::cursor::token::Lead;
-use crate::cursor::{Producer, Sink};
+use crate::api::read::cursor::token::Lead;
+use crate::api::read::cursor::{Producer, Sink};
 
 /// The target size of a chunk when the client names none.
 pub const CHUNK_BYTES: usize = 256 << 10;

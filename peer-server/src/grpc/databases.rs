@@ -12,7 +12,7 @@ use annals_wire::v1::database_service_server::DatabaseService;
 use annals_wire::{Doubt, from_status, to_status, v1};
 use tonic::{Request, Response, Status};
 
-use super::Shared;
+use crate::api::Shared;
 
 /// How long a call waits when the client says nothing.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);

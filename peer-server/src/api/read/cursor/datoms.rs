@@ -15,7 +15,7 @@ use super::places::Texts;
 use super::token::{self, Lead};
 use super::{Page, Producer, Sink};
 use crate::Result;
-use crate::stream::Cancel;
+use crate::api::read::stream::Cancel;
 
 /// What is asked of an index.
 pub struct Ask {

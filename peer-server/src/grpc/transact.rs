@@ -10,7 +10,7 @@ use annals_wire::v1::transact_service_server::TransactService;
 use annals_wire::{to_status, v1};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::Shared;
+use crate::api::Shared;
 use crate::forward::Responses;
 
 /// How long a transaction may take when the client says nothing.

@@ -10,8 +10,8 @@ use super::datoms::header;
 use super::places::Texts;
 use super::{Producer, Sink, components};
 use crate::Result;
-use crate::request::one_of;
-use crate::stream::Cancel;
+use crate::api::read::request::one_of;
+use crate::api::read::stream::Cancel;
 
 /// Entities pulled in one go.
 const PULLED: usize = 256;

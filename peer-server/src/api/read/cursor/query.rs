@@ -24,9 +24,9 @@ use super::token::{self, Lead};
 use super::types::{self, Types};
 use super::{Page, Producer, Sink};
 use crate::Result;
-use crate::plans::Plans;
-use crate::request::{Argument as Resolved, Options, Resolver, one_of};
-use crate::stream::Cancel;
+use crate::api::read::plans::Plans;
+use crate::api::read::request::{Argument as Resolved, Options, Resolver, one_of};
+use crate::api::read::stream::Cancel;
 
 /// Rows whose entities are pulled in one go.
 const PULLED_ROWS: usize = 256;
@@ -51,7 +51,7 @@ struct Budget {
 
 impl Budget {
     fn context<'a>(&self, cancel: &'a Cancel) -> QueryCtx<'a> {
-        let timer = Some(crate::clock::timer(self.since));
+        let timer = Some(crate::api::read::clock::timer(self.since));
         QueryCtx { cancel: cancel.flag(), limits: self.limits, timer, reads: None }
     }
 }
@@ -156,7 +156,7 @@ impl Ask {
         let begun = Instant::now();
         let (prepared, known) = self.prepare()?;
         let preparing = if known { 0 } else { begun.elapsed().as_nanos() as u64 };
-        let timer = crate::clock::timer(self.budget.since);
+        let timer = crate::api::read::clock::timer(self.budget.since);
         let part = (&position(&self.window)?, self.window.limit.unwrap_or(u64::MAX));
         let explained = match analyze {
             false => prepared.explain(&self.arguments, Some(timer)),

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use annals_edn::{Edn, Error, Span};
 use annals_wire::place::in_field;
 
-use crate::services::QUERY_BYTES;
+use crate::api::read::QUERY_BYTES;
 
 /// No text of a request is longer.
 const STRIDE: u32 = QUERY_BYTES as u32;

@@ -18,9 +18,9 @@ use annals_wire::v1::transaction_data::Data;
 use annals_wire::value::requested;
 
 use crate::Result;
-use crate::services::Shared;
-use crate::speculate::{Speculation, speculate};
-use crate::stream::{CHUNK_BYTES, CHUNK_BYTES_MAX};
+use crate::api::Shared;
+use crate::api::read::speculate::{Speculation, speculate};
+use crate::api::read::stream::{CHUNK_BYTES, CHUNK_BYTES_MAX};
 
 /// How long a result may take when the client says nothing, and at most.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use annals_transport::metrics::Counter;
 
-use crate::stream::Events;
+use crate::api::read::stream::Events;
 
 /// Runs kept; each holds a worker.
 const RUNS: usize = 64;

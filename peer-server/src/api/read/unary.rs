@@ -12,12 +12,12 @@ use annals_wire::sizes::{checked, fitted, limit};
 use annals_wire::value::from_edn;
 use annals_wire::{Message, v1};
 
-use super::Shared;
 use crate::Result;
-use crate::cursor::places::Texts;
-use crate::cursor::query::entities as entities_of;
-use crate::request::{Resolver, deadline};
-use crate::stream::Cancel;
+use crate::api::Shared;
+use crate::api::read::cursor::places::Texts;
+use crate::api::read::cursor::query::entities as entities_of;
+use crate::api::read::request::{Resolver, deadline};
+use crate::api::read::stream::Cancel;
 
 /// What every answer says of its database.
 struct Basis {
@@ -26,14 +26,14 @@ struct Basis {
 }
 
 /// Pulls each entity of a request.
-pub(super) async fn pull(
+pub(crate) async fn pull(
     shared: &Shared,
     scope: Scope,
     request: v1::PullRequest,
 ) -> Result<v1::PullResponse> {
     let (database, timeout_ms) = (request.database.clone(), request.timeout_ms);
     let most = limit(request.answer_bytes);
-    let run = move |db: &Db, cancel: &Cancel| crate::cursor::query::pull(db, &request, cancel);
+    let run = move |db: &Db, cancel: &Cancel| crate::api::read::cursor::query::pull(db, &request, cancel);
     let (Basis { incarnation, basis_t }, values) =
         read((shared, scope), "pull", database, timeout_ms, run).await?;
     let answer = v1::PullResponse { incarnation, basis_t, values };
@@ -41,7 +41,7 @@ pub(super) async fn pull(
 }
 
 /// Shows each entity of a request.
-pub(super) async fn entities(
+pub(crate) async fn entities(
     shared: &Shared,
     scope: Scope,
     request: v1::EntityRequest,
@@ -71,7 +71,7 @@ fn key(text: &str) -> Result<Keyword> {
 }
 
 /// Counts datoms.
-pub(super) async fn db_stats(
+pub(crate) async fn db_stats(
     shared: &Shared,
     scope: Scope,
     request: v1::DbStatsRequest,
@@ -83,7 +83,7 @@ pub(super) async fn db_stats(
     let counted = read((shared, scope), "count", request.database, request.timeout_ms, run).await?;
     let (Basis { incarnation, basis_t }, (db, tally)) = counted;
     let attribute = |held: &annals_peer::db::database::AttributeTally| v1::AttributeStats {
-        ident: crate::cursor::datoms::ident(&db, held.a),
+        ident: crate::api::read::cursor::datoms::ident(&db, held.a),
         datoms: held.datoms,
         current: held.current,
         entities: held.entities,
@@ -131,12 +131,13 @@ where
 }
 
 /// Answers what the transactions of a speculation would do.
-pub(super) async fn speculate(
+pub(crate) async fn speculate(
     shared: &Shared,
     scope: Scope,
     request: v1::SpeculateRequest,
 ) -> Result<v1::SpeculateResponse> {
-    let mut resolver = Resolver::new(shared, scope, crate::request::deadline(request.timeout_ms), None);
+    let mut resolver =
+        Resolver::new(shared, scope, crate::api::read::request::deadline(request.timeout_ms), None);
     let (basis, speculation) = resolver.with(request.database.as_ref()).await?;
     let mut left = limit(request.answer_bytes);
     let fit = |report| {

@@ -9,7 +9,7 @@ use annals_wire::v1;
 
 use super::places::{Texts, placed};
 use crate::Result;
-use crate::request::one_of;
+use crate::api::read::request::one_of;
 
 /// The components of a request for datoms, given as text or as values.
 ///

@@ -9,7 +9,7 @@ use annals_wire::v1::admin_service_server::AdminService;
 use annals_wire::{to_status, v1};
 use tonic::{Request, Response, Status};
 
-use super::Shared;
+use crate::api::Shared;
 
 /// The service.
 pub(super) struct Admin(pub(super) Arc<Shared>);

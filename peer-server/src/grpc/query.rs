@@ -13,12 +13,12 @@ use annals_wire::{Message, to_status, v1};
 use tokio_stream::{Stream, StreamExt};
 use tonic::{Request, Response, Status};
 
-use super::Shared;
 use crate::Result;
-use crate::cursor::token::{Lead, Token, hash};
-use crate::cursor::{Page, components, datoms, index_pull, log};
-use crate::request::{Options, Resolver, point_of};
-use crate::stream::{Cancel, Delivery, Event, Events};
+use crate::api::Shared;
+use crate::api::read::cursor::token::{Lead, Token, hash};
+use crate::api::read::cursor::{Page, components, datoms, index_pull, log};
+use crate::api::read::request::{Options, Resolver, point_of};
+use crate::api::read::stream::{Cancel, Delivery, Event, Events};
 
 /// The service.
 pub(super) struct Queries(pub(super) Arc<Shared>);
@@ -157,7 +157,7 @@ impl Queries {
         let prepared = async {
             let course = Course::new(&request, scope)?;
             let mut resolver = course.resolver(&self.0);
-            let ask = crate::cursor::query::ask(
+            let ask = crate::api::read::cursor::query::ask(
                 &request,
                 &course.options,
                 course.window(),
@@ -187,8 +187,9 @@ impl Queries {
         let (db, ask, delivery) = prepared.await.map_err(|error: Error| to_status(&error))?;
         let cancel = Cancel::default();
         let flag = cancel.clone();
-        let start =
-            move || Ok(Box::new(datoms::Datoms::new(db, &ask, flag)?) as Box<dyn crate::cursor::Producer>);
+        let start = move || {
+            Ok(Box::new(datoms::Datoms::new(db, &ask, flag)?) as Box<dyn crate::api::read::cursor::Producer>)
+        };
         self.0.workers.run(cancel, delivery, start).await
     }
 
@@ -209,7 +210,7 @@ impl Queries {
         let flag = cancel.clone();
         let start = move || {
             let walked = index_pull::Walked::new(db, &request, window, flag)?;
-            Ok(Box::new(walked) as Box<dyn crate::cursor::Producer>)
+            Ok(Box::new(walked) as Box<dyn crate::api::read::cursor::Producer>)
         };
         self.0.workers.run(cancel, delivery, start).await
     }
@@ -228,7 +229,7 @@ impl Queries {
             Ok((log, course.delivery(&self.0, resolver.into_read())))
         };
         let (log, delivery) = prepared.await.map_err(|error: Error| to_status(&error))?;
-        let start = move || Ok(Box::new(log) as Box<dyn crate::cursor::Producer>);
+        let start = move || Ok(Box::new(log) as Box<dyn crate::api::read::cursor::Producer>);
         self.0.workers.run(Cancel::default(), delivery, start).await
     }
 
@@ -284,7 +285,8 @@ impl Queries {
         let mut resolver = course.resolver(&self.0);
         let known = (&self.0.plans, self.0.limits);
         let window = course.window();
-        let ask = crate::cursor::query::ask(&query, &course.options, window, &mut resolver, known).await?;
+        let ask = crate::api::read::cursor::query::ask(&query, &course.options, window, &mut resolver, known)
+            .await?;
         let (incarnation, basis_t) = ask.basis();
         let cancel = Cancel::default();
         let flag = cancel.clone();
@@ -428,7 +430,7 @@ impl QueryService for Queries {
         let scope = Scope::of(&request);
         let request = settled(request, |request| &mut request.answer_bytes);
         let request = timed(request, |request| &mut request.timeout_ms);
-        let answer = super::whole::pull(&self.0, scope, request).await;
+        let answer = crate::api::read::unary::pull(&self.0, scope, request).await;
         Ok(Response::new(answer.map_err(|error| to_status(&error))?))
     }
 
@@ -436,7 +438,7 @@ impl QueryService for Queries {
         let (scope, answer_bytes) = (Scope::of(&request), taken(&request));
         let v1::WithRequest { database, timeout_ms } = timed(request, |request| &mut request.timeout_ms);
         let request = v1::SpeculateRequest { database, timeout_ms, answer_bytes };
-        let answer = super::whole::speculate(&self.0, scope, request).await;
+        let answer = crate::api::read::unary::speculate(&self.0, scope, request).await;
         let answer = answer.map_err(|error| to_status(&error))?;
         let v1::SpeculateResponse { incarnation, basis_t, reports } = answer;
         Ok(Response::new(v1::WithResponse { incarnation, basis_t, reports }))
@@ -449,7 +451,7 @@ impl QueryService for Queries {
         let scope = Scope::of(&request);
         let request = settled(request, |request| &mut request.answer_bytes);
         let request = timed(request, |request| &mut request.timeout_ms);
-        let answer = super::whole::speculate(&self.0, scope, request).await;
+        let answer = crate::api::read::unary::speculate(&self.0, scope, request).await;
         Ok(Response::new(answer.map_err(|error| to_status(&error))?))
     }
 
@@ -487,7 +489,7 @@ impl QueryService for Queries {
         let scope = Scope::of(&request);
         let request = settled(request, |request| &mut request.answer_bytes);
         let request = timed(request, |request| &mut request.timeout_ms);
-        let answer = super::whole::entities(&self.0, scope, request).await;
+        let answer = crate::api::read::unary::entities(&self.0, scope, request).await;
         Ok(Response::new(answer.map_err(|error| to_status(&error))?))
     }
 
@@ -497,7 +499,7 @@ impl QueryService for Queries {
     ) -> Result<Response<v1::DbStatsResponse>, Status> {
         let scope = Scope::of(&request);
         let request = timed(request, |request| &mut request.timeout_ms);
-        let answer = super::whole::db_stats(&self.0, scope, request).await;
+        let answer = crate::api::read::unary::db_stats(&self.0, scope, request).await;
         Ok(Response::new(answer.map_err(|error| to_status(&error))?))
     }
 }
