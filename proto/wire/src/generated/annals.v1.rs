@@ -7196,6 +7196,10 @@ pub struct TransactRequest {
     /// larger report is truncated.
     #[prost(uint32, tag = "8")]
     pub answer_bytes: u32,
+    /// Set only by nodes that forward a transaction: the identity URIs of the original client, separated by spaces. A
+    /// request from any other client that sets it is rejected with ROLE_MISSING.
+    #[prost(bytes = "bytes", tag = "9")]
+    pub caller: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TransactResponse {

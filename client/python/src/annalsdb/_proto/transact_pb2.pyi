@@ -8,7 +8,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class TransactRequest(_message.Message):
-    __slots__ = ("database", "incarnation", "tx_id", "tx_data", "timeout_ms", "omit_datoms", "data", "answer_bytes")
+    __slots__ = ("database", "incarnation", "tx_id", "tx_data", "timeout_ms", "omit_datoms", "data", "answer_bytes", "caller")
     DATABASE_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     TX_ID_FIELD_NUMBER: _ClassVar[int]
@@ -17,6 +17,7 @@ class TransactRequest(_message.Message):
     OMIT_DATOMS_FIELD_NUMBER: _ClassVar[int]
     DATA_FIELD_NUMBER: _ClassVar[int]
     ANSWER_BYTES_FIELD_NUMBER: _ClassVar[int]
+    CALLER_FIELD_NUMBER: _ClassVar[int]
     database: str
     incarnation: bytes
     tx_id: bytes
@@ -25,7 +26,8 @@ class TransactRequest(_message.Message):
     omit_datoms: bool
     data: _common_pb2.TransactionData
     answer_bytes: int
-    def __init__(self, database: _Optional[str] = ..., incarnation: _Optional[bytes] = ..., tx_id: _Optional[bytes] = ..., tx_data: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., omit_datoms: _Optional[bool] = ..., data: _Optional[_Union[_common_pb2.TransactionData, _Mapping]] = ..., answer_bytes: _Optional[int] = ...) -> None: ...
+    caller: bytes
+    def __init__(self, database: _Optional[str] = ..., incarnation: _Optional[bytes] = ..., tx_id: _Optional[bytes] = ..., tx_data: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., omit_datoms: _Optional[bool] = ..., data: _Optional[_Union[_common_pb2.TransactionData, _Mapping]] = ..., answer_bytes: _Optional[int] = ..., caller: _Optional[bytes] = ...) -> None: ...
 
 class TransactResponse(_message.Message):
     __slots__ = ("report", "replayed")
