@@ -28,8 +28,8 @@ pub mod server;
 pub mod telemetry;
 pub mod tls;
 
-pub use auth::Scope;
 pub use auth::identity::{Identity, Principal, Role};
+pub use auth::{Caller, Scope};
 pub use client::connect::{ConnectOptions, connect};
 pub use client::segments::SegmentSource;
 pub use client::{Backoff, Connections, Transactions};

@@ -18,6 +18,7 @@
 use std::fmt;
 
 use annals_edn::{Code, Error};
+use bytes::Bytes;
 
 /// What the DNS names end in that are identities.
 const HOST_SUFFIX: &str = ".annals.internal";
@@ -170,6 +171,14 @@ impl Identity {
         of_uris.chain(hosts.iter().filter_map(|host| Self::parse_host(host)))
     }
 
+    /// This identity, listing no other database than `database`. `None` if it does not cover that one.
+    pub(super) fn narrowed_to(&self, database: &str) -> Option<Self> {
+        let Subject::LimitedClient(name, roles, databases) = &self.subject else { return Some(self.clone()) };
+        let database = databases.iter().find(|listed| *listed == database)?.clone();
+        let subject = Subject::LimitedClient(name.clone(), roles.clone(), vec![database]);
+        Some(Self { cluster: self.cluster.clone(), subject })
+    }
+
     /// The highest role it has.
     fn role(&self) -> Option<Role> {
         match &self.subject {
@@ -201,6 +210,11 @@ impl fmt::Display for Identity {
             Subject::Authority => f.write_str("ca"),
         }
     }
+}
+
+/// The URIs of `identities`, separated by spaces.
+pub(super) fn encode_identities(identities: &[Identity]) -> Bytes {
+    identities.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ").into()
 }
 
 fn list(roles: &[Role]) -> String {
@@ -239,24 +253,29 @@ pub struct Principal {
     role: Option<Role>,
     /// The highest role it has for all databases.
     role_everywhere: Option<Role>,
+    /// The identities as they are forwarded, encoded once per connection.
+    pub(super) encoded: Bytes,
 }
 
 impl Principal {
     /// From the names in a verified certificate; identities of clusters other than `cluster` are left out.
     #[must_use]
     pub fn new(cluster: &str, uris: &[String], hosts: &[String]) -> Self {
-        let identities: Vec<Identity> =
-            Identity::all(uris, hosts).filter(|identity| identity.cluster == cluster).collect();
+        let identities = Identity::all(uris, hosts).filter(|identity| identity.cluster == cluster);
+        let principal = Self::with_identities(identities.collect());
+        match uris.first().or(hosts.first()) {
+            Some(foreign) if principal.identities.is_empty() => Self { name: foreign.clone(), ..principal },
+            _ => principal,
+        }
+    }
+
+    pub(super) fn with_identities(identities: Vec<Identity>) -> Self {
         let role = identities.iter().filter_map(Identity::role).max();
         let unlimited = identities.iter().filter(|identity| identity.databases().is_empty());
         let role_everywhere = unlimited.filter_map(Identity::role).max();
-        let name = identities
-            .first()
-            .map(ToString::to_string)
-            .or_else(|| uris.first().cloned())
-            .or_else(|| hosts.first().cloned())
-            .unwrap_or_else(|| "a certificate without names".to_owned());
-        Self { name, identities, role, role_everywhere }
+        let name =
+            identities.first().map_or_else(|| "a certificate without names".to_owned(), ToString::to_string);
+        Self { name, encoded: encode_identities(&identities), identities, role, role_everywhere }
     }
 
     /// Whether it has a role, by itself or within a higher one, if only for some databases.

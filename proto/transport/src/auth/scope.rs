@@ -1,71 +1,101 @@
-//! Which databases a call may name.
+//! The databases that a request can access.
 //!
-//! Most certificates are for all databases, and their calls carry no scope. A caller with a role for some databases
-//! only passes the door with a [`Scope`], and the service it calls holds it to that: every name in a request is checked
-//! before it is looked up, so that a refusal does not tell what there is.
+//! An operation checks every database name in a request against the scope before it looks the name up, so that a
+//! rejection does not reveal which databases exist.
 
 use std::sync::Arc;
 
 use annals_edn::{Code, Error};
 
-use crate::auth::identity::{Principal, Role};
+use super::caller::{Caller, missing_caller};
+use super::identity::{Principal, Role};
 
-/// The databases that a call may name: all, or those for which its caller has the role that the call needs.
-#[derive(Clone, Debug, Default)]
-pub struct Scope(Option<(Arc<Principal>, Role)>);
+/// The databases that a request can access: all of them, or those for which its caller has the route's role.
+///
+/// The default value is [`Scope::all`], for programs written against earlier releases. A request never gets it by default.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Scope(Databases);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+enum Databases {
+    #[default]
+    All,
+    Granted(Arc<Principal>, Role),
+    /// The request has no caller.
+    None,
+}
 
 impl Scope {
-    pub(crate) fn limited(caller: Arc<Principal>, role: Role) -> Self {
-        Self(Some((caller, role)))
+    /// All databases.
+    #[must_use]
+    pub fn all() -> Self {
+        Self(Databases::All)
     }
 
-    /// The scope of a call.
+    pub(super) fn limited(principal: Arc<Principal>, role: Role) -> Self {
+        Self(Databases::Granted(principal, role))
+    }
+
+    /// The scope of a request's caller. It is empty if the request has none; [`Caller::of`] reports that as an error.
     #[must_use]
     pub fn of<T>(request: &tonic::Request<T>) -> Self {
-        request.extensions().get::<Self>().cloned().unwrap_or_default()
+        Caller::of(request).map_or(Self(Databases::None), |caller| caller.scope().clone())
     }
 
-    /// Whether the call may name `database`, and hear of it.
+    /// Whether the request can access `database`, or see it in a listing.
     #[must_use]
     pub fn includes(&self, database: &str) -> bool {
-        self.0.as_ref().is_none_or(|(caller, role)| caller.has_for(*role, database))
-    }
-
-    /// # Errors
-    /// [`Code::RoleMissing`] if the call may not name `database`.
-    pub fn check(&self, database: &str) -> Result<(), Error> {
         match &self.0 {
-            Some((caller, role)) if !caller.has_for(*role, database) => {
-                let message =
-                    format!("this call needs the role {} for the database {database:?}", role.as_str());
-                Err(refusal(caller, *role, message).with("database", database))
-            }
-            _ => Ok(()),
+            Databases::All => true,
+            Databases::Granted(principal, role) => principal.has_for(*role, database),
+            Databases::None => false,
         }
     }
 
-    /// What tells things that are kept for this caller from those kept for others under the same `key`.
+    /// Checks that the request can access `database`.
+    ///
+    /// # Errors
+    /// [`Code::RoleMissing`] if it cannot; [`Code::Unauthenticated`] if it has no caller.
+    pub fn check(&self, database: &str) -> Result<(), Error> {
+        match &self.0 {
+            Databases::Granted(principal, role) if !principal.has_for(*role, database) => {
+                let extent = format!(" for the database {database:?}");
+                Err(role_missing(principal, *role, &extent).with("database", database))
+            }
+            Databases::All | Databases::Granted(..) => Ok(()),
+            Databases::None => Err(missing_caller()),
+        }
+    }
+
+    /// Prefixes `key` with the name of a restricted caller. New code keys its caches by [`Caller`].
+    #[doc(hidden)]
     #[must_use]
     pub fn own(&self, key: &[u8]) -> Vec<u8> {
-        let caller = self.0.as_ref().map_or("", |(caller, _)| &caller.name);
-        // No name has the byte 0.
-        [caller.as_bytes(), &[0], key].concat()
+        let name = match &self.0 {
+            Databases::Granted(principal, _) => principal.name.as_str(),
+            Databases::All | Databases::None => "",
+        };
+        // A name never contains a zero byte.
+        [name.as_bytes(), &[0], key].concat()
     }
 }
 
-/// A refusal that says what the caller has in place of `role`.
-pub(crate) fn refusal(caller: &Principal, role: Role, needs: String) -> Error {
-    tracing::info!(principal = caller.name, role = role.as_str(), "call refused");
-    let has = caller.role().map_or("none", Role::as_str);
-    let databases: Vec<&str> = caller.databases(role).collect();
-    let extent = match databases.is_empty() {
+/// The error for a principal that lacks `role`. `extent` says for which databases the role is needed.
+pub(super) fn role_missing(principal: &Principal, role: Role, extent: &str) -> Error {
+    tracing::info!(principal = principal.name, role = role.as_str(), "request denied");
+    let actual = match principal.role() {
+        Some(actual) => format!("the role {}", actual.as_str()),
+        None => "no role in this cluster".to_owned(),
+    };
+    let databases: Vec<&str> = principal.databases(role).collect();
+    let actual_extent = match databases.is_empty() {
         true => String::new(),
         false => format!(" for {}", databases.join(", ")),
     };
-    let has_in_words =
-        if has == "none" { "no role in this cluster".to_owned() } else { format!("the role {has}") };
-    Error::new(Code::RoleMissing, format!("{needs}; {} has {has_in_words}{extent}", caller.name))
-        .hint("show a certificate with that role: `annals cert client NAME --role ROLE` makes one")
-        .with("role", role.as_str())
-        .with("has", has)
+    let (needed, name) = (role.as_str(), &principal.name);
+    let message = format!("this request needs the role {needed}{extent}; {name} has {actual}{actual_extent}");
+    Error::new(Code::RoleMissing, message)
+        .hint("use a certificate with that role; create one with `annals cert client NAME --role ROLE`")
+        .with("role", needed)
+        .with("has", principal.role().map_or("none", Role::as_str))
 }

@@ -6,7 +6,7 @@ use axum::Router;
 use axum::routing::get;
 use http::header::CONTENT_TYPE;
 
-use crate::auth::access::METRICS_PATH;
+use crate::auth::routes::METRICS_PATH;
 use crate::telemetry::metrics::Metrics;
 
 /// Returns the router for `/metrics`.

@@ -19,7 +19,7 @@ use tower::Service;
 
 use super::body::{CallBody, deadline_exceeded};
 use super::stalled_streams::StreamMonitor;
-use crate::auth::access;
+use crate::auth::routes::{self, Lifetime};
 use crate::server::health::{CallGuard, Readiness, State};
 
 const TIMEOUT_HEADER: &str = "grpc-timeout";
@@ -57,21 +57,20 @@ impl<S> Deadlines<S> {
         Self { inner, readiness, timeout_max }
     }
 
-    /// The call's deadline and guard; streams between nodes have neither.
+    /// The request's deadline and drain guard, as its route's lifetime requires.
     fn admit<B>(&self, request: &Request<B>) -> Result<(Option<Instant>, Option<CallGuard>), Error> {
-        let path = request.uri().path();
+        let lifetime = routes::find(request.uri().path()).map_or(Lifetime::Bounded, |route| route.lifetime);
         let requested = parse_timeout(request.headers())?;
-        if access::between_nodes(path) {
+        if lifetime == Lifetime::Unbounded {
             return Ok((requested.map(|timeout| Instant::now() + timeout), None));
         }
-        // Health checks and metrics stay available during shutdown.
-        let open = access::required(path) == access::Access::Open || path == access::METRICS_PATH;
-        if !open && self.readiness.state() == State::Draining {
+        let is_drained = lifetime == Lifetime::Bounded;
+        if is_drained && self.readiness.state() == State::Draining {
             return Err(Error::new(Code::Draining, "this process is shutting down")
                 .hint("retry on another endpoint, or on this one after it restarts"));
         }
         let timeout = requested.unwrap_or(self.timeout_max).min(self.timeout_max);
-        let guard = (!open).then(|| self.readiness.begin_call());
+        let guard = is_drained.then(|| self.readiness.begin_call());
         Ok((Some(Instant::now() + timeout), guard))
     }
 }

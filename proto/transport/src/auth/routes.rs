@@ -1,0 +1,183 @@
+//! The route table: the required role, scope rule, protocol and lifetime of every request path.
+//!
+//! A request for a path that is not listed here never reaches a service.
+
+use self::Access::{Needs, Open};
+use self::Lifetime::{Bounded, Monitoring, Unbounded};
+use self::ScopeRule::{Cluster, Databases};
+use super::identity::Role::{self, Admin, Node, Reader, Writer};
+
+/// The path of the Prometheus metrics.
+pub const METRICS_PATH: &str = "/metrics";
+
+/// The rules for one request path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Route {
+    /// The exact path, without a query string.
+    pub path: &'static str,
+    /// The role that the caller needs.
+    pub access: Access,
+    /// Whether that role must cover all databases.
+    pub scope: ScopeRule,
+    /// How requests and errors are encoded.
+    pub protocol: Protocol,
+    /// How long a request may run, and how a drain treats it.
+    pub lifetime: Lifetime,
+}
+
+/// What a route requires of its caller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// No credentials. The request has no [`Caller`](super::Caller).
+    Open,
+    /// A principal of this cluster with this role.
+    Needs(Role),
+}
+
+/// Whether a caller that is restricted to some databases may use a route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ScopeRule {
+    /// It may. The operation checks each database that it reads or lists against the caller's [`Scope`](super::Scope).
+    Databases,
+    /// It may not: the operation concerns the whole cluster.
+    Cluster,
+}
+
+/// The protocol of a route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Protocol {
+    /// gRPC over HTTP/2. Errors are gRPC statuses.
+    Grpc,
+    /// Plain HTTP of any version. Errors are HTTP statuses.
+    Http,
+}
+
+/// How long the requests of a route may run, and how a drain treats them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lifetime {
+    /// Limited by the server's maximum timeout. A drain rejects new requests and waits for running ones.
+    Bounded,
+    /// Limited by the server's maximum timeout, but served during a drain, so that the shutdown can be observed.
+    Monitoring,
+    /// Limited only by the client's own deadline. A drain neither rejects these requests nor waits for them.
+    Unbounded,
+}
+
+/// Every route of every Annals process.
+pub const ROUTES: &[Route] = &[
+    // Reads.
+    grpc("/annals.v1.QueryService/Query", Needs(Reader), Databases, Bounded),
+    grpc("/annals.v1.QueryService/Read", Needs(Reader), Databases, Bounded),
+    grpc("/annals.v1.QueryService/ReadChunk", Needs(Reader), Databases, Bounded),
+    grpc("/annals.v1.QueryService/Next", Needs(Reader), Databases, Bounded),
+    grpc("/annals.v1.QueryService/Explain", Needs(Reader), Databases, Bounded),
+    grpc("/annals.v1.QueryService/Pull", Needs(Reader), Databases, Bounded),
+    grpc("/annals.v1.QueryService/Speculate", Needs(Reader), Databases, Bounded),
+    grpc("/annals.v1.QueryService/With", Needs(Reader), Databases, Bounded),
+    grpc("/annals.v1.QueryService/Datoms", Needs(Reader), Databases, Bounded),
+    grpc("/annals.v1.QueryService/Log", Needs(Reader), Databases, Bounded),
+    grpc("/annals.v1.QueryService/IndexPull", Needs(Reader), Databases, Bounded),
+    grpc("/annals.v1.QueryService/Entity", Needs(Reader), Databases, Bounded),
+    grpc("/annals.v1.QueryService/DbStats", Needs(Reader), Databases, Bounded),
+    // Transactions.
+    grpc("/annals.v1.TransactService/Transact", Needs(Writer), Databases, Bounded),
+    grpc("/annals.v1.TransactService/TransactMany", Needs(Writer), Databases, Bounded),
+    grpc("/annals.v1.TransactService/TransactStream", Needs(Writer), Databases, Bounded),
+    grpc("/annals.v1.TransactService/TxStatus", Needs(Reader), Databases, Bounded),
+    // The catalog.
+    grpc("/annals.v1.DatabaseService/CreateDatabase", Needs(Admin), Databases, Bounded),
+    grpc("/annals.v1.DatabaseService/DeleteDatabase", Needs(Admin), Databases, Bounded),
+    grpc("/annals.v1.DatabaseService/ListDatabases", Needs(Reader), Databases, Bounded),
+    grpc("/annals.v1.DatabaseService/Basis", Needs(Reader), Databases, Bounded),
+    grpc("/annals.v1.DatabaseService/Sync", Needs(Reader), Databases, Bounded),
+    // Administration.
+    grpc("/annals.v1.AdminService/Status", Needs(Reader), Databases, Bounded),
+    grpc("/annals.v1.AdminService/Checkpoint", Needs(Admin), Databases, Bounded),
+    grpc("/annals.v1.AdminService/TransferLeader", Needs(Admin), Cluster, Bounded),
+    grpc("/annals.v1.AdminService/AddMember", Needs(Admin), Cluster, Bounded),
+    grpc("/annals.v1.AdminService/PromoteMember", Needs(Admin), Cluster, Bounded),
+    grpc("/annals.v1.AdminService/RemoveMember", Needs(Admin), Cluster, Bounded),
+    grpc("/annals.v1.AdminService/ReplaceMember", Needs(Admin), Cluster, Bounded),
+    grpc("/annals.v1.AdminService/RestoreDatabase", Needs(Admin), Cluster, Bounded),
+    grpc("/annals.v1.AdminService/CollectGarbage", Needs(Admin), Cluster, Bounded),
+    // Backups read segments and restores upload them. Segments are named by hash, not by database.
+    grpc("/annals.v1.SegmentService/Fetch", Needs(Admin), Cluster, Bounded),
+    grpc("/annals.v1.SegmentService/ReadTail", Needs(Admin), Cluster, Bounded),
+    grpc("/annals.v1.SegmentService/Keep", Needs(Admin), Cluster, Bounded),
+    // Between nodes.
+    grpc("/annals.v1.SegmentService/Hold", Needs(Node), Cluster, Unbounded),
+    grpc("/annals.v1.SegmentService/BuildIndex", Needs(Node), Cluster, Unbounded),
+    grpc("/annals.v1.SegmentService/RenewLeases", Needs(Node), Cluster, Unbounded),
+    grpc("/annals.v1.FeedService/Subscribe", Needs(Node), Cluster, Unbounded),
+    grpc("/annals.v1.RaftService/AppendEntries", Needs(Node), Cluster, Unbounded),
+    grpc("/annals.v1.RaftService/Vote", Needs(Node), Cluster, Unbounded),
+    grpc("/annals.v1.RaftService/InstallSnapshot", Needs(Node), Cluster, Unbounded),
+    grpc("/annals.v1.RaftService/HandOver", Needs(Node), Cluster, Unbounded),
+    grpc("/annals.v1.RaftService/ReadIndex", Needs(Node), Cluster, Unbounded),
+    grpc("/annals.v1.RaftService/Greet", Needs(Node), Cluster, Unbounded),
+    grpc("/annals.v1.RaftService/Admit", Needs(Node), Cluster, Unbounded),
+    // Health, metrics and reflection.
+    http("/health", Open, Cluster, Monitoring),
+    http("/livez", Open, Cluster, Monitoring),
+    http("/readyz", Open, Cluster, Monitoring),
+    http(METRICS_PATH, Needs(Reader), Cluster, Monitoring),
+    grpc("/grpc.health.v1.Health/Check", Open, Cluster, Monitoring),
+    grpc("/grpc.health.v1.Health/Watch", Open, Cluster, Monitoring),
+    grpc("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", Needs(Reader), Databases, Bounded),
+    grpc("/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", Needs(Reader), Databases, Bounded),
+];
+
+/// The route of `path`, if it is listed.
+#[must_use]
+pub fn find(path: &str) -> Option<&'static Route> {
+    ROUTES.iter().find(|route| route.path == path)
+}
+
+const fn grpc(path: &'static str, access: Access, scope: ScopeRule, lifetime: Lifetime) -> Route {
+    Route { path, access, scope, protocol: Protocol::Grpc, lifetime }
+}
+
+const fn http(path: &'static str, access: Access, scope: ScopeRule, lifetime: Lifetime) -> Route {
+    Route { path, access, scope, protocol: Protocol::Http, lifetime }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn paths(filter: impl Fn(&Route) -> bool) -> Vec<&'static str> {
+        let mut paths: Vec<&str> =
+            ROUTES.iter().filter(|route| filter(route)).map(|route| route.path).collect();
+        paths.sort_unstable();
+        paths
+    }
+
+    #[test]
+    fn every_method_has_exactly_one_row_and_every_row_a_method() {
+        let standard = [
+            "grpc.health.v1.Health/Check",
+            "grpc.health.v1.Health/Watch",
+            "grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
+            "grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
+        ];
+        let ours = annals_wire::method_names();
+        let methods = ours.iter().map(String::as_str).chain(standard);
+        let mut methods: Vec<String> = methods.map(|name| format!("/{name}")).collect();
+        methods.sort_unstable();
+        assert_eq!(paths(|route| route.protocol == Protocol::Grpc), methods);
+    }
+
+    #[test]
+    fn no_row_is_shadowed() {
+        for route in ROUTES {
+            assert_eq!(paths(|other| other.path == route.path), [route.path]);
+        }
+    }
+
+    #[test]
+    fn only_health_checks_are_open() {
+        let health =
+            ["/grpc.health.v1.Health/Check", "/grpc.health.v1.Health/Watch", "/health", "/livez", "/readyz"];
+        assert_eq!(paths(|route| route.access == Open), health);
+    }
+}
