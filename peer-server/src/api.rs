@@ -1,8 +1,20 @@
-//! The operations of a peer server.
+//! The operations of a peer server, independent of any protocol.
+//!
+//! Each operation is one method of [`Api`]. It takes the [`Caller`](annals_transport::Caller) and a `v1` request, and
+//! returns a `v1` response, a plain stream or an [`Error`](annals_edn::Error). A front end such as [`crate::grpc`] only
+//! converts; nothing here depends on tonic. The route table has already checked the caller's role, and each operation
+//! checks the databases that the request names against the caller's scope.
+//!
+//! Layout: [`read`] queries, pulls, indexes and the log; `write` transactions; `catalog` the list of databases;
+//! `admin` the server's status.
 
+mod admin;
+mod catalog;
 pub mod read;
+mod write;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use annals_peer::Peer;
 use annals_peer::query::QueryLimits;
@@ -13,28 +25,33 @@ use self::read::plans::Plans;
 use self::read::stream::Workers;
 use crate::forward::Forward;
 
-/// What every service works with.
-pub struct Shared {
-    /// the server's name
+/// The operations of a peer server, and the state that they share.
+pub struct Api {
+    /// The server's name.
     pub id: String,
-    /// where clients reach it
+    /// The address that clients connect to.
     pub endpoint: String,
-    /// the cluster it belongs to
+    /// The cluster that the server belongs to.
     pub cluster_id: String,
-    /// the databases
+    /// The databases.
     pub peer: Peer,
-    /// the way to the writer
+    /// The client that forwards writes to the transactors.
     pub forward: Forward,
-    /// what speculation calls stored functions with
+    /// Evaluates stored functions in speculative transactions.
     pub functions: Arc<annals_peer::query::Datalog>,
-    /// queries asked before
+    /// The cache of prepared queries.
     pub plans: Arc<Plans>,
-    /// what each query may take; its time is the request's
+    /// The resource limits of each query. The time limit comes from the request.
     pub limits: QueryLimits,
-    /// what runs results
+    /// The threads that produce results.
     pub workers: Workers,
-    /// results that are taken chunk by chunk
+    /// Cursors that are waiting for the request for their next chunk.
     pub parked: Parked,
-    /// cancelled when the server drains: streams of transactions end then
+    /// Cancelled when the server starts draining, which ends transaction streams.
     pub draining: CancellationToken,
+}
+
+/// The timeout of a request, or `default` if `timeout_ms` is 0.
+fn timeout_or(timeout_ms: u32, default: Duration) -> Duration {
+    if timeout_ms == 0 { default } else { Duration::from_millis(timeout_ms.into()) }
 }

@@ -1,17 +1,21 @@
-//! Passing calls on to the writer.
+//! The gRPC client that forwards writes to the transactors.
 //!
-//! A transaction goes to the transactor that leads, if known, else to any, which passes it on or names the leader. It
-//! is sent again, bytes unopened, while that is safe: it carries the client's id, so it is applied once however often
-//! it arrives.
+//! A request goes to the leader if it is known, and otherwise to any transactor, which forwards it or names the leader.
+//! It is retried unchanged for as long as that is safe: a transaction carries the client's id, so it is applied once
+//! however often it arrives. [`crate::api`] calls the methods in `unary` and `stream`, whose signatures have no gRPC
+//! types; `status` preserves the errors that they receive.
 
+pub(crate) mod status;
 mod stream;
+mod unary;
 
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
 use annals_peer::Peer;
-use annals_transport::{Backlog, Backoff, Channel, ConnectOptions, Connections, TlsIdentity, Transactions};
+use annals_transport::{Backoff, Channel, ConnectOptions, Connections, TlsIdentity, Transactions};
 use annals_wire::{from_status, is_broken, to_status, v1};
+use futures_util::stream::BoxStream;
 use tonic::{Request, Response, Status};
 
 use crate::Result;
@@ -20,28 +24,26 @@ use crate::Result;
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
 /// How long one transactor is waited for before the next is asked too, in each round. One that is cut off from the
 /// others cannot answer, and does not know it.
-const PATIENCE: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(3600));
+const ATTEMPT_TIMEOUT: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(3600));
 /// The most bytes of one answer: a report holds a transaction's datoms.
 pub(crate) const MESSAGE_BYTES: usize = 64 << 20;
 
-pub use stream::Responses;
+pub use stream::Commits;
+
+/// The responses to a stream of transactions, with errors as gRPC statuses.
+pub type Responses = BoxStream<'static, Result<v1::TransactStreamResponse, Status>>;
 
 /// The way to the transactors.
 pub struct Forward {
     peer: Peer,
     transactors: Connections,
-    pub(crate) backlog: Backlog,
 }
 
 impl Forward {
     /// To the transactors that `peer` knows.
     #[must_use]
     pub fn new(peer: Peer, identity: TlsIdentity) -> Forward {
-        Forward {
-            peer,
-            transactors: Connections::new(identity, ConnectOptions::node()),
-            backlog: Backlog::default(),
-        }
+        Forward { peer, transactors: Connections::new(identity, ConnectOptions::node()) }
     }
 
     /// Sends an idempotent call to the transactors, the leader first, until one answers or `deadline` passes.
@@ -66,20 +68,20 @@ impl Forward {
         message: &v1::TransactRequest,
         deadline: Instant,
     ) -> Result<v1::TransactResponse, Status> {
-        let way = |endpoint: &str| self.transactors.transactions(endpoint);
-        let transact = |way: Transactions, mut request: Request<v1::TransactRequest>| {
+        let connect = |endpoint: &str| self.transactors.transactions(endpoint);
+        let transact = |connection: Transactions, mut request: Request<v1::TransactRequest>| {
             let left = deadline.saturating_duration_since(Instant::now()).as_millis();
             request.get_mut().timeout_ms = u32::try_from(left).unwrap_or(u32::MAX).max(1);
-            async move { way.transact(request).await }
+            async move { connection.transact(request).await }
         };
-        self.call_over(message, deadline, way, transact).await
+        self.call_over(message, deadline, connect, transact).await
     }
 
     async fn call_over<Q, A, W, F, C>(
         &self,
         message: &Q,
         deadline: Instant,
-        way: impl Fn(&str) -> Result<W>,
+        connect: impl Fn(&str) -> Result<W>,
         call: C,
     ) -> Result<A, Status>
     where
@@ -94,10 +96,10 @@ impl Forward {
             );
             return Err(to_status(&error));
         }
-        let (mut backoff, mut patience) = (BACKOFF, PATIENCE);
+        let (mut backoff, mut attempt_timeout) = (BACKOFF, ATTEMPT_TIMEOUT);
         let mut last = to_status(&Error::new(Code::Unreachable, "no transactor answered"));
         loop {
-            let waits = patience.pause();
+            let timeout = attempt_timeout.pause();
             for endpoint in self.peer.with_leader() {
                 let left = deadline.saturating_duration_since(Instant::now());
                 if left.is_zero() {
@@ -105,10 +107,10 @@ impl Forward {
                 }
                 let mut request = Request::new(message.clone());
                 request.set_timeout(left);
-                let way = way(&endpoint).map_err(|error| to_status(&error))?;
-                match tokio::time::timeout(waits.min(left), call(way, request)).await {
+                let connection = connect(&endpoint).map_err(|error| to_status(&error))?;
+                match tokio::time::timeout(timeout.min(left), call(connection, request)).await {
                     Ok(Ok(answer)) => return Ok(answer.into_inner()),
-                    Ok(Err(status)) if self.may_go_elsewhere(&status) => last = status,
+                    Ok(Err(status)) if self.is_retryable(&status) => last = status,
                     Ok(Err(status)) => return Err(status),
                     Err(_) => last = to_status(&unanswered(&endpoint)),
                 }
@@ -120,7 +122,7 @@ impl Forward {
 
     /// True when another transactor, or the same one later, may answer. One whose disk has failed is not the only one
     /// where there are several.
-    fn may_go_elsewhere(&self, status: &Status) -> bool {
+    fn is_retryable(&self, status: &Status) -> bool {
         let error = from_status(status);
         let disk = matches!(error.code(), Code::Storage | Code::DiskFull);
         is_broken(status)

@@ -1,33 +1,61 @@
-//! One module a gRPC service.
+//! The gRPC front end, with one module per service.
+//!
+//! Each method takes the caller from the request, copies the call's deadline and the client's message size limit into
+//! the message, calls one method of [`Api`], and converts the result. No other logic belongs here.
 
 mod admin;
 mod databases;
 mod query;
-mod transact;
+pub(crate) mod transact;
 
 use std::sync::Arc;
 
-use annals_transport::Routes;
+use annals_transport::{Backlog, Caller, Routes};
 use annals_wire::v1::admin_service_server::AdminServiceServer;
 use annals_wire::v1::database_service_server::DatabaseServiceServer;
 use annals_wire::v1::query_service_server::QueryServiceServer;
 use annals_wire::v1::transact_service_server::TransactServiceServer;
+use tonic::{Request, Response, Status};
 
-use crate::api::Shared;
+use crate::Result;
+use crate::api::Api;
 use crate::api::read::QUERY_BYTES;
+use crate::forward::MESSAGE_BYTES;
+use crate::forward::status::status_of;
 
-/// The most bytes of a transaction request: a transaction of 4 MiB expanded is seldom more as text, an import may be.
+/// The maximum size of a transaction request. The text of a transaction that expands to 4 MiB is rarely larger than
+/// that, but an import's can be.
 const TRANSACT_BYTES: usize = 16 << 20;
 
-/// The services of a peer server.
+/// Implements all services.
+#[derive(Clone)]
+struct Service {
+    api: Arc<Api>,
+    /// The buffer space that all request streams share.
+    backlog: Backlog,
+}
+
+type Reply<T> = Result<Response<T>, Status>;
+
+/// The gRPC services of a peer server.
 #[must_use]
-pub fn routes(shared: Arc<Shared>) -> Routes {
-    let query =
-        QueryServiceServer::new(query::Queries(shared.clone())).max_decoding_message_size(QUERY_BYTES);
-    let transact = TransactServiceServer::new(transact::Transactions(shared.clone()))
+pub fn routes(api: Arc<Api>) -> Routes {
+    let service = Service { api, backlog: Backlog::default() };
+    let query = QueryServiceServer::new(service.clone()).max_decoding_message_size(QUERY_BYTES);
+    let transact = TransactServiceServer::new(service.clone())
         .max_decoding_message_size(TRANSACT_BYTES)
-        .max_encoding_message_size(crate::forward::MESSAGE_BYTES);
-    let databases = DatabaseServiceServer::new(databases::Databases(shared.clone()));
-    let admin = AdminServiceServer::new(admin::Admin(shared));
-    Routes::new(query).add_service(transact).add_service(databases).add_service(admin)
+        .max_encoding_message_size(MESSAGE_BYTES);
+    let databases = DatabaseServiceServer::new(service.clone());
+    Routes::new(query)
+        .add_service(transact)
+        .add_service(databases)
+        .add_service(AdminServiceServer::new(service))
+}
+
+fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {
+    Caller::of(request).map_err(status_of)
+}
+
+fn reply<T>(result: Result<T>) -> Reply<T> {
+    result.map(Response::new).map_err(status_of)
 }

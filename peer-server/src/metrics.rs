@@ -7,23 +7,23 @@ use annals_transport::Metrics;
 use annals_transport::metrics::definitions as metric;
 use annals_transport::metrics::{DATABASES, Report, tell_storage, tell_upkeep};
 
-use crate::api::Shared;
+use crate::api::Api;
 
 /// Adds the numbers of a peer server.
-pub(crate) fn add(metrics: &Metrics, shared: Arc<Shared>) {
+pub(crate) fn add(metrics: &Metrics, api: Arc<Api>) {
     metrics.add(move |report| {
         report.tell(&metric::BUILD_INFO, &[env!("CARGO_PKG_VERSION"), "peer-server"], 1);
-        tell_databases(report, &shared);
-        tell_results(report, &shared);
+        tell_databases(report, &api);
+        tell_results(report, &api);
         tell_storage(report, &traffic::segments(), &traffic::requests());
         tell_upkeep(report, &traffic::events(), &cache::sizes(), traffic::seconds(), traffic::retries());
     });
 }
 
-fn tell_databases(report: &mut Report, shared: &Shared) {
-    let follows = !shared.peer.group().borrow().source.is_empty();
+fn tell_databases(report: &mut Report, api: &Api) {
+    let follows = !api.peer.group().borrow().source.is_empty();
     report.tell(&metric::FOLLOWS, &[], u8::from(follows));
-    let databases = shared.peer.databases().all();
+    let databases = api.peer.databases().all();
     report.tell(&metric::DATABASES, &[], databases.len());
     for database in databases.iter().take(DATABASES) {
         report.tell(&metric::DATABASE_T, &[&database.name], database.basis());
@@ -31,8 +31,8 @@ fn tell_databases(report: &mut Report, shared: &Shared) {
     }
 }
 
-fn tell_results(report: &mut Report, shared: &Shared) {
-    let (workers, parked) = (&shared.workers, &shared.parked);
+fn tell_results(report: &mut Report, api: &Api) {
+    let (workers, parked) = (&api.workers, &api.parked);
     let done = workers.tally();
     report.tell_durations(&metric::QUERY_SECONDS, &[], &done.results);
     report.tell(&metric::QUERY_ROWS, &[], done.rows.get());

@@ -14,7 +14,7 @@ use annals_transport::{
 use annals_wire::v1;
 
 use crate::Result;
-use crate::api::Shared;
+use crate::api::Api;
 use crate::api::read::cursor::parked::Parked;
 use crate::api::read::plans::Plans;
 use crate::api::read::stream::Workers;
@@ -116,7 +116,7 @@ impl PeerServer {
         limits: QueryLimits,
         resources: Resources,
     ) -> Result<PeerServer> {
-        let shared = Arc::new(Shared {
+        let api = Arc::new(Api {
             id: names.id,
             endpoint: names.endpoint,
             cluster_id: names.cluster_id,
@@ -129,8 +129,8 @@ impl PeerServer {
             parked: Parked::default(),
             draining: server.readiness().draining(),
         });
-        metrics::add(&server.metrics(), shared.clone());
-        let handle = server.serve(routes(shared))?;
+        metrics::add(&server.metrics(), api.clone());
+        let handle = server.serve(routes(api))?;
         let tasks = Tasks::default();
         tasks.spawn("watch over certificates", identity.watch(CERTIFICATE_INTERVAL));
         tasks.spawn("report of readiness", report(peer.clone(), handle.readiness()));

@@ -1,89 +1,84 @@
-//! A stream of transactions, passed on: the client's messages to the writer, its answers back, nothing kept.
+//! Forwards a stream of transactions to the writer, and its responses back, without buffering either.
 //!
-//! A transactor accepts the stream by its response headers, having seen the start; until one has, what the client sends
-//! waits in its inlet, so another can be asked. Once accepted it stays there: when it breaks, the client, which has what is
-//! unanswered, opens another.
+//! A transactor accepts the stream by sending response headers after it has read the first message. Until then no
+//! further message is taken from the client, so another transactor can be tried. An accepted stream is never moved: if
+//! it breaks, the client opens a new one and resends its unacknowledged transactions.
 
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
-use annals_transport::{CancellationToken, Channel, Inlet, Scope};
+use annals_transport::{Caller, CancellationToken, Channel};
 use annals_wire::v1::transact_service_client::TransactServiceClient;
 use annals_wire::v1::transact_stream_request::Request as Message;
 use annals_wire::{from_status, to_status, v1};
 use futures_util::{FutureExt, Stream, StreamExt, future, stream};
 use tokio::sync::oneshot;
-use tonic::{Response, Status, Streaming};
+use tonic::{Request, Response, Status, Streaming};
 
+use super::status::error_of;
 use super::{Forward, MESSAGE_BYTES};
 use crate::Result;
 
-/// For the client's first message, and for one transactor to accept the stream.
-const GREETING: Duration = Duration::from_secs(5);
-/// For any transactor to accept it: an election takes a second or two.
-const OPENING: Duration = Duration::from_secs(20);
+/// How long one transactor may take to accept the stream.
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long all attempts together may take. An election takes a second or two.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(20);
 
-type Requests = Inlet<v1::TransactStreamRequest>;
-/// The answers of a stream.
-pub type Responses = Pin<Box<dyn Stream<Item = Result<v1::TransactStreamResponse, Status>> + Send>>;
+/// The responses to a stream of transactions, in order. An error is the last item.
+pub type Commits = Pin<Box<dyn Stream<Item = Result<v1::TransactStreamResponse>> + Send>>;
 
-/// The writer's answers, and where to hand it the client's further messages.
-type Accepted = (Streaming<v1::TransactStreamResponse>, oneshot::Sender<Requests>);
+/// The writer's responses, and the channel through which it is given the client's remaining messages.
+type Accepted<S> = (Streaming<v1::TransactStreamResponse>, oneshot::Sender<S>);
 
 impl Forward {
-    /// Passes a client's stream, if its database is in `scope`, to the writer until either ends it or `draining` says that no more may be read.
-    ///
-    /// # Errors
-    /// The writer's refusal of the stream; else the last reason why nobody took it.
-    pub async fn stream(
+    /// Forwards a stream until the client or the writer ends it. Once `draining` is cancelled, no more is read.
+    pub(crate) async fn commit_stream(
         &self,
-        scope: Scope,
-        requests: Streaming<v1::TransactStreamRequest>,
+        caller: &Caller,
+        first: v1::TransactStreamRequest,
+        rest: impl Stream<Item = Result<v1::TransactStreamRequest>> + Send + 'static,
         draining: CancellationToken,
-    ) -> Result<Responses, Status> {
-        let mut requests = Inlet::open(requests, &self.backlog);
-        let greeting = tokio::time::timeout(GREETING, requests.message()).await;
-        let late = |_| to_status(&Error::new(Code::DeadlineExceeded, "the stream did not open in time"));
-        let start = greeting.map_err(late)?.transpose()?.unwrap_or_default();
-        if let Some(Message::Start(start)) = &start.request {
-            scope.check(&start.database).map_err(|error| to_status(&error))?;
-        }
-        let fault = Arc::new(OnceLock::new());
-        let opened = self.call(&start, Instant::now() + OPENING, |channel, start| {
-            open(channel, start.into_inner(), Arc::clone(&fault), draining.clone())
+    ) -> Result<Commits> {
+        let database = match &first.request {
+            Some(Message::Start(start)) => start.database.as_str(),
+            _ => "",
+        };
+        let read_error = Arc::new(OnceLock::new());
+        let opened = self.call(&first, Instant::now() + OPEN_TIMEOUT, |channel, first| {
+            let first = caller.attach(Request::new(first.into_inner()), database);
+            open(channel, first, Arc::clone(&read_error), draining.clone())
         });
-        let (responses, hand_over) = opened.await?;
-        if hand_over.send(requests).is_err() {
-            return Err(to_status(&Error::new(Code::Unreachable, "the writer ended the stream at once")));
+        let (responses, hand_over) = opened.await.map_err(error_of)?;
+        if hand_over.send(rest).is_err() {
+            return Err(Error::new(Code::Unreachable, "the writer closed the stream immediately"));
         }
-        // What a broken connection says is told as an error of ours, so that the client knows it is not the writer's.
-        let told = responses.map(|response| response.map_err(|status| to_status(&from_status(&status))));
-        // A message that could not be read was never passed on, so its refusal comes behind all answers.
-        let unread = future::lazy(move |_| fault.get().map(|error| Err(to_status(error))));
-        Ok(Box::pin(told.chain(unread.into_stream().filter_map(future::ready))))
+        // A broken connection becomes an Annals error, so that the client can tell it from the writer's rejection.
+        let responses = responses.map(|response| response.map_err(|status| from_status(&status)));
+        // An unreadable message was never forwarded, so its error follows all responses.
+        let unread = future::lazy(move |_| read_error.get().cloned().map(Err));
+        Ok(Box::pin(responses.chain(unread.into_stream().filter_map(future::ready))))
     }
 }
 
 /// Offers the stream to one transactor.
-async fn open(
+async fn open<S: Stream<Item = Result<v1::TransactStreamRequest>> + Send + 'static>(
     channel: Channel,
-    start: v1::TransactStreamRequest,
-    fault: Arc<OnceLock<Error>>,
+    first: Request<v1::TransactStreamRequest>,
+    read_error: Arc<OnceLock<Error>>,
     draining: CancellationToken,
-) -> Result<Response<Accepted>, Status> {
-    let (hand_over, handed) = oneshot::channel::<Requests>();
+) -> Result<Response<Accepted<S>>, Status> {
+    let (hand_over, handed) = oneshot::channel::<S>();
     let rest = handed.into_stream().filter_map(|handed| future::ready(handed.ok())).flatten();
-    // Ends at the first message that cannot be read, and notes why.
-    let rest = rest.take_until(draining.cancelled_owned()).scan(fault, |fault, message| {
-        let readable = message.map_err(|status| fault.set(from_status(&status)));
-        future::ready(readable.ok())
+    // Ends at the first unreadable message, and records its error.
+    let rest = rest.take_until(draining.cancelled_owned()).scan(read_error, |read_error, message| {
+        future::ready(message.map_err(|error| read_error.set(error)).ok())
     });
-    let outbound = stream::iter([start]).chain(rest);
+    let outbound = first.map(|first| stream::iter([first]).chain(rest));
     let mut client = TransactServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES);
-    let accepted = tokio::time::timeout(GREETING, client.transact_stream(outbound)).await;
-    let silent =
-        |_| to_status(&Error::new(Code::Unreachable, "a transactor did not take the stream in time"));
-    Ok(accepted.map_err(silent)??.map(|responses| (responses, hand_over)))
+    let accepted = tokio::time::timeout(ACCEPT_TIMEOUT, client.transact_stream(outbound)).await;
+    let timed_out =
+        |_| to_status(&Error::new(Code::Unreachable, "a transactor did not accept the stream in time"));
+    Ok(accepted.map_err(timed_out)??.map(|responses| (responses, hand_over)))
 }

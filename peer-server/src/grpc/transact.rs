@@ -1,93 +1,74 @@
-//! Transactions, passed on to the writer with their bytes unopened.
+//! `annals.v1.TransactService`.
 
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use annals_transport::{Scope, timed, transactions};
+use annals_edn::{Code, Error};
+use annals_transport::{Backlog, BufferedRequests, timed, transactions};
 use annals_wire::sizes::settled;
-use annals_wire::v1::transact_service_client::TransactServiceClient;
 use annals_wire::v1::transact_service_server::TransactService;
-use annals_wire::{to_status, v1};
+use annals_wire::{from_status, to_status, v1};
+use futures_util::{Stream, StreamExt, TryStreamExt};
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::api::Shared;
+use super::{Reply, Service, caller, reply};
+use crate::Result;
 use crate::forward::Responses;
+use crate::forward::status::status_of;
 
-/// How long a transaction may take when the client says nothing.
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// The service.
-#[derive(Clone)]
-pub(super) struct Transactions(pub(super) Arc<Shared>);
-
-impl Transactions {
-    async fn pass_on(
-        &self,
-        scope: &Scope,
-        message: &v1::TransactRequest,
-    ) -> Result<v1::TransactResponse, Status> {
-        scope.check(&message.database).map_err(|error| to_status(&error))?;
-        let timeout = match message.timeout_ms {
-            0 => DEFAULT_TIMEOUT,
-            ms => Duration::from_millis(ms.into()),
-        };
-        self.0.forward.transact(message, Instant::now() + timeout).await
-    }
-}
+/// How long a client may take to send the first message of a stream.
+const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[tonic::async_trait]
-impl TransactService for Transactions {
+impl TransactService for Service {
     type TransactStreamStream = Responses;
     type TransactManyStream = transactions::Outcomes;
 
-    async fn transact(
-        &self,
-        request: Request<v1::TransactRequest>,
-    ) -> Result<Response<v1::TransactResponse>, Status> {
-        let scope = Scope::of(&request);
-        let request = settled(request, |message| &mut message.answer_bytes);
-        let message = timed(request, |message| &mut message.timeout_ms);
-        self.pass_on(&scope, &message).await.map(Response::new)
+    async fn transact(&self, request: Request<v1::TransactRequest>) -> Reply<v1::TransactResponse> {
+        let request = settled(request, |m| &mut m.answer_bytes);
+        reply(self.api.transact(&caller(&request)?, timed(request, |m| &mut m.timeout_ms)).await)
     }
 
     async fn transact_many(
         &self,
         request: Request<Streaming<v1::TransactManyRequest>>,
-    ) -> Result<Response<Self::TransactManyStream>, Status> {
-        let (scope, service) = (Scope::of(&request), self.clone());
-        let answers = transactions::outcomes(
-            request,
-            &self.0.forward.backlog,
-            self.0.draining.clone(),
-            move |message| {
-                let (scope, service) = (scope.clone(), service.clone());
-                async move { service.pass_on(&scope, &message).await }
-            },
-        );
-        Ok(Response::new(answers))
+    ) -> Reply<transactions::Outcomes> {
+        let (caller, api) = (caller(&request)?, self.api.clone());
+        let transact = move |message| {
+            let (caller, api) = (caller.clone(), api.clone());
+            async move { api.transact(&caller, message).await.map_err(status_of) }
+        };
+        Ok(Response::new(transactions::outcomes(request, &self.backlog, self.api.draining.clone(), transact)))
     }
 
-    async fn tx_status(
-        &self,
-        request: Request<v1::TxStatusRequest>,
-    ) -> Result<Response<v1::TxStatusResponse>, Status> {
-        Scope::of(&request).check(&request.get_ref().database).map_err(|error| to_status(&error))?;
-        let message = request.into_inner();
-        let answer = self
-            .0
-            .forward
-            .call(&message, Instant::now() + DEFAULT_TIMEOUT, |channel, request| async move {
-                TransactServiceClient::new(channel).tx_status(request).await
-            })
-            .await?;
-        Ok(Response::new(answer))
+    async fn tx_status(&self, request: Request<v1::TxStatusRequest>) -> Reply<v1::TxStatusResponse> {
+        reply(self.api.tx_status(&caller(&request)?, request.into_inner()).await)
     }
 
     async fn transact_stream(
         &self,
         request: Request<Streaming<v1::TransactStreamRequest>>,
-    ) -> Result<Response<Responses>, Status> {
-        let (scope, draining) = (Scope::of(&request), self.0.draining.clone());
-        self.0.forward.stream(scope, request.into_inner(), draining).await.map(Response::new)
+    ) -> Reply<Responses> {
+        let caller = caller(&request)?;
+        let (first, rest) = split_first(request.into_inner(), &self.backlog).await?;
+        let commits = self.api.transact_stream(&caller, first, rest).await;
+        reply(commits.map(|commits| commits.map_err(status_of).boxed()))
     }
+}
+
+/// Starts buffering a stream of transactions and waits for its first message.
+pub(crate) async fn split_first(
+    requests: Streaming<v1::TransactStreamRequest>,
+    backlog: &Backlog,
+) -> Result<(v1::TransactStreamRequest, impl Stream<Item = Result<v1::TransactStreamRequest>> + use<>), Status>
+{
+    let mut requests = BufferedRequests::open(requests, backlog);
+    let first = tokio::time::timeout(FIRST_MESSAGE_TIMEOUT, requests.message()).await;
+    let timed_out = |_| {
+        to_status(&Error::new(
+            Code::DeadlineExceeded,
+            "timed out waiting for the first message of the stream",
+        ))
+    };
+    let first = first.map_err(timed_out)?.transpose()?.unwrap_or_default();
+    Ok((first, requests.map_err(|status| from_status(&status))))
 }

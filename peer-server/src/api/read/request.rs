@@ -7,7 +7,7 @@ use annals_edn::{Code, Edn, Error, Keyword, Node, read_one};
 use annals_peer::Database;
 use annals_peer::databases::incarnation_of;
 use annals_peer::db::{Db, EntityId, Incarnation, Partition, Point, T};
-use annals_transport::Scope;
+use annals_transport::{Caller, Scope};
 use annals_wire::error::AS_OF;
 use annals_wire::place::in_field;
 use annals_wire::v1;
@@ -18,7 +18,7 @@ use annals_wire::v1::transaction_data::Data;
 use annals_wire::value::requested;
 
 use crate::Result;
-use crate::api::Shared;
+use crate::api::Api;
 use crate::api::read::speculate::{Speculation, speculate};
 use crate::api::read::stream::{CHUNK_BYTES, CHUNK_BYTES_MAX};
 
@@ -110,7 +110,7 @@ fn timeout(timeout_ms: u32) -> Duration {
 
 /// Finds database values. With a token, each is the one that the result began with, at its basis then.
 pub struct Resolver<'a> {
-    shared: &'a Shared,
+    api: &'a Api,
     /// the databases that the caller may name
     scope: Scope,
     deadline: Instant,
@@ -122,17 +122,17 @@ pub struct Resolver<'a> {
 }
 
 impl<'a> Resolver<'a> {
-    /// Resolves for one request within the scope of its call; `fixed` are the databases of its token.
+    /// Creates the resolver of one request. `fixed` lists the databases in the request's resume token.
     #[must_use]
-    pub fn new(
-        shared: &'a Shared,
-        scope: Scope,
+    pub fn for_caller(
+        api: &'a Api,
+        caller: &Caller,
         deadline: Instant,
         fixed: Option<Vec<(Incarnation, T)>>,
     ) -> Resolver<'a> {
         Resolver {
-            shared,
-            scope,
+            api,
+            scope: caller.scope().clone(),
             deadline,
             fixed: fixed.map(IntoIterator::into_iter),
             read: Vec::new(),
@@ -158,12 +158,13 @@ impl<'a> Resolver<'a> {
     /// # Errors
     /// `DB_NOT_FOUND`, `BASIS_NOT_REACHED`, `BASIS_COLLECTED`, `INVALID_ARGUMENT`, `CURSOR_EXPIRED`; of speculation.
     pub async fn database(&mut self, wanted: Option<&v1::DatabaseValue>) -> Result<Db> {
-        let wanted = wanted.cloned().unwrap_or_default();
-        let (database, db) = self.committed(&wanted).await?;
-        let transactions = transactions(&wanted)?;
+        let unnamed = v1::DatabaseValue::default();
+        let wanted = wanted.unwrap_or(&unnamed);
+        let (database, db) = self.committed(wanted).await?;
+        let transactions = transactions(wanted)?;
         let db = match transactions.is_empty() {
             true => db,
-            false => self.speculation(db, transactions, &wanted).await?.db,
+            false => self.speculation(db, transactions, wanted).await?.db,
         };
         let db = self.viewed(&database, db, wanted.view.as_ref()).await?;
         self.filtered(db, &wanted.filters)
@@ -174,13 +175,14 @@ impl<'a> Resolver<'a> {
     /// # Errors
     /// As [`Resolver::database`]; `INVALID_VIEW` for a view of the past, which no transaction is about.
     pub async fn with(&mut self, wanted: Option<&v1::DatabaseValue>) -> Result<(T, Speculation)> {
-        let wanted = wanted.cloned().unwrap_or_default();
+        let unnamed = v1::DatabaseValue::default();
+        let wanted = wanted.unwrap_or(&unnamed);
         if wanted.view.as_ref().is_some_and(|view| view.history) {
             return Err(Error::new(Code::InvalidView, "a history takes no transaction"));
         }
-        let (_, db) = self.committed(&wanted).await?;
+        let (_, db) = self.committed(wanted).await?;
         let basis = db.basis();
-        Ok((basis, self.speculation(db, transactions(&wanted)?, &wanted).await?))
+        Ok((basis, self.speculation(db, transactions(wanted)?, wanted).await?))
     }
 
     async fn speculation(
@@ -193,7 +195,7 @@ impl<'a> Resolver<'a> {
         let now = wanted.with_instant_ms;
         let name = if wanted.speculated.is_empty() { "with" } else { "speculated" };
         let field = format!("{}.{name}", self.within);
-        let (functions, limits) = (self.shared.functions.clone(), self.shared.peer.limits());
+        let (functions, limits) = (self.api.functions.clone(), self.api.peer.limits());
         let run = tokio::task::spawn_blocking(move || {
             speculate(&db, &transactions, now, limits, &functions, &field)
         });
@@ -274,7 +276,7 @@ impl<'a> Resolver<'a> {
 
     /// The database that has the name of `wanted`, as surely as its read level asks.
     async fn named(&self, wanted: &v1::DatabaseValue) -> Result<Arc<Database>> {
-        let (peer, name) = (&self.shared.peer, wanted.name.as_str());
+        let (peer, name) = (&self.api.peer, wanted.name.as_str());
         match level_of(wanted).filter(|_| self.fixed.is_none()) {
             Some(Level::Linearizable(_)) => peer.synced(name, self.wait()).await,
             Some(Level::MaxStalenessMs(ms)) => {
@@ -287,7 +289,7 @@ impl<'a> Resolver<'a> {
     /// The same by what is known here. A peer that lags would deny what the group has, or take it for what had the name
     /// before: then it catches up first.
     async fn known(&self, wanted: &v1::DatabaseValue) -> Result<Arc<Database>> {
-        let peer = &self.shared.peer;
+        let peer = &self.api.peer;
         let here = peer.database(&wanted.name);
         let is_meant = |database: &Arc<Database>| {
             !is_another(&wanted.incarnation, database) && !is_another(&wanted.seen_incarnation, database)

@@ -12,11 +12,10 @@ use std::time::{Duration, Instant};
 use annals_edn::{Code, Error};
 use annals_transport::metrics::{Counter, Durations};
 use annals_wire::sizes::checked;
-use annals_wire::{to_status, v1};
+use annals_wire::v1;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt};
-use tonic::Status;
 
 use crate::Result;
 use crate::api::read::cursor::token::Lead;
@@ -54,7 +53,7 @@ pub enum Event {
 }
 
 /// A result's stream.
-pub type Events = Pin<Box<dyn Stream<Item = Result<Event, Status>> + Send>>;
+pub type Events = Pin<Box<dyn Stream<Item = Result<Event>> + Send>>;
 
 /// Set when nobody wants the result any more: dropped by the client, or out of time.
 #[derive(Clone, Default)]
@@ -80,7 +79,7 @@ impl Cancel {
 }
 
 /// Cancels when dropped: held by the stream, which goes when the client does.
-struct CancelOnDrop(Cancel);
+pub(super) struct CancelOnDrop(pub(super) Cancel);
 
 impl Drop for CancelOnDrop {
     fn drop(&mut self) {
@@ -155,12 +154,12 @@ impl Workers {
     ///
     /// # Errors
     /// What the producer fails with before its first chunk; `OVERLOADED` when no worker is free in time.
-    pub async fn run<S>(&self, cancel: Cancel, delivery: Delivery, start: S) -> Result<Events, Status>
+    pub async fn stream<S>(&self, cancel: Cancel, delivery: Delivery, start: S) -> Result<Events>
     where
         S: FnOnce() -> Result<Box<dyn Producer>> + Send + 'static,
     {
         let guard = CancelOnDrop(cancel.clone());
-        let permit = self.permit(delivery.deadline).await.map_err(|error| to_status(&error))?;
+        let permit = self.permit(delivery.deadline).await?;
         let (first, ready) = oneshot::channel();
         let deadline = delivery.deadline;
         let tally = self.tally.clone();
@@ -168,11 +167,10 @@ impl Workers {
             let _held = permit;
             work(start, delivery, &cancel, first, &tally);
         });
-        let left = patience(deadline);
-        let first = tokio::time::timeout(left, ready).await.map_err(|_| to_status(&out_of_time()))?;
-        let first = first
-            .map_err(|_| to_status(&Error::new(Code::Internal, "the worker ended without an answer")))?;
-        let First { events, rest } = first.map_err(|error| to_status(&error))?;
+        let left = worker_timeout(deadline);
+        let first = tokio::time::timeout(left, ready).await.map_err(|_| out_of_time())?;
+        let first = first.map_err(|_| Error::new(Code::Internal, "the worker ended without an answer"))?;
+        let First { events, rest } = first?;
         let head = tokio_stream::iter(events.into_iter().map(Ok));
         Ok(match rest {
             None => Box::pin(head),
@@ -198,7 +196,7 @@ impl Workers {
             let _held = permit;
             work()
         });
-        tokio::time::timeout(patience(deadline), run)
+        tokio::time::timeout(worker_timeout(deadline), run)
             .await
             .map_err(|_| out_of_time())?
             .map_err(|_| Error::new(Code::Internal, "the worker ended without an answer"))?
@@ -216,11 +214,11 @@ impl Workers {
 /// What a worker says first: the events so far, and where more come from.
 struct First {
     events: Vec<Event>,
-    rest: Option<mpsc::Receiver<Result<Event, Status>>>,
+    rest: Option<mpsc::Receiver<Result<Event>>>,
 }
 
 /// How long to wait for a worker: a little longer than it has, as it can say what it was at when time ran out.
-fn patience(deadline: Instant) -> Duration {
+fn worker_timeout(deadline: Instant) -> Duration {
     deadline.saturating_duration_since(Instant::now()) + GRACE
 }
 
@@ -255,29 +253,29 @@ fn work<S>(
         ..producer.header()
     };
     let basis_t = header.basis_t;
-    let way = EventChannel::Opening(first, vec![Event::Header(header)]);
+    let channel = EventChannel::Opening(first, vec![Event::Header(header)]);
     let passed = delivery.lead.clone().map(|lead| Mark { rows: delivery.rows_before, lead });
-    let mut outlet = Outlet { delivery, cancel, rows: 0, passed, ahead: VecDeque::new(), way };
-    let ended = producer.run(&mut outlet).map(|stats| v1::ResultTrailer {
-        row_count: outlet.delivery.rows_before + outlet.rows,
+    let mut sender = ChunkSender { delivery, cancel, rows: 0, passed, ahead: VecDeque::new(), channel };
+    let ended = producer.run(&mut sender).map(|stats| v1::ResultTrailer {
+        row_count: sender.delivery.rows_before + sender.rows,
         elapsed_us: begun.elapsed().as_micros() as u64,
         basis_t,
         stats,
     });
-    tally.rows.add(outlet.rows);
+    tally.rows.add(sender.rows);
     tally.results.add(begun.elapsed());
-    outlet.end(ended);
+    sender.end(ended);
 }
 
 /// The client's end as a worker sees it.
-struct Outlet<'a> {
+struct ChunkSender<'a> {
     delivery: Delivery,
     cancel: &'a Cancel,
     rows: u64,
     /// the last mark that the rows sent have reached
     passed: Option<Mark>,
     ahead: VecDeque<Mark>,
-    way: EventChannel,
+    channel: EventChannel,
 }
 
 /// A place behind so many rows of the result, and how a run can begin there.
@@ -296,11 +294,11 @@ impl Mark {
 /// How events reach the client: gathered for the first answer, or queued behind it.
 enum EventChannel {
     Opening(oneshot::Sender<Result<First>>, Vec<Event>),
-    Queue(mpsc::Sender<Result<Event, Status>>),
+    Queue(mpsc::Sender<Result<Event>>),
     Gone,
 }
 
-impl Sink for Outlet<'_> {
+impl Sink for ChunkSender<'_> {
     fn chunk_bytes(&self) -> usize {
         self.delivery.chunk_bytes
     }
@@ -324,7 +322,7 @@ impl Sink for Outlet<'_> {
             let (row, limit) = (chunk.rows_sent, self.delivery.answer_bytes.saturating_sub(ENVELOPE_BYTES));
             chunk = checked(chunk, limit, TOO_LARGE).map_err(|error| error.with("row", row))?;
         }
-        match &mut self.way {
+        match &mut self.channel {
             EventChannel::Opening(_, events) => {
                 events.push(Event::Chunk(chunk));
                 if more {
@@ -334,7 +332,7 @@ impl Sink for Outlet<'_> {
             EventChannel::Queue(sender) => send(sender, Ok(Event::Chunk(chunk)))?,
             EventChannel::Gone => {}
         }
-        Ok(!matches!(self.way, EventChannel::Gone) && !self.cancel.is_set())
+        Ok(!matches!(self.channel, EventChannel::Gone) && !self.cancel.is_set())
     }
 
     fn mark(&mut self, ahead: u64, lead: Lead) {
@@ -346,19 +344,20 @@ impl Sink for Outlet<'_> {
     }
 }
 
-impl Outlet<'_> {
+impl ChunkSender<'_> {
     /// Answers with what is there and goes on behind it.
     fn open_queue(&mut self) {
-        if let EventChannel::Opening(first, events) = std::mem::replace(&mut self.way, EventChannel::Gone) {
+        if let EventChannel::Opening(first, events) = std::mem::replace(&mut self.channel, EventChannel::Gone)
+        {
             let (sender, rest) = mpsc::channel(QUEUED);
             if first.send(Ok(First { events, rest: Some(rest) })).is_ok() {
-                self.way = EventChannel::Queue(sender);
+                self.channel = EventChannel::Queue(sender);
             }
         }
     }
 
     fn end(self, ended: Result<v1::ResultTrailer>) {
-        match (self.way, ended) {
+        match (self.channel, ended) {
             (EventChannel::Opening(first, mut events), Ok(trailer)) => {
                 events.push(Event::Trailer(trailer));
                 let _ = first.send(Ok(First { events, rest: None }));
@@ -367,7 +366,7 @@ impl Outlet<'_> {
                 let _ = first.send(Err(error));
             }
             (EventChannel::Queue(sender), ended) => {
-                let event = ended.map(Event::Trailer).map_err(|error| to_status(&error));
+                let event = ended.map(Event::Trailer);
                 let _ = send(&sender, event);
             }
             (EventChannel::Gone, _) => {}
@@ -376,7 +375,7 @@ impl Outlet<'_> {
 }
 
 /// Queues an event at the client's pace.
-fn send(sender: &mpsc::Sender<Result<Event, Status>>, event: Result<Event, Status>) -> Result<()> {
+fn send(sender: &mpsc::Sender<Result<Event>>, event: Result<Event>) -> Result<()> {
     let waited = tokio::runtime::Handle::current()
         .block_on(async { tokio::time::timeout(STALL_TIMEOUT, sender.reserve()).await });
     match waited {

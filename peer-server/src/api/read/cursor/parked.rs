@@ -1,85 +1,107 @@
-//! Runs that wait for the next `Next`.
+//! Cursors that are waiting for the request for their next chunk.
 //!
-//! A peer that has answered one chunk of a result keeps the run that made it, so that the chunk behind it is there
-//! already. Whatever is kept may be dropped at any time: a token says all that is needed to begin again, here or at
-//! another peer.
+//! After returning one chunk of a result, the server keeps the running cursor, so that the next chunk is ready when it
+//! is requested. Only the caller that parked a cursor can resume it. A cursor may be dropped at any time, because its
+//! token holds everything that is needed to run the read again on any peer server.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use annals_transport::Caller;
 use annals_transport::metrics::Counter;
+use bytes::Bytes;
 
 use crate::api::read::stream::Events;
 
-/// Runs kept; each holds a worker.
-const RUNS: usize = 64;
-/// How long a run is kept: less than its worker waits for somebody to take the next chunk.
+/// The maximum number of parked cursors. Each occupies a worker.
+const MAX_CURSORS: usize = 64;
+/// How long a cursor stays parked. This is shorter than its worker's stall timeout.
 const LIFETIME: Duration = Duration::from_secs(20);
 
-/// Runs by the token behind the last chunk that was taken of them.
+/// Parked cursors, keyed by their caller and the token of the last chunk that was returned.
 #[derive(Default)]
 pub struct Parked {
-    runs: Mutex<VecDeque<Run>>,
-    /// Runs that were gone on with.
+    cursors: Mutex<VecDeque<Cursor>>,
+    /// The number of cursors that were resumed.
     pub taken: Counter,
 }
 
-struct Run {
-    token: Vec<u8>,
+struct Cursor {
+    caller: Caller,
+    token: Bytes,
     since: Instant,
     events: Events,
 }
 
 impl Parked {
-    /// Keeps what follows `token`. The run that has been here longest goes if there are too many.
-    pub fn put(&self, token: Vec<u8>, events: Events) {
-        let mut runs = self.runs.lock().expect("no holder panics");
-        forget_old(&mut runs);
-        if runs.len() == RUNS {
-            runs.pop_front();
+    /// Parks the events that follow `token`. If the cache is full, the oldest cursor is dropped.
+    pub fn park(&self, caller: &Caller, token: Bytes, events: Events) {
+        let mut cursors = self.cursors.lock().expect("no holder panics");
+        expire(&mut cursors);
+        if cursors.len() == MAX_CURSORS {
+            cursors.pop_front();
         }
-        runs.push_back(Run { token, since: Instant::now(), events });
+        cursors.push_back(Cursor { caller: caller.clone(), token, since: Instant::now(), events });
     }
 
-    /// What follows `token`, if it is still here.
-    pub fn take(&self, token: &[u8]) -> Option<Events> {
-        let mut runs = self.runs.lock().expect("no holder panics");
-        forget_old(&mut runs);
-        let at = runs.iter().position(|run| run.token == token)?;
+    /// Removes and returns the events that `caller` parked under `token`, if they are still cached.
+    pub fn resume(&self, caller: &Caller, token: &[u8]) -> Option<Events> {
+        let mut cursors = self.cursors.lock().expect("no holder panics");
+        expire(&mut cursors);
+        let at = cursors.iter().position(|cursor| cursor.token == token && cursor.caller == *caller)?;
         self.taken.add(1);
-        runs.remove(at).map(|run| run.events)
+        cursors.remove(at).map(|cursor| cursor.events)
     }
 
-    /// Runs that are kept.
+    /// The number of parked cursors.
     #[must_use]
     pub fn count(&self) -> usize {
-        let mut runs = self.runs.lock().expect("no holder panics");
-        forget_old(&mut runs);
-        runs.len()
+        let mut cursors = self.cursors.lock().expect("no holder panics");
+        expire(&mut cursors);
+        cursors.len()
     }
 }
 
-/// Dropping the events of a run stops it.
-fn forget_old(runs: &mut VecDeque<Run>) {
-    while runs.front().is_some_and(|run| run.since.elapsed() >= LIFETIME) {
-        runs.pop_front();
+/// Dropping the events of a cursor stops its worker.
+fn expire(cursors: &mut VecDeque<Cursor>) {
+    while cursors.front().is_some_and(|cursor| cursor.since.elapsed() >= LIFETIME) {
+        cursors.pop_front();
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use annals_transport::Principal;
+    use annals_transport::auth::routes;
+
     use super::*;
 
+    /// A caller on a new connection.
+    fn reader(name: &str) -> Caller {
+        let principal = Principal::new("dev", &[format!("annals://dev/client/{name}?roles=reader")], &[]);
+        Caller::authorize(Arc::new(principal), routes::find("/annals.v1.QueryService/Next").unwrap()).unwrap()
+    }
+
     #[test]
-    fn a_run_is_taken_once_and_the_oldest_goes_first() {
-        let parked = Parked::default();
-        for token in 0..=RUNS as u8 {
-            parked.put(vec![token], Box::pin(tokio_stream::empty()));
+    fn a_cursor_is_resumed_once_and_the_oldest_is_evicted_first() {
+        let (parked, ann) = (Parked::default(), reader("ann"));
+        for token in 0..=MAX_CURSORS as u8 {
+            parked.park(&ann, vec![token].into(), Box::pin(tokio_stream::empty()));
         }
-        assert!(parked.take(&[0]).is_none(), "one too many");
-        assert!(parked.take(&[1]).is_some());
-        assert!(parked.take(&[1]).is_none(), "taken before");
-        assert!(parked.take(&[RUNS as u8]).is_some());
+        assert!(parked.resume(&ann, &[0]).is_none(), "evicted");
+        assert!(parked.resume(&ann, &[1]).is_some());
+        assert!(parked.resume(&ann, &[1]).is_none(), "already resumed");
+        assert!(parked.resume(&ann, &[MAX_CURSORS as u8]).is_some());
+    }
+
+    #[test]
+    fn only_the_caller_that_parked_a_cursor_resumes_it() {
+        let parked = Parked::default();
+        parked.park(&reader("ann"), vec![7].into(), Box::pin(tokio_stream::empty()));
+        assert!(parked.resume(&reader("bob"), &[7]).is_none());
+        assert!(parked.resume(&reader("ann"), &[7]).is_some());
     }
 }

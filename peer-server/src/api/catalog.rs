@@ -1,0 +1,99 @@
+//! The catalog of databases. Reads use this peer's copy; changes are forwarded to the transactors.
+
+use std::time::{Duration, Instant};
+
+use annals_peer::Database;
+use annals_transport::Caller;
+use annals_wire::db::incarnation_to_wire;
+use annals_wire::v1;
+
+use super::{Api, timeout_or};
+use crate::Result;
+
+/// The timeout of a request that does not specify one.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+
+impl Api {
+    /// Creates a database.
+    ///
+    /// # Errors
+    /// `ROLE_MISSING`; the writer's error, such as `DB_EXISTS`.
+    pub async fn create_database(
+        &self,
+        caller: &Caller,
+        request: v1::CreateDatabaseRequest,
+    ) -> Result<v1::CreateDatabaseResponse> {
+        caller.scope().check(&request.name)?;
+        let deadline = Instant::now() + timeout_or(request.timeout_ms, DEFAULT_TIMEOUT);
+        self.forward.create_database(caller, request, deadline).await
+    }
+
+    /// Deletes a database.
+    ///
+    /// # Errors
+    /// `ROLE_MISSING`; the writer's error, such as `DB_NOT_FOUND`.
+    pub async fn delete_database(
+        &self,
+        caller: &Caller,
+        request: v1::DeleteDatabaseRequest,
+    ) -> Result<v1::DeleteDatabaseResponse> {
+        caller.scope().check(&request.name)?;
+        let deadline = Instant::now() + timeout_or(request.timeout_ms, DEFAULT_TIMEOUT);
+        self.forward.delete_database(caller, &request, deadline).await
+    }
+
+    /// Lists the databases that the caller can access.
+    ///
+    /// # Errors
+    /// `NOT_READY` until the peer has received the catalog.
+    pub fn list_databases(&self, caller: &Caller) -> Result<v1::ListDatabasesResponse> {
+        let all = self.peer.databases().list()?;
+        let visible = all.iter().filter(|database| caller.scope().includes(&database.name));
+        Ok(v1::ListDatabasesResponse { databases: visible.map(|database| info(database)).collect() })
+    }
+
+    /// Returns this peer's current basis of a database.
+    ///
+    /// # Errors
+    /// `ROLE_MISSING`, `DB_NOT_FOUND`.
+    pub fn basis(&self, caller: &Caller, request: &v1::BasisRequest) -> Result<v1::BasisResponse> {
+        caller.scope().check(&request.database)?;
+        let database = self.peer.database(&request.database)?;
+        Ok(v1::BasisResponse { database: Some(info(&database)) })
+    }
+
+    /// Waits until this peer has reached the requested t, or the latest committed t if the request has none.
+    ///
+    /// # Errors
+    /// `ROLE_MISSING`, `DB_NOT_FOUND`, `BASIS_NOT_REACHED`.
+    pub async fn sync(&self, caller: &Caller, request: v1::SyncRequest) -> Result<v1::SyncResponse> {
+        caller.scope().check(&request.database)?;
+        let timeout = timeout_or(request.timeout_ms, DEFAULT_TIMEOUT);
+        let db = match request.t {
+            Some(t) => self.peer.database(&request.database)?.reached(t, timeout).await?,
+            None => self.peer.sync(&request.database, timeout).await?,
+        };
+        Ok(v1::SyncResponse { incarnation: incarnation_to_wire(db.incarnation()), t: db.basis().0 })
+    }
+}
+
+fn info(database: &Database) -> v1::DatabaseInfo {
+    let db = database.db();
+    let options = db.options();
+    let flexibility = match options.schema_on_write {
+        true => v1::SchemaFlexibility::Write,
+        false => v1::SchemaFlexibility::Read,
+    };
+    let position = database.position();
+    v1::DatabaseInfo {
+        name: database.name.clone(),
+        incarnation: position.incarnation,
+        options: Some(v1::DatabaseOptions {
+            schema_flexibility: flexibility.into(),
+            keep_history: Some(options.keep_history),
+        }),
+        t: position.t,
+        lineage: position.lineage,
+        ..v1::DatabaseInfo::default()
+    }
+}

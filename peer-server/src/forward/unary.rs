@@ -1,0 +1,86 @@
+//! The forwarded requests that have a single response.
+
+use std::time::Instant;
+
+use annals_edn::Code;
+use annals_transport::Caller;
+use annals_wire::db::incarnation_to_wire;
+use annals_wire::v1::database_service_client::DatabaseServiceClient;
+use annals_wire::v1::transact_service_client::TransactServiceClient;
+use annals_wire::{Doubt, from_status, v1};
+
+use super::Forward;
+use super::status::error_of;
+use crate::Result;
+
+impl Forward {
+    /// Forwards a transaction. Its caller travels in the message, because transactions of different callers share one
+    /// gRPC call.
+    pub(crate) async fn commit(
+        &self,
+        caller: &Caller,
+        mut request: v1::TransactRequest,
+        deadline: Instant,
+    ) -> Result<v1::TransactResponse> {
+        request.caller = caller.encode(&request.database);
+        self.transact(&request, deadline).await.map_err(error_of)
+    }
+
+    pub(crate) async fn tx_status(
+        &self,
+        caller: &Caller,
+        request: &v1::TxStatusRequest,
+        deadline: Instant,
+    ) -> Result<v1::TxStatusResponse> {
+        let send = |channel, attempt| {
+            let attempt = caller.attach(attempt, &request.database);
+            async move { TransactServiceClient::new(channel).tx_status(attempt).await }
+        };
+        self.call(request, deadline, send).await.map_err(error_of)
+    }
+
+    /// Succeeds also if an earlier attempt created the database and its response was lost.
+    pub(crate) async fn create_database(
+        &self,
+        caller: &Caller,
+        request: v1::CreateDatabaseRequest,
+        deadline: Instant,
+    ) -> Result<v1::CreateDatabaseResponse> {
+        let applied = Doubt::default();
+        let send = |channel, attempt| {
+            let attempt = caller.attach(attempt, &request.name);
+            applied.over(async move { DatabaseServiceClient::new(channel).create_database(attempt).await })
+        };
+        match self.call(&request, deadline, send).await {
+            Err(status) if applied.remains() && from_status(&status).code() == Code::DbExists => {
+                let request = v1::CreateDatabaseRequest { if_not_exists: true, ..request.clone() };
+                let existing = self.call(&request, deadline, send).await.map_err(error_of)?;
+                Ok(v1::CreateDatabaseResponse { created: true, ..existing })
+            }
+            response => response.map_err(error_of),
+        }
+    }
+
+    /// Succeeds also if an earlier attempt deleted the database and its response was lost.
+    pub(crate) async fn delete_database(
+        &self,
+        caller: &Caller,
+        request: &v1::DeleteDatabaseRequest,
+        deadline: Instant,
+    ) -> Result<v1::DeleteDatabaseResponse> {
+        let incarnation = self.peer.database(&request.name).ok().map(|database| database.incarnation);
+        let applied = Doubt::default();
+        let send = |channel, attempt| {
+            let attempt = caller.attach(attempt, &request.name);
+            applied.over(async move { DatabaseServiceClient::new(channel).delete_database(attempt).await })
+        };
+        match self.call(request, deadline, send).await {
+            Err(status) if applied.remains() && from_status(&status).code() == Code::DbNotFound => {
+                Ok(v1::DeleteDatabaseResponse {
+                    incarnation: incarnation.map(incarnation_to_wire).unwrap_or_default(),
+                })
+            }
+            response => response.map_err(error_of),
+        }
+    }
+}
