@@ -13,14 +13,16 @@ use std::time::Duration;
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
-use annals_transport::Routes;
+use annals_transport::{Caller, Routes};
 use annals_wire::db::incarnation_from_wire;
+use annals_wire::to_status;
 use annals_wire::v1::admin_service_server::AdminServiceServer;
 use annals_wire::v1::database_service_server::DatabaseServiceServer;
 use annals_wire::v1::raft_service_server::RaftServiceServer;
 use annals_wire::v1::segment_service_server::SegmentServiceServer;
 use annals_wire::v1::transact_service_server::TransactServiceServer;
 use tokio_util::sync::CancellationToken;
+use tonic::{Request, Status};
 
 use crate::engine::Engine;
 use crate::group::GroupMember;
@@ -53,6 +55,15 @@ pub fn routes<E: Engine>(group: &GroupMember<E>, draining: CancellationToken) ->
     let feed = feed::Service::new(group.clone(), draining);
     let routes = Routes::new(raft).add_service(transact).add_service(database).add_service(admin);
     routes.add_service(segments).add_service(feed)
+}
+
+fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {
+    Caller::of(request).map_err(|error| to_status(&error))
+}
+
+/// Checks that the caller of a request can access `database`.
+fn check_scope<T>(request: &Request<T>, database: &str) -> Result<(), Status> {
+    caller(request)?.scope().check(database).map_err(|error| to_status(&error))
 }
 
 fn timeout(timeout_ms: u32) -> Duration {

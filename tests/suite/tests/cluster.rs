@@ -6,6 +6,8 @@
 mod backups;
 #[path = "cluster/bad_input.rs"]
 mod bad_input;
+#[path = "cluster/callers.rs"]
+mod callers;
 #[path = "cluster/causes.rs"]
 mod causes;
 #[path = "cluster/compatibility.rs"]

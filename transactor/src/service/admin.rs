@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
-use annals_transport::Scope;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::v1::admin_service_server::AdminService;
@@ -15,8 +14,8 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use super::garbage;
-use super::leader_forward::{forwarded, on_leader, was_forwarded};
-use super::{incarnation_of, timeout};
+use super::leader_forward::{Origin, on_leader};
+use super::{caller, check_scope, incarnation_of, timeout};
 use crate::engine::Engine;
 use crate::group::GroupMember;
 use crate::machine::RootHash;
@@ -117,7 +116,7 @@ impl<E: Engine> Service<E> {
     /// A call that only the leader can answer: here, or passed on.
     async fn as_leader<T, L, R>(
         &self,
-        pass_on: bool,
+        origin: &Origin,
         timeout_ms: u32,
         local: impl Fn() -> L,
         remote: impl Fn(AdminServiceClient<Channel>, Instant) -> R,
@@ -127,7 +126,7 @@ impl<E: Engine> Service<E> {
         R: Future<Output = Result<Response<T>, Status>>,
     {
         let deadline = Instant::now() + timeout(timeout_ms);
-        let answer = on_leader(&self.group, deadline, pass_on, local, |channel| {
+        let answer = on_leader(&self.group, deadline, origin.may_forward, local, |channel| {
             remote(AdminServiceClient::new(channel), deadline)
         });
         answer.await.map(Response::new).map_err(|error| to_status(&error))
@@ -165,11 +164,11 @@ impl<E: Engine> AdminService for Service<E> {
         &self,
         request: Request<v1::StatusRequest>,
     ) -> Result<Response<v1::StatusResponse>, Status> {
-        let scope = Scope::of(&request);
+        let caller = caller(&request)?;
         let whole = request.into_inner().whole_group;
         let mut status = if whole { self.whole().await } else { self.own() };
         for process in status.members.iter_mut().chain(&mut status.peers) {
-            process.databases.retain(|database| scope.includes(&database.name));
+            process.databases.retain(|database| caller.scope().includes(&database.name));
         }
         Ok(Response::new(status))
     }
@@ -178,11 +177,11 @@ impl<E: Engine> AdminService for Service<E> {
         &self,
         request: Request<v1::TransferLeaderRequest>,
     ) -> Result<Response<v1::TransferLeaderResponse>, Status> {
-        let pass_on = !was_forwarded(&request);
+        let origin = &Origin::of(&request)?;
         let call = request.into_inner();
         let local = || self.hand_over(call.to_node_id);
-        self.as_leader(pass_on, 0, local, |mut client, deadline| async move {
-            client.transfer_leader(forwarded(call, deadline)).await
+        self.as_leader(origin, 0, local, |mut client, deadline| async move {
+            client.transfer_leader(origin.forward(call, "", deadline)).await
         })
         .await
     }
@@ -191,14 +190,14 @@ impl<E: Engine> AdminService for Service<E> {
         &self,
         request: Request<v1::AddMemberRequest>,
     ) -> Result<Response<v1::AddMemberResponse>, Status> {
-        let pass_on = !was_forwarded(&request);
+        let origin = &Origin::of(&request)?;
         let call = request.into_inner();
         let local = || async {
             self.group.add_member(call.node_id, &call.addr).await.map(|()| v1::AddMemberResponse {})
         };
-        self.as_leader(pass_on, ADD_TIMEOUT_MS, local, |mut client, deadline| {
+        self.as_leader(origin, ADD_TIMEOUT_MS, local, |mut client, deadline| {
             let call = call.clone();
-            async move { client.add_member(forwarded(call, deadline)).await }
+            async move { client.add_member(origin.forward(call, "", deadline)).await }
         })
         .await
     }
@@ -207,14 +206,14 @@ impl<E: Engine> AdminService for Service<E> {
         &self,
         request: Request<v1::PromoteMemberRequest>,
     ) -> Result<Response<v1::PromoteMemberResponse>, Status> {
-        let pass_on = !was_forwarded(&request);
+        let origin = &Origin::of(&request)?;
         let call = request.into_inner();
         let local = || async {
             let done = self.group.promote_member(call.node_id, time_for(call.timeout_ms)).await;
             done.map(|()| v1::PromoteMemberResponse {})
         };
-        self.as_leader(pass_on, call.timeout_ms, local, |mut client, deadline| async move {
-            client.promote_member(forwarded(call, deadline)).await
+        self.as_leader(origin, call.timeout_ms, local, |mut client, deadline| async move {
+            client.promote_member(origin.forward(call, "", deadline)).await
         })
         .await
     }
@@ -223,12 +222,12 @@ impl<E: Engine> AdminService for Service<E> {
         &self,
         request: Request<v1::RemoveMemberRequest>,
     ) -> Result<Response<v1::RemoveMemberResponse>, Status> {
-        let pass_on = !was_forwarded(&request);
+        let origin = &Origin::of(&request)?;
         let call = request.into_inner();
         let local =
             || async { self.group.remove_member(call.node_id).await.map(|()| v1::RemoveMemberResponse {}) };
-        self.as_leader(pass_on, call.timeout_ms, local, |mut client, deadline| async move {
-            client.remove_member(forwarded(call, deadline)).await
+        self.as_leader(origin, call.timeout_ms, local, |mut client, deadline| async move {
+            client.remove_member(origin.forward(call, "", deadline)).await
         })
         .await
     }
@@ -237,16 +236,16 @@ impl<E: Engine> AdminService for Service<E> {
         &self,
         request: Request<v1::CheckpointRequest>,
     ) -> Result<Response<v1::CheckpointResponse>, Status> {
-        Scope::of(&request).check(&request.get_ref().database).map_err(|error| to_status(&error))?;
-        let pass_on = !was_forwarded(&request);
+        check_scope(&request, &request.get_ref().database)?;
+        let origin = &Origin::of(&request)?;
         let call = request.into_inner();
         let local = || async {
             let slot = self.group.checkpoint(&call.database).await?;
             Ok(v1::CheckpointResponse { database: Some(slot.info()) })
         };
-        self.as_leader(pass_on, call.timeout_ms, local, |mut client, deadline| {
-            let call = call.clone();
-            async move { client.checkpoint(forwarded(call, deadline)).await }
+        self.as_leader(origin, call.timeout_ms, local, |mut client, deadline| {
+            let call = origin.forward(call.clone(), &call.database, deadline);
+            async move { client.checkpoint(call).await }
         })
         .await
     }
@@ -255,7 +254,7 @@ impl<E: Engine> AdminService for Service<E> {
         &self,
         request: Request<v1::RestoreDatabaseRequest>,
     ) -> Result<Response<v1::RestoreDatabaseResponse>, Status> {
-        let pass_on = !was_forwarded(&request);
+        let origin = &Origin::of(&request)?;
         let mut call = request.into_inner();
         let malformed = |_| to_status(&Error::new(Code::InvalidArgument, "a hash has 32 bytes"));
         let root = RootHash::try_from(&call.root_hash[..]).map_err(malformed)?;
@@ -267,9 +266,9 @@ impl<E: Engine> AdminService for Service<E> {
             let slot = self.group.restore(&call.name, root, incarnation).await?;
             Ok(v1::RestoreDatabaseResponse { database: Some(slot.info()) })
         };
-        self.as_leader(pass_on, call.timeout_ms, local, |mut client, deadline| {
+        self.as_leader(origin, call.timeout_ms, local, |mut client, deadline| {
             let call = call.clone();
-            async move { client.restore_database(forwarded(call, deadline)).await }
+            async move { client.restore_database(origin.forward(call, "", deadline)).await }
         })
         .await
     }
@@ -278,18 +277,18 @@ impl<E: Engine> AdminService for Service<E> {
         &self,
         request: Request<v1::CollectGarbageRequest>,
     ) -> Result<Response<v1::CollectGarbageResponse>, Status> {
-        let pass_on = !was_forwarded(&request);
+        let origin = &Origin::of(&request)?;
         let call = request.into_inner();
         if self.group.store().is_local() {
-            let places = garbage::everywhere(&self.group, call, pass_on).await;
+            let places = garbage::everywhere(&self.group, call, origin).await;
             return Ok(Response::new(v1::CollectGarbageResponse { places }));
         }
         let local = || async {
             let places = vec![garbage::here(&self.group, call.dry_run).await];
             Ok(v1::CollectGarbageResponse { places })
         };
-        self.as_leader(pass_on, garbage::TIMEOUT_MS, local, |mut client, deadline| async move {
-            client.collect_garbage(forwarded(call, deadline)).await
+        self.as_leader(origin, garbage::TIMEOUT_MS, local, |mut client, deadline| async move {
+            client.collect_garbage(origin.forward(call, "", deadline)).await
         })
         .await
     }
@@ -298,15 +297,15 @@ impl<E: Engine> AdminService for Service<E> {
         &self,
         request: Request<v1::ReplaceMemberRequest>,
     ) -> Result<Response<v1::ReplaceMemberResponse>, Status> {
-        let pass_on = !was_forwarded(&request);
+        let origin = &Origin::of(&request)?;
         let call = request.into_inner();
         let local = || async {
             let done = self.group.replace_member(call.node_id, &call.addr, time_for(call.timeout_ms)).await;
             done.map(|()| v1::ReplaceMemberResponse {})
         };
-        self.as_leader(pass_on, call.timeout_ms, local, |mut client, deadline| {
+        self.as_leader(origin, call.timeout_ms, local, |mut client, deadline| {
             let call = call.clone();
-            async move { client.replace_member(forwarded(call, deadline)).await }
+            async move { client.replace_member(origin.forward(call, "", deadline)).await }
         })
         .await
     }

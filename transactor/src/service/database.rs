@@ -2,7 +2,7 @@
 
 use annals_db::{Incarnation, Options};
 use annals_edn::{Code, Error};
-use annals_transport::{Scope, timed};
+use annals_transport::timed;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
 use annals_wire::v1::database_service_server::DatabaseService;
@@ -10,8 +10,8 @@ use annals_wire::{to_status, v1};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
-use super::leader_forward::{forwarded, on_leader, outside, was_forwarded};
-use super::timeout;
+use super::leader_forward::{Origin, on_leader, outside};
+use super::{caller, check_scope, timeout};
 use crate::engine::Engine;
 use crate::group::{GroupMember, check_name};
 
@@ -63,8 +63,8 @@ impl<E: Engine> DatabaseService for Service<E> {
         &self,
         request: Request<v1::CreateDatabaseRequest>,
     ) -> Result<Response<v1::CreateDatabaseResponse>, Status> {
-        Scope::of(&request).check(&request.get_ref().name).map_err(|error| to_status(&error))?;
-        let pass_on = !was_forwarded(&request);
+        check_scope(&request, &request.get_ref().name)?;
+        let origin = &Origin::of(&request)?;
         let call = timed(request, |call| &mut call.timeout_ms);
         let deadline = Instant::now() + timeout(call.timeout_ms);
         let options = options_of(call.options.as_ref());
@@ -74,10 +74,10 @@ impl<E: Engine> DatabaseService for Service<E> {
         let answer = on_leader(
             &self.group,
             deadline,
-            pass_on,
+            origin.may_forward,
             || self.create(&call, options, incarnation),
             |channel| {
-                let call = forwarded(call.clone(), deadline);
+                let call = origin.forward(call.clone(), &call.name, deadline);
                 async move { DatabaseServiceClient::new(channel).create_database(call).await }
             },
         );
@@ -88,20 +88,20 @@ impl<E: Engine> DatabaseService for Service<E> {
         &self,
         request: Request<v1::DeleteDatabaseRequest>,
     ) -> Result<Response<v1::DeleteDatabaseResponse>, Status> {
-        Scope::of(&request).check(&request.get_ref().name).map_err(|error| to_status(&error))?;
-        let pass_on = !was_forwarded(&request);
+        check_scope(&request, &request.get_ref().name)?;
+        let origin = &Origin::of(&request)?;
         let call = timed(request, |call| &mut call.timeout_ms);
         let deadline = Instant::now() + timeout(call.timeout_ms);
         let answer = on_leader(
             &self.group,
             deadline,
-            pass_on,
+            origin.may_forward,
             || async {
                 let incarnation = self.group.drop_database(&call.name).await?;
                 Ok(v1::DeleteDatabaseResponse { incarnation: incarnation_to_wire(incarnation) })
             },
             |channel| {
-                let call = forwarded(call.clone(), deadline);
+                let call = origin.forward(call.clone(), &call.name, deadline);
                 async move { DatabaseServiceClient::new(channel).delete_database(call).await }
             },
         );
@@ -115,22 +115,22 @@ impl<E: Engine> DatabaseService for Service<E> {
         if self.group.parts().raft.is_outside() {
             return Err(to_status(&outside()));
         }
-        let (scope, slots) = (Scope::of(&request), self.group.committed().all());
-        let visible = slots.iter().filter(|slot| scope.includes(&slot.name));
+        let (caller, slots) = (caller(&request)?, self.group.committed().all());
+        let visible = slots.iter().filter(|slot| caller.scope().includes(&slot.name));
         let mut databases: Vec<_> = visible.map(|slot| slot.info()).collect();
         databases.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(Response::new(v1::ListDatabasesResponse { databases }))
     }
 
     async fn basis(&self, request: Request<v1::BasisRequest>) -> Result<Response<v1::BasisResponse>, Status> {
-        Scope::of(&request).check(&request.get_ref().database).map_err(|error| to_status(&error))?;
+        check_scope(&request, &request.get_ref().database)?;
         let slot =
             self.group.database(&request.into_inner().database, None).map_err(|error| to_status(&error))?;
         Ok(Response::new(v1::BasisResponse { database: Some(slot.info()) }))
     }
 
     async fn sync(&self, request: Request<v1::SyncRequest>) -> Result<Response<v1::SyncResponse>, Status> {
-        Scope::of(&request).check(&request.get_ref().database).map_err(|error| to_status(&error))?;
+        check_scope(&request, &request.get_ref().database)?;
         let call = timed(request, |call| &mut call.timeout_ms);
         self.reach(&call).await.map(Response::new).map_err(|error| to_status(&error))
     }

@@ -8,7 +8,7 @@ use annals_wire::{from_status, v1};
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
-use super::leader_forward::forwarded;
+use super::leader_forward::Origin;
 use crate::engine::Engine;
 use crate::group::GroupMember;
 use crate::indexing::collector;
@@ -41,12 +41,12 @@ pub(super) async fn here<E: Engine>(group: &GroupMember<E>, dry_run: bool) -> v1
 pub(super) async fn everywhere<E: Engine>(
     group: &GroupMember<E>,
     call: v1::CollectGarbageRequest,
-    pass_on: bool,
+    origin: &Origin,
 ) -> Vec<v1::CollectedGarbage> {
     let raft = &group.parts().raft;
     let members = raft.status().borrow().members.clone();
-    let others = members.into_iter().filter(|(id, _)| pass_on && *id != raft.node_id());
-    let asked = others.map(|(id, (member, _))| at(group, call, id, member));
+    let others = members.into_iter().filter(|(id, _)| origin.may_forward && *id != raft.node_id());
+    let asked = others.map(|(id, (member, _))| at(group, call, origin, id, member));
     let (own, asked) = tokio::join!(here(group, call.dry_run), join_all(asked));
     let mut places: Vec<_> = std::iter::once(own).chain(asked.into_iter().flatten()).collect();
     places.sort_by(|a, b| a.id.cmp(&b.id));
@@ -56,12 +56,13 @@ pub(super) async fn everywhere<E: Engine>(
 async fn at<E: Engine>(
     group: &GroupMember<E>,
     call: v1::CollectGarbageRequest,
+    origin: &Origin,
     id: NodeId,
     member: Member,
 ) -> Vec<v1::CollectedGarbage> {
     let mut client = AdminServiceClient::new(group.parts().channels.get(id, &member, Purpose::Forward));
     let deadline = Instant::now() + Duration::from_millis(TIMEOUT_MS.into());
-    match client.collect_garbage(forwarded(call, deadline)).await {
+    match client.collect_garbage(origin.forward(call, "", deadline)).await {
         Ok(answer) => answer.into_inner().places,
         Err(status) => vec![v1::CollectedGarbage {
             id: number_of(id).to_string(),

@@ -4,11 +4,13 @@
 use std::time::Duration;
 
 use annals_edn::{Code, Error, Kind};
+use annals_transport::Caller;
 use annals_wire::from_status;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
+use super::caller;
 use crate::engine::Engine;
 use crate::group::GroupMember;
 use crate::intake::Phase;
@@ -20,9 +22,22 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// Set on a call that was passed on: it is not passed on again.
 const FORWARDED: &str = "annals-forwarded";
 
-/// Whether the call came from another member.
-pub(super) fn was_forwarded<T>(request: &Request<T>) -> bool {
-    request.metadata().contains_key(FORWARDED)
+/// Where a request comes from.
+pub(super) struct Origin {
+    pub(super) caller: Caller,
+    /// False if another member has already forwarded the request.
+    pub(super) may_forward: bool,
+}
+
+impl Origin {
+    pub(super) fn of<T>(request: &Request<T>) -> Result<Self, Status> {
+        Ok(Self { caller: caller(request)?, may_forward: !request.metadata().contains_key(FORWARDED) })
+    }
+
+    /// The request that forwards `message` for this caller. `database` is empty for a request on the cluster.
+    pub(super) fn forward<T>(&self, message: T, database: &str, deadline: Instant) -> Request<T> {
+        self.caller.attach(forwarded(message, deadline), database)
+    }
 }
 
 /// A call to pass on, with what is left of its time.
@@ -40,7 +55,7 @@ pub(super) fn forwarded<T>(message: T, deadline: Instant) -> Request<T> {
 pub(super) async fn on_leader<E, T, L, R>(
     group: &GroupMember<E>,
     deadline: Instant,
-    pass_on: bool,
+    may_forward: bool,
     local: impl Fn() -> L,
     remote: impl Fn(Channel) -> R,
 ) -> Result<T, Error>
@@ -60,7 +75,7 @@ where
         }
         let phase = *group.parts().intake.phase().borrow();
         let attempt = match (phase, group.leader_elsewhere()) {
-            (Phase::Following { .. }, Some((id, member))) if pass_on => {
+            (Phase::Following { .. }, Some((id, member))) if may_forward => {
                 let channel = group.parts().channels.get(id, &member, Purpose::Forward);
                 let answer = tokio::time::timeout_at(deadline, remote(channel)).await;
                 answer.map_or_else(
@@ -72,7 +87,7 @@ where
             (Phase::Opening | Phase::Serving(_), _) => local().await,
         };
         match attempt {
-            Err(error) if undecided(&error) && pass_on && Instant::now() + PAUSE < deadline => {
+            Err(error) if undecided(&error) && may_forward && Instant::now() + PAUSE < deadline => {
                 tracing::debug!(%error, "trying again");
                 before = Some(error);
                 tokio::time::sleep(PAUSE).await;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
-use annals_transport::{Backlog, Inlet, Scope};
+use annals_transport::{Backlog, BufferedRequests, Caller};
 use annals_wire::sizes::{fitted, limit};
 use annals_wire::v1::transact_stream_request::Request as Message;
 use annals_wire::{from_status, to_status, v1};
@@ -43,20 +43,17 @@ pub(super) type Responses = BoxStream<'static, Result<v1::TransactStreamResponse
 /// Takes up a stream, if this member writes and `scope` has its database.
 pub(super) async fn start<E: Engine>(
     group: GroupMember<E>,
-    scope: Scope,
+    caller: Caller,
     draining: CancellationToken,
     backlog: &Backlog,
     requests: Streaming<v1::TransactStreamRequest>,
 ) -> Result<Responses, Status> {
-    let mut requests = Inlet::open(requests, backlog);
+    let mut requests = BufferedRequests::open(requests, backlog);
     let greeting = tokio::time::timeout(GREETING, requests.message()).await;
     let late = |_| Status::deadline_exceeded("the stream did not open in time");
     let first = greeting.map_err(late)?.transpose()?;
     let session = match first.and_then(|request| request.request) {
-        Some(Message::Start(start)) => match scope.check(&start.database) {
-            Ok(()) => Session::open(group, draining, requests, &start).await,
-            Err(refusal) => Err(refusal),
-        },
+        Some(Message::Start(start)) => Session::open(group, &caller, draining, requests, &start).await,
         _ => Err(Error::new(Code::InvalidArgument, "a stream of transactions opens with a start")),
     };
     let session = session.map_err(|error| to_status(&error))?;
@@ -71,7 +68,7 @@ struct Session<E: Engine> {
     /// The most bytes of an answer.
     most: usize,
     draining: CancellationToken,
-    requests: Inlet<v1::TransactStreamRequest>,
+    requests: BufferedRequests<v1::TransactStreamRequest>,
     /// Hands nothing in before: for the index's sake, or because the writer has no room.
     rests_until: Option<Instant>,
     chain: RequestChain,
@@ -101,10 +98,12 @@ enum Event {
 impl<E: Engine> Session<E> {
     async fn open(
         group: GroupMember<E>,
+        caller: &Caller,
         draining: CancellationToken,
-        requests: Inlet<v1::TransactStreamRequest>,
+        requests: BufferedRequests<v1::TransactStreamRequest>,
         start: &v1::TransactStreamStart,
     ) -> Result<Self, Error> {
+        caller.scope().check(&start.database)?;
         group.sound()?;
         if let Phase::Following { leader } = *group.parts().intake.phase().borrow() {
             return Err(not_leader(leader));

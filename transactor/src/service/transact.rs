@@ -1,8 +1,11 @@
 //! `annals.v1.TransactService`.
 
+use std::cell::RefCell;
+
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
-use annals_transport::{Backlog, Scope, timed, transactions};
+use annals_transport::server::{Outcomes, outcomes};
+use annals_transport::{Backlog, Caller, timed};
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::sizes::{fitted, limit, settled};
 use annals_wire::v1::transact_service_client::TransactServiceClient;
@@ -14,9 +17,9 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::leader_forward::{forwarded, on_leader, was_forwarded};
+use super::leader_forward::{Origin, forwarded, on_leader};
 use super::stream;
-use super::{MAX_CALL_BYTES, MAX_RAFT_MESSAGE_BYTES, incarnation_of, timeout};
+use super::{MAX_CALL_BYTES, MAX_RAFT_MESSAGE_BYTES, caller, check_scope, incarnation_of, timeout};
 use crate::engine::Receipt;
 use crate::engine::{self, Engine};
 use crate::group::GroupMember;
@@ -35,21 +38,43 @@ impl<E: Engine> Service<E> {
     }
 }
 
+/// The callers of the transactions that share one call. Consecutive transactions usually have the same caller, so the
+/// latest one is cached.
+struct Callers {
+    connection: Caller,
+    latest: RefCell<(Bytes, Caller)>,
+}
+
+impl Callers {
+    fn new(connection: Caller) -> Self {
+        Self { latest: RefCell::new((Bytes::new(), connection.clone())), connection }
+    }
+
+    fn of(&self, call: &v1::TransactRequest) -> Result<Caller, Error> {
+        let mut latest = self.latest.borrow_mut();
+        if latest.0 != call.caller {
+            *latest = (call.caller.clone(), self.connection.on_behalf_of(&call.caller)?);
+        }
+        Ok(latest.1.clone())
+    }
+}
+
 /// Has a transaction decided by the leader: here, or where it is passed on to.
 async fn decide<E: Engine>(
     group: &GroupMember<E>,
-    scope: &Scope,
-    pass_on: bool,
+    caller: &Caller,
+    may_forward: bool,
     call: v1::TransactRequest,
 ) -> Result<v1::TransactResponse, Error> {
-    scope.check(&call.database)?;
+    caller.scope().check(&call.database)?;
     let deadline = Instant::now() + timeout(call.timeout_ms);
     let incarnation = incarnation_of(&call.incarnation)?;
     let request = request_of(&call.tx_id, call.tx_data.clone(), call.data.as_ref())?;
     let told = (!call.omit_datoms, limit(call.answer_bytes));
     let local = || commit(group, &call.database, incarnation, request.clone(), told, deadline);
-    on_leader(group, deadline, pass_on, local, |channel| {
-        let call = forwarded(call.clone(), deadline);
+    on_leader(group, deadline, may_forward, local, |channel| {
+        let call = v1::TransactRequest { caller: caller.encode(&call.database), ..call.clone() };
+        let call = forwarded(call, deadline);
         async move {
             TransactServiceClient::new(channel)
                 .max_encoding_message_size(MAX_CALL_BYTES)
@@ -89,16 +114,17 @@ pub(super) fn reported<E: Engine>(
 #[tonic::async_trait]
 impl<E: Engine> TransactService for Service<E> {
     type TransactStreamStream = stream::Responses;
-    type TransactManyStream = transactions::Outcomes;
+    type TransactManyStream = Outcomes;
 
     async fn transact(
         &self,
         request: Request<v1::TransactRequest>,
     ) -> Result<Response<v1::TransactResponse>, Status> {
-        let (scope, pass_on) = (Scope::of(&request), !was_forwarded(&request));
+        let origin = Origin::of(&request)?;
         let request = settled(request, |call| &mut call.answer_bytes);
         let call = timed(request, |call| &mut call.timeout_ms);
-        let answer = decide(&self.group, &scope, pass_on, call).await;
+        let caller = origin.caller.on_behalf_of(&call.caller).map_err(|error| to_status(&error))?;
+        let answer = decide(&self.group, &caller, origin.may_forward, call).await;
         answer.map(Response::new).map_err(|error| to_status(&error))
     }
 
@@ -106,10 +132,13 @@ impl<E: Engine> TransactService for Service<E> {
         &self,
         request: Request<Streaming<v1::TransactManyRequest>>,
     ) -> Result<Response<Self::TransactManyStream>, Status> {
-        let (scope, group) = (Scope::of(&request), self.group.clone());
-        let answers = transactions::outcomes(request, &self.backlog, self.draining.clone(), move |call| {
-            let (scope, group) = (scope.clone(), group.clone());
-            async move { decide(&group, &scope, true, call).await.map_err(|error| to_status(&error)) }
+        let (callers, group) = (Callers::new(caller(&request)?), self.group.clone());
+        let answers = outcomes(request, &self.backlog, self.draining.clone(), move |call| {
+            let (caller, group) = (callers.of(&call), group.clone());
+            async move {
+                let caller = caller.map_err(|error| to_status(&error))?;
+                decide(&group, &caller, true, call).await.map_err(|error| to_status(&error))
+            }
         });
         Ok(Response::new(answers))
     }
@@ -118,7 +147,7 @@ impl<E: Engine> TransactService for Service<E> {
         &self,
         request: Request<v1::TxStatusRequest>,
     ) -> Result<Response<v1::TxStatusResponse>, Status> {
-        Scope::of(&request).check(&request.get_ref().database).map_err(|error| to_status(&error))?;
+        check_scope(&request, &request.get_ref().database)?;
         let call = request.into_inner();
         let find = async || {
             let tx_id = tx_id_of(&call.tx_id)?;
@@ -140,9 +169,9 @@ impl<E: Engine> TransactService for Service<E> {
         &self,
         request: Request<Streaming<v1::TransactStreamRequest>>,
     ) -> Result<Response<stream::Responses>, Status> {
-        let scope = Scope::of(&request);
+        let caller = caller(&request)?;
         let (group, draining) = (self.group.clone(), self.draining.clone());
-        stream::start(group, scope, draining, &self.backlog, request.into_inner()).await.map(Response::new)
+        stream::start(group, caller, draining, &self.backlog, request.into_inner()).await.map(Response::new)
     }
 }
 

@@ -1,0 +1,183 @@
+//! Forwarded callers: what a peer server sends to a transactor, and what a transactor accepts.
+
+use annals_edn::{Code, Error};
+use annals_peer_server::{Config, PeerServer};
+use annals_transport::auth::CALLER_HEADER;
+use annals_transport::server::{Backlog, Outcomes, outcomes};
+use annals_transport::{
+    Authority, Caller, Channel, ConnectOptions, Identity, Limits, Role, Routes, Server, TlsIdentity,
+    Transactions, connect,
+};
+use annals_wire::v1::database_service_client::DatabaseServiceClient;
+use annals_wire::v1::transact_service_client::TransactServiceClient;
+use annals_wire::v1::transact_service_server::{TransactService, TransactServiceServer};
+use annals_wire::v1::transact_stream_request::Request as StreamMessage;
+use annals_wire::{from_status, to_status, v1};
+use tonic::codegen::{BoxStream, tokio_stream};
+use tonic::{Request, Response, Status, Streaming};
+
+use crate::server::Folder;
+
+/// A transactor that rejects every request with the name of its caller.
+struct EchoCaller;
+
+fn echo(caller: Result<Caller, Error>) -> Status {
+    let name = caller.expect("a valid caller").principal().name.clone();
+    to_status(&Error::new(Code::CasFailed, name))
+}
+
+#[tonic::async_trait]
+impl TransactService for EchoCaller {
+    type TransactStreamStream = BoxStream<v1::TransactStreamResponse>;
+    type TransactManyStream = Outcomes;
+
+    async fn transact(
+        &self,
+        request: Request<v1::TransactRequest>,
+    ) -> Result<Response<v1::TransactResponse>, Status> {
+        Err(echo(Caller::of(&request).and_then(|node| node.on_behalf_of(&request.get_ref().caller))))
+    }
+
+    async fn transact_many(
+        &self,
+        request: Request<Streaming<v1::TransactManyRequest>>,
+    ) -> Result<Response<Outcomes>, Status> {
+        let node = Caller::of(&request).expect("a caller");
+        let reject = move |message: v1::TransactRequest| {
+            std::future::ready(Err(echo(node.on_behalf_of(&message.caller))))
+        };
+        Ok(Response::new(outcomes(request, &Backlog::default(), Default::default(), reject)))
+    }
+
+    /// Responds with a status that no Annals process produces.
+    async fn tx_status(
+        &self,
+        request: Request<v1::TxStatusRequest>,
+    ) -> Result<Response<v1::TxStatusResponse>, Status> {
+        let mut status = Status::failed_precondition(echo(Caller::of(&request)).message());
+        status.metadata_mut().insert("x-proxy", "1".parse().expect("a header value"));
+        Err(status)
+    }
+
+    async fn transact_stream(
+        &self,
+        request: Request<Streaming<v1::TransactStreamRequest>>,
+    ) -> Result<Response<Self::TransactStreamStream>, Status> {
+        Err(echo(Caller::of(&request)))
+    }
+}
+
+fn clerk(cluster: &str, name: &str) -> Identity {
+    let identity = Identity::client(cluster, name, &[Role::Admin]).expect("a valid name");
+    identity.limited_to(&["shop".into()]).expect("a valid database name")
+}
+
+fn issue(authority: &Authority, identity: &Identity, folder: &Folder, name: &str) -> TlsIdentity {
+    let files = authority.issue(identity, &[], folder.path(), name).expect("a certificate");
+    TlsIdentity::load(files).expect("valid files")
+}
+
+fn open(endpoint: &str, identity: &TlsIdentity) -> Channel {
+    connect(endpoint, identity, &ConnectOptions::client()).expect("a valid endpoint")
+}
+
+fn transaction(database: &str, id: u8, caller: &str) -> v1::TransactRequest {
+    v1::TransactRequest {
+        database: database.into(),
+        tx_id: vec![id; 16].into(),
+        tx_data: "[{:db/doc \"x\"}]".into(),
+        caller: caller.to_owned().into(),
+        ..Default::default()
+    }
+}
+
+fn stream_start(database: &str) -> tokio_stream::Once<v1::TransactStreamRequest> {
+    let start = v1::TransactStreamStart { database: database.into(), ..Default::default() };
+    tokio_stream::once(v1::TransactStreamRequest { request: Some(StreamMessage::Start(start)) })
+}
+
+fn on_behalf_of<T>(caller: &str, message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    request.metadata_mut().insert(CALLER_HEADER, caller.parse().expect("a header value"));
+    request
+}
+
+fn code<T>(result: Result<T, Status>) -> Option<Code> {
+    result.err().map(|status| from_status(&status).code())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_peer_server_forwards_each_caller_and_returns_the_exact_error() {
+    let folder = Folder::new("forwards-callers");
+    let authority = Authority::create(folder.path(), "test").expect("a new CA");
+    let node = Identity::node("test", "1").expect("a valid name");
+    let tls = authority.issue(&node, &[], folder.path(), "node").expect("a certificate");
+    let identity = TlsIdentity::load(tls.clone()).expect("valid files");
+    let server = Server::bind("127.0.0.1:0", identity, Limits::clients()).expect("a free port");
+    let transactor = server.serve(Routes::new(TransactServiceServer::new(EchoCaller))).expect("a listener");
+    let (file, address) = (folder.path().join("peer.toml"), transactor.local_addr());
+    let text = format!(
+        "cluster_id = 'test'\nid = '1'\nlisten = '127.0.0.1:0'\ntransactors = ['{address}']\n\
+         [tls]\nca = {:?}\ncert = {:?}\nkey = {:?}\n",
+        tls.ca, tls.cert, tls.key
+    );
+    std::fs::write(&file, text).expect("a writable directory");
+    let peer = PeerServer::start(Config::load(&file).expect("a valid file")).await.expect("a peer server");
+
+    for name in ["ann", "bob"] {
+        let caller = clerk("test", name);
+        let channel = open(&peer.local_addr().to_string(), &issue(&authority, &caller, &folder, name));
+        let (mut client, uri) = (TransactServiceClient::new(channel), caller.to_string());
+        // A large transaction is forwarded in a call of its own.
+        let large = v1::TransactRequest { tx_data: " ".repeat(100_000), ..transaction("shop", 1, "") };
+        for status in [
+            client.transact(transaction("shop", 1, "")).await.expect_err("an echo"),
+            client.transact(large).await.expect_err("an echo"),
+            client.transact_stream(stream_start("shop")).await.expect_err("an echo"),
+        ] {
+            assert_eq!(status.details(), to_status(&Error::new(Code::CasFailed, &uri)).details(), "{status}");
+        }
+        let request = v1::TxStatusRequest { database: "shop".into(), ..Default::default() };
+        let status = client.tx_status(request).await.expect_err("an echo");
+        assert_eq!((status.code(), status.message()), (tonic::Code::FailedPrecondition, uri.as_str()));
+        assert!(status.details().is_empty() && status.metadata().contains_key("x-proxy"), "{status:?}");
+        let as_node = transaction("shop", 1, &node.to_string());
+        assert_eq!(code(client.transact(as_node).await), Some(Code::RoleMissing));
+    }
+    peer.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_transactor_enforces_the_scope_of_a_caller_that_a_node_forwards() {
+    let folder = Folder::new("forwarded-scope");
+    let _dev = folder.dev(&["--nodes", "3", "--peers", "1"]);
+    for name in ["shop", "wages"] {
+        folder.client().create_database(name, Default::default(), false).await.expect("a new database");
+    }
+    let (profile, (_, node)) = (folder.profile(), folder.embedded());
+    let authority = Authority::open(profile.ca.parent().expect("a file")).expect("the cluster's CA");
+    let clerk = clerk(authority.cluster(), "clerk").to_string();
+    let denied = Some(Code::RoleMissing);
+    // Two of the three members are followers, which forward the caller once more.
+    for (at, endpoint) in (0..).step_by(4).zip(&profile.transactors) {
+        let channel = open(endpoint, &node);
+        let (mut client, shared) =
+            (TransactServiceClient::new(channel.clone()), Transactions::over(channel.clone()));
+        // The last one has no caller, as from a peer server of an earlier release.
+        let cases = [("shop", clerk.as_str(), None), ("wages", &clerk, denied), ("wages", "", None)];
+        for (id, (database, caller, expected)) in (at..).zip(cases) {
+            let request = transaction(database, id, caller);
+            assert_eq!(code(shared.transact(Request::new(request.clone())).await), expected, "{database}");
+            assert_eq!(code(client.transact(request).await), expected, "{database}");
+        }
+        assert_eq!(code(client.transact_stream(on_behalf_of(&clerk, stream_start("wages"))).await), denied);
+        let mut databases = DatabaseServiceClient::new(channel);
+        let delete = v1::DeleteDatabaseRequest { name: "wages".into(), ..Default::default() };
+        assert_eq!(code(databases.delete_database(on_behalf_of(&clerk, delete)).await), denied);
+        let create = v1::CreateDatabaseRequest { name: "shop".into(), ..Default::default() };
+        assert_eq!(code(databases.create_database(on_behalf_of(&clerk, create)).await), Some(Code::DbExists));
+
+        let mut admin = TransactServiceClient::new(crate::wire::channel(&profile, endpoint));
+        assert_eq!(code(admin.transact(transaction("shop", 99, &clerk)).await), denied);
+    }
+}
