@@ -12,54 +12,54 @@ use serde::Deserialize;
 
 use crate::Result;
 
-/// What a peer server is started with. Relative paths are relative to the file.
+/// The configuration of a peer server. Relative paths are resolved against the file's directory.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// the cluster it belongs to
+    /// The cluster that the server belongs to.
     pub cluster_id: String,
-    /// its name in that cluster; empty until [`Config::of_host`] names it after its host
+    /// The server's name in the cluster. If empty, [`Config::of_host`] sets it to the host name.
     #[serde(default)]
     pub id: String,
-    /// where it listens, `host:port`; port 0 takes any free one
+    /// The listen address, `host:port`. Port 0 selects a free port.
     pub listen: String,
-    /// where probes and metrics are answered over plain HTTP, `host:port`; nowhere if there is no such line
+    /// An optional plain HTTP address for probes and metrics, `host:port`.
     #[serde(default)]
     pub health_listen: Option<String>,
-    /// where clients reach it, if not where it listens; `{host}` stands for the host's name
+    /// The address that clients connect to, if it differs from `listen`. `{host}` expands to the host name.
     #[serde(default)]
     pub advertise: Option<String>,
-    /// transactors, `host:port`
+    /// The addresses of the transactors, `host:port`.
     pub transactors: Vec<String>,
-    /// the store that all processes share: a folder or a bucket; empty where each transactor keeps its own, and lends them
+    /// The shared store, a directory or a bucket. Empty if each transactor has its own store and serves segments.
     #[serde(default)]
     pub store: String,
-    /// the databases to serve; every one of the group if there is no such line
+    /// The databases to serve. The default is all of them.
     #[serde(default)]
     pub databases: Option<Vec<String>>,
-    /// what each query may take
+    /// Limits for each query.
     #[serde(default)]
     pub limits: Limits,
-    /// what all queries share
+    /// Resources that all queries share.
     #[serde(default)]
     pub queries: Queries,
-    /// how much it keeps of the segments that it reads
+    /// The sizes of the segment caches.
     #[serde(default)]
     pub cache: CacheConfig,
-    /// its certificate
+    /// The server's certificate.
     pub tls: Tls,
-    /// the folder of the file
+    /// The directory of the configuration file.
     #[serde(skip)]
     pub base: PathBuf,
 }
 
-/// What one query may take at most; its time is named by the request.
+/// The limits of one query. Its time limit comes from the request.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Limits {
-    /// rows that its steps together may make
+    /// The maximum number of rows that all its steps together produce.
     pub rows: u64,
-    /// bytes that rows held at one time may take, about
+    /// The approximate maximum size of the rows that it holds at one time.
     #[serde(deserialize_with = "annals_peer::store::config::bytes")]
     pub bytes: usize,
 }
@@ -81,14 +81,14 @@ impl From<Limits> for QueryLimits {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Queries {
-    /// queries take more threads while fewer than these are at work; those of the machine or container
+    /// Queries start more threads while fewer than this many are busy. The default is the number of available cores.
     pub cores: Option<NonZeroUsize>,
-    /// of one query at most; as many as cores
+    /// The maximum number of threads per query. The default is `cores`.
     pub threads: Option<NonZeroUsize>,
-    /// bytes that all may hold on a disk; with 0 what does not fit the memory is refused
+    /// The disk space for all queries, in bytes. With 0, a query that does not fit in memory fails.
     #[serde(deserialize_with = "annals_peer::store::config::bytes")]
     pub spill: u64,
-    /// where; the system's folder of temporary files
+    /// The directory for spill files. The default is the system's temporary directory.
     pub spill_dir: Option<PathBuf>,
 }
 
@@ -99,10 +99,10 @@ impl Default for Queries {
 }
 
 impl Queries {
-    /// As the engine takes them.
+    /// Converts these settings for the query engine.
     ///
     /// # Errors
-    /// `CONFIG` for a folder that was named and cannot be written.
+    /// `CONFIG` if the configured spill directory is not writable.
     pub fn resources(&self) -> Result<Resources> {
         let cores = self.cores.or_else(|| std::thread::available_parallelism().ok()).map_or(1, usize::from);
         let resources = Resources::new(cores).with_threads_per_query(self.threads.map_or(cores, usize::from));
@@ -113,10 +113,10 @@ impl Queries {
         if let Some(dir) = &self.spill_dir
             && let Err(error) = folder.create()
         {
-            let message = format!("no file can be made in {}: {}", dir.display(), error.kind());
+            let message = format!("cannot create a file in {}: {}", dir.display(), error.kind());
             return Err(Error::new(Code::Config, message)
                 .with("field", "queries.spill_dir")
-                .hint("name a folder that exists and that this user may write"));
+                .hint("specify an existing directory that this user can write to"));
         }
         Ok(resources.with_spill(folder))
     }
@@ -126,16 +126,16 @@ impl Queries {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Tls {
-    /// the authority, PEM
+    /// The CA certificate, in PEM format.
     pub ca: PathBuf,
-    /// the certificate, PEM
+    /// The server's certificate, in PEM format.
     pub cert: PathBuf,
-    /// its key, PEM
+    /// Its private key, in PEM format.
     pub key: PathBuf,
 }
 
 impl Config {
-    /// Reads a configuration file, and nothing else.
+    /// Reads a configuration file, ignoring the environment and flags.
     ///
     /// # Errors
     /// `FILE_NOT_FOUND`, or `CONFIG` with line and key.
@@ -143,14 +143,15 @@ impl Config {
         Self::of(&Settings::file(file)?)
     }
 
-    /// Reads what a process is told.
+    /// Builds the configuration from a process's combined settings.
     ///
     /// # Errors
-    /// `CONFIG`, naming the place and the key.
+    /// `CONFIG`, with the source and the key.
     pub fn of(settings: &Settings) -> Result<Config> {
         let mut config: Config = settings.read()?;
         if config.transactors.is_empty() {
-            return Err(Error::new(Code::Config, "'transactors' names none").with("field", "transactors"));
+            return Err(Error::new(Code::Config, "'transactors' must list at least one address")
+                .with("field", "transactors"));
         }
         let file = settings.path().and_then(Path::parent);
         config.base = file.unwrap_or(Path::new("")).to_path_buf();
@@ -164,13 +165,13 @@ impl Config {
         Ok(config)
     }
 
-    /// The caches as the store takes them.
+    /// Converts the cache settings for the store.
     #[must_use]
     pub fn caches(&self) -> Caches {
         self.cache.caches(&self.base)
     }
 
-    /// Fills in what the file leaves to the name of the host, so that many servers can have the same file.
+    /// Fills in the settings that derive from the host name, so that many servers can share one file.
     #[must_use]
     pub fn of_host(mut self, host: &str) -> Config {
         if self.id.is_empty() {
@@ -180,7 +181,7 @@ impl Config {
         self
     }
 
-    /// The certificate files as the transport takes them.
+    /// Converts the certificate paths for the transport.
     #[must_use]
     pub fn tls_files(&self) -> TlsFiles {
         TlsFiles { ca: self.tls.ca.clone(), cert: self.tls.cert.clone(), key: self.tls.key.clone() }

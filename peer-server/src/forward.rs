@@ -20,12 +20,12 @@ use tonic::{Request, Response, Status};
 
 use crate::Result;
 
-/// After every transactor has refused.
+/// The pause after a round in which no transactor accepted the request.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
-/// How long one transactor is waited for before the next is asked too, in each round. One that is cut off from the
-/// others cannot answer, and does not know it.
+/// How long to wait for one transactor before trying the next, growing with each round. A partitioned transactor cannot
+/// respond and does not know it.
 const ATTEMPT_TIMEOUT: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(3600));
-/// The most bytes of one answer: a report holds a transaction's datoms.
+/// The maximum size of a response. A report contains the datoms of its transaction.
 pub(crate) const MESSAGE_BYTES: usize = 64 << 20;
 
 pub use stream::Commits;
@@ -33,23 +33,23 @@ pub use stream::Commits;
 /// The responses to a stream of transactions, with errors as gRPC statuses.
 pub type Responses = BoxStream<'static, Result<v1::TransactStreamResponse, Status>>;
 
-/// The way to the transactors.
+/// The client of the transactors.
 pub struct Forward {
     peer: Peer,
     transactors: Connections,
 }
 
 impl Forward {
-    /// To the transactors that `peer` knows.
+    /// Creates a client of the transactors that `peer` knows.
     #[must_use]
     pub fn new(peer: Peer, identity: TlsIdentity) -> Forward {
         Forward { peer, transactors: Connections::new(identity, ConnectOptions::node()) }
     }
 
-    /// Sends an idempotent call to the transactors, the leader first, until one answers or `deadline` passes.
+    /// Sends an idempotent call to the transactors, the leader first, until one responds or `deadline` passes.
     ///
     /// # Errors
-    /// The writer's refusal as it came; else the last reason why nobody answered.
+    /// The writer's error unchanged, or the error of the last attempt.
     pub async fn call<Q, A, F, C>(&self, message: &Q, deadline: Instant, call: C) -> Result<A, Status>
     where
         Q: Clone,
@@ -92,7 +92,7 @@ impl Forward {
         if !self.peer.is_written() {
             let error = Error::new(
                 Code::Unsupported,
-                "these databases are only read here: no transactor writes them",
+                "these databases are read-only: they are served from a store, without a transactor",
             );
             return Err(to_status(&error));
         }
@@ -120,8 +120,8 @@ impl Forward {
         }
     }
 
-    /// True when another transactor, or the same one later, may answer. One whose disk has failed is not the only one
-    /// where there are several.
+    /// Whether another transactor, or the same one later, may succeed. A disk failure is retryable if there are other
+    /// transactors.
     fn is_retryable(&self, status: &Status) -> bool {
         let error = from_status(status);
         let disk = matches!(error.code(), Code::Storage | Code::DiskFull);
@@ -132,6 +132,6 @@ impl Forward {
 }
 
 fn unanswered(endpoint: &str) -> Error {
-    Error::new(Code::UnknownOutcome, format!("the transactor at {endpoint} has not answered in time"))
-        .hint("send it again under the same transaction id: it is committed at most once")
+    Error::new(Code::UnknownOutcome, format!("the transactor at {endpoint} did not respond in time"))
+        .hint("retry with the same transaction id; the transaction is committed at most once")
 }

@@ -1,14 +1,14 @@
-//! The peer server: lends a peer's database values to thin clients over gRPC.
+//! The peer server: serves a peer's databases to thin clients.
 //!
-//! What it is: queries, pulls, datoms and the log as resumable streams; transactions, and databases to create or
-//! delete, passed on to the writer; health. What it is not: it owns no database, and keeps nothing that a client needs
-//! elsewhere: a resume token holds all it takes to go on with another server. Called by clients. It owns the listener,
-//! a peer, and a bounded number of worker threads, one a running result. Every answer has a deadline; a client that
-//! stops reading stops its worker, and is cut off after a while. [`PeerServer::stop`] drains, then ends.
+//! It runs queries, pulls, index scans and log reads as resumable streams, and forwards transactions and catalog
+//! changes to the writer. It owns no database and no session state: a resume token holds everything that is needed to
+//! continue on another server. It owns the listener, a peer, and a bounded number of worker threads, one per running
+//! result. Every request has a deadline. A client that stops reading pauses its worker and is eventually disconnected.
+//! [`PeerServer::stop`] drains the server and stops it.
 //!
-//! Layout: [`config`] the file, [`server`] start and stop, [`services`] one module a gRPC service, [`request`] what a
-//! request means, [`stream`] from a producer to a client, [`cursor`] tokens and producers, [`forward`] to the writer,
-//! `clock` what the engine is lent, `metrics` what it tells in numbers.
+//! The modules, from the lowest layer to the highest: [`config`] the configuration; [`forward`] the client of the
+//! transactors; [`api`] the operations; [`grpc`] the gRPC front end; `metrics`; [`server`] startup and shutdown;
+//! `compat` the paths of earlier releases.
 
 pub mod api;
 mod compat;
@@ -23,5 +23,5 @@ pub use compat::{cursor, plans, request, services, stream};
 pub use config::Config;
 pub use server::{PeerServer, run, run_as};
 
-/// What every call inside answers.
+/// The result type of this crate.
 pub type Result<T, E = annals_edn::Error> = std::result::Result<T, E>;

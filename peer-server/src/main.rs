@@ -1,4 +1,4 @@
-//! `annals-peer-server`: one peer server in a process of its own.
+//! `annals-peer-server`: runs a peer server as a separate process.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -10,30 +10,30 @@ use annals_transport::telemetry::LogFormat;
 use annals_transport::{Settings, process};
 use clap::Parser;
 
-/// Queries take and drop many blocks of a few kilobytes, on which the C library's allocator spends a third of a small
-/// query's time.
+/// Queries allocate and free many blocks of a few kilobytes. With the system allocator, that is a third of the time of
+/// a small query.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Answers queries of thin clients from database values that follow the group
+/// Run a peer server, which executes queries for clients and forwards their writes
 #[derive(Parser)]
 #[command(name = "annals-peer-server", version)]
 struct Arguments {
-    /// The configuration, TOML; may be left out where the environment says enough
+    /// Configuration file (TOML); optional if the environment sets all required keys
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Sets a key of the configuration, whatever the file and the environment say; may be given several times
+    /// Set a configuration key, overriding the file and the environment; can be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
-    /// How log lines look: text or json
+    /// Log format: text or json
     #[arg(long, default_value = "text")]
     log_format: LogFormat,
-    /// What is logged: error, warn, info, debug, trace
+    /// Log level: error, warn, info, debug or trace
     #[arg(long, default_value = "info")]
     log_level: String,
 }
 
-/// What the process is told: by the file, the environment and flags.
+/// Combines the configuration file, the environment and the flags.
 fn config(arguments: &Arguments) -> Result<Config, Error> {
     let settings = Settings::of_process(Kind::PeerServer, arguments.config.as_deref(), &arguments.set)?;
     settings.doubts(Kind::PeerServer).iter().for_each(|doubt| tracing::warn!("{doubt}"));

@@ -1,4 +1,4 @@
-//! What a peer server tells of itself at `/metrics`, beside what every process does.
+//! The metrics that a peer server exposes at `/metrics`, in addition to those of every process.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use annals_transport::metrics::{DATABASES, Report, tell_storage, tell_upkeep};
 
 use crate::api::Api;
 
-/// Adds the numbers of a peer server.
+/// Registers the peer server's metrics.
 pub(crate) fn add(metrics: &Metrics, api: Arc<Api>) {
     metrics.add(move |report| {
         report.tell(&metric::BUILD_INFO, &[env!("CARGO_PKG_VERSION"), "peer-server"], 1);

@@ -23,14 +23,14 @@ use crate::forward::Forward;
 use crate::grpc::routes;
 use crate::metrics;
 
-/// How long running results may take to end once the server drains.
+/// How long running requests may take to finish once the server starts draining.
 const DRAIN_LIMIT: Duration = Duration::from_secs(10);
-/// Results that run at once.
+/// The maximum number of concurrent results.
 const WORKERS: usize = 256;
-/// How often certificate files are looked at.
+/// How often the certificate files are checked for changes.
 const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What a server is called in what it answers.
+/// How the server identifies itself in responses.
 struct Names {
     id: String,
     cluster_id: String,
@@ -46,7 +46,7 @@ pub struct PeerServer {
 }
 
 impl PeerServer {
-    /// Binds, starts to follow the group, and accepts calls. It is ready when [`PeerServer::ready`] says so.
+    /// Binds the listener, subscribes to the feed and starts accepting requests. See [`PeerServer::ready`].
     ///
     /// # Errors
     /// `CONFIG` when the address, a certificate or the store cannot be used.
@@ -86,16 +86,15 @@ impl PeerServer {
         Ok(server)
     }
 
-    /// Serves the databases that the store at `url` has, each as far as it goes, on any free port of this machine. Nobody
-    /// writes them.
+    /// Serves the latest state of the databases in the store at `url`, read-only, on a free loopback port.
     ///
     /// # Errors
-    /// Those of the store; `CONFIG` when a certificate cannot be used.
+    /// An error of the store; `CONFIG` when a certificate cannot be used.
     pub async fn start_on_store(url: &str, tls: TlsFiles) -> Result<PeerServer> {
         Self::start_on_stores(&[url], tls).await
     }
 
-    /// The same of several stores, named as [`Peer::of_stores`] does.
+    /// Like [`PeerServer::start_on_store`], for several stores. Databases are named as in [`Peer::of_stores`].
     ///
     /// # Errors
     /// As [`PeerServer::start_on_store`].
@@ -132,18 +131,18 @@ impl PeerServer {
         metrics::add(&server.metrics(), api.clone());
         let handle = server.serve(routes(api))?;
         let tasks = Tasks::default();
-        tasks.spawn("watch over certificates", identity.watch(CERTIFICATE_INTERVAL));
-        tasks.spawn("report of readiness", report(peer.clone(), handle.readiness()));
+        tasks.spawn("certificate reload", identity.watch(CERTIFICATE_INTERVAL));
+        tasks.spawn("readiness report", report(peer.clone(), handle.readiness()));
         Ok(PeerServer { peer, handle, stop: CancellationToken::new(), tasks })
     }
 
-    /// Where it listens.
+    /// The address that the server listens on.
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
         self.handle.local_addr()
     }
 
-    /// Waits until the peer has reached the group's basis at start; from then on `/readyz` says so too.
+    /// Waits until the peer has caught up with the cluster's basis at startup. `/readyz` then reports ready.
     ///
     /// # Errors
     /// `NOT_READY` when the server is stopped first.
@@ -153,7 +152,7 @@ impl PeerServer {
         Ok(())
     }
 
-    /// Waits until the server cannot go on: something that it needs has ended, or [`PeerServer::stop`] was called.
+    /// Waits until the server cannot continue, because an essential task ended or [`PeerServer::stop`] was called.
     pub async fn failed(&self) -> Error {
         tokio::select! {
             error = self.handle.lost() => error,
@@ -163,10 +162,12 @@ impl PeerServer {
         }
     }
 
-    /// Refuses new calls, lets running ones end, and stops.
+    /// Rejects new requests, waits for running ones to finish, and stops.
     pub async fn stop(&self) {
         if !self.handle.drain(DRAIN_LIMIT).await {
-            tracing::warn!("calls were cut off after {DRAIN_LIMIT:?}");
+            tracing::warn!(
+                "aborted requests that were still running after the drain timeout of {DRAIN_LIMIT:?}"
+            );
         }
         self.tasks.stop();
         self.peer.stop().await;
@@ -174,17 +175,17 @@ impl PeerServer {
     }
 }
 
-/// Tells probes whether what is read here is what the group has. Without a transactor reads go on where they are.
+/// Reports the state of the feed to the readiness probe. Without a transactor, reads continue at the last basis.
 async fn report(peer: Peer, readiness: Readiness) {
     let mut changes = peer.group();
     loop {
         let group = changes.borrow_and_update().clone();
-        let unheard = || Some("no transactor has told yet which databases there are".to_owned());
-        let alone = "no transactor answers: reads go on at what is here, and writes fail";
+        let unheard = || Some("the list of databases has not been received from a transactor yet".to_owned());
+        let alone = "no transactor is reachable: reads may be stale, and writes fail";
         readiness.lacks("databases", if group.catalog_seen { group.trouble } else { unheard() }).await;
         readiness.remarks("transactors", group.source.is_empty().then(|| alone.to_owned())).await;
         if changes.changed().await.is_err() {
-            // The feed has ended, which is told where it was started.
+            // The feed has ended. Its supervisor reports that.
             return std::future::pending().await;
         }
     }
@@ -202,7 +203,7 @@ pub async fn run(
     run_as(Config::load(config)?, stop, ready).await
 }
 
-/// Runs a peer server until `stop` resolves; `ready` hears where it listens once it has caught up with the group.
+/// Runs a peer server until `stop` resolves; `ready` is called with its address once it has caught up.
 ///
 /// # Errors
 /// Those of [`PeerServer::start`].

@@ -1,5 +1,4 @@
-//! Where a result stands: tokens that any peer can go on from, the producers of chunks, and runs kept for the next
-//! call.
+//! Cursors: the producers of chunks, resume tokens that any peer server accepts, and the cache of parked cursors.
 
 mod chunks;
 pub mod components;
@@ -18,44 +17,44 @@ use annals_wire::v1;
 use self::token::Lead;
 use crate::Result;
 
-/// Makes the chunks of one result, in order, on a thread of its own.
+/// Produces the chunks of one result, in order, on a dedicated thread.
 pub trait Producer {
-    /// What the columns are, and the basis.
+    /// The columns and the basis of the result.
     fn header(&self) -> v1::ResultHeader;
 
-    /// Hands every row to `out`, chunk by chunk, and answers with what the run cost, as EDN, if that was asked for.
+    /// Sends all rows to `out` in chunks, and returns the execution statistics as EDN if they were requested.
     /// Stops early, without an error, when `out` wants no more.
     ///
     /// # Errors
-    /// The result's own.
+    /// Any error in computing the result.
     fn run(&mut self, out: &mut dyn Sink) -> Result<String>;
 }
 
-/// Which rows of a result are asked for.
+/// The requested range of rows.
 pub struct Page {
-    /// rows to leave out
+    /// The number of rows to skip.
     pub skip: u64,
-    /// rows at most
+    /// The maximum number of rows.
     pub limit: Option<u64>,
-    /// from where the rows left out need not be made, if known
+    /// A position to start from without recomputing the skipped rows, if known.
     pub lead: Option<Lead>,
 }
 
-/// Where chunks go. Tokens and counts are its business.
+/// Receives chunks, and adds their tokens and row counts.
 pub trait Sink {
-    /// About how many bytes a chunk should have.
+    /// The target size of a chunk.
     fn chunk_bytes(&self) -> usize;
 
-    /// The newest format of rows that the client reads.
+    /// The newest row format that the client supports.
     fn row_format(&self) -> u32;
 
-    /// Takes a chunk; false when nobody wants more. `more` says that rows are likely to follow: then the chunk leaves
-    /// at once, else it may wait for the end.
+    /// Accepts a chunk, and returns false if no more are wanted. If `more` is true, further rows are likely and the
+    /// chunk is sent immediately. Otherwise it may be held until the end of the result.
     ///
     /// # Errors
     /// `DEADLINE_EXCEEDED`, `STREAM_STALLED`.
     fn take(&mut self, chunk: v1::Chunk, more: bool) -> Result<bool>;
 
-    /// Notes that a run can begin at `lead` to go on behind the next `ahead` rows.
+    /// Records that a read can resume at `lead` to continue after the next `ahead` rows.
     fn mark(&mut self, ahead: u64, lead: Lead);
 }

@@ -1,29 +1,29 @@
-//! Prepared queries by their text, so that a query asked again is not parsed and checked again.
+//! A cache of prepared queries, keyed by their text, so that a repeated query is not parsed and validated again.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use annals_peer::query::{PreparedCell, Resources};
 
-/// Texts kept; when more come, all are forgotten and the busy ones return by themselves.
+/// The maximum number of cached texts. A full cache is cleared, and frequent queries soon fill it again.
 const KEPT: usize = 1024;
 
 /// A bounded cache of prepared queries.
 #[derive(Default)]
 pub struct Plans {
     by_text: Mutex<HashMap<String, Arc<PreparedCell>>>,
-    /// what they are prepared to use
+    /// The threads and spill space that the queries share.
     pub(crate) resources: Option<Arc<Resources>>,
 }
 
 impl Plans {
-    /// Of queries that share `resources`.
+    /// Creates a cache for queries that share `resources`.
     #[must_use]
     pub fn using(resources: Resources) -> Plans {
         Plans { by_text: Mutex::default(), resources: Some(Arc::new(resources)) }
     }
 
-    /// The queries of that text, each prepared for arguments of another shape.
+    /// The prepared queries for `text`, one for each shape of arguments.
     #[must_use]
     pub fn of(&self, text: &str) -> Arc<PreparedCell> {
         let mut plans = self.by_text.lock().expect("no holder panics");

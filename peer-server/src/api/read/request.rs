@@ -1,4 +1,4 @@
-//! What a request means: which database values it reads, and what its arguments are.
+//! Resolves the options, database values and arguments of a read request.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,41 +22,41 @@ use crate::api::Api;
 use crate::api::read::speculate::{Speculation, speculate};
 use crate::api::read::stream::{CHUNK_BYTES, CHUNK_BYTES_MAX};
 
-/// How long a result may take when the client says nothing, and at most.
+/// The default and the maximum timeout of a read.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 const LONGEST_TIMEOUT: Duration = Duration::from_secs(3600);
-/// The most predicates that one database value is filtered by.
+/// The maximum number of filters on one database value.
 const MAX_FILTERS: usize = 16;
 /// How long a read waits for a basis that this peer has not reached.
 const BASIS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// One input of a query, as it came.
+/// One resolved input of a query.
 pub enum Argument {
-    /// a database value
+    /// A database value.
     Database(Db),
-    /// anything else
+    /// Any other value.
     Form(Edn),
 }
 
 /// The options of a stream with defaults and caps applied.
 pub struct Options {
-    /// when to give up
+    /// When the read times out.
     pub deadline: Instant,
-    /// how long that is from the start
+    /// The time from the start of the read to its deadline.
     pub timeout: Duration,
-    /// target size of a chunk
+    /// The target size of a chunk.
     pub chunk_bytes: usize,
-    /// the most that the client takes in one message
+    /// The largest message that the client accepts.
     pub answer_bytes: usize,
-    /// rows to leave out
+    /// The number of rows to skip.
     pub offset: u64,
-    /// rows at most
+    /// The maximum number of rows.
     pub limit: Option<u64>,
-    /// what the run cost is asked for
+    /// Whether to return execution statistics.
     pub want_stats: bool,
-    /// where to go on, empty at the start
+    /// The resume token, or empty for a new result.
     pub token: Vec<u8>,
-    /// the newest format of rows that the client reads
+    /// The newest row format that the client supports.
     pub row_format: u32,
 }
 
@@ -69,7 +69,7 @@ impl Options {
         let options = options.cloned().unwrap_or_default();
         let count = |what: &'static str, n: i64| {
             u64::try_from(n).map_err(|_| {
-                Error::new(Code::InvalidArgument, format!("{what} is {n}, it must not be negative"))
+                Error::new(Code::InvalidArgument, format!("{what} must not be negative, but is {n}"))
                     .with("value", n)
             })
         };
@@ -81,7 +81,7 @@ impl Options {
                 0 => CHUNK_BYTES,
                 bytes => bytes.min(CHUNK_BYTES_MAX),
             },
-            // Programs that are older than the option may take any size.
+            // Clients that predate this option may accept any size.
             answer_bytes: match options.answer_bytes as usize {
                 0 => usize::MAX,
                 bytes => bytes,
@@ -95,7 +95,7 @@ impl Options {
     }
 }
 
-/// The deadline of a call that names `timeout_ms`, 0 for the default.
+/// The deadline of a request with `timeout_ms`, where 0 selects the default.
 #[must_use]
 pub fn deadline(timeout_ms: u32) -> Instant {
     Instant::now() + timeout(timeout_ms)
@@ -108,16 +108,17 @@ fn timeout(timeout_ms: u32) -> Duration {
     }
 }
 
-/// Finds database values. With a token, each is the one that the result began with, at its basis then.
+/// Resolves the database values of a request. Every read of a database passes through it, so it enforces the caller's
+/// scope. With a resume token, each value has the basis at which the result started.
 pub struct Resolver<'a> {
     api: &'a Api,
-    /// the databases that the caller may name
+    /// The databases that the caller can access.
     scope: Scope,
     deadline: Instant,
     fixed: Option<std::vec::IntoIter<(Incarnation, T)>>,
     read: Vec<(Incarnation, T)>,
     speculates: bool,
-    /// the field of the request that is being resolved
+    /// The request field that is being resolved.
     within: String,
 }
 
@@ -147,7 +148,7 @@ impl<'a> Resolver<'a> {
         self.read
     }
 
-    /// Whether some value read so far is a speculation.
+    /// Whether any value resolved so far has speculative transactions.
     #[must_use]
     pub fn speculates(&self) -> bool {
         self.speculates
@@ -156,7 +157,8 @@ impl<'a> Resolver<'a> {
     /// The value that `wanted` names.
     ///
     /// # Errors
-    /// `DB_NOT_FOUND`, `BASIS_NOT_REACHED`, `BASIS_COLLECTED`, `INVALID_ARGUMENT`, `CURSOR_EXPIRED`; of speculation.
+    /// `DB_NOT_FOUND`, `BASIS_NOT_REACHED`, `BASIS_COLLECTED`, `INVALID_ARGUMENT`, `CURSOR_EXPIRED`, `ROLE_MISSING`; the
+    /// error of a speculative transaction.
     pub async fn database(&mut self, wanted: Option<&v1::DatabaseValue>) -> Result<Db> {
         let unnamed = v1::DatabaseValue::default();
         let wanted = wanted.unwrap_or(&unnamed);
@@ -173,12 +175,12 @@ impl<'a> Resolver<'a> {
     /// What the transactions of `wanted` would do, and the basis that they follow.
     ///
     /// # Errors
-    /// As [`Resolver::database`]; `INVALID_VIEW` for a view of the past, which no transaction is about.
+    /// As [`Resolver::database`]; `INVALID_VIEW` for a history view.
     pub async fn with(&mut self, wanted: Option<&v1::DatabaseValue>) -> Result<(T, Speculation)> {
         let unnamed = v1::DatabaseValue::default();
         let wanted = wanted.unwrap_or(&unnamed);
         if wanted.view.as_ref().is_some_and(|view| view.history) {
-            return Err(Error::new(Code::InvalidView, "a history takes no transaction"));
+            return Err(Error::new(Code::InvalidView, "cannot apply a transaction to a history view"));
         }
         let (_, db) = self.committed(wanted).await?;
         let basis = db.basis();
@@ -202,20 +204,23 @@ impl<'a> Resolver<'a> {
         let left = self.deadline.saturating_duration_since(Instant::now());
         tokio::time::timeout(left, run)
             .await
-            .map_err(|_| Error::new(Code::DeadlineExceeded, "the time for this speculation has passed"))?
-            .map_err(|_| Error::new(Code::Internal, "the speculation ended without an answer"))?
+            .map_err(|_| Error::new(Code::DeadlineExceeded, "the speculative transaction timed out"))?
+            .map_err(|_| Error::new(Code::Internal, "the speculative transaction ended unexpectedly"))?
     }
 
     /// The database and the committed value that `wanted` names.
     async fn committed(&mut self, wanted: &v1::DatabaseValue) -> Result<(Arc<Database>, Db)> {
         if wanted.name.is_empty() {
-            let error = Error::new(Code::DbNotFound, "the request names no database");
+            let error = Error::new(Code::DbNotFound, "the request does not specify a database");
             return Err(in_field(error.hint("set the name of the database value"), &self.within, None));
         }
         self.scope.check(&wanted.name)?;
         let database = self.named(wanted).await?;
         if is_another(&wanted.incarnation, &database) {
-            return Err(Error::new(Code::DbNotFound, format!("'{}' is another database now", wanted.name)));
+            return Err(Error::new(
+                Code::DbNotFound,
+                format!("database '{}' has been deleted and recreated", wanted.name),
+            ));
         }
         let db = match self.fixed.as_mut() {
             None => self.fresh(&database, wanted).await?,
@@ -225,10 +230,9 @@ impl<'a> Resolver<'a> {
                 }
                 _ => {
                     let message =
-                        format!("'{}' is not the database that this result began with", wanted.name);
-                    return Err(
-                        Error::new(Code::CursorExpired, message).hint("send the request without a token")
-                    );
+                        format!("database '{}' is not the one that this result started from", wanted.name);
+                    return Err(Error::new(Code::CursorExpired, message)
+                        .hint("send the request again without a resume token"));
                 }
             },
         };
@@ -236,10 +240,10 @@ impl<'a> Resolver<'a> {
         Ok((database, db))
     }
 
-    /// An argument: `#annals/db {…}` is a database, everything else stands for itself.
+    /// Resolves an argument given as text. `#annals/db {…}` is a database value, and anything else is a literal.
     ///
     /// # Errors
-    /// Of the text, with its span; of the database.
+    /// A syntax error, with its span; as for [`Resolver::database`].
     pub async fn argument(&mut self, text: &str) -> Result<Argument> {
         let form = read_one(text)?;
         let Node::Tagged(tag, map) = &form.node else { return Ok(Argument::Form(form)) };
@@ -250,10 +254,10 @@ impl<'a> Resolver<'a> {
         Ok(Argument::Database(self.database(Some(&wanted)).await?))
     }
 
-    /// What is given as number `at` for an input of a query; `is_column` says that it takes the values of one column.
+    /// Resolves query input number `at`. `is_column` is true if the input binds a collection.
     ///
     /// # Errors
-    /// As [`Resolver::argument`]; of the values.
+    /// As for [`Resolver::argument`]; `INVALID_ARGUMENT` for an invalid value.
     pub async fn input(&mut self, at: usize, given: &v1::QueryInput, is_column: bool) -> Result<Argument> {
         match &given.input {
             Some(Given::Edn(text)) => self.argument(text).await,
@@ -265,8 +269,11 @@ impl<'a> Resolver<'a> {
                 Ok(Argument::Database(db))
             }
             Some(Given::Rows(chunk)) => annals_wire::db::rows(chunk, is_column).map(Argument::Form),
-            None => Err(Error::new(Code::InvalidArgument, "it holds nothing that this server knows")
-                .hint("set value, database, rows or edn of QueryInput")),
+            None => Err(Error::new(
+                Code::InvalidArgument,
+                "the input is empty or of a type that this server does not support",
+            )
+            .hint("set one of value, database, rows or edn in QueryInput")),
         }
     }
 
@@ -274,7 +281,7 @@ impl<'a> Resolver<'a> {
         self.deadline.saturating_duration_since(Instant::now()).min(BASIS_TIMEOUT)
     }
 
-    /// The database that has the name of `wanted`, as surely as its read level asks.
+    /// Looks up the database by name, with the freshness that the read level requires.
     async fn named(&self, wanted: &v1::DatabaseValue) -> Result<Arc<Database>> {
         let (peer, name) = (&self.api.peer, wanted.name.as_str());
         match level_of(wanted).filter(|_| self.fixed.is_none()) {
@@ -286,8 +293,8 @@ impl<'a> Resolver<'a> {
         }
     }
 
-    /// The same by what is known here. A peer that lags would deny what the group has, or take it for what had the name
-    /// before: then it catches up first.
+    /// Looks up the database in the local catalog. A lagging peer may not have it yet, or may still have an earlier
+    /// database of that name, so on a miss the peer catches up first.
     async fn known(&self, wanted: &v1::DatabaseValue) -> Result<Arc<Database>> {
         let peer = &self.api.peer;
         let here = peer.database(&wanted.name);
@@ -305,7 +312,7 @@ impl<'a> Resolver<'a> {
 
     async fn fresh(&self, database: &Database, wanted: &v1::DatabaseValue) -> Result<Db> {
         match level_of(wanted) {
-            // The t is of a database that is gone, and this one is up to date.
+            // The t refers to a deleted database, and this one is up to date.
             Some(Level::AtLeastT(_)) if is_another(&wanted.seen_incarnation, database) => Ok(database.db()),
             Some(Level::AtLeastT(t)) => database.reached(*t, self.wait()).await,
             Some(Level::ExactlyT(t)) => database.reached(*t, self.wait()).await?.at(T(*t)),
@@ -313,10 +320,10 @@ impl<'a> Resolver<'a> {
         }
     }
 
-    /// The value as far as the predicates of a request show it.
+    /// Applies the request's filters to a database value.
     fn filtered(&self, db: Db, filters: &[String]) -> Result<Db> {
         if filters.len() > MAX_FILTERS {
-            let message = format!("{} filters, and at most {MAX_FILTERS} may be given", filters.len());
+            let message = format!("{} filters exceed the maximum of {MAX_FILTERS}", filters.len());
             return Err(Error::new(Code::InvalidView, message));
         }
         filters.iter().enumerate().try_fold(db, |db, (at, text)| {
@@ -356,19 +363,19 @@ fn level_of(wanted: &v1::DatabaseValue) -> Option<&Level> {
     wanted.read_level.as_ref()?.level.as_ref()
 }
 
-/// Whether `incarnation` names another database than this one; an empty one names none.
+/// Whether `incarnation` is set and differs from that of `database`.
 fn is_another(incarnation: &[u8], database: &Database) -> bool {
     !incarnation.is_empty() && incarnation_of(incarnation) != Some(database.incarnation)
 }
 
-/// What `wanted` takes as committed, given as text or as values.
+/// The speculative transactions of `wanted`, given as text or as values.
 fn transactions(wanted: &v1::DatabaseValue) -> Result<Vec<v1::TransactionData>> {
     one_of("with", &wanted.with, "speculated", &wanted.speculated)?;
     let text = |text: &String| v1::TransactionData { data: Some(Data::Edn(text.clone())) };
     Ok(wanted.with.iter().map(text).chain(wanted.speculated.iter().cloned()).collect())
 }
 
-/// Refuses a request that says one thing twice, as text and as values.
+/// Rejects a request that sets both the text form and the typed form of a field.
 ///
 /// # Errors
 /// `INVALID_ARGUMENT`.
@@ -376,8 +383,8 @@ pub fn one_of<T, V>(name: &str, texts: &[T], typed_name: &str, values: &[V]) -> 
     if texts.is_empty() || values.is_empty() {
         return Ok(());
     }
-    Err(Error::new(Code::InvalidArgument, format!("both {name} and {typed_name} are given"))
-        .hint("say it as text or as values"))
+    Err(Error::new(Code::InvalidArgument, format!("{name} and {typed_name} cannot both be set"))
+        .hint("use either the text field or the typed field"))
 }
 
 /// The t that a point in time means in `db`.
@@ -388,7 +395,7 @@ pub fn point_of(db: &Db, point: &v1::TimePoint) -> Result<T> {
     let point = match point.point {
         Some(WirePoint::InstantMs(ms)) => Point::Instant(ms),
         Some(WirePoint::TOrTx(number)) => Point::T(t_of(number)?),
-        None => return Err(Error::new(Code::InvalidArgument, "a point in time is empty")),
+        None => return Err(Error::new(Code::InvalidArgument, "the point in time is empty")),
     };
     db.point(point)
 }
@@ -409,9 +416,9 @@ fn database_value(map: &Edn) -> Result<v1::DatabaseValue> {
     let wrong = |form: &Edn, what: &str| {
         Error::new(Code::InvalidArgument, format!("{what} in #annals/db"))
             .at(form.span)
-            .hint("write #annals/db {:name \"x\"}, and :with [tx-data …], :as-of, :since, :history true or :filter where wanted")
+            .hint("write #annals/db {:name \"x\"}, optionally with :with [tx-data …], :as-of, :since, :history true or :filter")
     };
-    let Node::Map(entries) = &map.node else { return Err(wrong(map, "not a map")) };
+    let Node::Map(entries) = &map.node else { return Err(wrong(map, "expected a map")) };
     let (mut value, mut view) = (v1::DatabaseValue::default(), v1::View::default());
     for (key, form) in entries {
         let name = match &key.node {
@@ -421,10 +428,10 @@ fn database_value(map: &Edn) -> Result<v1::DatabaseValue> {
         match (name.as_str(), &form.node) {
             ("name", Node::Str(text)) => value.name = text.to_string(),
             ("as-of", _) => {
-                view.as_of = Some(wire_point(form).ok_or_else(|| wrong(form, "no point in time"))?)
+                view.as_of = Some(wire_point(form).ok_or_else(|| wrong(form, "invalid point in time"))?)
             }
             ("since", _) => {
-                view.since = Some(wire_point(form).ok_or_else(|| wrong(form, "no point in time"))?)
+                view.since = Some(wire_point(form).ok_or_else(|| wrong(form, "invalid point in time"))?)
             }
             ("history", Node::Bool(history)) => view.history = *history,
             ("with", Node::Vector(transactions)) => {
@@ -435,7 +442,7 @@ fn database_value(map: &Edn) -> Result<v1::DatabaseValue> {
                 value.filters = vec![form.to_string()];
             }
             ("with-instant", Node::Instant(ms)) => value.with_instant_ms = Some(*ms),
-            _ => return Err(wrong(key, "an unknown entry")),
+            _ => return Err(wrong(key, "unknown or invalid entry")),
         }
     }
     value.view = Some(view);

@@ -1,9 +1,9 @@
-//! Speculation: the value that a database would have after transactions that nobody commits
+//! Speculative transactions: the database value that would result from transactions that are not committed
 //! (docs/design/speculation.md).
 //!
-//! What it is: transactions decided on a private branch, as the writer decides them. What it is not: kept; the branch
-//! goes with the answer. Called for every database value that a request names. Bounded by limits and fuel a
-//! transaction, and by their number.
+//! The transactions are evaluated as on the writer, on a private branch that is discarded with the response. Any
+//! database value in a request can have them. Their number is limited, and each is subject to the transaction limits
+//! and fuel.
 
 use annals_wire::db::incarnation_to_wire;
 use std::sync::Arc;
@@ -19,22 +19,22 @@ use annals_wire::v1::transaction_data::Data;
 
 use crate::Result;
 
-/// The most transactions of one speculation.
+/// The maximum number of transactions in one speculation.
 const MAX_TRANSACTIONS: usize = 64;
 
-/// A value after transactions, and what they did.
+/// The result of speculative transactions.
 pub struct Speculation {
-    /// the value after the last
+    /// The database value after the last transaction.
     pub db: Db,
-    /// one a transaction
+    /// The effects of each transaction.
     pub bodies: Vec<Arc<TxBody>>,
 }
 
-/// Decides `transactions` in order on a branch of `db`, each within `limits`. `now` is their clock, the machine's where
-/// there is none; `field` is where the request has them.
+/// Evaluates `transactions` in order on a branch of `db`, each within `limits`. `now` is their instant, by default the
+/// current time. `field` is their location in the request.
 ///
 /// # Errors
-/// The refusal of the first that is refused, with the detail `with`, its number.
+/// The error of the first transaction that fails, with its index in the detail `with`.
 pub fn speculate(
     db: &Db,
     transactions: &[v1::TransactionData],
@@ -45,10 +45,10 @@ pub fn speculate(
 ) -> Result<Speculation> {
     let count = transactions.len();
     if count > MAX_TRANSACTIONS {
-        let message = format!("{count} transactions are speculated, {MAX_TRANSACTIONS} may be");
+        let message = format!("{count} speculative transactions exceed the maximum of {MAX_TRANSACTIONS}");
         return Err(Error::new(Code::InvalidArgument, message)
             .with("limit", MAX_TRANSACTIONS)
-            .hint("join some of them into one"));
+            .hint("combine some of the transactions"));
     }
     let now = now.unwrap_or_else(clock);
     let mut speculation = Speculation { db: db.fork(), bodies: Vec::with_capacity(count) };
@@ -79,7 +79,7 @@ fn clock() -> i64 {
 }
 
 impl Speculation {
-    /// What each transaction would be answered with.
+    /// The report that each transaction would produce.
     #[must_use]
     pub fn reports(&self) -> Vec<v1::TransactionReport> {
         self.bodies.iter().map(|body| self.report(body)).collect()

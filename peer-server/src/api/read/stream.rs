@@ -1,7 +1,7 @@
-//! From a producer to a client: a worker thread, a queue of one chunk, and the client's own pace.
+//! Runs a producer on a worker thread and streams its chunks at the client's pace.
 //!
-//! The worker runs until the client has taken what is queued; HTTP/2 flow control and the queue of one bound what a
-//! slow client makes the server hold. A result that fits the first chunk is answered in one piece, without a queue.
+//! The worker blocks until the client has received the queued chunk. HTTP/2 flow control and a queue of one chunk bound
+//! the memory that a slow client can occupy. A result that fits in the first chunk is returned whole, without a queue.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -21,46 +21,46 @@ use crate::Result;
 use crate::api::read::cursor::token::Lead;
 use crate::api::read::cursor::{Producer, Sink};
 
-/// The target size of a chunk when the client names none.
+/// The default target size of a chunk.
 pub const CHUNK_BYTES: usize = 256 << 10;
-/// The most a client may ask for.
+/// The largest chunk size that a client can request.
 pub const CHUNK_BYTES_MAX: usize = 1 << 20;
-/// A client that takes nothing for this long is cut off; it can resume.
+/// A stream whose client reads nothing for this long is ended. The client can resume it.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// The longest lead value of a token; where it is longer, rows are counted from an earlier one.
+/// The maximum size of a token's lead value. For a longer one, rows are counted from an earlier lead.
 const LEAD_BYTES: usize = 128;
-/// Marks are at least so many rows apart: a run that begins at one makes hardly more rows again.
+/// The minimum distance between marks, in rows. A resumed read recomputes about this many.
 const MARK_ROWS: u64 = 256;
-/// What a worker is given to say that its time has passed.
+/// The extra time that a worker has to report its own timeout.
 const GRACE: Duration = Duration::from_millis(100);
-/// What stands around a chunk in its message.
+/// The overhead of the message that contains a chunk.
 const ENVELOPE_BYTES: usize = 16;
-/// What to do about a row that the client cannot take.
+/// The hint for a row that exceeds the client's message size limit.
 const TOO_LARGE: &str =
-    "ask for less in a row, or raise the limit of the client's gRPC library and say so in answer_bytes";
-/// Chunks that wait for the client.
+    "select less data per row, or raise the gRPC client's message size limit and set answer_bytes to match";
+/// The number of chunks that are buffered for the client.
 const QUEUED: usize = 1;
 
 /// Part of a result's stream.
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// first
+    /// The first event.
     Header(v1::ResultHeader),
-    /// rows
+    /// A batch of rows.
     Chunk(v1::Chunk),
-    /// last
+    /// The last event.
     Trailer(v1::ResultTrailer),
 }
 
 /// A result's stream.
 pub type Events = Pin<Box<dyn Stream<Item = Result<Event>> + Send>>;
 
-/// Set when nobody wants the result any more: dropped by the client, or out of time.
+/// A flag that is set when the client drops a result or its deadline passes.
 #[derive(Clone, Default)]
 pub struct Cancel(Arc<AtomicBool>);
 
 impl Cancel {
-    /// The flag that the query engine looks at.
+    /// The flag that the query engine polls.
     #[must_use]
     pub fn flag(&self) -> &AtomicBool {
         &self.0
@@ -72,13 +72,13 @@ impl Cancel {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// Stops whoever looks.
+    /// Sets the flag.
     pub fn cancel(&self) {
         self.0.store(true, Ordering::Relaxed);
     }
 }
 
-/// Cancels when dropped: held by the stream, which goes when the client does.
+/// Sets the flag when dropped, which happens when the client goes away.
 pub(super) struct CancelOnDrop(pub(super) Cancel);
 
 impl Drop for CancelOnDrop {
@@ -87,32 +87,32 @@ impl Drop for CancelOnDrop {
     }
 }
 
-/// Makes the token behind so many rows, given where a run can begin.
+/// Creates the token for the position after a number of rows, given the lead to resume from.
 pub type Tokens = Box<dyn Fn(u64, Option<Lead>) -> Vec<u8> + Send>;
 
 /// How a result is to be delivered.
 pub struct Delivery {
-    /// where this server is reached
+    /// This server's address.
     pub served_by: String,
-    /// the same for every part of the result
+    /// An id that all parts of the result share.
     pub cursor_id: [u8; 8],
-    /// the newest format of rows that the client reads
+    /// The newest row format that the client supports.
     pub row_format: u32,
-    /// target size of a chunk
+    /// The target size of a chunk.
     pub chunk_bytes: usize,
-    /// the most that the client takes in one message
+    /// The largest message that the client accepts.
     pub answer_bytes: usize,
-    /// when to give up
+    /// When the read times out.
     pub deadline: Instant,
-    /// rows left out because an earlier stream delivered them
+    /// The number of rows that an earlier stream delivered.
     pub rows_before: u64,
-    /// where the run began, if not at the first row
+    /// The lead that the read resumed from, if any.
     pub lead: Option<Lead>,
-    /// the token behind so many rows
+    /// Creates resume tokens.
     pub token: Tokens,
 }
 
-/// Worker threads, so many at once.
+/// A bounded pool of worker threads.
 #[derive(Clone)]
 pub struct Workers {
     permits: Arc<Semaphore>,
@@ -120,14 +120,14 @@ pub struct Workers {
     tally: Arc<Tally>,
 }
 
-/// What workers have done, for metrics.
+/// The workers' metrics.
 #[derive(Default)]
 pub struct Tally {
-    /// results, from the start of the work to its end
+    /// The execution time of results.
     pub results: Durations,
-    /// rows sent
+    /// The number of rows sent.
     pub rows: Counter,
-    /// results that went on behind a token
+    /// The number of results that were resumed by running the read again.
     pub resumed: Counter,
 }
 
@@ -138,22 +138,22 @@ impl Workers {
         Workers { permits: Arc::new(Semaphore::new(limit)), limit, tally: Arc::default() }
     }
 
-    /// What was done so far.
+    /// The metrics so far.
     #[must_use]
     pub fn tally(&self) -> &Tally {
         &self.tally
     }
 
-    /// Results that are being made, and how many may be at one time.
+    /// The current and the maximum number of running results.
     #[must_use]
     pub fn running(&self) -> (usize, usize) {
         (self.limit.saturating_sub(self.permits.available_permits()), self.limit)
     }
 
-    /// Runs `start` on a worker and streams what it produces. Answers once the first chunk is there, or everything is.
+    /// Runs `start` on a worker and streams what it produces. Returns once the first chunk or the whole result is ready.
     ///
     /// # Errors
-    /// What the producer fails with before its first chunk; `OVERLOADED` when no worker is free in time.
+    /// Any error of the producer before its first chunk; `OVERLOADED` when no worker is free in time.
     pub async fn stream<S>(&self, cancel: Cancel, delivery: Delivery, start: S) -> Result<Events>
     where
         S: FnOnce() -> Result<Box<dyn Producer>> + Send + 'static,
@@ -169,7 +169,7 @@ impl Workers {
         });
         let left = worker_timeout(deadline);
         let first = tokio::time::timeout(left, ready).await.map_err(|_| out_of_time())?;
-        let first = first.map_err(|_| Error::new(Code::Internal, "the worker ended without an answer"))?;
+        let first = first.map_err(|_| Error::new(Code::Internal, "the query worker ended unexpectedly"))?;
         let First { events, rest } = first?;
         let head = tokio_stream::iter(events.into_iter().map(Ok));
         Ok(match rest {
@@ -181,7 +181,7 @@ impl Workers {
         })
     }
 
-    /// Runs `work` on a worker and answers what it does. `cancel` is set when nobody waits for it any more.
+    /// Runs `work` on a worker and returns its result. `cancel` is set when the caller stops waiting.
     ///
     /// # Errors
     /// Those of `work`; `OVERLOADED` when no worker is free in time, `DEADLINE_EXCEEDED`.
@@ -199,35 +199,35 @@ impl Workers {
         tokio::time::timeout(worker_timeout(deadline), run)
             .await
             .map_err(|_| out_of_time())?
-            .map_err(|_| Error::new(Code::Internal, "the worker ended without an answer"))?
+            .map_err(|_| Error::new(Code::Internal, "the query worker ended unexpectedly"))?
     }
 
     async fn permit(&self, deadline: Instant) -> Result<OwnedSemaphorePermit> {
         let left = deadline.saturating_duration_since(Instant::now());
         match tokio::time::timeout(left, self.permits.clone().acquire_owned()).await {
             Ok(Ok(permit)) => Ok(permit),
-            _ => Err(Error::new(Code::Overloaded, "every worker is busy").hint("retry after a pause")),
+            _ => Err(Error::new(Code::Overloaded, "all query workers are busy").hint("retry after a delay")),
         }
     }
 }
 
-/// What a worker says first: the events so far, and where more come from.
+/// A worker's first message: the events so far, and the queue of further events.
 struct First {
     events: Vec<Event>,
     rest: Option<mpsc::Receiver<Result<Event>>>,
 }
 
-/// How long to wait for a worker: a little longer than it has, as it can say what it was at when time ran out.
+/// How long to wait for a worker: slightly past its deadline, so that it can report where it timed out.
 fn worker_timeout(deadline: Instant) -> Duration {
     deadline.saturating_duration_since(Instant::now()) + GRACE
 }
 
 fn out_of_time() -> Error {
-    Error::new(Code::DeadlineExceeded, "the time for this result has passed")
+    Error::new(Code::DeadlineExceeded, "the read timed out")
 }
 
-/// The worker: produces until the end, the client's disappearance or the deadline. Counts before the last word, so that
-/// whoever has heard it finds it counted.
+/// The worker: produces until the result ends, the client leaves or the deadline passes. It updates the metrics before
+/// the last event, so that a client that has the whole result sees it counted.
 fn work<S>(
     start: S,
     delivery: Delivery,
@@ -267,31 +267,31 @@ fn work<S>(
     sender.end(ended);
 }
 
-/// The client's end as a worker sees it.
+/// The sink through which a worker sends chunks to the client.
 struct ChunkSender<'a> {
     delivery: Delivery,
     cancel: &'a Cancel,
     rows: u64,
-    /// the last mark that the rows sent have reached
+    /// The last mark within the rows that were sent.
     passed: Option<Mark>,
     ahead: VecDeque<Mark>,
     channel: EventChannel,
 }
 
-/// A place behind so many rows of the result, and how a run can begin there.
+/// A position in the result, and the lead from which a read can resume there.
 struct Mark {
     rows: u64,
     lead: Lead,
 }
 
 impl Mark {
-    /// The lead of the place behind `rows` rows, which is not before this one.
+    /// The lead of the position after `rows` rows, which must not precede this mark.
     fn behind(&self, rows: u64) -> Lead {
         Lead { value: self.lead.value.clone(), rows: self.lead.rows + rows - self.rows }
     }
 }
 
-/// How events reach the client: gathered for the first answer, or queued behind it.
+/// How events reach the client: collected for the first message, or queued after it.
 enum EventChannel {
     Opening(oneshot::Sender<Result<First>>, Vec<Event>),
     Queue(mpsc::Sender<Result<Event>>),
@@ -345,7 +345,7 @@ impl Sink for ChunkSender<'_> {
 }
 
 impl ChunkSender<'_> {
-    /// Answers with what is there and goes on behind it.
+    /// Sends the events so far, and switches to the queue for the rest.
     fn open_queue(&mut self) {
         if let EventChannel::Opening(first, events) = std::mem::replace(&mut self.channel, EventChannel::Gone)
         {
@@ -383,9 +383,10 @@ fn send(sender: &mpsc::Sender<Result<Event>>, event: Result<Event>) -> Result<()
             slot.send(event);
             Ok(())
         }
-        Ok(Err(_)) => Err(Error::new(Code::Cancelled, "the client is gone")),
-        Err(_) => {
-            Err(Error::new(Code::StreamStalled, format!("the client took nothing for {STALL_TIMEOUT:?}")))
-        }
+        Ok(Err(_)) => Err(Error::new(Code::Cancelled, "the client disconnected")),
+        Err(_) => Err(Error::new(
+            Code::StreamStalled,
+            format!("the client did not read from the stream for {STALL_TIMEOUT:?}"),
+        )),
     }
 }

@@ -1,4 +1,4 @@
-//! Batches of the engine to chunks of the wire: small batches are gathered, large ones cut.
+//! Converts the engine's batches to wire chunks, merging small batches and splitting large ones.
 
 use std::ops::Range;
 
@@ -13,7 +13,7 @@ use crate::Result;
 
 /// Batches of fewer rows are gathered until they are this many.
 const GATHERED_ROWS: usize = 512;
-/// The most bytes of a chunk that holds more than one row: what every client accepts.
+/// The maximum size of a chunk with more than one row. Every client accepts this size.
 const CHUNK_BYTES_HARD: usize = 1 << 20;
 
 /// Rows to send, a column for each find element.
@@ -57,7 +57,7 @@ impl Chunks {
         self.left == 0
     }
 
-    /// Rows taken and not handed over yet.
+    /// The number of rows that are buffered.
     #[must_use]
     pub fn waiting(&self) -> u64 {
         self.gathered.as_ref().map_or(0, |gathered| gathered.rows as u64)
@@ -81,7 +81,7 @@ impl Chunks {
         }
     }
 
-    /// Hands over what is left.
+    /// Sends the remaining rows.
     ///
     /// # Errors
     /// Those of `out`.

@@ -1,4 +1,4 @@
-//! Components of an index as a request names them, and where errors in them are.
+//! Parses the index components of a request, and locates errors in them.
 
 use std::ops::Range;
 
@@ -14,7 +14,7 @@ use crate::api::read::request::one_of;
 /// The components of a request for datoms, given as text or as values.
 ///
 /// # Errors
-/// Of a component, telling which.
+/// An invalid component, with its position.
 pub fn of_index(db: &Db, request: &v1::DatomsRequest, index: NamedIndex) -> Result<(Vec<Edn>, Texts)> {
     let v1::DatomsRequest { components: given, component_values: typed, .. } = request;
     one_of("components", given, "component_values", typed)?;
@@ -30,10 +30,10 @@ pub fn of_index(db: &Db, request: &v1::DatomsRequest, index: NamedIndex) -> Resu
     values_of(db, "component_values", typed, &values)
 }
 
-/// The components that texts spell.
+/// Parses components that are given as text.
 ///
 /// # Errors
-/// Of a text, telling which.
+/// A syntax error, with the component's position.
 pub(super) fn texts_of(field: &'static str, given: &[String]) -> Result<(Vec<Edn>, Texts)> {
     let texts = Texts::default().and("component", field, given.iter().map(|text| Some(text.as_str())));
     let read = |(at, text): (usize, &String)| match read_one(text) {
@@ -47,7 +47,7 @@ pub(super) fn texts_of(field: &'static str, given: &[String]) -> Result<(Vec<Edn
 /// The components given as values, of which those at `values` are values of an attribute among them.
 ///
 /// # Errors
-/// Of a value, telling which.
+/// An invalid value, with the component's position.
 pub(super) fn values_of(
     db: &Db,
     field: &'static str,

@@ -17,17 +17,17 @@ use super::{Page, Producer, Sink};
 use crate::Result;
 use crate::api::read::stream::Cancel;
 
-/// What is asked of an index.
+/// The parameters of an index scan.
 pub struct Ask {
-    /// which index
+    /// The index to scan.
     pub index: NamedIndex,
-    /// exact components, from components on, or a range of values
+    /// Whether to match the components, start at them, or scan a range of values.
     pub mode: v1::DatomsMode,
-    /// leading components
+    /// The leading components.
     pub components: Vec<Edn>,
-    /// what they were given as
+    /// Their source text, for error locations.
     pub texts: Texts,
-    /// which of the rows
+    /// The requested range of rows.
     pub window: Page,
 }
 
@@ -54,7 +54,7 @@ impl Datoms {
             (v1::DatomsMode::Seek, components) => select(&db, ask.index, components, true),
             (v1::DatomsMode::Range, [attribute, start, end]) => select_values(&db, attribute, start, end),
             (v1::DatomsMode::Range, _) => {
-                let message = "a range needs an attribute, a start and an end";
+                let message = "a range requires an attribute, a start and an end";
                 return Err(annals_edn::Error::new(annals_edn::Code::InvalidArgument, message));
             }
             (_, components) => select(&db, ask.index, components, false),
@@ -69,7 +69,7 @@ impl Datoms {
         Ok(datoms)
     }
 
-    /// Leaves out what lies before the lead.
+    /// Skips everything before the lead.
     fn start_at(&mut self, lead: &Lead) -> Result<()> {
         let (range, key) = place(lead)?;
         self.selection.ranges = self.selection.ranges.split_off(range.min(self.selection.ranges.len()));
@@ -79,7 +79,7 @@ impl Datoms {
         Ok(())
     }
 
-    /// The place behind `row`, if the batch shows where its datom begins.
+    /// The position after `row`, if the batch includes the start of its datom.
     fn lead(&self, range: usize, batch: &Batch, row: usize) -> Option<Lead> {
         let same = |i: usize| {
             (batch.e[i], batch.a[i]) == (batch.e[row], batch.a[row])

@@ -1,4 +1,4 @@
-//! A pattern pulled along an index, streamed as the walk goes on.
+//! Pulls a pattern for each entity of an index range, and streams the results during the scan.
 
 use annals_edn::{Code, Error, read_one};
 use annals_peer::db::{Db, Index};
@@ -16,7 +16,7 @@ use crate::api::read::stream::Cancel;
 /// Entities pulled in one go.
 const PULLED: usize = 256;
 
-/// A walk that has not begun.
+/// An index pull that has not started yet.
 pub struct Walked {
     db: Db,
     asked: IndexPull,
@@ -37,7 +37,7 @@ impl Walked {
         let index = match request.index() {
             v1::IndexKind::Avet => Index::Avet,
             v1::IndexKind::Aevt => Index::Aevt,
-            _ => return Err(Error::new(Code::InvalidPull, "index-pull walks avet or aevt")),
+            _ => return Err(Error::new(Code::InvalidPull, "index-pull requires the index avet or aevt")),
         };
         let main = Texts::new("selector", &request.selector);
         let selector = read_one(&request.selector).and_then(|form| Pattern::parse(&form).map(|_| form));

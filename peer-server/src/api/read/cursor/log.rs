@@ -26,7 +26,7 @@ impl Log {
     /// The transactions from `start` up to but not including `end`, as far as the view of `db` reaches.
     ///
     /// # Errors
-    /// `CURSOR_INVALID` for a lead that no log made.
+    /// `CURSOR_INVALID` for a lead that did not come from a log read.
     pub fn new(db: Db, start: T, end: T, window: &Page) -> Result<Log> {
         let (first, end) = db.log_range(start, end);
         let left = window.limit.unwrap_or(u64::MAX);

@@ -1,9 +1,9 @@
-//! Which text of a request an error points into: its main one, or one of those that it lists.
+//! Maps an error's span to the request text that it refers to: the main text, or one of the listed arguments.
 //!
-//! The engine knows spans, not texts. So the forms of text n of a list get spans as if they stood n times [`STRIDE`]
-//! bytes further on, and an error's span tells both the text and the place in it. The numbers depend on a text itself
-//! only: a query that is prepared once points rightly whatever else it is given. A form that was given as a value has a
-//! span too, of nothing but its place in the list.
+//! The engine tracks spans but not which text they belong to. The spans of text n of a list are therefore shifted by n
+//! times [`STRIDE`] bytes, so that a span identifies both the text and the position in it. The shift does not depend on
+//! the other texts, so the spans of a prepared query stay valid with any arguments. A form that is given as a value has
+//! a span that identifies only its position in the list.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::api::read::QUERY_BYTES;
 /// No text of a request is longer.
 const STRIDE: u32 = QUERY_BYTES as u32;
 
-/// The form of number `at` of a list, from 0. So many that the places run out have none.
+/// Shifts the spans of list item `at`, counted from 0. Items beyond the range of a span get none.
 pub fn placed(form: Edn, at: usize) -> Edn {
     let Some(begin) = u32::try_from(at + 1).ok().and_then(|text| text.checked_mul(STRIDE)) else {
         return form.without_spans();
@@ -37,12 +37,12 @@ pub struct Texts {
 }
 
 impl Texts {
-    /// Of a main text alone.
+    /// A request with only a main text.
     pub fn new(field: &'static str, text: &str) -> Texts {
         Texts { main: (field, text.into()), ..Texts::default() }
     }
 
-    /// With the list in `field`, in which each is called `noun`. What is given as a value has no text.
+    /// Adds the list in `field`, whose items messages call `noun`. An item that is given as a value has no text.
     pub fn and<'a>(
         self,
         noun: &'static str,
@@ -52,12 +52,12 @@ impl Texts {
         Texts { list: (noun, field), listed: listed.map(|text| text.map(Arc::from)).collect(), ..self }
     }
 
-    /// What the main text holds.
+    /// The main text.
     pub fn main(&self) -> &str {
         &self.main.1
     }
 
-    /// The error with its span in the text that it is about, and that named.
+    /// Makes an error's span relative to the text that it refers to, and names that text's field.
     pub fn told(&self, error: Error) -> Error {
         let Some(span) = error.span() else { return error };
         let text = span.start / STRIDE;
@@ -67,7 +67,7 @@ impl Texts {
         self.told_of(&error.moved_to(span), at as usize)
     }
 
-    /// An error about number `at` of the list, from 0, which its span points into.
+    /// Attributes an error to list item `at`, counted from 0. Its span must be relative to that item.
     pub fn told_of(&self, error: &Error, at: usize) -> Error {
         let text = self.listed.get(at).and_then(Option::as_deref);
         let message = format!("{} {}: {}", self.list.0, at + 1, error.message());

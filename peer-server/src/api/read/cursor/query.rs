@@ -42,7 +42,7 @@ pub struct Ask {
     budget: Budget,
 }
 
-/// What a query may take, and since when.
+/// The limits of a query, and its start time.
 #[derive(Clone, Copy)]
 struct Budget {
     limits: QueryLimits,
@@ -59,7 +59,7 @@ impl Budget {
 /// Resolves the inputs of a query: `$` is the request's database, the others are its arguments in order.
 ///
 /// # Errors
-/// Of the query's text; `TOO_FEW_INPUTS`, `ARGS_MISMATCH`; of an input, naming it.
+/// A syntax error; `TOO_FEW_INPUTS`, `ARGS_MISMATCH`; an invalid input, with its position.
 pub async fn ask(
     request: &v1::QueryRequest,
     options: &Options,
@@ -99,7 +99,7 @@ pub async fn ask(
     }
     if given.next().is_some() {
         let message = format!("the query takes fewer arguments than the {} given", inputs.len());
-        return Err(Error::new(Code::ArgsMismatch, message).hint("every argument needs its input in :in"));
+        return Err(Error::new(Code::ArgsMismatch, message).hint("add an input to :in for each argument"));
     }
     // Two speculations may have different schemas of one revision, so plans are made for each.
     let plans = if resolver.speculates() { Arc::default() } else { plans };
@@ -131,15 +131,18 @@ fn is_main(query: &Query, input: &Input) -> bool {
 
 fn too_few(query: &Query, given: usize) -> Error {
     let wanted = query.inputs.iter().filter(|input| !is_main(query, input)).count();
-    Error::new(Code::TooFewInputs, format!("the query takes {wanted} arguments beside $, {given} are given"))
-        .hint("give one argument for each further input of :in")
+    Error::new(
+        Code::TooFewInputs,
+        format!("the query takes {wanted} arguments in addition to $, but got {given}"),
+    )
+    .hint("pass one argument for each input in :in other than $")
 }
 
 impl Ask {
     /// Plans the query.
     ///
     /// # Errors
-    /// Of the query, with the span in its text.
+    /// An error in the query, with its span.
     pub fn start(mut self, cancel: Cancel) -> Result<Box<dyn Producer>> {
         let (prepared, _) = self.prepare()?;
         let position = position(&self.window)?;
@@ -151,7 +154,7 @@ impl Ask {
     /// Explains the query; with `analyze` runs it to the end and measures that.
     ///
     /// # Errors
-    /// Of the query, with the span in its text; of the run.
+    /// An error in the query, with its span; an execution error.
     pub fn explain(mut self, cancel: &Cancel, analyze: bool) -> Result<Explanation> {
         let begun = Instant::now();
         let (prepared, known) = self.prepare()?;
@@ -216,7 +219,7 @@ struct Run {
     budget: Budget,
 }
 
-/// Where the engine is to go on.
+/// The position at which the engine resumes.
 fn position(window: &Page) -> Result<Position> {
     let Some(lead) = &window.lead else { return Ok(Position { rows: window.skip, ..Position::default() }) };
     let value = value_from_wire(&lead.value()?).ok().flatten().ok_or_else(token::damaged)?;
@@ -345,10 +348,10 @@ fn return_keys(map: &annals_peer::query::ast::ReturnMap) -> v1::ReturnKeys {
     }
 }
 
-/// The identifiers of a request, given as text or as values, and the texts of it with these.
+/// Parses the entity identifiers of a request, given as text or as values, and adds them to its texts.
 ///
 /// # Errors
-/// Of an identifier, telling which.
+/// An invalid identifier, with its position.
 pub fn entities(db: &Db, main: Texts, texts: &[String], refs: &[v1::EntityRef]) -> Result<(Vec<Edn>, Texts)> {
     one_of("entities", texts, "entity_refs", refs)?;
     fn text_of(given: &v1::EntityRef) -> Option<&str> {
@@ -374,7 +377,7 @@ pub fn entities(db: &Db, main: Texts, texts: &[String], refs: &[v1::EntityRef]) 
 /// Pulls each entity of a request.
 ///
 /// # Errors
-/// Of the pattern or an entity; `CANCELLED`.
+/// An invalid pattern or entity identifier; `CANCELLED`.
 pub fn pull(db: &Db, request: &v1::PullRequest, cancel: &Cancel) -> Result<Vec<v1::Value>> {
     let main = Texts::new("pattern", &request.pattern);
     let pattern = read_one(&request.pattern).and_then(|form| Pattern::parse(&form));

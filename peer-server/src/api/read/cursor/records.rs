@@ -1,4 +1,4 @@
-//! Maps as columns: what a pull finds of each entity, an attribute a column (`RecordColumn`).
+//! Encodes pulled maps in columnar form, with one column per attribute (`RecordColumn`).
 
 use annals_edn::{Edn, Keyword, Node};
 use annals_peer::query::{Datum, DatumColumn};

@@ -2,17 +2,17 @@
 //!
 //! ```text
 //! byte  0      format, 2
-//! byte  1      order version, 2: what canonical order meant when the token was made; 1: symbols lay by code point
+//! byte  1      order version, 2: the canonical order when the token was issued (1: symbols sorted by code point)
 //! 8 bytes      hash of the request
 //! 8 bytes      rows delivered
 //! 1 byte       number of databases
 //! 24 bytes     each: incarnation 16, basis t 8
-//! 8 bytes      hash of all that
+//! 8 bytes      hash of the preceding bytes
 //! ```
 //!
-//! Numbers are big-endian. The order of a result depends on request, basis and view only, so these are enough to go on
-//! anywhere: rows are counted from the first one that has the lead value, which a scan can start at, or from the first
-//! of all. A token carries no right: every call is authorised anew.
+//! Numbers are big-endian. The order of a result depends on request, basis and view only, so these suffice to resume on
+//! any server. Rows are counted from the first row with the lead value, at which a scan can start, or else from the start
+//! of the result. A token grants no access: every request is authorized separately.
 
 use annals_edn::{Code, Error};
 use annals_peer::db::{Incarnation, T};
@@ -23,35 +23,35 @@ use crate::Result;
 
 const FORMAT: u8 = 2;
 const ORDER: u8 = 2;
-/// The order in which symbols lay by code point.
+/// The order version in which symbols were sorted by code point.
 const SYMBOLS_BY_CODE_POINT: u8 = 1;
-/// The most bytes a token has: longer ones are refused unread.
+/// The maximum size of a token. Longer ones are rejected without being parsed.
 pub const TOKEN_BYTES: usize = 512;
 
-/// A place in a result.
+/// A position in a result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Token {
-    /// which request
+    /// The hash of the request.
     pub request: u64,
-    /// rows delivered before this place
+    /// The number of rows delivered before this position.
     pub rows: u64,
-    /// every database read, in the order of the request, and at which basis
+    /// Each database that was read and its basis, in request order.
     pub databases: Vec<(Incarnation, T)>,
-    /// from where rows need not be made again
+    /// A position to resume from without recomputing earlier rows.
     pub lead: Option<Lead>,
 }
 
-/// A value of the column that a result is sorted by first, and how many rows before the place have it or come after it.
+/// A value of the result's first sort column, and the offset of a position from the first row with that value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lead {
-    /// a `Value` of the contract, encoded
+    /// An encoded `v1::Value`.
     pub value: Vec<u8>,
-    /// rows since the first with this value
+    /// The number of rows since the first row with this value.
     pub rows: u64,
 }
 
 impl Lead {
-    /// `rows` rows behind the first with `value`.
+    /// The position `rows` rows after the first row with `value`.
     #[must_use]
     pub fn new(value: &v1::Value, rows: u64) -> Lead {
         Lead { value: value.encode_to_vec(), rows }
@@ -60,7 +60,7 @@ impl Lead {
     /// The value.
     ///
     /// # Errors
-    /// `CURSOR_INVALID` if it is none.
+    /// `CURSOR_INVALID` if it cannot be decoded.
     pub fn value(&self) -> Result<v1::Value> {
         v1::Value::decode(self.value.as_slice()).map_err(|_| damaged())
     }
@@ -132,16 +132,19 @@ impl Token {
     }
 }
 
-/// What a token is that nobody made.
+/// The error for an invalid token.
 #[must_use]
 pub fn damaged() -> Error {
-    Error::new(Code::CursorInvalid, "the resume token is damaged or not one of this product")
-        .hint("send the request again without a token")
+    Error::new(Code::CursorInvalid, "the resume token is corrupt or was not issued by Annals")
+        .hint("send the request again without a resume token")
 }
 
 fn reordered() -> Error {
-    Error::new(Code::CursorExpired, "the result was begun when symbols had another order")
-        .hint("send the request again without a token")
+    Error::new(
+        Code::CursorExpired,
+        "the resume token was issued by an earlier version that sorted symbols differently",
+    )
+    .hint("send the request again without a resume token")
 }
 
 /// Whether a value is a symbol, or a list that has one.

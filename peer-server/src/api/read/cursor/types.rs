@@ -1,5 +1,5 @@
-//! What the patterns of a query tell of the types of its variables: those of its columns, and of numbers that it is
-//! given without one, each of which takes the type of the attribute that its variable is a value of.
+//! Infers the types of a query's variables from its patterns. This gives the types of the result columns, and of
+//! untyped numeric arguments, which take the type of the attribute that their variable is a value of.
 
 use std::collections::HashSet;
 

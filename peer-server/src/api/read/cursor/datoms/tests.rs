@@ -1,4 +1,4 @@
-//! Every mark of a run is a place to go on from.
+//! Tests that a read can resume from every mark.
 
 use annals_edn::read_one;
 use annals_peer::db::{Context, Incarnation, Limits, NoFunctions, Options, transact};
