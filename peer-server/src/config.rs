@@ -157,10 +157,10 @@ impl Config {
         config.base = file.unwrap_or(Path::new("")).to_path_buf();
         let tls = &mut config.tls;
         for (key, file) in [("tls.ca", &mut tls.ca), ("tls.cert", &mut tls.cert), ("tls.key", &mut tls.key)] {
-            settings.place_beside_file(key, file);
+            settings.resolve_path(key, file);
         }
         if let Some(dir) = &mut config.queries.spill_dir {
-            settings.place_beside_file("queries.spill_dir", dir);
+            settings.resolve_path("queries.spill_dir", dir);
         }
         Ok(config)
     }

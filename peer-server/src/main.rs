@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use annals_edn::Error;
 use annals_peer_server::Config;
-use annals_transport::settings::Kind;
+use annals_transport::process::settings::Kind;
 use annals_transport::telemetry::LogFormat;
 use annals_transport::{Settings, process};
 use clap::Parser;
@@ -36,7 +36,7 @@ struct Arguments {
 /// Combines the configuration file, the environment and the flags.
 fn config(arguments: &Arguments) -> Result<Config, Error> {
     let settings = Settings::of_process(Kind::PeerServer, arguments.config.as_deref(), &arguments.set)?;
-    settings.doubts(Kind::PeerServer).iter().for_each(|doubt| tracing::warn!("{doubt}"));
+    settings.warnings(Kind::PeerServer).iter().for_each(|doubt| tracing::warn!("{doubt}"));
     Config::of(&settings)
 }
 

@@ -182,8 +182,10 @@ async fn report(peer: Peer, readiness: Readiness) {
         let group = changes.borrow_and_update().clone();
         let unheard = || Some("the list of databases has not been received from a transactor yet".to_owned());
         let alone = "no transactor is reachable: reads may be stale, and writes fail";
-        readiness.lacks("databases", if group.catalog_seen { group.trouble } else { unheard() }).await;
-        readiness.remarks("transactors", group.source.is_empty().then(|| alone.to_owned())).await;
+        readiness
+            .report_problem("databases", if group.catalog_seen { group.trouble } else { unheard() })
+            .await;
+        readiness.report_note("transactors", group.source.is_empty().then(|| alone.to_owned())).await;
         if changes.changed().await.is_err() {
             // The feed has ended. Its supervisor reports that.
             return std::future::pending().await;

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
-use annals_transport::{Backlog, BufferedRequests, timed, transactions};
+use annals_transport::server::{Outcomes, outcomes};
+use annals_transport::{Backlog, BufferedRequests, timed};
 use annals_wire::sizes::settled;
 use annals_wire::v1::transact_service_server::TransactService;
 use annals_wire::{from_status, to_status, v1};
@@ -21,23 +22,20 @@ const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(5);
 #[tonic::async_trait]
 impl TransactService for Service {
     type TransactStreamStream = Responses;
-    type TransactManyStream = transactions::Outcomes;
+    type TransactManyStream = Outcomes;
 
     async fn transact(&self, request: Request<v1::TransactRequest>) -> Reply<v1::TransactResponse> {
         let request = settled(request, |m| &mut m.answer_bytes);
         reply(self.api.transact(&caller(&request)?, timed(request, |m| &mut m.timeout_ms)).await)
     }
 
-    async fn transact_many(
-        &self,
-        request: Request<Streaming<v1::TransactManyRequest>>,
-    ) -> Reply<transactions::Outcomes> {
+    async fn transact_many(&self, request: Request<Streaming<v1::TransactManyRequest>>) -> Reply<Outcomes> {
         let (caller, api) = (caller(&request)?, self.api.clone());
         let transact = move |message| {
             let (caller, api) = (caller.clone(), api.clone());
             async move { api.transact(&caller, message).await.map_err(status_of) }
         };
-        Ok(Response::new(transactions::outcomes(request, &self.backlog, self.api.draining.clone(), transact)))
+        Ok(Response::new(outcomes(request, &self.backlog, self.api.draining.clone(), transact)))
     }
 
     async fn tx_status(&self, request: Request<v1::TxStatusRequest>) -> Reply<v1::TxStatusResponse> {

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
-use annals_transport::metrics::{Counter, Durations};
+use annals_transport::telemetry::metrics::{Counter, Durations};
 use annals_wire::sizes::checked;
 use annals_wire::v1;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};

@@ -9,7 +9,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use annals_transport::Caller;
-use annals_transport::metrics::Counter;
+use annals_transport::telemetry::metrics::Counter;
 use bytes::Bytes;
 
 use crate::api::read::stream::Events;
