@@ -21,7 +21,7 @@ use tonic::{Request, Response, Status};
 use crate::Result;
 
 /// The pause after a round in which no transactor accepted the request.
-const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500)).with_jitter();
 /// How long to wait for one transactor before trying the next, growing with each round. A partitioned transactor cannot
 /// respond and does not know it.
 const ATTEMPT_TIMEOUT: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(3600));
