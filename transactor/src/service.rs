@@ -1,4 +1,4 @@
-//! The transactor's gRPC services. Conversions and forwarding only: what calls mean lies in [`crate::group`].
+//! The transactor's gRPC services. They only authorize, convert and forward; the operations are in [`crate::group`].
 
 mod admin;
 mod database;
@@ -32,10 +32,10 @@ use crate::raft::RaftServer;
 #[doc(hidden)]
 pub use crate::group::ProcessInfo;
 
-/// For calls that bring no timeout of their own.
+/// The timeout of a request that does not specify one.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_RAFT_MESSAGE_BYTES: usize = 64 << 20;
-/// Above the request limit, so that an oversized transaction is refused by its own error.
+/// Above the request limit, so that an oversized transaction is rejected with a specific error.
 const MAX_CALL_BYTES: usize = 2 * MAX_REQUEST_BYTES;
 
 /// All services of a member. `draining` ends the feeds and the streams of transactions.
@@ -70,11 +70,11 @@ fn timeout(timeout_ms: u32) -> Duration {
     if timeout_ms == 0 { DEFAULT_TIMEOUT } else { Duration::from_millis(timeout_ms.into()) }
 }
 
-/// 16 bytes or none.
+/// Parses an optional incarnation, which is 16 bytes or empty.
 fn incarnation_of(bytes: &[u8]) -> Result<Option<Incarnation>, Error> {
     if bytes.is_empty() {
         return Ok(None);
     }
-    let malformed = || Error::new(Code::InvalidArgument, "an incarnation has 16 bytes");
+    let malformed = || Error::new(Code::InvalidArgument, "an incarnation must be 16 bytes long");
     incarnation_from_wire(bytes).ok_or_else(malformed).map(Some)
 }

@@ -22,10 +22,10 @@ use crate::machine::RootHash;
 use crate::raft::{Member, NodeId, Purpose, Role, no_member, number_of};
 use crate::replica::committed::DatabaseSlot;
 
-/// How long another member may take to tell its status.
+/// The timeout for another member's status.
 const ASK_TIMEOUT: Duration = Duration::from_millis(800);
 
-/// For a new member to answer.
+/// The timeout for a new member to respond.
 const ADD_TIMEOUT_MS: u32 = 10_000;
 
 /// The service of one member.
@@ -82,7 +82,7 @@ impl<E: Engine> Service<E> {
         let mut client = AdminServiceClient::new(channel);
         let call = client.status(v1::StatusRequest { whole_group: false });
         match tokio::time::timeout(ASK_TIMEOUT, call).await {
-            // Another process may answer there: one that has lost its data, and is none of the group.
+            // The address may now belong to a process that has lost its data and is not a member.
             Ok(Ok(answer)) if voter == answer.get_ref().members.iter().any(|member| member.voter) => {
                 Ok(answer.into_inner())
             }
@@ -105,15 +105,12 @@ impl<E: Engine> Service<E> {
         let leads = status.wait_for(|status| status.leader == Some(to));
         match tokio::time::timeout(ASK_TIMEOUT * 2, leads).await {
             Ok(Ok(_)) => Ok(v1::TransferLeaderResponse {}),
-            _ => Err(Error::new(
-                Code::NotReady,
-                format!("node {number} has not taken over leadership in time"),
-            )
-            .hint("'annals cluster status' shows who leads")),
+            _ => Err(Error::new(Code::NotReady, format!("node {number} did not become the leader in time"))
+                .hint("run 'annals cluster status' to see the current leader")),
         }
     }
 
-    /// A call that only the leader can answer: here, or passed on.
+    /// Serves a request that only the leader can serve, locally or by forwarding it.
     async fn as_leader<T, L, R>(
         &self,
         origin: &Origin,
@@ -256,10 +253,10 @@ impl<E: Engine> AdminService for Service<E> {
     ) -> Result<Response<v1::RestoreDatabaseResponse>, Status> {
         let origin = &Origin::of(&request)?;
         let mut call = request.into_inner();
-        let malformed = |_| to_status(&Error::new(Code::InvalidArgument, "a hash has 32 bytes"));
+        let malformed = |_| to_status(&Error::new(Code::InvalidArgument, "a hash must be 32 bytes long"));
         let root = RootHash::try_from(&call.root_hash[..]).map_err(malformed)?;
         let incarnation = incarnation_of(&call.incarnation).map_err(|error| to_status(&error))?;
-        // Drawn once a call, so that a second attempt knows its own database.
+        // Generated once per request, so that a retry recognizes the database that it created.
         let incarnation = incarnation.unwrap_or_else(|| Incarnation(uuid::Uuid::now_v7().as_u128()));
         call.incarnation = incarnation_to_wire(incarnation);
         let local = || async {
@@ -311,7 +308,7 @@ impl<E: Engine> AdminService for Service<E> {
     }
 }
 
-/// What the leader's own part of a call may take: a little less than the call, so that its answer arrives.
+/// The timeout of the leader's work: slightly less than that of the request, so that the response arrives in time.
 fn time_for(timeout_ms: u32) -> Duration {
     timeout(timeout_ms).mul_f32(0.9)
 }

@@ -36,7 +36,7 @@ impl<E: Engine> Service<E> {
             Err(error) if error.code() == Code::DbExists && call.if_not_exists => {
                 let slot = self.group.database(&call.name, None)?;
                 if slot.options != options {
-                    return Err(error.hint("it was created with other options"));
+                    return Err(error.hint("the existing database has different options"));
                 }
                 Ok(v1::CreateDatabaseResponse { database: Some(slot.info()), created: false })
             }
@@ -69,7 +69,7 @@ impl<E: Engine> DatabaseService for Service<E> {
         let deadline = Instant::now() + timeout(call.timeout_ms);
         let options = options_of(call.options.as_ref());
         check_name(&call.name).map_err(|error| to_status(&error))?;
-        // Drawn once a call, so that a second attempt knows its own database.
+        // Generated once per request, so that a retry recognizes the database that it created.
         let incarnation = Incarnation(uuid::Uuid::now_v7().as_u128());
         let answer = on_leader(
             &self.group,

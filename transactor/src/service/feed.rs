@@ -1,5 +1,5 @@
-//! `annals.v1.FeedService`, by hand: its answers are bytes that were encoded when they were applied, so it goes round
-//! the generated server, which would encode them again for every subscriber.
+//! `annals.v1.FeedService`, implemented by hand. Its responses were encoded when their transactions were applied, and
+//! the generated server would encode them again for every subscriber.
 
 use std::convert::Infallible;
 use std::task::{Context, Poll};
@@ -54,7 +54,7 @@ impl<E: Engine> tower::Service<http::Request<Body>> for Service<E> {
         let this = self.clone();
         Box::pin(async move {
             if request.uri().path() != SUBSCRIBE {
-                return Ok(Status::unimplemented("the feed has one call: Subscribe").into_http());
+                return Ok(Status::unimplemented("FeedService has only the method Subscribe").into_http());
             }
             Ok(Grpc::new(FeedCodec).streaming(Subscribe(this), request).await)
         })

@@ -1,4 +1,4 @@
-//! Collecting garbage where each member keeps segments of its own: all of them at a time.
+//! Garbage collection when each member has its own store. All members collect concurrently.
 
 use std::time::Duration;
 
@@ -14,10 +14,10 @@ use crate::group::GroupMember;
 use crate::indexing::collector;
 use crate::raft::{Member, NodeId, Purpose, number_of};
 
-/// For a member to look at all that it has.
+/// The timeout for one member to scan its whole store.
 pub(super) const TIMEOUT_MS: u32 = 600_000;
 
-/// What this member finds.
+/// Collects garbage on this member.
 pub(super) async fn here<E: Engine>(group: &GroupMember<E>, dry_run: bool) -> v1::CollectedGarbage {
     let id = group.parts().raft.number().to_string();
     match collector::collect(group, dry_run).await {
@@ -37,7 +37,7 @@ pub(super) async fn here<E: Engine>(group: &GroupMember<E>, dry_run: bool) -> v1
     }
 }
 
-/// What all members find, or this one alone where another one asks.
+/// Collects garbage on all members, or only on this one if another member forwarded the request.
 pub(super) async fn everywhere<E: Engine>(
     group: &GroupMember<E>,
     call: v1::CollectGarbageRequest,

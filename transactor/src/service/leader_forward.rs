@@ -1,5 +1,5 @@
-//! Calls that only the leader can answer: answered here if this member leads, else passed on once, and tried again
-//! while nothing is decided. Only for calls that may be repeated.
+//! Requests that only the leader can serve. A member serves them if it is the leader, and otherwise forwards them once.
+//! They are retried while the outcome is undecided, so they must be idempotent.
 
 use std::time::Duration;
 
@@ -17,9 +17,9 @@ use crate::intake::Phase;
 use crate::membership::NEW_MEMBER;
 use crate::raft::Purpose;
 
-/// Between attempts while nobody leads.
+/// The delay between attempts while there is no leader.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Set on a call that was passed on: it is not passed on again.
+/// Marks a request that a member has forwarded, so that it is not forwarded again.
 const FORWARDED: &str = "annals-forwarded";
 
 /// Where a request comes from.
@@ -40,7 +40,7 @@ impl Origin {
     }
 }
 
-/// A call to pass on, with what is left of its time.
+/// The request that forwards `message`, with the remaining time as its timeout.
 pub(super) fn forwarded<T>(message: T, deadline: Instant) -> Request<T> {
     let mut request = Request::new(message);
     request.metadata_mut().insert(FORWARDED, tonic::metadata::MetadataValue::from_static("1"));
@@ -48,10 +48,10 @@ pub(super) fn forwarded<T>(message: T, deadline: Instant) -> Request<T> {
     request
 }
 
-/// Answers by `local` where this member writes, by `remote` where another does.
+/// Runs `local` if this member is the writer, and `remote` if another one is.
 ///
 /// # Errors
-/// The call's own; at the deadline the last reason why nothing was decided.
+/// The operation's error, or at the deadline the error of the last attempt.
 pub(super) async fn on_leader<E, T, L, R>(
     group: &GroupMember<E>,
     deadline: Instant,
@@ -70,7 +70,7 @@ where
     let mut before: Option<Error> = None;
     loop {
         if let Err(fault) = group.sound() {
-            // What an earlier attempt left unknown stays unknown.
+            // If the outcome of an earlier attempt is unknown, it remains unknown.
             return Err(before.filter(|error| error.code() == Code::UnknownOutcome).unwrap_or(fault));
         }
         let phase = *group.parts().intake.phase().borrow();
@@ -79,16 +79,16 @@ where
                 let channel = group.parts().channels.get(id, &member, Purpose::Forward);
                 let answer = tokio::time::timeout_at(deadline, remote(channel)).await;
                 answer.map_or_else(
-                    |_| Err(nobody()),
+                    |_| Err(no_leader()),
                     |answer| answer.map(Response::into_inner).map_err(|status| from_status(&status)),
                 )
             }
-            (Phase::Following { .. }, _) => Err(nobody()),
+            (Phase::Following { .. }, _) => Err(no_leader()),
             (Phase::Opening | Phase::Serving(_), _) => local().await,
         };
         match attempt {
             Err(error) if undecided(&error) && may_forward && Instant::now() + PAUSE < deadline => {
-                tracing::debug!(%error, "trying again");
+                tracing::debug!(%error, "retrying the request");
                 before = Some(error);
                 tokio::time::sleep(PAUSE).await;
             }
@@ -97,20 +97,21 @@ where
     }
 }
 
-/// Worth another attempt: nobody led, or the fate is unknown.
+/// Whether to retry: there was no leader, or the outcome is unknown.
 fn undecided(error: &Error) -> bool {
-    // Waiting longer than whoever fetched it brings back no lost segment.
+    // These errors already followed a wait, and waiting longer does not recover a lost segment.
     let tried = matches!(error.code(), Code::BasisNotReached | Code::SegmentUnavailable);
     // The client retries this one itself, and can show what it is waiting for.
     let of_new_member = error.details().iter().any(|(name, _)| name == NEW_MEMBER);
     error.kind() == Kind::Unavailable && !tried && !of_new_member
 }
 
-/// Of a member that waits to be let in, and knows nothing of the group's: clients go on to another.
+/// The error of a member that is still waiting to join. Clients fail over to another member.
 pub(super) fn outside() -> Error {
-    Error::new(Code::NotReady, "this member is in no group yet").hint("ask another member")
+    Error::new(Code::NotReady, "this member has not joined a cluster yet")
+        .hint("send the request to another member")
 }
 
-fn nobody() -> Error {
-    Error::new(Code::NotLeader, "no member leads the group at the moment").hint("try again in a second")
+fn no_leader() -> Error {
+    Error::new(Code::NotLeader, "the cluster currently has no leader").hint("retry in a second")
 }

@@ -1,4 +1,4 @@
-//! `annals.v1.SegmentService`: the segments of this member, for nodes that lack them.
+//! `annals.v1.SegmentService`: serves this member's segments to nodes that are missing them.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -24,16 +24,16 @@ use crate::replica::ring::Read;
 
 use super::incarnation_of;
 
-/// As the contract has it.
-const MOST_HASHES: usize = 1_024;
-/// What is made durable at a time of the segments that somebody brings.
+/// The maximum number of hashes in one request, as the API specifies.
+const MAX_HASHES: usize = 1_024;
+/// Uploaded segments are made durable in batches of this size.
 const BATCH_BYTES: usize = 16 << 20;
 /// Segments that are read ahead of a slow reader.
 const AHEAD: usize = 2;
-/// Transactions in one answer. A single one may be three times that, and is still a message that any client takes.
+/// The size of the transactions in one response. A single one may be three times as large, which any client accepts.
 const TAIL_BYTES: usize = 1 << 20;
-/// How often a leader hears how far its index job is.
-const TOLD_EVERY: Duration = Duration::from_secs(1);
+/// How often the progress of an index job is reported to the leader.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The service of one member.
 pub(super) struct Service<E: Engine> {
@@ -48,9 +48,11 @@ impl<E: Engine> Service<E> {
 
     fn tail(&self, request: &v1::ReadTailRequest) -> Result<v1::ReadTailResponse, Error> {
         let lineage = request.lineage[..].try_into().map(Lineage);
-        let lineage = lineage.map_err(|_| Error::new(Code::InvalidArgument, "a lineage has 16 bytes"))?;
+        let lineage =
+            lineage.map_err(|_| Error::new(Code::InvalidArgument, "a lineage must be 16 bytes long"))?;
         let slot = incarnation_of(&request.incarnation)?.and_then(|id| self.group.committed().get(id));
-        let slot = slot.ok_or_else(|| Error::new(Code::DbNotFound, "this member has no such database"))?;
+        let slot =
+            slot.ok_or_else(|| Error::new(Code::DbNotFound, "the database does not exist on this member"))?;
         let tip = slot.tip();
         // The ring and the last root have what was excised, and no later copy may get it.
         if self.group.parts().engine.has_excised(&tip.value) {
@@ -85,7 +87,7 @@ impl<E: Engine> SegmentService for Service<E> {
                 let found = match names_only {
                     true => store.contains(&name).then(Bytes::new),
                     false => store.get(&name).unwrap_or_else(|error| {
-                        tracing::warn!(%error, "a segment cannot be read for another node");
+                        tracing::warn!(%error, "cannot read a segment that another node requested");
                         None
                     }),
                 };
@@ -160,16 +162,17 @@ impl<E: Engine> SegmentService for Service<E> {
     ) -> Result<Response<Self::BuildIndexStream>, Status> {
         let v1::BuildIndexRequest { incarnation, build } = request.into_inner();
         let incarnation = incarnation_of(&incarnation).map_err(|error| to_status(&error))?;
-        let incarnation = incarnation.ok_or_else(|| Status::invalid_argument("no database is named"))?;
+        let incarnation =
+            incarnation.ok_or_else(|| Status::invalid_argument("the request does not specify a database"))?;
         let (group, draining) = (self.group.clone(), self.draining.clone());
         let (send, receive) = mpsc::channel(AHEAD);
         tokio::spawn(async move {
             let progress = Arc::new(JobProgress::default());
             let mut job = pin!(build_for_leader(&group, incarnation, build, progress.clone()));
-            let (mut ticks, mut status) = (interval(TOLD_EVERY), group.parts().raft.status());
+            let (mut ticks, mut status) = (interval(PROGRESS_INTERVAL), group.parts().raft.status());
             let term = status.borrow().term;
             loop {
-                // Whoever goes takes the job along: the leader, by whatever sign, or this member.
+                // The job is abandoned if the leader disconnects or changes, or this member drains.
                 let answer = tokio::select! {
                     root = &mut job => break drop(send.send(told(&progress, root)).await),
                     () = send.closed() => break,
@@ -185,7 +188,7 @@ impl<E: Engine> SegmentService for Service<E> {
     }
 }
 
-/// The last answer of a job.
+/// The final response of an index job.
 fn told(progress: &JobProgress, root: Result<RootRef, Error>) -> Result<v1::BuildIndexResponse, Status> {
     let root = root.map_err(|error| to_status(&error))?;
     Ok(v1::BuildIndexResponse {
@@ -198,10 +201,10 @@ fn told(progress: &JobProgress, root: Result<RootRef, Error>) -> Result<v1::Buil
 }
 
 fn names(hashes: &[Bytes]) -> Result<Vec<RootHash>, Error> {
-    if hashes.len() > MOST_HASHES {
-        let message = format!("{} hashes, and {MOST_HASHES} may be asked for at once", hashes.len());
+    if hashes.len() > MAX_HASHES {
+        let message = format!("{} hashes exceed the maximum of {MAX_HASHES} per request", hashes.len());
         return Err(Error::new(Code::InvalidArgument, message));
     }
-    let malformed = |_| Error::new(Code::InvalidArgument, "a hash has 32 bytes");
+    let malformed = |_| Error::new(Code::InvalidArgument, "a hash must be 32 bytes long");
     hashes.iter().map(|hash| RootHash::try_from(&hash[..]).map_err(malformed)).collect()
 }

@@ -1,8 +1,9 @@
-//! One stream of transactions: taken while there is room, handed to the writer in order, answered in order.
+//! One stream of transactions. They are read while there is capacity, submitted to the writer in order, and
+//! acknowledged in order.
 //!
-//! It runs as its call's response: what is not asked for is not computed, and a client that does not read its answers
-//! is not served on. What it sends ahead waits in its inlet. It ends with the first refusal, when the client has sent all and heard all, or when the
-//! process drains and what was under way is answered.
+//! The session runs as the response stream of its call, so it makes progress only while the client reads. Messages that
+//! the client sends ahead are buffered. The stream ends at the first rejection, when all of the client's transactions
+//! are acknowledged, or when the process drains and those in flight are acknowledged.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -28,19 +29,19 @@ use crate::intake::{Answer, Phase, RequestChain, Submitted};
 use crate::raft::{not_leader, unknown_outcome};
 use crate::replica::committed::DatabaseSlot;
 
-/// Transactions without an answer.
+/// The maximum number of unacknowledged transactions.
 const MAX_IN_FLIGHT: usize = 1024;
-/// Their bytes: beyond it nothing more is taken.
+/// Their maximum total size. Above it, no more are read.
 const MAX_BYTES_IN_FLIGHT: usize = 16 << 20;
-/// For the first message.
-const GREETING: Duration = Duration::from_secs(10);
-/// Between attempts to hand in what the writer has no room for.
+/// The timeout for the first message.
+const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The delay before resubmitting a transaction when the writer's queue is full.
 const RETRY: Duration = Duration::from_millis(20);
 
-/// The answers of a stream.
+/// The responses of a stream.
 pub(super) type Responses = BoxStream<'static, Result<v1::TransactStreamResponse, Status>>;
 
-/// Takes up a stream, if this member writes and `scope` has its database.
+/// Accepts a stream if this member is the writer and the caller can access its database.
 pub(super) async fn start<E: Engine>(
     group: GroupMember<E>,
     caller: Caller,
@@ -49,12 +50,15 @@ pub(super) async fn start<E: Engine>(
     requests: Streaming<v1::TransactStreamRequest>,
 ) -> Result<Responses, Status> {
     let mut requests = BufferedRequests::open(requests, backlog);
-    let greeting = tokio::time::timeout(GREETING, requests.message()).await;
-    let late = |_| Status::deadline_exceeded("the stream did not open in time");
+    let greeting = tokio::time::timeout(FIRST_MESSAGE_TIMEOUT, requests.message()).await;
+    let late = |_| Status::deadline_exceeded("timed out waiting for the first message of the stream");
     let first = greeting.map_err(late)?.transpose()?;
     let session = match first.and_then(|request| request.request) {
         Some(Message::Start(start)) => Session::open(group, &caller, draining, requests, &start).await,
-        _ => Err(Error::new(Code::InvalidArgument, "a stream of transactions opens with a start")),
+        _ => Err(Error::new(
+            Code::InvalidArgument,
+            "the first message of a transaction stream must be a start message",
+        )),
     };
     let session = session.map_err(|error| to_status(&error))?;
     let next = |mut session: Session<E>| async move { session.next().await.map(|answer| (answer, session)) };
@@ -65,19 +69,19 @@ struct Session<E: Engine> {
     group: GroupMember<E>,
     slot: Arc<DatabaseSlot<E>>,
     omit_datoms: bool,
-    /// The most bytes of an answer.
+    /// The maximum size of a response.
     most: usize,
     draining: CancellationToken,
     requests: BufferedRequests<v1::TransactStreamRequest>,
-    /// Hands nothing in before: for the index's sake, or because the writer has no room.
+    /// Nothing is submitted before this time, because of backpressure or a full writer queue.
     rests_until: Option<Instant>,
     chain: RequestChain,
-    /// Handed in and not answered, oldest first.
+    /// Submitted and not yet acknowledged, oldest first.
     waiting: VecDeque<InFlightTransaction>,
     bytes: usize,
-    /// Read, and refused for want of room: to be handed in again.
+    /// A transaction that did not fit in the writer's queue and must be resubmitted.
     held: Option<Request>,
-    /// The youngest waiting is another call's: nothing may be handed in behind it.
+    /// The newest transaction in flight was submitted by another call, so nothing may be submitted after it yet.
     joined: bool,
     /// More may come from the client.
     reads: bool,
@@ -126,7 +130,7 @@ impl<E: Engine> Session<E> {
         })
     }
 
-    /// The next answer; `None` behind the last.
+    /// The next response, or `None` after the last.
     async fn next(&mut self) -> Option<Result<v1::TransactStreamResponse, Status>> {
         while self.reads || self.held.is_some() || !self.waiting.is_empty() {
             match self.event().await {
@@ -169,7 +173,10 @@ impl<E: Engine> Session<E> {
             Some(Message::Transaction(v1::StreamedTransaction { tx_id, tx_data, data })) => {
                 request_of(&tx_id, tx_data, data.as_ref())
             }
-            _ => Err(Error::new(Code::InvalidArgument, "behind its start a stream holds transactions only")),
+            _ => Err(Error::new(
+                Code::InvalidArgument,
+                "only transactions may follow the start message of a stream",
+            )),
         };
         match request {
             Ok(request) => self.hand_in(request),
@@ -203,7 +210,7 @@ impl<E: Engine> Session<E> {
         }
     }
 
-    /// Answers the request just read, in its turn, and reads no more.
+    /// Queues an error as the response to the latest request, and stops reading.
     fn refuse(&mut self, error: Error) {
         let (sender, answer) = oneshot::channel();
         // The receiver is right here.
@@ -212,7 +219,7 @@ impl<E: Engine> Session<E> {
         self.reads = false;
     }
 
-    /// Tells the oldest waiting's answer. Anything but a commit is the last thing told.
+    /// Reports the outcome of the oldest transaction in flight. An error ends the stream.
     fn report(&mut self, answer: Answer) -> Result<v1::TransactStreamResponse, Status> {
         if let Some(answered) = self.waiting.pop_front() {
             self.bytes -= answered.size;
@@ -234,7 +241,7 @@ impl<E: Engine> Session<E> {
     }
 }
 
-/// The answer of the oldest; never where nothing waits.
+/// The outcome of the oldest transaction in flight. Never resolves if there is none.
 async fn oldest(waiting: &mut VecDeque<InFlightTransaction>) -> Answer {
     match waiting.front_mut() {
         Some(oldest) => (&mut oldest.answer).await.unwrap_or_else(|_| Err(unknown_outcome())),

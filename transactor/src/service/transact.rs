@@ -59,7 +59,7 @@ impl Callers {
     }
 }
 
-/// Has a transaction decided by the leader: here, or where it is passed on to.
+/// Commits a transaction if this member is the leader, and otherwise forwards it with its caller.
 async fn decide<E: Engine>(
     group: &GroupMember<E>,
     caller: &Caller,
@@ -100,7 +100,7 @@ async fn commit<E: Engine>(
     Ok(v1::TransactResponse { report: Some(fitted(report, most)), replayed: receipt.replayed })
 }
 
-/// What a client is told of a transaction. One of long ago may have to be read from segments.
+/// The report of a transaction. For a replayed one, this may read segments.
 pub(super) fn reported<E: Engine>(
     group: &GroupMember<E>,
     value: &E::Value,
@@ -175,7 +175,7 @@ impl<E: Engine> TransactService for Service<E> {
     }
 }
 
-/// What a client asks to commit, given as text or as values.
+/// The transaction of a request, given as text or as values.
 pub(super) fn request_of(
     tx_id: &[u8],
     text: String,
@@ -184,8 +184,8 @@ pub(super) fn request_of(
     let tx_id = tx_id_of(tx_id)?;
     match data.and_then(|data| data.data.as_ref()) {
         Some(_) if !text.is_empty() => {
-            Err(Error::new(Code::InvalidArgument, "both tx_data and data are given")
-                .hint("say it as text or as values"))
+            Err(Error::new(Code::InvalidArgument, "tx_data and data cannot both be set")
+                .hint("use either the text field or the typed field"))
         }
         Some(Data::Forms(forms)) => Ok(engine::Request::of_values(tx_id, forms)),
         Some(Data::Edn(text)) => Ok(engine::Request::new(tx_id, Bytes::from(text.clone()))),
@@ -197,7 +197,7 @@ pub(super) fn tx_id_of(bytes: &[u8]) -> Result<u128, Error> {
     let bytes: [u8; 16] = bytes.try_into().map_err(|_| {
         Error::new(
             Code::TransactionIdInvalid,
-            format!("a transaction id has 16 bytes, this one {}", bytes.len()),
+            format!("a transaction id must be 16 bytes long, but this one has {}", bytes.len()),
         )
     })?;
     Ok(u128::from_be_bytes(bytes))

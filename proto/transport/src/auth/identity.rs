@@ -1,26 +1,27 @@
-//! Who is at the other end of a connection: identities in certificates, and the roles they carry.
+//! The identities in certificates, and the roles that they grant.
 //!
 //! An identity is a URI in the certificate's subject alternative names:
 //!
 //! ```text
 //! annals://CLUSTER/node/ID                          a transactor or a peer server
 //! annals://CLUSTER/client/NAME?roles=ROLE,ROLE      a client; roles: reader, writer, admin
-//! annals://CLUSTER/client/NAME?roles=ROLE&databases=DATABASE,DATABASE      a client of these databases alone
+//! annals://CLUSTER/client/NAME?roles=ROLE&databases=DATABASE,DATABASE      a client restricted to these databases
 //! annals://CLUSTER/ca                               the certificate authority itself
 //! ```
 //!
-//! or, for authorities that write no URIs, a DNS name: `NAME.ROLE.CLUSTER.annals.internal`, where a node's role is
-//! `node` and its name is its id. A certificate may carry several identities, and may do what any of them may.
+//! For CAs that cannot issue URIs, an identity can also be a DNS name:
+//! `NAME.ROLE.CLUSTER.annals.internal`. For a node, ROLE is `node` and NAME is its id. A certificate can contain several
+//! identities, and has the permissions of all of them.
 //!
-//! The common name is never read. An identity of another cluster gives no role here. `admin` includes `writer`,
-//! `writer` includes `reader`; `node` includes them all, because peer servers pass their clients' calls on.
+//! The common name is ignored. An identity of another cluster grants no role. `admin` includes `writer`,
+//! `writer` includes `reader`; `node` includes them all, because peer servers forward their clients' requests.
 
 use std::fmt;
 
 use annals_edn::{Code, Error};
 use bytes::Bytes;
 
-/// What the DNS names end in that are identities.
+/// The suffix of DNS names that are identities.
 const HOST_SUFFIX: &str = ".annals.internal";
 
 /// What a caller may do. Each role includes those before it.
@@ -30,7 +31,7 @@ pub enum Role {
     Reader,
     /// Transactions.
     Writer,
-    /// Creating and deleting databases, moving leadership.
+    /// Creating and deleting databases, and managing the cluster.
     Admin,
     /// Raft, feed and segments.
     Node,
@@ -54,23 +55,23 @@ impl Role {
     }
 }
 
-/// An identity of this product.
+/// An Annals identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The cluster it belongs to: letters, digits, hyphen.
     pub cluster: String,
-    /// What it is there.
+    /// The holder of the identity.
     pub subject: Subject,
 }
 
-/// What an identity is within its cluster.
+/// The holder of an identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subject {
     /// A process of the cluster, by its configured id.
     Node(String),
     /// A client by name, with its roles.
     Client(String, Vec<Role>),
-    /// The same, with the databases that it has the roles for.
+    /// A client with its roles and the databases that they are restricted to.
     LimitedClient(String, Vec<Role>, Vec<String>),
     /// The certificate authority.
     Authority,
@@ -80,7 +81,7 @@ impl Identity {
     /// The identity of a node.
     ///
     /// # Errors
-    /// [`Code::Config`] if a name has other characters than letters, digits, `-`, `_` and `.`.
+    /// [`Code::Config`] if a name contains characters other than letters, digits, `-`, `_` and `.`.
     pub fn node(cluster: &str, id: &str) -> Result<Self, Error> {
         check_name("cluster", cluster)?;
         check_name("node", id)?;
@@ -101,10 +102,10 @@ impl Identity {
         Ok(Self { cluster: cluster.to_owned(), subject: Subject::Client(name.to_owned(), roles.to_vec()) })
     }
 
-    /// The same client, which may only use `databases`; as it is if none is named.
+    /// Restricts a client to the databases in `names`. An empty list leaves it unchanged.
     ///
     /// # Errors
-    /// [`Code::Config`] if a name is no database's, or this is no client.
+    /// [`Code::Config`] if a database name is invalid, or this identity is not a client.
     pub fn limited_to(self, names: &[String]) -> Result<Self, Error> {
         if names.is_empty() {
             return Ok(self);
@@ -114,12 +115,17 @@ impl Identity {
             Subject::Client(name, roles) | Subject::LimitedClient(name, roles, _) => {
                 Subject::LimitedClient(name, roles, names.to_vec())
             }
-            _ => return Err(Error::new(Code::Config, "only clients can be limited to databases")),
+            _ => {
+                return Err(Error::new(
+                    Code::Config,
+                    "only a client certificate can be restricted to databases",
+                ));
+            }
         };
         Ok(Self { subject, ..self })
     }
 
-    /// Reads the URI form; `None` for anything else.
+    /// Parses the URI form. Returns `None` for any other string.
     #[must_use]
     pub fn parse(uri: &str) -> Option<Self> {
         let (cluster, path) = uri.strip_prefix("annals://")?.split_once('/')?;
@@ -132,7 +138,7 @@ impl Identity {
         check_name("cluster", cluster).ok().map(|()| identity)
     }
 
-    /// Reads `NAME?roles=ROLE,ROLE&databases=DATABASE`. What is not understood may be a limit, so then it is nobody.
+    /// Parses `NAME?roles=ROLE,ROLE&databases=DATABASE`. An unknown setting could be a restriction, so it is rejected.
     fn parse_client(cluster: &str, text: &str) -> Option<Self> {
         let (name, settings) = text.split_once('?').unwrap_or((text, "roles="));
         let (mut roles, mut databases) = (None, None);
@@ -154,7 +160,7 @@ impl Identity {
         client.limited_to(&databases.unwrap_or_default()).ok()
     }
 
-    /// Reads the form that is a DNS name; `None` for anything else.
+    /// Parses the DNS name form. Returns `None` for any other string.
     #[must_use]
     pub fn parse_host(host: &str) -> Option<Self> {
         let (rest, cluster) = host.strip_suffix(HOST_SUFFIX)?.rsplit_once('.')?;
@@ -226,7 +232,7 @@ fn check_name(what: &str, name: &str) -> Result<(), Error> {
     if !name.is_empty() && name.len() <= 128 && name.bytes().all(legal) {
         return Ok(());
     }
-    Err(Error::new(Code::Config, format!("not a {what} name: {name:?}"))
+    Err(Error::new(Code::Config, format!("invalid {what} name {name:?}"))
         .hint("use up to 128 letters, digits, '-', '_' and '.'")
         .with("name", name))
 }
@@ -236,20 +242,20 @@ fn check_database(name: &str) -> Result<(), Error> {
     if !name.is_empty() && name.len() <= 128 && name.bytes().all(legal) {
         return Ok(());
     }
-    Err(Error::new(Code::Config, format!("not a database name: {name:?}"))
+    Err(Error::new(Code::Config, format!("invalid database name {name:?}"))
         .hint("use up to 128 letters, digits and hyphens")
         .with("database", name))
 }
 
-/// The caller of a request, proved by its certificate. In the extensions of every request that needs one, as
-/// `Arc<Principal>`.
+/// An authenticated party. The principal of a connection's certificate is in the extensions of its requests as
+/// `Arc<Principal>`. For a forwarded request, [`Caller`](super::Caller) has the original client instead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Principal {
-    /// What to call it: its identity, or the first URI or host name of a foreign certificate.
+    /// The display name: its first identity, or the first URI or host name of a foreign certificate.
     pub name: String,
     /// The identities of this cluster that its certificate proves.
     pub identities: Vec<Identity>,
-    /// The highest role it has, if only for some databases.
+    /// The highest role it has for any database.
     role: Option<Role>,
     /// The highest role it has for all databases.
     role_everywhere: Option<Role>,
@@ -258,7 +264,7 @@ pub struct Principal {
 }
 
 impl Principal {
-    /// From the names in a verified certificate; identities of clusters other than `cluster` are left out.
+    /// The principal with the names of a verified certificate. Identities of other clusters are ignored.
     #[must_use]
     pub fn new(cluster: &str, uris: &[String], hosts: &[String]) -> Self {
         let identities = Identity::all(uris, hosts).filter(|identity| identity.cluster == cluster);
@@ -278,7 +284,7 @@ impl Principal {
         Self { name, encoded: encode_identities(&identities), identities, role, role_everywhere }
     }
 
-    /// Whether it has a role, by itself or within a higher one, if only for some databases.
+    /// Whether it has `role` or a higher one, for at least one database.
     #[must_use]
     pub fn has(&self, role: Role) -> bool {
         self.role >= Some(role)
@@ -296,7 +302,7 @@ impl Principal {
         self.has_everywhere(role) || self.databases(role).any(|name| name == database)
     }
 
-    /// The databases by name for which it has a role.
+    /// The databases for which it was explicitly granted `role`.
     pub(crate) fn databases(&self, role: Role) -> impl Iterator<Item = &str> {
         let having = self.identities.iter().filter(move |identity| identity.role() >= Some(role));
         having.flat_map(Identity::databases).map(String::as_str)
@@ -308,7 +314,7 @@ impl Principal {
         self.role
     }
 
-    /// The ids of the nodes it may speak for: several where the members of a group share one certificate.
+    /// The ids of the nodes that it may act as. There are several if members share one certificate.
     pub fn node_ids(&self) -> impl Iterator<Item = &str> {
         self.identities.iter().filter_map(|identity| match &identity.subject {
             Subject::Node(id) => Some(id.as_str()),
@@ -316,7 +322,7 @@ impl Principal {
         })
     }
 
-    /// The id of the node it is, the first if it may speak for several.
+    /// Its node id, or the first one if it has several.
     #[must_use]
     pub fn node_id(&self) -> Option<&str> {
         self.node_ids().next()

@@ -1,4 +1,4 @@
-//! Identities read from certificates, and what they may do.
+//! Tests of identity parsing and of the roles that identities grant.
 
 use super::*;
 
