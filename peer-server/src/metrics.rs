@@ -13,14 +13,14 @@ use crate::api::Api;
 pub(crate) fn add(metrics: &Metrics, api: Arc<Api>) {
     metrics.add(move |report| {
         report.record(&metric::BUILD_INFO, &[env!("CARGO_PKG_VERSION"), "peer-server"], 1);
-        tell_databases(report, &api);
-        tell_results(report, &api);
+        record_databases(report, &api);
+        record_results(report, &api);
         record_storage(report, &traffic::segments(), &traffic::requests());
         record_caches(report, &traffic::events(), &cache::sizes(), traffic::seconds(), traffic::retries());
     });
 }
 
-fn tell_databases(report: &mut Report, api: &Api) {
+fn record_databases(report: &mut Report, api: &Api) {
     let follows = !api.peer.group().borrow().source.is_empty();
     report.record(&metric::FOLLOWS, &[], u8::from(follows));
     let databases = api.peer.databases().all();
@@ -31,7 +31,7 @@ fn tell_databases(report: &mut Report, api: &Api) {
     }
 }
 
-fn tell_results(report: &mut Report, api: &Api) {
+fn record_results(report: &mut Report, api: &Api) {
     let (workers, parked) = (&api.workers, &api.parked);
     let done = workers.tally();
     report.record_durations(&metric::QUERY_SECONDS, &[], &done.results);

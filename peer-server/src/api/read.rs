@@ -111,8 +111,8 @@ impl Api {
         }
     }
 
-    /// Returns the next chunk of a result. It continues the cursor that this caller parked under the request's token, if
-    /// there is one, and otherwise runs the read with the caller's own permissions.
+    /// Returns the next chunk of a result. It continues the cursor that this caller parked under the request's token,
+    /// if there is one, and otherwise runs the read with the caller's own permissions.
     ///
     /// # Errors
     /// As for [`Api::query`].

@@ -23,8 +23,8 @@ pub(super) trait Resumable: Message + Clone {
 
     fn database_mut(&mut self) -> &mut v1::DatabaseValue;
 
-    /// The hash that ties a token to its request. It excludes the token, timeout, sizes, row format and statistics flag,
-    /// and also the minimum freshness, because the token fixes the basis. Absent and empty messages hash alike.
+    /// The hash that ties a token to its request. It excludes the token, timeout, sizes, row format and statistics
+    /// flag, and also the minimum freshness, because the token fixes the basis. Absent and empty messages hash alike.
     fn identity(&self) -> u64 {
         let mut plain = self.plain();
         let database = plain.database_mut();

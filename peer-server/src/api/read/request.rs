@@ -157,8 +157,8 @@ impl<'a> Resolver<'a> {
     /// The value that `wanted` names.
     ///
     /// # Errors
-    /// `DB_NOT_FOUND`, `BASIS_NOT_REACHED`, `BASIS_COLLECTED`, `INVALID_ARGUMENT`, `CURSOR_EXPIRED`, `ROLE_MISSING`; the
-    /// error of a speculative transaction.
+    /// `DB_NOT_FOUND`, `BASIS_NOT_REACHED`, `BASIS_COLLECTED`, `INVALID_ARGUMENT`, `CURSOR_EXPIRED`, `ROLE_MISSING`;
+    /// the error of a speculative transaction.
     pub async fn database(&mut self, wanted: Option<&v1::DatabaseValue>) -> Result<Db> {
         let unnamed = v1::DatabaseValue::default();
         let wanted = wanted.unwrap_or(&unnamed);
@@ -411,7 +411,8 @@ fn t_of(number: i64) -> Result<T> {
     }
 }
 
-/// Reads `{:name "x" :with [[…]] :as-of 5 :since 2 :history true :filter f/open?}`; `:filter` may be a vector of several.
+/// Reads `{:name "x" :with [[…]] :as-of 5 :since 2 :history true :filter f/open?}`; `:filter` may be a vector of
+/// several.
 fn database_value(map: &Edn) -> Result<v1::DatabaseValue> {
     let wrong = |form: &Edn, what: &str| {
         Error::new(Code::InvalidArgument, format!("{what} in #annals/db"))

@@ -150,7 +150,8 @@ impl Workers {
         (self.limit.saturating_sub(self.permits.available_permits()), self.limit)
     }
 
-    /// Runs `start` on a worker and streams what it produces. Returns once the first chunk or the whole result is ready.
+    /// Runs `start` on a worker and streams what it produces. Returns once the first chunk or the whole result is
+    /// ready.
     ///
     /// # Errors
     /// Any error of the producer before its first chunk; `OVERLOADED` when no worker is free in time.

@@ -124,7 +124,8 @@ impl Api {
         })
     }
 
-    /// Runs `work` on a database value, on a thread that may block. It is cancelled on timeout or when the client leaves.
+    /// Runs `work` on a database value, on a thread that may block. It is cancelled on timeout or when the client
+    /// leaves.
     async fn run_blocking<X, W>(
         &self,
         caller: &Caller,

@@ -3,8 +3,8 @@
 //! A node that forwards a request names the original caller by its identity URIs, separated by spaces. A transaction
 //! carries them in `TransactRequest.caller`, because transactions of different callers share one gRPC call. Any other
 //! request carries them in the [`CALLER_HEADER`]. The receiver accepts a forwarded caller only from a node, and
-//! authorizes it as if it had connected directly. A node of an earlier release forwards no caller, and is then the caller
-//! itself.
+//! authorizes it as if it had connected directly. A node of an earlier release forwards no caller, and is then the
+//! caller itself.
 
 use std::sync::Arc;
 
@@ -100,7 +100,8 @@ impl Caller {
         if narrowed.is_empty() { encoded.clone() } else { encode_identities(&narrowed) }
     }
 
-    /// Names this caller in the headers of a request that is forwarded. `database` is empty for a request on the cluster.
+    /// Names this caller in the headers of a request that is forwarded. `database` is empty for a request on the
+    /// cluster.
     #[must_use]
     pub fn attach<T>(&self, mut request: Request<T>, database: &str) -> Request<T> {
         let encoded = self.encode(database);

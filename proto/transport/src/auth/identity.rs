@@ -10,8 +10,8 @@
 //! ```
 //!
 //! For CAs that cannot issue URIs, an identity can also be a DNS name:
-//! `NAME.ROLE.CLUSTER.annals.internal`. For a node, ROLE is `node` and NAME is its id. A certificate can contain several
-//! identities, and has the permissions of all of them.
+//! `NAME.ROLE.CLUSTER.annals.internal`. For a node, ROLE is `node` and NAME is its id. A certificate can contain
+//! several identities, and has the permissions of all of them.
 //!
 //! The common name is ignored. An identity of another cluster grants no role. `admin` includes `writer`,
 //! `writer` includes `reader`; `node` includes them all, because peer servers forward their clients' requests.

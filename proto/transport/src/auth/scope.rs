@@ -12,7 +12,8 @@ use super::identity::{Principal, Role};
 
 /// The databases that a request can access: all of them, or those for which its caller has the route's role.
 ///
-/// The default value is [`Scope::all`], for programs written against earlier releases. A request never gets it by default.
+/// The default value is [`Scope::all`], for programs written against earlier releases. A request never gets it by
+/// default.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Scope(Databases);
 

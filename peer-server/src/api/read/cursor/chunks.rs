@@ -11,24 +11,24 @@ use annals_wire::{Message, v1};
 use super::{Sink, records};
 use crate::Result;
 
-/// Batches of fewer rows are gathered until they are this many.
+/// Smaller batches are merged until they reach this number of rows.
 const GATHERED_ROWS: usize = 512;
 /// The maximum size of a chunk with more than one row. Every client accepts this size.
 const CHUNK_BYTES_HARD: usize = 1 << 20;
 
-/// Rows to send, a column for each find element.
+/// Rows to send, with one column per find element.
 pub struct Batch {
-    /// how many rows
+    /// The number of rows.
     pub rows: usize,
-    /// by find element
+    /// The columns, in the order of the find elements.
     pub columns: Vec<Cells>,
 }
 
 /// One column.
 pub enum Cells {
-    /// what the engine computed
+    /// Values that the engine computed.
     Data(DatumColumn),
-    /// what was pulled
+    /// The results of a pull expression.
     Forms(Vec<Edn>),
 }
 
@@ -63,10 +63,10 @@ impl Chunks {
         self.gathered.as_ref().map_or(0, |gathered| gathered.rows as u64)
     }
 
-    /// Takes a batch; false when `out` wants no more.
+    /// Adds a batch. Returns false if `out` accepts no more.
     ///
     /// # Errors
-    /// Those of `out`.
+    /// Any error of `out`.
     pub fn take(&mut self, batch: impl Into<Batch>, out: &mut dyn Sink) -> Result<bool> {
         let mut batch = batch.into();
         batch.rows = batch.rows.min(usize::try_from(self.left).unwrap_or(usize::MAX));
@@ -84,7 +84,7 @@ impl Chunks {
     /// Sends the remaining rows.
     ///
     /// # Errors
-    /// Those of `out`.
+    /// Any error of `out`.
     pub fn end(self, out: &mut dyn Sink) -> Result<()> {
         if let Some(rest) = self.gathered.filter(|rest| rest.rows > 0) {
             emit(&rest, false, out)?;
@@ -93,7 +93,7 @@ impl Chunks {
     }
 }
 
-/// The columns of both are of the same query, so they are of the same kind.
+/// Both batches come from the same query, so their columns have the same kinds.
 fn append(to: &mut Batch, from: Batch) {
     for (to, cells) in to.columns.iter_mut().zip(from.columns) {
         match (to, cells) {
@@ -107,7 +107,7 @@ fn append(to: &mut Batch, from: Batch) {
     to.rows += from.rows;
 }
 
-/// Cuts a batch into chunks of about the size asked for.
+/// Splits a batch into chunks of about the requested size.
 fn emit(batch: &Batch, more: bool, out: &mut dyn Sink) -> Result<bool> {
     let bytes: usize = batch.columns.iter().map(|column| weight(column, batch.rows)).sum();
     let rows = (batch.rows * out.chunk_bytes() / bytes.max(1)).clamp(1, batch.rows);
@@ -145,7 +145,7 @@ fn to_wire(column: &Cells, rows: Range<usize>, format: u32) -> v1::Column {
     }
 }
 
-/// About how many bytes a column takes.
+/// The estimated size of a column in bytes.
 fn weight(cells: &Cells, rows: usize) -> usize {
     let column = match cells {
         Cells::Forms(forms) => return forms.iter().map(weight_of_form).sum(),

@@ -44,7 +44,7 @@ pub(super) fn texts_of(field: &'static str, given: &[String]) -> Result<(Vec<Edn
     Ok((forms, texts))
 }
 
-/// The components given as values, of which those at `values` are values of an attribute among them.
+/// Converts components that are given as values. Those at the positions `values` are attribute values.
 ///
 /// # Errors
 /// An invalid value, with the component's position.

@@ -35,9 +35,9 @@ pub struct Ask {
 pub struct Datoms {
     db: Db,
     selection: Selection,
-    /// of all values, where one attribute is read
+    /// The type of all values, if a single attribute is read.
     value_type: &'static str,
-    /// ranges that were read by earlier runs
+    /// The number of ranges that were read before the resume token.
     passed: usize,
     skip: u64,
     left: u64,
@@ -48,7 +48,7 @@ impl Datoms {
     /// Resolves the components against `db`.
     ///
     /// # Errors
-    /// Of the components: `ATTRIBUTE_NOT_INDEXED`, `INVALID_ARGUMENT`, `INVALID_LOOKUP_REF`.
+    /// An invalid component: `ATTRIBUTE_NOT_INDEXED`, `INVALID_ARGUMENT`, `INVALID_LOOKUP_REF`.
     pub fn new(db: Db, ask: &Ask, cancel: Cancel) -> Result<Datoms> {
         let selection = match (ask.mode, ask.components.as_slice()) {
             (v1::DatomsMode::Seek, components) => select(&db, ask.index, components, true),
@@ -99,7 +99,7 @@ impl Datoms {
     }
 }
 
-/// Which range of a selection a run begins in, and at which datom: what [`Datoms::lead`] made.
+/// Decodes a [`Datoms::lead`] into the range and the datom at which the scan resumes.
 fn place(lead: &Lead) -> Result<(usize, Key)> {
     let Some(Kind::VectorValue(v1::ValueList { values })) = lead.value()?.kind else {
         return Err(token::damaged());
@@ -178,7 +178,7 @@ pub(crate) fn ident(db: &Db, a: annals_peer::db::AttrId) -> String {
     db.schema().ident(a.entity()).map_or_else(|| a.entity().to_string(), |ident| ident.as_str().to_string())
 }
 
-/// The type of the attribute that the components name, if they are of one.
+/// The type of the attribute that the components name, if they select a single one.
 fn value_type(db: &Db, ask: &Ask) -> &'static str {
     let attribute = match (ask.mode, ask.index) {
         (v1::DatomsMode::Range, _) => ask.components.first(),

@@ -13,7 +13,7 @@ use crate::Result;
 use crate::api::read::request::one_of;
 use crate::api::read::stream::Cancel;
 
-/// Entities pulled in one go.
+/// The number of entities that are pulled in one batch.
 const PULLED: usize = 256;
 
 /// An index pull that has not started yet.
@@ -24,10 +24,10 @@ pub struct Walked {
 }
 
 impl Walked {
-    /// Resolves the request against `db`, without its first `skip` rows, at most `limit`.
+    /// Resolves the request against `db`, skipping `skip` rows and returning at most `limit`.
     ///
     /// # Errors
-    /// Of the selector and the start: `INVALID_PULL`, `ATTRIBUTE_NOT_INDEXED`; `INVALID_VIEW` for a history.
+    /// An invalid selector or start: `INVALID_PULL`, `ATTRIBUTE_NOT_INDEXED`; `INVALID_VIEW` for a history.
     pub fn new(
         db: Db,
         request: &v1::IndexPullRequest,

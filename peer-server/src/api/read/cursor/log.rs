@@ -10,7 +10,7 @@ use super::token::{self, Lead};
 use super::{Page, Producer, Sink};
 use crate::Result;
 
-/// Transactions read at a time.
+/// The number of transactions that are read at once.
 const TRANSACTIONS: usize = 64;
 
 /// The datoms of the transactions of a range.
@@ -23,7 +23,7 @@ pub struct Log {
 }
 
 impl Log {
-    /// The transactions from `start` up to but not including `end`, as far as the view of `db` reaches.
+    /// The transactions from `start` up to but not including `end`, within the view of `db`.
     ///
     /// # Errors
     /// `CURSOR_INVALID` for a lead that did not come from a log read.
@@ -38,7 +38,7 @@ impl Log {
         Ok(Log { db, next, end, skip: lead.rows, left })
     }
 
-    /// Adds a transaction to the chunks, of which it may fill several; false when `out` wants no more.
+    /// Adds a transaction, which may fill several chunks. Returns false if `out` accepts no more.
     fn send(&mut self, chunk: &mut DatomChunk, body: &TxBody, out: &mut dyn Sink) -> Result<bool> {
         for (datom, before) in self.db.log_datoms(body)?.into_iter().zip(1..) {
             if self.skip > 0 {
@@ -61,7 +61,7 @@ impl Log {
     }
 }
 
-/// Where a run begins with a transaction.
+/// The lead value at which a read resumes with transaction `t`.
 fn at(t: T) -> v1::Value {
     v1::Value { kind: Some(Kind::LongValue(i64::try_from(t.0).unwrap_or(i64::MAX))) }
 }

@@ -12,7 +12,7 @@ use annals_wire::place::in_field;
 
 use crate::api::read::QUERY_BYTES;
 
-/// No text of a request is longer.
+/// The maximum length of a text in a request.
 const STRIDE: u32 = QUERY_BYTES as u32;
 
 /// Shifts the spans of list item `at`, counted from 0. Items beyond the range of a span get none.
@@ -28,11 +28,11 @@ pub fn placed(form: Edn, at: usize) -> Edn {
 /// The texts of a request.
 #[derive(Clone, Debug, Default)]
 pub struct Texts {
-    /// the field of the main one, and what it holds
+    /// The field name and content of the main text.
     main: (&'static str, Arc<str>),
-    /// what one of the list is called, and the field of the list
+    /// The noun for a list item in messages, and the field name of the list.
     list: (&'static str, &'static str),
-    /// none for one that was given as a value
+    /// `None` for an item that was given as a value.
     listed: Vec<Option<Arc<str>>>,
 }
 

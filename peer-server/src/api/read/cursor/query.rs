@@ -28,10 +28,10 @@ use crate::api::read::plans::Plans;
 use crate::api::read::request::{Argument as Resolved, Options, Resolver, one_of};
 use crate::api::read::stream::Cancel;
 
-/// Rows whose entities are pulled in one go.
+/// The number of rows whose entities are pulled in one batch.
 const PULLED_ROWS: usize = 256;
 
-/// A query with everything it reads.
+/// A query with its resolved inputs.
 pub struct Ask {
     texts: Texts,
     plans: Arc<PreparedCell>,
@@ -76,7 +76,7 @@ pub async fn ask(
     let query = match &known {
         Some(prepared) => &prepared.checked().query,
         None => {
-            // What it calls may be known to its databases only.
+            // Only the inputs are parsed: the query may call functions that are stored in its databases.
             let read = read_one(&request.query).and_then(|form| query::parse_inputs(&form));
             parsed = read.map_err(|error| texts.told(error))?;
             &parsed
@@ -108,7 +108,7 @@ pub async fn ask(
     Ok(Ask { texts, plans, resources, arguments, window, want_stats: options.want_stats, budget })
 }
 
-/// What a request gives for the inputs of its query, as text or as values.
+/// The query inputs of a request, given as text or as values.
 fn inputs(request: &v1::QueryRequest) -> Result<Cow<'_, [v1::QueryInput]>> {
     one_of("args", &request.args, "inputs", &request.inputs)?;
     let text = |text: &String| v1::QueryInput { input: Some(Given::Edn(text.clone())) };
@@ -172,7 +172,7 @@ impl Ask {
         Ok(explanation)
     }
 
-    /// The query prepared for its arguments, and whether it was before. Numbers among these have their types then.
+    /// Prepares the query, and assigns types to untyped numeric arguments. Also returns whether it was cached.
     fn prepare(&mut self) -> Result<(Arc<Prepared>, bool)> {
         let (prepared, known) = self.prepared()?;
         types::settle(prepared.checked(), &mut self.arguments);
@@ -191,7 +191,7 @@ impl Ask {
         Ok((found.prepared.clone(), known))
     }
 
-    /// Incarnation, and basis, of the first database that is read.
+    /// The incarnation and basis of the first database that is read.
     #[must_use]
     pub fn basis(&self) -> (Vec<u8>, u64) {
         database(&self.arguments)
@@ -226,7 +226,7 @@ fn position(window: &Page) -> Result<Position> {
     Ok(Position { rows: window.skip, lead: Some(Datum::Value(value)), with_lead: lead.rows })
 }
 
-/// The place behind the rows given out so far, where a scan can start from it.
+/// The position after the rows returned so far, if a scan can resume from it.
 fn lead(position: &Position) -> Option<Lead> {
     let value = position.lead.as_ref()?.value()?;
     Some(Lead::new(&value_to_wire(value.as_ref()), position.with_lead))
@@ -301,7 +301,7 @@ fn deliver(rows: &mut Rows<'_>, shaper: &mut Shaper<'_>, limit: u64, out: &mut d
     chunks.end(out)
 }
 
-/// Pulls for a part of the batch at a time, so that no more is pulled than a reader who has stopped leaves waiting.
+/// Pulls one part of the batch at a time, which bounds the work that is done for a client that has stopped reading.
 fn pull_and_take(
     batch: &RowBatch,
     shaper: &mut Shaper<'_>,

@@ -7,12 +7,12 @@ use annals_wire::v1;
 use annals_wire::v1::column::Kind;
 use annals_wire::value::from_edn;
 
-/// The first format of rows that has them.
+/// The first row format that supports record columns.
 const FORMAT: u32 = 3;
-/// Maps in maps down to here have columns too. Protobuf runtimes stop at 100 messages, and a level takes three.
+/// Nested maps are columnar down to this depth. Protobuf runtimes stop at 100 messages, and a level takes three.
 const DEPTH: usize = 4;
 
-/// The column of `forms` in that format of rows.
+/// Encodes `forms` as a column in row format `format`.
 pub fn column(forms: &[&Edn], format: u32) -> v1::Column {
     let depth = if format >= FORMAT { DEPTH } else { 0 };
     v1::Column { kind: Some(kind(forms, format, depth)) }
@@ -25,18 +25,17 @@ fn kind(forms: &[&Edn], format: u32, depth: usize) -> Kind {
     })
 }
 
-/// A column of records has at most so many places a value.
+/// A record column has at most this many cells per value.
 const SPARSE: usize = 16;
 
-/// Of one key: its values, and the rows that have one.
+/// The values of one key, and the rows that have it.
 struct Field<'f> {
     key: &'f Keyword,
     values: Vec<&'f Edn>,
     rows: Vec<usize>,
 }
 
-/// Maps with keywords as keys, or nil; `None` for anything else. The keys stand in the order that they have in the
-/// maps.
+/// Encodes maps with keyword keys, or nil, preserving key order. Returns `None` for anything else.
 fn records(forms: &[&Edn], format: u32, depth: usize) -> Option<v1::RecordColumn> {
     let mut fields: Vec<Field<'_>> = Vec::new();
     for (row, form) in forms.iter().enumerate() {
@@ -59,7 +58,7 @@ fn records(forms: &[&Edn], format: u32, depth: usize) -> Option<v1::RecordColumn
             next = at + 1;
         }
     }
-    // Keys that are data are different in each row: then every key would say of every row that it is not there.
+    // If the keys differ in each row, the columns would be almost empty.
     let values: usize = fields.iter().map(|field| field.rows.len()).sum();
     if fields.len() * forms.len() > SPARSE * values {
         return None;
@@ -80,7 +79,7 @@ fn field_to_wire(field: &Field<'_>, rows: usize, format: u32, depth: usize) -> v
     v1::RecordField { key: field.key.as_str().to_owned(), values: Some(values), present }
 }
 
-/// The column of values that stand alone; `None` if others are among them.
+/// Encodes scalar values. Returns `None` if any value is not a scalar.
 fn scalars(forms: &[&Edn], format: u32) -> Option<v1::Column> {
     let scalar = |form: &&Edn| match &form.node {
         Node::Nil | Node::Char(_) | Node::List(_) | Node::Vector(_) | Node::Set(_) | Node::Map(_) => None,

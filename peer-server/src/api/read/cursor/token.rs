@@ -11,8 +11,8 @@
 //! ```
 //!
 //! Numbers are big-endian. The order of a result depends on request, basis and view only, so these suffice to resume on
-//! any server. Rows are counted from the first row with the lead value, at which a scan can start, or else from the start
-//! of the result. A token grants no access: every request is authorized separately.
+//! any server. Rows are counted from the first row with the lead value, at which a scan can start, or else from the
+//! start of the result. A token grants no access: every request is authorized separately.
 
 use annals_edn::{Code, Error};
 use annals_peer::db::{Incarnation, T};

@@ -29,7 +29,7 @@ pub(super) fn settle(checked: &CheckedQuery, arguments: &mut [Argument]) {
 /// What is known of a query's variables.
 pub(super) struct Types<'a> {
     checked: &'a CheckedQuery,
-    /// by number of the source
+    /// Indexed by source number.
     databases: Vec<Option<Db>>,
 }
 
@@ -69,7 +69,7 @@ impl<'a> Types<'a> {
         first.filter(|_| types.all(|other| other == first))
     }
 
-    /// The type that a pattern gives a variable; none inside if it stands there and may have any.
+    /// The type that a pattern gives a variable. `Some(None)` means that it occurs there with any type.
     fn in_pattern(&self, pattern: &Pattern, var: VarId) -> Option<Option<ValueType>> {
         let is = |term: Term| term == Term::Var(var);
         if !pattern.terms.iter().copied().any(is) {
