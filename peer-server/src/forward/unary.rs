@@ -7,7 +7,7 @@ use annals_transport::Caller;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
 use annals_wire::v1::transact_service_client::TransactServiceClient;
-use annals_wire::{Doubt, from_status, v1};
+use annals_wire::{MaybeApplied, from_status, v1};
 
 use super::Forward;
 use super::status::error_of;
@@ -46,7 +46,7 @@ impl Forward {
         request: v1::CreateDatabaseRequest,
         deadline: Instant,
     ) -> Result<v1::CreateDatabaseResponse> {
-        let applied = Doubt::default();
+        let applied = MaybeApplied::default();
         let send = |channel, attempt| {
             let attempt = caller.attach(attempt, &request.name);
             applied.over(async move { DatabaseServiceClient::new(channel).create_database(attempt).await })
@@ -69,7 +69,7 @@ impl Forward {
         deadline: Instant,
     ) -> Result<v1::DeleteDatabaseResponse> {
         let incarnation = self.peer.database(&request.name).ok().map(|database| database.incarnation);
-        let applied = Doubt::default();
+        let applied = MaybeApplied::default();
         let send = |channel, attempt| {
             let attempt = caller.attach(attempt, &request.name);
             applied.over(async move { DatabaseServiceClient::new(channel).delete_database(attempt).await })

@@ -9,7 +9,7 @@ use annals_peer::databases::incarnation_of;
 use annals_peer::db::{Db, EntityId, Incarnation, Partition, Point, T};
 use annals_transport::{Caller, Scope};
 use annals_wire::error::AS_OF;
-use annals_wire::place::in_field;
+use annals_wire::error_location::in_field;
 use annals_wire::v1;
 use annals_wire::v1::query_input::Input as Given;
 use annals_wire::v1::read_level::Level;

@@ -13,7 +13,7 @@ use annals_edn::{Code, Error};
 use annals_peer::db::{Context, Db, EntityId, Limits, TxBody, transact};
 use annals_peer::query::Datalog;
 use annals_wire::db::{datoms_of, tx_data};
-use annals_wire::place::in_field;
+use annals_wire::error_location::in_field;
 use annals_wire::v1;
 use annals_wire::v1::transaction_data::Data;
 

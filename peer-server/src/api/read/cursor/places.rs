@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use annals_edn::{Edn, Error, Span};
-use annals_wire::place::in_field;
+use annals_wire::error_location::in_field;
 
 use crate::api::read::QUERY_BYTES;
 
