@@ -69,7 +69,8 @@ impl Cluster {
     /// # Errors
     /// If `annals` is not built, or this process may not make machines.
     pub fn start(folder: &Path, transactors: u8, peers: u8) -> Result<Cluster> {
-        let binary = std::env::current_exe()?.with_file_name("annals");
+        let sibling = std::env::current_exe()?.with_file_name("annals");
+        let binary = std::env::var_os("ANNALS").map_or(sibling, PathBuf::from);
         ensure!(binary.exists(), "{} is missing: cargo build --bin annals", binary.display());
         let authority = Authority::create(&folder.join("pki"), NAME)?;
         let tester = Identity::client(NAME, "tester", &[Role::Admin])?;

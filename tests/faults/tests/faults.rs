@@ -4,10 +4,12 @@ use std::path::Path;
 use std::process::Command;
 
 use annals_faults::scenario;
+use annals_suite::harness::{annals, skip_test};
 
 #[test]
 fn clients_see_one_machine_while_a_cluster_fails_in_many_ways() {
-    let status = Command::new(env!("CARGO_BIN_EXE_annals-faults")).args(["--seed", "1", "short"]).status();
+    let mut faults = Command::new(env!("CARGO_BIN_EXE_annals-faults"));
+    let status = faults.env("ANNALS", annals()).args(["--seed", "1", "short"]).status();
     assert!(status.expect("it is built").success(), "see above");
 }
 
@@ -16,14 +18,13 @@ fn clients_see_one_machine_while_a_cluster_fails_in_many_ways() {
 fn a_server_without_threads_says_so() {
     let group = Path::new("/sys/fs/cgroup/pids").join(format!("annals-start-{}", std::process::id()));
     if let Err(error) = std::fs::create_dir(&group) {
-        println!("SKIPPED a start without threads: {}: {error}", group.display());
+        skip_test(&format!("cannot create {}: {error}", group.display()));
         return;
     }
     std::fs::write(group.join("pids.max"), "6").expect("the group is ours");
-    let annals = Path::new(env!("CARGO_BIN_EXE_annals-faults")).with_file_name("annals");
     let started = Command::new("sh")
         .args(["-c", "echo $$ > \"$0\"/cgroup.procs && exec \"$1\" dev --listen 127.0.0.1:0"])
-        .args([&group, &annals])
+        .args([group.as_path(), annals()])
         .output();
     let _ = std::fs::remove_dir(&group);
     let started = started.expect("there is a shell");

@@ -18,6 +18,7 @@ pub mod data;
 pub mod differences;
 pub mod embedded;
 pub mod engine;
+pub mod harness;
 pub mod names;
 pub mod pending;
 pub mod remote;

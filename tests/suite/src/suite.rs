@@ -67,7 +67,7 @@ impl Tally {
         let id = case.id.clone();
         match (outcome, is_pending) {
             (Outcome::Skipped, _) => {
-                println!("SKIPPED {id}");
+                crate::harness::skip(&format!("case {id}: its data set is not available"));
                 self.skipped.push(id);
             }
             (Outcome::Passed, false) => self.passed.push(id),

@@ -81,7 +81,7 @@ fn the_differences_are_few_known_and_explained() {
 fn the_copies_of_the_oracle_cases_are_current() {
     let originals = shared().join("oracle/cases");
     if !originals.is_dir() {
-        println!("SKIPPED the_copies_of_the_oracle_cases_are_current");
+        annals_suite::harness::skip_test(&format!("{} is missing", originals.display()));
         return;
     }
     let names = |files: Vec<PathBuf>| -> Vec<_> {

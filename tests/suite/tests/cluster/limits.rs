@@ -1,12 +1,13 @@
 //! Resources that run out: a client that stops reading, an interrupted command, a full disk.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader};
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use annals_client::{Client, Read, TxId};
+use annals_suite::harness::skip_test;
 use annals_wire::v1;
 
 use crate::load::{self, DATABASE, ITEMS};
@@ -51,7 +52,7 @@ async fn a_client_that_stops_reading_costs_little() {
         while whole.next_chunk().await.expect("the result goes on").is_some() {}
         assert_eq!(whole.trailer().expect("at the end").row_count as usize, ROWS);
         let Some(before) = resident(pid) else {
-            let _ = std::io::stderr().write_all(b"SKIPPED a_client_that_stops_reading_costs_little\n");
+            skip_test("the memory of a process cannot be read from /proc");
             return;
         };
         let mut stalled = begin(&client, datoms).await;
@@ -120,8 +121,7 @@ async fn a_server_stops_computing_when_its_client_is_interrupted() {
     let folder = Folder::new("cancel");
     let dev = folder.dev(&[]);
     if processor_ticks(dev.pid()).is_none() {
-        let _ =
-            std::io::stderr().write_all(b"SKIPPED a_server_stops_computing_when_its_client_is_interrupted\n");
+        skip_test("the CPU time of a process cannot be read from /proc");
         return;
     }
     load::create(&folder.client()).await;
@@ -166,7 +166,7 @@ fn mount(options: &[&str], folder: &Path) -> bool {
 async fn a_full_disk_loses_nothing() {
     let folder = Folder::new("full");
     let Some(disk) = SmallDisk::on(folder.path()) else {
-        let _ = std::io::stderr().write_all(b"SKIPPED a_full_disk_loses_nothing\n");
+        skip_test("a small file system cannot be mounted");
         return;
     };
     let dev = folder.dev(&[]);

@@ -4,37 +4,17 @@ use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::OnceLock;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use annals_client::{Client, Profile};
 use annals_peer::{Config, Selection as Databases};
+pub use annals_suite::harness::annals;
 use annals_transport::{TlsFiles, TlsIdentity};
 use annals_wire::v1;
 
 /// How long a server may take to be ready, or to end once told to.
 pub const PATIENCE: Duration = Duration::from_secs(60);
-
-/// The `annals` executable of the profile that this test is built with; built first if it is missing.
-pub fn annals() -> &'static Path {
-    static FOUND: OnceLock<PathBuf> = OnceLock::new();
-    FOUND.get_or_init(|| {
-        let test = std::env::current_exe().expect("a test knows its own file");
-        let folder = test.parent().and_then(Path::parent).expect("tests lie in PROFILE/deps");
-        let file = folder.join("annals");
-        if !file.exists() {
-            let mut cargo = Command::new(env!("CARGO"));
-            cargo.args(["build", "-p", "annals", "--bin", "annals", "--target-dir"]);
-            cargo.arg(folder.parent().expect("a profile's folder lies in the target folder"));
-            if folder.file_name() == Some(OsStr::new("release")) {
-                cargo.arg("--release");
-            }
-            assert!(cargo.status().expect("cargo runs").success(), "annals cannot be built");
-        }
-        file
-    })
-}
 
 /// A process that says "ready" on standard output, killed when dropped.
 pub struct Process {
