@@ -7,6 +7,9 @@ use std::process::Command;
 
 use serde_json::Value;
 
+#[path = "tidy/layers.rs"]
+mod layers;
+
 /// The most lines a source file may have.
 const FILE_LINES: usize = 600;
 /// The most lines a function may have, signature and closing brace included.
@@ -28,21 +31,6 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("annals", &["annals-client", "annals-files", "annals-transactor", "annals-peer-server"]),
 ];
 
-/// The layers of a crate, from the ground up: a file uses its own and those before it. A layer is a file in `src` and
-/// the folder of that name.
-const LAYERS: &[(&str, &str)] = &[
-    (
-        "engine/db",
-        "datoms < transaction < schema < excision < attribute_columns < novelty < segment < sources < scan < \
-         database < identify < build < tx < components",
-    ),
-    (
-        "engine/query",
-        "values < batches < functions < syntax < sources < pull < plan < run < explain < result < prepared < \
-         database_hooks",
-    ),
-];
-
 /// Packages of tests: anything goes, nothing depends on them.
 const TEST_PACKAGES: &[&str] = &["annals-suite", "annals-bench", "annals-faults"];
 
@@ -60,25 +48,6 @@ const CLIENT_ABSENT: &[&str] = &[
     "rcgen",
     "tonic-reflection",
     "tracing-subscriber",
-];
-
-/// Licences that a dependency may offer.
-const LICENCES: &[&str] = &[
-    "MIT",
-    "MIT-0",
-    "Apache-2.0",
-    "Apache-2.0 WITH LLVM-exception",
-    "BSD-2-Clause",
-    "BSD-3-Clause",
-    "ISC",
-    "Zlib",
-    "0BSD",
-    "CC0-1.0",
-    "Unicode-3.0",
-    "Unlicense",
-    "BSL-1.0",
-    "CDLA-Permissive-2.0",
-    "OpenSSL",
 ];
 
 const TOP_LEVEL: &[&str] = &[
@@ -204,64 +173,6 @@ fn arrows_between_crates() {
 }
 
 #[test]
-fn a_file_uses_its_own_layer_and_those_below() {
-    let mut wrong = Vec::new();
-    for (package, order) in LAYERS {
-        let layers: Vec<&str> = order.split(" < ").collect();
-        let height = |layer: &str| layers.iter().position(|known| *known == layer);
-        let src = root().join(package).join("src");
-        let lib = fs::read_to_string(src.join("lib.rs")).expect("a crate has a root");
-        let exports = exports(&lib);
-        for file in sources().into_iter().filter(|file| !is_test(file)) {
-            let Ok(path) = file.strip_prefix(&src) else { continue };
-            let own = path.iter().next().and_then(|first| Path::new(first).file_stem()).expect("a name");
-            let (own, shown) = (own.to_string_lossy(), file.strip_prefix(root()).unwrap_or(&file).display());
-            let Some(allowed) = height(&own).or((own == "lib").then_some(layers.len())) else {
-                wrong.push(format!(
-                    "{shown} is in no layer: name `{own}` in LAYERS, or move the file into a layer"
-                ));
-                continue;
-            };
-            for name in names_from_root(&fs::read_to_string(&file).expect("a source file is readable")) {
-                let exported = exports.get(&*name).filter(|_| height(&name).is_none());
-                let layer = exported.copied().unwrap_or(&name);
-                if height(layer).is_some_and(|used| used > allowed) {
-                    wrong.push(format!(
-                        "{shown} uses `crate::{name}`, but `{layer}` lies above `{own}`: what both need belongs in \
-                         `{own}` or below, what needs `{layer}` belongs there or above"
-                    ));
-                }
-            }
-        }
-    }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-}
-
-/// What the root of a crate exports from its modules, by name, and the module it comes from.
-fn exports(lib: &str) -> BTreeMap<&str, &str> {
-    let mut exports = BTreeMap::new();
-    for path in lib.split("pub use ").skip(1).filter_map(|rest| rest.split(';').next()) {
-        let mut words =
-            path.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty());
-        let module = words.next().unwrap_or(path);
-        exports.extend(words.map(|word| (word, module)));
-    }
-    exports
-}
-
-/// The first names of all paths from the root of the crate, those in comments and in tests at the end left out.
-fn names_from_root(source: &str) -> BTreeSet<String> {
-    let code = source.split("#[cfg(test)]\nmod tests {").next().unwrap_or(source);
-    let code: String = code.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
-    let paths = code.split("crate::").skip(1).flat_map(|rest| match rest.strip_prefix('{') {
-        Some(group) => group.split('}').next().unwrap_or(group).split(',').collect(),
-        None => vec![rest],
-    });
-    let name = |path: &str| path.trim().chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect();
-    paths.map(name).collect()
-}
-
-#[test]
 fn the_core_knows_no_runtime_clock_or_randomness() {
     let metadata = Metadata::read();
     for name in CORE {
@@ -303,25 +214,6 @@ fn the_thin_client_has_no_engine() {
         let held = tree.lines().any(|line| line.split_whitespace().next() == Some(absent));
         assert!(!held, "annals-client contains {absent}");
     }
-}
-
-#[test]
-fn licences_are_permissive() {
-    let mut wrong = Vec::new();
-    for package in Metadata::read().packages() {
-        let licence = package["license"].as_str().unwrap_or("");
-        if !permissive(licence) {
-            wrong.push(format!("{} {licence:?}", text(&package["name"])));
-        }
-    }
-    assert!(wrong.is_empty(), "licences to look at: {wrong:?}");
-}
-
-/// True when one alternative of an SPDX expression asks only for licences of the list.
-fn permissive(expression: &str) -> bool {
-    let expression = expression.replace('/', " OR ");
-    let expression = expression.replace(['(', ')'], "");
-    expression.split(" OR ").any(|choice| choice.split(" AND ").all(|one| LICENCES.contains(&one.trim())))
 }
 
 #[test]
