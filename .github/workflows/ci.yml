@@ -1,0 +1,63 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.event_name }}-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  tests:
+    # Every change runs the gate. The nightly run and manual runs add the long steps.
+    strategy:
+      fail-fast: false
+      matrix:
+        tier: ${{ fromJSON(contains(fromJSON('["push", "pull_request"]'), github.event_name) && '["quick", "gate"]' || '["full"]') }}
+    name: ${{ matrix.tier }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: ${{ matrix.tier == 'full' && 300 || 60 }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Install Rust
+        run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup default 1.95
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - uses: actions/setup-go@v6
+        with:
+          go-version: stable
+          cache: false
+      - uses: Swatinem/rust-cache@v2
+      - name: Allow the fault and deployment tests to create namespaces
+        run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      - run: tests/run ${{ matrix.tier != 'gate' && matrix.tier || '' }}
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: logs-${{ matrix.tier }}
+          path: target/logs
+
+  dependencies:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: tests/run dependencies advisories
+        env:
+          ANNALS_STRICT: "1"
