@@ -1,4 +1,4 @@
-//! The queries of the suites, kept as EDN, and how one is run on the engine.
+//! The benchmark queries, stored as EDN, and their execution on the engine.
 
 use std::collections::HashMap;
 

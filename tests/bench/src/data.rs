@@ -1,6 +1,6 @@
-//! The data sets of the suites: those of `../shared/data` where they are, else generated ones of the same shape.
+//! The benchmark data sets: those in `../shared/data` if present, and otherwise generated data of the same shape.
 //!
-//! The shared folder lies beside the workspace, or where `$ANNALS_SHARED` says. Generated data come from fixed seeds.
+//! The shared directory is next to the workspace, or at `$ANNALS_SHARED`. Generated data uses fixed seeds.
 
 pub mod business;
 pub mod catalogue;

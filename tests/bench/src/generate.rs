@@ -1,7 +1,7 @@
-//! `annals-bench gen`: a catalogue of releases of any size, the shape of a music database, for imports and tests.
+//! `annals-bench gen`: generates a music catalogue of any size, for imports and tests.
 //!
-//! The files are to be imported in the order schema, enums, artists, labels, releases. The same seed gives the same
-//! bytes. Nested maps refer to artists and labels by identity, as real exports do.
+//! Import the files in the order schema, enums, artists, labels, releases. The same seed produces the same bytes.
+//! Nested maps refer to artists and labels by identity, as real exports do.
 
 use std::fs::File;
 use std::io::{BufWriter, Write};

@@ -1,7 +1,8 @@
-//! The suite `group`: three transactors on this machine, written to through a peer server, and three members of etcd.
+//! The `group` suite: replicated writes to three local transactors through a peer server, compared with three etcd
+//! members.
 //!
-//! Both get the same pairs of a key and a value, from the same loops, over gRPC with mutual TLS, and sync them to the same
-//! disk on a majority before they answer. They take turns, so that both see the same machine.
+//! Both receive the same key-value pairs from the same loops over gRPC with mutual TLS, and sync them to the same disk
+//! on a majority before responding. Runs alternate, so both are measured under the same conditions.
 
 mod balancing;
 mod etcd;

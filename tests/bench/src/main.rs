@@ -1,7 +1,7 @@
-//! `annals-bench`: figures of Annals on data that others are measured on, and data of any size to try it with.
+//! `annals-bench`: benchmarks on standard data sets, and a generator for data of any size.
 //!
-//! `annals-bench SUITE…` runs suites and prints a table, or lines for programs with `--tsv`. A query whose number of
-//! rows is wrong fails the run. What each suite does is told in docs/benchmarks.md.
+//! `annals-bench SUITE…` runs suites and prints a table, or tab-separated values with `--tsv`. A wrong row count fails
+//! the run. docs/benchmarks.md describes the suites.
 
 #![allow(clippy::print_stdout)]
 

@@ -1,4 +1,4 @@
-//! How a figure is taken: one run, a warm-up, then batches of runs; the median and the least of the batches' means.
+//! The measurement method: one run, a warm-up, then batches of runs. Reports the median and minimum of the batch means.
 
 use std::time::{Duration, Instant};
 

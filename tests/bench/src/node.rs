@@ -1,4 +1,4 @@
-//! `annals dev` as a child process with a data directory of its own, and the transactors of a group that it starts.
+//! `annals dev` as a child process with its own data directory, and the transactors that it starts.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};

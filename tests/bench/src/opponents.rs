@@ -1,8 +1,8 @@
-//! Other databases on the same data and the same queries, in the same run.
+//! Baselines: other databases, measured on the same data and queries in the same run.
 //!
-//! `tests/bench/opponents` has a script that installs each of them from its registry and one that runs it on the files
-//! of [`crate::suites::export`]. A system that cannot be installed or that fails is named and left out; a wrong number
-//! of rows fails its row.
+//! `tests/bench/opponents` has a script that installs each of them and one that runs it on the files of
+//! [`crate::suites::export`]. A system that cannot be installed or that fails is reported and omitted. A wrong row
+//! count fails that measurement.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};

@@ -1,4 +1,4 @@
-//! One query in many orders of its clauses: what the worst of them costs, and what planning costs.
+//! Runs one query with its clauses in many orders, to measure the worst order and the planning time.
 
 use std::time::Instant;
 

@@ -1,8 +1,8 @@
-//! Where the data of a suite lie: in novelty, in the segments of a store, or in both; and what a cold cache costs.
+//! The storage layouts of a suite's data: novelty, segments or both, and a cold cache.
 //!
-//! A suite loads its data once. Further places hold the same facts: *indexed* all in segments of a store in files, behind
-//! the cache that peers have; *mixed* a tenth in novelty, half of which replaces a value that the segments hold; *cold*
-//! as indexed, with nothing cached. Every query must find the same rows everywhere.
+//! A suite loads its data once, and the other layouts hold the same facts. *Indexed* has everything in the segments of
+//! a file store, behind the peer cache. *Mixed* has a tenth in novelty, half of which replaces indexed values. *Cold*
+//! is indexed with an empty cache. Every query must return the same rows in all layouts.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -1,4 +1,4 @@
-//! Rows of figures, as a table for people or separated by tabs for programs, and the comparison of several systems.
+//! Results as a table or as tab-separated values, and the comparison of several systems.
 
 use std::collections::BTreeMap;
 use std::io::Write;

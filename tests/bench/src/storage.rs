@@ -1,5 +1,4 @@
-//! The suite `storage`: the catalogue at rest, through the command line. What it takes, how soon a process that starts
-//! on it answers, how long a copy takes.
+//! The `storage` suite: size on disk, time to the first result and copy time, measured through the command line.
 
 use std::path::Path;
 use std::time::Instant;

@@ -1,4 +1,4 @@
-//! A database in memory and how it is filled: the engine alone, without log, wire or threads.
+//! An in-memory database and its loader: the engine without log, network or threads.
 
 use std::collections::HashMap;
 use std::sync::Arc;

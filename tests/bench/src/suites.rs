@@ -1,4 +1,4 @@
-//! The suites that need the engine only: what they load, what they ask, what they write.
+//! The suites that need only the engine.
 
 mod analytics;
 mod export;

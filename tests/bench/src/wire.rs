@@ -1,7 +1,7 @@
-//! The suite `wire`: one durable node, reached as applications reach it, over gRPC and TLS on loopback.
+//! The `wire` suite: one durable node, accessed over gRPC and TLS on loopback.
 //!
-//! The node is the command `annals dev` in a process of its own, built by the same profile; the floor is a bare tonic
-//! server in another. What is compared is measured in turns, so that both sides see the same machine.
+//! The node is an `annals dev` process built with the same profile. The lower bound is a bare tonic server in another
+//! process. Measurements alternate, so both run under the same conditions.
 
 pub mod floor;
 mod load;

@@ -1,9 +1,8 @@
-//! Whether a history can be explained by transactions that happened one after the other.
+//! Checks that a history is strictly serializable.
 //!
-//! The log names the order, so nothing is searched for: the history is strictly serializable if that order agrees with
-//! what clients saw end before something else began, and if every answer is the one that a single machine would have
-//! given at its place. Plain reads may be of an older place, but never older than what their session has seen. The
-//! checks take `O(n log n)`.
+//! The log gives the order, so no search is needed. The order must agree with real time (a call that ended before
+//! another began comes first), and every response must equal that of a serial execution at its position. Plain reads
+//! may be stale, but never older than what their session has seen. The checks take `O(n log n)`.
 
 mod order;
 mod state;

@@ -1,4 +1,4 @@
-//! Transactors and peer servers, each on a machine of its own with a disk of its own, and what can be asked of them.
+//! A cluster under test: transactors and peer servers, each with its own network namespace and disk.
 
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};

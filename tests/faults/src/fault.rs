@@ -1,4 +1,4 @@
-//! Faults: values that begin and heal.
+//! Faults that can be injected and healed.
 
 mod disk;
 mod limits;

@@ -1,8 +1,7 @@
-//! What clients asked and were answered, each call with its times, and the log that says what was committed when.
+//! A history: the requests and responses of all clients with their times, and the committed log.
 //!
-//! Everything happens to *cells*, which have a key and either one value or a growing set of items. Four workloads share
-//! them: lists are appended to, registers are set and swapped, accounts pay one another, people are made by whoever
-//! names them first.
+//! All operations act on *cells*, which have a key and either one value or a growing set of items. Four workloads share
+//! them: list appends, register writes and compare-and-swap, transfers between accounts, and upserts of people.
 
 mod lines;
 

@@ -1,10 +1,10 @@
-//! Real processes under faults: a cluster of machines that are network namespaces, clients that record what they are
-//! answered, and a checker of what they recorded.
+//! Fault injection into real processes: a cluster of network namespaces, clients that record their responses, and a
+//! checker for the recorded history.
 //!
-//! Layout: [`namespace`] the room in which all happens, [`network`] machines and what is between them, [`wire`] when that is
-//! bad, [`shim`] what a process is told by its disk and its clock, [`cluster`] certificates, configuration and processes,
-//! [`fault`] what is done to them; [`script`] and [`load`] the clients, [`history`] what they saw, [`mod@check`] whether
-//! that can be, [`plant`] whether the checker would notice, [`porcupine`] what another says; [`scenario`] the tests, by name.
+//! The environment is [`namespace`] (isolation), [`network`] (hosts and partitions), [`wire`] (unreliable links),
+//! [`shim`] (disk and clock faults), [`cluster`] (certificates, configuration and processes) and [`fault`]. The clients
+//! are [`script`] and [`load`], and they record a [`history`]. [`mod@check`] validates it, [`plant`] tests the checker,
+//! and [`porcupine`] is an independent checker. [`scenario`] has the named tests.
 
 // What a run does and finds is told to whoever started it.
 #![allow(clippy::print_stdout, clippy::print_stderr)]

@@ -1,5 +1,4 @@
-//! Thin clients at work: each session makes one call after the other through the peer servers and writes down what it
-//! was answered.
+//! Client load: each session makes one call at a time through the peer servers and records the response.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

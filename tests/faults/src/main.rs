@@ -1,8 +1,9 @@
-//! `annals-faults [--seed N] [--history DIR] [list | short | NAME...]`: a cluster of real processes under faults.
+//! `annals-faults [--seed N] [--history DIR] [list | short | NAME...]`: injects faults into a cluster of real
+//! processes.
 //!
-//! `short` brings the faults of the gate's scenarios over one cluster, names those of others; without either every
-//! scenario has a cluster of its own. `--history` keeps what the clients of each cluster saw as a file in DIR. Needs
-//! root, or a machine on which others may make namespaces; where neither is so, it says that it skipped.
+//! `short` runs the scenarios of the gate on one cluster, and names select other scenarios for one cluster. With
+//! neither, every scenario runs on its own cluster. `--history` saves the history of each cluster as a file in DIR.
+//! Requires root or unprivileged user namespaces, and otherwise reports a skip.
 
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 

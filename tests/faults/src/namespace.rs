@@ -1,4 +1,4 @@
-//! A room of its own for a test: network, mounts and processes that nobody outside sees and that end with it.
+//! Isolates a test in its own network, mount and PID namespaces, which are destroyed when it ends.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,7 @@
-//! Machines on one switch, each a network namespace, and what can happen between them.
+//! Hosts on one switch, each a network namespace, and partitions between them.
 //!
-//! Everybody knows everybody's hardware address from the start. A direction is cut by a wrong one: what is sent there
-//! goes to nobody, without an error, on old and new connections alike.
+//! All hosts have static ARP entries. One direction is cut by setting a wrong entry, which silently drops packets on
+//! both existing and new connections.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Faults written into a history, to see that the checker finds them.
+//! Injects anomalies into a history, to verify that the checker detects them.
 
 use std::collections::{HashMap, HashSet};
 

@@ -1,4 +1,4 @@
-//! A second opinion, by a checker that knows nothing of t: <https://github.com/anishathalye/porcupine>.
+//! An independent linearizability check that does not use t: <https://github.com/anishathalye/porcupine>.
 
 use std::path::Path;
 use std::process::Command;

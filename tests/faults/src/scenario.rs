@@ -1,4 +1,4 @@
-//! The tests by name: which faults come over a cluster under load, one after the other.
+//! Runs named scenarios: sequences of faults on a cluster under load.
 
 mod all;
 

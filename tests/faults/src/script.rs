@@ -1,4 +1,4 @@
-//! What a session asks next: one of four workloads, drawn from a seed.
+//! Generates the requests of a session from a seed, for four workloads.
 
 use std::collections::BTreeMap;
 

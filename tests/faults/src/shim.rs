@@ -1,4 +1,4 @@
-//! Dials that a running process's disk and clock obey, through a small C library that is loaded before its own.
+//! Controls the disk and clock of a running process through a small preloaded C library.
 
 use std::fs::{self, File, OpenOptions};
 use std::os::unix::fs::FileExt;

@@ -1,4 +1,4 @@
-//! A bad wire between a machine and the switch, passed over by a small program.
+//! An unreliable link between a host and the switch, emulated by a small relay program.
 
 use std::fs;
 use std::io::{BufRead, BufReader};

@@ -1,4 +1,4 @@
-//! The checker against an honest database in memory, and against the same with planted faults.
+//! Tests the checker on histories of a correct in-memory database, with and without injected anomalies.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

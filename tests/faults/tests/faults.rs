@@ -1,4 +1,4 @@
-//! The short form of `annals-faults`, as the gate runs it, and the table of what holds.
+//! Runs the short form of `annals-faults`, and checks the test names in docs/faults.md.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! Case files: a vector of cases, each with steps and what each step must answer.
+//! Case files: a vector of cases, each with steps and their expected results.
 
 use std::path::Path;
 

@@ -1,5 +1,5 @@
-//! Which variables of a query stand for entities: those in the E, A or Tx position, or the V position of a ref
-//! attribute, of a pattern on the database outside rules, and the attribute of a get-some.
+//! Finds the variables of a query that are bound to entities: those in the E, A or Tx position, or the V position of a
+//! ref attribute, of a database pattern outside rules, and the attribute of a `get-some`.
 
 use std::collections::HashSet;
 

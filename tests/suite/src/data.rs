@@ -1,5 +1,4 @@
-//! The data of loaded databases: files of tx-data beside the repository, read in the order in which they build on one
-//! another.
+//! The shared data sets: transaction files next to the repository, loaded in dependency order.
 
 use std::path::{Path, PathBuf};
 

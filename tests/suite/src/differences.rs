@@ -1,7 +1,8 @@
-//! Recorded answers that Annals knowingly gives otherwise: by case, the steps and what replaces their answers, and why.
+//! Intentional differences from Datomic's recorded results: for each case, the steps, their replacement results and the
+//! reason.
 //!
-//! The recorded files are copies that nobody edits, so this lies beside them. A difference that is none any more fails
-//! like any wrong answer.
+//! They are kept separately because the recorded files are never edited. A difference that no longer exists fails the
+//! test.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,5 +1,5 @@
-//! An embedded peer as a system under test: it writes through the thin client, and reads database values of its own, which
-//! the feed of a transactor keeps current.
+//! An embedded peer as a system under test. It writes through the thin client and reads its own database values, which
+//! a transactor's feed keeps up to date.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! The engine in this process as a system under test: its values read from novelty, or, where it indexes, from an index
-//! that is written after every transaction.
+//! The in-process engine as a system under test. It reads from novelty, or optionally from an index that is rebuilt
+//! after every transaction.
 
 mod queries;
 

@@ -1,14 +1,13 @@
-//! The conformance runner: cases in the format of the oracle, run against any [`System`], compared with what they expect.
+//! The conformance runner: runs cases in the oracle's format against any [`System`] and compares the results.
 //!
-//! What it is not: it holds no rule of the database; it substitutes names, asks, names ids in answers, and compares.
-//! Called by the integration tests of this crate, which point it at the case files under tests/conformance.
+//! It contains no database logic. The integration tests of this crate call it with the case files in tests/conformance.
 //!
-//! A *system* makes empty databases and answers in EDN, so that the same cases run against the engine in process (from
-//! novelty, and from an index written after every transaction), an embedded peer and the thin client over the wire. A case
-//! that does not pass stands in pending.edn with what it waits for; one that passes must not.
+//! A *system* creates empty databases and responds in EDN, so the same cases run against the in-process [`engine`], an
+//! [`embedded`] peer and the [`remote`] thin client. A failing case must be listed as [`pending`], or among the
+//! intentional [`differences`], and a passing case must not be.
 //!
-//! Layout: [`case`] the files, [`data`] what loaded databases hold, [`system`] what is asked, [`engine`], [`embedded`] and [`remote`] who answers, [`differences`] where Annals knowingly answers otherwise, [`names`] ids to names and back, [`columns`] which columns of a
-//! query are entities, [`shape`] answers made comparable, [`runner`] one case, [`suite`] all files with [`pending`].
+//! [`case`] and [`data`] read the inputs. [`names`], [`columns`] and [`shape`] normalize results. [`runner`] runs one
+//! case, and [`suite`] runs all files. [`harness`] supports tests that start processes.
 
 #![allow(clippy::print_stdout)]
 

@@ -1,7 +1,7 @@
-//! Names for what differs from run to run: entity ids, transactions and their instants.
+//! Stable names for values that differ between runs: entity ids, transactions and their instants.
 //!
-//! On the way in `#annals/id "alice"`, `#annals/tx 2` and `#annals/now 2` become the values they stand for; on the way
-//! out ids and instants become such forms again.
+//! In requests, `#annals/id "alice"`, `#annals/tx 2` and `#annals/now 2` are replaced by the values that they name. In
+//! results, ids and instants are replaced by these forms.
 
 use std::collections::{BTreeMap, HashSet};
 

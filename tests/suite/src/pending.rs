@@ -1,4 +1,4 @@
-//! The cases that do not pass yet: a map of case id to what it waits for, kept as a file that is rewritten by itself.
+//! The cases that do not pass yet: a generated file that maps each case id to the reason.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;

@@ -1,6 +1,6 @@
-//! The thin client as a system under test: the same cases over gRPC, against servers that run already.
+//! The thin client as a system under test: runs the cases over gRPC against running servers.
 //!
-//! What the runner needs beside the cases (idents, attributes) is pulled.
+//! Idents and attributes that the runner needs are fetched with pull.
 
 use std::collections::HashMap;
 use std::future::Future;

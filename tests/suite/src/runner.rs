@@ -1,4 +1,4 @@
-//! One case: its steps in order against a new database, each answer compared with the one expected.
+//! Runs the steps of one case against a new database and compares each result with the expected one.
 
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,6 @@
-//! Answers made comparable: ids named, what has no order sorted, everything written in one canonical text.
+//! Normalizes results for comparison: names ids, sorts unordered collections and prints canonical text.
 //!
-//! The same function is applied to what a system answered and to what a case expects, where names stand already.
+//! The same function is applied to actual results and to expected results, which already contain names.
 
 use std::collections::HashSet;
 

@@ -1,4 +1,4 @@
-//! Case files run against a system: what passed, what failed, what is pending, and a report of it.
+//! Runs case files against a system and reports the passed, failed and pending cases.
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};

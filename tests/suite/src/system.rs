@@ -1,7 +1,7 @@
-//! What the runner asks of a system under test: EDN in, EDN out, errors as the product's own.
+//! The interface of a system under test: EDN requests, EDN results and the product's error type.
 //!
-//! In answers an entity id is a long, `#float`, `#uri` and `#bytes` are tagged forms, a relation is a set or vector of
-//! rows, a collection a vector, nothing found is `#{}`, `[]` or `nil`.
+//! In results, an entity id is a long; `#float`, `#uri` and `#bytes` are tagged forms; a relation is a set or vector of
+//! rows; a collection is a vector; and an empty result is `#{}`, `[]` or `nil`.
 
 use annals_edn::{Edn, Error, Keyword};
 

@@ -1,6 +1,6 @@
-//! The spine in real processes: `annals dev` and its parts, killed, locked out, cut off and misused.
+//! End-to-end tests with real processes: `annals dev` and its components under crashes, partitions and invalid use.
 //!
-//! Every test starts its own servers on free ports under the temporary directory and kills what it started.
+//! Every test starts its own servers on free ports in a temporary directory, and kills them when it ends.
 
 #[path = "cluster/backups.rs"]
 mod backups;

@@ -1,7 +1,7 @@
-//! The case files against the systems that answer them.
+//! Runs the case files against the in-process engine.
 //!
-//! `ANNALS_CASE=area/id` runs one case and prints each step with its answer; `ANNALS_PENDING=write` rewrites
-//! tests/conformance/pending.edn after a run, keeping the reasons that stand there.
+//! `ANNALS_CASE=area/id` runs one case and prints each step with its result. `ANNALS_PENDING=write` rewrites
+//! tests/conformance/pending.edn after a run, keeping the existing reasons.
 
 #![allow(clippy::print_stdout)]
 

@@ -1,9 +1,9 @@
-//! Documents beside the product: their links and paths lead to files, and their examples work. Every block of docs/*.md
-//! that says what it is runs, in order, against a database for each document.
+//! Checks the manual: links and paths resolve, and examples work. The marked blocks of each page in docs/ run in order
+//! against one database.
 //!
-//! A block is fenced with ```` ```clojure tx ```` (it commits), ```` ```clojure tx CODE ```` (it is refused so), or
-//! ```` ```clojure query ````, whose answer is the next ```` ```clojure result ````. A comment
-//! `<!-- new database {…} -->` begins another database with those options. Other blocks are not looked at.
+//! A block is fenced with ```` ```clojure tx ```` (must commit), ```` ```clojure tx CODE ```` (must fail with that code),
+//! or ```` ```clojure query ```` (must return the next ```` ```clojure result ````). A comment
+//! `<!-- new database {…} -->` starts another database with those options. Other blocks are ignored.
 
 use std::path::{Path, PathBuf};
 

@@ -1,5 +1,4 @@
-//! What those who run a cluster rely on: who may do what, what processes tell of themselves, and the commands that look
-//! after configurations and machines.
+//! Tests for operators' features: access control, metrics, recovery, and the configuration and diagnostic commands.
 
 #[path = "operations/commands.rs"]
 mod commands;

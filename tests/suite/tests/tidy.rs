@@ -1,4 +1,4 @@
-//! Tidiness: the arrows between crates, licences, lengths and headers, read from `cargo metadata` and the tree itself.
+//! Code structure: crate dependencies, layers, file and function lengths, and module headers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

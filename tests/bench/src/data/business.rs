@@ -1,4 +1,4 @@
-//! A shop: places, customers, products, orders, their lines and visits of its pages, with money as decimals and as doubles.
+//! A shop: locations, customers, products, orders, order lines and page views, with amounts as decimals and as doubles.
 
 use std::fmt::Write as _;
 

@@ -1,5 +1,5 @@
-//! Reads spread over peer servers that are killed and added meanwhile: by the client, and by HAProxy as
-//! `deploy/haproxy.cfg` has it.
+//! Load balancing of reads while peer servers are killed and added: by the client, and by HAProxy with
+//! `deploy/haproxy.cfg`.
 
 use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};

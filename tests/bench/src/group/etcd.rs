@@ -1,4 +1,4 @@
-//! Three members of etcd with mutual TLS, and the two calls of its API that are needed.
+//! Three etcd members with mutual TLS, and a minimal client for them.
 
 use std::fs::File;
 use std::net::TcpListener;

@@ -1,4 +1,4 @@
-//! How long nobody's transaction is acknowledged when the leader is killed, or told to stop.
+//! Write downtime when the leader is killed or stopped gracefully.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};

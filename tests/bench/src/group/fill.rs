@@ -1,4 +1,4 @@
-//! How long a member with an empty disk takes to have what the others have.
+//! The time that a member with an empty disk takes to catch up.
 
 use std::path::PathBuf;
 use std::time::Instant;

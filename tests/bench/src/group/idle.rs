@@ -1,4 +1,4 @@
-//! What ten thousand databases cost that nobody uses, and the one beside them that somebody does.
+//! The cost of ten thousand idle databases, and their effect on an active one.
 
 use std::time::{Duration, Instant};
 

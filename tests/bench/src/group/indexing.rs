@@ -1,4 +1,4 @@
-//! What a put and a question take while an index is written, and while none is.
+//! Write and query latency with and without a running index job.
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,5 @@
-//! Clients that read and write without a pause while something is done to their cluster. A failed call, a wrong row or a
-//! write that its writer does not see fails the run.
+//! Continuous read and write load during cluster operations. A failed call, a wrong row or a violation of
+//! read-your-writes fails the run.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;

@@ -1,5 +1,4 @@
-//! Each process of a cluster is stopped and started again under load. That is an upgrade where another version has
-//! founded the cluster.
+//! A rolling restart under load. It is a rolling upgrade if another version bootstrapped the cluster.
 
 use std::time::Duration;
 

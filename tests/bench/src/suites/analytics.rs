@@ -1,4 +1,4 @@
-//! Questions over a whole business: the suite analytics.
+//! The `analytics` suite: analytical queries over business data.
 
 use std::sync::Arc;
 

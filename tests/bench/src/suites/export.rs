@@ -1,4 +1,4 @@
-//! The data and the queries of the suites as files, for the runners of other systems.
+//! Exports the data and queries of the suites as files for the baseline runners.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -1,4 +1,4 @@
-//! The suite of growth: what one small transaction costs as the database grows, all in novelty and all in an index.
+//! The `growth` suite: the cost of one small transaction as the database grows, in novelty and in an index.
 
 use std::sync::Arc;
 use std::time::Instant;

@@ -1,4 +1,4 @@
-//! The suite of reads: many small ones, a tree, and the past beside the present.
+//! The `reads` suite: point reads, a tree pull, and as-of queries compared with current ones.
 
 use std::collections::HashMap;
 

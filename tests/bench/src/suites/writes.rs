@@ -1,4 +1,4 @@
-//! The suite of writes: transactions decided and applied in memory, without log, wire or indexing.
+//! The `writes` suite: transactions evaluated and applied in memory, without log, network or indexing.
 
 use std::time::Instant;
 

@@ -1,4 +1,4 @@
-//! The floor: a unary call of tonic over rustls that does nothing, with messages as long as those of a point query.
+//! The lower bound: an empty unary tonic call over rustls, with messages the size of a point query's.
 
 use std::io::{BufRead, BufReader, Read};
 use std::path::Path;

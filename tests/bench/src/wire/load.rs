@@ -1,4 +1,4 @@
-//! What takes seconds: filling a database, importing a catalogue, streaming a million rows.
+//! Throughput: loading a database, importing a catalogue and streaming a million rows.
 
 use std::fmt::Write;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! What takes microseconds: point queries beside a bare call, and durable transactions beside a bare fdatasync.
+//! Latency: point queries compared with a bare call, and durable transactions compared with a bare fdatasync.
 
 use std::fs::File;
 use std::io::Write;

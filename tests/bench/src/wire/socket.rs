@@ -1,6 +1,6 @@
-//! A TLS connection as tonic takes one, without tonic's own TLS.
+//! Adapts a TLS connection for tonic without tonic's own TLS feature.
 //!
-//! That is left out on purpose: its feature, once on, refuses the product's channels, which bring their own.
+//! That feature must stay disabled: it would reject the product's channels, which do their own TLS.
 
 use std::io;
 use std::pin::Pin;

@@ -1,4 +1,4 @@
-//! The order of the log against the order that clients saw.
+//! Compares the order of the log with the order that clients observed.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! The log done again by one machine, and every answer held against it.
+//! Replays the log serially and compares every response with the replayed state.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

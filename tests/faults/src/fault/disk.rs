@@ -1,4 +1,4 @@
-//! What can happen to the files of a machine.
+//! Disk and file faults.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::Write;

@@ -1,4 +1,4 @@
-//! What the system lets a process have.
+//! Faults that lower the resource limits of a process.
 
 use std::fs;
 use std::path::{Path, PathBuf};

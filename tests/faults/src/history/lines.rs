@@ -1,17 +1,17 @@
-//! A history as text, for checkers that others wrote: a line for each call, in any order, which is an object of JSON.
+//! The text format of a history, for external checkers: one JSON object per call and line, in any order.
 //!
-//! | field | |
+//! | field | meaning |
 //! |---|---|
-//! | `client` | who asked: one call after the other |
-//! | `start`, `end` | when it asked, and when it heard or gave up: nanoseconds of one monotonic clock |
-//! | `kind` | `append`, `set`, `swap`; `read`, which must be linearizable; `plain-read`, which may show the past |
+//! | `client` | the caller, which makes one call at a time |
+//! | `start`, `end` | the time of the request, and of the response or timeout, in nanoseconds of one monotonic clock |
+//! | `kind` | `append`, `set`, `swap`; `read`, which must be linearizable; `plain-read`, which may be stale |
 //! | `input` | every key that is read or written, with `[]`, `[value]`, or `[expected, value]` for a swap |
-//! | `output` | what a read found, by key, in the order in which it was written; keys that hold nothing are left out |
-//! | `entities` | which entities the keys name, as far as the answer tells |
+//! | `output` | the values that a read found, by key, in write order; empty keys are omitted |
+//! | `entities` | the entities that the keys identify, if the response contains them |
 //! | `outcome` | `done`, `refused` (a value was not the expected one) or `unknown` |
 //!
-//! All keys of a line are read or written at once. A transaction whose outcome is `unknown` may take effect at any
-//! time after its `start`, behind its `end` too, or never. There may be more fields: readers pass over them.
+//! All keys of a line are read or written atomically. A transaction whose outcome is `unknown` may take effect at any
+//! time after its `start`, even after its `end`, or never. Readers must ignore additional fields.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Which faults each scenario brings.
+//! The faults of each scenario.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A query on the engine: arguments in, an answer in the shape of the find spec out.
+//! Runs a query on the engine and returns the result in the shape of its find specification.
 
 use annals_db::{Db, T};
 use annals_edn::{Edn, Error, Node};

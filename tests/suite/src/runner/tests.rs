@@ -1,4 +1,4 @@
-//! The runner against a system that answers from a script: what it substitutes, names, sorts, and takes for a failure.
+//! Tests substitution, naming, sorting and failure detection of the runner against a scripted system.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;

@@ -1,4 +1,4 @@
-//! Backups: taken while others write, restored as of any transaction, verified and mended.
+//! Backups: taken during writes, restored as of any transaction, verified and repaired.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};

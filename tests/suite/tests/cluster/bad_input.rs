@@ -1,4 +1,4 @@
-//! Bad input through the command line: a clear error, the exit code of its kind, and a server that lives on.
+//! Invalid input on the command line gives a clear error and the exit code of its kind, and the server keeps running.
 
 use crate::server::{Folder, annals, errors};
 

@@ -1,6 +1,6 @@
-//! What earlier versions stored opens whole in this one, and is written on: tests/compatibility/README.md.
+//! Data stored by earlier versions opens completely and accepts writes: see tests/compatibility/README.md.
 //!
-//! `ANNALS_FREEZE=FOLDER` keeps what this version stores, to be opened by later ones.
+//! `ANNALS_FREEZE=DIRECTORY` saves the data of this version, for later versions to open.
 
 use std::fs;
 use std::io;

@@ -1,6 +1,6 @@
-//! Every case file against the doors of a running cluster: the thin client over gRPC, and a peer embedded in this process.
+//! Runs every case file against a cluster, through the thin client and through an embedded peer.
 //!
-//! `ANNALS_CASE=area/id` runs one case and prints each step with its answer.
+//! `ANNALS_CASE=area/id` runs one case and prints each step with its result.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! What the contract promises programs that use it as it is: sizes within the limits that gRPC libraries have, results
-//! that go on, rights.
+//! Guarantees for programs that use the gRPC API directly: message sizes within common limits, resumable results and
+//! permissions.
 
 use annals_edn::Code;
 use annals_transport::{Authority, Channel, ConnectOptions, Identity, Role, TlsIdentity, connect};

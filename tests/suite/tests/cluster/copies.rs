@@ -1,5 +1,4 @@
-//! Backups and copies in the hands of people: databases that are empty or have had the same name, places that are taken
-//! for what they are not, damage to any file.
+//! Backups and copies under operator mistakes: empty databases, reused names, wrong locations and corrupt files.
 
 use std::path::Path;
 use std::process::{Command, Output};

@@ -1,4 +1,4 @@
-//! One node: killed under load, stopped, started again; its directory is its own.
+//! Durability of one node that is killed under load and restarted, and exclusive use of its data directory.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

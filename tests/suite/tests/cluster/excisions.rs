@@ -1,4 +1,4 @@
-//! What was excised is in no answer at once, and after a while in no file.
+//! Excised data disappears from results immediately, and from files eventually.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

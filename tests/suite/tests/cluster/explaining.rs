@@ -1,4 +1,4 @@
-//! Plans as thin clients see them, and the limits of a query.
+//! Query plans and query limits, as thin clients see them.
 
 use annals_client::{Code, Edn, Error, Read};
 use annals_edn::Node;

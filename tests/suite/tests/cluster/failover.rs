@@ -1,4 +1,4 @@
-//! Three members and two peer servers: the leader dies under load and comes back.
+//! Failover with three members and two peer servers: the leader is killed under load and restarts.
 
 use std::time::{Duration, Instant};
 

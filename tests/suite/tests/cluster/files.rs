@@ -1,4 +1,4 @@
-//! Files as people and spreadsheets save them, through `annals import` and `annals export` in real processes.
+//! `annals import` and `annals export` with files as users and spreadsheets save them.
 
 use std::path::PathBuf;
 use std::process::{Command, Output};

@@ -1,4 +1,4 @@
-//! Peer servers and what they follow: many databases over restarts, and transactors that are not there.
+//! Peer server subscriptions: many databases across restarts, and unreachable transactors.
 
 use std::time::Duration;
 

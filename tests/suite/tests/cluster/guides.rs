@@ -1,9 +1,10 @@
-//! The examples of the guides. Each fenced `console` block is typed into a shell beside a fresh `annals dev --sample`, and
-//! what it prints is compared with what the guide shows; `…` there stands for anything. `ANNALS_REGENERATE=1` writes
-//! what was printed into the guides.
+//! Runs the examples in the manual. Each fenced `console` block runs in a shell against a new `annals dev --sample`,
+//! and its output is compared with the page, where `…` matches anything. `ANNALS_REGENERATE=1` writes the output into
+//! the pages.
 //!
-//! In a block, `$ ` begins a command, which goes on while a single quote is open, behind a backslash, and to the end of
-//! a here-document. What follows is its output, errors included. The commands of a guide share a folder and a server.
+//! In a block, `$ ` starts a command, which continues while a single quote is open, after a backslash, and to the end
+//! of a here-document. The following lines are its output, including errors. The commands of one page share a directory
+//! and a server.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

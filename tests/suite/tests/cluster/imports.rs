@@ -1,4 +1,4 @@
-//! Transaction streams, and the imports that use them: rejected in the middle, and killed at either end.
+//! Transaction streams and the imports that use them, with rejections midway and crashes of the client or server.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;

@@ -1,4 +1,4 @@
-//! Resources that run out: a client that stops reading, an interrupted command, a full disk.
+//! Resource exhaustion: a client that stops reading, an interrupted command and a full disk.
 
 use std::io::{BufRead, BufReader};
 use std::os::unix::process::ExitStatusExt;

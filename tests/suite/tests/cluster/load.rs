@@ -1,4 +1,4 @@
-//! Writers whose every transaction is known by a number, and the count of what became of them.
+//! Write load with numbered transactions, and the accounting of their outcomes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

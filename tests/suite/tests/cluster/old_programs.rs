@@ -1,4 +1,4 @@
-//! A program that was generated from a frozen contract is served by today's servers: tests/compatibility/README.md.
+//! Current servers serve a program generated from a frozen contract: see tests/compatibility/README.md.
 
 use annals_transport::Channel;
 use v1::database_service_client::DatabaseServiceClient;

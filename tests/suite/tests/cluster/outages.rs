@@ -1,5 +1,5 @@
-//! What clients see while members and peer servers come and go: no call fails that can be sent again, and what the peers
-//! know is told when no transactor answers.
+//! Client behavior while members and peer servers restart: retryable calls do not fail, and peers report their own
+//! state when no transactor responds.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

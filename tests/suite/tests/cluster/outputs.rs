@@ -1,4 +1,4 @@
-//! Standard output and standard error that are closed, full or never read end no server and no command in a panic.
+//! No server or command panics when standard output or standard error is closed, full or never read.
 
 use std::fs::File;
 use std::io::{PipeReader, PipeWriter, Write, pipe};

@@ -1,4 +1,4 @@
-//! Processes under test: the built `annals`, started and waited for, and killed when dropped.
+//! Starts `annals` processes, waits until they are ready, and kills them on drop.
 
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, ErrorKind, Write};

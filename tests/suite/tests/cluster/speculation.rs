@@ -1,4 +1,4 @@
-//! Speculation and stored functions from the thin client: the values that transactions would leave, and nothing written.
+//! Speculation and stored functions through the thin client: results match a commit, and nothing is written.
 
 use annals_client::{Client, Code, Edn, Read, With};
 use annals_wire::v1;

@@ -1,5 +1,5 @@
-//! What a query has answered at a t and in a view, it answers for ever and everywhere: all that storage does happens in a
-//! random order between the questions. `ANNALS_SEED` takes another order.
+//! A query at a given t and view returns the same result at any time and on any server, while storage operations run in
+//! a random order. `ANNALS_SEED` selects another order.
 
 use std::process::Command;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! Results that outlive their peer server.
+//! Result streams resume after their peer server fails.
 
 use std::collections::BTreeMap;
 

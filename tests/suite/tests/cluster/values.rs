@@ -1,4 +1,4 @@
-//! Values in the contract: what a program gives as values arrives as these, whatever its texts hold.
+//! Typed values in the gRPC API arrive unchanged, whatever their strings contain.
 
 use annals_edn::Code;
 use annals_wire::v1;

@@ -1,4 +1,4 @@
-//! Walks along an index and filtered results, taken by unary calls at two peers in turns; entities and counts.
+//! Index scans and filtered results, paged with unary calls that alternate between two peers; entities and counts.
 
 use std::time::Duration;
 

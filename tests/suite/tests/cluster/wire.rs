@@ -1,4 +1,4 @@
-//! The contract without the client library: unary `Next` on either peer, and who may call what.
+//! The gRPC API without the client library: unary `Next` on either peer, and authorization.
 
 use std::time::Duration;
 

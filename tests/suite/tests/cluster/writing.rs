@@ -1,4 +1,4 @@
-//! Writing through the command line: transaction ids and their status, resends, and databases made with options.
+//! Writes through the command line: transaction ids and their status, retries, and database options.
 
 use std::process::Output;
 

@@ -1,4 +1,4 @@
-//! Mutations of bytes, drawn from a seed: the same seed gives the same inputs on every machine.
+//! Seeded byte mutations. A seed produces the same inputs on every machine.
 
 use fastrand::Rng;
 

@@ -1,4 +1,4 @@
-//! What any bytes must do: be answered, the same way twice, and come back as they were when they are taken.
+//! The fuzz targets: any input is handled deterministically without a panic, and accepted input round-trips.
 
 use std::sync::{Arc, OnceLock};
 

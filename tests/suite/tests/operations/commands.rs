@@ -1,4 +1,4 @@
-//! `annals config` and `annals doctor`, on the configurations of a cluster that runs.
+//! `annals config` and `annals doctor` on the configuration of a running cluster.
 
 use std::path::Path;
 use std::process::Command;

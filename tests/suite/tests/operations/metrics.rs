@@ -1,5 +1,5 @@
-//! Every metric that is defined moves in a small cluster at work, and every metric that a page, a dashboard or an alert
-//! names is defined.
+//! Every defined metric changes in a small cluster under load, and every metric that a page, dashboard or alert names
+//! is defined.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};

@@ -1,4 +1,4 @@
-//! Certificates for some databases only: every call that names a database, at a peer server and at a transactor.
+//! Certificates limited to some databases: every call that names a database, at a peer server and at a transactor.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A cluster that goes from one store to another while programs write and read.
+//! Migrates a cluster to another store during reads and writes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
