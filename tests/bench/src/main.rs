@@ -49,43 +49,43 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Write a catalogue of releases as files of entity maps, to be imported in the order they are named
+    /// Generate a music catalogue as files of entity maps, to be imported in the order printed
     Gen {
-        /// About how many datoms
+        /// Approximate number of datoms
         #[arg(long, value_name = "N", default_value = "1000000")]
         datoms: u64,
-        /// Where to
+        /// Output directory
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
-        /// Other seeds make other data
+        /// Seed of the random number generator
         #[arg(long, default_value_t = generate::SEED)]
         seed: u64,
     },
-    /// Write the data and the queries of the suites as files, for the runners of other systems
+    /// Export the data and queries of the suites as files for the baseline runners
     Export {
-        /// Where to
+        /// Output directory
         dir: PathBuf,
-        /// About how many datoms the business has
+        /// Approximate number of datoms in the business data set
         #[arg(long, value_name = "N", default_value = "1000000")]
         datoms: u64,
     },
-    /// Compare the figures of several systems, given as --tsv prints them, in a Markdown table
+    /// Compare the --tsv results of several systems in a Markdown table
     Compare {
         /// One or more files
         #[arg(required = true)]
         files: Vec<PathBuf>,
     },
-    /// A gRPC server that does nothing but answer, started by the suite wire
+    /// Run the empty gRPC server that the wire suite uses as a lower bound
     #[command(hide = true)]
     Floor {
-        /// Where its certificates are
+        /// Certificate directory
         pki: PathBuf,
     },
 }
 
 #[derive(Args)]
 struct Run {
-    /// What to measure
+    /// The suites to run
     #[arg(value_enum, required = true)]
     suites: Vec<Suite>,
     /// Print `suite row system median min unit` separated by tabs
@@ -94,30 +94,30 @@ struct Run {
     /// Measure only these queries of the suites, to profile them; comma-separated
     #[arg(long, value_delimiter = ',', value_name = "ROWS")]
     only: Vec<String>,
-    /// Run each query this long before it is measured, milliseconds
+    /// Warm-up time per query, in milliseconds
     #[arg(long, value_name = "MS", default_value = "500")]
     warm_up: u64,
-    /// The largest database of the suites analytics, growth and operation, datoms; 10,000,000 takes about 4 GiB
+    /// Maximum database size of the analytics, growth and operation suites, in datoms; 10,000,000 takes about 4 GiB
     #[arg(long, value_name = "N", default_value = "1000000")]
     largest: u64,
-    /// An older `annals`, from which the rolling restart of the suite operation upgrades
+    /// An older `annals` binary; turns the rolling restart of the operation suite into an upgrade
     #[arg(long, value_name = "PROGRAM")]
     before: Option<PathBuf>,
-    /// Measure the queries on the same data in these places too; comma-separated
+    /// Also run the queries with these storage layouts; comma-separated
     #[arg(long, value_enum, value_delimiter = ',', value_name = "PLACE")]
     also: Vec<Place>,
-    /// Length of each of the seven batches, milliseconds
+    /// Length of each of the seven batches, in milliseconds
     #[arg(long, value_name = "MS", default_value = "200")]
     batch: u64,
-    /// Run other databases beside Annals, suite by suite, on the same data and queries, and end with a table of ratios.
-    /// They are installed from their registries first, each that can be had: Datalevin (pip; it brings a Java), Datomic
+    /// Also run baseline databases on the same data and queries, and print a table of ratios.
+    /// The available ones are installed first: Datalevin (pip; includes Java), Datomic
     /// (Maven and Java 17), DuckDB (pip), SQLite (Python's), etcd (Go)
     #[arg(long)]
     opponents: bool,
-    /// Which of them; there is also postgres, where the server's programs are installed
+    /// The baselines to run; postgres is also available if its server is installed
     #[arg(long, value_name = "NAMES", value_delimiter = ',', default_values_t = opponents::SYSTEMS.map(String::from))]
     systems: Vec<String>,
-    /// Where they and their data are kept [default: `opponents` in the target folder]
+    /// Directory for the baselines and their data [default: target/opponents]
     #[arg(long, value_name = "DIR")]
     work: Option<PathBuf>,
 }
@@ -132,21 +132,21 @@ enum Suite {
     Debian,
     /// m1 to m11 and a pull on a catalogue of releases
     Mbrainz,
-    /// what a business asks of its orders, as many datoms as --largest says
+    /// analytical queries over orders, at the size given by --largest
     Analytics,
-    /// two thousand small reads, a tree, and the past beside the present
+    /// 2,000 point reads, a tree pull, and as-of queries
     Reads,
     /// transactions in memory
     Writes,
     /// one small transaction of each kind as the database grows
     Growth,
-    /// the catalogue at rest: its bytes, a first answer, a copy
+    /// size on disk, time to the first result, and copy time
     Storage,
     /// one durable node, over gRPC and TLS
     Wire,
-    /// three transactors that are written to, beside three members of etcd
+    /// replicated writes to three transactors, compared with three etcd members
     Group,
-    /// how long it takes to have another leader, a new member, ten thousand databases
+    /// failover time, catch-up time of a new member, and the cost of 10,000 databases
     Operation,
 }
 
