@@ -1,4 +1,4 @@
-"""An S3 server on this machine that fails now and then, as such services do."""
+"""A local S3 server that fails intermittently."""
 
 import logging
 import threading

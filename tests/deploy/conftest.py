@@ -1,4 +1,4 @@
-"""The last line says what `tests/run` counts."""
+"""Prints the summary line that `tests/run` counts."""
 
 import pytest
 

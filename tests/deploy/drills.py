@@ -1,6 +1,6 @@
-"""The procedures of docs/runbooks.md that test_kubernetes.py leaves out, typed as they stand there.
+"""The procedures of docs/runbooks.md that test_kubernetes.py does not cover, run exactly as written.
 
-They take minutes, so they run only when named: `tests/deploy/run drills.py -s`. They share one cluster.
+They take minutes, so they run only on request: `tests/deploy/run drills.py -s`. They share one cluster.
 """
 
 import http.client

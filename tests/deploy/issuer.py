@@ -1,4 +1,4 @@
-"""Stands in for cert-manager: makes the secrets that Certificates ask for."""
+"""A substitute for cert-manager: creates the secrets that Certificate objects request."""
 
 import ipaddress
 from base64 import b64encode

@@ -1,7 +1,7 @@
-"""Stands in for the scheduler, the volumes and the kubelet: the pods that the controllers make run as `pods.Pod`.
+"""A substitute for the scheduler, volumes and kubelet: runs the pods that controllers create as `pods.Pod`.
 
-Probes are asked more often than their periods say, and a pod that is ready counts as having been so for long: updates
-go faster than in earnest. Limits of resources and network policies are not enforced.
+To speed up rollouts, probes run more often than configured and minReadySeconds is treated as elapsed. Resource
+limits and network policies are not enforced.
 """
 
 import subprocess

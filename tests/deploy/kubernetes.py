@@ -1,6 +1,6 @@
-"""The control plane of Kubernetes: etcd, the API server and the controllers, with Helm and kubectl before them.
+"""A Kubernetes control plane (etcd, the API server and the controllers) with Helm and kubectl.
 
-`install-kubernetes` gets the programs; `kubelet.py` runs the pods.
+`install-kubernetes` installs the programs, and `kubelet.py` runs the pods.
 """
 
 import http.client

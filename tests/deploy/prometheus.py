@@ -1,4 +1,4 @@
-"""A Prometheus on loopback that reads the pods of a cluster, with the labels that the chart's monitors give."""
+"""A Prometheus server on loopback that scrapes the pods, with the labels that the chart's monitors set."""
 
 import json
 import subprocess

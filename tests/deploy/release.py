@@ -1,4 +1,4 @@
-"""The release `annals` in a real control plane, as a person with Helm and kubectl has it."""
+"""The Helm release `annals` in a real control plane, operated with Helm and kubectl."""
 
 import os
 import time

@@ -1,4 +1,4 @@
-"""A program in a pod of its own that uses the cluster: the load of the tests."""
+"""An application in its own pod that generates the load for the tests."""
 
 import subprocess
 import threading

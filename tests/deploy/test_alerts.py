@@ -1,4 +1,4 @@
-"""Alerts and the dashboard: what they name exists, and each alert is raised by what it is for and by nothing else."""
+"""Alerts and the dashboard: their metrics exist, and each alert fires only under its own condition."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-"""A pod reaches a bucket at an endpoint with an authority of its own, and signs with the credentials of a secret."""
+"""A pod reaches a bucket endpoint that has a private CA, and signs requests with credentials from a secret."""
 
 import os
 import ssl

@@ -1,4 +1,4 @@
-"""What the chart makes of many kinds of values: whole, valid for each Kubernetes that it is for, and secure."""
+"""The chart renders complete, secure objects that are valid for each supported Kubernetes version."""
 
 import os
 import re

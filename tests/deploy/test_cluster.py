@@ -1,6 +1,6 @@
-"""The rendered objects run: a cluster founds itself, serves, grows, shrinks, loses a volume and is updated.
+"""Runs the rendered objects: a cluster bootstraps, serves, scales up and down, loses a volume and is updated.
 
-The tests share one cluster and build on each other, in the order of the file.
+The tests share one cluster and depend on each other, in file order.
 """
 
 import os

@@ -1,7 +1,7 @@
-"""Helm installs the chart into a real control plane, and it is upgraded, rolled back, scaled and restored under load.
+"""Helm installs the chart into a real control plane, then upgrades, rolls back, scales and restores it under load.
 
-The tests share one cluster and build on each other, in the order of the file. $ANNALS_BEFORE is the program that is
-installed first, $ANNALS the one that it is upgraded to; without the former they are the same.
+The tests share one cluster and depend on each other, in file order. $ANNALS_BEFORE is the binary that is installed
+first, and defaults to $ANNALS, the one that it is upgraded to.
 """
 
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""A base for Kustomize is made of the chart, holds no keys, and takes overlays."""
+"""The Kustomize base is rendered from the chart, contains no keys, and accepts overlays."""
 
 import os
 import subprocess

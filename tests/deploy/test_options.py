@@ -1,4 +1,4 @@
-"""A cluster with what the defaults leave out: cert-manager, programs, a disk cache, IPv6 sockets, Prometheus."""
+"""A cluster with non-default options: cert-manager, client certificates, a disk cache, IPv6 and Prometheus."""
 
 import json
 import math

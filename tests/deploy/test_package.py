@@ -1,4 +1,4 @@
-"""What `deploy/package` makes. Here it is only unpacked: `clean-root` installs it, and starts the units."""
+"""The contents of the packages that `deploy/package` builds. `clean-root` installs them and starts the units."""
 
 import os
 import re

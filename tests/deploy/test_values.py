@@ -1,4 +1,4 @@
-"""Each value that places, connects, watches or names the cluster has its effect on the objects."""
+"""Each value for scheduling, networking, monitoring and naming has the expected effect on the objects."""
 
 import re
 import tomllib

@@ -1,4 +1,4 @@
-"""Values as 'annals' prints them. Nothing of the format is here."""
+"""Prints values as `annals` does. Independent of the storage format."""
 
 import base64
 import json
