@@ -50,7 +50,7 @@ def command(*words: str) -> str:
 
 def answer(log: str) -> str:
     """The log of a command has its standard error too, where a slow one says what it waits for."""
-    return "".join(line for line in log.splitlines(True) if not line.startswith(("waiting: ", "the group has not ")))
+    return "".join(line for line in log.splitlines(True) if not line.startswith(("waiting: ", "could not get the latest ")))
 
 
 def wait_for(what: str, condition: Callable[[], bool], seconds: float = DEADLINE) -> None:

@@ -30,7 +30,7 @@ fn a_server_without_threads_says_so() {
     let started = started.expect("there is a shell");
     let said = String::from_utf8_lossy(&started.stderr);
     assert_eq!(started.status.code(), Some(12), "{said}");
-    assert!(said.contains("the system gives this process 4 threads") && said.contains("pids.max"), "{said}");
+    assert!(said.contains("this process can start only 4 threads") && said.contains("pids.max"), "{said}");
 }
 
 /// Every Rust source below `folder`, in one text.

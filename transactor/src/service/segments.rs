@@ -100,7 +100,7 @@ impl<E: Engine> SegmentService for Service<E> {
         });
         let mut response = Response::new(ReceiverStream::new(receive));
         if self.group.parts().raft.leadership().borrow().is_some() {
-            response.metadata_mut().insert(annals_transport::segments::LEADS, 1_u32.into());
+            response.metadata_mut().insert(annals_transport::client::segments::LEADS, 1_u32.into());
         }
         Ok(response)
     }

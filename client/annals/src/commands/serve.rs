@@ -16,7 +16,7 @@ use crate::commands::{Outcome, internal};
 pub async fn transactor(arguments: &ServerArguments) -> Outcome {
     let stop = stopped(Signals::listen().map_err(internal)?, arguments.stop_with_input);
     let config = annals_transactor::config::Config::of(&settings(Kind::Transactor, &arguments.settings)?)?;
-    annals_transactor::process::run_as(&config, stop, announce_ready).await?;
+    annals_transactor::node::process::run_as(&config, stop, announce_ready).await?;
     Ok(ExitCode::SUCCESS)
 }
 

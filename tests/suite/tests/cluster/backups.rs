@@ -207,7 +207,7 @@ async fn a_new_datom_costs_a_copy_one_small_file_and_an_excision_a_root() {
     std::fs::write(piece, bytes).expect("it is ours");
     for command in [&["verify", place, "--read-all"][..], &["restore", place, DATABASE, "--as", "part"]] {
         let (code, said) = refused(&folder, command);
-        assert!(code != Some(0) && said.contains("/2-2 is damaged"), "{said}");
+        assert!(code != Some(0) && said.contains("/2-2 is corrupt"), "{said}");
     }
     done(&folder, &["verify", place, "--mend"]);
 

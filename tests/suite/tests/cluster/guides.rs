@@ -14,8 +14,15 @@ use crate::server::{Folder, annals};
 #[test]
 fn the_guides_show_what_is_printed() {
     let mut wrong = String::new();
-    let guides =
-        ["tutorial.md", "query.md", "output.md", "import-export.md", "transactions.md", "functions.md"];
+    let guides = [
+        "tutorial.md",
+        "query.md",
+        "repl.md",
+        "output.md",
+        "import-export.md",
+        "transactions.md",
+        "functions.md",
+    ];
     for guide in guides {
         let file = docs().join(guide);
         // Not every guide has examples, or is there.

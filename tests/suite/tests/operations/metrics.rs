@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use annals_transport::metrics::definitions::all;
+use annals_transport::telemetry::metrics::definitions::all;
 use annals_wire::v1;
 use annals_wire::v1::next_request::Request as Asked;
 use annals_wire::v1::query_service_client::QueryServiceClient;

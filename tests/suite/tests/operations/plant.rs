@@ -9,9 +9,8 @@ use std::time::Duration;
 use annals_client::{Client, Profile};
 use annals_peer_server::PeerServer;
 use annals_transactor::config::Config;
-use annals_transactor::engine_db::DbEngine;
-use annals_transactor::node::Node;
-use annals_transactor::process;
+use annals_transactor::engine::db::DbEngine;
+use annals_transactor::node::{Node, process};
 use annals_transport::{Authority, Channel, ConnectOptions, Identity, Role, TlsFiles, TlsIdentity, connect};
 
 pub(crate) const CLUSTER: &str = "plant";

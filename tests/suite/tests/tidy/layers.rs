@@ -18,6 +18,13 @@ const LAYERS: &[(&str, &str)] = &[
         "values < batches < functions < syntax < sources < pull < plan < run < explain < result < prepared < \
          database_hooks",
     ),
+    ("proto/transport", "auth < telemetry < process < tls < client < server < compat"),
+    (
+        "transactor",
+        "encoding < clock < machine < raft < config < engine < replica < intake < group < feed < indexing < \
+         membership < service < node < simulation",
+    ),
+    ("peer-server", "config < forward < api < grpc < metrics < server < compat"),
 ];
 
 #[test]
@@ -25,6 +32,18 @@ fn a_file_uses_its_own_layer_and_those_below() {
     let violations: Vec<String> =
         LAYERS.iter().flat_map(|(package, order)| violations(package, order)).collect();
     assert!(violations.is_empty(), "{}", violations.join("\n"));
+}
+
+#[test]
+fn the_api_layer_does_not_use_grpc() {
+    let api = root().join("peer-server/src/api");
+    let files: Vec<_> =
+        sources().into_iter().filter(|file| file.with_extension("").starts_with(&api)).collect();
+    assert!(!files.is_empty());
+    for file in files {
+        let source = fs::read_to_string(&file).expect("a source file is readable");
+        assert!(!source.contains("tonic::"), "{} uses tonic", file.display());
+    }
 }
 
 #[test]

@@ -3,9 +3,8 @@
 use annals_edn::{Code, Error};
 use annals_peer_server::PeerServer;
 use annals_transactor::config::Config;
-use annals_transactor::engine_db::DbEngine;
-use annals_transactor::node::Node;
-use annals_transactor::process;
+use annals_transactor::engine::db::DbEngine;
+use annals_transactor::node::{Node, process};
 
 use super::config;
 use super::layout::Layout;
