@@ -8,7 +8,7 @@ use annals_transport::{Connections, TlsFiles, TlsIdentity};
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
 use annals_wire::v1::query_service_client::QueryServiceClient;
 use annals_wire::value::to_edn;
-use annals_wire::{Doubt, v1};
+use annals_wire::{MaybeApplied, v1};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
@@ -214,14 +214,14 @@ impl Client {
             timeout_ms: DEFAULT_TIMEOUT.as_millis() as u32,
             if_not_exists,
         };
-        let doubt = Doubt::default();
+        let maybe_applied = MaybeApplied::default();
         let create = |channel, request: Request<v1::CreateDatabaseRequest>| {
-            doubt.over(async move { databases(channel).create_database(request).await })
+            maybe_applied.over(async move { databases(channel).create_database(request).await })
         };
         let transactors = self.shared.catalog();
         let response = match retry(transactors, DEFAULT_TIMEOUT, &request, create).await {
             // An earlier attempt created it, but its response was lost.
-            Err(error) if error.code() == Code::DbExists && doubt.remains() => {
+            Err(error) if error.code() == Code::DbExists && maybe_applied.remains() => {
                 let request = v1::CreateDatabaseRequest { if_not_exists: true, ..request };
                 retry(transactors, DEFAULT_TIMEOUT, &request, create).await?
             }
@@ -247,13 +247,13 @@ impl Client {
             name: name.to_string(),
             timeout_ms: DEFAULT_TIMEOUT.as_millis() as u32,
         };
-        let doubt = Doubt::default();
+        let maybe_applied = MaybeApplied::default();
         let delete = |channel, request: Request<v1::DeleteDatabaseRequest>| {
-            doubt.over(async move { databases(channel).delete_database(request).await })
+            maybe_applied.over(async move { databases(channel).delete_database(request).await })
         };
         match retry(self.shared.catalog(), DEFAULT_TIMEOUT, &request, delete).await {
             // An earlier attempt deleted it, but its response was lost.
-            Err(error) if error.code() == Code::DbNotFound && doubt.remains() => Ok(()),
+            Err(error) if error.code() == Code::DbNotFound && maybe_applied.remains() => Ok(()),
             answer => answer.map(drop),
         }
     }

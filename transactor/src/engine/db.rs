@@ -15,10 +15,10 @@ use annals_db::{
     AttrId, Attribute, Context, Db, EntityId, Functions, Incarnation, Limits, Options, TxBody, transact,
 };
 use annals_edn::{Code, Edn, Error};
-use annals_store::{Others, Probe, Store};
+use annals_store::{Probe, RemoteSegments, Store};
 use annals_transport::SegmentSource;
 use annals_wire::db::{datoms_of, incarnation_to_wire};
-use annals_wire::place::in_field;
+use annals_wire::error_location::in_field;
 use annals_wire::v1::transaction_data::Data;
 use annals_wire::{Message, v1};
 use bytes::Bytes;
@@ -119,7 +119,7 @@ impl DbEngine {
     }
 
     /// Fetches segments from the other nodes, once they are known.
-    fn remote_segments(&self) -> Arc<Others> {
+    fn remote_segments(&self) -> Arc<RemoteSegments> {
         let others = self.others.clone();
         Arc::new(move |names| others.get().map_or(Ok(Vec::new()), |others| others.fetch(names)))
     }

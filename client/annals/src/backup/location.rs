@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use annals_client::{Code, Error, Profile};
-use annals_store::{Location, Others, Store};
+use annals_store::{Location, RemoteSegments, Store};
 use annals_transport::{SegmentSource, TlsFiles, TlsIdentity};
 use tokio::sync::watch;
 
@@ -42,7 +42,7 @@ pub fn create_if_missing(location: &Location, reporter: &Reporter) -> Result<(),
 /// Opens an existing backup that fetches missing segments from `source`. `count` receives the size of each.
 pub(super) fn open_fetching(
     location: &Location,
-    source: Arc<Others>,
+    source: Arc<RemoteSegments>,
     count: impl Fn(u64) + Send + Sync + 'static,
 ) -> Result<Store, Error> {
     let url = location.url();
@@ -59,7 +59,7 @@ pub(super) fn open_fetching(
 }
 
 /// Fetches segments from the transactors of a profile.
-pub(super) fn cluster_segments(profile: Option<&Path>) -> Result<Arc<Others>, Error> {
+pub(super) fn cluster_segments(profile: Option<&Path>) -> Result<Arc<RemoteSegments>, Error> {
     let Profile { ca, cert, key, transactors, .. } = Profile::find(profile)?;
     let identity = TlsIdentity::load(TlsFiles { ca, cert, key })?;
     let (_, nodes) = watch::channel(transactors);
@@ -69,7 +69,7 @@ pub(super) fn cluster_segments(profile: Option<&Path>) -> Result<Arc<Others>, Er
 }
 
 /// Fetches segments from a store.
-pub(super) fn store_segments(store: &Store) -> Arc<Others> {
+pub(super) fn store_segments(store: &Store) -> Arc<RemoteSegments> {
     let store = store.clone();
     Arc::new(move |names| store.lend(names))
 }

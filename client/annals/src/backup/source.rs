@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use annals_client::Error;
 use annals_db::{Incarnation, T};
-use annals_store::{Listed, Location, Others, Store};
+use annals_store::{Listed, Location, RemoteSegments, Store};
 
 use super::copy::{self, Cluster, Copied, SourceDatabase, incarnation, is_empty_or_deleted};
 use super::history::{Existing, last_t};
@@ -126,7 +126,7 @@ impl Source {
     }
 
     /// Fetches segments from this source.
-    pub(super) fn segments(&self) -> Result<Arc<Others>, Error> {
+    pub(super) fn segments(&self) -> Result<Arc<RemoteSegments>, Error> {
         match self {
             Source::Cluster(cluster) => location::cluster_segments(cluster.profile.as_deref()),
             Source::Store(store) => Ok(location::store_segments(store)),

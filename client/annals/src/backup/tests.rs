@@ -8,7 +8,7 @@ use annals_client::Code;
 use annals_db::build::build;
 use annals_db::segment::{Build, Hash};
 use annals_db::{Context, Db, Incarnation, Limits, Lineage, NoFunctions, Options, T, transact};
-use annals_store::{Location, Others, Store};
+use annals_store::{Location, RemoteSegments, Store};
 
 use super::history::Existing::Trust;
 use super::history::{add_restore_point, record_root};
@@ -47,7 +47,7 @@ fn source(directory: &Path, states: u64, hour: i64) -> (Store, Vec<Hash>) {
 fn directories(states: u64) -> ([tempfile::TempDir; 2], Store, Vec<Hash>) {
     let directories = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let (from, roots) = source(directories[0].path(), states, 0);
-    let others: Arc<Others> = Arc::new(move |names| from.lend(names));
+    let others: Arc<RemoteSegments> = Arc::new(move |names| from.lend(names));
     let copy = Store::own_at(&annals_store::url_of(directories[1].path()), others).unwrap();
     (directories, copy, roots)
 }
@@ -75,7 +75,7 @@ fn a_backup_after_a_rollback_does_not_pass_for_the_same_history() {
     add_restore_point(&store, INCARNATION, "docs", roots[2], T(3), Trust).unwrap();
     let elsewhere = tempfile::tempdir().unwrap();
     let (from, roots) = source(elsewhere.path(), 4, 1);
-    let others: Arc<Others> = Arc::new(move |names| from.lend(names));
+    let others: Arc<RemoteSegments> = Arc::new(move |names| from.lend(names));
     let store = Store::own_at(&annals_store::url_of(directories[1].path()), others).unwrap();
     for (t, root) in (1..).zip(&roots).skip(2) {
         assert_eq!(
