@@ -4,7 +4,8 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from datetime import datetime, timezone
 from decimal import Decimal
-from itertools import accumulate, compress, pairwise, repeat
+from io import BytesIO
+from itertools import compress, repeat
 from operator import truediv
 from typing import Any
 from uuid import UUID
@@ -74,14 +75,10 @@ def _instants(message: pb.InstantColumn) -> list[datetime]:
 
 
 def _texts(message: pb.TextColumn) -> list[Any]:
-    data, bounds = message.data, pairwise(accumulate(message.lengths[:], initial=0))
+    parts = map(BytesIO(message.data).read, message.lengths[:])
     if message.kind == pb.TEXT_KIND_BYTES:
-        return [data[start:end] for start, end in bounds]
-    if data.isascii():
-        whole = data.decode()
-        texts = [whole[start:end] for start, end in bounds]
-    else:
-        texts = [data[start:end].decode() for start, end in bounds]
+        return list(parts)
+    texts = list(map(bytes.decode, parts))
     if message.kind == pb.TEXT_KIND_STRING:
         return texts
     if message.kind not in _TEXTS:
