@@ -106,7 +106,7 @@ peer:
     # deleted with the pod
     # @schema {"enum": ["emptyDir", "ephemeral"]}
     volume: emptyDir
-    # -- Storage class. If empty, the cluster's default is used
+    # -- Storage class of the `ephemeral` volume. If empty, the cluster's default is used
     storageClass: ""
   # -- Additional host names that clients use for the peer servers. They are added to the certificate
   hostNames: []
@@ -208,7 +208,7 @@ backup:
     existingClaim: ""
     # -- Size of the backup volume that the chart creates
     size: 50Gi
-    # -- Storage class. If empty, the cluster's default is used
+    # -- Storage class of the backup volume that the chart creates. If empty, the cluster's default is used
     storageClass: ""
   # -- After each backup, read every segment and verify its hash
   verify: true
