@@ -1,5 +1,7 @@
 /** Messages to JavaScript values, a column at a time. */
 import { isAscii } from "node:buffer";
+import { fromBinary, type DescMessage } from "@bufbuild/protobuf";
+import { configureTextEncoding, getTextEncoding } from "@bufbuild/protobuf/wire";
 import { AnnalsError } from "./errors.js";
 import * as pb from "./generated/annals/v1/value_pb.js";
 import { Decimal, Edn, Keyword, Sym, Tagged, Uri, Uuid, type Value } from "./values.js";
@@ -12,6 +14,21 @@ const TEXTS: Partial<Record<pb.TextKind, (text: string) => Value>> = {
   [pb.TextKind.BIGINT]: BigInt,
   [pb.TextKind.BIGDEC]: (text) => new Decimal(text),
 };
+
+const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
+const BYTE_ORDER_MARK = Buffer.from("\ufeff");
+
+/** Parses a response. Before 2.17, the runtime drops U+FEFF from the start of a string unless it gets another decoder. */
+export function message(schema: DescMessage, bytes: Uint8Array): unknown {
+  const encoding = getTextEncoding();
+  if (encoding.decodeUtf8(BYTE_ORDER_MARK)) return fromBinary(schema, bytes);
+  configureTextEncoding({ ...encoding, decodeUtf8: (text) => UTF8.decode(text) });
+  try {
+    return fromBinary(schema, bytes);
+  } finally {
+    configureTextEncoding(encoding); // the setting is shared with the rest of the program
+  }
+}
 
 export function value({ kind }: pb.Value): Value {
   switch (kind.case) {
@@ -101,6 +118,6 @@ function records({ rowCount, fields }: pb.RecordColumn): Value[] {
 }
 
 function unknownFormat(): AnnalsError {
-  const message = "the server sent a kind of value that this client does not know";
-  return new AnnalsError("incorrect", "FORMAT_UNSUPPORTED", message, { hint: "upgrade the annalsdb package" });
+  const text = "the server sent a kind of value that this client does not know";
+  return new AnnalsError("incorrect", "FORMAT_UNSUPPORTED", text, { hint: "upgrade the annalsdb package" });
 }

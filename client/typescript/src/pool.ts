@@ -4,8 +4,9 @@ import { isIP } from "node:net";
 import type { Readable } from "node:stream";
 import { setTimeout } from "node:timers/promises";
 import { checkServerIdentity, createSecureContext, type SecureContext } from "node:tls";
-import { create, fromBinary, toBinary, type DescMethod } from "@bufbuild/protobuf";
+import { create, toBinary, type DescMethod } from "@bufbuild/protobuf";
 import { Client, Metadata, credentials, type ServiceError } from "@grpc/grpc-js";
+import * as decode from "./decode.js";
 import { AnnalsError, fromStatus, unreachable } from "./errors.js";
 import type { Profile } from "./profile.js";
 
@@ -82,7 +83,7 @@ export class Pool {
       let error: AnnalsError;
       try {
         for await (const response of this.#send(at, call, deadline, options.signal)) {
-          yield fromBinary(method.output, response) as Response;
+          yield decode.message(method.output, response) as Response;
           if (call.done) return;
           // A stream starts with a header, which repeating the call would only repeat.
           if (progressed || method.methodKind !== "server_streaming") [deadline, failures] = [fromNow(), 0];
