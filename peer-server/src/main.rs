@@ -36,7 +36,7 @@ struct Arguments {
 /// Combines the configuration file, the environment and the flags.
 fn config(arguments: &Arguments) -> Result<Config, Error> {
     let settings = Settings::of_process(Kind::PeerServer, arguments.config.as_deref(), &arguments.set)?;
-    settings.warnings(Kind::PeerServer).iter().for_each(|doubt| tracing::warn!("{doubt}"));
+    settings.warnings(Kind::PeerServer).iter().for_each(|warning| tracing::warn!("{warning}"));
     Config::of(&settings)
 }
 

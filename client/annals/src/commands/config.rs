@@ -83,7 +83,7 @@ pub fn check(kind: Kind, settings: &Settings) -> Result<(), Error> {
 }
 
 fn print_warnings(kind: Kind, settings: &Settings) {
-    settings.warnings(kind).iter().for_each(|doubt| note(format_args!("warning: {doubt}")));
+    settings.warnings(kind).iter().for_each(|warning| note(format_args!("warning: {warning}")));
 }
 
 /// Every key as a line of TOML, with its source.

@@ -53,9 +53,10 @@ pub async fn run(arguments: &ProcessSettings) -> Outcome {
     let settings = Settings::of_process(kind, arguments.config.as_deref(), &arguments.set)?;
     let examined = ExaminedProcess::of(kind, &settings)?;
     let mut findings = vec![Finding::ok("configuration", format!("{} is valid", kind.title()))];
-    let doubts = settings.warnings(kind).into_iter();
-    findings
-        .extend(doubts.map(|doubt| Finding::warning("environment", doubt, "rename or remove the variable")));
+    let warnings = settings.warnings(kind).into_iter();
+    findings.extend(
+        warnings.map(|warning| Finding::warning("environment", warning, "rename or remove the variable")),
+    );
     findings.extend(host::check(&examined));
     let identity = certificate::check(&examined, &mut findings);
     if let Some(identity) = identity {

@@ -30,7 +30,7 @@ pub async fn peer_server(arguments: &ServerArguments) -> Outcome {
 /// Combines the file, the environment and the flags, and logs any warnings.
 fn settings(kind: Kind, arguments: &ProcessSettings) -> Result<Settings, Error> {
     let settings = Settings::of_process(kind, arguments.config.as_deref(), &arguments.set)?;
-    settings.warnings(kind).iter().for_each(|doubt| tracing::warn!("{doubt}"));
+    settings.warnings(kind).iter().for_each(|warning| tracing::warn!("{warning}"));
     Ok(settings)
 }
 
