@@ -80,7 +80,7 @@ pub fn build(db: &Db, build: Build, lineage: Lineage, sink: &mut dyn SegmentSink
     build_within(NodeLimits::FORMAT, LevelPolicy::FORMAT, db, build, lineage, sink)
 }
 
-/// The same with nodes of another size, and other levels.
+/// Runs an index job with the given node limits and level policy.
 pub(crate) fn build_within(
     limits: NodeLimits,
     policy: LevelPolicy,
@@ -107,13 +107,14 @@ pub(crate) fn build_within(
     job.writer.flush()?;
     let root = job.writer.seal_root(&root)?.hash;
     job.writer.flush()?;
-    // Letting go of so many values is work too.
+    // Dropping this many values is also expensive.
     pace.each(changes.current.into_iter().chain(changes.ended)).for_each(drop);
     bodies.into_iter().for_each(|_| pace.pause());
     Ok(root)
 }
 
-/// The transactions behind the root of `db`, as they were committed: so they are chained and counted.
+/// The transactions after the root of `db`, including excised data: the hash chain and the counts use them as
+/// committed.
 fn unindexed(db: &Db, pace: &Pace) -> Result<Vec<Arc<TxBody>>> {
     let (whole, mut bodies) = (db.with_excised(), Vec::new());
     for t in db.base_t().0 + 1..=db.basis().0 {
@@ -123,7 +124,7 @@ fn unindexed(db: &Db, pace: &Pace) -> Result<Vec<Arc<TxBody>>> {
     Ok(bodies)
 }
 
-/// The attributes of which AVET will hold every row. Client ids have a tree of their own.
+/// The attributes that will be complete in AVET. Client ids have their own tree.
 fn kept_in_avet(schema: &Schema) -> FxHashSet<AttrId> {
     let kept = schema.attributes().filter(|attribute| attribute.kept_in_avet());
     kept.map(|attribute| attribute.id).filter(|&a| a != bootstrap::attr::TX_ID).collect()
@@ -134,12 +135,13 @@ struct Job<'a> {
     base: Option<&'a Base>,
     writer: Writer<'a>,
     removal: Option<&'a ExcisedRows<'a>>,
-    /// how many facts of each attribute the trees have lost to excisions
+    /// the number of excised facts removed from the trees, per attribute
     gone: FxHashMap<AttrId, u64>,
 }
 
 impl<'j> Job<'j> {
-    /// The levels of the new root: one of the old ones with the changes and all that is younger, and those below it.
+    /// The levels of the new root: the target level merged with the changes and all newer levels, then the older
+    /// levels.
     fn levels(
         &mut self,
         policy: LevelPolicy,
@@ -162,15 +164,16 @@ impl<'j> Job<'j> {
         Ok(levels)
     }
 
-    /// Whether rows change that no transaction since has touched, which may lie in any level: excised ones, those of an
-    /// attribute that AVET holds from now on or no more, symbols in the order of old roots.
+    /// Whether rows in any level may change although no new transaction touched them: excised rows, rows of an
+    /// attribute that enters or leaves AVET, and symbols in the sort order of old roots.
     fn changes_old_rows(&self, base: &Base, avet: &FxHashSet<AttrId>) -> bool {
         let in_old_order =
             || !base.root.symbols_as_keywords && !symbols::holders(self.db.schema(), &base.stats).is_empty();
         self.removal.is_some() || *base.avet != *avet || in_old_order()
     }
 
-    /// Level number `into` of the old root, or a new one, with the changes and all younger levels.
+    /// Merges the changes and all newer levels into level `into` of the old root, or builds a new level if it is
+    /// `None`.
     fn level(
         &mut self,
         into: Option<usize>,
@@ -213,7 +216,7 @@ impl<'j> Job<'j> {
         Ok(level)
     }
 
-    /// Level number `at` of the old root, without the facts that ended and of which nothing is kept.
+    /// Level `at` of the old root, without the retracted facts whose history is not kept.
     fn without_forgotten(&mut self, at: usize, changes: &TreeChanges) -> Result<LevelRef> {
         let (old, named) = self.existing(at).expect("a level of the old root");
         let mut level = *named;
@@ -235,19 +238,19 @@ impl<'j> Job<'j> {
         Ok(level)
     }
 
-    /// A level of the old root, opened and as the root names it.
+    /// A level of the old root, and the root's reference to it.
     fn existing(&self, at: usize) -> Option<(&'j Level, &'j LevelRef)> {
         self.base.and_then(|base| Some((base.levels.get(at)?, base.root.levels.get(at)?)))
     }
 
-    /// No live fact in `index` of level number `at` or an older one was added later.
+    /// The latest assertion t of any live fact in `index`, in level `at` and older levels.
     fn added_max(&self, at: usize, index: Index) -> u64 {
         let levels = self.base.map_or(&[][..], |base| &base.root.levels);
         let trees = levels.iter().skip(at).filter_map(|level| level.current[index as usize].as_ref());
         trees.map(|tree| tree.span.added_max.0).max().unwrap_or(0)
     }
 
-    /// Fits changes to AVET: attributes it no longer holds are dropped, those it did not hold before come in whole.
+    /// Adapts the changes to AVET: drops the attributes that leave it, and adds all rows of those that enter it.
     fn settle_avet(
         &self,
         avet: &FxHashSet<AttrId>,
@@ -261,7 +264,8 @@ impl<'j> Job<'j> {
             avet.contains(&change.a) && (before.contains(&change.a) || self.base.is_none())
         };
         current.retain(continued);
-        // What novelty ended of an attribute that enters is known already; only older intervals are missing.
+        // For an attribute that enters AVET, the intervals closed by novelty are already here; only older ones are
+        // missing.
         history.retain(|change| avet.contains(&change.a));
         if let Some(base) = self.base {
             let mut entered: Vec<AttrId> = avet.difference(before).copied().collect();
@@ -273,7 +277,8 @@ impl<'j> Job<'j> {
         Ok(before.difference(avet).copied().collect())
     }
 
-    /// The rows of an attribute that enters: its live facts, and the intervals closed up to the previous root.
+    /// Collects the rows of an attribute that enters AVET: its live facts, and the intervals closed up to the previous
+    /// root.
     fn whole(
         &self,
         base: &Base,

@@ -137,7 +137,7 @@ fn check_indexed(attribute: &Attribute) -> Result<()> {
         .hint("read it from aevt, or set :db/index true"))
 }
 
-/// A t, or a transaction's entity.
+/// Parses a t or a transaction entity.
 fn transaction(db: &Db, form: &Edn) -> Result<T> {
     const NO_T: T = T(u64::MAX);
     match form.as_long() {
@@ -146,7 +146,7 @@ fn transaction(db: &Db, form: &Edn) -> Result<T> {
     }
 }
 
-/// The entity that a value names, nothing for an unknown ident; a lookup ref that finds none is an error.
+/// Resolves a value to an entity. An unknown ident is `None`; a lookup ref without a match is an error.
 fn target(db: &Db, form: &Edn) -> Result<Option<EntityId>> {
     let found = entid(db, form)?;
     if found.is_none() && form.as_seq().is_some() {
@@ -155,7 +155,7 @@ fn target(db: &Db, form: &Edn) -> Result<Option<EntityId>> {
     Ok(found)
 }
 
-/// The attribute a component names, nothing when it names none.
+/// Resolves a component to an attribute, if there is one.
 fn attribute(db: &Db, form: &Edn) -> Result<Option<Arc<Attribute>>> {
     match attribute_named(db, form) {
         // Client ids are never read through an index.
@@ -260,7 +260,7 @@ fn pairs_from(db: &Db, from: (EntityId, AttrId)) -> Result<BTreeSet<(EntityId, A
     Ok(pairs)
 }
 
-/// The value a component stands for, or, with `seek`, the least that is not below it.
+/// Converts a component to a value or, with `seek`, to the smallest value that is not less than it.
 fn value(db: &Db, attribute: &Attribute, form: &Edn, seek: bool) -> Result<Option<Value>> {
     if seek {
         return least_from(db, attribute, form);
@@ -271,7 +271,7 @@ fn value(db: &Db, attribute: &Attribute, form: &Edn, seek: bool) -> Result<Optio
     Ok(lookup_value(db, attribute, form).or_else(|| numbers::equal(attribute.value_type?, form)))
 }
 
-/// The least value of the attribute's type that is not below `form`.
+/// The smallest value of the attribute's type that is not less than `form`.
 fn least_from(db: &Db, attribute: &Attribute, form: &Edn) -> Result<Option<Value>> {
     if attribute.is_ref() {
         return Ok(target(db, form)?.map(Value::Ref));

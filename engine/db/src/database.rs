@@ -42,11 +42,11 @@ pub use timeline::Transaction;
 /// A database value. Clones share everything; no method blocks on a writer.
 #[derive(Clone)]
 pub struct Db {
-    /// all that it reads
+    /// its data sources
     sources: Sources,
-    /// what hides datoms of it
+    /// predicates that hide datoms
     filters: Option<Filters>,
-    /// what hides datoms for good; none once an index job has dropped them
+    /// excisions that hide datoms permanently; `None` once an index job has removed the data
     excisions: Option<Excisions>,
     next_counter: u64,
     last_instant: i64,
@@ -163,7 +163,7 @@ impl Db {
         self.sources.split(range, rows)
     }
 
-    /// The same value with further attributes in its schema, as if they had always been there.
+    /// This value with additional attributes in its schema, as if they had always existed.
     pub(crate) fn with_attributes(&self, made: &boxcar::Vec<Attribute>) -> Db {
         let schema = self.schema().with(made.iter().map(|(_, attribute)| attribute));
         let mut db = self.clone();

@@ -14,32 +14,32 @@ use crate::schema::built_in::{FIRST_ELEMENT, attr};
 use crate::schema::{Attribute, Schema, TupleKind};
 use crate::transaction::TxBody;
 
-/// The attributes of which the facts about an excision are made.
+/// The attributes that describe an excision.
 pub(crate) const TERMS: [AttrId; 5] =
     [attr::EXCISE, attr::EXCISE_ATTRS, attr::EXCISE_BEFORE_T, attr::EXCISE_BEFORE, attr::EXCISE_PARTS];
 
-/// Some slots of a tuple, a bit each. A value that is none is a first slot.
+/// A bit set of tuple slots. A value that is not a tuple counts as the first slot.
 type TupleSlots = u8;
 
 /// One excision.
 #[derive(Debug)]
 pub(crate) struct Excision {
-    /// the transaction that asks for it
+    /// the transaction that requests it
     pub(crate) t: T,
-    /// facts that began earlier go
+    /// the cutoff: only facts asserted before this t are removed
     before: T,
-    /// entities that go altogether, with every reference to them
+    /// entities that are removed entirely, with every reference to them
     entities: FxHashSet<EntityId>,
-    /// attributes whose values go
+    /// attributes whose values are removed
     attributes: FxHashMap<AttrId, TupleSlots>,
-    /// of this entity only, and references to it, which stand in the slots that `attributes` has
+    /// restricts `attributes` to this entity, and to references to it in the slots listed there
     of: Option<EntityId>,
-    /// the attributes that refer to entities, and where
+    /// the attributes that refer to entities, and in which slots
     references: FxHashMap<AttrId, TupleSlots>,
 }
 
 impl Excision {
-    /// Those that a transaction asks for; `schema` is the one after it.
+    /// The excisions that a transaction requests; `schema` is the schema after it.
     pub(crate) fn all_of(body: &TxBody, schema: &Schema) -> Vec<Excision> {
         let asks = body.datoms.iter().filter(|datom| datom.added && datom.a == attr::EXCISE);
         asks.filter_map(|datom| Excision::of(body, datom, schema)).collect()
@@ -76,7 +76,7 @@ impl Excision {
         Some(excision)
     }
 
-    /// A composite has the values of its members in it.
+    /// Adds the composites of excised attributes, because they contain their members' values.
     fn add_composites(&mut self, schema: &Schema) {
         for &a in schema.composites() {
             let tuple = schema.attribute(a).and_then(|attribute| attribute.tuple.as_ref());
@@ -89,7 +89,7 @@ impl Excision {
         }
     }
 
-    /// True for a fact that goes if it began early enough.
+    /// True if the fact is removed, provided that it was asserted before the cutoff.
     pub(crate) fn names(&self, fact: &DatomRef<'_>) -> bool {
         if stays(fact.e, fact.a) {
             return false;
@@ -102,7 +102,7 @@ impl Excision {
             })
     }
 
-    /// True for an assertion that goes, and for the fact that began with it.
+    /// True if this assertion, and the fact that it begins, is removed.
     pub(crate) fn takes(&self, assertion: &DatomRef<'_>) -> bool {
         self.is_early(assertion.t) && self.names(assertion)
     }
@@ -111,24 +111,24 @@ impl Excision {
         t < self.before
     }
 
-    /// True when all about an entity goes that was said at `t`: what a transaction called it, too.
+    /// True if everything recorded about `e` at `t` is removed, including its tempid.
     pub(crate) fn takes_entity(&self, e: EntityId, t: T) -> bool {
         self.is_early(t) && self.entities.contains(&e)
     }
 }
 
-/// Schema, the instants of transactions, and what was excised: without them the rest could not be read, or explained.
+/// Schema, transaction instants and excision records are retained: the rest could not be read or audited without them.
 pub(crate) fn stays(e: EntityId, a: AttrId) -> bool {
     e.partition() == Partition::DB || stays_everywhere(a)
 }
 
-/// The same of an attribute, whoever has it.
+/// True if the attribute is retained on every entity.
 pub(crate) fn stays_everywhere(a: AttrId) -> bool {
     let plain = [attr::DOC, attr::FN, attr::ENTITY_ATTRS, attr::ENTITY_PREDS];
     a.0 < FIRST_ELEMENT && !plain.contains(&a)
 }
 
-/// Where the values of an attribute refer to entities.
+/// The slots in which the values of an attribute refer to entities.
 fn references_of(attribute: &Attribute, schema: &Schema) -> TupleSlots {
     let is_ref = |a: &AttrId| schema.attribute(*a).is_some_and(|attribute| attribute.is_ref());
     match &attribute.tuple {
@@ -146,12 +146,12 @@ fn slots(chosen: impl IntoIterator<Item = bool>) -> TupleSlots {
         .fold(0, |slots, (is_chosen, at)| slots | u8::from(is_chosen) << at)
 }
 
-/// Whether a value refers in one of these slots to an entity that `is_meant`.
+/// Whether one of `slots` of a value refers to an entity that satisfies `is_meant`.
 fn refers(v: ValueRef<'_>, slots: TupleSlots, is_meant: impl Fn(EntityId) -> bool) -> bool {
     let refers_at = |at: u32, v: ValueRef<'_>| {
         let e = match v {
             ValueRef::Ref(e) => Some(e),
-            // Who looks for a reference may write it as a number.
+            // A lookup may give a reference as a number.
             ValueRef::Long(e) => EntityId::from_long(e),
             _ => None,
         };
@@ -173,7 +173,7 @@ fn entity(v: &Value) -> Option<EntityId> {
     }
 }
 
-/// The t that a limit means: a t itself, or a transaction.
+/// Converts a cutoff, given as a t or a transaction id, to a t.
 pub(crate) fn point(v: &Value) -> Option<T> {
     let Value::Long(long) = v else { return None };
     let e = EntityId::from_long(*long)?;

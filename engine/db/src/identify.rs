@@ -32,7 +32,7 @@ pub fn literal(ty: ValueType, form: &Edn) -> Option<Value> {
         (ValueType::String, Node::Str(text)) => Value::String(text.clone()),
         (ValueType::Long, Node::Long(n)) => Value::Long(*n),
         (ValueType::Boolean, Node::Bool(b)) => Value::Boolean(*b),
-        // One NaN, after all numbers: what a division makes may have a sign.
+        // Canonicalize NaN, which sorts after all numbers: a division can produce a NaN with the sign bit set.
         (ValueType::Double, Node::Double(x)) => Value::Double(if x.is_nan() { f64::NAN } else { *x }),
         (ValueType::Instant, Node::Instant(ms)) => Value::Instant(*ms),
         (ValueType::Uuid, Node::Uuid(bits)) => Value::Uuid(*bits),

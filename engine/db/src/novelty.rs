@@ -21,5 +21,5 @@ pub(crate) use layer_view::LayerView;
 pub(crate) use run::SortedRun;
 pub(crate) use sorted::Tuning;
 
-/// The arena itself. Positions are `u32`, given in order by whoever holds the layer's tip.
+/// The arena. Positions are `u32`, assigned in order by the thread that holds the layer's `tip` lock.
 pub(crate) type Events = boxcar::Vec<Event>;

@@ -42,23 +42,23 @@ use tree::TreeCursor;
 use weave::{Ended, Weave};
 use whole_attribute::{BestSource, WholeAttributeScan};
 
-/// What a search in a source costs, in rows scanned.
+/// The cost of searching one source, in rows scanned.
 pub(crate) const SOURCE_ROWS: usize = 8;
 
-/// The rows of a range that a view shows, a batch at a time.
+/// The visible rows of a range, one batch at a time.
 pub(crate) struct ViewScan<'a> {
     sources: &'a Sources,
     columns: Columns,
-    /// the values that matter to the reader; others may be left out
+    /// the values that the reader needs; others may be skipped
     pub(crate) wanted: Option<Zone>,
-    /// what is still to be opened, the next one last
+    /// the parts still to be opened, in reverse order
     parts: SmallVec<[RangePart; 1]>,
     open: OpenScan,
-    /// what may spare the open sources next time, where that would be faster
+    /// the fold that could replace the open sources in later scans, if that would be faster
     fold: Option<Arc<FoldEntry>>,
 }
 
-/// A piece of a scan that one source or one merge answers.
+/// A part of a scan that one source or one merge serves.
 enum RangePart {
     Merge(Range),
     ByValue(AttrId, Range),
@@ -118,7 +118,7 @@ impl<'a> ViewScan<'a> {
     }
 }
 
-/// The best source of `range`; where it is every one that has rows in it, the fold that they could have.
+/// Opens the best source for `range`. If all sources must be read, also returns the fold entry that could replace them.
 fn open(
     sources: &Sources,
     range: &Range,
@@ -144,7 +144,7 @@ fn open(
     Ok((every_source(sources, range, woven, &window, columns, wanted)?, fold))
 }
 
-/// Every source that has rows in `range`, read as one; `woven` is what [`woven`] says of the range.
+/// Merges every source that has rows in `range`; `woven` is the result of [`woven`] for the range.
 fn every_source(
     sources: &Sources,
     range: &Range,
@@ -193,8 +193,8 @@ fn every_source(
     Ok(OpenScan::Merge(Merge::new(range.index, *window, columns, cursors)))
 }
 
-/// The attribute of a range whose sources can be woven, and their order. Decimals of several scales stand apart in
-/// trees, and what is not netted or hides intervals is looked at fact by fact.
+/// The attribute and row order of a range whose sources can be interleaved. Not possible for decimal bounds, since
+/// scales sort separately in trees, or for views with history or hidden intervals, which are resolved per fact.
 fn woven(range: &Range, window: &Window) -> Option<(AttrId, RowOrder)> {
     if window.history || window.careful || range.index == Index::Eavt || tree::widened(range).is_some() {
         return None;
@@ -221,8 +221,8 @@ fn by_value(sources: &Sources, a: AttrId, range: &Range) -> Result<ByValue> {
     Ok(rows)
 }
 
-/// One part an attribute: AVET where it is whole, else AEVT sorted. A range over several attributes covers those that
-/// are kept in AVET.
+/// One part per attribute: AVET if the attribute is complete there, otherwise AEVT sorted by value. A range over
+/// several attributes covers only those kept in AVET.
 fn avet_parts(sources: &Sources, range: &Range) -> SmallVec<[RangePart; 1]> {
     let attr = |bound: &Bound<Key>| match bound {
         Bound::Included(key) | Bound::Excluded(key) => key.a,
@@ -251,7 +251,7 @@ fn avet_part(sources: &Sources, a: AttrId, range: Range) -> RangePart {
     if sources.avet_is_whole(a) { RangePart::Merge(range) } else { RangePart::ByValue(a, range) }
 }
 
-/// The part of an AVET range that lies within attribute `a`.
+/// The part of an AVET range within attribute `a`.
 fn clip(range: &Range, a: AttrId) -> Range {
     let within = |bound: &Bound<Key>| match bound {
         Bound::Included(key) | Bound::Excluded(key) if key.a == Some(a) => bound.clone(),

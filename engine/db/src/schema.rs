@@ -24,7 +24,7 @@ pub(crate) use names::IdentNames;
 /// Attributes and idents. Cheap to share (`Arc<Schema>`), rebuilt only by transactions that touch it.
 #[derive(Clone, Debug, Default)]
 pub struct Schema {
-    /// shared by the versions between two changes of an attribute
+    /// shared between schema versions until an attribute changes
     pub(crate) attributes: Arc<FxHashMap<AttrId, Arc<Attribute>>>,
     pub(crate) names: IdentNames,
     /// the counter that the next element in `:db.part/db` gets
@@ -77,7 +77,7 @@ impl Schema {
         self.next_element
     }
 
-    /// True when both have the same attributes because neither changed one: idents may differ. O(1).
+    /// True if both share the same attribute map, so that no attribute has changed. Idents may differ. O(1).
     pub(crate) fn has_attributes_of(&self, other: &Schema) -> bool {
         Arc::ptr_eq(&self.attributes, &other.attributes)
     }
@@ -147,7 +147,7 @@ impl Schema {
         Ok(())
     }
 
-    /// The attribute `e` after the datoms about it in `body`. An element without a cardinality is no attribute.
+    /// Rebuilds the attribute `e` from its datoms in `body`. An element without a cardinality is not an attribute.
     fn rebuild(&mut self, before: &Schema, e: EntityId, body: &TxBody) -> Result<()> {
         let id = e.as_attr().ok_or_else(|| nonsense(e, attr::IDENT))?;
         let mut draft = AttributeDraft::of(before.attribute(id));
@@ -171,7 +171,7 @@ fn nonsense(e: EntityId, a: AttrId) -> Error {
     Error::new(Code::DataLoss, format!("schema element {e} has an invalid value for {a:?}"))
 }
 
-/// An attribute while its facts are read.
+/// An attribute under construction.
 #[derive(Default)]
 struct AttributeDraft {
     value_type: Option<ValueType>,
@@ -199,7 +199,7 @@ impl AttributeDraft {
         }
     }
 
-    /// Takes one fact: `v` asserted, or retracted (`None`). `None` when the value makes no sense.
+    /// Applies one fact: an assertion of `v`, or a retraction if `v` is `None`. Returns `None` if the value is invalid.
     fn set(&mut self, schema: &Schema, a: AttrId, v: Option<&Value>) -> Option<()> {
         match a {
             attr::VALUE_TYPE => self.value_type = optional(v, type_value)?,
@@ -273,7 +273,7 @@ pub(crate) fn unique_value(v: &Value) -> Option<Unique> {
     }
 }
 
-/// True when the value of a property can be read; `schema` has the attributes before.
+/// True if the value of a property is valid; `schema` is the schema before the transaction.
 pub(crate) fn makes_sense(schema: &Schema, datom: &crate::Datom) -> bool {
     AttributeDraft::default().set(schema, datom.a, Some(&datom.v)).is_some()
 }

@@ -20,22 +20,22 @@ use crate::schema::{Cardinality, Schema, bootstrap};
 use crate::segment::Base;
 use schema_history::SchemaHistory;
 
-/// What a value reads, and how.
+/// The data sources of a database value, and its view.
 #[derive(Clone)]
 pub(crate) struct Sources {
     pub(crate) indexed: Arc<IndexedState>,
     pub(crate) schemas: Arc<SchemaHistory>,
-    /// the bootstrap, the line's novelty, then private overlays; each ends where the next begins
+    /// the bootstrap, the committed novelty, then private overlays; each ends where the next begins
     pub(crate) layers: SmallVec<[LayerView; 2]>,
     pub(crate) view: View,
     /// the newest t
     pub(crate) basis: T,
 }
 
-/// Which of the layers has the line's novelty.
+/// The index of the layer that holds committed novelty.
 const COMMITTED: usize = 1;
 
-/// What changes only with the index root.
+/// The state that changes only with the index root.
 pub(crate) struct IndexedState {
     pub(crate) incarnation: Incarnation,
     pub(crate) options: Options,
@@ -43,7 +43,7 @@ pub(crate) struct IndexedState {
 }
 
 impl IndexedState {
-    /// What the writer of a datom knows about it, given schema and AVET after its transaction.
+    /// The event flags of a datom, given the schema and the AVET attributes after its transaction.
     pub(crate) fn flags(&self, schema: &Schema, avet: &FxHashSet<AttrId>, datom: &Datom) -> EventFlags {
         let attribute = || schema.attribute(datom.a);
         let no_history = || attribute().is_some_and(|attribute| attribute.no_history);
@@ -57,7 +57,7 @@ impl IndexedState {
 }
 
 impl Sources {
-    /// What `indexed` has at `basis`, without novelty.
+    /// The sources of `indexed` at `basis`, without novelty.
     pub(crate) fn new(indexed: IndexedState, schemas: SchemaHistory, basis: T, tuning: Tuning) -> Sources {
         Sources {
             indexed: Arc::new(indexed),
@@ -68,7 +68,7 @@ impl Sources {
         }
     }
 
-    /// The line's novelty: what was committed since the index root, below all private overlays.
+    /// The novelty committed since the index root, below all private overlays.
     pub(crate) fn committed(&self) -> &LayerView {
         &self.layers[COMMITTED]
     }
@@ -88,12 +88,12 @@ impl Sources {
         self.schema().attribute(a).and_then(|attribute| attribute.value_type)
     }
 
-    /// AVET holds every event of `a` that is seen here.
+    /// True if AVET holds every event of `a` that is visible to this value.
     pub(crate) fn avet_is_whole(&self, a: AttrId) -> bool {
         self.schemas.avet.contains(&a)
     }
 
-    /// What this view shows.
+    /// The window of this view.
     pub(crate) fn window(&self) -> Window {
         let basis = self.basis.0;
         let hi = self.view.as_of.map_or(basis, |t| t.0.min(basis));
@@ -103,13 +103,13 @@ impl Sources {
         Window { lo, hi, history, read: if careful { basis } else { hi }, careful }
     }
 
-    /// What holds in this view, also where it shows a history.
+    /// The window of this view with retractions applied, even if it is a history view.
     pub(crate) fn netting_window(&self) -> Window {
         Window { history: false, ..self.window() }
     }
 }
 
-/// The bootstrap, and a new generation of the line from `base` on.
+/// The bootstrap layer, and an empty committed layer that starts at `base`.
 pub(crate) fn fresh_layers(base: T, tuning: Tuning) -> SmallVec<[LayerView; 2]> {
     let end = bootstrap::datoms().len() as u32;
     let bootstrap = LayerView { layer: bootstrap_layer().clone(), end, upto: 0 };

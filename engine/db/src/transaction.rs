@@ -69,17 +69,17 @@ pub struct TxHead {
     pub datom_count: usize,
 }
 
-/// What any version reads.
+/// The base format, which every version can read.
 const FORMAT: u8 = 1;
-/// It excises something: who does not know how must not go on as if nothing had happened.
+/// The transaction contains an excision: a version that does not support excision must fail instead of ignoring it.
 const EXCISING: u8 = 2;
-/// It is not whole any more: some of it was excised. Of log leaves only.
+/// Part of the transaction was excised. Used only in log leaves.
 const EXCISED: u8 = 4;
 
 /// `:db/excise`
 const EXCISE: AttrId = AttrId(31);
 
-/// Attributes are schema elements, of which there are fewer.
+/// An upper bound on attribute ids, which are schema elements.
 const MAX_ATTR: u64 = 1 << 28;
 
 impl TxBody {
@@ -90,12 +90,12 @@ impl TxBody {
         self.encode_as(if self.excises() { EXCISING } else { FORMAT })
     }
 
-    /// The bytes of what is left of a transaction; its digest stays that of the whole.
+    /// Encodes the remainder of a partly excised transaction, which keeps its original digest.
     pub(crate) fn encode_rest(&self) -> Vec<u8> {
         self.encode_as(EXCISED)
     }
 
-    /// Something is excised by it.
+    /// True if it requests an excision.
     pub(crate) fn excises(&self) -> bool {
         self.datoms.iter().any(|datom| datom.added && datom.a == EXCISE)
     }

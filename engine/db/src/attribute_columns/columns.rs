@@ -16,23 +16,23 @@ use crate::datoms::order::Index;
 use crate::datoms::packed_column::PackedColumn::{self, Plain};
 use crate::datoms::value::ValueRef;
 
-/// Lines of a run or a leaf of AEVT or AVET, in its order: those of a run are of one attribute.
+/// The lines of an AEVT or AVET run or leaf, in index order. Those built from a run cover one attribute.
 #[derive(Debug)]
 pub(crate) struct AttributeColumns {
-    /// the first row that they were made of
+    /// the first source row
     pub(crate) first: usize,
-    /// the row that each line is; `None`: line `i` is row `first + i`
+    /// the source row of each line; if `None`, line `i` is row `first + i`
     pub(crate) rows: Option<Box<[u32]>>,
     /// entities
     pub(crate) e: Box<[u64]>,
-    /// relative to the base of the layer
+    /// relative to the layer's base t
     pub(crate) t: Box<[u32]>,
-    /// of past lines: what ends them, `u32::MAX` for nothing in the run
+    /// for past lines: the retraction t, or `u32::MAX` if the run has no retraction
     pub(crate) ended: Option<Box<[u32]>>,
     pub(crate) attributes: Box<[AttributeValues]>,
-    /// the least of the attributes
+    /// the minimum `closes_from` over all attributes
     pub(crate) closes_from: u32,
-    /// the facts of older sources that the run ends, and when
+    /// the facts of older sources that the run retracts, with the retraction t
     pub(crate) ended_facts: Option<Box<AttributeColumns>>,
 }
 
@@ -40,37 +40,37 @@ pub(crate) struct AttributeColumns {
 #[derive(Debug)]
 pub(crate) struct AttributeValues {
     a: u32,
-    /// which lines they are
+    /// the attribute's range of lines
     pub(crate) at: Range<usize>,
-    /// their values, from 0
+    /// the values, indexed from the attribute's first line
     pub(crate) values: PackedColumn,
-    /// from this t on the run ends facts that older sources have; `u32::MAX` for never
+    /// the first t at which the run retracts a fact of an older source; `u32::MAX` if it never does
     pub(crate) closes_from: u32,
-    /// of entities in AEVT, of references in AVET
+    /// keyed by entity in AEVT, by reference in AVET
     directory: Option<EntityDirectory>,
     /// in AEVT: no entity has two lines
     single: bool,
-    /// of texts in AVET the first bytes: a search reads only those that begin alike
+    /// for strings in AVET: the leading bytes, so that a search reads only strings with the same prefix
     heads: Box<[u64]>,
 }
 
-/// Lines as a view sees them.
+/// The lines that are visible in a view.
 #[derive(Clone, Copy)]
 pub(crate) struct VisibleRows<'a> {
-    /// all of them
+    /// all lines, visible or not
     pub(crate) lines: &'a AttributeColumns,
-    /// those that it does not show must be passed over
+    /// if set, lines outside this window must be skipped
     pub(crate) part: Option<LayerWindow>,
 }
 
 impl<'a> VisibleRows<'a> {
-    /// The ended facts of an attribute, if the run has some.
+    /// The ended facts of an attribute, if the run has any.
     pub(crate) fn ended_facts(&self, a: u32) -> Option<(&'a AttributeColumns, &'a AttributeValues)> {
         let ended_facts = self.lines.ended_facts.as_deref()?;
         Some((ended_facts, ended_facts.of(a)?))
     }
 
-    /// True when the view shows line number `line`.
+    /// True if `line` is visible.
     #[inline]
     pub(crate) fn shows(&self, line: usize) -> bool {
         let Some(span) = self.part else { return true };
@@ -78,7 +78,7 @@ impl<'a> VisibleRows<'a> {
         span.lo <= self.lines.t[line] && self.lines.t[line] <= span.hi && span.hi < ended
     }
 
-    /// How many of some lines the view shows. A pass over two dense arrays.
+    /// Counts the visible lines in `lines`, in one pass over two dense arrays.
     pub(crate) fn count(&self, lines: Range<usize>) -> usize {
         let Some(LayerWindow { lo, hi, .. }) = self.part else { return lines.len() };
         let ts = &self.lines.t[lines.clone()];
@@ -91,13 +91,13 @@ impl<'a> VisibleRows<'a> {
         }
     }
 
-    /// True when nothing in the run ends what older sources show to the view of this attribute.
+    /// True if, in this view, the run retracts no fact of `a` that an older source holds.
     pub(crate) fn ends_nothing(&self, a: u32, span: &LayerWindow) -> bool {
         self.lines.of(a).is_none_or(|of| span.hi < of.closes_from)
     }
 
-    /// The first row at or after `row` (before `end`) that the view shows, where it shows a part and all of it by
-    /// itself: the rows between matter to nobody.
+    /// The first visible row in `row..end`, or `end`. `None` unless the run is partly visible and retracts nothing in
+    /// older sources within the view, which makes the rows in between safe to skip.
     pub(crate) fn next_shown(&self, row: usize, end: usize) -> Option<usize> {
         self.part.filter(|span| span.hi < self.lines.closes_from)?;
         let line = (self.lines.line_at(row)..self.lines.e.len())
@@ -107,7 +107,7 @@ impl<'a> VisibleRows<'a> {
 }
 
 impl AttributeColumns {
-    /// Lines of rows that end nothing elsewhere, all of them: what a leaf has.
+    /// Builds the lines of a leaf: one per row, with no retractions of facts in other sources.
     pub(crate) fn of_columns(
         e: Box<[u64]>,
         t: Box<[u32]>,
@@ -128,7 +128,7 @@ impl AttributeColumns {
         }
     }
 
-    /// Bytes they occupy in memory, about.
+    /// Approximate memory use, in bytes.
     pub(crate) fn weight(&self) -> usize {
         let rows = self.rows.as_ref().map_or(0, |rows| rows.len() * 4);
         let ended = self.ended.as_ref().map_or(0, |ended| ended.len() * 4);
@@ -145,7 +145,7 @@ impl AttributeColumns {
         Some(&self.attributes[at])
     }
 
-    /// Parts of `lines`, one an attribute.
+    /// Splits `lines` into one part per attribute.
     pub(crate) fn parts(
         &self,
         lines: Range<usize>,
@@ -166,14 +166,14 @@ impl AttributeColumns {
         }
     }
 
-    /// The row of the run that a line is.
+    /// The row of the run that a line was built from.
     pub(crate) fn row_of(&self, line: usize) -> usize {
         self.rows.as_ref().map_or(self.first + line, |rows| rows[line] as usize)
     }
 }
 
 impl AttributeValues {
-    /// The lines `at` of an attribute that ends nothing elsewhere.
+    /// The lines `at` of an attribute that retracts nothing in other sources.
     pub(crate) fn new(a: u32, at: Range<usize>, values: PackedColumn) -> AttributeValues {
         AttributeValues {
             a,
@@ -186,7 +186,7 @@ impl AttributeValues {
         }
     }
 
-    /// Which attribute.
+    /// The attribute id.
     pub(crate) fn number(&self) -> u32 {
         self.a
     }
@@ -203,8 +203,8 @@ impl AttributeValues {
         }
     }
 
-    /// The first line (from the attribute's first) from `from` on whose value does not come before `v`; with `past`,
-    /// that comes after it. The attribute's lines must be in the order of values. O(log n).
+    /// The first line at or after `from` whose value is `>= v` (`> v` with `past`), relative to the attribute's first
+    /// line. The lines must be sorted by value. O(log n).
     pub(crate) fn border(&self, from: usize, v: &ValueRef<'_>, past: bool) -> usize {
         let (Plain(Column::String(texts)), ValueRef::String(text), false) =
             (&self.values, v, self.heads.is_empty())
@@ -221,7 +221,8 @@ impl AttributeValues {
         })
     }
 
-    /// The lines (from the attribute's first) of a word of `words`, which are its entities or references and ascend.
+    /// The lines that contain `word`, relative to the attribute's first line. `words` is its sorted entity or reference
+    /// column.
     pub(crate) fn rows_of_word(&self, words: &[u64], word: u64) -> Range<usize> {
         if let Some(directory) = &self.directory {
             let Range { start, end } = directory.lines(word);
@@ -231,8 +232,8 @@ impl AttributeValues {
         first..seek(first..words.len(), |line| words[line] == word)
     }
 
-    /// The lines (from the attribute's first) of `keys`, if they are neighbours, one for each. That is how the attributes
-    /// of one kind of entity lie beside one another.
+    /// The lines of `keys`, relative to the attribute's first line, if they are consecutive with one per key. This is
+    /// typical of attributes that belong to the same kind of entity.
     pub(crate) fn aligned_with(&self, e: &[u64], keys: &[u64]) -> Option<Range<usize>> {
         let e = &e[self.at.clone()];
         let first = self.rows_of_word(e, *keys.first().filter(|_| self.single)?).start;
@@ -254,8 +255,8 @@ impl AttributeValues {
         })
     }
 
-    /// Calls `hit` with the number of each key and each of its lines (from the attribute's first). `keys` ascend; the
-    /// attribute's lines must be in the order of entities.
+    /// Calls `hit` with the key index and the line (relative to the attribute's first) of every match. `keys` must be
+    /// ascending, and the lines sorted by entity.
     pub(crate) fn find_entities(&self, e: &[u64], keys: &[u64], mut hit: impl FnMut(u32, u32)) {
         self.find_words(&e[self.at.clone()], keys, &mut hit);
     }
@@ -270,8 +271,8 @@ impl AttributeValues {
         }
     }
 
-    /// The same for values, ascending in index order, of which only `some` are sought; the attribute's lines must be in
-    /// the order of values. Keys are numbered from the first of `some`.
+    /// Like `find_entities`, for the values `keys[some]`, which are in index order. The lines must be sorted by value.
+    /// Key indexes are relative to `some.start`.
     pub(crate) fn find_values(&self, keys: &Column, some: Range<usize>, mut hit: impl FnMut(u32, u32)) {
         match (&self.values, keys) {
             (Plain(Column::Ref(values)), Column::Ref(keys)) => self.find_words(values, &keys[some], &mut hit),
@@ -283,7 +284,7 @@ impl AttributeValues {
                 let (mut at, first) = (0, some.start);
                 for key in some {
                     let wanted = keys.get(key);
-                    // The next key may be the same.
+                    // The next key may be a duplicate.
                     at = self.border(at, &wanted, false);
                     (at..self.border(at, &wanted, true))
                         .for_each(|line| hit((key - first) as u32, line as u32));
@@ -293,13 +294,13 @@ impl AttributeValues {
     }
 }
 
-/// Those of `keys` that lie between the first and the last of `lines`. Both ascend.
+/// The range of `keys` between the first and last of `lines`. Both are ascending.
 pub(crate) fn within(lines: &[u64], keys: &[u64]) -> Range<usize> {
     let (Some(first), Some(last)) = (lines.first(), lines.last()) else { return 0..0 };
     keys.partition_point(|key| key < first)..keys.partition_point(|key| key <= last)
 }
 
-/// Passes forward through `lines` and `keys`, which ascend, in each as far as the other is ahead.
+/// Merge-joins the ascending `lines` and `keys`, galloping in whichever is behind.
 fn find<X: Ord>(lines: &[X], keys: &[X], hit: &mut impl FnMut(u32, u32)) {
     let (mut at, mut key) = (0, 0);
     while at < lines.len() && key < keys.len() {

@@ -21,7 +21,7 @@ pub(crate) struct EndedFacts {
 }
 
 impl EndedFacts {
-    /// None yet, of values of `ty`.
+    /// An empty set for values of type `ty`.
     pub(crate) fn new(ty: Option<ValueType>) -> EndedFacts {
         EndedFacts { e: Vec::new(), v: PackedColumn::of(ty), t: Vec::new() }
     }
@@ -34,12 +34,12 @@ impl EndedFacts {
         self.e.len()
     }
 
-    /// The last one.
+    /// The last fact.
     pub(crate) fn last(&self) -> Option<RowPlace<'_>> {
         Some(self.place(self.e.len().checked_sub(1)?))
     }
 
-    /// Those from number `first` on; their values are of `ty`.
+    /// A copy of the facts from index `first` on, whose values have type `ty`.
     pub(crate) fn from(&self, first: usize, ty: Option<ValueType>) -> EndedFacts {
         let mut v = PackedColumn::of(ty);
         v.extend_range(&self.v, first..self.e.len());
@@ -52,14 +52,14 @@ impl EndedFacts {
         self.t.push(t);
     }
 
-    /// As [`EndedFacts::push`], for who has the value in a column: `append` puts it among the others.
+    /// Like [`EndedFacts::push`], for a value that is in a column: `append` copies it.
     pub(crate) fn push_with(&mut self, e: u64, append: impl FnOnce(&mut PackedColumn), t: u64) {
         self.e.push(e);
         append(&mut self.v);
         self.t.push(t);
     }
 
-    /// Brings those of several runs into one order.
+    /// Sorts the facts collected from several runs.
     pub(crate) fn sort(&mut self, order: RowOrder) {
         if (1..self.e.len()).all(|row| self.cmp(order, row - 1, row).is_le()) {
             return;
@@ -78,8 +78,8 @@ impl EndedFacts {
         order.cmp(self.place(x), self.place(y))
     }
 
-    /// Takes the rows out of a source's next batch that are ended; `from` is the first ended fact that may end one, and
-    /// is moved on.
+    /// Removes the retracted rows from a source's next batch. `from` is the first ended fact that can still match, and
+    /// is advanced.
     pub(crate) fn take_out(&self, order: RowOrder, from: &mut usize, batch: &mut PackedBatch) {
         let (mut ended, mut row) = (Vec::new(), 0);
         while *from < self.e.len() && row < batch.rows {
@@ -98,10 +98,11 @@ impl EndedFacts {
         }
     }
 
-    /// Takes out of what a source found what is ended; `keys` are the numbers of the keys of these ended facts.
+    /// Removes the retracted rows from a source's lookup result. `keys` holds the key index of each ended fact.
     pub(crate) fn take_from(&self, keys: &[u32], probe: &mut PackedProbe) {
         let (by_entity, mut row, mut ended) = (probe.e.is_empty(), 0, Vec::new());
-        // The rows of one key, by what is not the key: a state may have millions, and thousands of them ended.
+        // The rows of one key, sorted by the non-key component: one status value may have millions of rows, thousands
+        // of them retracted.
         let mut of_key = Vec::new();
         let cmp = |row: usize, e: &[u64], v: &PackedColumn, other: usize| match by_entity {
             true => probe.v.cmp_rows(row, v, other),
@@ -109,7 +110,7 @@ impl EndedFacts {
         };
         for (at, &key) in keys.iter().enumerate() {
             if at == 0 || key != keys[at - 1] {
-                // They ascend, but for a key that is given twice and lies in two leaves.
+                // Key indexes ascend, except for a duplicate key that spans two leaves.
                 let from = if at > 0 && key < keys[at - 1] { 0 } else { row };
                 row = gallop(from..probe.input.len(), |row| probe.input[row] < key);
                 of_key.clear();

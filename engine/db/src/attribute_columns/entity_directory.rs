@@ -3,22 +3,22 @@
 
 use std::ops::Range;
 
-/// Numbers between the first word and the last, at most, for each line.
+/// Maximum size of the id range per line.
 const SPREAD: u64 = 8;
-/// Fewer lines are searched as fast.
+/// Below this many lines, a search is just as fast.
 const MIN_LINES: usize = 64;
 
 /// The first line of each word of a sorted column.
 #[derive(Debug)]
 pub(crate) struct EntityDirectory {
-    /// the least word
+    /// the smallest word
     first: u64,
-    /// by distance from it: how many lines come before the word; one more for the end
+    /// indexed by `word - first`: the number of lines before the word; one extra entry marks the end
     lines: Box<[u32]>,
 }
 
 impl EntityDirectory {
-    /// Of ascending words; `None` where they are few or lie far apart. O(lines).
+    /// Builds the directory of ascending `words`; `None` if they are too few or too sparse. O(lines).
     pub(crate) fn new(words: &[u64]) -> Option<EntityDirectory> {
         let (first, last) = (*words.first()?, *words.last()?);
         let span = last.checked_sub(first)?;
@@ -44,10 +44,10 @@ impl EntityDirectory {
         }
     }
 
-    /// Every line of each of `words`; beside each the number of its word, counted from `first`, goes into `numbers`.
+    /// Returns every line of each of `words`, and appends the index of its word, counted from `first`, to `numbers`.
     ///
-    /// A word gets `AHEAD` lines whether it has them or not, and the next one writes over those it has not: a branch on
-    /// how many they are would be mispredicted for most words.
+    /// `AHEAD` lines are written unconditionally for each word, and the next word overwrites the surplus: a branch on
+    /// the line count would be mispredicted for most words.
     pub(crate) fn find<const AHEAD: usize>(
         &self,
         words: &[u64],
@@ -77,7 +77,7 @@ impl EntityDirectory {
         lines
     }
 
-    /// Bytes it occupies.
+    /// Memory use, in bytes.
     pub(crate) fn weight(&self) -> usize {
         self.lines.len() * 4
     }

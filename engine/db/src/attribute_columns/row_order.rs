@@ -7,7 +7,7 @@ use crate::datoms::gallop::gallop;
 use crate::datoms::order::Index;
 use crate::datoms::packed_column::PackedColumn::{self, Plain};
 
-/// A row of some columns.
+/// A reference to one row of an entity column and a value column.
 #[derive(Clone, Copy)]
 pub(crate) struct RowPlace<'a> {
     pub(crate) e: &'a [u64],
@@ -15,10 +15,10 @@ pub(crate) struct RowPlace<'a> {
     pub(crate) row: usize,
 }
 
-/// In which order the rows of one attribute stand.
+/// The sort order of the rows of one attribute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RowOrder {
-    /// by entity; all have one value
+    /// by entity; all rows have the same value
     Entity,
     /// by entity, then value
     EntityValue,
@@ -27,7 +27,7 @@ pub(crate) enum RowOrder {
 }
 
 impl RowOrder {
-    /// Of a range of one attribute; `one_value` says that all its rows have the same.
+    /// The order of a single-attribute range; `one_value` means that all its rows have the same value.
     pub(crate) fn of(index: Index, one_value: bool) -> RowOrder {
         match index {
             _ if one_value => RowOrder::Entity,
@@ -47,7 +47,7 @@ impl RowOrder {
         }
     }
 
-    /// One past the last of the ascending rows from `first` to `end` that come before row `y`. O(log of how many).
+    /// The first of the sorted rows from `first` to `end` that is not less than row `y`. O(log distance).
     pub(crate) fn before(self, first: RowPlace<'_>, end: usize, y: RowPlace<'_>) -> usize {
         let (e, v, rows, key) = (first.e, first.v, first.row..end, y.e[y.row]);
         let all = |row: usize| self.cmp(RowPlace { row, ..first }, y).is_lt();

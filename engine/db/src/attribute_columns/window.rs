@@ -4,36 +4,36 @@ use std::cmp::Ordering;
 
 use smallvec::SmallVec;
 
-/// The transactions a view looks at, both ends inclusive, and whether it nets.
+/// The inclusive range of transactions that a view covers, and whether retractions are applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Window {
-    /// the first t shown
+    /// the first visible t
     pub(crate) lo: u64,
-    /// the last t shown
+    /// the last visible t
     pub(crate) hi: u64,
-    /// assertions and retractions as they are
+    /// return raw assertions and retractions
     pub(crate) history: bool,
-    /// the t up to which events are read: `hi`, or the basis where later events may hide earlier ones
+    /// the last t to read: `hi`, or the basis if later events may hide earlier ones
     pub(crate) read: u64,
-    /// some interval may have ended without history: facts must be judged one by one
+    /// an interval may have been closed without keeping history, so facts must be checked individually
     pub(crate) careful: bool,
 }
 
-/// The t that a view shows of a layer, relative to its base, both inclusive.
+/// The inclusive range of t that is visible in a layer, relative to the layer's base t.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LayerWindow {
     pub(crate) lo: u32,
     pub(crate) hi: u32,
-    /// up to where events are read
+    /// the last t to read
     pub(crate) read: u32,
 }
 
-/// One event of a fact: everything about it but the fact.
+/// An assertion or retraction of a fact, without the `[e a v]`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FactEvent {
     pub(crate) t: u64,
     pub(crate) added: bool,
-    /// ends an interval that may not be shown
+    /// closes an interval whose history is not kept
     pub(crate) unkept: bool,
 }
 
@@ -45,15 +45,15 @@ impl Window {
         self.lo <= t && t <= self.hi
     }
 
-    /// The events of one fact that this view shows, in index order: newest first, at one t the retraction first. A
-    /// netting view shows at most one, an assertion.
+    /// Reduces the events of one fact to the visible ones, in index order: newest first, and within one t the
+    /// retraction first. Outside history views, at most one assertion remains.
     pub(crate) fn net(&self, marks: &mut FactHistory) {
         marks.sort_unstable_by(in_index);
         marks.dedup();
         hide_unkept(marks);
         marks.retain(|mark| self.shows(mark.t));
         if !self.history {
-            // At one t the assertion is the later of the two.
+            // Within one t, the assertion takes effect after the retraction.
             let newest = marks.first().map(|mark| mark.t);
             let holds = marks.iter().find(|mark| Some(mark.t) == newest && mark.added).copied();
             marks.clear();
@@ -66,8 +66,8 @@ fn in_index(x: &FactEvent, y: &FactEvent) -> Ordering {
     y.t.cmp(&x.t).then(x.added.cmp(&y.added))
 }
 
-/// Drops the intervals whose end was not kept. From the newest to the oldest an interval is a retraction and the
-/// assertion after it; what is retracted and asserted at one t is retracted first.
+/// Drops the intervals whose history is not kept. In newest-first order, an interval is a retraction followed by its
+/// assertion. A fact that is retracted and asserted at the same t is retracted first.
 fn hide_unkept(marks: &mut FactHistory) {
     if !marks.iter().any(|mark| mark.unkept) {
         return;

@@ -12,17 +12,17 @@ use crate::datoms::range::Range;
 use crate::segment::sep::Sep;
 use crate::segment::{Leaf, Leaves, Tree};
 
-/// Changes of one tree, ascending. Of a tree of the present each fact comes once, as the youngest source has it.
+/// The sorted changes to one tree. For a current tree each fact appears once, taken from the newest source.
 pub(super) struct ChangeStream<'a> {
     pub(super) index: Index,
     pub(super) history: bool,
-    /// the youngest first
+    /// newest first
     sources: Vec<ChangeSource<'a>>,
-    /// which source has the least change
+    /// the source with the smallest next change
     least: Option<usize>,
 }
 
-/// Changes of one origin, ascending.
+/// The sorted changes from one source.
 type Origin<'a> = Box<dyn Iterator<Item = Result<FactChange>> + 'a>;
 
 struct ChangeSource<'a> {
@@ -39,7 +39,7 @@ impl ChangeSource<'_> {
 }
 
 impl<'a> ChangeStream<'a> {
-    /// Of `origins`, the youngest first.
+    /// Merges `origins`, which are ordered newest first.
     pub(super) fn new(index: Index, history: bool, origins: Vec<Origin<'a>>) -> Result<ChangeStream<'a>> {
         let source = |mut rest: Origin<'a>| Ok(ChangeSource { head: rest.next().transpose()?, rest });
         let sources = origins.into_iter().map(source).collect::<Result<_>>()?;
@@ -48,7 +48,7 @@ impl<'a> ChangeStream<'a> {
         Ok(stream)
     }
 
-    /// Of changes in any order.
+    /// A stream of `changes`, which need not be sorted.
     pub(super) fn of(
         index: Index,
         history: bool,
@@ -63,7 +63,7 @@ impl<'a> ChangeStream<'a> {
         self.sources[self.least?].head.as_ref()
     }
 
-    /// True when the next change belongs before the border `next`; without a border every one does.
+    /// True if the next change sorts before the separator `next`. Without a separator, every change does.
     pub(super) fn is_before(&self, next: Option<&Sep>) -> bool {
         self.peek().is_some_and(|change| next.is_none_or(|next| !next.admits(self.index, &change.fact())))
     }
@@ -72,7 +72,7 @@ impl<'a> ChangeStream<'a> {
     pub(super) fn next(&mut self) -> Result<Option<FactChange>> {
         let Some(least) = self.least else { return Ok(None) };
         let change = self.sources[least].advance()?;
-        // Novelty alone has each fact once.
+        // Novelty on its own contains each fact once.
         if let (false, true, Some(change)) = (self.history, self.sources.len() > 1, &change) {
             let same = |head: &FactChange| self.index.cmp_eav(&head.fact(), &change.fact()).is_eq();
             for older in &mut self.sources[least..] {
@@ -99,8 +99,8 @@ impl<'a> ChangeStream<'a> {
     }
 }
 
-/// Changes of facts, each once, put in the order of a tree of the present. Those of an attribute come in the order of
-/// entities, and stay so where their values are the same.
+/// Sorts changes, one per fact, into the order of a current tree. Each attribute's changes arrive sorted by entity, and
+/// keep that order among equal values.
 pub(super) fn reordered<'a>(index: Index, mut changes: Vec<FactChange>, pace: &Pace) -> Origin<'a> {
     if index != Index::Eavt {
         pace.sort(&mut changes, |x, y| x.a.cmp(&y.a));
@@ -114,19 +114,19 @@ pub(super) fn reordered<'a>(index: Index, mut changes: Vec<FactChange>, pace: &P
     Box::new(changes.into_iter().map(Ok))
 }
 
-/// Changes in any order, put in that of a tree.
+/// Sorts changes into the order of a tree.
 pub(super) fn sorted<'a>(index: Index, mut changes: Vec<FactChange>, pace: &Pace) -> Origin<'a> {
     pace.sort(&mut changes, |x, y| x.cmp(y, index));
     Box::new(changes.into_iter().map(Ok))
 }
 
-/// The rows of a tree, as changes of an older one.
+/// The rows of a tree, as changes to an older tree.
 pub(super) fn rows_of<'a>(tree: &Tree) -> Origin<'a> {
     Box::new(TreeRows { leaves: tree.leaves(&Range::all(tree.index())), leaf: None })
 }
 
-/// Of the intervals that a tree of the past holds those of facts that were live before `bound` or then: the trees of
-/// the present below lose them.
+/// The intervals of a history tree that began at or before `bound`, as deletions from the current trees of older
+/// levels.
 pub(super) fn endings_of<'a>(tree: &Tree, bound: u64) -> Origin<'a> {
     let is_below = move |change: &Result<FactChange>| {
         change.as_ref().map_or(true, |change| change.live.is_some_and(|t| t <= bound))

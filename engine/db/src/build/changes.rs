@@ -13,7 +13,7 @@ use crate::datoms::value::Value;
 use crate::segment::{Base, Leaf};
 use crate::transaction::TxBody;
 
-/// What a tree shall have of one fact.
+/// The new state of one fact in a tree.
 #[derive(Clone, Debug)]
 pub(crate) struct FactChange {
     /// entity
@@ -22,11 +22,11 @@ pub(crate) struct FactChange {
     pub(crate) a: AttrId,
     /// value
     pub(crate) v: Value,
-    /// the t that added it; none when it holds no more
+    /// the assertion t; `None` if the fact is no longer current
     pub(crate) live: Option<u64>,
-    /// the t that ended it, in history trees
+    /// the retraction t, in history trees
     pub(crate) ended: u64,
-    /// the trees had the fact as live before
+    /// the fact was live in the old trees
     pub(crate) known: bool,
 }
 
@@ -44,41 +44,41 @@ impl FactChange {
         }
     }
 
-    /// The fact, as rows compare.
+    /// The fact as a datom, for comparison with rows.
     pub(crate) fn fact(&self) -> DatomRef<'_> {
         let t = T(self.live.unwrap_or(0));
         DatomRef { e: EntityId(self.e), a: self.a, v: self.v.as_ref(), t, added: true }
     }
 
-    /// The order of a tree: by fact, then the newest first.
+    /// Tree order: by fact, then newest first.
     pub(crate) fn cmp(&self, other: &FactChange, index: Index) -> Ordering {
         index.cmp(&self.fact(), &other.fact())
     }
 }
 
-/// Novelty, settled.
+/// The net effect of novelty.
 #[derive(Default)]
 pub(crate) struct TreeChanges {
-    /// facts that came or went, one entry a fact
+    /// facts that became or ceased to be current, one entry each
     pub(crate) current: Vec<FactChange>,
-    /// intervals that ended and are kept
+    /// closed intervals whose history is kept
     pub(crate) ended: Vec<FactChange>,
-    /// facts that the trees have as live and whose interval is not kept, with the t that added them: no younger level
-    /// can say that they ended
+    /// retracted facts that are live in the trees and whose history is not kept, with their assertion t; a newer level
+    /// cannot record their retraction
     pub(crate) forgotten: Vec<FactChange>,
-    /// the end of the last interval that is not kept
+    /// the end of the last interval whose history is not kept
     pub(crate) exact_from: T,
 }
 
-/// Whether an entity was made after `old`, which knows nothing of it then. Ids that users chose tell nothing, nor do those of
-/// schema elements and transactions.
+/// Whether an entity was created after `old`, which then has no facts about it. This cannot be inferred from explicit
+/// ids, or from the ids of schema elements and transactions.
 fn is_new(e: EntityId, old: &Db) -> bool {
     let is_counted = !matches!(e.partition(), Partition::EXPLICIT | Partition::DB | Partition::TX);
     is_counted && e.counter() >= old.next_counter()
 }
 
 impl TreeChanges {
-    /// Settles the transactions `bodies`, which follow the root `base` and lead to `db`.
+    /// Computes the net effect of `bodies`, the transactions between the root `base` and `db`.
     pub(crate) fn of(
         db: &Db,
         base: Option<&Base>,

@@ -7,11 +7,11 @@ use crate::segment::sep::Sep;
 use crate::segment::tree::{NodeLevel, read_levels};
 use crate::segment::{Entry, Inner, Kind, SegmentPort, TreeRef};
 
-/// A node on its way into a directory.
+/// A node that is waiting to be added to an inner node.
 #[derive(Clone, Debug)]
 pub(crate) struct DirectoryChild {
     pub(crate) entry: Entry,
-    /// which node of the old tree it is, counted among those of its height; none when it is new
+    /// its index among the old tree's nodes of the same height; `None` for a new node
     pub(crate) origin: Option<usize>,
 }
 
@@ -26,7 +26,7 @@ impl OldTree {
         Ok(OldTree { levels: top.map_or_else(|| Ok(Vec::new()), |top| read_levels(port, top))? })
     }
 
-    /// The parent at `height` whose children are the first of `children`, all of them, and how many they are.
+    /// The old parent at `height` whose children are exactly a prefix of `children`, and the length of that prefix.
     fn whole_parent(&self, height: usize, children: &[DirectoryChild]) -> Option<(usize, usize)> {
         let (level, first) = (self.levels.get(height)?, children.first()?.origin?);
         let parent = level.starts.binary_search(&first).ok()?;
@@ -37,13 +37,13 @@ impl OldTree {
     }
 }
 
-/// Directories over `children`, up to one node. No child: no tree.
+/// Builds inner nodes over `children`, up to a single top node. `None` if there are no children.
 pub(crate) fn directories(
     writer: &mut Writer<'_>,
     mut children: Vec<DirectoryChild>,
     old: &OldTree,
 ) -> Result<Option<TreeRef>> {
-    // The first leaf takes whatever comes before its rows, even if it once had a left neighbour.
+    // The first leaf covers all keys before its rows, even if it used to have a left neighbour.
     if let Some(first) = children.first_mut().filter(|first| !first.entry.sep.is_start()) {
         *first = DirectoryChild { entry: Entry { sep: Sep::default(), ..first.entry.clone() }, origin: None };
     }
@@ -57,7 +57,7 @@ pub(crate) fn directories(
     Ok(top.map(|Entry { hash, count, span, stored, .. }| TreeRef { hash, height, count, span, stored }))
 }
 
-/// One level of parents, at most half as many as children and one more: no node but the last has fewer than two.
+/// Builds one level of parents. Only the last may have fewer than two children, so there are at most `n / 2 + 1`.
 fn parents(
     writer: &mut Writer<'_>,
     children: &[DirectoryChild],

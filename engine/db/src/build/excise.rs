@@ -21,24 +21,24 @@ use crate::scan::tree::widened;
 use crate::segment::{Base, Stats, Tree};
 use crate::transaction::TxBody;
 
-/// What a job takes out.
+/// The data that an index job excises.
 pub(super) struct ExcisedRows<'a> {
     excisions: &'a [Arc<Excision>],
-    /// the value with all that goes
+    /// the database value with the excised data still visible
     whole: Db,
-    /// by index, of the present and of the history
+    /// per index, for the current tree and the history tree
     marks: [[AffectedNodes; 2]; 3],
-    /// which leaves of the log have something of it
+    /// which log leaves contain excised data
     log: Vec<bool>,
-    /// attributes of which a bound in the statistics goes
+    /// attributes whose minimum or maximum in the statistics is excised
     unbounded: FxHashSet<AttrId>,
 }
 
-/// The nodes of one tree that have something to lose.
+/// The nodes of one tree that contain excised data.
 #[derive(Default)]
 pub(super) struct AffectedNodes {
     leaves: Vec<bool>,
-    /// the border before each leaf
+    /// the separator before each leaf
     borders: Vec<bool>,
 }
 
@@ -52,27 +52,28 @@ impl AffectedNodes {
         let key = Key { e: Some(fact.e), a: Some(fact.a), v: Some(fact.v.to_value()) };
         let range = Range::prefix(tree.index(), key);
         let leaves = tree.leaf_range(&widened(&range).unwrap_or(range));
-        // Of the borders before it the last was cut from it, or is a part of what lies between them now.
+        // The last separator before the fact may have been derived from it, or be a prefix of the current boundary.
         for at in leaves {
             self.leaves[at] = true;
             self.borders[at] |= tree.entries()[at].sep.may_be_of(fact);
         }
     }
 
-    /// Leaf number `at` must be written anew: it may hold what goes, or lies at a border that does.
+    /// Whether leaf `at` must be rewritten: it, or an adjacent separator, may contain excised data.
     pub(super) fn touches(&self, at: usize) -> bool {
         let is_marked = |marks: &[bool], at: usize| marks.get(at).copied().unwrap_or(false);
         is_marked(&self.leaves, at) || is_marked(&self.borders, at) || is_marked(&self.borders, at + 1)
     }
 
-    /// The border before leaf number `at` goes.
+    /// Whether the separator before leaf `at` must be replaced.
     pub(super) fn cuts(&self, at: usize) -> bool {
         self.borders.get(at).copied().unwrap_or(false)
     }
 }
 
 impl<'a> ExcisedRows<'a> {
-    /// What `db` has excised and `base`, the root that the job builds upon, still has. `None` where nothing goes.
+    /// Finds the data that `db` has excised but `base`, the previous root, still contains. `None` if nothing is
+    /// excised.
     pub(super) fn of(db: &'a Db, base: Option<&Base>) -> Result<Option<ExcisedRows<'a>>> {
         if !db.has_excised() {
             return Ok(None);
@@ -121,7 +122,7 @@ impl<'a> ExcisedRows<'a> {
         }
     }
 
-    /// True for a fact that goes, told by its assertion.
+    /// True if the fact with this assertion is excised.
     pub(super) fn takes(&self, assertion: &DatomRef<'_>) -> bool {
         takes(self.excisions, assertion)
     }
@@ -130,12 +131,12 @@ impl<'a> ExcisedRows<'a> {
         &self.marks[index as usize][usize::from(history)]
     }
 
-    /// The last transaction that excises.
+    /// The t of the last excision.
     pub(super) fn last(&self) -> T {
         self.excisions.iter().map(|excision| excision.t).max().unwrap_or_default()
     }
 
-    /// Takes what goes out of what became of the novelty.
+    /// Removes excised data from the net changes of novelty.
     pub(super) fn settle(&self, changes: &mut TreeChanges) {
         changes.ended.retain(|interval| !self.takes(&interval.fact()));
         changes.current.retain_mut(|change| {
@@ -143,24 +144,24 @@ impl<'a> ExcisedRows<'a> {
                 return true;
             }
             change.live = None;
-            // What the trees have of the fact goes, too.
+            // The fact must be deleted from the trees too.
             change.known
         });
         changes.exact_from = changes.exact_from.max(self.last());
     }
 
-    /// What is left of a transaction; `None` where nothing goes.
+    /// A transaction without its excised data; `None` if it has none.
     pub(super) fn rest(&self, body: &TxBody) -> Result<Option<TxBody>> {
         rest_of(self.excisions, &self.whole, body)
     }
 
-    /// Leaf number `at` of the log loses something.
+    /// Whether log leaf `at` contains excised data.
     pub(super) fn touches_log(&self, at: usize) -> bool {
         self.log.get(at).copied().unwrap_or(false)
     }
 
-    /// Takes out of the statistics how many rows went of each attribute, and bounds that went. `db` is the value that
-    /// is indexed.
+    /// Subtracts the excised rows from the statistics, and recomputes excised bounds from `db`, the value being
+    /// indexed.
     pub(super) fn settle_stats(
         &self,
         db: &Db,

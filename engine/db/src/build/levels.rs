@@ -12,12 +12,12 @@ use crate::datoms::order::Index;
 use crate::datoms::range::Key;
 use crate::segment::{Base, Edge, Tree};
 
-/// How much a job may write for what it merges.
+/// The write budget of a merge.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LevelPolicy {
-    /// so many bytes always
+    /// bytes that may always be written
     pub(crate) free: u64,
-    /// else so many times what is merged in
+    /// otherwise, the maximum ratio of bytes written to bytes merged in
     pub(crate) amplification: u64,
 }
 
@@ -25,11 +25,11 @@ impl LevelPolicy {
     pub(crate) const FORMAT: LevelPolicy = LevelPolicy { free: 32 << 20, amplification: 4 };
 }
 
-/// Changes that are looked up to estimate how many leaves all of them touch.
+/// The number of changes sampled to estimate how many leaves all changes touch.
 const SAMPLE: usize = 1 << 10;
 
-/// The oldest level into which `changes` and all younger levels can be merged at a bearable price; none if the changes
-/// had better be a level of their own.
+/// The oldest level into which `changes` and all newer levels can be merged within budget; `None` if the changes should
+/// form a new level.
 pub(super) fn target(policy: LevelPolicy, base: &Base, changes: &TreeChanges) -> Option<usize> {
     (0..base.levels.len()).rev().find(|&into| {
         let mut price = Price::default();
@@ -46,7 +46,7 @@ pub(super) fn target(policy: LevelPolicy, base: &Base, changes: &TreeChanges) ->
     })
 }
 
-/// Some of the changes, evenly spread, and how many there are.
+/// An evenly spaced sample of the changes, and their total number.
 struct ChangeSample<'c> {
     some: Vec<&'c FactChange>,
     all: u64,
@@ -59,7 +59,7 @@ fn sample<'c>(changes: &'c [FactChange], avet: Option<&FxHashSet<AttrId>>) -> Ch
     ChangeSample { all: (some.len() * step) as u64, some }
 }
 
-/// What a merge costs, in bytes at rest.
+/// The cost of a merge, in stored bytes.
 #[derive(Default)]
 struct Price {
     written: u64,
@@ -67,7 +67,8 @@ struct Price {
 }
 
 impl Price {
-    /// Of merging sampled changes and `rows` rows of younger levels, which lie as these do, into `tree`.
+    /// Adds the cost of merging into `tree` the sampled changes and `rows` rows of newer levels, which are assumed to
+    /// have the same distribution.
     fn add(&mut self, tree: &Tree, changes: &ChangeSample<'_>, rows: u64) {
         let (leaves, stored) = (tree.entries().len() as f64, tree.stored_bytes() as f64);
         let come = (changes.all + rows) as f64;
@@ -90,8 +91,8 @@ fn leaf_of(tree: &Tree, change: &FactChange) -> usize {
     tree.leaf_at(&Edge { key: &key, after: false })
 }
 
-/// How many leaves `all` changes touch of which `some` touch `seen`: as many as if they fell evenly on as many leaves as
-/// explains that, of the `leaves` that there are.
+/// Estimates how many leaves `all` changes touch, given that a sample of `some` touches `seen`. Assumes a uniform
+/// distribution over the number of leaves, at most `leaves`, that best explains the sample.
 fn expected(seen: f64, some: f64, all: f64, leaves: f64) -> f64 {
     let touched = |of: f64, changes: f64| of * (1.0 - (-changes / of).exp());
     let (mut least, mut most) = (seen, leaves);

@@ -12,12 +12,12 @@ use crate::segment::log_leaf::LogRow;
 use crate::segment::{Entry, Kind, LogLeaf, LogTree, TreeRef, log_tree};
 use crate::transaction::TxBody;
 
-/// What the rows of a log leaf may weigh, in bytes.
+/// Maximum weight of the rows in a log leaf, in bytes.
 const LEAF_WEIGHT: usize = 256 << 10;
-/// A last leaf that takes less than this at rest is written anew with what follows.
+/// A last leaf with a smaller stored size is rewritten together with the new transactions.
 const SMALL_LEAF_BYTES: u64 = 64 << 10;
 
-/// The log `old`, which the root names `top`, and behind it `bodies`, without what `removal` takes.
+/// Appends `bodies` to the old log (its tree and the root's reference to it), and drops the data in `removal`.
 pub(super) fn append(
     writer: &mut Writer<'_>,
     old: Option<(&LogTree, Option<&TreeRef>)>,
@@ -66,7 +66,7 @@ pub(super) fn append(
     directories(writer, entries, &inner)
 }
 
-/// The rows of a leaf, of each what is left.
+/// The rows of a leaf, without their excised data.
 fn rest<'l>(leaf: &'l LogLeaf, removal: Option<&ExcisedRows<'_>>) -> Result<Vec<LogRow<'l>>> {
     let rows = leaf.rows().enumerate();
     rows.map(|(at, row)| match removal {
@@ -76,7 +76,7 @@ fn rest<'l>(leaf: &'l LogLeaf, removal: Option<&ExcisedRows<'_>>) -> Result<Vec<
     .collect()
 }
 
-/// The digest stays that of the whole transaction, so that the chain does.
+/// Keeps the digest of the original transaction, so that the hash chain is unchanged.
 fn without_excised<'l>(
     row: LogRow<'l>,
     body: &TxBody,

@@ -15,36 +15,36 @@ use crate::datoms::id::AttrId;
 use crate::segment::leaf_writer::OwnedRow;
 use crate::segment::{Leaf, Tree, TreeRef};
 
-/// A tree as a job finds it: opened, and as the root names it.
+/// A tree of the previous root, and the root's reference to it.
 pub(crate) type ExistingTree<'a> = (&'a Tree, Option<&'a TreeRef>);
 
-/// The rows of a tree that go without a change of their own.
+/// The rows to remove from a tree although no change refers to them.
 #[derive(Default)]
 pub(crate) struct DroppedRows<'a> {
-    /// all of some attributes
+    /// all rows of these attributes
     pub(super) attributes: FxHashSet<AttrId>,
-    /// what was excised, and where it may lie
+    /// the excised data, and the nodes that may contain it
     pub(super) excised: Option<(&'a ExcisedRows<'a>, &'a AffectedNodes)>,
 }
 
 impl DroppedRows<'_> {
-    /// Leaf number `at` must be written anew, whatever it holds.
+    /// Whether leaf `at` must be rewritten regardless of its contents.
     fn touches(&self, at: usize) -> bool {
         self.excised.is_some_and(|(_, marks)| marks.touches(at))
     }
 
-    /// Whether a row is excised, told by its assertion.
+    /// Whether the fact with this assertion is excised.
     fn takes(&self, assertion: &DatomRef<'_>) -> bool {
         self.excised.is_some_and(|(removal, _)| removal.takes(assertion))
     }
 
-    /// The border before leaf number `at` must be another.
+    /// Whether the separator before leaf `at` must be replaced.
     fn cuts(&self, at: usize) -> bool {
         self.excised.is_some_and(|(_, marks)| marks.cuts(at))
     }
 }
 
-/// The tree `old` with `changes`, and without what is `dropped`.
+/// Applies `changes` to the tree `old`, and removes the `dropped` rows.
 pub(crate) fn merge(
     writer: &mut Writer<'_>,
     old: Option<ExistingTree<'_>>,
@@ -55,7 +55,7 @@ pub(crate) fn merge(
     let entries = old.map_or(&[][..], |(tree, _)| tree.entries());
     for (at, entry) in entries.iter().enumerate() {
         let next = entries.get(at + 1).map(|next| &next.sep);
-        // A leaf that was put in order when its root was opened is in no store.
+        // A leaf that was re-sorted when its root was opened exists only in memory.
         let tidy = !changes.is_before(next)
             && !leaves.is_small(writer.limits)
             && !dropped.touches(at)
@@ -90,7 +90,7 @@ pub(crate) fn merge(
     directories(writer, leaves, &old)
 }
 
-/// The rows of one leaf with the changes up to the last of them.
+/// Merges the rows of one leaf with the changes up to its last row.
 fn rewrite(
     writer: &mut Writer<'_>,
     leaves: &mut LeafGatherer,
@@ -125,7 +125,7 @@ fn rewrite(
     Ok(())
 }
 
-/// Puts what a change leaves in the tree. Rows of younger levels may have to go like those of the tree.
+/// Writes the row that results from a change, if any. `dropped` also applies to rows from newer levels.
 fn put(
     writer: &mut Writer<'_>,
     leaves: &mut LeafGatherer,

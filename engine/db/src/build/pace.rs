@@ -20,7 +20,7 @@ impl Pace {
         Pace { pause: Some(pause), steps: Cell::new(0) }
     }
 
-    /// After something that took as long as many steps.
+    /// Pauses now. Call it after an operation that took as long as many steps.
     pub(super) fn pause(&self) {
         self.steps.set(0);
         if let Some(pause) = self.pause {
@@ -36,12 +36,12 @@ impl Pace {
         }
     }
 
-    /// The items, each as a step.
+    /// Iterates over `items`, counting each as a step.
     pub(super) fn each<I: IntoIterator>(&self, items: I) -> impl Iterator<Item = I::Item> {
         items.into_iter().inspect(|_| self.step())
     }
 
-    /// A stable sort, each comparison as a step.
+    /// A stable sort that counts each comparison as a step.
     pub(super) fn sort<T>(&self, items: &mut [T], order: impl Fn(&T, &T) -> Ordering) {
         items.sort_by(|x, y| {
             self.step();

@@ -15,14 +15,14 @@ use super::SegmentSink;
 use super::directory::DirectoryChild;
 use super::pace::Pace;
 
-/// How large the nodes of a tree become. Tests take small ones, so that few rows make many nodes.
+/// Size limits of tree nodes. Tests use small limits to get many nodes from few rows.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NodeLimits {
-    /// rows of a leaf
+    /// rows per leaf
     pub(crate) rows: usize,
-    /// what the rows of a leaf may weigh, in bytes
+    /// total weight of the rows in a leaf, in bytes
     pub(crate) weight: usize,
-    /// children of an inner node, at least 4
+    /// children per inner node, at least 4
     pub(crate) children: usize,
 }
 
@@ -32,13 +32,13 @@ impl NodeLimits {
         NodeLimits { rows: MAX_LEAF_ROWS, weight: 256 << 10, children: MAX_INNER_ENTRIES };
 }
 
-/// Seals segments and hands them on.
+/// Seals segments and writes them to the sink.
 pub(crate) struct Writer<'a> {
     build: Build,
     pub(crate) limits: NodeLimits,
     pub(super) pace: Pace,
     sink: &'a mut dyn SegmentSink,
-    /// how many rows of each attribute were left out of the tree at hand because they were excised
+    /// the number of excised rows omitted from the tree being written, per attribute
     excised: FxHashMap<AttrId, u64>,
 }
 
@@ -47,12 +47,12 @@ impl<'a> Writer<'a> {
         Writer { build, limits, pace: sink.pace(), sink, excised: FxHashMap::default() }
     }
 
-    /// Counts a row that is left out.
+    /// Counts an omitted row.
     pub(crate) fn excised(&mut self, a: AttrId) {
         *self.excised.entry(a).or_default() += 1;
     }
 
-    /// What was counted since the last time.
+    /// Returns and resets the counts of omitted rows.
     pub(crate) fn take_excised(&mut self) -> FxHashMap<AttrId, u64> {
         std::mem::take(&mut self.excised)
     }
@@ -61,14 +61,14 @@ impl<'a> Writer<'a> {
         self.sink.flush()
     }
 
-    /// Seals a payload and puts it; the entry has its name and size, the rest is the caller's.
+    /// Seals and writes a payload. The entry has its hash and size; the caller fills in the rest.
     pub(crate) fn seal(&mut self, kind: Kind, payload: &[u8]) -> Result<Entry> {
         self.pace.pause();
         let (hash, stored) = envelope::seal(kind, self.build, payload);
         self.put(hash, &stored)
     }
 
-    /// The same for a root.
+    /// Seals and writes a root.
     pub(crate) fn seal_root(&mut self, root: &Root) -> Result<Entry> {
         let (hash, stored) = root.seal(self.build);
         self.put(hash, &stored)
@@ -83,7 +83,7 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// Gathers the rows of neighbouring leaves and cuts them anew.
+/// Buffers the rows of adjacent leaves and splits them into new leaves.
 pub(crate) struct LeafGatherer {
     index: Index,
     history: bool,
@@ -91,7 +91,7 @@ pub(crate) struct LeafGatherer {
     children: Vec<DirectoryChild>,
     rows: Vec<OwnedRow>,
     weight: usize,
-    /// the border before the first gathered row
+    /// the separator before the first buffered row
     sep: Sep,
 }
 
@@ -107,12 +107,12 @@ impl LeafGatherer {
         }
     }
 
-    /// True when what is gathered would make a leaf so small that its neighbour should come in with it.
+    /// True if the buffered rows would make a leaf so small that it should be merged with its neighbour.
     pub(crate) fn is_small(&self, limits: NodeLimits) -> bool {
         !self.rows.is_empty() && self.rows.len() < limits.rows / 4 && self.weight < limits.weight / 4
     }
 
-    /// Says where the next gathered rows begin, if none are gathered yet.
+    /// Sets the separator of the next leaf, unless rows are already buffered.
     pub(crate) fn begin(&mut self, sep: &Sep) {
         if self.rows.is_empty() {
             self.sep = sep.clone();
@@ -125,7 +125,7 @@ impl LeafGatherer {
         self.rows.push(row);
         let limits = writer.limits;
         let full = self.rows.len() >= 2 * limits.rows || self.weight >= 2 * limits.weight;
-        // A single great row waits for its right neighbour, from which the next border is taken.
+        // A single oversized row waits for the next row, from which the next separator is derived.
         if full && self.rows.len() > 1 {
             let first = self.rows.len().min(limits.rows);
             let first = fitting(&self.rows[..first], limits.weight);
@@ -134,7 +134,7 @@ impl LeafGatherer {
         Ok(())
     }
 
-    /// Puts the gathered rows into leaves.
+    /// Writes the buffered rows as leaves.
     pub(crate) fn flush(&mut self, writer: &mut Writer<'_>) -> Result<()> {
         while !self.rows.is_empty() {
             let NodeLimits { rows, weight, .. } = writer.limits;
@@ -146,7 +146,7 @@ impl LeafGatherer {
         Ok(())
     }
 
-    /// Names leaf number `origin` of the old tree again.
+    /// Reuses leaf `origin` of the old tree.
     pub(crate) fn keep(&mut self, origin: usize, entry: Entry) {
         self.children.push(DirectoryChild { entry, origin: Some(origin) });
     }
@@ -157,7 +157,7 @@ impl LeafGatherer {
         Ok(self.children)
     }
 
-    /// Writes the first `count` gathered rows as a leaf.
+    /// Writes the first `count` buffered rows as a leaf.
     fn emit(&mut self, writer: &mut Writer<'_>, count: usize) -> Result<()> {
         let rows: Vec<LeafRow<'_>> = writer.pace.each(&self.rows[..count]).map(OwnedRow::row).collect();
         let mut entry = writer.seal(Kind::Leaf, &encode_leaf(self.index, self.history, &rows))?;
@@ -174,7 +174,7 @@ impl LeafGatherer {
     }
 }
 
-/// How many of `rows` fit the weight of a leaf; at least one.
+/// How many of `rows` fit within the weight limit `most`; at least one.
 fn fitting(rows: &[OwnedRow], most: usize) -> usize {
     let mut sum = 0;
     let over = rows.iter().position(|row| {

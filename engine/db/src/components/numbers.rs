@@ -35,7 +35,7 @@ impl Number {
         }
     }
 
-    /// The least exact number that does not compare below this one.
+    /// The smallest exact number that is not less than this one.
     fn lower_edge(self) -> Option<BigDecimal> {
         let double = match self {
             Number::Exact(decimal) => return Some(decimal),
@@ -48,7 +48,7 @@ impl Number {
     }
 }
 
-/// The least value of type `ty` that does not compare below the number `form`.
+/// The smallest value of type `ty` that is not less than the number `form`.
 pub(super) fn least_from(ty: ValueType, form: &Edn) -> Option<Value> {
     let number = Number::of(form)?;
     match ty {
@@ -79,7 +79,7 @@ pub(super) fn equal(ty: ValueType, form: &Edn) -> Option<Value> {
     (ty == ValueType::BigDec || exact.is_integer()).then(|| rounded_up(ty, exact)).flatten()
 }
 
-/// The least value of the exact type `ty` that is not below `number`.
+/// The smallest value of the exact type `ty` that is not less than `number`.
 fn rounded_up(ty: ValueType, number: BigDecimal) -> Option<Value> {
     let ceiling = || number.with_scale_round(0, RoundingMode::Ceiling);
     match ty {

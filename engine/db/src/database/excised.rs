@@ -17,7 +17,7 @@ use crate::schema::Schema;
 use crate::schema::built_in::attr;
 use crate::transaction::TxBody;
 
-/// Excisions that no root has carried out, the oldest first; never none.
+/// Pending excisions, which no root has applied yet, oldest first. Never empty.
 pub(super) type Excisions = Arc<[Arc<Excision>]>;
 
 impl Db {
@@ -40,22 +40,22 @@ impl Db {
         self.excisions.is_some()
     }
 
-    /// True when rows of the sources may be hidden one by one.
+    /// True if a filter or an excision may hide individual rows.
     pub(super) fn hides(&self) -> bool {
         self.is_filtered() || self.has_excised()
     }
 
-    /// The excisions that no root has carried out.
+    /// The excisions that no root has applied yet.
     pub(crate) fn excisions(&self) -> &[Arc<Excision>] {
         self.excisions.as_deref().unwrap_or_default()
     }
 
-    /// The same value with all that the sources have, neither viewed nor filtered.
+    /// This value with no view, filters or excisions applied.
     pub(crate) fn with_excised(&self) -> Db {
         Db { excisions: None, ..self.present() }
     }
 
-    /// The excisions after `body`, which leaves the schema `schema`.
+    /// The pending excisions after `body`; `schema` is the schema after it.
     pub(super) fn excisions_after(&self, body: &TxBody, schema: &Schema) -> Option<Excisions> {
         if !body.excises() {
             return self.excisions.clone();
@@ -64,7 +64,7 @@ impl Db {
         Some(self.excisions().iter().cloned().chain(more).collect())
     }
 
-    /// Those that a root at `t` does not carry out.
+    /// The excisions that are still pending for a root at `t`.
     pub(super) fn excisions_since(&self, t: T) -> Option<Excisions> {
         let left: Excisions = self.excisions().iter().filter(|excision| excision.t > t).cloned().collect();
         (!left.is_empty()).then_some(left)
@@ -80,7 +80,7 @@ impl Db {
         Err(Error::new(Code::BasisCollected, message).with("t", basis.0))
     }
 
-    /// Which of `rows`, all columns filled, were not excised.
+    /// For each of `rows`, which must have all columns, whether it was not excised.
     pub(super) fn spared(&self, rows: &Batch) -> Result<Vec<bool>> {
         let Some(excisions) = &self.excisions else { return Ok(vec![true; rows.rows]) };
         let whole = self.with_excised();
@@ -92,7 +92,7 @@ impl Db {
         (0..rows.rows).map(is_spared).collect()
     }
 
-    /// A transaction of the log without what was excised of it.
+    /// A log transaction without its excised data.
     pub(super) fn spared_of(&self, body: Arc<TxBody>) -> Result<Arc<TxBody>> {
         if !self.has_excised() {
             return Ok(body);
@@ -109,7 +109,7 @@ impl Db {
     }
 }
 
-/// What `excisions` leave of a transaction; `None` where they take nothing. `whole` has all that they take.
+/// A transaction without the data that `excisions` remove; `None` if it has none. That data must be visible in `whole`.
 pub(crate) fn rest_of(excisions: &[Arc<Excision>], whole: &Db, body: &TxBody) -> Result<Option<TxBody>> {
     let excised: Result<Vec<bool>> =
         body.datoms.iter().map(|datom| is_excised(excisions, whole, &datom.as_ref())).collect();
@@ -133,8 +133,8 @@ fn is_excised(excisions: &[Arc<Excision>], whole: &Db, row: &DatomRef<'_>) -> Re
         if row.added {
             continue;
         }
-        // It ends a fact, which may have begun early enough. Where history is not kept nobody can say when; then what
-        // was said up to the excision goes.
+        // A retraction is excised if its fact was asserted before the cutoff. Without history the assertion t is
+        // unknown, so every retraction up to the excision is removed.
         let then = whole.with_view(View { as_of: Some(T(row.t.0 - 1)), ..View::default() });
         let began = then.holds(row.e, row.a, &row.v)?;
         if began.map_or(row.t <= excision.t, |t| excision.is_early(t)) {

@@ -34,7 +34,7 @@ pub trait Filter: Send + Sync {
 /// The predicates of one value, all of which must hold.
 pub(super) type Filters = Arc<[Arc<dyn Filter>]>;
 
-/// Rows that a scan passes in the time that it takes to find one fact.
+/// The cost of a point read, in rows scanned.
 const POINT_READ: u64 = 16;
 
 impl Db {
@@ -68,7 +68,7 @@ impl Db {
         self.unfiltered().with_view(View::default())
     }
 
-    /// The rows of a batch, all columns filled, that were not excised and every filter keeps.
+    /// For each row of `batch`, which must have all columns, whether it is not excised and passes every filter.
     pub(crate) fn kept(&self, batch: &Batch) -> Result<Vec<bool>> {
         let mut keep = self.spared(batch)?;
         let Some(filters) = &self.filters else { return Ok(keep) };
@@ -141,7 +141,7 @@ impl Db {
         Ok(Some(batch_of(datoms.iter().map(Datom::as_ref))))
     }
 
-    /// The values of one entity and attribute that are shown.
+    /// The visible values of one entity and attribute.
     pub(super) fn shown_values(
         &self,
         e: EntityId,
@@ -155,12 +155,12 @@ impl Db {
         Ok(values.into_iter().zip(keep).filter_map(|(value, keep)| keep.then_some(value)).collect())
     }
 
-    /// True when the datom is shown.
+    /// True if the datom is visible.
     pub(super) fn shows(&self, e: EntityId, a: AttrId, v: ValueRef<'_>, t: T) -> Result<bool> {
         Ok(self.kept(&batch_of([row(e, a, v, t)].into_iter()))?[0])
     }
 
-    /// What a lookup found, as far as it is shown: `key` says of which entity or value a row is.
+    /// The visible rows of a lookup result. `keys` supplies the entity or value of each row.
     pub(super) fn shown_probe(
         &self,
         a: AttrId,
@@ -209,7 +209,7 @@ fn batch_of<'a>(rows: impl Iterator<Item = crate::DatomRef<'a>>) -> Batch {
 }
 
 impl Batch {
-    /// Drops the rows that are not kept, and the columns that are not asked for.
+    /// Drops the rows that are not in `keep`, and the columns that were not requested.
     pub(crate) fn retain(&mut self, keep: &[bool], columns: Columns) {
         let rows: Vec<u32> = (0..self.rows as u32).filter(|row| keep[*row as usize]).collect();
         fn pick<X: Copy>(from: &mut Vec<X>, rows: &[u32], wanted: bool) {

@@ -13,7 +13,7 @@ use crate::segment::zone::Zone;
 /// Rows of a range, a batch at a time.
 pub struct Scan<'a> {
     rows: ViewScan<'a>,
-    /// of a filtered value itself and the columns asked for: its filters see all
+    /// for a filtered value: the value and the requested columns, since filters need all columns
     filtered: Option<(&'a Db, Columns)>,
 }
 

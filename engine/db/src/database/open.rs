@@ -72,12 +72,12 @@ impl Db {
         Ok(db)
     }
 
-    /// The same value with all its layers in one.
+    /// This value with its layers merged into one.
     pub(super) fn flattened(&self) -> Db {
         self.regenerated(self.sources.indexed.clone(), self.sources.schemas.clone())
     }
 
-    /// A new generation: what is newer than the indexed's root, appended again.
+    /// Starts a new generation on `indexed`, and re-appends the transactions after its root.
     fn regenerated(&self, indexed: Arc<IndexedState>, schemas: Arc<SchemaHistory>) -> Db {
         let base = indexed.base.as_ref().map_or(T(0), Base::t);
         let tuning = self.sources.layers[self.sources.layers.len() - 1].layer.tuning;
@@ -101,8 +101,8 @@ impl Db {
         }
     }
 
-    /// What was known of the schema at this basis, from the datoms of the schema alone: for a basis before all that
-    /// this line remembers. O(schema changes * schema).
+    /// Rebuilds the schema at this basis from the schema datoms, for a basis older than the timeline's schema history.
+    /// O(schema changes * schema).
     pub(super) fn rebuilt_schemas(&self) -> Result<SchemaHistory> {
         let everything = self.with_view(View { history: true, ..View::default() });
         let mut changes: FxHashMap<T, Vec<Datom>> = FxHashMap::default();

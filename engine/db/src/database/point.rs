@@ -58,8 +58,8 @@ impl Db {
         Ok(values)
     }
 
-    /// The one value of `a` in the present, where novelty knows its newest event: whatever the number of values it
-    /// replaced. `None` says nothing.
+    /// Fast path for the current value of a cardinality-one attribute whose newest event is tracked in novelty. The
+    /// cost does not depend on how many values it replaced. `None` is inconclusive.
     fn newest_value(&self, e: EntityId, a: AttrId, window: &Window) -> Option<(Value, T)> {
         let layers = &self.sources.layers;
         let (level, at) = layers
@@ -132,7 +132,8 @@ impl Db {
         Ok(net(&window, found))
     }
 
-    /// The t of the datom `[e a v]` in the trees, its value as written there: decimals of another scale are other rows.
+    /// The t of the datom `[e a v]` in the trees, matching the value exactly: decimals of another scale are different
+    /// rows.
     ///
     /// # Errors
     /// If the store fails.
@@ -228,7 +229,7 @@ impl Db {
         Ok(())
     }
 
-    /// The entities that have the value, ascending, with the t of the datom. AVET must hold `a` whole.
+    /// The entities that have the value, ascending, with the t of the datom. `a` must be complete in AVET.
     fn entities_with(&self, a: AttrId, v: &ValueRef<'_>) -> Result<SmallVec<[(EntityId, T); 2]>> {
         let window = self.sources.netting_window();
         let seek = SeekKey { e: None, a: Some(a.0), v: Some(*v) };
@@ -254,7 +255,7 @@ impl Db {
         self.sources.avet_is_whole(a)
     }
 
-    /// Every row under a prefix, in no order.
+    /// Visits every row with the given prefix, in unspecified order.
     fn visit(
         &self,
         index: Index,
@@ -316,7 +317,7 @@ pub(super) fn table_place(e: EntityId, a: AttrId) -> Option<(TableColumn, T)> {
     Some((TableColumn::of_attr(a)?, e.as_t()?))
 }
 
-/// The t of the assertion that the events of one fact net to.
+/// The t of the assertion that remains after the retractions of one fact are applied.
 fn net(window: &Window, marks: impl IntoIterator<Item = FactEvent>) -> Option<T> {
     let mut marks: FactHistory = marks.into_iter().collect();
     window.net(&mut marks);

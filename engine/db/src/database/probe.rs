@@ -27,7 +27,7 @@ use crate::scan::whole_attribute::{BestSource, WholeAttribute};
 use source::{LookupKey, LookupKeys, ProbeSource, RunSource, find_lines};
 use tree::TreeSource;
 
-/// So few keys are sought in the trees' index of entities: their other attributes lie in the same leaf.
+/// Up to this many keys are looked up in EAVT, where an entity's other attributes are in the same leaf.
 const FEW_KEYS: usize = 2;
 
 impl Db {
@@ -100,8 +100,8 @@ impl Db {
         }
     }
 
-    /// Keys of which every source knows only what holds are sought in each source by itself, in one tight pass; what
-    /// the sources find is then put together. Only the keys that some source may end are netted one by one.
+    /// Looks up the keys in each simple source independently, in one tight pass, and merges the results. Only keys that
+    /// have rows in a source that is not simple are resolved individually.
     fn probe(
         &self,
         index: Index,
@@ -172,7 +172,7 @@ impl Db {
         probe
     }
 
-    /// Keys one by one, each in all sources.
+    /// Looks up the keys one at a time, each in all sources.
     fn probe_each(
         &self,
         a: AttrId,
@@ -223,7 +223,7 @@ impl Db {
             let Some(span) = LayerWindow::of(window, held) else { continue };
             let levels = held.layer.sorted_runs(index, held.end);
             let runs = levels.runs().filter_map(|run| RunSource::open(held, run, span, a.0, window, keys));
-            // The bootstrap stands in the trees too: what both have is netted.
+            // The bootstrap datoms are also in the trees, so duplicates must be resolved.
             let twice = held.upto == 0 && self.base().is_some();
             sources.extend(runs.map(|run| ProbeSource::SortedRun(run.or_twice(twice))));
         }
@@ -233,7 +233,7 @@ impl Db {
     }
 }
 
-/// The first row of `values` not before `v`, by identity.
+/// The first row of `values` that is not less than `v`, ignoring decimal scale.
 fn lower(values: &Column, v: &ValueRef<'_>) -> usize {
     let (mut low, mut high) = (0, values.len());
     while low < high {
@@ -247,7 +247,8 @@ fn lower(values: &Column, v: &ValueRef<'_>) -> usize {
     low
 }
 
-/// Collects what the sources have of one key; `found` gets entity, value and t of what holds, in index order.
+/// Looks up one key in all sources, and calls `found` with the entity, value and t of each visible fact, in index
+/// order.
 fn probe_key(
     sources: &mut [ProbeSource<'_>],
     window: &Window,
@@ -261,7 +262,7 @@ fn probe_key(
             hits.push((i, rows));
         }
     }
-    // Identical decimals of two scales stand apart, so their entities are not in order.
+    // Equal decimals of different scales sort separately, so their entities are not in order.
     let in_order = key.v.is_none_or(|v| !matches!(v.value_type(), ValueType::BigDec | ValueType::Tuple));
     if let [(i, rows)] = hits[..]
         && in_order
@@ -293,7 +294,7 @@ fn net(window: &Window, marks: impl Iterator<Item = FactEvent>) -> Option<u64> {
     marks.first().map(|mark| mark.t)
 }
 
-/// What several sources found, none of it twice, in the order of keys, then of values or entities.
+/// Merges the disjoint results of several sources, ordered by key, then by value or entity.
 fn merged(mut parts: SmallVec<[PackedProbe; 6]>, nothing: PackedProbe) -> PackedProbe {
     parts.retain(|part| !part.input.is_empty());
     if parts.len() < 2 {
@@ -301,7 +302,7 @@ fn merged(mut parts: SmallVec<[PackedProbe; 6]>, nothing: PackedProbe) -> Packed
     }
     let mut all = nothing;
     all.input.reserve(parts.iter().map(|part| part.input.len()).sum());
-    // The parts that are left with their next rows, the one that comes first in front.
+    // The unfinished parts with their next rows, smallest first.
     let mut heads: SmallVec<[(&PackedProbe, usize); 6]> = parts.iter().map(|part| (part, 0)).collect();
     heads.sort_by(|x, y| x.0.cmp_row(x.1, *y));
     while let [(part, at), others @ ..] = &mut heads[..] {
@@ -320,7 +321,7 @@ fn merged(mut parts: SmallVec<[PackedProbe; 6]>, nothing: PackedProbe) -> Packed
 }
 
 impl PackedProbe {
-    /// Where row `i` stands to one of another source: by key, then by value or entity.
+    /// Compares row `i` with a row of another source: by key, then by value or entity.
     fn cmp_row(&self, i: usize, (other, j): (&PackedProbe, usize)) -> Ordering {
         self.input[i].cmp(&other.input[j]).then_with(|| match self.e.is_empty() {
             true => self.v.cmp_rows(i, &other.v, j),
@@ -328,12 +329,12 @@ impl PackedProbe {
         })
     }
 
-    /// One past the last row from `at` on that comes before another source's; there is one.
+    /// The end of the rows from `at` on that sort before another source's row. Always greater than `at`.
     fn before(&self, at: usize, other: (&PackedProbe, usize)) -> usize {
         let (rows, key) = (self.input.len(), other.0.input[other.1]);
         let start = gallop(at..rows, |row| self.input[row] < key);
         let before = |row: usize| self.cmp_row(row, other).is_lt();
-        // Rows that compare equal leave one by one, so that it goes on.
+        // Equal rows are emitted one at a time, which guarantees progress.
         (start..rows).find(|row| !before(*row)).unwrap_or(rows).max(at + 1)
     }
 
@@ -349,7 +350,7 @@ impl PackedProbe {
         }
     }
 
-    /// Puts what was found of keys that were given twice in the order of keys.
+    /// Restores key order after a lookup with duplicate keys.
     fn sort(&mut self) {
         let mut order: Vec<u32> = (0..self.input.len() as u32).collect();
         order.sort_by_key(|&row| self.input[row as usize]);
@@ -364,7 +365,7 @@ impl PackedProbe {
         }
     }
 
-    /// Gives inputs the numbers that they have among all keys.
+    /// Maps indexes into a subset of the keys back to indexes into all keys.
     fn renumber(&mut self, numbers: Option<&[u32]>) {
         if let Some(numbers) = numbers {
             self.input.iter_mut().for_each(|number| *number = numbers[*number as usize]);

@@ -12,9 +12,9 @@ use crate::datoms::split_mix::STEP;
 use crate::datoms::value::{Value, ValueRef};
 use crate::novelty::{Layer, SortedRun};
 
-/// Places of a run that are looked at.
+/// The number of positions sampled in a run.
 const PLACES: usize = 256;
-/// Novelty stands for all of an attribute if it has more than one datom of so many.
+/// Novelty represents an attribute if it has at least one datom for this many in the trees.
 const STANDS_FOR: u64 = 4;
 
 impl Db {
@@ -53,7 +53,8 @@ impl Db {
         if !self.avet_is_whole(a) {
             return held;
         }
-        // Of few values each source has all; of many each has its own. Datoms tell which: values repeat or they do not.
+        // With few distinct values, every source has all of them; with many, each source has its own. The datom count
+        // shows which case applies, by whether values repeat.
         let (mut most, mut sum) = (held.unwrap_or(0), held.unwrap_or(0));
         for values in self.in_runs(Index::Avet, a) {
             most = most.max(values);
@@ -86,7 +87,7 @@ impl Db {
         values
     }
 
-    /// Of each run about how many different leading components `a` has in it.
+    /// For each run, the estimated number of distinct leading components of `a`.
     fn in_runs(&self, index: Index, a: AttrId) -> impl Iterator<Item = u64> {
         let mut found = Vec::new();
         for held in &self.sources.layers {
@@ -111,16 +112,16 @@ impl Db {
     }
 }
 
-/// A place in the part number `i` of as many equal parts of `rows`, as if at random: values that follow each other in
-/// turn would be met at the same point of the turn again and again.
+/// A pseudorandom position in part `i` of `parts` equal parts of `rows`. A fixed stride would always hit the same phase
+/// of values that repeat cyclically.
 fn scattered(i: usize, rows: usize, parts: usize) -> usize {
     let (from, to) = (i * rows / parts, (i + 1) * rows / parts);
     let any = (i as u64 + 1).wrapping_mul(STEP) >> 32;
     from + any as usize % (to - from).max(1)
 }
 
-/// How often the leading component changes among the attribute's rows, told from evenly spread places: of few values
-/// each is met at one of them, of many the neighbours of a place tell how often they differ.
+/// Estimates how often the leading component changes in the attribute's rows, from evenly spread samples. With few
+/// values, each is hit by a sample; with many, the samples' neighbours give the rate of change.
 fn changes(layer: &Layer, run: &SortedRun, Rows { start, end }: Rows<usize>) -> u64 {
     let events = layer.events();
     let rows = end - start;

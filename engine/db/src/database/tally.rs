@@ -78,7 +78,7 @@ impl Db {
 }
 
 impl Tally {
-    /// The entry of the attribute that is being read, which is the last or a new one.
+    /// The tally of the attribute being read: the last entry, or a new one.
     fn last_of(&mut self, a: AttrId) -> &mut AttributeTally {
         if self.attributes.last().is_none_or(|last| last.a != a) {
             self.attributes.push(AttributeTally { a, datoms: 0, current: 0, entities: 0, values: 0 });

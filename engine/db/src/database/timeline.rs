@@ -17,7 +17,7 @@ use crate::schema::bootstrap::attr;
 use crate::sources::Sources;
 use crate::transaction::TxBody;
 
-/// More layers than this are brought together before anything is added: every read looks into each.
+/// Beyond this many, layers are merged before the next append, because every read searches each layer.
 const MAX_LAYERS: usize = 8;
 
 impl Db {
@@ -77,7 +77,7 @@ impl Db {
         let mut fork = self.clone();
         let tuning = fork.sources.layers.last().expect("a value has the line's layer").layer.tuning;
         let basis = self.sources.basis.0;
-        // A fork of a fork without transactions needs no layer between.
+        // Forking a fork that has no transactions needs no intermediate layer.
         if fork.sources.layers.len() > 2
             && fork.sources.layers.last().is_some_and(|held| held.layer.t_offset == basis)
         {
@@ -152,7 +152,7 @@ impl Db {
         Ok(then < *self.sources.schemas.constrained.get_or_init(|| constrained))
     }
 
-    /// When an attribute that was there already last became unique, or took another cardinality.
+    /// The last t at which an existing attribute became unique or changed its cardinality.
     fn constrained(&self) -> Result<T> {
         let present = self.present();
         let (mut newest, mut batch) = (T(0), Batch::new(None));
@@ -210,7 +210,7 @@ impl Db {
 
     fn layers_at(&self, t: T) -> SmallVec<[LayerView; 2]> {
         let mut layers = self.sources.layers.clone();
-        // The bootstrap and the line's layer stay even when nothing of them is seen.
+        // The bootstrap and committed layers are kept even if none of their events are visible.
         while layers.len() > 2 && layers[layers.len() - 1].layer.t_offset >= t.0 {
             layers.pop();
         }
@@ -295,7 +295,8 @@ impl Db {
         }))
     }
 
-    /// True when an interval that `retraction` ends is kept: history is, and the attribute's was at that t.
+    /// True if the interval that `retraction` closes is kept: the database keeps history, and so did the attribute at
+    /// that t.
     pub(crate) fn keeps(&self, retraction: &Datom) -> bool {
         let schema =
             self.sources.schemas.version_at(retraction.t).map_or(&**self.schema(), |(schema, _)| schema);

@@ -12,10 +12,10 @@ use crate::datoms::decimal::{Decimal, DecimalColumn};
 use crate::datoms::id::EntityId;
 use crate::datoms::value::{Value, ValueRef, ValueType};
 
-/// Tuples hold no tuples, so one level below a value is the deepest there is.
+/// Tuples cannot be nested, so values have at most two levels.
 const MAX_VALUE_DEPTH: u32 = 2;
 
-/// The error of a segment that does not follow its format.
+/// The error for a malformed segment.
 pub(crate) fn damaged(what: &str) -> Error {
     Error::new(Code::DataLoss, format!("segment is corrupt: {what}"))
 }
@@ -77,7 +77,7 @@ impl<'a> Reader<'a> {
         Ok(u128::from_le_bytes(self.array()?))
     }
 
-    /// Seven bits a byte, the lowest first; at most ten bytes.
+    /// Reads a varint: seven bits per byte, least significant first, at most ten bytes.
     pub(crate) fn varint(&mut self) -> Result<u64> {
         let mut value = 0_u64;
         for shift in (0..64).step_by(7) {
@@ -100,7 +100,7 @@ impl<'a> Reader<'a> {
         Ok((value >> 1) as i64 ^ -((value & 1) as i64))
     }
 
-    /// A count of things that take at least `size` bytes each.
+    /// Reads a count of items that take at least `size` bytes each.
     pub(crate) fn count(&mut self, size: usize) -> Result<usize> {
         let count = self.varint()?;
         match usize::try_from(count).ok().and_then(|n| n.checked_mul(size.max(1))) {
@@ -146,7 +146,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// So many values, if each is a decimal that fits a word; else nothing is read.
+    /// Reads `count` values if all are decimals that fit in a word; otherwise consumes nothing.
     pub(crate) fn decimals(&mut self, count: usize) -> Option<DecimalColumn> {
         let mut ahead = Reader { buf: self.buf, at: self.at };
         let decimals = (0..count).map(|_| ahead.decimal()).collect::<Option<_>>()?;

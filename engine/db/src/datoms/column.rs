@@ -19,12 +19,12 @@ pub struct TextColumn {
     views: Vec<TextView>,
 }
 
-/// Bytes that several columns look into.
+/// A buffer that several columns share.
 #[derive(Clone, Debug)]
 enum SharedBytes {
-    /// UTF-8 where views say so: checked when read as text
+    /// UTF-8 only within the ranges of views; validated when read as a string
     Bytes(Arc<[u8]>),
-    /// UTF-8 as a whole
+    /// entirely valid UTF-8
     Text(Arc<str>),
 }
 
@@ -46,7 +46,7 @@ impl SharedBytes {
     }
 }
 
-/// Where one text lies. `buffer` 0 is the column's own bytes, `n` the n-th shared buffer.
+/// The location of one string. `buffer` 0 is the column's own buffer, and `n` is the n-th shared buffer.
 #[derive(Clone, Copy, Debug)]
 struct TextView {
     buffer: u32,
@@ -61,7 +61,7 @@ impl TextView {
     }
 }
 
-/// The first eight bytes of a text as a number that sorts as they do. Texts of different numbers are in their order.
+/// The first eight bytes of a string as an order-preserving integer: if two differ, the strings compare the same way.
 pub(crate) fn head(text: &[u8]) -> u64 {
     let mut head = [0u8; 8];
     let len = text.len().min(8);
@@ -84,8 +84,8 @@ impl TextColumn {
         self.views.is_empty()
     }
 
-    /// A column of `texts` that keeps each distinct one once, in a buffer that columns made from it share; `None` when
-    /// they are too long for that.
+    /// A column that stores each distinct string once, in a buffer that derived columns share; `None` if they do not
+    /// fit.
     pub(crate) fn interned<'t>(texts: impl Iterator<Item = &'t str>) -> Option<TextColumn> {
         let mut known: FxHashMap<&str, TextView> = FxHashMap::default();
         let (mut text, mut views) = (String::new(), Vec::new());
@@ -101,7 +101,7 @@ impl TextColumn {
         Some(TextColumn { buffers: vec![SharedBytes::Text(text.into())], own: String::new(), views })
     }
 
-    /// A column of views into one text.
+    /// A column of views into one string.
     pub(crate) fn of_views(text: Arc<str>, views: impl Iterator<Item = Range<u32>>) -> TextColumn {
         let view =
             |range: Range<u32>| TextView { buffer: 1, start: range.start, len: range.end - range.start };
@@ -201,7 +201,7 @@ impl TextColumn {
             self.views.extend(rows.map(|row| TextView { buffer, ..other.views[row] }));
             return;
         }
-        // The number here of each of its buffers, once a row needs it.
+        // Maps each buffer of `other` to its index in this column, assigned on first use.
         let mut known = vec![0; other.buffers.len()];
         for row in rows {
             let view = other.views[row];
@@ -288,8 +288,7 @@ impl Column {
         }
     }
 
-    /// The first row from `from` on whose value does not come before `v`; with `past`, that comes after it. Values must
-    /// ascend. O(log n).
+    /// The first row at or after `from` whose value is `>= v` (`> v` with `past`). Values must be sorted. O(log n).
     pub(crate) fn border(&self, from: usize, v: &ValueRef<'_>, past: bool) -> usize {
         let passes = |order: Ordering| order.is_lt() || (past && order.is_eq());
         let rows = from..self.len();
@@ -302,7 +301,7 @@ impl Column {
         }
     }
 
-    /// True for types that have a column of their own.
+    /// True for types that have a specialized column.
     pub(crate) fn is_typed(ty: ValueType) -> bool {
         use ValueType::{Boolean, Double, Instant, Keyword, Long, Ref, String, Uuid};
         matches!(ty, Boolean | Long | Ref | Double | Instant | Uuid | Keyword | String)
@@ -330,14 +329,14 @@ impl Column {
         self.len() == 0
     }
 
-    /// Bytes it occupies in memory, about; of texts the buffers too.
+    /// Approximate memory use in bytes, including string buffers.
     pub(crate) fn weight(&self) -> usize {
         match self {
             Column::Boolean(x) => x.len(),
             Column::Long(_) | Column::Instant(_) | Column::Ref(_) | Column::Double(_) => self.len() * 8,
             Column::Uuid(x) => x.len() * 16,
             Column::Keyword(x) | Column::String(x) => x.weight(),
-            // Big numbers and tuples own some more; an estimate serves the cache.
+            // Big numbers and tuples own additional heap memory; an estimate is enough for the cache.
             Column::Mixed(x) => x.len() * 64,
         }
     }
@@ -361,7 +360,7 @@ impl Column {
 
     /// Appends a value; a value of another type turns the column into a mixed one (O(n), once).
     pub fn push(&mut self, value: ValueRef<'_>) {
-        // Apart from the others, which take the value out of its place: here it is read where it lies.
+        // Checked first: the `match` below moves the value, whereas this case reads it in place.
         if let Column::Mixed(values) = self {
             return values.push(value.to_value());
         }
@@ -448,7 +447,7 @@ impl Column {
         }
     }
 
-    /// The same rows, texts brought together in one buffer; `None` when they are too long for that.
+    /// The same rows with their strings in one buffer; `None` if they do not fit.
     pub(crate) fn compact(self) -> Option<Column> {
         let whole = |texts: &TextColumn| TextColumn::interned((0..texts.len()).map(|row| texts.get(row)));
         Some(match self {
@@ -458,7 +457,7 @@ impl Column {
         })
     }
 
-    /// The index order of row `i` and of row `j` of `other`.
+    /// Compares row `i` with row `j` of `other` in index order.
     pub(crate) fn cmp_rows(&self, i: usize, other: &Column, j: usize) -> std::cmp::Ordering {
         match (self, other) {
             (Column::Long(x), Column::Long(y)) | (Column::Instant(x), Column::Instant(y)) => x[i].cmp(&y[j]),
@@ -477,7 +476,7 @@ impl Column {
             Column::Double(x) => x.reserve(more),
             Column::Uuid(x) => x.reserve(more),
             Column::Keyword(x) | Column::String(x) => {
-                // Of texts that are its own, more are expected to be as long.
+                // Assume that further strings have the same average length as the owned ones.
                 x.own.reserve(x.own.len().saturating_mul(more) / x.len().max(1));
                 x.views.reserve(more);
             }
@@ -500,7 +499,7 @@ impl Column {
         capacity - self.len() >= more
     }
 
-    /// Drops some rows, given ascending.
+    /// Removes the rows at the given ascending indexes.
     pub(crate) fn drop_rows(&mut self, dropped: &[u32]) {
         match self {
             Column::Boolean(x) => drop_rows(x, dropped),
@@ -549,7 +548,7 @@ impl Column {
     }
 }
 
-/// Drops some rows, given ascending, of a column that is filled; those between them move up as slices.
+/// Removes the rows at the given ascending indexes, moving the rest as slices. An empty column is left unchanged.
 pub(crate) fn drop_rows<T: Copy>(column: &mut Vec<T>, dropped: &[u32]) {
     if column.is_empty() {
         return;

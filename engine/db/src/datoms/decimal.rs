@@ -26,7 +26,7 @@ pub struct Decimal(i64);
 #[derive(Debug, Default)]
 pub struct DecimalColumn {
     rows: Vec<Decimal>,
-    /// what [`DecimalColumn::get`] has lent
+    /// the boxed values that [`DecimalColumn::get`] returns references to
     boxed: OnceLock<Box<[BoxedRows]>>,
 }
 

@@ -2,7 +2,7 @@
 
 use std::ops::Range as Rows;
 
-/// The first of `rows` for which `before` no longer holds.
+/// The first of `rows` for which `before` is false, by binary search.
 pub(crate) fn search(rows: Rows<usize>, before: impl Fn(usize) -> bool) -> usize {
     let (mut low, mut high) = (rows.start, rows.end);
     while low < high {
@@ -12,17 +12,17 @@ pub(crate) fn search(rows: Rows<usize>, before: impl Fn(usize) -> bool) -> usize
     low
 }
 
-/// As [`search`], looking near the front first. O(log distance).
+/// Like [`search`], but probes near the start first. O(log distance).
 pub(crate) fn gallop(rows: Rows<usize>, before: impl Fn(usize) -> bool) -> usize {
     leap::<2>(rows, before)
 }
 
-/// As [`gallop`], in longer strides: as good for one key in many rows as for many keys in a few.
+/// Like [`gallop`], with longer strides: efficient both for one key in many rows and for many keys in few rows.
 pub(crate) fn seek(rows: Rows<usize>, before: impl Fn(usize) -> bool) -> usize {
     leap::<8>(rows, before)
 }
 
-/// Goes ahead `STRIDE` times further each time, then searches what the last step passed over.
+/// Exponential search: multiplies the step by `STRIDE` each time, then binary-searches the last step.
 #[inline]
 fn leap<const STRIDE: usize>(rows: Rows<usize>, before: impl Fn(usize) -> bool) -> usize {
     let (mut low, mut step) = (rows.start, 1);

@@ -38,12 +38,12 @@ impl Range {
         Range { index, start: Bound::Unbounded, end: Bound::Unbounded }
     }
 
-    /// The attribute that all its datoms have, if both ends name it.
+    /// The attribute of all datoms in the range, if both bounds specify the same one.
     pub(crate) fn attribute(&self) -> Option<AttrId> {
         self.common(|key| key.a.as_ref()).copied()
     }
 
-    /// A component that both ends name alike.
+    /// A component that is equal in both bounds.
     pub(crate) fn common<'r, X: PartialEq>(
         &'r self,
         component: impl Fn(&'r Key) -> Option<&'r X>,
@@ -180,7 +180,7 @@ impl Batch {
         self.as_packed(PackedBatch::drop_all);
     }
 
-    /// Lends it to what fills packed batches.
+    /// Temporarily converts this batch to a packed batch for `fill`.
     #[inline]
     pub(crate) fn as_packed<R>(&mut self, fill: impl FnOnce(&mut PackedBatch) -> R) -> R {
         let mut packed = std::mem::replace(self, Batch::new(None)).map_values(PackedColumn::Plain);
@@ -211,7 +211,7 @@ impl PackedBatch {
         Batch::of(PackedColumn::of(ty))
     }
 
-    /// Drops some rows, given ascending.
+    /// Removes the rows at the given ascending indexes.
     pub(crate) fn drop_rows(&mut self, dropped: &[u32]) {
         self.rows -= dropped.len();
         drop_rows(&mut self.e, dropped);
@@ -250,12 +250,12 @@ pub struct Probe<V = Column> {
 pub type PackedProbe = Probe<PackedColumn>;
 
 impl PackedProbe {
-    /// With decimals boxed.
+    /// Converts packed decimals to boxed values.
     pub(crate) fn boxed(self) -> Probe {
         Probe { input: self.input, e: self.e, v: self.v.into_column(), t: self.t }
     }
 
-    /// Drops some rows, given ascending.
+    /// Removes the rows at the given ascending indexes.
     pub(crate) fn drop_rows(&mut self, dropped: &[u32]) {
         drop_rows(&mut self.input, dropped);
         drop_rows(&mut self.e, dropped);

@@ -1,6 +1,6 @@
 //! SplitMix64: a seeded pseudorandom generator whose output is the same on every node.
 
-/// What lies between two states of the generator.
+/// The increment between successive states of the generator.
 pub(crate) const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// The output of the generator in this state. As a hash function, every input bit affects every output bit.

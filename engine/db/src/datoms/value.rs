@@ -313,7 +313,7 @@ impl<'a> ValueRef<'a> {
             (ValueRef::BigInt(x), ValueRef::BigInt(y)) => x.cmp(y),
             (ValueRef::BigDec(x), ValueRef::BigDec(y)) => cmp_decimal(x, y),
             (ValueRef::Bytes(x), ValueRef::Bytes(y)) => x.cmp(y),
-            // Identical tuples stand together.
+            // Identical tuples sort next to each other.
             (ValueRef::Tuple(x), ValueRef::Tuple(y)) => {
                 self.cmp_class(other).then_with(|| cmp_tuple(x, y, Value::cmp_index))
             }

@@ -13,7 +13,7 @@ use crate::datoms::order::Index;
 use crate::datoms::range::Key;
 use crate::datoms::value::{Value, ValueRef};
 
-/// A datom as the arena keeps it. `t` counts from the base of the layer that holds it.
+/// A datom as stored in the arena. `t` is relative to the layer's base t.
 #[derive(Debug)]
 pub(crate) struct Event {
     pub(crate) e: u64,
@@ -27,14 +27,14 @@ const IN_AVET: u32 = 1 << 30;
 const UNKEPT: u32 = 1 << 29;
 const ATTR: u32 = UNKEPT - 1;
 
-/// What the writer of an event knows about it beside the datom.
+/// Properties of an event that its writer knows in addition to the datom.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct EventFlags {
-    /// AVET holds every event of its attribute
+    /// its attribute is complete in AVET
     pub(crate) in_avet: bool,
-    /// it ends an interval that no later basis may show
+    /// it closes an interval that must be hidden at every later basis
     pub(crate) unkept: bool,
-    /// it retracts from an attribute that takes one value
+    /// it retracts a value of a cardinality-one attribute
     pub(crate) one: bool,
 }
 
@@ -82,12 +82,12 @@ impl Event {
         }
     }
 
-    /// The same `[e a v]`. Cheapest difference first.
+    /// Whether both have the same `[e a v]`. Compares the cheapest components first.
     pub(crate) fn same_fact(&self, other: &Event) -> bool {
         self.e == other.e && self.a() == other.a() && self.v().cmp_index(&other.v()) == Ordering::Equal
     }
 
-    /// By components only.
+    /// Compares by `e`, `a` and `v` only, in the order of `index`.
     pub(crate) fn cmp_eav(&self, other: &Event, index: Index) -> Ordering {
         let e = || self.e.cmp(&other.e);
         let a = || self.a().cmp(&other.a());
@@ -99,7 +99,7 @@ impl Event {
         }
     }
 
-    /// The whole order of [`crate::order`].
+    /// The tie-breaker within one fact that completes the order of [`crate::order`].
     pub(crate) fn cmp_within(&self, other: &Event) -> Ordering {
         other.t.cmp(&self.t).then_with(|| self.added().cmp(&other.added()))
     }
@@ -118,8 +118,8 @@ impl<'a> SeekKey<'a> {
         SeekKey { e: key.e.map(|e| e.0), a: key.a.map(|a| a.0), v: key.v.as_ref().map(Value::as_ref) }
     }
 
-    /// Where a row stands to this prefix: equal when it lies under it. Decimals of one value are under one prefix
-    /// whatever their scale, because lookups are by identity.
+    /// Compares a row with this prefix; equal if the row has the prefix. Equal decimals match regardless of scale,
+    /// because lookups are by identity.
     pub(crate) fn cmp_row(&self, index: Index, row: &DatomRef<'_>) -> Ordering {
         self.cmp_parts(index, row.e.0, row.a.0, || row.v)
     }
@@ -128,7 +128,7 @@ impl<'a> SeekKey<'a> {
         self.cmp_parts(index, event.e, event.a(), || event.v())
     }
 
-    /// The order of the *row* against this key; looks at the value once, and only when it decides.
+    /// Compares the *row* with this key. Evaluates `v` at most once, and only if it decides the result.
     pub(crate) fn cmp_parts<'v>(
         &self,
         index: Index,
@@ -138,7 +138,7 @@ impl<'a> SeekKey<'a> {
     ) -> Ordering {
         let by_e = |ask: Option<u64>| ask.map(|ask| e.cmp(&ask));
         let by_a = |ask: Option<u32>| ask.map(|ask| a.cmp(&ask));
-        // An entity can follow one exact value only.
+        // An entity bound is meaningful only after an exact value.
         let exact = index == Index::Avet && self.e.is_some();
         let cmp_v = |ask: ValueRef<'_>| if exact { v().cmp_index(&ask) } else { v().cmp_class(&ask) };
         let by_v = |ask: Option<ValueRef<'_>>| ask.map(cmp_v);
@@ -163,7 +163,7 @@ impl<'a> SeekKey<'a> {
     }
 }
 
-/// [`Value`] in 24 bytes: a uuid as bytes, so that nothing asks for 16-byte alignment.
+/// A [`Value`] in 24 bytes. A uuid is stored as bytes to avoid 16-byte alignment.
 #[derive(Debug)]
 enum EventValue {
     Boolean(bool),

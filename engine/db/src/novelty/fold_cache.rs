@@ -14,17 +14,17 @@ use rustc_hash::FxHashMap;
 use crate::attribute_columns::AttributeColumns;
 use crate::datoms::order::Index;
 
-/// Bytes of all folds of a layer. When there would be more, those of the past are forgotten, then all.
+/// Maximum total size of a layer's folds, in bytes. Beyond it, as-of folds are evicted first, then all folds.
 const MOST_BYTES: usize = 128 << 20;
-/// Attributes and times that are remembered; the same.
+/// Maximum number of cache entries, with the same eviction.
 const MOST_FOLDS: usize = 1024;
 
-/// What a fold is of.
+/// Identifies a fold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct FoldKey {
     pub(crate) index: Index,
     pub(crate) a: u32,
-    /// as of this t; `None`: the present
+    /// the as-of t; `None` for the current state
     pub(crate) past: Option<u64>,
 }
 
@@ -32,36 +32,36 @@ pub(crate) struct FoldKey {
 #[derive(Debug, Default)]
 pub(crate) struct FoldCache(ArcSwap<FxHashMap<FoldKey, Arc<FoldEntry>>>);
 
-/// A fold that may have been made.
+/// A cache entry, whose fold may not have been built yet.
 #[derive(Debug, Default)]
 pub(crate) struct FoldEntry {
-    /// rows that were read from several sources since it was made
+    /// rows read from multiple sources since the fold was last built
     heat: AtomicUsize,
-    /// the heat from which on it is worth being made; 0 before that is known
+    /// the heat at which the fold is worth building; 0 until it is computed
     pub(crate) worth: AtomicUsize,
     making: AtomicBool,
     made: ArcSwapOption<Fold>,
 }
 
-/// The facts of an attribute in one piece, in the order of the index.
+/// The visible facts of an attribute, contiguous and in index order.
 #[derive(Debug)]
 pub(crate) struct Fold {
     pub(crate) lines: AttributeColumns,
-    /// what the t of the lines are relative to
+    /// the base that the lines' t values are relative to
     pub(crate) base: u64,
-    /// the t up to which events count
+    /// the last t included
     pub(crate) hi: u64,
-    /// how many events the layer has about the attribute, if nothing later was known of it anywhere
+    /// the number of the attribute's events in the layer, if no source had a later event for it
     pub(crate) events: Option<usize>,
 }
 
 impl FoldCache {
-    /// The fold of `key`, if it was asked for before.
+    /// The entry of `key`, if it was requested before.
     pub(crate) fn find(&self, key: FoldKey) -> Option<Arc<FoldEntry>> {
         self.0.load().get(&key).cloned()
     }
 
-    /// The fold of `key`, made or not.
+    /// The entry of `key`, created if necessary. Its fold may not be built yet.
     pub(crate) fn get(&self, key: FoldKey) -> Arc<FoldEntry> {
         if let Some(fold) = self.find(key) {
             return fold;
@@ -75,7 +75,7 @@ impl FoldCache {
         fold
     }
 
-    /// Forgets folds where `bytes` more would be too much.
+    /// Evicts folds if `bytes` more would exceed the limit.
     pub(crate) fn make_room(&self, bytes: usize) {
         let held = |known: &CachedFolds| known.values().map(|fold| fold.bytes()).sum::<usize>();
         if held(&self.0.load()) + bytes > MOST_BYTES {
@@ -86,7 +86,7 @@ impl FoldCache {
 
 type CachedFolds = FxHashMap<FoldKey, Arc<FoldEntry>>;
 
-/// As much of what is known as `fits`: all of it, the present's, nothing.
+/// The largest subset that `fits`: all entries, the current-state entries, or none.
 fn within(known: &CachedFolds, fits: impl Fn(&CachedFolds) -> bool) -> CachedFolds {
     let mut known = known.clone();
     if !fits(&known) {
@@ -96,7 +96,7 @@ fn within(known: &CachedFolds, fits: impl Fn(&CachedFolds) -> bool) -> CachedFol
 }
 
 impl FoldEntry {
-    /// What was made last.
+    /// The most recently built fold.
     pub(crate) fn made(&self) -> arc_swap::Guard<Option<Arc<Fold>>> {
         self.made.load()
     }
@@ -105,18 +105,18 @@ impl FoldEntry {
         self.made.load().as_ref().map_or(0, |folded| folded.lines.weight())
     }
 
-    /// Notes that `rows` were read from several sources.
+    /// Records that `rows` were read from multiple sources.
     pub(crate) fn warm(&self, rows: usize) {
         self.heat.fetch_add(rows, Ordering::Relaxed);
     }
 
-    /// True when enough was read since the last time.
+    /// True if enough rows have been read since the last build.
     pub(crate) fn is_worth_it(&self) -> bool {
         self.heat.load(Ordering::Relaxed) >= self.worth.load(Ordering::Relaxed)
     }
 
-    /// Makes it, unless another thread is at it. What cannot be
-    /// made is not tried again; what could is made again when twice as much was read.
+    /// Builds the fold, unless another thread is doing so. A fold that cannot be built is not retried; otherwise it may
+    /// be rebuilt after twice its length has been read.
     pub(crate) fn make<E>(&self, make: impl FnOnce() -> Result<Option<Fold>, E>) -> Result<(), E> {
         if self.making.swap(true, Ordering::Acquire) {
             return Ok(());

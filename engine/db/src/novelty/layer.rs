@@ -32,10 +32,10 @@ pub(crate) struct TxRow {
     pub(crate) end: u32,
 }
 
-/// An arena and what is derived from it.
+/// An arena and the structures derived from it.
 #[derive(Debug)]
 pub(crate) struct Layer {
-    /// the t its events count from; the first row is that of `t_offset + 1`
+    /// the base t of its events; the first row is transaction `t_offset + 1`
     pub(crate) t_offset: u64,
     pub(crate) tuning: Tuning,
     events: Events,
@@ -43,9 +43,9 @@ pub(crate) struct Layer {
     clients: RwLock<FxHashMap<u128, u64>>,
     /// the t of the newest row; held while a transaction is appended
     tip: Mutex<u64>,
-    /// events of whole transactions
+    /// the number of events of fully appended transactions
     published: AtomicU32,
-    /// some event ends an interval that may not be shown
+    /// some event closes an interval whose history is not kept
     unkept: AtomicBool,
     newest: ReplacedValues,
     sorted: [LayerIndex; 3],
@@ -69,20 +69,20 @@ impl Layer {
         }
     }
 
-    /// A layer of datoms that no transaction made: the bootstrap, at t 0.
+    /// A layer of datoms that belong to no transaction: the bootstrap, at t 0.
     pub(crate) fn of_datoms(datoms: &[Datom], flags: impl Fn(&Datom) -> EventFlags) -> Layer {
         let layer = Layer::new(0, Tuning::default());
         for datom in datoms {
             layer.events.push(Event::new(datom, 0, flags(datom)));
         }
         layer.published.store(datoms.len() as u32, Ordering::Release);
-        // No transaction may ever continue it.
+        // No transaction may be appended to this layer.
         *layer.tip() = u64::MAX;
         layer
     }
 
-    /// Appends `body` if the newest transaction here is `basis`, and answers the arena's new end; `None` when somebody
-    /// was faster or the arena is full, and the caller must branch.
+    /// Appends `body` if the layer's newest transaction is `basis`, and returns the arena's new end. `None` if another
+    /// writer appended first or the arena is full; the caller must then branch.
     pub(crate) fn append(
         &self,
         basis: T,
@@ -132,12 +132,12 @@ impl Layer {
         self.unkept.load(Ordering::Acquire)
     }
 
-    /// The newest event about `a` of `e`, known only where a value was replaced here.
+    /// The newest event for `e` and `a`. Tracked only if a value was replaced in this layer.
     pub(crate) fn newest(&self, e: EntityId, a: crate::AttrId) -> Option<u32> {
         self.newest.get(e, a)
     }
 
-    /// The sorted runs of `index`, with at least the events below `needed`.
+    /// The sorted runs of `index`, covering at least the events below `needed`.
     pub(crate) fn sorted_runs(&self, index: Index, needed: u32) -> arc_swap::Guard<Arc<SortedRuns>> {
         self.sorted[index as usize].levels(&self.events, needed, &self.published)
     }
@@ -147,12 +147,12 @@ impl Layer {
         &self.rows[(t - self.t_offset - 1) as usize]
     }
 
-    /// The t that a client's id became, here or not.
+    /// The t of the transaction with this client id, which may be later than the caller's basis.
     pub(crate) fn client(&self, id: u128) -> Option<u64> {
         self.clients.read().unwrap_or_else(PoisonError::into_inner).get(&id).copied()
     }
 
-    /// One past the last event at `t`, `t_offset` included.
+    /// One past the last event at `t`, which may equal `t_offset`.
     pub(crate) fn end_at(&self, t: u64) -> u32 {
         if t == self.t_offset { 0 } else { self.row(t).end }
     }

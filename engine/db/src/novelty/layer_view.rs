@@ -5,13 +5,13 @@ use std::sync::Arc;
 use super::{Event, Layer, SortedRun};
 use crate::attribute_columns::{LayerWindow, Window};
 
-/// A layer as one value sees it.
+/// The part of a layer that is visible to one database value.
 #[derive(Clone)]
 pub(crate) struct LayerView {
     pub(crate) layer: Arc<Layer>,
-    /// one past the last event seen
+    /// one past the last visible event
     pub(crate) end: u32,
-    /// the last t seen
+    /// the last visible t
     pub(crate) upto: u64,
 }
 
@@ -31,7 +31,7 @@ impl LayerWindow {
         self.lo <= event.t && event.t <= self.hi
     }
 
-    /// Every event of `run` is shown.
+    /// True if every event of `run` is visible.
     pub(crate) fn covers(&self, run: &SortedRun) -> bool {
         self.lo <= run.t_min && run.t_max <= self.hi
     }

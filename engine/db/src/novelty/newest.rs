@@ -13,18 +13,18 @@ use rustc_hash::FxHashMap;
 use crate::datoms::datom::Datom;
 use crate::datoms::id::{AttrId, EntityId};
 
-/// Entities and attributes that had a value replaced, and the position of their newest event.
+/// The position of the newest event of each entity and attribute that had a value replaced.
 #[derive(Debug, Default)]
 pub(crate) struct ReplacedValues {
     positions: RwLock<FxHashMap<(u64, u32), u32>>,
     any: AtomicBool,
 }
 
-/// Positions written under one lock.
+/// The number of positions written per lock acquisition.
 const CHUNK: usize = 256;
 
 impl ReplacedValues {
-    /// The position of the newest event, if a value was ever replaced; it may lie beyond what the caller sees. O(1).
+    /// The position of the newest event, if a value was ever replaced. It may be later than the caller's basis. O(1).
     pub(crate) fn get(&self, e: EntityId, a: AttrId) -> Option<u32> {
         if !self.any.load(Ordering::Acquire) {
             return None;
@@ -32,8 +32,8 @@ impl ReplacedValues {
         self.positions.read().unwrap_or_else(PoisonError::into_inner).get(&(e.0, a.0)).copied()
     }
 
-    /// Takes note of events from position `start` on, before they are published. `one` tells the retractions of
-    /// attributes that take one value.
+    /// Records the events from position `start` on, before they are published. `one` identifies retractions of
+    /// cardinality-one attributes.
     pub(crate) fn follow(&self, datoms: &[Datom], start: u32, one: impl Fn(&Datom) -> bool) {
         if !self.any.load(Ordering::Acquire) && datoms.iter().all(|datom| datom.added) {
             return;

@@ -2,8 +2,8 @@
 
 use crate::datoms::value::{ValueRef, ValueType};
 
-/// Monotone: `x < y` in index order gives `order_prefix(x) <= order_prefix(y)`, and identical values have one prefix.
-/// Four bits of type rank, then the leading 60 bits of the value.
+/// An order-preserving prefix: `x < y` in index order implies `order_prefix(x) <= order_prefix(y)`, and identical
+/// values have the same prefix. Four bits of type rank, then the leading 60 bits of the value.
 pub(crate) fn order_prefix(v: &ValueRef<'_>) -> u64 {
     const SIGN: u64 = 1 << 63;
     let bits = match v {
@@ -34,8 +34,8 @@ fn leading(bytes: &[u8]) -> u64 {
     u64::from_be_bytes(head)
 }
 
-/// Names without a namespace come first; of the others the namespace alone counts, since a slash sorts elsewhere than
-/// the end of a namespace.
+/// Names without a namespace sort first. For the others only the namespace is used, because a slash sorts differently
+/// from the end of a namespace.
 fn name(text: &str) -> u64 {
     match text.find('/') {
         Some(at) if at > 0 => 1 << 63 | leading(&text.as_bytes()[..at]) >> 1,

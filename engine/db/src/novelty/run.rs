@@ -21,16 +21,16 @@ use crate::datoms::order::Index;
 pub(crate) struct SortedRun {
     pub(crate) index: Index,
     pub(crate) positions: Box<[u32]>,
-    /// every event asserts, and no `[e a v]` comes twice
+    /// every event is an assertion, and no `[e a v]` occurs twice
     pub(crate) plain: bool,
     retracted: u32,
-    /// retractions among the events before each block of [`BLOCK`], and their sum at the end; empty in short runs
+    /// the number of retractions before each block of [`BLOCK`] rows, then the total; empty in short runs
     retractions: Box<[u32]>,
     /// the least and greatest t, relative to the layer's base
     pub(crate) t_min: u32,
     pub(crate) t_max: u32,
     fences: Box<[(u64, u64)]>,
-    /// ascending; made when a row is first sought, and not in EAVT
+    /// ascending; built on the first search, and never in EAVT
     attributes: OnceLock<Box<[AttributeRows]>>,
 }
 
@@ -41,11 +41,11 @@ struct AttributeRows {
     rows: Range<usize>,
     live: LazyColumns,
     past: LazyColumns,
-    /// how many leading components there are, once somebody asked
+    /// the number of distinct leading components, computed on demand
     distinct: OnceLock<u64>,
 }
 
-/// Columns of one kind, made when they are worth it.
+/// Live or past columns, built once they have been read often enough.
 #[derive(Debug, Default)]
 struct LazyColumns {
     /// rows read so far by scans and batched lookups
@@ -55,15 +55,15 @@ struct LazyColumns {
 
 const BLOCK: usize = 32;
 
-/// Rows that are looked at before the end of a prefix is searched for.
+/// The number of rows scanned for the end of a prefix before falling back to a search.
 const NEAR: usize = 4;
 
-/// A run so short is made anew by every transaction: no fences, no sums.
+/// A run this short is rebuilt by every transaction, so it has no fences or retraction counts.
 const UNFENCED: usize = 1024;
 
-/// What is known of a run's events without looking at them again.
+/// Properties of a run's events that are known without reading them again.
 struct RunProperties {
-    /// an `[e a v]` may come twice
+    /// an `[e a v]` may occur twice
     twice: bool,
     retracted: u32,
     t_min: u32,
@@ -91,7 +91,7 @@ impl SortedRun {
         SortedRun::finish(events, index, positions, facts)
     }
 
-    /// The events of both.
+    /// Merges two runs.
     pub(crate) fn merged(events: &Events, x: &SortedRun, y: &SortedRun) -> SortedRun {
         let (large, small) = if x.len() >= y.len() { (x, y) } else { (y, x) };
         let mut positions = Vec::with_capacity(large.len() + small.len());
@@ -149,9 +149,9 @@ impl SortedRun {
         }
     }
 
-    /// The rows of `a` as columns, as a view sees them that shows `span` of the run, if they were read often enough to
-    /// be worth it; `reading` more rows are read now. A run of at most `tail` rows is made anew too often. EAVT has no
-    /// columns: its readers want one entity.
+    /// The rows of `a` as columns, for a view of `span`, if they have been read often enough to justify building them;
+    /// `reading` is the size of this read. `None` for a run of at most `tail` rows, which is rebuilt too often, and for
+    /// EAVT, whose readers need only one entity.
     pub(crate) fn seen(
         &self,
         events: &Events,
@@ -174,7 +174,7 @@ impl SortedRun {
         self.ready(a, span)
     }
 
-    /// The same, if the columns are there.
+    /// Like `seen`, but only if the columns are already built.
     pub(crate) fn ready(&self, a: u32, span: &LayerWindow) -> Option<VisibleRows<'_>> {
         let parts = self.attributes.get()?;
         let part = &parts[parts.binary_search_by_key(&a, |part| part.a).ok()?];
@@ -182,7 +182,7 @@ impl SortedRun {
         Some(VisibleRows { lines, part: (!span.covers(self)).then_some(*span) })
     }
 
-    /// The live lines serve a view of `span`.
+    /// True if a view of `span` can use the live lines.
     fn is_whole(&self, span: &LayerWindow) -> bool {
         self.plain || span.covers(self)
     }
@@ -201,7 +201,7 @@ impl SortedRun {
         self.search(events, key, Ordering::Equal)
     }
 
-    /// The same, where `lower` is the first row not before the prefix: most prefixes have few rows.
+    /// Like `upper`, given `lower`, the start of the prefix. Scans first, because most prefixes have few rows.
     pub(crate) fn upper_near(&self, events: &Events, key: &SeekKey<'_>, lower: usize) -> usize {
         let near = lower..self.len().min(lower + NEAR);
         let after = |&row: &usize| {
@@ -219,7 +219,7 @@ impl SortedRun {
         let parts = self.parts(events);
         match parts.binary_search_by_key(&a, |part| part.a) {
             Ok(at) => parts[at].rows.clone(),
-            // None, where they would stand.
+            // An empty range at the insertion point.
             Err(at) => {
                 let next = parts.get(at).map_or(self.len(), |next| next.rows.start);
                 next..next
@@ -227,8 +227,8 @@ impl SortedRun {
         }
     }
 
-    /// About how many leading components an attribute has in AEVT or AVET: `count` tells it of the attribute's rows,
-    /// once.
+    /// The estimated number of distinct leading components of `a` in AEVT or AVET. `count` computes it once from the
+    /// attribute's rows.
     pub(crate) fn distinct(&self, events: &Events, a: u32, count: impl FnOnce(Range<usize>) -> u64) -> u64 {
         let part = self.part(events, a);
         part.map_or(0, |part| *part.distinct.get_or_init(|| count(part.rows.clone())))
@@ -247,7 +247,7 @@ impl SortedRun {
         let (mut attributes, mut row) = (Vec::new(), 0);
         while row < self.len() {
             let (a, first) = (events[self.positions[row] as usize].a(), row);
-            // The last block that begins with it or an earlier one holds its end.
+            // The attribute ends in the last block that begins with it or with an earlier attribute.
             let blocks = self.fences.partition_point(|fence| fence.0 <= u64::from(a));
             let (start, end) = match blocks {
                 0 => (row, self.len()),
@@ -265,7 +265,7 @@ impl SortedRun {
         attributes.into()
     }
 
-    /// The first row whose order to `key` is greater than `limit`.
+    /// The first row whose comparison with `key` is greater than `limit`.
     fn search(&self, events: &Events, key: &SeekKey<'_>, limit: Ordering) -> usize {
         let (rows, next) = match (self.index, key.a) {
             (Index::Eavt, _) => (0..self.len(), key.e),
@@ -279,8 +279,8 @@ impl SortedRun {
         rows.start + self.positions[rows.clone()].partition_point(up_to)
     }
 
-    /// Of `rows`, which agree in the leading component (all, in EAVT), a part that holds what has `next` in the second
-    /// (in EAVT the first), with the borders of it.
+    /// Narrows `rows`, which share their first component, to a range that contains all rows whose second component is
+    /// `next`, including both boundaries. In EAVT, `rows` is the whole run and `next` is the first component.
     fn near(&self, rows: Range<usize>, next: u64) -> Range<usize> {
         if self.fences.is_empty() || rows.is_empty() {
             return rows;
@@ -296,7 +296,7 @@ impl SortedRun {
         start..end
     }
 
-    /// Retractions among rows `start..end`; of a long run it reads at most two blocks.
+    /// Counts the retractions in rows `start..end`. Reads at most two blocks of a long run.
     pub(crate) fn retracted(&self, events: &Events, start: usize, end: usize) -> usize {
         if self.retracted == 0 || start >= end {
             return 0;
@@ -316,12 +316,12 @@ fn count_retracted(events: &Events, positions: &[u32]) -> usize {
     positions.iter().filter(|&&at| !events[at as usize].added()).count()
 }
 
-/// The order of an index, in full.
+/// The total order of an index.
 pub(crate) fn whole_order(index: Index, x: &Event, y: &Event) -> Ordering {
     x.cmp_eav(y, index).then_with(|| x.cmp_within(y))
 }
 
-/// The leading components as two integers, in index order as far as they go.
+/// The leading components as two integers, whose order is consistent with index order.
 fn fence(index: Index, event: &Event) -> (u64, u64) {
     let (e, a) = (event.e, u64::from(event.a()));
     match index {

@@ -12,8 +12,8 @@ use crate::datoms::column::{Column, TextColumn};
 use crate::datoms::packed_column::PackedColumn;
 use crate::datoms::value::{ValueRef, ValueType};
 
-/// Live or past lines of some rows, which are all that a run has of one attribute; `None` when the texts are too long
-/// for one buffer.
+/// Builds live or past lines from `rows`, which are all of the run's rows for one attribute; `None` if the strings do
+/// not fit in one buffer.
 pub(crate) fn lines_of(
     events: &Events,
     run: &SortedRun,
@@ -66,7 +66,7 @@ pub(crate) fn lines_of(
     })
 }
 
-/// Rows of a run and when they end what older sources have.
+/// Builds the ended facts from the rows that retract facts of older sources, each with its retraction t.
 fn closing<'e>(event: &impl Fn(usize) -> &'e Event, closed: &[(u32, u32)]) -> Option<AttributeColumns> {
     let of = |(row, _): &(u32, u32)| event(*row as usize);
     let a = closed.first().map_or(0, |row| of(row).a());
@@ -82,14 +82,14 @@ fn closing<'e>(event: &impl Fn(usize) -> &'e Event, closed: &[(u32, u32)]) -> Op
     })
 }
 
-/// The events of one `[e a v]` in a run, the newest first; of one t the assertion stands second and is the later.
+/// The events of one `[e a v]` in a run, newest first. Within one t, the assertion sorts second but takes effect last.
 struct FactEvents<'f, F> {
     rows: Range<usize>,
     event: &'f F,
 }
 
 impl<'e, F: Fn(usize) -> &'e Event> FactEvents<'_, F> {
-    /// From the newest to the oldest.
+    /// The rows from newest to oldest.
     fn in_time(&self) -> impl Iterator<Item = usize> {
         let mut next = self.rows.start;
         let mut held = None;
@@ -110,12 +110,12 @@ impl<'e, F: Fn(usize) -> &'e Event> FactEvents<'_, F> {
         })
     }
 
-    /// The newest event, if it asserts.
+    /// The newest event, if it is an assertion.
     fn live(&self) -> Option<u32> {
         self.in_time().next().filter(|row| (self.event)(*row).added()).map(|row| row as u32)
     }
 
-    /// When it is over what an older source has of it.
+    /// The t at which the run retracts the fact from an older source, or `u32::MAX`.
     fn closes(&self) -> u32 {
         if self.rows.len() == 1 && (self.event)(self.rows.start).added() {
             return u32::MAX;
@@ -124,7 +124,7 @@ impl<'e, F: Fn(usize) -> &'e Event> FactEvents<'_, F> {
         oldest.filter(|event| !event.added()).map_or(u32::MAX, |event| event.t)
     }
 
-    /// Every assertion, in the order of rows, and what ends it.
+    /// Appends every assertion, in row order, and the t of its retraction.
     fn intervals(&self, rows: &mut Vec<u32>, ended: &mut Vec<u32>) {
         let first = rows.len();
         let mut end = u32::MAX;
@@ -141,7 +141,7 @@ impl<'e, F: Fn(usize) -> &'e Event> FactEvents<'_, F> {
 }
 
 impl SortedRun {
-    /// Each fact among `rows` whose oldest event retracts it: an event of it, and when.
+    /// Calls `close` with an event and the retraction t of each fact in `rows` whose oldest event is a retraction.
     pub(crate) fn ended_facts(
         &self,
         events: &Events,

@@ -13,12 +13,12 @@ use super::Events;
 use super::run::SortedRun;
 use crate::datoms::order::Index;
 
-/// Sizes of the tail and the runs; another choice never changes an answer.
+/// Sizes of the tail and the runs. They never affect results.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Tuning {
     /// positions in the tail
     pub(crate) tail: usize,
-    /// how many times larger each run may be than the one before
+    /// the size ratio between successive runs
     pub(crate) ratio: usize,
 }
 
@@ -28,10 +28,10 @@ impl Default for Tuning {
     }
 }
 
-/// Tail and runs, the youngest first.
+/// The number of runs, including the tail, which is the newest.
 const LEVELS: usize = 5;
 
-/// What readers hold: immutable.
+/// An immutable snapshot of the runs, for readers.
 #[derive(Debug, Default)]
 pub(crate) struct SortedRuns {
     runs: [Option<Arc<SortedRun>>; LEVELS],
@@ -49,7 +49,7 @@ pub(crate) struct LayerIndex {
     index: Index,
     tuning: Tuning,
     levels: ArcSwap<SortedRuns>,
-    /// events below this position are in `levels`; raised after `levels` was stored
+    /// events below this position are in `levels`; advanced after `levels` is stored
     upto: AtomicU32,
     extending: Mutex<()>,
 }
@@ -65,7 +65,7 @@ impl LayerIndex {
         }
     }
 
-    /// The runs with at least the events below `needed`. Sorts what is missing, up to `published`.
+    /// The runs, covering at least the events below `needed`. If necessary, sorts the missing events up to `published`.
     pub(crate) fn levels(
         &self,
         events: &Events,
@@ -94,7 +94,7 @@ impl LayerIndex {
         self.upto.store(end, Ordering::Release);
     }
 
-    /// Merges `run` into the tail, and what grows beyond its level into the next.
+    /// Merges `run` into the tail, and each run that outgrows its level into the next.
     fn push_down(&self, events: &Events, runs: &mut [Option<Arc<SortedRun>>; LEVELS], run: SortedRun) {
         let mut run = Arc::new(run);
         let mut room = self.tuning.tail;

@@ -18,7 +18,7 @@ pub(crate) struct ByValue {
 }
 
 impl ByValue {
-    /// Takes the rows of an AEVT batch of attribute `a` that lie in the AVET range `range`.
+    /// Adds the rows of an AEVT batch of attribute `a` that are within the AVET range `range`.
     pub(crate) fn take(&mut self, a: AttrId, range: &Range, batch: &PackedBatch) {
         for i in 0..batch.rows {
             let (e, t) = (EntityId(batch.e[i]), T(batch.t[i]));
@@ -43,7 +43,7 @@ impl ByValue {
     }
 }
 
-/// True when `row` lies in `range`.
+/// True if `row` is within `range`.
 pub(crate) fn contains(range: &Range, row: &DatomRef<'_>) -> bool {
     let order = |key| SeekKey::of(key).cmp_row(range.index, row);
     let after_start = match &range.start {

@@ -14,13 +14,13 @@ use crate::datoms::range::{Key, Range};
 use crate::novelty::SortedRun;
 use crate::sources::Sources;
 
-/// A run of which only a part is shown is counted row by row up to this many rows, then at evenly spread ones.
+/// A partly visible run is counted exactly up to this many rows, and sampled evenly beyond that.
 const COUNTED_ROWS: usize = 256;
-/// Rows that stand for all of a long part of a run.
+/// The sample size for a long range of a run.
 const SAMPLED_ROWS: usize = 64;
 
 impl Sources {
-    /// About how many rows `range` has under the present view, see [`crate::Db::count`]. O(log n).
+    /// Estimates the rows of `range` in the current view; see [`crate::Db::count`]. O(log n).
     pub(crate) fn count(&self, range: &Range) -> Result<u64> {
         let hi = self.view.as_of.map_or(self.basis.0, |t| t.0.min(self.basis.0));
         let window = Window { lo: 0, hi, history: false, read: hi, careful: false };
@@ -39,7 +39,7 @@ impl Sources {
             }
         }
         let present = Window { hi: self.basis.0, read: self.basis.0, ..window };
-        // From the oldest level on: each ends at most what those below it have.
+        // Oldest level first: a level can retract at most the facts in the levels below it.
         let mut live = 0;
         for (tree, role) in self.trees(range.index, &present).into_iter().rev() {
             live = match (role, self.base()) {
@@ -67,7 +67,7 @@ impl Sources {
     }
 }
 
-/// Assertions less retractions: novelty is free of redundancy, so that is what holds.
+/// Assertions minus retractions. Novelty has no redundant events, so this is the net number of facts.
 fn count_run(part: &RunCursor) -> i64 {
     let rows = part.end - part.at;
     let shown = |run: &SortedRun| part.span.covers(run);

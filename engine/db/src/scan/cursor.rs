@@ -19,7 +19,7 @@ pub(crate) enum Cursor {
 }
 
 impl Cursor {
-    /// Makes sure that the head, and the whole of its fact, is in memory. Before anything else, and after every move.
+    /// Loads the head row and all other rows of its fact. Must be called first, and after every move.
     pub(crate) fn load(&mut self) -> Result<()> {
         match self {
             Cursor::SortedRun(_) => Ok(()),
@@ -36,7 +36,7 @@ impl Cursor {
         }
     }
 
-    /// What it emits holds unless another source ends it, and what it ends itself it can tell.
+    /// True if its rows are visible unless another source retracts them, and it can report its own retractions.
     pub(crate) fn nets_alone(&self) -> bool {
         match self {
             Cursor::SortedRun(_) | Cursor::Tree(_) => true,
@@ -44,14 +44,14 @@ impl Cursor {
         }
     }
 
-    /// The facts of older sources that it ends.
+    /// Collects the facts of older sources that it retracts.
     pub(crate) fn ended_facts(&self, ended_facts: &mut EndedFacts) {
         if let Cursor::SortedRun(run) = self {
             run.ended_facts(ended_facts);
         }
     }
 
-    /// The same of a younger level, read with the rows of the `sources` that it is woven with.
+    /// The retractions of a newer level, read in step with the rows of the `sources` interleaved sources.
     pub(crate) fn take_endings(&mut self, ty: Option<ValueType>, sources: usize) -> Option<LevelEndings> {
         match self {
             Cursor::Tree(tree) => tree.take_endings(ty, sources),
@@ -59,12 +59,12 @@ impl Cursor {
         }
     }
 
-    /// All it has is younger than any level.
+    /// True if all its rows are newer than every level.
     pub(crate) fn is_past_levels(&self) -> bool {
         matches!(self, Cursor::SortedRun(run) if run.layer.t_offset > 0)
     }
 
-    /// Its rows are intervals whose two ends a history view shows apart.
+    /// True if its rows are intervals, which a history view returns as a separate assertion and retraction.
     pub(crate) fn shows_facts_only(&self, window: &Window) -> bool {
         matches!(self, Cursor::Tree(tree) if tree.is_history() && window.history)
     }
@@ -93,7 +93,7 @@ impl Cursor {
         }
     }
 
-    /// The marks of the head's own fact; how many rows they are.
+    /// Appends the events of the head's fact, and returns the number of rows that they span.
     pub(crate) fn peek_fact(&self, marks: &mut FactHistory) -> usize {
         match self {
             Cursor::SortedRun(run) => run.peek_fact(marks),

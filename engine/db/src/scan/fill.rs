@@ -12,7 +12,7 @@ pub(crate) fn is_full(batch: &PackedBatch) -> bool {
     batch.rows >= BATCH_ROWS
 }
 
-/// One row.
+/// Appends one row.
 pub(crate) fn row(batch: &mut PackedBatch, columns: Columns, row: &DatomRef<'_>) {
     batch.rows += 1;
     if columns.has(Columns::E) {
@@ -32,8 +32,8 @@ pub(crate) fn row(batch: &mut PackedBatch, columns: Columns, row: &DatomRef<'_>)
     }
 }
 
-/// The rows of a run from its head to `to` that `window` shows, until the batch is full. No other source has a row
-/// among them, so the run nets alone.
+/// Appends the visible rows of a run from its head to `to`, until the batch is full. No other source has a row in this
+/// range, so only the run's own retractions apply.
 pub(crate) fn run(
     cursor: &mut RunCursor,
     to: usize,
@@ -64,7 +64,7 @@ pub(crate) fn run(
     fill(batch, columns, cursor.layer.events(), cursor.layer.t_offset, &chosen);
 }
 
-/// The lines of rows from the head to `to` that the view shows; where it got.
+/// Appends the visible lines for the rows from the head to `to`, and returns the row reached.
 fn stretch(
     cursor: &RunCursor,
     seen: VisibleRows<'_>,
@@ -78,7 +78,7 @@ fn stretch(
     if end == last { to } else { lines.row_of(end) }
 }
 
-/// Those of some lines that the view shows, until the batch is full; the first line that was not looked at.
+/// Appends the visible lines in `at` until the batch is full, and returns the first line not examined.
 pub(crate) fn lines_shown(
     seen: VisibleRows<'_>,
     base: u64,
@@ -99,7 +99,7 @@ pub(crate) fn lines_shown(
     end
 }
 
-/// Lines of a stretch, which are facts that hold.
+/// Appends a range of lines that are all visible.
 fn fill_lines(
     batch: &mut PackedBatch,
     columns: Columns,
@@ -129,12 +129,12 @@ fn fill_lines(
     }
 }
 
-/// Lines that a view shows, until there is no more room; and how far it got.
+/// Selects up to `room` visible lines, and returns them with the position reached.
 fn choose_shown(seen: VisibleRows<'_>, lines: Range<usize>, room: usize) -> (Vec<u32>, usize) {
     let mut chosen = vec![0; room.min(lines.len())];
     let (mut count, mut at) = (0, lines.start);
     while at < lines.end && count < room {
-        // Blocks of what there is room for, so that no line has to be passed twice.
+        // Process blocks no larger than the remaining room, so that no line is examined twice.
         let end = lines.end.min(at + room - count);
         for line in at..end {
             chosen[count] = line as u32;
@@ -146,7 +146,7 @@ fn choose_shown(seen: VisibleRows<'_>, lines: Range<usize>, room: usize) -> (Vec
     (chosen, at)
 }
 
-/// Some lines.
+/// Appends the `chosen` lines.
 fn pick_lines(
     batch: &mut PackedBatch,
     columns: Columns,
@@ -170,7 +170,7 @@ fn pick_lines(
     }
     let mut from = 0;
     for (a, values, at) in lines.parts(first as usize..last as usize + 1) {
-        // The first line of the attribute, from where its values count.
+        // The attribute's first line, which its value indexes are relative to.
         let zero = lines.of(a).map_or(0, |of| of.at.start);
         let end = from + chosen[from..].partition_point(|&line| (line as usize) < zero + at.end);
         let of_attribute: Vec<u32> = chosen[from..end].iter().map(|&line| line - zero as u32).collect();
@@ -193,7 +193,7 @@ fn choose_all(cursor: &mut RunCursor, to: usize, room: usize, chosen: &mut Vec<u
     }
 }
 
-/// The newest shown event of each fact, if it asserts. Stops between facts only.
+/// Selects the newest visible event of each fact, if it is an assertion. Stops only between facts.
 fn choose_netted(cursor: &mut RunCursor, to: usize, room: usize, chosen: &mut Vec<u32>) {
     let events = cursor.layer.events();
     let positions = &cursor.run.positions;
@@ -211,7 +211,7 @@ fn choose_netted(cursor: &mut RunCursor, to: usize, room: usize, chosen: &mut Ve
             if !next.same_fact(event) {
                 break;
             }
-            // A retraction sorts before an assertion of the same t, which is the later of the two.
+            // An assertion sorts after a retraction of the same t, and takes effect later.
             if next.t == event.t {
                 newest = at;
             }

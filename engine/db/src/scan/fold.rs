@@ -21,15 +21,15 @@ use crate::novelty::SortedRun;
 use crate::novelty::fold_cache::{Fold, FoldEntry, FoldKey};
 use crate::sources::Sources;
 
-/// A longer attribute is not folded: whoever reads it then would wait too long.
+/// An attribute with more rows is not folded: the reader that builds the fold would wait too long.
 const MOST_ROWS: u64 = 1 << 18;
-/// Nor is one that lies in more leaves, which may have to be fetched.
+/// Nor is one that spans more leaves, which may have to be fetched.
 const MOST_LEAVES: usize = 64;
-/// Nor one with longer texts.
+/// Nor is one with more string data.
 const MOST_BYTES: usize = 16 << 20;
 
 impl Sources {
-    /// The fold of `a` that this view could read; `None` where it must judge facts by itself.
+    /// The fold entry of `a` for this view; `None` if the view must resolve facts individually.
     pub(crate) fn fold_entry(&self, index: Index, a: AttrId, window: &Window) -> Option<Arc<FoldEntry>> {
         let key = self.fold_key(index, a, window)?;
         Some(self.committed().layer.folds.get(key))
@@ -37,15 +37,15 @@ impl Sources {
 
     pub(super) fn fold_key(&self, index: Index, a: AttrId, window: &Window) -> Option<FoldKey> {
         let nets = window.lo == 0 && !window.history && !window.careful && self.layers.len() == 2;
-        // Of decimals and tuples several may be one value; transactions have a table instead of events.
+        // One decimal or tuple value can have several representations; transactions are in a table instead of events.
         let ty = self.schema().attribute(a).filter(|_| nets)?.value_type?;
         let plain = Column::is_typed(ty) && TableColumn::of_attr(a).is_none();
         let past = (window.hi < self.basis.0).then_some(window.hi);
         plain.then_some(FoldKey { index, a: a.0, past })
     }
 
-    /// What `fold` holds, if that is what this view shows; makes it if it is worth it by now. Where the store fails
-    /// then, the sources are read as before: they may be in the cache.
+    /// The fold, if it is valid for this view. Builds it if it has become worthwhile. If the store fails during the
+    /// build, the sources are read as usual, since they may be cached.
     pub(crate) fn folded(
         &self,
         fold: &FoldEntry,
@@ -67,7 +67,7 @@ impl Sources {
         shown()
     }
 
-    /// From how many rows read on an attribute is folded.
+    /// The number of rows read after which an attribute is folded.
     fn worth_folding(&self, index: Index, a: AttrId, window: &Window) -> usize {
         let range = of_attribute(index, a);
         let leaves: usize =
@@ -80,26 +80,26 @@ impl Sources {
         }
     }
 
-    /// What this view may read of `a` in one piece, if it was made.
+    /// The fold of `a` for this view, if it is already built.
     pub(crate) fn ready_fold(&self, index: Index, a: AttrId, window: &Window) -> Option<Arc<Fold>> {
         let fold = self.committed().layer.folds.find(self.fold_key(index, a, window)?)?;
         self.shown_fold(&fold, index, a, window)
     }
 
-    /// What was made of `fold`, if nothing was said about the attribute between its time and the view's.
+    /// The built fold, if the attribute has no events between the fold's t and the view's.
     fn shown_fold(&self, fold: &FoldEntry, index: Index, a: AttrId, window: &Window) -> Option<Arc<Fold>> {
         let unchanged = |made: &Fold| made.events == Some(self.committed_events(index, a).0);
         let shows = |made: &Arc<Fold>| made.hi == window.hi || (made.hi < window.hi && unchanged(made));
         fold.made().clone().filter(shows)
     }
 
-    /// True unless one run of novelty is the only source of the present: its lines are as good as a fold. In a tree
-    /// each key costs the way to its leaf.
+    /// True unless the view is current and its only source is one novelty run, whose lines are as fast as a fold. In a
+    /// tree, each key costs a descent to its leaf.
     pub(crate) fn gains_by_fold(&self, sources: usize, window: &Window) -> bool {
         sources > 1 || self.base().is_some() || window.hi < self.basis.0
     }
 
-    /// How many sources have rows of `a` that a scan must look at.
+    /// The number of sources that a scan of `a` must read.
     pub(crate) fn sources_of(&self, index: Index, a: AttrId, window: &Window) -> usize {
         let line = self.committed();
         let has_some = |run: &&Arc<SortedRun>| !run.rows_of(line.layer.events(), a.0).is_empty();
@@ -107,7 +107,7 @@ impl Sources {
         runs + self.trees(index, window).len()
     }
 
-    /// The line's sorted events about `a`, and the last t of the runs that have some.
+    /// The number of committed, sorted events for `a`, and the last t of the runs that contain any.
     fn committed_events(&self, index: Index, a: AttrId) -> (usize, u64) {
         let line = self.committed();
         let (mut events, mut last) = (0, 0);
@@ -145,7 +145,7 @@ impl Sources {
         let relative: Option<Box<[u32]>> = t.iter().map(|t| u32::try_from(t - base).ok()).collect();
         let (Some(t), Some(values)) = (relative, v.into_column().compact()) else { return Ok(None) };
         let (events, last) = self.committed_events(index, a);
-        // Of a time before the index root the trees may have later events too.
+        // For a t before the index root, the trees may also have later events.
         let last = last.max(self.committed().layer.t_offset);
         let attribute = [AttributeValues::new(a.0, 0..e.len(), values.into())];
         let lines = AttributeColumns::of_columns(e.into(), t, None, attribute.into(), index);
@@ -154,7 +154,7 @@ impl Sources {
     }
 }
 
-/// All of an attribute in the order of an index.
+/// The range of a whole attribute in `index`.
 fn of_attribute(index: Index, a: AttrId) -> Range {
     if index == Index::Avet { Range::attr_by_value(a) } else { Range::attr(a) }
 }

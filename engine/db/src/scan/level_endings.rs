@@ -8,20 +8,20 @@ use crate::datoms::range::{PackedBatch, Range};
 use crate::datoms::value::ValueType;
 use crate::segment::Tree;
 
-/// Facts that every source has passed are dropped once they are so many.
+/// Facts that every source has passed are dropped once there are this many.
 const MOST_PASSED: usize = 1 << 16;
 
-/// The ended facts of one attribute in one tree of the past.
+/// The ended facts of one attribute in one history tree.
 pub(crate) struct LevelEndings {
     tree: Tree,
     range: Range,
     /// leaves not yet read
     leaves: Rows<usize>,
-    /// only what ended by then
+    /// only facts retracted at or before this t count
     hi: u64,
     ty: Option<ValueType>,
     read: EndedFacts,
-    /// of each source the first that may end a later row of it
+    /// for each source, the first ended fact that can match one of its remaining rows
     next: Vec<usize>,
 }
 
@@ -38,7 +38,7 @@ impl LevelEndings {
         LevelEndings { tree, range, leaves, hi, ty, read: EndedFacts::new(ty), next }
     }
 
-    /// Takes the rows out of the next batch of `source` that are ended here.
+    /// Removes the rows that this level retracts from the next batch of `source`.
     pub(crate) fn take_out(&mut self, order: RowOrder, source: usize, batch: &mut PackedBatch) -> Result<()> {
         let Some(row) = batch.rows.checked_sub(1).filter(|_| self.next[source] != usize::MAX) else {
             return Ok(());
@@ -56,7 +56,7 @@ impl LevelEndings {
         Ok(())
     }
 
-    /// Says that nothing here ends a later row of `source`.
+    /// Marks `source` as needing no further retractions from this level.
     pub(crate) fn end(&mut self, source: usize) {
         self.next[source] = usize::MAX;
     }

@@ -17,13 +17,13 @@ use crate::datoms::id::T;
 use crate::datoms::order::Index;
 use crate::datoms::range::{Columns, PackedBatch};
 
-/// Sources under one index, each at its least row not yet emitted.
+/// A merge of the sources of one index, each positioned at its next row.
 pub(crate) struct Merge {
     index: Index,
     window: Window,
     columns: Columns,
     cursors: Vec<Cursor>,
-    /// the sources that have rows left, by their heads; what is not in it has yet to be loaded and placed
+    /// the sources that have rows left, sorted by head; any others have yet to be loaded and inserted
     order: SmallVec<[usize; 8]>,
     unplaced: SmallVec<[usize; 8]>,
 }
@@ -34,7 +34,7 @@ impl Merge {
         Merge { index, window, columns, cursors, order: SmallVec::new(), unplaced }
     }
 
-    /// Emits rows until the batch is full or the sources are at their end.
+    /// Emits rows until the batch is full or the sources are exhausted.
     pub(crate) fn fill(&mut self, batch: &mut PackedBatch) -> Result<()> {
         while !fill::is_full(batch) {
             self.place()?;
@@ -49,7 +49,7 @@ impl Merge {
         Ok(())
     }
 
-    /// Loads the sources that moved and puts them where their heads belong; those at their end leave.
+    /// Loads the sources that advanced and reinserts them by head, dropping exhausted ones.
     fn place(&mut self) -> Result<()> {
         while let Some(moved) = self.unplaced.last().copied() {
             self.cursors[moved].load()?;
@@ -67,7 +67,7 @@ impl Merge {
         self.index.cmp_eav(&head, row)
     }
 
-    /// How many sources have the least head's fact.
+    /// The number of sources whose head is the smallest fact.
     fn ties(&self) -> usize {
         let [least, others @ ..] = &self.order[..] else { return 0 };
         let Some(head) = self.cursors[*least].head().filter(|_| !others.is_empty()) else { return 1 };
@@ -84,7 +84,7 @@ impl Merge {
         cursor.emit(next.head().as_ref(), self.columns, &self.window, batch)
     }
 
-    /// Nets the fact at the head of the first `ties` sources and goes past it.
+    /// Resolves and emits the fact at the head of the first `ties` sources, and advances past it.
     fn fact(&mut self, ties: usize, batch: &mut PackedBatch) {
         let mut marks = FactHistory::new();
         let mut passed: SmallVec<[usize; 8]> = SmallVec::new();

@@ -18,13 +18,13 @@ pub(crate) struct RunCursor {
     pub(crate) run: Arc<SortedRun>,
     pub(crate) at: usize,
     pub(crate) end: usize,
-    /// the events shown, relative to the layer's base
+    /// the visible range of t, relative to the layer's base
     pub(crate) span: LayerWindow,
-    /// every row of the run is shown as it is
+    /// every row of the run is visible as stored
     pub(crate) clear: bool,
-    /// rows that the view does not show may be passed over
+    /// rows that are not visible may be skipped
     skips: bool,
-    /// the attribute of all rows, where it may have columns
+    /// the attribute of all rows, if it can have columns
     a: Option<u32>,
 }
 
@@ -64,8 +64,8 @@ impl RunCursor {
         (at < end).then_some(RunCursor { layer, run, at, end, span, clear, skips: false, a })
     }
 
-    /// Says that the rows are going to be read by a view that nets: what is read often becomes columns, and what the
-    /// view does not show of it is passed over, unless facts have to be judged one by one.
+    /// Prepares for a read by a non-history view: frequently read rows are converted to columns, and invisible rows are
+    /// skipped unless facts must be checked individually.
     pub(crate) fn warm(&mut self, careful: bool) {
         if let Some(a) = self.a {
             let rows = (self.end - self.at).max(SOURCE_ROWS);
@@ -97,7 +97,7 @@ impl RunCursor {
         }
     }
 
-    /// Puts the head at row `at`, or at the next one that is shown.
+    /// Moves the head to row `at`, or to the next visible row.
     pub(super) fn go_to(&mut self, at: usize) {
         self.at = at;
         if self.skips && self.at < self.end {
@@ -106,7 +106,7 @@ impl RunCursor {
         }
     }
 
-    /// The rows as columns, if they are there.
+    /// The rows as columns, if they have been built.
     pub(crate) fn lines(&self) -> Option<VisibleRows<'_>> {
         self.run.ready(self.a?, &self.span)
     }

@@ -19,7 +19,7 @@ impl Sources {
         let is_cut = |a: &AttrId| match range.index {
             Index::Eavt => false,
             Index::Aevt => true,
-            // Decimals and tuples as bounds have whole attributes read.
+            // A decimal or tuple bound would cause the whole attribute to be read.
             Index::Avet => self.avet_is_whole(*a) && self.value_type(*a).is_some_and(Column::is_typed),
         };
         let Some(a) = range.attribute().filter(is_cut) else { return vec![range.clone()] };
@@ -36,7 +36,7 @@ impl Sources {
         parts
     }
 
-    /// One after every `rows` or so of each source; in trees where leaves begin.
+    /// Split points about every `rows` rows of each source; in trees, at leaf boundaries.
     fn borders(&self, range: &Range, a: AttrId, rows: usize) -> Vec<Border> {
         let (window, by_value, mut borders) = (self.window(), range.index == Index::Avet, Vec::new());
         for held in &self.layers {
@@ -66,7 +66,7 @@ impl Sources {
     }
 }
 
-/// Where a part begins: at an entity, in AVET among those of a value.
+/// The start of a part: an entity, or in AVET a value and an entity.
 #[derive(PartialEq)]
 struct Border {
     e: EntityId,
@@ -75,7 +75,7 @@ struct Border {
 
 impl Border {
     fn first_row(&self, a: AttrId) -> DatomRef<'_> {
-        // No value comes before `false`.
+        // No value sorts before `false`.
         let v = self.v.as_ref().map_or(ValueRef::Boolean(false), Value::as_ref);
         DatomRef { e: self.e, a, v, t: T(0), added: true }
     }

@@ -27,7 +27,7 @@ pub(crate) enum TableColumn {
 }
 
 impl TableColumn {
-    /// Both.
+    /// Both columns.
     pub(crate) const ALL: [TableColumn; 2] = [TableColumn::Instant, TableColumn::ClientId];
 
     pub(crate) fn attr(self) -> AttrId {
@@ -47,7 +47,7 @@ impl TableColumn {
 pub(crate) struct TableCursor {
     layers: Vec<LayerView>,
     log: Option<LogTree>,
-    /// the leaf of the log read last
+    /// the most recently read log leaf
     leaf: Option<Arc<LogLeaf>>,
     index: Index,
     column: TableColumn,
@@ -58,8 +58,8 @@ pub(crate) struct TableCursor {
 }
 
 impl TableCursor {
-    /// The rows of `column` in `range` that `window` shows; `None` when there are none. At most O(log n) leaves of the
-    /// log are read, and only when the range asks for instants by value.
+    /// The rows of `column` in `range` that are visible in `window`; `None` if there are none. Reads O(log n) log
+    /// leaves at most, and only if the range selects instants by value.
     pub(crate) fn open(
         sources: &Sources,
         column: TableColumn,
@@ -95,12 +95,12 @@ impl TableCursor {
         Ok((cursor.at < cursor.end).then_some(cursor))
     }
 
-    /// Rows at most.
+    /// An upper bound on the number of rows.
     pub(crate) fn len(&self) -> u64 {
         self.end - self.at
     }
 
-    /// The first t whose row's order to `key` is greater than `limit`.
+    /// The first t whose row's comparison with `key` is greater than `limit`.
     fn search(&mut self, key: &Key, limit: Ordering) -> Result<u64> {
         let key = SeekKey::of(key);
         let (mut low, mut high) = (self.at, self.end);
@@ -111,7 +111,7 @@ impl TableCursor {
             let this = Cell::new(Some(&mut *self));
             let value = || {
                 let cursor = this.take().expect("an order looks at the value once");
-                // A transaction without a client id stands where its entity stands.
+                // A transaction without a client id is ordered by its entity.
                 let value = cursor.value_at(middle).map(|value| value.unwrap_or(ValueRef::Uuid(0.into())));
                 value.unwrap_or_else(|error| {
                     failed.set(Some(error));
@@ -198,7 +198,7 @@ impl TableCursor {
     }
 }
 
-/// A cheap look at the bounds. Client ids are shown to ranges that name their attribute only.
+/// A cheap check of the bounds. Client ids are visible only to ranges that specify their attribute.
 fn may_hold(range: &Range, column: TableColumn, first: u64, last: u64) -> bool {
     let key = |bound: &Bound<Key>| match bound {
         Bound::Included(key) | Bound::Excluded(key) => (key.e, key.a),

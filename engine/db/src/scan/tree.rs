@@ -18,14 +18,14 @@ use crate::datoms::value::{Value, ValueType};
 use crate::segment::zone::Zone;
 use crate::segment::{Leaf, Span, Tree};
 
-/// What a tree's rows are to a view.
+/// The role of a tree's rows in a view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TreeRole {
     /// live datoms
     Current,
     /// closed intervals
     History,
-    /// closed intervals of a younger level, which may end what an older level has as live
+    /// closed intervals of a newer level, which may retract facts that are live in an older level
     Closing,
 }
 
@@ -35,25 +35,25 @@ pub(crate) struct TreeCursor {
     role: TreeRole,
     window: Window,
     range: Range,
-    /// `range` is wider than what was asked for, which is this
+    /// the requested range, if `range` had to be widened
     asked: Option<Range>,
-    /// the values that matter to the reader
+    /// the values that the reader needs
     wanted: Option<Zone>,
     /// leaves not yet read
     leaves: Rows<usize>,
-    /// what was read of the range, the head first; no part is empty
+    /// the loaded rows of the range, head first; no part is empty
     parts: VecDeque<LeafRows>,
 }
 
 struct LeafRows {
     leaf: Arc<Leaf>,
     rows: Rows<usize>,
-    /// every row is shown as it is
+    /// every row is visible as stored
     clear: bool,
 }
 
 impl LeafRows {
-    /// The first of `rows` that the view shows by itself; their end if there is none.
+    /// The first of `rows` that is visible on its own; `rows.end` if there is none.
     fn next_shown(&self, role: TreeRole, window: &Window, mut rows: Rows<usize>) -> usize {
         let end = rows.end;
         let found = match self.leaf.ready() {
@@ -64,7 +64,7 @@ impl LeafRows {
     }
 }
 
-/// How many leaves a scan announces to the port ahead of reading them.
+/// The number of leaves that a scan prefetches.
 const PREFETCH_LEAVES: usize = 8;
 
 impl TreeCursor {
@@ -92,8 +92,8 @@ impl TreeCursor {
         })
     }
 
-    /// The facts of older levels that it ends, of which it says nothing itself from then on. `sources` are woven with
-    /// it.
+    /// Takes the retractions that apply to older levels; the cursor no longer reports them. `sources` is the number of
+    /// interleaved sources.
     pub(crate) fn take_endings(&mut self, ty: Option<ValueType>, sources: usize) -> Option<LevelEndings> {
         let ends = self.role == TreeRole::Closing;
         ends.then(|| {
@@ -106,7 +106,7 @@ impl TreeCursor {
         self.role != TreeRole::Current
     }
 
-    /// Rows that are not shown say nothing about those that are, so they may be passed over.
+    /// True if invisible rows cannot affect visible ones, and so may be skipped.
     fn skips(&self) -> bool {
         !self.window.history && !self.window.careful && self.role != TreeRole::Closing
     }
@@ -119,7 +119,7 @@ impl TreeCursor {
             }
             self.read_leaf()?;
         }
-        // Intervals of one fact may go on in the next leaf.
+        // The intervals of one fact may continue in the next leaf.
         while self.is_history() && !self.leaves.is_empty() && self.head_fills_parts() {
             self.read_leaf()?;
         }
@@ -180,7 +180,7 @@ impl TreeCursor {
         self.parts.front().map(|part| part.leaf.row(part.rows.start))
     }
 
-    /// Emits rows of the first leaf that are shown and come before `bound`, until the batch is full.
+    /// Emits the visible rows of the first leaf that come before `bound`, until the batch is full.
     pub(crate) fn emit(&mut self, bound: Option<&DatomRef<'_>>, columns: Columns, batch: &mut PackedBatch) {
         let Some(part) = self.parts.front_mut() else { return };
         let index = self.tree.index();
@@ -211,7 +211,7 @@ impl TreeCursor {
         }
     }
 
-    /// The marks of the head's fact; how many rows they come from. All of them are loaded.
+    /// Appends the events of the head's fact, and returns the number of rows that they span. All those rows are loaded.
     pub(crate) fn peek_fact(&self, marks: &mut FactHistory) -> usize {
         let Some(head) = self.head() else { return 0 };
         let rows = self.parts.iter().flat_map(|part| part.rows.clone().map(move |i| (&part.leaf, i)));
@@ -239,14 +239,14 @@ impl TreeCursor {
     }
 }
 
-/// The events that a row stands for.
+/// Appends the events that a row represents.
 pub(crate) fn push_marks(leaf: &Leaf, i: usize, marks: &mut FactHistory) {
     let mark = |t: u64, added: bool| FactEvent { t, added, unkept: false };
     marks.push(mark(leaf.t(i).0, true));
     marks.extend(leaf.ended(i).map(|t| mark(t.0, false)));
 }
 
-/// Row `i` by itself is what the view shows of its fact.
+/// True if row `i` is visible without regard to other rows of its fact.
 fn is_shown(role: TreeRole, window: &Window, leaf: &Leaf, i: usize) -> bool {
     window.shows(leaf.t(i).0) && (role == TreeRole::Current || leaf.ended(i).is_some_and(|t| t.0 > window.hi))
 }
@@ -257,8 +257,8 @@ fn shows_nothing(role: TreeRole, window: &Window, span: &Span) -> bool {
         || (role == TreeRole::History && span.ended_max.0 <= window.hi)
 }
 
-/// Trees search by index order, where decimals of one value and several scales stand apart; ranges mean them all. A
-/// range with such a bound is read from one component less.
+/// Widens a range with a decimal or tuple bound by dropping the value. Trees sort equal decimals of different scales
+/// separately, but a range must match all of them.
 pub(crate) fn widened(range: &Range) -> Option<Range> {
     let scaled = |key: &Key| {
         key.v.as_ref().is_some_and(|v| matches!(v.value_type(), ValueType::BigDec | ValueType::Tuple))

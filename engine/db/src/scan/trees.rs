@@ -13,7 +13,7 @@ use crate::novelty::Event;
 use crate::segment::{Leaf, Tree};
 use crate::sources::Sources;
 
-/// A row found by a point read, where it lies.
+/// A reference to a row found by a point read.
 #[derive(Clone, Copy)]
 pub(crate) enum TreeRow<'a> {
     Event(&'a Event),
@@ -35,7 +35,7 @@ impl<'a> TreeRow<'a> {
         }
     }
 
-    /// The value, shared where it is shared already.
+    /// The value, without copying data that is already shared.
     pub(crate) fn value(&self) -> Value {
         match self {
             TreeRow::Event(event) => event.value(),
@@ -45,7 +45,7 @@ impl<'a> TreeRow<'a> {
 }
 
 impl Sources {
-    /// The trees of `index` that may have rows `window` shows.
+    /// The trees of `index` that may have rows visible in `window`.
     pub(crate) fn trees(&self, index: Index, window: &Window) -> SmallVec<[(&Tree, TreeRole); 3]> {
         let mut trees = SmallVec::new();
         let Some(base) = self.base().filter(|base| window.lo <= base.t().0) else { return trees };
@@ -62,7 +62,7 @@ impl Sources {
         trees
     }
 
-    /// Visits the rows of `range` in the trees, in no order: each row with the events it stands for.
+    /// Visits the rows of `range` in the trees, in unspecified order, each with the events that it represents.
     pub(crate) fn visit_trees(
         &self,
         window: &Window,

@@ -22,7 +22,7 @@ use crate::attribute_columns::{EndedFacts, RowOrder, RowPlace, Window};
 use crate::datoms::range::{BATCH_ROWS, Columns, PackedBatch};
 use crate::datoms::value::ValueType;
 
-/// What is woven.
+/// Interleaves the sources of one attribute.
 pub(crate) struct Weave {
     order: RowOrder,
     window: Window,
@@ -31,11 +31,11 @@ pub(crate) struct Weave {
     ended: Ended,
 }
 
-/// The facts of older sources that younger ones ended.
+/// The facts of older sources that newer sources have retracted.
 pub(crate) struct Ended {
     /// by runs of novelty
     pub(crate) facts: EndedFacts,
-    /// by younger levels
+    /// by newer levels
     pub(crate) level_endings: Vec<LevelEndings>,
 }
 
@@ -45,20 +45,20 @@ impl Ended {
     }
 }
 
-/// Neighbouring rows of one source.
+/// Consecutive rows of one source.
 struct RowRange {
     source: usize,
     rows: Range<usize>,
 }
 
-/// One source and its rows that are not given out yet.
+/// One source and its buffered rows.
 struct SourceRows {
-    /// as [`LevelEndings`] count the sources
+    /// the source's index in [`LevelEndings`]
     number: usize,
     cursor: Cursor,
     batch: PackedBatch,
     at: usize,
-    /// the first ended fact that may end a later row
+    /// the first ended fact that can match a remaining row
     next_ended: usize,
 }
 
@@ -85,14 +85,14 @@ impl Weave {
         Weave { order, window, columns, strands, ended }
     }
 
-    /// What has to be read of each source.
+    /// The columns to read from each source.
     fn wanted(&self) -> Columns {
         let wanted = self.columns.with(Columns::E);
         let wanted = if self.order == RowOrder::Entity { wanted } else { wanted.with(Columns::V) };
         if self.ended.is_empty() { wanted } else { wanted.with(Columns::T) }
     }
 
-    /// Emits rows until the batch is full or the sources are at their end.
+    /// Emits rows until the batch is full or the sources are exhausted.
     pub(crate) fn fill(&mut self, batch: &mut PackedBatch) -> Result<()> {
         while !fill::is_full(batch) {
             for strand in 0..self.strands.len() {
@@ -108,7 +108,7 @@ impl Weave {
         Ok(())
     }
 
-    /// Reads more rows of a source that has given out all it had; none if it is at its end.
+    /// Refills the buffer of a source that has emitted all its rows. It stays empty if the source is exhausted.
     fn refill(&mut self, strand: usize) -> Result<()> {
         let (wanted, order) = (self.wanted(), self.order);
         let SourceRows { number, cursor, batch, at, next_ended } = &mut self.strands[strand];
@@ -129,7 +129,8 @@ impl Weave {
         Ok(())
     }
 
-    /// Sources and rows of what comes next: at most `room` rows, and none after a source ran out, for it may go on.
+    /// Selects the next row ranges, at most `room` rows in total. Stops when a source's buffer runs out, because the
+    /// source may have more rows.
     fn choose(&mut self, room: usize) -> Vec<RowRange> {
         let mut chosen = Vec::new();
         if let [strand] = &mut self.strands[..] {
@@ -145,7 +146,7 @@ impl Weave {
             let (least, next) = (order[0], order[1]);
             let [strand, other] =
                 self.strands.get_disjoint_mut([least, next]).expect("two different sources");
-            // Rows of the least source up to the head of the next.
+            // Take rows from the smallest source, up to the head of the next one.
             let most = strand.batch.rows.min(strand.at + left);
             let end = self.order.before(strand.head(), most, other.head());
             if end > strand.at {
@@ -154,7 +155,7 @@ impl Weave {
                 strand.at = end;
             }
             if strand.at < most && self.order.cmp(strand.head(), other.head()).is_eq() {
-                // What both the bootstrap and a tree have.
+                // A duplicate: the row is in both the bootstrap and a tree.
                 strand.at += 1;
             }
             if strand.at == strand.batch.rows {
@@ -165,7 +166,7 @@ impl Weave {
         chosen
     }
 
-    /// Puts the first of `order` where its head belongs.
+    /// Moves the first source in `order` to its sorted position.
     fn settle(&self, order: &mut [usize]) {
         let head = self.strands[order[0]].head();
         let mut at = 0;

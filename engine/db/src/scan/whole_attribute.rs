@@ -18,18 +18,18 @@ use crate::novelty::{SeekKey, SortedRun};
 use crate::schema::bootstrap::FIRST_COUNTER;
 use crate::sources::Sources;
 
-/// The lines of an attribute, all of which the view shows.
+/// The contiguous lines of an attribute, all of which are visible.
 pub(crate) enum WholeAttribute {
-    /// of an attribute in a run, and what its t are relative to
+    /// an attribute in a run, with the base of its t values
     SortedRun(Arc<SortedRun>, u32, LayerWindow, u64),
     Fold(Arc<Fold>),
 }
 
-/// Where a view reads an attribute.
+/// The source from which a view reads an attribute.
 pub(crate) enum BestSource {
-    /// in one piece
+    /// one contiguous source
     Whole(WholeAttribute),
-    /// in all its sources, and what they could be folded into
+    /// all its sources, with the fold entry that could replace them
     Several(Option<Arc<FoldEntry>>),
 }
 
@@ -46,7 +46,7 @@ impl Sources {
         }
     }
 
-    /// The lines of the only source that knows `a`, where it is a run that was read often and is seen whole.
+    /// The lines of `a`, if its only source is a frequently read run that is fully visible.
     pub(crate) fn sole_run(&self, index: Index, a: AttrId, window: &Window) -> Option<WholeAttribute> {
         let base = || self.committed().layer.t_offset;
         self.in_sole_run(index, a, window, |run, span, _| {
@@ -54,7 +54,7 @@ impl Sources {
         })
     }
 
-    /// The same, where they are looked at on the spot.
+    /// Like `sole_run`, but passes the borrowed lines to `read`.
     fn in_sole_run<R>(
         &self,
         index: Index,
@@ -75,7 +75,7 @@ impl Sources {
         Some(read(run, span, seen))
     }
 
-    /// Lets `read` at what is shown of `a`, see [`crate::Db::dense`].
+    /// Calls `read` with the visible facts of `a`; see [`crate::Db::dense`].
     pub(crate) fn dense<R>(
         &self,
         index: Index,
@@ -97,10 +97,10 @@ impl Sources {
         }
     }
 
-    /// Notes that one key of `a` was sought, see [`crate::Db::warm`].
+    /// Records a lookup of one key of `a`; see [`crate::Db::warm`].
     pub(crate) fn warm(&self, index: Index, a: AttrId) {
         let window = self.netting_window();
-        // Where AVET does not hold all of it, nobody reads it in one piece.
+        // An attribute that is incomplete in AVET is never read as contiguous lines.
         if window.hi < self.basis.0 || (index == Index::Avet && !self.avet_is_whole(a)) {
             return;
         }
@@ -115,7 +115,8 @@ impl Sources {
             }
         }
         if self.gains_by_fold(sources, &window) {
-            // One key is found fast enough without a fold, which lasts until the next event: it must be read a lot.
+            // Single-key lookups are fast without a fold, and the next event invalidates it, so it takes many reads to
+            // pay off.
             fold.warm(sources);
             self.folded(&fold, index, a, &window);
         }
@@ -160,7 +161,7 @@ impl<'p> VisibleAttribute<'p> {
 }
 
 impl WholeAttribute {
-    /// All lines, as whoever may read the piece sees them.
+    /// All lines, as visible to any view that may use this source.
     pub(crate) fn seen(&self) -> VisibleRows<'_> {
         match self {
             WholeAttribute::SortedRun(run, a, span, _) => {
@@ -170,7 +171,7 @@ impl WholeAttribute {
         }
     }
 
-    /// What the t of the lines are relative to.
+    /// The base that the lines' t values are relative to.
     pub(crate) fn base(&self) -> u64 {
         match self {
             WholeAttribute::SortedRun(.., base) => *base,
@@ -197,7 +198,7 @@ impl WholeAttribute {
     }
 }
 
-/// The first line of an attribute, from `from` on, that does not lie before `key`; with `past`, that lies after it.
+/// The attribute's first line at or after `from` that is `>= key` (`> key` with `past`).
 fn border(
     lines: &AttributeColumns,
     of: &AttributeValues,
@@ -230,20 +231,20 @@ fn border(
     }
 }
 
-/// Lines of a piece that are still to be given out.
+/// The remaining lines of a contiguous attribute.
 pub(crate) struct WholeAttributeScan {
     pub(crate) whole: WholeAttribute,
     pub(crate) left: Rows<usize>,
 }
 
 impl WholeAttributeScan {
-    /// The lines of `range`, which is one of the attribute.
+    /// The lines of `range`, which must be within the attribute.
     pub(crate) fn new(whole: WholeAttribute, a: AttrId, range: &Range) -> WholeAttributeScan {
         let left = whole.find(a, range);
         WholeAttributeScan { whole, left }
     }
 
-    /// Gives out lines until the batch is full.
+    /// Emits lines until the batch is full.
     pub(crate) fn fill(&mut self, columns: Columns, batch: &mut PackedBatch) {
         while !self.left.is_empty() && !fill::is_full(batch) {
             let (seen, base) = (self.whole.seen(), self.whole.base());

@@ -69,7 +69,7 @@ impl Attribute {
         Attribute::free(AttrId(MAX_ELEMENTS), ident)
     }
 
-    /// An attribute of cardinality one whose values each have their own type.
+    /// An untyped attribute of cardinality one: each value has its own type.
     pub(crate) fn free(id: AttrId, ident: Keyword) -> Attribute {
         Attribute {
             id,

@@ -132,7 +132,7 @@ pub fn type_of_entity(e: EntityId) -> Option<ValueType> {
     ValueType::from_tag(u8::try_from(counter).ok()?)
 }
 
-/// What there is in place of an element that there is not, for whoever wrote `:db.type/int`, or `:long` as the value of
+/// A hint that lists the valid elements for an unknown ident, such as `:db.type/int`, or `:long` as the value of
 /// `attribute`.
 #[must_use]
 pub(crate) fn elements_beside(ident: &Keyword, attribute: Option<AttrId>) -> Option<String> {
@@ -180,7 +180,7 @@ pub fn is_reserved(ident: &Keyword) -> bool {
     own("db") || own("annals")
 }
 
-/// What a transaction is told that would install more than [`MAX_ELEMENTS`].
+/// The error for a transaction that would install more than [`MAX_ELEMENTS`].
 pub(crate) fn no_more_elements() -> annals_edn::Error {
     let message = format!("the database has reached the maximum of {MAX_ELEMENTS} schema elements");
     annals_edn::Error::new(annals_edn::Code::InvalidInstallAttribute, message)

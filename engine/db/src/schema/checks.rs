@@ -16,7 +16,7 @@ pub(crate) struct Checks {
 }
 
 impl Checks {
-    /// Takes one fact; nothing happens unless it is about a check. False when its value makes no sense.
+    /// Applies one fact, ignoring it unless it defines a check. False if its value is invalid.
     pub(super) fn note(&mut self, e: EntityId, a: AttrId, v: &Value, added: bool) -> bool {
         match (a, v, e.as_attr()) {
             (attr::ATTR_PREDS, Value::Symbol(name), Some(of)) => {
@@ -37,17 +37,17 @@ impl Checks {
         self.predicates[start..].iter().take_while(move |(of, _)| *of == a).map(|(_, name)| name)
     }
 
-    /// Every attribute with a predicate of it.
+    /// All pairs of attribute and predicate.
     pub(crate) fn predicates(&self) -> &[(AttrId, Symbol)] {
         &self.predicates
     }
 
-    /// Specs that are on of every entity which has that attribute.
+    /// The specs that are enforced on every entity that has the paired attribute.
     pub(crate) fn always(&self) -> &[(Keyword, EntityId)] {
         &self.always
     }
 
-    /// As they were written.
+    /// Builds the checks from their stored lists.
     pub(crate) fn of(mut predicates: Vec<(AttrId, Symbol)>, mut always: Vec<(Keyword, EntityId)>) -> Checks {
         predicates.sort_unstable();
         always.sort_unstable();

@@ -11,10 +11,10 @@ use crate::datoms::id::EntityId;
 
 type Shared<K, V> = HashTrieMap<K, V, archery::ArcTK, FxBuildHasher>;
 
-/// What is named what.
+/// The mapping between idents and entities.
 #[derive(Clone, PartialEq)]
 pub(crate) struct IdentNames {
-    /// former idents included, until they are given away
+    /// includes former idents, until they are reassigned
     by_ident: Shared<Keyword, EntityId>,
     /// the newest ident of each entity
     idents: Shared<EntityId, Keyword>,
@@ -46,7 +46,7 @@ impl IdentNames {
         self.idents.get(&e)
     }
 
-    /// Gives `e` its newest ident; another entity that had it as its newest has none from now on.
+    /// Sets the newest ident of `e`. Another entity whose newest ident this was is left without one.
     pub(crate) fn name(&mut self, e: EntityId, ident: &Keyword) {
         if let Some(former) = self.entid(ident).filter(|former| *former != e)
             && self.idents.get(&former) == Some(ident)
@@ -62,12 +62,12 @@ impl IdentNames {
         self.by_ident.insert_mut(former, e);
     }
 
-    /// The newest ident of every entity that has one, in no order.
+    /// The newest ident of every entity that has one, in unspecified order.
     pub(crate) fn newest(&self) -> impl Iterator<Item = (EntityId, &Keyword)> {
         self.idents.iter().map(|(e, ident)| (*e, ident))
     }
 
-    /// Idents that resolve but are not the newest of their entity, in no order.
+    /// Idents that resolve but are not the newest of their entity, in unspecified order.
     pub(crate) fn former(&self) -> impl Iterator<Item = (&Keyword, EntityId)> {
         let former = |(ident, e): &(&Keyword, &EntityId)| self.idents.get(*e) != Some(*ident);
         self.by_ident.iter().filter(former).map(|(ident, e)| (ident, *e))

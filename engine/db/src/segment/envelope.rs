@@ -38,10 +38,10 @@ const MAGIC: [u8; 4] = *b"ANSG";
 const HEADER_BYTES: usize = 40;
 const CODEC_NONE: u8 = 0;
 const CODEC_LZ4: u8 = 1;
-/// Saves a fourteenth over the fastest, for 0.1 us a datom. Only the reference encoder has it; decoding, which meets bytes
-/// of strangers, is left to one in safe Rust.
+/// About 7% smaller than the fastest level, at 0.1 us per datom. Only the reference encoder supports it; decoding
+/// handles untrusted input, so it uses a safe Rust implementation.
 const LZ4_LEVEL: CompressionMode = CompressionMode::HIGHCOMPRESSION(2);
-/// LZ4 cannot shrink further than this, so a greater promise is a lie.
+/// The maximum compression ratio of LZ4. A header that claims more is corrupt.
 const LZ4_MAX_RATIO: usize = 256;
 
 /// The kind of a segment.
@@ -71,7 +71,7 @@ pub struct Build {
     pub raft_index: u64,
 }
 
-/// A segment out of its envelope.
+/// A segment with its envelope removed.
 pub(crate) struct Opened {
     pub(crate) version: u8,
     pub(crate) kind: Kind,
@@ -79,12 +79,12 @@ pub(crate) struct Opened {
     pub(crate) payload: Arc<[u8]>,
 }
 
-/// Puts a payload into its envelope, compressed where that saves an eighth. Deterministic.
+/// Wraps a payload in its envelope, compressed if that saves at least an eighth. Deterministic.
 pub(crate) fn seal(kind: Kind, build: Build, payload: &[u8]) -> (Hash, Vec<u8>) {
     seal_as(FORMAT_VERSION, kind, build, payload)
 }
 
-/// The same under a format version.
+/// Like `seal`, with an explicit format version.
 pub(crate) fn seal_as(version: u8, kind: Kind, build: Build, payload: &[u8]) -> (Hash, Vec<u8>) {
     let packed = lz4::block::compress(payload, Some(LZ4_LEVEL), false).ok();
     let packed = packed.filter(|packed| packed.len() < payload.len() - payload.len() / 8);
@@ -100,7 +100,7 @@ pub(crate) fn seal_as(version: u8, kind: Kind, build: Build, payload: &[u8]) -> 
     (Hash::of(&stored), stored)
 }
 
-/// Takes a segment out of its envelope after checking that it is the one called `name`.
+/// Unwraps a segment after verifying that its hash is `name`.
 pub(crate) fn open(name: &Hash, stored: &[u8]) -> Result<Opened> {
     if Hash::of(stored) != *name {
         return Err(damaged("hash mismatch").with("segment", name));
@@ -108,7 +108,7 @@ pub(crate) fn open(name: &Hash, stored: &[u8]) -> Result<Opened> {
     open_unchecked(stored)
 }
 
-/// The same without the hash, for bytes whose name is not known yet.
+/// Like `open`, without the hash check, for bytes whose hash is not known yet.
 pub(crate) fn open_unchecked(stored: &[u8]) -> Result<Opened> {
     let mut reader = Reader::new(stored);
     if reader.array::<4>()? != MAGIC {

@@ -65,12 +65,12 @@ struct AttrStream {
     values: ValueStream,
 }
 
-/// How a row finds its attribute and its place in the attribute's stream.
+/// Maps a row to its attribute and its position in the attribute's stream.
 #[derive(Debug)]
 enum RowPlaces {
-    /// contiguous runs: by the directory
+    /// each attribute's rows are contiguous, and are found through the directory
     Runs,
-    /// by row: code of the attribute and position in its stream, counted once at load
+    /// per row: the attribute code and the position in its stream, computed once at load
     Scattered { codes: PackedIntegers, positions: Box<[u16]> },
 }
 
@@ -226,7 +226,7 @@ impl Leaf {
         })
     }
 
-    /// Where row `i` stands to the rows with a prefix. Reads no more of the row than it takes.
+    /// Compares row `i` with a key prefix, decoding only the components needed.
     fn cmp_prefix(&self, i: usize, key: &Key) -> Ordering {
         let e = || key.e.map(|e| self.e(i).cmp(&e));
         let a = || key.a.map(|a| self.a(i).cmp(&a));
@@ -400,7 +400,7 @@ fn read_places(
     }
 }
 
-/// The order by one component of a prefix, and where that is equal by the next; what follows a missing one is ignored.
+/// Compares by one component of a prefix, then by the next on a tie. Components after a missing one are ignored.
 fn by(order: Option<Ordering>, next: impl FnOnce() -> Ordering) -> Ordering {
     match order {
         Some(Ordering::Equal) => next(),

@@ -9,7 +9,7 @@ use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::order::Index;
 use crate::datoms::value::{Value, ValueRef};
 
-/// One row on its way into a leaf. `ended` counts only in history leaves.
+/// A row to be written to a leaf. `ended` is used only in history leaves.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LeafRow<'a> {
     /// entity
@@ -107,7 +107,7 @@ pub(crate) fn span(rows: &[LeafRow<'_>], history: bool) -> Span {
     span
 }
 
-/// What a row weighs towards the limit of a leaf, in bytes: 32, or 16 and its text.
+/// A row's weight toward the size limit of a leaf, in bytes: 16 plus the length of its value, and at least 32.
 pub(crate) fn weight(v: &ValueRef<'_>) -> usize {
     let len = match v {
         ValueRef::Keyword(x) | ValueRef::Symbol(x) | ValueRef::String(x) | ValueRef::Uri(x) => x.len(),

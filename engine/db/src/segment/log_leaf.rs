@@ -38,7 +38,7 @@ pub struct LogLeaf {
     bodies: usize,
 }
 
-/// One transaction on its way into a log leaf.
+/// A transaction to be written to a log leaf.
 #[derive(Clone, Debug)]
 pub(crate) struct LogRow<'a> {
     pub(crate) instant: i64,
@@ -50,7 +50,7 @@ pub(crate) struct LogRow<'a> {
 }
 
 impl LogRow<'_> {
-    /// What it adds to a leaf's weight.
+    /// Its contribution to a leaf's weight.
     pub(crate) fn weight(&self) -> usize {
         72 + self.body.len()
     }

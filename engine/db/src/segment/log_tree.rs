@@ -52,7 +52,7 @@ impl LogTree {
         Ok(LogTree { port: port.clone(), entries: entries.into(), end: T(end) })
     }
 
-    /// Where its segments come from.
+    /// The port that provides its segments.
     pub(crate) fn port(&self) -> &Arc<dyn SegmentPort> {
         &self.port
     }

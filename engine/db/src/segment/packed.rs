@@ -14,7 +14,7 @@
 use crate::Result;
 use crate::datoms::codec::{Reader, damaged};
 
-/// Numbers a mini-block holds.
+/// Numbers per mini-block.
 pub(crate) const BLOCK: usize = 128;
 /// Zero bytes at the end of every payload that holds packed numbers.
 pub(crate) const PADDING: usize = 8;

@@ -81,7 +81,7 @@ impl Reads {
     }
 }
 
-/// A port that counts what goes through another one, whether that has it at hand or fetches it.
+/// A port that counts the reads through another port, both cache hits and fetches.
 pub(crate) struct CountingPort {
     pub(crate) port: Arc<dyn SegmentPort>,
     pub(crate) reads: Arc<Reads>,

@@ -70,13 +70,13 @@ pub struct LevelRef {
 }
 
 impl Root {
-    /// Its segment, of the version that its trees need.
+    /// Seals the root, with the format version that its trees require.
     pub(crate) fn seal(&self, build: Build) -> (Hash, Vec<u8>) {
         let version = if self.symbols_as_keywords { SYMBOLS_VERSION } else { FORMAT_VERSION };
         envelope::seal_as(version, Kind::Root, build, &self.encode())
     }
 
-    /// Every segment that it names but the previous root, with the height of the tree below.
+    /// Every segment that it references except the previous root, each with the height of its tree.
     pub(crate) fn names(&self) -> Vec<(Hash, u8)> {
         let levels = self.levels.iter();
         let trees = levels.flat_map(|level| level.current.iter().chain(&level.history).flatten());

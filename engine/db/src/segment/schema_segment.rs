@@ -110,7 +110,7 @@ impl SchemaSegment {
     }
 }
 
-/// Adds what this version has built in and the one that wrote the segment had not. There are no facts of it yet.
+/// Adds the built-in attributes that the version that wrote the segment did not have. They have no facts yet.
 fn add_built_in(schema: &mut Schema, avet: &mut FxHashSet<AttrId>) {
     let built_in = Schema::bootstrap();
     let is_new = |attribute: &&Arc<Attribute>| schema.attribute(attribute.id).is_none();

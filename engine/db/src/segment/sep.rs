@@ -14,7 +14,7 @@ use crate::datoms::value::{Value, ValueRef};
 /// The components of an index, in its order, up to the first that is missing.
 pub(crate) type SeparatorParts<'a> = [Option<SeparatorPart<'a>>; 3];
 
-/// One component. Components of the same place in an index compare; others never meet.
+/// One component. Only components at the same position of an index are compared.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum SeparatorPart<'a> {
     E(u64),
@@ -104,9 +104,9 @@ pub struct Sep {
     pub(crate) e: Option<EntityId>,
     /// attribute
     pub(crate) a: Option<AttrId>,
-    /// value, possibly cut short
+    /// value, possibly truncated
     pub(crate) v: Option<Value>,
-    /// the leaf before ends with rows of this very `[e a v]` (history trees only)
+    /// the previous leaf ends with rows of the same `[e a v]` (history trees only)
     pub(crate) shared: bool,
 }
 
@@ -120,7 +120,7 @@ impl Sep {
         self.e.is_none() && self.a.is_none() && self.v.is_none()
     }
 
-    /// True when every row of the leaves before this border lies before the edge.
+    /// True if every row of the leaves before this separator sorts before the edge.
     pub(crate) fn at_or_before(
         &self,
         index: Index,
@@ -135,7 +135,7 @@ impl Sep {
         }
     }
 
-    /// True when rows after this border can lie before the edge.
+    /// True if rows after this separator can sort before the edge.
     pub(crate) fn before(&self, index: Index, edge: &Edge<'_>, edge_parts: &SeparatorParts<'_>) -> bool {
         let own = self.parts(index);
         match cmp_common(&own, edge_parts) {
@@ -144,7 +144,7 @@ impl Sep {
         }
     }
 
-    /// True when the row belongs behind this border.
+    /// True if the row belongs after this separator.
     pub(crate) fn admits(&self, index: Index, row: &DatomRef<'_>) -> bool {
         let own = self.parts(index);
         let row = parts(index, Some(row.e.0), Some(row.a.0), Some(row.v));
@@ -154,7 +154,7 @@ impl Sep {
         }
     }
 
-    /// True when its value may have been cut from that of `row`.
+    /// True if its value may have been derived from the value of `row`.
     pub(crate) fn may_be_of(&self, row: &DatomRef<'_>) -> bool {
         self.v.as_ref().is_some_and(|v| match (v.as_ref(), &row.v) {
             (ValueRef::String(cut), ValueRef::String(whole)) => whole.starts_with(cut),
@@ -162,7 +162,7 @@ impl Sep {
         })
     }
 
-    /// The shortest border between two neighbouring rows.
+    /// The shortest separator between two adjacent rows.
     pub(crate) fn between(index: Index, left: &DatomRef<'_>, right: &DatomRef<'_>) -> Sep {
         let shared = index.cmp_eav(left, right) == Ordering::Equal;
         let mut sep = Sep { e: Some(right.e), a: Some(right.a), v: None, shared };
@@ -220,7 +220,7 @@ impl Sep {
     }
 }
 
-/// The shortest value greater than `left` and not greater than `right`; texts are cut, the rest is kept whole.
+/// The shortest value greater than `left` and not greater than `right`. Only strings are truncated.
 fn cut(left: &ValueRef<'_>, right: &ValueRef<'_>) -> Value {
     let (ValueRef::String(left), ValueRef::String(whole)) = (left, right) else { return right.to_value() };
     let common = left.bytes().zip(whole.bytes()).take_while(|(x, y)| x == y).count();

@@ -10,7 +10,7 @@ const REGISTERS: usize = 256;
 /// Bias correction for 256 registers.
 const ALPHA: f64 = 0.7183;
 
-/// Registers: for each place the greatest rank seen. Empty without any.
+/// The registers: the maximum rank seen in each bucket. Empty until a value is added.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct DistinctSketch {
     ranks: Vec<u8>,

@@ -21,7 +21,7 @@ use crate::datoms::id::{AttrId, EntityId};
 use crate::datoms::split_mix::split_mix;
 use crate::datoms::value::{Value, ValueRef};
 
-/// Longer texts and bytes are no bounds: they would make the segment grow.
+/// Longer strings and byte arrays are not stored as bounds, to keep the segment small.
 const MAX_BOUND_BYTES: usize = 64;
 
 /// The statistics of one attribute in the current trees.
@@ -35,7 +35,7 @@ pub struct AttrStats {
     pub max: Option<Value>,
     entities: DistinctSketch,
     values: DistinctSketch,
-    /// what the sketches say, entities and values, once somebody asked
+    /// the sketches' estimates of distinct entities and values, computed on demand
     told: OnceLock<(u64, u64)>,
 }
 
@@ -70,7 +70,7 @@ impl AttrStats {
     }
 }
 
-/// A value short enough to keep; a bound that is not kept stays unknown for good.
+/// The value, if it is short enough to store. A bound that is not stored remains unknown permanently.
 fn bound(v: &ValueRef<'_>) -> Option<Value> {
     let short = match v {
         ValueRef::String(x) | ValueRef::Uri(x) | ValueRef::Keyword(x) | ValueRef::Symbol(x) => {
@@ -129,13 +129,13 @@ impl Stats {
         self.attribute(a).is_some_and(|of| is_it(&of.min) || is_it(&of.max))
     }
 
-    /// Makes ready to find the bounds of `a` anew.
+    /// Clears the bounds and the value sketch of `a`, so that they can be recomputed.
     pub(crate) fn forget_bounds(&mut self, a: AttrId) {
         let stats = self.attributes.entry(a).or_default();
         (stats.min, stats.max, stats.values) = (None, None, DistinctSketch::default());
     }
 
-    /// Takes a value of `a` that is counted already into its bounds.
+    /// Adds an already counted value of `a` to its bounds and its value sketch.
     pub(crate) fn widen(&mut self, a: AttrId, v: &ValueRef<'_>) {
         let stats = self.attributes.entry(a).or_default();
         stats.widen(v);

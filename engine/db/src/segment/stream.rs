@@ -106,7 +106,7 @@ impl ValueStream {
         }
     }
 
-    /// All its values as a column; its texts lie in a buffer of their own, known to be text.
+    /// All its values as a column. Strings are copied to a separate buffer that is known to be valid UTF-8.
     pub(crate) fn dense(&self, payload: &Arc<[u8]>, rows: usize) -> PackedColumn {
         let texts = |texts: &TextPlaces| {
             let (text, start) = texts.text(payload);
@@ -151,9 +151,9 @@ impl ValueStream {
             | ValueStream::Instant(x) => x.heap_bytes(),
             ValueStream::Float(_) | ValueStream::Double(_) | ValueStream::Uuid(_) => 0,
             ValueStream::Text(_, texts) => texts.heap_bytes(),
-            // Big numbers and tuples own some more; an estimate serves the cache.
+            // Big numbers and tuples own additional heap memory; an estimate is enough for the cache.
             ValueStream::Values(values) => values.len() * 64,
-            // Any reader may box them, without the cache hearing of it.
+            // Any reader may box them without notifying the cache.
             ValueStream::Decimals(decimals) => decimals.rows().len() * 64,
         }
     }

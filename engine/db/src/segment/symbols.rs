@@ -20,7 +20,7 @@ use crate::datoms::range::{Key, Range};
 use crate::datoms::value::ValueType;
 use crate::schema::{Attribute, Schema, TupleKind, bootstrap};
 
-/// The attributes that may hold symbols, be it in tuples.
+/// The attributes that may hold symbols, including within tuples.
 pub(crate) fn holders(schema: &Schema, stats: &Stats) -> Vec<AttrId> {
     let holds = |attribute: &&Arc<Attribute>| {
         let is_own = attribute.id.0 >= bootstrap::FIRST_ELEMENT;
@@ -41,7 +41,7 @@ fn may_hold(schema: &Schema, stats: &Stats, attribute: &Attribute) -> bool {
             types.into_iter().any(|ty| is_symbol(&ty))
         }
         (Some(ty), None) => is_symbol(&ty),
-        // Any type: the least and the greatest value tell which there can be.
+        // Untyped: the minimum and maximum value bound the types that can occur.
         (None, None) => stats.attribute(attribute.id).is_some_and(|known| {
             let rank = |value: &Option<crate::Value>| value.as_ref().map(|value| value.value_type().rank());
             let (least, greatest) = (rank(&known.min).unwrap_or(0), rank(&known.max).unwrap_or(u8::MAX));
@@ -51,7 +51,7 @@ fn may_hold(schema: &Schema, stats: &Stats, attribute: &Attribute) -> bool {
     }
 }
 
-/// Puts what the trees of one level have of `holders` in order: EAVT, AEVT and AVET.
+/// Re-sorts the rows of `holders` in the EAVT, AEVT and AVET trees of one level.
 pub(crate) fn put_in_order(trees: &mut [Tree; 3], holders: &[AttrId]) -> Result<()> {
     let mut wrong: [Vec<Rows<usize>>; 3] = Default::default();
     let [eavt, aevt, avet] = &*trees;
@@ -69,7 +69,7 @@ pub(crate) fn put_in_order(trees: &mut [Tree; 3], holders: &[AttrId]) -> Result<
     trees.iter_mut().zip(wrong).try_for_each(|(tree, leaves)| sort(tree, leaves))
 }
 
-/// The entities of rows in `range` that lie before a row that they should follow.
+/// The entities of the rows in `range` that are out of order.
 fn misplaced(tree: &Tree, range: &Range) -> Result<Vec<EntityId>> {
     let (mut found, mut last): (Vec<EntityId>, Option<OwnedRow>) = (Vec::new(), None);
     for part in tree.leaves(range) {
@@ -87,8 +87,8 @@ fn misplaced(tree: &Tree, range: &Range) -> Result<Vec<EntityId>> {
     Ok(found)
 }
 
-/// Sorts the rows of some stretches of leaves. Each begins and ends with whole facts of an attribute, so that the
-/// borders around it hold.
+/// Sorts the rows of some ranges of leaves. Each range begins and ends with complete facts of an attribute, so the
+/// separators around it remain valid.
 fn sort(tree: &mut Tree, mut stretches: Vec<Rows<usize>>) -> Result<()> {
     if stretches.is_empty() {
         return Ok(());

@@ -13,13 +13,13 @@ use super::packed::{PackedIntegers, put_packed};
 use crate::Result;
 use crate::datoms::codec::{Reader, damaged};
 
-/// Where the texts of a column lie in the payload.
+/// The locations of a column's strings in the payload.
 #[derive(Debug)]
 pub(crate) struct TextPlaces {
     offsets: PackedIntegers,
     /// offset of the first byte in the payload
     start: u32,
-    /// bytes of all of them
+    /// total length, in bytes
     len: u32,
     codes: Option<PackedIntegers>,
 }
@@ -34,7 +34,7 @@ impl TextPlaces {
             ..start + self.offsets.get(payload, entry + 1) as usize
     }
 
-    /// All texts one after the other, and where they start in the payload.
+    /// All strings concatenated, and their offset in the payload.
     pub(crate) fn text<'a>(&self, payload: &'a [u8]) -> (&'a str, usize) {
         let bytes = &payload[self.start as usize..][..self.len as usize];
         (std::str::from_utf8(bytes).expect("checked when the segment was read"), self.start as usize)
@@ -44,7 +44,7 @@ impl TextPlaces {
         self.offsets.heap_bytes() + self.codes.as_ref().map_or(0, PackedIntegers::heap_bytes)
     }
 
-    /// Reads the texts of `rows` rows; `utf8` says that each must be text.
+    /// Reads the strings of `rows` rows; with `utf8`, each must be valid UTF-8.
     pub(crate) fn read(
         reader: &mut Reader<'_>,
         payload: &[u8],
@@ -107,7 +107,7 @@ fn check_offsets(
     if ordered { Ok(()) } else { Err(damaged("string offset is outside its column")) }
 }
 
-/// Writes what [`TextPlaces::read`] reads. A dictionary, in order of first use, where at least half the rows repeat.
+/// Writes what [`TextPlaces::read`] reads. Uses a dictionary, in order of first use, if at least half the rows repeat.
 pub(crate) fn put_texts(out: &mut Vec<u8>, texts: &[&[u8]]) {
     let mut seen = rustc_hash::FxHashMap::default();
     let mut entries: Vec<&[u8]> = Vec::new();

@@ -20,21 +20,21 @@ use crate::datoms::codec::{Reader, damaged, put_varint};
 use crate::datoms::order::Index;
 use crate::datoms::range::{Key, Range};
 
-/// The deepest a tree may be; 512 children a node reach any size with fewer.
+/// Maximum tree height. With 512 children per node, no tree reaches it.
 const MAX_HEIGHT: u8 = 8;
 
-/// Where a tree remembers a leaf that it was given, for as long as others hold it: a cache answers by hash in a quarter
-/// of a microsecond, this in a twentieth of that.
+/// A weak reference to a leaf, valid while others hold the leaf. A cache lookup by hash takes 250 ns; this takes a
+/// twentieth of that.
 #[derive(Default)]
 struct RememberedLeaf {
-    /// what stands in place of the leaf that is stored
+    /// an in-memory replacement for the stored leaf
     remade: Option<Arc<Leaf>>,
     leaf: RwLock<Weak<Leaf>>,
     uses: AtomicU32,
     zone: OnceLock<Option<Zone>>,
 }
 
-/// Of so many uses of a leaf the port hears of one, so that a cache knows what is wanted.
+/// One in this many uses of a leaf goes through the port, so that the cache knows that the leaf is in use.
 const USES_PER_ASKING: u32 = 64;
 
 impl RememberedLeaf {
@@ -99,11 +99,11 @@ impl TreeRef {
 /// The nodes of one height, in order: their entries in their parents, and where each parent's children start.
 pub(crate) struct NodeLevel {
     pub(crate) entries: Vec<Entry>,
-    /// for each parent the position of its first child, then the number of children in all
+    /// the position of each parent's first child, then the total number of children
     pub(crate) starts: Vec<usize>,
 }
 
-/// A whole tree but for its leaves, the leaf entries first, the topmost node last. One batched fetch a level.
+/// Reads a tree except for its leaves: leaf entries first, the top node last. One batched fetch per level.
 pub(crate) fn read_levels(port: &dyn SegmentPort, top: &TreeRef) -> Result<Vec<NodeLevel>> {
     if top.height > MAX_HEIGHT {
         return Err(damaged("tree exceeds the maximum height"));
@@ -129,7 +129,7 @@ pub struct Tree {
     port: Arc<dyn SegmentPort>,
     entries: Arc<[Entry]>,
     leaves: Arc<[RememberedLeaf]>,
-    /// rows before each leaf, and in all at the end
+    /// the number of rows before each leaf, then the total
     before: Arc<[u64]>,
     span: Span,
 }
@@ -161,7 +161,7 @@ impl Tree {
         })
     }
 
-    /// Puts other leaves in place of those that are stored: of each its position, its entry and itself.
+    /// Replaces stored leaves with in-memory ones, each given as position, entry and leaf.
     pub(crate) fn remake(&mut self, remade: Vec<(usize, Entry, Arc<Leaf>)>) {
         let (mut entries, mut leaves) = (self.entries.to_vec(), Vec::new());
         leaves.resize_with(entries.len(), RememberedLeaf::default);
@@ -188,7 +188,7 @@ impl Tree {
         self.span
     }
 
-    /// Where its segments come from.
+    /// The port that provides its segments.
     pub(crate) fn port(&self) -> &Arc<dyn SegmentPort> {
         &self.port
     }
@@ -251,7 +251,7 @@ impl Tree {
         Ok(leaf)
     }
 
-    /// The leaf as columns, if it was read often enough to be worth them (see [`Leaf::dense`]).
+    /// The leaf as columns, if it has been read often enough to justify building them (see [`Leaf::dense`]).
     pub(crate) fn dense<'l>(&self, at: usize, leaf: &'l Leaf, reading: usize) -> Option<&'l LeafColumns> {
         let (dense, grown) = leaf.dense(reading);
         if grown {
@@ -260,17 +260,17 @@ impl Tree {
         dense
     }
 
-    /// True when leaf `at` is known to have nothing that is `wanted`.
+    /// True if leaf `at` is known to have no value in `wanted`.
     pub(crate) fn misses(&self, at: usize, wanted: &Zone) -> bool {
         matches!(self.leaves[at].zone.get(), Some(Some(zone)) if zone.misses(wanted))
     }
 
-    /// Learns that of `leaf`, which is number `at`.
+    /// Records the zone of `leaf`, whose index is `at`.
     pub(crate) fn note_zone(&self, at: usize, leaf: &Leaf) {
         self.leaves[at].zone.get_or_init(|| Zone::of(leaf));
     }
 
-    /// True when `window` shows every row of leaf `at` of a tree of the present.
+    /// True if every row of leaf `at` of a current tree is visible in `window`.
     pub(crate) fn covers(&self, at: usize, window: &Window) -> bool {
         let span = self.entries[at].span;
         window.lo <= span.added_min.0 && span.added_max.0 <= window.hi
@@ -310,7 +310,8 @@ impl Tree {
         match leaves.len() {
             0 => 0,
             1 if leaves.end == self.entries.len() && leaves.start == 0 && is_whole(range) => all,
-            // One leaf says little about a prefix inside it: a deeper prefix is a smaller part.
+            // A single leaf gives little information about a prefix within it; assume that longer prefixes are more
+            // selective.
             1 => (all / estimate_divisor(range)).max(1),
             _ => {
                 let (start, end) = Edge::of(range);
@@ -353,7 +354,7 @@ pub struct Leaves {
     next: Rows<usize>,
 }
 
-/// How many leaves a scan announces to the port ahead of reading them.
+/// The number of leaves that a scan prefetches.
 const PREFETCH_LEAVES: usize = 8;
 
 impl Iterator for Leaves {

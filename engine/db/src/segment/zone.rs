@@ -13,10 +13,10 @@ use crate::datoms::packed_column::PackedColumn::{Decimals, Plain};
 use crate::datoms::range::{Columns, PackedBatch};
 use crate::datoms::value::Value;
 
-/// More than the relative error of taking any number for a double.
+/// An upper bound on the relative error of converting any number to a double.
 const ROUNDING: f64 = 1e-12;
 
-/// Numbers, or instants, from one to another and a little beyond.
+/// A range of numbers or instants, widened slightly to allow for rounding.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Zone {
     instants: bool,
@@ -25,7 +25,7 @@ pub(crate) struct Zone {
 }
 
 impl Zone {
-    /// What lies between two bounds; `None` unless one is a number or an instant.
+    /// The zone between two bounds; `None` unless one is a number or an instant.
     pub(crate) fn between(start: &Bound<Value>, end: &Bound<Value>) -> Option<Zone> {
         let place = |bound: &Bound<Value>| {
             let (Bound::Included(value) | Bound::Excluded(value)) = bound else { return None };
@@ -44,7 +44,7 @@ impl Zone {
         Some(Zone { instants, least: or(start, f64::NEG_INFINITY), greatest: or(end, f64::INFINITY) })
     }
 
-    /// Of a leaf that holds one attribute, of numbers or instants. NaN lies within no bounds and is left out.
+    /// The zone of a leaf with a single numeric or instant attribute. NaN is within no bounds and is ignored.
     pub(crate) fn of(leaf: &Leaf) -> Option<Zone> {
         let mut attributes = leaf.attributes();
         let (Some(a), None) = (attributes.next(), attributes.next()) else { return None };
@@ -71,7 +71,7 @@ impl Zone {
         }
     }
 
-    /// True when no value lies in both.
+    /// True if the zones are disjoint.
     pub(crate) fn misses(&self, other: &Zone) -> bool {
         self.instants == other.instants && (self.greatest < other.least || other.greatest < self.least)
     }

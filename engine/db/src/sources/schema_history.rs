@@ -16,11 +16,11 @@ pub(crate) struct SchemaHistory {
     pub(crate) avet: Arc<FxHashSet<AttrId>>,
     /// oldest first; the last one is the present
     versions: SchemaVersions,
-    /// when an attribute that was there already last became unique, or took another cardinality; once asked for
+    /// the last t at which an existing attribute became unique or changed its cardinality; computed on demand
     pub(crate) constrained: OnceLock<T>,
 }
 
-/// Values of a line share the versions that they have in common.
+/// Values on one timeline share their common versions.
 type SchemaVersions = rpds::VectorSync<SchemaVersion>;
 
 #[derive(Clone, Debug)]
@@ -34,7 +34,7 @@ impl SchemaHistory {
     pub(crate) fn bootstrap() -> SchemaHistory {
         let schema = Schema::bootstrap();
         let kept = schema.attributes().filter(|attribute| attribute.kept_in_avet());
-        // Client ids are in the transaction table, which is not in their order.
+        // Client ids are in the transaction table, which is not sorted by them.
         let avet = kept.map(|attribute| attribute.id).filter(|&a| a != bootstrap::attr::TX_ID);
         SchemaHistory::default_at(T(0), schema.clone(), Arc::new(avet.collect()))
     }
@@ -48,8 +48,8 @@ impl SchemaHistory {
         SchemaHistory { schema, avet, versions, constrained: OnceLock::new() }
     }
 
-    /// After the schema became `schema` at `t`. An attribute enters AVET whole only if it `never_had_datoms`: without a datom,
-    /// ever. One that leaves AVET and comes back is whole no more.
+    /// The history after the schema became `schema` at `t`. An attribute that enters AVET is complete there only if it
+    /// `never_had_datoms`. One that leaves AVET and returns is no longer complete.
     pub(crate) fn changed(
         &self,
         t: T,
@@ -69,18 +69,18 @@ impl SchemaHistory {
         SchemaHistory::new(schema, avet, self.versions.push_back(version))
     }
 
-    /// The same with another schema at the basis.
+    /// This history with a different schema at the basis.
     pub(crate) fn with_schema(&self, schema: Schema) -> SchemaHistory {
         SchemaHistory { schema: Arc::new(schema), ..self.clone() }
     }
 
-    /// What a root says, at its t.
+    /// The schema of a root, at its t.
     pub(crate) fn of_base(base: &Base) -> SchemaHistory {
         SchemaHistory::default_at(base.t(), base.schema.clone(), base.avet.clone())
     }
 
-    /// The same line on another root: up to its t AVET is what the root lists, and later what entered it since, as long
-    /// as it never left.
+    /// This history on another root. Up to the root's t, the AVET attributes are those that the root lists; later
+    /// versions add those that entered since, provided that they never left.
     pub(crate) fn rebased(&self, base: &Base) -> SchemaHistory {
         let mut versions: Vec<SchemaVersion> = Vec::with_capacity(self.versions.len() + 1);
         let n = self.count_to(base.t());
@@ -105,7 +105,7 @@ impl SchemaHistory {
         SchemaHistory::new(last.schema, last.avet, versions.into_iter().collect())
     }
 
-    /// A schema that was put together anew for one old t.
+    /// A history of one schema that was rebuilt for an old t.
     pub(crate) fn rebuilt(t: T, schema: Arc<Schema>, avet: Arc<FxHashSet<AttrId>>) -> SchemaHistory {
         SchemaHistory::default_at(t, schema, avet)
     }
@@ -116,7 +116,7 @@ impl SchemaHistory {
         Some((&*version.schema, &*version.avet))
     }
 
-    /// As it stood at `t`; `None` before the oldest version kept.
+    /// The history as of `t`; `None` before the oldest version kept.
     pub(crate) fn at(&self, t: T) -> Option<SchemaHistory> {
         let n = self.count_to(t);
         let version = self.versions.get(n.checked_sub(1)?)?;

@@ -24,11 +24,11 @@ use crate::tx::places::FactPlaces;
 use crate::tx::predicates::passes;
 use crate::tx::refusal::Refusals;
 
-/// Checks that every entity is as its specs say, after `body`. Costs nothing per entity unless specs are always on.
+/// Checks that every entity satisfies its specs after `body`. There is no per-entity cost unless a spec is always
+/// enforced.
 ///
 /// # Errors
-/// `ENTITY_ATTR` and `ENTITY_PRED`, naming spec, entity and attribute or predicate; what fails in a predicate; those of
-/// the store.
+/// `ENTITY_ATTR` and `ENTITY_PRED`, with the spec, entity and attribute or predicate; predicate failures; store errors.
 pub(super) fn ensure(
     db: &Db,
     schema: &Schema,
@@ -56,20 +56,20 @@ pub(super) fn ensure(
 
 struct Ensurer<'a> {
     db: &'a Db,
-    /// with the attributes that the transaction made by using them
+    /// includes the attributes that the transaction created on first use
     schema: &'a Schema,
     body: &'a Arc<TxBody>,
     places: &'a FactPlaces,
     caller: &'a Caller<'a>,
-    /// made for the first predicate
+    /// db-after, built when the first predicate needs it
     after: Option<Db>,
     refusals: Refusals,
-    /// entities and specs that were looked at
+    /// the pairs of entity and spec already checked
     done: FxHashSet<(EntityId, EntityId)>,
 }
 
 impl Ensurer<'_> {
-    /// Every entity that the transaction changes, under every spec that is always on of it.
+    /// Checks every entity that the transaction changes against each always-enforced spec that applies to it.
     fn always(&mut self) -> Result<()> {
         let schema = self.schema;
         let mut last = None;
@@ -127,7 +127,8 @@ impl Ensurer<'_> {
         Err(Error::new(Code::EntityPred, message).with("pred-return", show(&answer)))
     }
 
-    /// A spec that is always on is at the last form about its entity, another where it was asked for.
+    /// Records an error, located at the `:db/ensure` request or, for an always-enforced spec, at the entity's last
+    /// form.
     fn note(&mut self, error: Error, e: EntityId, spec: EntityId, place: Option<Place>) -> Result<()> {
         let error = error.with("entity", e).with("spec", self.name(spec));
         self.refusals.note(match place {

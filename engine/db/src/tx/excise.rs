@@ -19,13 +19,13 @@ use crate::tx::places::FactPlaces;
 use crate::tx::refusal::Refusals;
 use crate::tx::settle;
 
-/// Excisions of one transaction: whatever is read until an index job has carried them out is held against each.
+/// Maximum excisions per transaction. Until an index job applies them, every row read is checked against each.
 const MAX_EXCISIONS: usize = 100;
 
-/// Checks the excisions among `datoms` (sorted) and adds what follows from them.
+/// Validates the excisions in `datoms` (sorted) and adds the derived facts.
 ///
 /// # Errors
-/// `INVALID_EXCISION`, `NOT_AN_ATTRIBUTE`, `TX_TOO_LARGE` for too many parts, and those of the store.
+/// `INVALID_EXCISION`, `NOT_AN_ATTRIBUTE`, `TX_TOO_LARGE` for too many parts, and store errors.
 pub(super) fn complete(db: &Db, datoms: &mut Vec<Datom>, places: &FactPlaces, limits: &Limits) -> Result<()> {
     if !datoms.iter().any(|datom| TERMS.contains(&datom.a)) {
         return Ok(());
@@ -62,7 +62,7 @@ pub(super) fn complete(db: &Db, datoms: &mut Vec<Datom>, places: &FactPlaces, li
     Ok(())
 }
 
-/// Refuses to say anew, in the same transaction, what is excised: what held already would make no datom, and be lost.
+/// Rejects a transaction that asserts data that it also excises: an existing fact would produce no datom and be lost.
 fn check_restated(db: &Db, targets: &FxHashSet<EntityId>, places: &FactPlaces) -> Result<()> {
     let is_excised = |e: EntityId, a: AttrId| {
         !excision::stays(e, a) && (targets.contains(&e) || targets.contains(&a.entity()))
@@ -75,8 +75,7 @@ fn check_restated(db: &Db, targets: &FxHashSet<EntityId>, places: &FactPlaces) -
     })
 }
 
-/// A fact that was excised, and is in the sources still, ends before it begins anew: of one fact there is one at a
-/// time.
+/// Retracts an excised fact that is still in the sources before it is reasserted, so that its intervals do not overlap.
 pub(crate) fn end_excised(db: &Db, datoms: &mut Vec<Datom>) -> Result<()> {
     if !db.has_excised() {
         return Ok(());
@@ -98,8 +97,8 @@ pub(crate) fn end_excised(db: &Db, datoms: &mut Vec<Datom>) -> Result<()> {
     Ok(())
 }
 
-/// The value of a fact as the sources have it; `None` where it does not hold. The newest value of an attribute says
-/// nothing here: one that was excised may hold beside it.
+/// The value of a fact as stored in the sources; `None` if the fact is not current. The attribute's newest value is not
+/// conclusive, because an excised value may be current alongside it.
 fn as_written(whole: &Db, datom: &Datom) -> Result<Option<Value>> {
     if whole.holds(datom.e, datom.a, &datom.v.as_ref())?.is_none() {
         return Ok(None);
@@ -118,7 +117,7 @@ fn as_written(whole: &Db, datom: &Datom) -> Result<Option<Value>> {
     Ok(None)
 }
 
-/// What a transaction says of one excision.
+/// The facts of a transaction that describe one excision.
 struct ExcisionRequest<'a> {
     db: &'a Db,
     facts: Vec<&'a Datom>,
@@ -129,7 +128,7 @@ impl ExcisionRequest<'_> {
         self.facts.iter().filter(move |datom| datom.a == a).map(|datom| &datom.v)
     }
 
-    /// Checks one of the facts; for the one that asks, adds what follows.
+    /// Validates one of the facts; for `:db/excise` itself, adds the derived facts.
     fn complete(&self, datom: &Datom, facts: &mut Vec<Datom>) -> Result<()> {
         match (datom.a, &datom.v) {
             (attr::EXCISE, Value::Ref(target)) => self.ask(datom, *target, facts),
@@ -185,7 +184,7 @@ impl ExcisionRequest<'_> {
         Ok(())
     }
 
-    /// A composite that began later may hold a value that is older than the limit.
+    /// A composite asserted after the cutoff may contain a value that is older than the cutoff.
     fn check_composites(&self, target: EntityId, parts: &[EntityId]) -> Result<()> {
         let mut attributes: FxHashSet<EntityId> =
             self.all(attr::EXCISE_ATTRS).filter_map(reference).collect();
@@ -237,8 +236,8 @@ impl ExcisionRequest<'_> {
         }
     }
 
-    /// The entities that are or were components of `target`, through the attributes that go, and theirs; without those
-    /// that belong to somebody else now.
+    /// The current and former components of `target`, recursively, reached through the excised attributes. Excludes
+    /// those that now belong to another entity.
     fn parts(&self, target: EntityId, before: T) -> Result<Vec<EntityId>> {
         let first: FxHashSet<EntityId> = self.all(attr::EXCISE_ATTRS).filter_map(reference).collect();
         let past = self.db.history();

@@ -23,13 +23,13 @@ use crate::tx::paths::{Paths, Place, Step};
 use crate::tx::refusal::{Refusals, attribute_name};
 use crate::tx::temp::Affinity;
 
-/// What a datom costs beside its text, in bytes, for the limit.
+/// The size of a datom excluding its strings, in bytes, for the size limit.
 const DATOM_BYTES: usize = 16;
 
-/// Expands `tx_data`; attributes that it is the first to use go to `made`.
+/// Expands `tx_data`, and adds attributes created on first use to `made`.
 ///
 /// # Errors
-/// The worst refusal of all forms, see [`Refusals`].
+/// The highest-priority error of all forms; see [`Refusals`].
 pub(super) fn expand(
     db: &Db,
     tx_data: &Edn,
@@ -76,11 +76,11 @@ fn forms_of(tx_data: &Edn) -> Result<&[Edn]> {
     }
 }
 
-/// What is at hand.
+/// The current position in the tx-data.
 #[derive(Clone, Copy)]
 struct FormPosition {
     place: Place,
-    /// of which attribute, in that place
+    /// the attribute being expanded at that position
     attribute: Option<AttrId>,
 }
 
@@ -91,13 +91,13 @@ struct Expander<'a> {
     mint: AttributeMint<'a>,
     context: &'a Context<'a>,
     caller: &'a Caller<'a>,
-    /// the number of the transaction
+    /// the t of the transaction
     t: T,
     out: Expanded,
     here: FormPosition,
     /// size so far, for the limit
     bytes: usize,
-    /// maps and calls around what is at hand
+    /// the current nesting depth of maps and calls
     nesting: usize,
 }
 
@@ -110,7 +110,7 @@ impl<'a> Expander<'a> {
         }
     }
 
-    /// Says where in the tx-data an error is.
+    /// Adds the current position in the tx-data to an error.
     fn placed(&self, error: Error, form: &Edn) -> Error {
         let FormPosition { place, attribute } = self.here;
         let name = |a: AttrId| match self.mint.made(a) {
@@ -120,14 +120,14 @@ impl<'a> Expander<'a> {
         self.out.paths.placed_as(error.at(form.span), place, attribute, &name)
     }
 
-    /// Turns to what is said of an attribute here; answers what [`Expander::back`] takes.
+    /// Sets the current attribute, and returns the previous position for [`Expander::back`].
     fn about(&mut self, a: AttrId) -> FormPosition {
         let outer = self.here;
         self.here.attribute = Some(a);
         outer
     }
 
-    /// Goes into what is at hand; answers what [`Expander::back`] takes.
+    /// Descends by one step, and returns the previous position for [`Expander::back`].
     fn enter(&mut self, step: Step) -> FormPosition {
         let outer = self.here;
         let place = match outer.attribute {
@@ -138,8 +138,8 @@ impl<'a> Expander<'a> {
         outer
     }
 
-    /// Comes back from where [`Expander::about`] or [`Expander::enter`] went. After an error nobody does: it is told
-    /// from where it happened.
+    /// Restores the position from before [`Expander::about`] or [`Expander::enter`]. Not called after an error, so that
+    /// the error is reported where it occurred.
     fn back(&mut self, outer: FormPosition) {
         self.here = outer;
     }
@@ -158,8 +158,8 @@ impl<'a> Expander<'a> {
         })
     }
 
-    /// What to write where the parts of a lookup ref stand as arguments of their own: as the entity of a built-in
-    /// operation, or as its value.
+    /// A hint for a lookup ref whose parts were written as separate arguments, in the entity or value position of a
+    /// built-in operation.
     fn unwrapped_lookup_ref(&self, operation: &Keyword, args: &[Edn], error: &Error) -> Option<String> {
         let is_about_names =
             matches!(error.code(), Code::NotTransactionData | Code::NotAKeyword | Code::NotAnEntity);
@@ -213,7 +213,7 @@ impl<'a> Expander<'a> {
         self.context.limits.check_size(self.out.ops.len(), self.bytes)
     }
 
-    /// What built-in attributes mean beyond being facts; false when the operation leaves none.
+    /// Handles the special semantics of built-in attributes; false if the operation produces no fact.
     fn built_in(&mut self, e: Subject, a: AttrId, v: &Object, added: bool) -> Result<bool> {
         match a {
             attr::TX_ID => Err(Error::new(
@@ -259,7 +259,7 @@ impl<'a> Expander<'a> {
         EntityId::of_tx(self.t)
     }
 
-    /// An id that a user gives is legal in partition 0, and elsewhere where it was handed out.
+    /// A user-supplied id is valid in partition 0, and in other partitions only if it has been allocated.
     fn check_explicit(&self, e: EntityId) -> Result<()> {
         let handed_out = match e.partition() {
             Partition::EXPLICIT => true,

@@ -15,7 +15,7 @@ use crate::datoms::id::EntityId;
 use crate::datoms::value::Value;
 use crate::schema::bootstrap::attr;
 
-/// Begins tempids that functions make: no text that people write, and not in the report.
+/// The prefix of tempids that functions generate. Users would not write it, and the report omits such tempids.
 pub(super) const NEW_TEMPID: &str = "\u{1}new ";
 
 /// Stored functions, which the query engine evaluates.
@@ -59,7 +59,7 @@ impl Function {
     }
 
     fn of(db: &Db, e: EntityId, name: &Keyword) -> Result<Option<Function>> {
-        // Whoever may not see the datom may call the function.
+        // A caller may invoke the function even if a filter hides its datom.
         let held =
             if db.is_filtered() { db.unfiltered().values(e, attr::FN) } else { db.values(e, attr::FN) };
         Ok(match held?.pop() {
@@ -160,7 +160,7 @@ impl Functions for NoFunctions {
     }
 }
 
-/// What the stages of one transaction call functions with.
+/// The context in which the stages of one transaction call functions.
 pub(super) struct Caller<'a> {
     pub(super) functions: &'a dyn Functions,
     pub(super) fuel: Fuel,
@@ -178,7 +178,7 @@ impl<'a> Caller<'a> {
         self.functions.call(function, &call)
     }
 
-    /// Asks `name`, which `function` is if it is stored, of `args` on `db`.
+    /// Calls `name` with `args` on `db`; `function` is its definition if it is stored.
     pub(super) fn ask(
         &self,
         db: &Db,
@@ -192,7 +192,7 @@ impl<'a> Caller<'a> {
     }
 }
 
-/// The ident that a symbol names a stored function by.
+/// The ident of the stored function that a symbol refers to.
 pub(super) fn ident_of(name: &Symbol) -> Keyword {
     Keyword::new(name.shared().clone())
 }

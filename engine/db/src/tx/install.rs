@@ -18,10 +18,10 @@ use crate::tx::places::FactPlaces;
 use crate::tx::refusal::{Refusals, attribute_name, show_value};
 use crate::tx::settle;
 
-/// Checks what `body` does to the schema and adds the `:db.install/…` and `:db.alter/…` facts that follow.
+/// Validates the schema changes in `body`, and adds the derived `:db.install/…` and `:db.alter/…` facts.
 ///
 /// # Errors
-/// `INVALID_INSTALL_ATTRIBUTE`, `INVALID_ALTER_ATTRIBUTE` and their kin, `RESERVED_NAMESPACE`, and those of the store.
+/// `INVALID_INSTALL_ATTRIBUTE`, `INVALID_ALTER_ATTRIBUTE` and related codes, `RESERVED_NAMESPACE`, and store errors.
 pub(super) fn install(db: &Db, body: &mut TxBody, places: &FactPlaces) -> Result<()> {
     if !body.datoms.iter().any(concerns_schema) {
         return Ok(());
@@ -50,7 +50,7 @@ pub(super) fn install(db: &Db, body: &mut TxBody, places: &FactPlaces) -> Result
     Ok(())
 }
 
-/// The facts cannot be read as a schema: tells the first property that makes no sense.
+/// The error for facts that do not form a valid schema. Reports the first invalid property.
 fn unreadable(db: &Db, body: &TxBody, places: &FactPlaces, error: &Error) -> Error {
     let property = |datom: &&Datom| datom.added && datom.a <= bootstrap::LAST_PROPERTY;
     let senseless = body.datoms.iter().filter(property).find(|datom| !makes_sense(db.schema(), datom));
@@ -78,7 +78,7 @@ fn unreadable(db: &Db, body: &TxBody, places: &FactPlaces, error: &Error) -> Err
     places.of_datom(db, error, datom)
 }
 
-/// What is wrong with the members of a composite, where one of them is no attribute.
+/// Describes the first member of a composite that is not an attribute, if any.
 fn missing_member(schema: &Schema, members: &[Option<Value>]) -> String {
     let missing = members.iter().flatten().find(|member| match member {
         Value::Keyword(ident) => schema.attribute_of(ident).is_none(),
@@ -95,7 +95,7 @@ fn concerns_schema(datom: &Datom) -> bool {
     datom.a <= bootstrap::LAST_PROPERTY || datom.e.partition() == Partition::DB || system.contains(&datom.a)
 }
 
-/// What can be said of one datom alone.
+/// The checks that need only one datom.
 fn check_fact(schema: &Schema, datom: &Datom) -> Result<()> {
     match datom.a {
         attr::IDENT => check_ident(schema, datom),
@@ -105,7 +105,7 @@ fn check_fact(schema: &Schema, datom: &Datom) -> Result<()> {
     }
 }
 
-/// What is built in keeps its name, and its namespaces.
+/// Built-in elements cannot be renamed, and their namespaces are reserved.
 fn check_ident(schema: &Schema, datom: &Datom) -> Result<()> {
     if is_built_in(datom.e) {
         return Err(built_in(schema, datom.e));
@@ -118,7 +118,7 @@ fn check_ident(schema: &Schema, datom: &Datom) -> Result<()> {
     Ok(())
 }
 
-/// A property makes sense only on a schema element of the user's own.
+/// A property is valid only on a user-defined schema element.
 fn check_property(schema: &Schema, datom: &Datom) -> Result<()> {
     if is_built_in(datom.e) {
         return Err(built_in(schema, datom.e));
@@ -160,12 +160,12 @@ struct Installer<'a> {
     before: &'a Schema,
     after: &'a Schema,
     body: &'a TxBody,
-    /// facts that follow from installing
+    /// facts derived from the installation
     facts: Vec<Datom>,
 }
 
 impl Installer<'_> {
-    /// The schema elements that the transaction says something about, ascending.
+    /// The schema elements that the transaction has datoms for, ascending.
     fn elements(&self) -> Vec<EntityId> {
         let mut elements: Vec<EntityId> = self
             .body
@@ -228,7 +228,7 @@ impl Installer<'_> {
             .hint("specify :db/ident, :db/valueType and :db/cardinality")
     }
 
-    /// A new element that is no attribute may be a partition, or have an ident and nothing else.
+    /// A new element that is not an attribute must be a partition, or have only an ident.
     fn check_bare(&self, e: EntityId) -> Result<()> {
         let is_new = e.counter() >= u64::from(self.before.next_element());
         let partition = self.body.datoms.iter().any(|datom| {
@@ -241,7 +241,7 @@ impl Installer<'_> {
         Err(Error::new(Code::SchemaWithoutInstall, message).with("entity", e))
     }
 
-    /// Adds `[:db.part/db a e]` unless it is there.
+    /// Adds `[:db.part/db a e]` unless it already exists.
     fn list(&mut self, a: AttrId, e: EntityId) -> Result<()> {
         let v = Value::Ref(e);
         let given = self.body.datoms.iter().any(|datom| datom.a == a && datom.v == v);
@@ -251,7 +251,7 @@ impl Installer<'_> {
         Ok(())
     }
 
-    /// What a transaction lists itself must be what it says.
+    /// Explicit `:db.install/…` and `:db.alter/…` facts must refer to elements of the right kind.
     fn check_listed(&self) -> Result<()> {
         for datom in self.own(bootstrap::PART_DB) {
             let Value::Ref(e) = datom.v else { continue };
@@ -274,7 +274,7 @@ impl Installer<'_> {
     }
 }
 
-/// A new attribute's properties fit each other.
+/// Checks that a new attribute's properties are consistent.
 fn check_whole(schema: &Schema, attribute: &Attribute) -> Result<()> {
     check_flags(attribute).map_err(|why| invalid_install(&attribute.ident, why))?;
     match (&attribute.tuple, attribute.value_type == Some(ValueType::Tuple)) {
@@ -293,7 +293,7 @@ fn check_whole(schema: &Schema, attribute: &Attribute) -> Result<()> {
     }
 }
 
-/// What holds for new and for altered attributes.
+/// The checks common to new and altered attributes.
 fn check_flags(attribute: &Attribute) -> std::result::Result<(), &'static str> {
     if attribute.component && !attribute.is_ref() {
         return Err("only a ref attribute can be a component");

@@ -38,7 +38,7 @@ impl Default for Limits {
 
 impl Limits {
     /// # Errors
-    /// `TX_TOO_LARGE` for an expansion of so many `datoms` and `bytes`.
+    /// `TX_TOO_LARGE` if `datoms` or `bytes` exceeds its limit.
     pub(super) fn check_size(&self, datoms: usize, bytes: usize) -> Result<()> {
         let (unit, seen, limit) = if datoms > self.datoms {
             ("datoms", datoms, self.datoms)
@@ -51,7 +51,7 @@ impl Limits {
     }
 
     /// # Errors
-    /// `TX_TOO_LARGE` for maps and calls so many levels deep.
+    /// `TX_TOO_LARGE` if maps and calls are nested too deeply.
     pub(super) fn check_nesting(&self, levels: usize) -> Result<()> {
         if levels <= self.nesting {
             return Ok(());
@@ -60,7 +60,7 @@ impl Limits {
     }
 
     /// # Errors
-    /// `VALUE_OUT_OF_RANGE` for a value, or a slot of one, that is larger than values may be.
+    /// `VALUE_OUT_OF_RANGE` if a value, or a tuple slot, exceeds the maximum size.
     pub(super) fn check_value(&self, value: &Value) -> Result<()> {
         let (what, unit, seen, limit) = match value {
             Value::String(text) | Value::Uri(text) => {

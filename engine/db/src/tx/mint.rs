@@ -17,10 +17,10 @@ use crate::schema::bootstrap::{self, attr};
 use crate::tx::refusal::Refusals;
 use crate::tx::settle;
 
-/// Where new attributes lie while a transaction is decided.
+/// Holds new attributes while a transaction is evaluated.
 pub(super) type NewAttributes = boxcar::Vec<Attribute>;
 
-/// The attributes that expansion made so far.
+/// The attributes that expansion has created so far.
 pub(super) struct AttributeMint<'a> {
     db: &'a Db,
     made: &'a NewAttributes,
@@ -32,11 +32,11 @@ impl<'a> AttributeMint<'a> {
         AttributeMint { db, made, by_ident: FxHashMap::default() }
     }
 
-    /// The attribute of an ident that names nothing yet; `None` where attributes are declared, for names that the
-    /// database keeps for itself, and for idents of something else.
+    /// Returns the new attribute for an unknown ident, creating it on first use. `None` if the database requires
+    /// declarations, or the ident is reserved or names another entity.
     ///
     /// # Errors
-    /// `INVALID_INSTALL_ATTRIBUTE` when no more schema elements fit.
+    /// `INVALID_INSTALL_ATTRIBUTE` if the maximum number of schema elements is reached.
     pub(super) fn attribute(&mut self, ident: &Keyword) -> Result<Option<&'a Attribute>> {
         let schema = self.db.schema();
         if self.db.options().schema_on_write || bootstrap::is_reserved(ident) || schema.entid(ident).is_some()
@@ -55,16 +55,16 @@ impl<'a> AttributeMint<'a> {
         Ok(Some(&self.made[at]))
     }
 
-    /// The attribute of that id, if it was made here.
+    /// The attribute with this id, if this transaction created it.
     pub(super) fn made(&self, a: AttrId) -> Option<&'a Attribute> {
         made_as(self.db, self.made, a)
     }
 }
 
-/// Adds the facts of the attributes that `datoms` (sorted) use to them, which stay sorted.
+/// Adds the definitions of the new attributes that `datoms` use to `datoms`, keeping them sorted.
 ///
 /// # Errors
-/// `UNIQUE_CONFLICT` when the same transaction gives the ident of such an attribute to something else.
+/// `UNIQUE_CONFLICT` if the same transaction assigns the ident of such an attribute to another entity.
 pub(super) fn install(db: &Db, made: &NewAttributes, datoms: &mut Vec<Datom>) -> Result<()> {
     if made.is_empty() {
         return Ok(());

@@ -9,10 +9,10 @@ use crate::datoms::value::Value;
 use crate::tx::paths::{Paths, Place};
 use crate::tx::temp::{Temp, Temps};
 
-/// Who an operation is about.
+/// The entity of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Subject {
-    /// an entity known by now
+    /// a resolved entity
     Id(EntityId),
     /// a tempid
     Temp(Temp),
@@ -25,7 +25,7 @@ pub(super) enum Object {
     Value(Value),
     /// a reference to a tempid
     Temp(Temp),
-    /// a tuple of which some slot is a tempid
+    /// a tuple with a tempid in at least one slot
     Tuple(Box<[TupleSlot]>),
 }
 
@@ -47,9 +47,9 @@ pub(super) struct Op {
     pub(super) added: bool,
     /// resolves tempids: the attribute is a unique identity
     pub(super) identity: bool,
-    /// about a composite: resolves tempids, then disappears
+    /// on a composite attribute: used only to resolve tempids, then dropped
     pub(super) composite: bool,
-    /// where it was said
+    /// its position in the tx-data
     pub(super) place: Place,
 }
 
@@ -80,12 +80,12 @@ pub(super) struct ResolvedFact {
     pub(super) place: Place,
 }
 
-/// The transaction after all tempids became entities.
+/// The transaction after all tempids are resolved.
 #[derive(Debug)]
 pub(super) struct Resolved {
     pub(super) facts: Vec<ResolvedFact>,
     pub(super) ensures: Vec<Ensure<EntityId>>,
-    /// given in the transaction, by default the clock
+    /// the instant given in the transaction, or else the clock's
     pub(super) instant: i64,
     pub(super) tempids: Vec<(Arc<str>, EntityId)>,
     pub(super) next_counter: u64,
@@ -93,5 +93,5 @@ pub(super) struct Resolved {
     pub(super) paths: Paths,
 }
 
-/// Identity values that no entity of db-before has, and a tempid that gets them.
+/// Identity values that are not in db-before, each with a tempid that asserts it.
 pub(super) type NewKeys = FxHashMap<(AttrId, Value), Temp>;

@@ -10,7 +10,7 @@ use crate::database::Db;
 use crate::datoms::id::AttrId;
 use crate::tx::refusal::attribute_name;
 
-/// A place in the tx-data: a form, or something in it.
+/// A position in the tx-data: a form, or a part of one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Place(u32);
 
@@ -19,35 +19,35 @@ pub(super) struct Place(u32);
 pub(super) enum Step {
     /// into the value of an attribute
     Attribute(AttrId),
-    /// into what a function answered
+    /// into the result of a function
     Call(Keyword),
-    /// to one of a list: a value, the slot of a tuple, a form that a function answered
+    /// to an element of a list: a value, a tuple slot, or a form that a function returned
     Index(u32),
-    /// into the map that stands here; it is not shown
+    /// into the map at this position; not printed
     Map,
 }
 
-/// The places of one transaction.
+/// The positions in one transaction.
 #[derive(Debug, Default)]
 pub(super) struct Paths {
-    /// the first places are the forms themselves
+    /// the number of top-level forms, which are the first positions
     forms: u32,
-    /// the others: what they are in, and the step from there
+    /// the other positions: each one's parent, and the step from it
     steps: Vec<(Place, Step)>,
 }
 
 impl Paths {
-    /// Those of a transaction of so many forms.
+    /// The positions of a transaction with `forms` top-level forms.
     pub(super) fn new(forms: usize) -> Paths {
         Paths { forms: forms as u32, steps: Vec::new() }
     }
 
-    /// The form of that index.
+    /// The position of the form at `index`.
     pub(super) fn form(index: u32) -> Place {
         Place(index)
     }
 
-    /// A place within `outer`.
+    /// Adds a position within `outer`.
     pub(super) fn step(&mut self, outer: Place, step: Step) -> Place {
         self.steps.push((outer, step));
         Place(self.forms + self.steps.len() as u32 - 1)
@@ -67,12 +67,12 @@ impl Paths {
         self.steps.get(at as usize).map(|(outer, step)| (*outer, step))
     }
 
-    /// Says in `error` where it is, unless it says so already: at `place`, in what is said there of the attribute `a`.
+    /// Adds the location `place`, and the attribute `a` within it, to `error`, unless it already has a location.
     pub(super) fn placed(&self, db: &Db, error: Error, place: Place, a: Option<AttrId>) -> Error {
         self.placed_as(error, place, a, &|a| attribute_name(db, a))
     }
 
-    /// The same, where attributes are called by `name`.
+    /// Like `placed`, with attribute names supplied by `name`.
     pub(super) fn placed_as(
         &self,
         error: Error,
@@ -91,7 +91,7 @@ impl Paths {
             at = outer;
         }
         steps.reverse();
-        // The value of a list stands behind its attribute already.
+        // The path of a list element already includes its attribute.
         let list = steps.iter().rev().position(|step| !matches!(step, Step::Index(_))).filter(|at| *at > 0);
         let listed = list.map(|at| steps[steps.len() - 1 - at]);
         let own = a.filter(|a| !matches!(listed, Some(Step::Attribute(of)) if of == a)).map(Step::Attribute);

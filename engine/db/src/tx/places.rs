@@ -9,7 +9,7 @@ use crate::schema::TupleKind;
 use crate::tx::op::ResolvedFact;
 use crate::tx::paths::{Paths, Place};
 
-/// The facts of a transaction, by entity, then attribute, and where each was said.
+/// The facts of a transaction, sorted by entity and attribute, with their positions in the tx-data.
 #[derive(Debug)]
 pub(super) struct FactPlaces {
     facts: Vec<ResolvedFact>,
@@ -22,7 +22,7 @@ impl FactPlaces {
         FactPlaces { facts, paths }
     }
 
-    /// Says in `error` which form led to `datom`: the one that states it, or a member of it if it is a composite.
+    /// Locates `error` at the form that produced `datom` or, for a composite, one of its members.
     pub(super) fn of_datom(&self, db: &Db, error: Error, datom: &Datom) -> Error {
         let own = self.about(datom.e, datom.a);
         let stated = own.iter().find(|fact| fact.added == datom.added && fact.v.identical(&datom.v));
@@ -37,7 +37,7 @@ impl FactPlaces {
         }
     }
 
-    /// Says in `error` which form is about `e`, the last if there are several.
+    /// Locates `error` at the last form about `e`.
     pub(super) fn of_entity(&self, db: &Db, error: Error, e: EntityId) -> Error {
         let start = self.facts.partition_point(|fact| fact.e < e);
         let own = self.facts[start..].iter().take_while(|fact| fact.e == e);
@@ -47,12 +47,12 @@ impl FactPlaces {
         }
     }
 
-    /// Says in `error` that it is at `place`.
+    /// Locates `error` at `place`.
     pub(super) fn at(&self, db: &Db, error: Error, place: Place) -> Error {
         self.paths.placed(db, error, place, None)
     }
 
-    /// All that was said.
+    /// All facts of the transaction.
     pub(super) fn facts(&self) -> &[ResolvedFact] {
         &self.facts
     }

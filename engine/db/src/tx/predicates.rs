@@ -18,10 +18,10 @@ use crate::tx::paths::Paths;
 use crate::tx::places::FactPlaces;
 use crate::tx::refusal::{Refusals, attribute_name, show_value};
 
-/// Asks the predicates of `facts`. Without a predicate in the schema it costs nothing.
+/// Evaluates the predicates of `facts`. Costs nothing if the schema has no predicates.
 ///
 /// # Errors
-/// `ATTR_PRED`, naming attribute, value, predicate and what that answered; whatever fails in a predicate.
+/// `ATTR_PRED`, with the attribute, value, predicate and its result; predicate failures.
 pub(super) fn check(db: &Db, facts: &[ResolvedFact], paths: &Paths, caller: &Caller<'_>) -> Result<()> {
     if db.schema().checks.predicates().is_empty() {
         return Ok(());
@@ -34,7 +34,7 @@ pub(super) fn check(db: &Db, facts: &[ResolvedFact], paths: &Paths, caller: &Cal
     asking.refusals.finish()
 }
 
-/// Asks the predicates of composites of what their members made of them.
+/// Evaluates the predicates of composites on the values derived from their members.
 ///
 /// # Errors
 /// As [`check`].
@@ -66,7 +66,7 @@ struct PredicateChecks<'a> {
     db: &'a Db,
     caller: &'a Caller<'a>,
     refusals: Refusals,
-    /// stored predicates that were looked for
+    /// cached lookups of stored predicates
     known: FxHashMap<Symbol, Option<Function>>,
 }
 
@@ -105,7 +105,7 @@ impl<'a> PredicateChecks<'a> {
     }
 }
 
-/// Only `true` does.
+/// A predicate passes only if it returns exactly `true`.
 pub(super) fn passes(answer: &Edn) -> bool {
     matches!(answer.node, Node::Bool(true))
 }

@@ -13,14 +13,14 @@ use crate::datoms::value::Value;
 use crate::identify::show;
 use crate::schema::Attribute;
 
-/// The worst refusal so far.
+/// The highest-priority error so far.
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
     worst: Option<Error>,
 }
 
 impl Refusals {
-    /// Remembers `error` if its code comes before what is there; passes on what must end the stage.
+    /// Keeps `error` if its code is lower than that of the current error. Returns errors that must abort the stage.
     pub(super) fn note(&mut self, error: Error) -> Result<()> {
         if ends_the_stage(&error) {
             return Err(error);
@@ -32,12 +32,12 @@ impl Refusals {
         Ok(())
     }
 
-    /// Notes the error of a step, if it had one.
+    /// Records the error of a step, if it failed.
     pub(super) fn check(&mut self, step: Result<()>) -> Result<()> {
         step.or_else(|error| self.note(error))
     }
 
-    /// Ends the stage: the worst refusal, if there was one.
+    /// Ends the stage, returning the highest-priority error, if any.
     pub(super) fn finish(self) -> Result<()> {
         self.worst.map_or(Ok(()), Err)
     }
@@ -58,12 +58,12 @@ pub(super) fn attribute_name(db: &Db, a: AttrId) -> String {
     db.schema().ident(a.entity()).map_or_else(|| format!("{a:?}"), ToString::to_string)
 }
 
-/// How one lookup ref is written where several references are taken.
+/// A hint on how to write a single lookup ref where a list of references is expected.
 pub(super) fn lookup_ref_in_list(key: &Attribute, value: &str) -> String {
     format!("this is read as two references; for a single lookup ref, write [[{} {value}]]", key.ident)
 }
 
-/// Entities that each want the partition of the other.
+/// The error for entities whose partitions depend on each other.
 pub(super) fn cycle() -> Error {
     Error::new(
         Code::CycleInAffinity,

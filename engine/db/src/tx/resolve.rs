@@ -24,8 +24,8 @@ use crate::tx::temp::{Affinity, Temp, Temps};
 /// Resolves every tempid of `expanded`.
 ///
 /// # Errors
-/// `UNIQUE_CONFLICT` for a tempid that is two entities, `TEMPID_NOT_AN_ENTITY` for one that nothing is said about,
-/// `CYCLE_IN_AFFINITY`, the `…_TX_INSTANT` codes, and those of the store.
+/// `UNIQUE_CONFLICT` for a tempid that resolves to two entities, `TEMPID_NOT_AN_ENTITY` for one that is used only as a
+/// value, `CYCLE_IN_AFFINITY`, the `…_TX_INSTANT` codes, and store errors.
 pub(super) fn resolve(db: &Db, mut expanded: Expanded, context: &Context<'_>) -> Result<Resolved> {
     let mut refusals = Refusals::default();
     let new_keys = if expanded.temps.len() == 0 {
@@ -53,8 +53,8 @@ pub(super) fn resolve(db: &Db, mut expanded: Expanded, context: &Context<'_>) ->
     Ok(Resolved { facts, ensures, instant, tempids, next_counter, new_keys, paths })
 }
 
-/// The counter of the first new entity. Where entities are counted in the partition of explicit ids, past those that
-/// the transaction names itself.
+/// The counter of the first new entity. If ids are allocated in the explicit partition, it skips the ids that the
+/// transaction itself uses.
 fn next_counter(db: &Db, ops: &[Op]) -> u64 {
     let mut next = db.next_counter();
     if db.options().schema_on_write {
@@ -76,10 +76,10 @@ fn next_counter(db: &Db, ops: &[Op]) -> u64 {
     next
 }
 
-/// A tempid that is only a value, or only in a tuple, names nothing.
+/// Rejects a tempid that appears only as a value or in a tuple.
 fn check_known(db: &Db, expanded: &mut Expanded, refusals: &mut Refusals) -> Result<()> {
     let Expanded { ops, temps, paths, .. } = expanded;
-    // One is told, so one is named: finding a name passes all of them.
+    // Only one is reported, so only one name is looked up: that scans all tempids.
     let mut told = false;
     let mut check = |temp: Temp, op: &Op, before: Option<&Op>| {
         let root = temps.root(temp);
@@ -117,23 +117,23 @@ fn check_known(db: &Db, expanded: &mut Expanded, refusals: &mut Refusals) -> Res
     Ok(())
 }
 
-/// The unique attribute that was given as a reference just before `op`: the two were meant as a lookup ref.
+/// The unique attribute that was given as a reference just before `op`, if the two were probably meant as a lookup ref.
 fn key_before<'a>(db: &'a Db, before: &Op, op: &Op) -> Option<&'a Attribute> {
     let Object::Value(Value::Ref(e)) = &before.v else { return None };
     let key = db.schema().attribute(e.as_attr()?)?;
     (before.e == op.e && before.a == op.a && key.unique.is_some()).then_some(key)
 }
 
-/// Gives ids to the tempids that are no entity yet, in order of first appearance.
+/// Allocates ids for unresolved tempids, in order of first appearance.
 struct IdMinter<'a> {
     temps: &'a mut Temps,
     next_counter: u64,
     next_element: u32,
-    /// where entities go that have no wish
+    /// the partition of entities without an affinity
     default: Partition,
     /// by tempid number
     ids: Vec<Option<EntityId>>,
-    /// where tempids go that want to be near another; none for those whose wishes lead round in a circle
+    /// the resolved partitions of tempids with an affinity to another; `None` if the affinities form a cycle
     near: FxHashMap<Temp, Option<Partition>>,
 }
 
@@ -183,8 +183,8 @@ impl<'a> IdMinter<'a> {
         Ok(EntityId::new(partition, self.next_counter - 1))
     }
 
-    /// The partition a new entity goes to: its own wish, or that of the entity it wants to be near. Every tempid is
-    /// passed once, however long the chains of wishes are.
+    /// The partition of a new entity: the one it requests, or that of the entity it has an affinity to. Each tempid is
+    /// visited once, however long the affinity chains are.
     fn partition(&mut self, root: Temp) -> Result<Partition> {
         let (mut at, mut way) = (root, Vec::new());
         let found = loop {
@@ -199,10 +199,10 @@ impl<'a> IdMinter<'a> {
                 Affinity::Like(Subject::Temp(other)) => {
                     let near_to = self.temps.root(other);
                     if near_to == at {
-                        // An entity that turned out to be the one it wanted to be near.
+                        // The tempid was unified with the target of its own affinity.
                         break Some(self.default);
                     }
-                    // Met again on this way, it wants to be near itself.
+                    // Reaching it again on this path means a cycle.
                     self.near.insert(at, None);
                     way.push(at);
                     at = near_to;
@@ -216,7 +216,7 @@ impl<'a> IdMinter<'a> {
         found.ok_or_else(cycle)
     }
 
-    /// Where a new entity near `e` goes: partitions whose counters mean something else take none.
+    /// The partition of a new entity with an affinity to `e`. Partitions with special counters cannot be used.
     fn beside(&self, e: EntityId) -> Partition {
         match e.partition() {
             Partition::EXPLICIT | Partition::DB | Partition::TX => self.default,
@@ -225,7 +225,7 @@ impl<'a> IdMinter<'a> {
     }
 }
 
-/// What the report says of tempids: each name and its entity, by name.
+/// The tempids for the report: each name and its entity, sorted by name.
 fn named(temps: &Temps, ids: &[Option<EntityId>], own: EntityId) -> Vec<(Arc<str>, EntityId)> {
     let names = temps.names().into_iter();
     let mut tempids: Vec<_> = names.filter_map(|(name, temp)| Some((name, ids[temp.0 as usize]?))).collect();
@@ -292,7 +292,7 @@ fn facts(
     Ok(facts)
 }
 
-/// What the transaction says about `:db/txInstant` of transactions.
+/// The transaction's `:db/txInstant` facts about transaction entities.
 struct StatedInstants<'a> {
     db: &'a Db,
     context: &'a Context<'a>,

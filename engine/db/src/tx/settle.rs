@@ -18,10 +18,11 @@ use crate::tx::paths::Paths;
 use crate::tx::places::FactPlaces;
 use crate::tx::refusal::{Refusals, attribute_name, show_value};
 
-/// The datoms of a transaction, by entity, attribute, retractions first, then value; and which form said what.
+/// Returns the datoms of a transaction, sorted by entity, attribute, retractions first, then value; and the position of
+/// each fact in the tx-data.
 ///
 /// # Errors
-/// `DATOMS_CONFLICT`, `UNIQUE_CONFLICT`, and those of the store.
+/// `DATOMS_CONFLICT`, `UNIQUE_CONFLICT`, and store errors.
 pub(super) fn settle(
     db: &Db,
     mut facts: Vec<ResolvedFact>,
@@ -55,12 +56,12 @@ pub(super) fn settle(
     Ok((datoms, places))
 }
 
-/// Tells the entities that this transaction makes, which have no facts yet.
+/// Identifies the entities that this transaction creates, which have no facts yet.
 pub(super) struct NewEntities {
     t: T,
     next_counter: u64,
     next_element: u32,
-    /// explicit ids are counted too
+    /// explicit ids are also allocated from the counter
     counts_explicit: bool,
 }
 
@@ -94,7 +95,7 @@ struct Settler<'a> {
 }
 
 impl Settler<'_> {
-    /// All facts of one entity and attribute.
+    /// Processes all facts of one entity and attribute.
     fn group(&mut self, e: EntityId, a: AttrId, facts: &mut [ResolvedFact]) -> Result<()> {
         let attribute = self.db.schema().attribute(a).expect("expansion found the attribute").clone();
         if let [fact] = facts {
@@ -122,7 +123,7 @@ impl Settler<'_> {
         self.retractions(fact.e, attribute, std::slice::from_mut(fact)).map(drop)
     }
 
-    /// Retracts of `facts` what holds, in the form in which it is stored; answers what.
+    /// Retracts those of `facts` that are current, using their stored values, and returns those values.
     fn retractions(
         &mut self,
         e: EntityId,
@@ -161,7 +162,7 @@ impl Settler<'_> {
         Ok(())
     }
 
-    /// True when the fact holds already; retracts the value that it replaces otherwise.
+    /// True if the fact is already current; otherwise retracts the value that it replaces.
     fn holds(&mut self, attribute: &Attribute, fact: &ResolvedFact, gone: &[Value]) -> Result<bool> {
         if attribute.cardinality == Cardinality::Many {
             return Ok(self.stored(fact.e, attribute, &fact.v)?.is_some());
@@ -177,7 +178,7 @@ impl Settler<'_> {
         Ok(false)
     }
 
-    /// The value as it is stored, if the fact holds. Decimals are one value whatever their scale.
+    /// The stored value, if the fact is current. Decimals match regardless of scale.
     fn stored(&self, e: EntityId, attribute: &Attribute, v: &Value) -> Result<Option<Value>> {
         if matches!(v, Value::BigDec(_) | Value::Tuple(_)) || attribute.cardinality == Cardinality::One {
             let values = self.db.values(e, attribute.id)?;
@@ -207,7 +208,7 @@ impl Settler<'_> {
     }
 }
 
-/// The same value asserted and retracted. Both sides are sorted by value.
+/// Finds a value that is both asserted and retracted. Both sides are sorted by value.
 fn contradiction<'f>(
     retracted: &'f [ResolvedFact],
     added: &'f [ResolvedFact],
@@ -224,7 +225,7 @@ fn contradiction<'f>(
     None
 }
 
-/// Two different values, asserted both or retracted both, of an attribute that takes one.
+/// Finds two different values of a cardinality-one attribute that are both asserted or both retracted.
 fn second_value<'f>(
     attribute: &Attribute,
     facts: &'f [ResolvedFact],

@@ -8,11 +8,11 @@ use crate::datoms::id::{EntityId, Partition};
 use crate::tx::functions::NEW_TEMPID;
 use crate::tx::op::Subject;
 
-/// A tempid by number of first appearance.
+/// A tempid, numbered in order of first appearance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Temp(pub(super) u32);
 
-/// Where the id of a new entity comes from.
+/// Selects the partition of a new entity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Affinity {
     /// `:db.part/user`
@@ -39,10 +39,10 @@ impl Affinity {
 #[derive(Debug)]
 struct TempidEntry {
     parent: Temp,
-    /// on roots: the entity of db-before that it is
+    /// for roots: the entity of db-before that it resolves to
     bound: Option<EntityId>,
     affinity: Affinity,
-    /// some form says something about it
+    /// it is the entity of some form
     subject: bool,
 }
 
@@ -89,19 +89,19 @@ impl Temps {
         temp
     }
 
-    /// The transaction itself was called `name`.
+    /// Records `name` as a tempid of the transaction itself.
     pub(super) fn own(&mut self, name: &Arc<str>) {
         if !self.own.contains(name) {
             self.own.push(name.clone());
         }
     }
 
-    /// Says that a form is about `temp`.
+    /// Records that `temp` is the entity of a form.
     pub(super) fn mark_subject(&mut self, temp: Temp) {
         self.entries[temp.0 as usize].subject = true;
     }
 
-    /// Says where `temp` wants to be; of several wishes the greatest rank wins, whatever their order.
+    /// Sets the affinity of `temp`. The highest rank wins, regardless of the order of calls.
     pub(super) fn wish(&mut self, temp: Temp, affinity: Affinity) {
         let entry = &mut self.entries[temp.0 as usize];
         if affinity.rank() > entry.affinity.rank() {
@@ -109,17 +109,17 @@ impl Temps {
         }
     }
 
-    /// How many there are.
+    /// The number of tempids.
     pub(super) fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// All of them.
+    /// All tempids.
     pub(super) fn all(&self) -> impl Iterator<Item = Temp> + use<> {
         (0..self.entries.len() as u32).map(Temp)
     }
 
-    /// The one that stands for all that are the same entity.
+    /// The representative of the tempids that are unified with `temp`.
     pub(super) fn root(&mut self, temp: Temp) -> Temp {
         let mut root = temp;
         while self.entries[root.0 as usize].parent != root {
@@ -130,7 +130,7 @@ impl Temps {
         root
     }
 
-    /// The entity of db-before that a root is.
+    /// The entity of db-before that a root resolves to.
     pub(super) fn bound(&self, root: Temp) -> Option<EntityId> {
         self.entries[root.0 as usize].bound
     }
@@ -140,12 +140,13 @@ impl Temps {
         self.entries[root.0 as usize].subject
     }
 
-    /// Where a root wants to be.
+    /// The affinity of a root.
     pub(super) fn affinity(&self, root: Temp) -> Affinity {
         self.entries[root.0 as usize].affinity
     }
 
-    /// Makes a root that entity; the other entity when it is one already.
+    /// Binds a root to `e`, and returns whether it was unbound. Fails with the other entity if it is bound to a
+    /// different one.
     pub(super) fn bind(&mut self, root: Temp, e: EntityId) -> Result<bool, EntityId> {
         match self.entries[root.0 as usize].bound.replace(e) {
             None => Ok(true),
@@ -157,7 +158,8 @@ impl Temps {
         }
     }
 
-    /// Makes two roots one; the smaller number stands for both. Fails with the two entities when they are two already.
+    /// Unifies two roots, with the smaller as representative. Fails with both entities if they are bound to different
+    /// ones.
     pub(super) fn union(&mut self, x: Temp, y: Temp) -> Result<Temp, (EntityId, EntityId)> {
         let (root, child) = (x.min(y), x.max(y));
         let bound = match (self.bound(root), self.bound(child)) {

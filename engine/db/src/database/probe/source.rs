@@ -62,7 +62,7 @@ impl LookupKeys<'_> {
         }
     }
 
-    /// Values of which one may stand in several places of the index: decimals, whatever their scale.
+    /// True if the keys include decimals or tuples, which can match several index positions, one per scale.
     pub(super) fn have_scales(&self) -> bool {
         let scaled = |v: &Value| matches!(v.value_type(), ValueType::BigDec | ValueType::Tuple);
         match self {
@@ -73,7 +73,7 @@ impl LookupKeys<'_> {
         }
     }
 
-    /// Some of the keys.
+    /// The keys at the given indexes.
     pub(super) fn select(&self, numbers: &[u32]) -> LookupKeys<'static> {
         match self {
             LookupKeys::Entities(entities) => {
@@ -83,7 +83,8 @@ impl LookupKeys<'_> {
         }
     }
 
-    /// All keys but some (ascending), and the numbers of those left where any is left out.
+    /// All keys except those at the ascending indexes `numbers`, and the indexes of the remaining keys if any were
+    /// removed.
     pub(super) fn without(&self, numbers: &[u32]) -> (LookupKeys<'_>, Option<Vec<u32>>) {
         if numbers.is_empty() {
             let all = match self {
@@ -98,14 +99,14 @@ impl LookupKeys<'_> {
     }
 }
 
-/// A source that was sought up to some key.
+/// A forward cursor over one source.
 pub(super) enum ProbeSource<'a> {
     SortedRun(RunSource<'a>),
     Tree(TreeSource<'a>),
 }
 
 impl<'a> ProbeSource<'a> {
-    /// Goes forward to the rows of `key`; how many they are.
+    /// Advances to the rows of `key` and returns their count.
     pub(super) fn seek(&mut self, key: &LookupKey<'_>) -> Result<usize> {
         match self {
             ProbeSource::SortedRun(run) => Ok(run.seek(key)),
@@ -113,7 +114,7 @@ impl<'a> ProbeSource<'a> {
         }
     }
 
-    /// Adds the numbers of the keys that it has rows of.
+    /// Appends the indexes of the keys for which this source has rows.
     pub(super) fn touched(&mut self, keys: &LookupKeys<'_>, touched: &mut Vec<u32>) -> Result<()> {
         match self {
             ProbeSource::SortedRun(run) => run.each_key(keys, |_, key, _| touched.push(key as u32)),
@@ -122,7 +123,7 @@ impl<'a> ProbeSource<'a> {
         Ok(())
     }
 
-    /// Every row is shown as it is.
+    /// True if every row is visible as stored.
     pub(super) fn is_clear(&self) -> bool {
         match self {
             ProbeSource::SortedRun(run) => run.clear,
@@ -130,7 +131,7 @@ impl<'a> ProbeSource<'a> {
         }
     }
 
-    /// What the source finds by itself holds, if no other source ends it.
+    /// True if the facts that this source finds are visible unless another source retracts them.
     pub(super) fn is_simple(&self) -> bool {
         match self {
             ProbeSource::SortedRun(run) => run.simple,
@@ -138,7 +139,7 @@ impl<'a> ProbeSource<'a> {
         }
     }
 
-    /// A simple source that ends facts of others.
+    /// True for a simple source that retracts facts of other sources.
     pub(super) fn closes(&self) -> bool {
         match self {
             ProbeSource::SortedRun(run) => run.simple && run.closes,
@@ -146,7 +147,7 @@ impl<'a> ProbeSource<'a> {
         }
     }
 
-    /// Which of the keys' facts, in older sources, a simple source ends: the key of each.
+    /// Collects the facts of `keys` that a simple source retracts in older sources, and returns the key index of each.
     pub(super) fn ended_facts(
         &self,
         keys: &LookupKeys<'_>,
@@ -181,7 +182,7 @@ impl<'a> ProbeSource<'a> {
         Ok(found)
     }
 
-    /// What a simple source, not sought yet, has of all keys.
+    /// Looks up all keys in a simple source that has not been advanced yet.
     pub(super) fn seek_all(
         &mut self,
         keys: &LookupKeys<'_>,
@@ -209,7 +210,7 @@ impl<'a> ProbeSource<'a> {
         Ok(())
     }
 
-    /// Hands out row `i` of those sought.
+    /// Emits row `i` of the current key.
     pub(super) fn show(&self, i: usize, found: &mut impl FnMut(u64, ValueRef<'_>, u64)) {
         match self {
             ProbeSource::SortedRun(run) => {
@@ -223,7 +224,7 @@ impl<'a> ProbeSource<'a> {
         }
     }
 
-    /// The events of the rows sought.
+    /// Appends the events of the current key's rows.
     pub(super) fn marks<'s>(&'s self, rows: usize, events: &mut SmallVec<[(TreeRow<'s>, FactEvent); 8]>) {
         match self {
             ProbeSource::SortedRun(run) => events.extend(run.marks(rows)),
@@ -239,7 +240,7 @@ impl<'a> ProbeSource<'a> {
     }
 }
 
-/// What the lines of an attribute have of some keys.
+/// Looks up `keys[some]` in the lines of an attribute.
 pub(super) fn find_lines(
     seen: VisibleRows<'_>,
     of: &AttributeValues,
@@ -291,7 +292,7 @@ pub(super) fn find_lines(
     }
 }
 
-/// The rows of one attribute in one run, from the newest key on.
+/// The rows of one attribute in one run, from the current key on.
 pub(super) struct RunSource<'a> {
     layer: &'a Layer,
     run: Arc<SortedRun>,
@@ -300,7 +301,7 @@ pub(super) struct RunSource<'a> {
     span: LayerWindow,
     clear: bool,
     simple: bool,
-    /// simple, but it ends facts that older sources have
+    /// simple, but retracts facts of older sources
     closes: bool,
     a: u32,
 }
@@ -331,12 +332,12 @@ impl<'a> RunSource<'a> {
         Some(RunSource { layer, run: run.clone(), at, end, span, clear, simple, closes, a })
     }
 
-    /// The same, whose facts another source may have too.
+    /// If `twice`, marks that another source may contain the same facts.
     pub(super) fn or_twice(self, twice: bool) -> RunSource<'a> {
         RunSource { simple: self.simple && !twice, ..self }
     }
 
-    /// What the run's lines have of all keys.
+    /// Looks up all keys in the run's lines.
     fn find_lines(
         &self,
         seen: VisibleRows<'_>,
@@ -353,7 +354,7 @@ impl<'a> RunSource<'a> {
         &self.layer.events()[self.run.positions[i] as usize]
     }
 
-    /// Goes to each key that it has rows of, and tells `visit` its number and how many they are.
+    /// Advances to each key that has rows, and calls `visit` with the key index and the row count.
     fn each_key(&mut self, keys: &LookupKeys<'_>, mut visit: impl FnMut(&Self, usize, usize)) {
         let mut key = 0;
         while key < keys.len() {
@@ -363,7 +364,7 @@ impl<'a> RunSource<'a> {
             } else if self.at == self.end {
                 return;
             }
-            // A young run has few rows for many keys.
+            // A recent run has few rows relative to the number of keys.
             let next = self.event(self.at);
             key = gallop(key + 1..keys.len(), |key| match keys {
                 LookupKeys::Entities(entities) => entities[key] < next.e,
@@ -380,7 +381,7 @@ impl<'a> RunSource<'a> {
         }
     }
 
-    /// Goes to the first row that is not less; how many are equal.
+    /// Advances to the first row that is not less than the key, and returns the number of equal rows.
     fn pass(&mut self, order: impl Fn(&Event) -> Ordering) -> usize {
         self.at = gallop(self.at..self.end, |row| order(self.event(row)) == Ordering::Less);
         (self.at..self.end).take_while(|&i| order(self.event(i)) == Ordering::Equal).count()

@@ -26,7 +26,7 @@ struct FoundLeaf<'a> {
 }
 
 impl FoundLeaf<'_> {
-    /// Tells `visit` the number of each of `some` keys with each of its rows, found in the packed columns.
+    /// Searches the packed columns for `keys[some]`, and calls `visit` with the key index and row of each match.
     fn each_row(&self, keys: &LookupKeys<'_>, mut some: Rows<usize>, mut visit: impl FnMut(usize, usize)) {
         let (leaf, mut rows) = (self.leaf, self.rows.clone());
         while let Some(i) = some.next() {
@@ -41,22 +41,22 @@ impl FoundLeaf<'_> {
     }
 }
 
-/// The rows of one attribute in one tree. Only the leaves of the key sought last are held.
+/// The rows of one attribute in one tree. Only the leaves of the current key are held.
 pub(super) struct TreeSource<'a> {
     tree: &'a Tree,
     a: AttrId,
-    /// the position of the first leaf held among the tree's
+    /// the index in the tree of the first leaf held
     first: usize,
-    /// the leaf of the key, and those after it that go on with the key; each with its rows of the attribute
+    /// the leaves that the current key spans, each with its rows of the attribute
     leaves: SmallVec<[(Arc<Leaf>, Rows<usize>); 1]>,
     /// the rows of the key, leaf by leaf
     hits: SmallVec<[Rows<usize>; 1]>,
     /// there is no row at or after the key
     ended: bool,
     pub(super) clear: bool,
-    /// what is shown of a row is told by the row alone
+    /// the visibility of a row depends only on that row
     pub(super) simple: bool,
-    /// simple, for it shows nothing and only ends facts of older levels
+    /// simple, because it has no visible rows and only retracts facts of older levels
     pub(super) closes: bool,
     window: Window,
 }
@@ -82,7 +82,7 @@ impl<'a> TreeSource<'a> {
         }
     }
 
-    /// What a simple tree has of all keys: those of one leaf at a time.
+    /// Looks up all keys in a simple tree, one leaf at a time.
     pub(super) fn find_all(
         &self,
         keys: &LookupKeys<'_>,
@@ -92,7 +92,7 @@ impl<'a> TreeSource<'a> {
         if self.closes {
             return Ok(());
         }
-        // Keys that are given twice and lie in two leaves are found leaf by leaf.
+        // Duplicate keys that span two leaves are returned in leaf order, not key order.
         let mut in_order = true;
         self.each_leaf(keys, |found, some| {
             in_order &= probe.input.last().is_none_or(|last| *last as usize <= some.start);
@@ -104,7 +104,7 @@ impl<'a> TreeSource<'a> {
         Ok(())
     }
 
-    /// The facts of all keys that a closing tree ends: the key of each.
+    /// Collects the facts of `keys` that a closing tree retracts, and returns the key index of each.
     pub(super) fn ended_facts(&self, keys: &LookupKeys<'_>, facts: &mut EndedFacts) -> Result<Vec<u32>> {
         let mut found = Vec::new();
         self.each_row(keys, |key, leaf, row| {
@@ -118,7 +118,7 @@ impl<'a> TreeSource<'a> {
         Ok(found)
     }
 
-    /// Tells `visit` every row of every key, shown or not, leaf by leaf.
+    /// Calls `visit` for every row of every key, visible or not, leaf by leaf.
     pub(super) fn each_row(
         &self,
         keys: &LookupKeys<'_>,
@@ -129,7 +129,7 @@ impl<'a> TreeSource<'a> {
         })
     }
 
-    /// Tells `visit` each leaf with the keys that may lie in it.
+    /// Calls `visit` for each leaf, with the keys that it may contain.
     fn each_leaf(
         &self,
         keys: &LookupKeys<'_>,
@@ -151,12 +151,12 @@ impl<'a> TreeSource<'a> {
                 least = at + 1;
                 continue;
             };
-            // What comes after the last row can only be in later leaves; what equals it can be there too.
+            // Keys greater than the last row can only be in later leaves; a key equal to it may continue there.
             let behind = gallop(key..keys.len(), |i| order(&leaf, last, &keys.wanted(i)).is_ge());
             if behind > key {
                 visit(&FoundLeaf { at, leaf: &leaf, rows }, key..behind);
             }
-            // Some key may be given twice.
+            // Keys may be duplicated.
             let same = |i: &usize| order(&leaf, last, &keys.wanted(*i)).is_eq();
             key = (key..behind).rev().take_while(same).last().unwrap_or(behind);
             least = at + 1;
@@ -170,7 +170,7 @@ impl<'a> TreeSource<'a> {
         self.tree.leaf_at(&Edge { key: &key, after: false })
     }
 
-    /// What one leaf has of some keys.
+    /// Looks up `keys[some]` in one leaf.
     fn find_in(
         &self,
         found: &FoundLeaf<'_>,
@@ -206,7 +206,7 @@ impl<'a> TreeSource<'a> {
         if self.ended {
             return Ok(0);
         }
-        // The last leaf held is the only one that can have rows of this key if the key goes beyond it.
+        // Skip the held leaves that end before this key.
         let order = |leaf: &Leaf, i: usize| order(leaf, i, key);
         let within =
             |(leaf, rows): &(Arc<Leaf>, Rows<usize>)| !rows.is_empty() && order(leaf, rows.end - 1).is_ge();
@@ -249,7 +249,7 @@ impl<'a> TreeSource<'a> {
         Ok(())
     }
 
-    /// Holds the next leaf too, if it can go on with the key; false at the end of the attribute.
+    /// Also loads the next leaf, if the key may continue there; false at the end of the attribute.
     fn go_on(&mut self, key: &LookupKey<'_>) -> Result<bool> {
         let next = self.first + self.leaves.len();
         if self.leaves.is_empty() || next >= self.tree.entries().len() {
@@ -258,7 +258,7 @@ impl<'a> TreeSource<'a> {
         let leaf = self.tree.leaf(next)?;
         let rows = leaf.attr_rows(self.a);
         let goes_on = !rows.is_empty() && order(&leaf, rows.start, key).is_le();
-        // A leaf that starts beyond the key is still where a later key may lie.
+        // A leaf that starts after this key may still contain a later key.
         if !rows.is_empty() || self.leaves.iter().all(|(_, rows)| rows.is_empty()) {
             self.leaves.push((leaf, rows));
         }
@@ -276,7 +276,7 @@ impl<'a> TreeSource<'a> {
     }
 }
 
-/// The order of row `i` against the key.
+/// Compares row `i` with the key.
 fn order(leaf: &Leaf, i: usize, key: &LookupKey<'_>) -> Ordering {
     match (key.e, key.v) {
         (Some(e), _) => leaf.e(i).0.cmp(&e),
@@ -285,7 +285,7 @@ fn order(leaf: &Leaf, i: usize, key: &LookupKey<'_>) -> Ordering {
     }
 }
 
-/// The value to descend by: none for decimals, of which several scales may stand before the one asked for.
+/// The value to descend by. `None` for decimals and tuples, where equal values of other scales may sort earlier.
 fn search_value(key: &LookupKey<'_>) -> Option<crate::Value> {
     let v = key.v.filter(|v| !matches!(v.value_type(), ValueType::BigDec | ValueType::Tuple))?;
     Some(v.to_value())

@@ -14,12 +14,12 @@ use crate::datoms::range::{Key, Range};
 use crate::datoms::value::{Value, ValueRef};
 use crate::segment::{AttrStats, Stats, Tree};
 
-/// So few leaves tell less than the statistics.
+/// For this few leaves, the statistics give a better estimate than the directory.
 const FEW_LEAVES: usize = 2;
-/// The part of an attribute between two bounds of which nothing is known.
+/// The default selectivity of a value range about which nothing is known.
 const UNKNOWN_PART: f64 = 0.3;
 
-/// About how many rows of `tree`, one of the present, `range` has.
+/// Estimates the rows of `range` in a current tree.
 pub(super) fn count(tree: &Tree, stats: &Stats, range: &Range) -> u64 {
     let leaves = tree.leaf_range(range);
     let most: u64 = tree.entries()[leaves.clone()].iter().map(|entry| entry.count).sum();
@@ -44,12 +44,12 @@ fn datoms(stats: &Stats, a: AttrId) -> u64 {
     stats.attribute(a).map_or(0, |of| of.datoms)
 }
 
-/// The average over what the prefix is one of.
+/// The average number of rows for a prefix of this shape.
 fn of_prefix(tree: &Tree, stats: &Stats, key: &Key) -> Option<u64> {
     let average = |all: u64, of: u64| all.div_ceil(of.max(1));
     match (tree.index(), key.a, key.e, &key.v) {
         (Index::Eavt, None, Some(_), _) => {
-            // The attribute that has most is one that many entities have.
+            // The attribute with the most datoms approximates the number of entities.
             let of = stats.largest()?;
             Some(average(tree.len(), of.distinct_entities()))
         }
@@ -62,7 +62,7 @@ fn of_prefix(tree: &Tree, stats: &Stats, key: &Key) -> Option<u64> {
     }
 }
 
-/// An AVET range of one attribute between two values.
+/// Estimates an AVET range of one attribute between two values.
 fn between(tree: &Tree, stats: &Stats, range: &Range) -> Option<u64> {
     let key = |bound: &'_ Bound<Key>| match bound {
         Bound::Included(key) | Bound::Excluded(key) => Some(key.clone()),
@@ -95,13 +95,13 @@ impl AttrStats {
     }
 }
 
-/// Where `v` lies between the least and the greatest value of an attribute, from 0 to 1.
+/// The position of `v` between the attribute's minimum and maximum, from 0 to 1.
 fn part(of: &AttrStats, v: Option<&Value>, without: f64) -> Option<f64> {
     let Some(v) = v else { return Some(without) };
     ratio(number(v)?, number(of.min.as_ref()?)?, number(of.max.as_ref()?)?)
 }
 
-/// The same in one leaf, told by the borders around it; a half where they tell nothing.
+/// The position of `v` within one leaf, interpolated between its separators; 0.5 if they give no information.
 fn within(tree: &Tree, a: AttrId, at: usize, v: Option<&Value>, without: f64) -> f64 {
     let Some(v) = v else { return without };
     let border = |at: usize| {

@@ -16,13 +16,13 @@ use crate::datoms::packed_column::PackedColumn;
 /// Columns of all rows of a leaf.
 #[derive(Debug)]
 pub(crate) struct LeafColumns {
-    /// what the t of the lines are relative to
+    /// the base that the lines' t values are relative to
     pub(crate) base: u64,
     pub(crate) lines: AttributeColumns,
 }
 
 impl LeafColumns {
-    /// The lines as `window` sees them; `covered` says that it shows all. `None` when it shows none.
+    /// The lines that are visible in `window`; `covered` means that all are. `None` if none are.
     pub(crate) fn seen(&self, window: &Window, covered: bool) -> Option<VisibleRows<'_>> {
         if covered {
             return Some(VisibleRows { lines: &self.lines, part: None });
@@ -37,9 +37,9 @@ impl LeafColumns {
 }
 
 impl Leaf {
-    /// The leaf as columns, if it was read often enough to be worth them; `reading` more rows are read now. The second
-    /// is true once: when they were made by this call and the leaf weighs more than before. EAVT has no columns: its
-    /// readers want one entity.
+    /// The leaf as columns, if it has been read often enough to justify building them; `reading` is the size of this
+    /// read. The flag is true only for the call that builds them, which increases the leaf's weight. EAVT has no
+    /// columns, because its readers need only one entity.
     pub(crate) fn dense(&self, reading: usize) -> (Option<&LeafColumns>, bool) {
         if let Some(made) = self.dense.get() {
             return (made.as_ref(), false);
@@ -57,12 +57,12 @@ impl Leaf {
         (made.as_ref(), grown)
     }
 
-    /// The same, if the columns are there.
+    /// The columns, if they are already built.
     pub(crate) fn ready(&self) -> Option<&LeafColumns> {
         self.dense.get()?.as_ref()
     }
 
-    /// `None` when its t lie too far apart or its texts are too long.
+    /// `None` if the leaf's range of t is too wide or its strings are too long.
     fn make_dense(&self) -> Option<LeafColumns> {
         debug_assert!(matches!(self.places, RowPlaces::Runs));
         let rows = || 0..self.len;

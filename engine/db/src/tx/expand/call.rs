@@ -10,11 +10,11 @@ use crate::tx::functions::Function;
 use crate::tx::op::Object;
 use crate::tx::paths::Step;
 
-/// The longest body of a function, in bytes.
+/// Maximum size of a function body, in bytes.
 const MAX_BODY: usize = 64 << 10;
 
 impl Expander<'_> {
-    /// What a stored function answers is tx-data in its place; nil is none.
+    /// Calls a stored function and expands its result in place as tx-data; nil expands to nothing.
     pub(super) fn stored(&mut self, operation: &Edn, ident: &Keyword, args: &[Edn]) -> Result<()> {
         let function = Function::find(self.db, ident)?.ok_or_else(|| no_function(operation))?;
         self.deeper()?;
@@ -30,7 +30,7 @@ impl Expander<'_> {
         Ok(())
     }
 
-    /// A body that could never be called is refused when it is written.
+    /// Rejects a body that could never be called, at the time that it is written.
     pub(super) fn check_function(&self, v: &Object) -> Result<()> {
         let Object::Value(Value::String(text)) = v else { return Ok(()) };
         if text.len() > MAX_BODY {
@@ -43,7 +43,7 @@ impl Expander<'_> {
         let body = read_one(text).map_err(|error| unreadable(&error))?;
         match &body.node {
             Node::Map(_) => self.caller.functions.check(self.db, &body),
-            // Code for another machine: it is kept with the schema that it came with, and refused when it is called.
+            // Code for another runtime: it is stored with its schema, and rejected when it is called.
             Node::Tagged(tag, _) if tag.as_str() == "db/fn" => Ok(()),
             _ => Err(Error::new(
                 Code::InvalidFunction,
@@ -53,7 +53,7 @@ impl Expander<'_> {
     }
 }
 
-/// The span of the error lies in the text of the body, which is not the text of the transaction.
+/// The error's span refers to the function body, not to the text of the transaction.
 fn unreadable(error: &Error) -> Error {
     let message = format!("cannot parse the function body: {}", error.message());
     let error_at = error.span().map_or(0, |span| span.start);

@@ -18,7 +18,7 @@ use crate::tx::refusal::show_value;
 use crate::tx::temp::Affinity;
 
 impl Expander<'_> {
-    /// Anything but `:db/add` and `:db/retract` given as keywords.
+    /// Expands any operation other than the keywords `:db/add` and `:db/retract`.
     pub(super) fn call(&mut self, form: &Edn, operation: &Edn, args: &[Edn]) -> Result<()> {
         if let Node::Symbol(name) = &operation.node {
             return self.stored(operation, &ident_of(name), args);
@@ -79,7 +79,7 @@ impl Expander<'_> {
         Ok(e)
     }
 
-    /// `[:db/cas e a old new]`: a has the value old, or none if old is nil, and gets new.
+    /// `[:db/cas e a old new]`: sets the value to `new` if it is `old`, or absent if `old` is nil.
     fn compare_and_swap(&mut self, e: &Edn, a: &Edn, old: &Edn, new: &Edn) -> Result<()> {
         let attribute = self.attribute(a)?;
         let outer = self.about(attribute.id);
@@ -137,8 +137,8 @@ impl Expander<'_> {
             .with("value", shown))
     }
 
-    /// Own facts, references to it, and the same for its parts. What is not there needs no retraction, nor do nil and
-    /// what has yet to come.
+    /// Retracts an entity's facts and the references to it, and recursively its components. Does nothing for a missing
+    /// entity, nil or a tempid.
     fn retract_entity(&mut self, form: &Edn) -> Result<()> {
         if form.is_nil() || literal_tempid(form).is_some() {
             return Ok(());

@@ -15,11 +15,11 @@ use crate::tx::refusal::{cycle, lookup_ref_in_list};
 use crate::tx::temp::Affinity;
 
 impl<'a> Expander<'a> {
-    /// Expands one map and answers whom it is about.
+    /// Expands one map and returns its entity.
     pub(super) fn map(&mut self, entries: &[(Edn, Edn)]) -> Result<Subject> {
         self.deeper()?;
         let subject = match identifier(entries) {
-            // A map that says nothing of its entity need not name one that can be written.
+            // A map with only `:db/id` asserts nothing, so its id need not be writable.
             Some(Edn { node: Node::Long(id @ 0..), .. }) if entries.len() == 1 && self.nesting == 1 => {
                 Subject::Id(EntityId(id.unsigned_abs()))
             }
@@ -58,7 +58,7 @@ impl<'a> Expander<'a> {
         }
     }
 
-    /// A list is several values where the attribute takes several, a set always.
+    /// A list is multiple values if the attribute has cardinality many; a set always is.
     fn forward(&mut self, subject: Subject, attribute: &'a Attribute, value: &Edn) -> Result<()> {
         match &value.node {
             Node::Set(values) => self.several(subject, attribute, values),
@@ -81,7 +81,7 @@ impl<'a> Expander<'a> {
         Ok(())
     }
 
-    /// What to write where a lookup ref stands for the list of references that it should be in.
+    /// A hint for a lookup ref that was given directly instead of inside a list of references.
     fn unwrapped(&self, attribute: &Attribute, values: &[Edn]) -> Option<String> {
         let [key, value] = values else { return None };
         let named = self.schema.attribute_of(key.as_keyword()?)?;
@@ -99,8 +99,8 @@ impl<'a> Expander<'a> {
         self.push(subject, attribute, object, true)
     }
 
-    /// A nested map needs a reason to exist: it is a part, or it says which entity it is. Where values have no declared
-    /// type any will do, and the value is the id of its entity.
+    /// A nested map must be a component or identify its entity. For an untyped attribute any map is accepted, and the
+    /// value is the id of its entity.
     fn nested(
         &mut self,
         parent: Subject,
@@ -159,7 +159,7 @@ impl<'a> Expander<'a> {
         Ok(())
     }
 
-    /// `:db/force-partition` and `:db/match-partition`, which say where new entities go.
+    /// `:db/force-partition` and `:db/match-partition`, which select the partitions of new entities.
     fn directive(&mut self, key: &Edn, value: &Edn) -> Option<Result<()>> {
         let force = is_key(key, "db/force-partition");
         if !force && !is_key(key, "db/match-partition") {
@@ -173,7 +173,7 @@ impl<'a> Expander<'a> {
     }
 }
 
-/// The value of `:db/id`, unless there is none or nil.
+/// The value of `:db/id`, unless it is absent or nil.
 fn identifier(entries: &[(Edn, Edn)]) -> Option<&Edn> {
     let (_, id) = entries.iter().find(|(key, _)| is_key(key, "db/id"))?;
     (id.node != Node::Nil).then_some(id)

@@ -32,7 +32,7 @@ impl<'a> Expander<'a> {
         Ok(self.schema.attribute(id).expect("just found in this schema"))
     }
 
-    /// The entity position: explicit ids must have been handed out, lookup refs must find something.
+    /// The entity position: explicit ids must have been allocated, and lookup refs must resolve.
     pub(super) fn entity(&mut self, form: &Edn) -> Result<Subject> {
         match &form.node {
             Node::Long(n) if *n >= 0 => {
@@ -47,7 +47,7 @@ impl<'a> Expander<'a> {
         }
     }
 
-    /// The value position of a reference: any id passes.
+    /// The value position of a reference: any id is accepted.
     pub(super) fn reference(&mut self, form: &Edn) -> Result<Subject> {
         match &form.node {
             Node::Long(n) if *n >= 0 => explicit(*n, form).map(Subject::Id),
@@ -75,8 +75,7 @@ impl<'a> Expander<'a> {
         Subject::Temp(self.out.temps.named(name))
     }
 
-    /// `#db/id[:db.part/user -1]`: a tempid, and the partition that it goes to. Without a number it is another one
-    /// each time.
+    /// `#db/id[:db.part/user -1]`: a tempid and its partition. Without a number, each occurrence is a new tempid.
     fn placed_tempid(&mut self, form: &Edn, parts: &[Edn]) -> Result<Subject> {
         let (place, number) = match parts {
             [place] => (place, None),
@@ -101,7 +100,7 @@ impl<'a> Expander<'a> {
         Ok(Subject::Temp(temp))
     }
 
-    /// An entity of db-before, `None` when the ident or lookup ref finds none. Tempids are refused.
+    /// An entity of db-before; `None` if the ident or lookup ref does not resolve. Tempids are rejected.
     pub(super) fn existing(&self, form: &Edn) -> Result<Option<EntityId>> {
         match &form.node {
             Node::Tagged(..) if literal_tempid(form).is_some() => Err(no_tempid(form)),
@@ -147,7 +146,7 @@ impl<'a> Expander<'a> {
         for ((at, slot), ty) in (0u32..).zip(forms).zip(types) {
             let read = self.slot(attribute, ty, slot);
             if read.is_err() {
-                // The error is told from here.
+                // Report the error at this slot.
                 self.enter(Step::Index(at));
             }
             slots.push(read?);
@@ -160,7 +159,7 @@ impl<'a> Expander<'a> {
         Ok(Object::Value(Value::Tuple(values.collect())))
     }
 
-    /// A slot takes for a reference what a reference attribute takes: tempids, idents, lookup refs.
+    /// A ref slot accepts the same forms as a ref attribute: tempids, idents and lookup refs.
     fn slot(&mut self, attribute: &Attribute, ty: ValueType, form: &Edn) -> Result<TupleSlot> {
         match (ty, &form.node) {
             (_, Node::Nil) => Ok(TupleSlot::Value(None)),
@@ -268,7 +267,7 @@ fn bad_tuple(attribute: &Attribute, form: &Edn) -> Error {
         .hint("a tuple must have 2 to 8 elements of the attribute's types; use nil for an empty element")
 }
 
-/// The attribute that a reverse key `:a/_b` turns round, if it is one.
+/// The forward attribute of a reverse key such as `:a/_b`; `None` for other keys.
 pub(super) fn reversed(ident: &Keyword) -> Option<Keyword> {
     let name = ident.name().strip_prefix('_')?;
     Some(match ident.namespace() {
@@ -277,7 +276,7 @@ pub(super) fn reversed(ident: &Keyword) -> Option<Keyword> {
     })
 }
 
-/// The ident of a key given as keyword or as text with a colon.
+/// The ident of a key given as a keyword or as a string with a leading colon.
 pub(super) fn key_ident(form: &Edn) -> Option<Keyword> {
     match &form.node {
         Node::Keyword(ident) => Some(ident.clone()),

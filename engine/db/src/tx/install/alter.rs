@@ -15,11 +15,11 @@ use crate::schema::{Attribute, Cardinality};
 use crate::transaction::TxBody;
 use crate::tx::refusal::show_value;
 
-/// Checks the change of `before` into `after` against the data after `body`.
+/// Validates the change from `before` to `after` against the data after `body`.
 ///
 /// # Errors
-/// `INVALID_ALTER_ATTRIBUTE`; the detail `error` says which rule: `UNSUPPORTED_ALTER_SCHEMA`, `CARDINALITY_VIOLATION`,
-/// `UNIQUE_WITHOUT_INDEX`, `UNIQUE_VIOLATION`.
+/// `INVALID_ALTER_ATTRIBUTE`, with the violated rule in the detail `error`: `UNSUPPORTED_ALTER_SCHEMA`,
+/// `CARDINALITY_VIOLATION`, `UNIQUE_WITHOUT_INDEX` or `UNIQUE_VIOLATION`.
 pub(super) fn check(db: &Db, body: &TxBody, before: &Attribute, after: &Attribute) -> Result<()> {
     let refuse = |code: Code, why: String| Err(invalid(before, code, &why));
     if let Some(what) = fixed_change(body, before, after) {
@@ -46,11 +46,11 @@ pub(super) fn check(db: &Db, body: &TxBody, before: &Attribute, after: &Attribut
     Ok(())
 }
 
-/// Of so many datoms a value is found without AVET until an index job has caught up with it.
+/// Up to this many datoms, values can be looked up without AVET until an index job has added the attribute to it.
 const FEW_DATOMS: u64 = 10_000;
 
-/// Uniqueness is looked up in AVET on every write, so AVET must hold what is or was there: not before `:db/index`, and
-/// where there is much, not before an index job has caught up with it.
+/// Every write checks uniqueness in AVET, so AVET must hold the attribute's current and past data. That requires
+/// `:db/index` and, for a large attribute, a completed index job.
 fn check_index(db: &Db, before: &Attribute) -> Result<()> {
     if db.avet_is_whole(before.id) || !has_or_had_data(db, before)? {
         return Ok(());
@@ -68,7 +68,7 @@ fn check_index(db: &Db, before: &Attribute) -> Result<()> {
         .hint("retry after the current index job has finished"))
 }
 
-/// The property that changed although it must not.
+/// Describes the immutable property that changed, if any.
 fn fixed_change(body: &TxBody, before: &Attribute, after: &Attribute) -> Option<&'static str> {
     let own = |datom: &&Datom| datom.e == before.id.entity();
     let lost = |a| {
@@ -87,7 +87,7 @@ fn fixed_change(body: &TxBody, before: &Attribute, after: &Attribute) -> Option<
     (before.fulltext != after.fulltext).then_some(":db/fulltext setting cannot be changed")
 }
 
-/// What `body` does to the data of one attribute.
+/// The changes that `body` makes to the data of one attribute.
 struct AlteredAttribute<'a> {
     datoms: Vec<&'a Datom>,
 }
@@ -114,7 +114,8 @@ impl<'a> AlteredAttribute<'a> {
     }
 }
 
-/// An entity that would have several values of an attribute that is to take one. One scan of the attribute.
+/// Finds an entity that would have several values of an attribute that is changing to cardinality one. Scans the
+/// attribute once.
 fn entity_with_two(db: &Db, body: &TxBody, attribute: &Attribute) -> Result<Option<EntityId>> {
     let mut counts = AlteredAttribute::new(body, attribute).counts();
     let mut batch = Batch::new(attribute.value_type);
@@ -159,7 +160,7 @@ fn has_or_had_data(db: &Db, attribute: &Attribute) -> Result<bool> {
     Ok(history.scan(&Range::attr(attribute.id), Columns::E).next(&mut batch)? && batch.rows > 0)
 }
 
-/// A value that two entities would share, and two of them. One scan of the attribute by value.
+/// Finds a value that two entities would share, and those entities. Scans the attribute once, by value.
 fn shared_value(
     db: &Db,
     body: &TxBody,

@@ -17,13 +17,13 @@ use crate::tx::paths::Paths;
 use crate::tx::refusal::{Refusals, attribute_name};
 use crate::tx::temp::{Temp, Temps};
 
-/// Marks references to tempids that are no entity yet; no real id has this bit.
+/// Marks references to unresolved tempids; no real id has this bit.
 const OPEN: u64 = 1 << 63;
 
-/// Unites and binds `temps` by the identity values in `ops`; answers the identity values that db-before does not have.
+/// Unifies and binds `temps` by the identity values in `ops`, and returns those that are not in db-before.
 ///
 /// # Errors
-/// Only of the store; a tempid that would be two entities is noted in `refusals`.
+/// Only store errors. A tempid that would resolve to two entities is recorded in `refusals`.
 pub(super) fn unify(
     db: &Db,
     ops: &[Op],
@@ -51,9 +51,9 @@ struct Unifier<'a> {
     paths: &'a Paths,
     temps: &'a mut Temps,
     refusals: &'a mut Refusals,
-    /// operations to look at, by number
+    /// the indexes of the operations to process
     queue: Vec<u32>,
-    /// by root, the operations whose value it is
+    /// for each root tempid, the operations that have it as their value
     waiting: FxHashMap<Temp, Vec<u32>>,
     /// identity values that no entity has yet, and a tempid that has them
     keys: NewKeys,
@@ -81,7 +81,7 @@ impl Unifier<'_> {
         }
     }
 
-    /// The value as far as it is known, and whether some tempid in it is still open.
+    /// The value as resolved so far, and whether it still contains an unresolved tempid.
     fn value(&mut self, object: &Object, at: u32) -> (Value, bool) {
         match object {
             Object::Value(value) => (value.clone(), false),

@@ -30,7 +30,7 @@ impl TouchedComposites {
         TouchedComposites { composites, touched: Vec::new() }
     }
 
-    /// A fact about `a` of `e` was given.
+    /// Records that the transaction has a fact for `e` and `a`.
     pub(super) fn touch(&mut self, e: EntityId, a: AttrId) {
         if self.composites.is_empty() {
             return;
@@ -40,7 +40,7 @@ impl TouchedComposites {
         }
     }
 
-    /// Adds what the composites change to `datoms`, which are sorted and stay so.
+    /// Adds the changes of the composites to `datoms`, keeping them sorted.
     pub(super) fn follow(mut self, db: &Db, fresh: &NewEntities, datoms: &mut Vec<Datom>) -> Result<()> {
         if self.touched.is_empty() {
             return Ok(());
@@ -52,7 +52,7 @@ impl TouchedComposites {
         for (e, composite) in self.touched {
             let before = if fresh.has(e) { None } else { current(db, e, composite)? };
             let after = after(db, fresh, datoms, e, members(db.schema(), composite))?;
-            // A decimal that changes its scale only is the same value, but shown otherwise.
+            // A decimal that changes only its scale is the same value, but prints differently.
             let same = match (&before, &after) {
                 (Some(before), Some(after)) => before.cmp_index(after).is_eq(),
                 (before, after) => before.is_none() && after.is_none(),
@@ -83,7 +83,7 @@ fn current(db: &Db, e: EntityId, a: AttrId) -> Result<Option<Value>> {
     Ok(db.values(e, a)?.into_iter().next().map(|(value, _)| value))
 }
 
-/// The composite that the members' values after the transaction make; none when they are all gone.
+/// The composite of the members' values after the transaction; `None` if all are absent.
 fn after(
     db: &Db,
     fresh: &NewEntities,

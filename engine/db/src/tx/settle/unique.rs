@@ -16,7 +16,7 @@ use crate::tx::refusal::{Refusals, attribute_name, show_value};
 /// Checks every assertion of a unique attribute in `datoms` (sorted) against the others and against db-before.
 ///
 /// # Errors
-/// `UNIQUE_CONFLICT`, naming the value and its holder, and those of the store.
+/// `UNIQUE_CONFLICT`, with the value and the entity that has it, and store errors.
 pub(super) fn check(db: &Db, datoms: &[Datom], new_keys: &NewKeys, places: &FactPlaces) -> Result<()> {
     let mut refusals = Refusals::default();
     let mut holders: FxHashMap<(AttrId, &Value), EntityId> = FxHashMap::default();
@@ -43,7 +43,7 @@ pub(super) fn check(db: &Db, datoms: &[Datom], new_keys: &NewKeys, places: &Fact
     refusals.finish()
 }
 
-/// Upsert has looked for the identity values of tempids already.
+/// The entity that has the value in db-before. Skips the identity values that upsert already found to be new.
 fn holder_before(db: &Db, datom: &Datom, new_keys: &NewKeys) -> Result<Option<EntityId>> {
     if !new_keys.is_empty() && new_keys.contains_key(&(datom.a, datom.v.clone())) {
         return Ok(None);
@@ -51,7 +51,7 @@ fn holder_before(db: &Db, datom: &Datom, new_keys: &NewKeys) -> Result<Option<En
     db.lookup(datom.a, &datom.v.as_ref())
 }
 
-/// Whether the transaction takes the value from its holder.
+/// Whether the transaction retracts the value from `holder`.
 fn is_retracted(datoms: &[Datom], holder: EntityId, datom: &Datom) -> bool {
     let start = datoms.partition_point(|other| (other.e, other.a) < (holder, datom.a));
     let mut own = datoms[start..].iter().take_while(|other| (other.e, other.a) == (holder, datom.a));
