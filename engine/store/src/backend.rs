@@ -56,7 +56,7 @@ pub(crate) trait Backend: Send + Sync {
     /// The stored bytes of each segment, in the requested order; `SEGMENT_UNAVAILABLE` for a missing one.
     fn read(&self, hashes: &[Hash]) -> Vec<Result<Bytes>>;
 
-    /// Which of them exist and can be read: an empty or archived one counts as absent.
+    /// Which of the segments exist and can be read. An empty or archived one counts as absent.
     ///
     /// # Errors
     /// If the backend fails.

@@ -22,9 +22,9 @@ use crate::traffic::{Event, Origin, Wait, came, happened};
 
 /// The default size of the memory cache, in bytes.
 pub const DEFAULT_CACHE_BYTES: u64 = 512 << 20;
-/// Threads that fetch ahead of those who read, where segments come from others.
+/// The number of prefetch threads for remote segments.
 const AHEAD_THREADS: usize = 4;
-/// Announced segments that wait for them; what comes beyond is fetched when it is read.
+/// The capacity of the prefetch queue. Segments that do not fit are fetched when they are read.
 const AHEAD_QUEUE: usize = 64;
 
 /// The segment caches of a process.
@@ -45,17 +45,17 @@ impl Default for Caches {
 /// Segments of a store, verified and decoded.
 pub struct CachedPort {
     shelf: Arc<CacheTiers>,
-    /// where announced segments go, if they come from afar
+    /// the prefetch queue, if segments are remote
     ahead: Option<SyncSender<Hash>>,
 }
 
 struct CacheTiers {
     backend: Option<Arc<dyn Backend>>,
-    /// of what comes from afar
+    /// the disk cache of remote segments
     disk: Option<CachedFiles>,
     others: Option<Arc<RemoteSegments>>,
     cache: Cache<Hash, Arc<Segment>>,
-    /// something that should be in the files is not, or is damaged
+    /// a segment that should be in the backend is missing or corrupt
     lacking: AtomicBool,
 }
 
@@ -82,7 +82,7 @@ impl CachedPort {
         CachedPort::with(None, Some(others), caches)
     }
 
-    /// Reads what is in `backend`, and asks `others` for what is not there.
+    /// Reads from `backend`, and fetches missing segments from `others`.
     pub(crate) fn with(
         backend: Option<Arc<dyn Backend>>,
         others: Option<Arc<RemoteSegments>>,
@@ -113,12 +113,12 @@ impl CachedPort {
         Ok(())
     }
 
-    /// Set by a read that misses something in the files.
+    /// Set by a read that finds a segment missing or corrupt in the backend.
     pub(crate) fn lacking(&self) -> &AtomicBool {
         &self.shelf.lacking
     }
 
-    /// Bytes of what is held, as it was weighed last.
+    /// The size of the cached segments in bytes, as last measured.
     #[cfg(test)]
     pub(crate) fn weight(&self) -> u64 {
         weights(&self.shelf.cache)[0]
@@ -143,7 +143,7 @@ pub fn open_root(
 }
 
 impl CacheTiers {
-    /// Of several threads that want a segment one fetches it.
+    /// Reads one segment. Concurrent reads of it share one fetch.
     fn one(&self, hash: &Hash) -> Result<Arc<Segment>> {
         if let Some(known) = self.cache.get(hash) {
             came(Origin::Memory, 0);
@@ -175,7 +175,7 @@ impl CacheTiers {
         self.take(hash, &stored, Origin::Remote).map(Arc::new)
     }
 
-    /// Decodes what has come, and keeps it on the disk if that saves another journey.
+    /// Decodes a fetched segment, and stores it in the disk cache, if there is one.
     fn take(&self, hash: &Hash, stored: &Bytes, origin: Origin) -> Result<Segment> {
         let segment = Segment::decode(hash, stored).inspect_err(|_| happened(Event::Damaged, 1))?;
         came(origin, stored.len());
@@ -185,7 +185,7 @@ impl CacheTiers {
         Ok(segment)
     }
 
-    /// Those of `hashes` that come from afar, in one go.
+    /// Fetches those of `hashes` that are remote and not cached, in one batch.
     fn fetch_many(&self, hashes: &[Hash]) -> Result<HashMap<Hash, Arc<Segment>>> {
         let is_at_hand = |hash: &Hash| {
             self.cache.contains_key(hash) || self.disk.as_ref().is_some_and(|disk| disk.has(hash))
@@ -242,20 +242,20 @@ impl SegmentPort for CachedPort {
     fn prefetch(&self, hashes: &[Hash]) {
         let Some(ahead) = &self.ahead else { return };
         for hash in hashes.iter().filter(|hash| !self.shelf.cache.contains_key(*hash)) {
-            // With too many waiting already, the reader fetches it itself.
+            // If the queue is full, the reader fetches the segment itself.
             let _ = ahead.try_send(*hash);
         }
     }
 
     fn grown(&self, hash: &Hash) {
-        // Taken in anew, it is weighed anew.
+        // Reinserting it makes the cache recompute its weight.
         if let Some(segment) = self.shelf.cache.get(hash) {
             self.shelf.cache.insert(*hash, segment);
         }
     }
 }
 
-/// Starts the threads that fetch what is announced; they end with the port.
+/// Starts the prefetch threads, which exit when the port is dropped.
 fn fetch_ahead(shelf: &Arc<CacheTiers>) -> SyncSender<Hash> {
     let (sender, announced) = sync_channel(AHEAD_QUEUE);
     let announced = Arc::new(Mutex::new(announced));
@@ -263,7 +263,7 @@ fn fetch_ahead(shelf: &Arc<CacheTiers>) -> SyncSender<Hash> {
         let (announced, shelf) = (announced.clone(), Arc::downgrade(shelf));
         let work = move || while fetch_next(&announced, &shelf) {};
         if let Err(error) = std::thread::Builder::new().name("annals-ahead".to_owned()).spawn(work) {
-            // Readers fetch for themselves then.
+            // Without prefetch threads, readers fetch segments themselves.
             drop(error);
         }
     }
@@ -273,7 +273,7 @@ fn fetch_ahead(shelf: &Arc<CacheTiers>) -> SyncSender<Hash> {
 fn fetch_next(announced: &Mutex<Receiver<Hash>>, shelf: &Weak<CacheTiers>) -> bool {
     let next = announced.lock().unwrap_or_else(PoisonError::into_inner).recv();
     let (Ok(hash), Some(shelf)) = (next, shelf.upgrade()) else { return false };
-    // Whoever reads it hears why it cannot be had.
+    // Any error is reported when the segment is actually read.
     let _ = shelf.one(&hash);
     true
 }

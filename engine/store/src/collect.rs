@@ -19,11 +19,11 @@ use crate::store::Store;
 use crate::traffic::{Event, happened};
 use crate::walk::{AT_A_TIME, Walk};
 
-/// Whoever has not come to an end by then is taken to have given up.
+/// A claim expires after this long: its holder is assumed to have given up.
 const CLAIM: Duration = Duration::from_secs(86_400);
-/// How far the clock of a disk may be behind that of the process.
+/// How far the file system's clock may lag behind the process's.
 const SKEW: Duration = Duration::from_secs(60);
-/// Removed in one go.
+/// The number of segments removed per batch.
 const BATCH: usize = 1_000;
 
 /// The result of a garbage collection.
@@ -39,24 +39,24 @@ pub struct Collected {
     pub removed_bytes: u64,
 }
 
-/// What must stay though no root that counts names it yet.
+/// The data that must be kept although no published root references it yet.
 #[derive(Default)]
 pub(crate) struct Claims {
     claimed: Mutex<Claimed>,
-    /// shared by those who bring roots here, who count on what is here already
+    /// held shared while a root is copied here, because the copy relies on existing segments
     bringing: RwLock<()>,
 }
 
 #[derive(Default)]
 struct Claimed {
-    /// when each job began that writes
+    /// the start time of each job that is writing
     writing: BTreeMap<u64, SystemTime>,
     next: u64,
     roots: HashMap<Hash, Instant>,
     segments: HashMap<Hash, Instant>,
 }
 
-/// A job that writes, until it is dropped.
+/// Registers a writing job until it is dropped.
 pub(crate) struct Writing<'a> {
     claims: &'a Claims,
     number: u64,
@@ -76,24 +76,23 @@ impl Claims {
         self.bringing.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Keeps all below a root that is whole here.
+    /// Protects all segments of a root that is complete in this store.
     pub(crate) fn claim_root(&self, root: Hash) {
         self.lock().roots.insert(root, Instant::now());
     }
 
-    /// Keeps roots no longer: they have counted, and count no more.
+    /// Releases the claims on roots that were published and are now obsolete.
     pub(crate) fn release_roots(&self, roots: &[Hash]) {
         self.lock().roots.retain(|root, _| !roots.contains(root));
     }
 
-    /// Keeps segments that somebody counts on.
+    /// Protects segments that a caller relies on.
     pub(crate) fn claim_segments(&self, segments: impl IntoIterator<Item = Hash>) {
         let now = Instant::now();
         self.lock().segments.extend(segments.into_iter().map(|hash| (hash, now)));
     }
 
-    /// When a segment must have been written to be garbage, and the roots that are claimed beside those that are
-    /// `published`.
+    /// The write time after which segments are spared, and the claimed roots that are not among `published`.
     fn spared(&self, published: &[Hash], quiet: Duration) -> (SystemTime, Vec<Hash>) {
         let since_epoch = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let (mut claimed, until) = (self.lock(), SystemTime::UNIX_EPOCH + since_epoch.saturating_sub(quiet));
@@ -140,7 +139,7 @@ impl Store {
         let mut roots = roots.to_vec();
         for Listed { incarnation, numbers, .. } in others {
             for number in numbers {
-                // One that has gone since it was listed may have a successor that was not.
+                // A root that was removed since the listing may have a successor that was not listed.
                 let Some(root) = self.root(incarnation, number)? else { return Ok(None) };
                 roots.push(root);
             }
@@ -149,8 +148,8 @@ impl Store {
         self.sweep(&roots, &ours, quiet, (!dry_run).then_some(go_on)).map(Some)
     }
 
-    /// Removes what `roots` do not need, beginning with the names of `databases`, for as long as `go_on` lets it. Only
-    /// counts without that.
+    /// Removes everything that `roots` do not need, starting with the root files and names of `databases`, and stops if
+    /// `go_on` fails. Without `go_on` it is a dry run that only counts.
     pub(crate) fn sweep(
         &self,
         roots: &[Hash],
@@ -185,7 +184,7 @@ impl Store {
         let Some(go_on) = go_on else { return Ok(collected) };
         let (names, idle) = self.idle(databases, &needed)?;
         self.put_in_order(&mut garbage, idle);
-        // Names first: whoever finds one finds all below it.
+        // Remove root files first, so that any root that can be found is complete.
         go_on()?;
         self.backend.remove(names)?;
         for some in garbage.chunks(BATCH) {
@@ -197,14 +196,14 @@ impl Store {
         Ok(collected)
     }
 
-    /// The names of roots that are not needed, and of databases that have no other; and those roots.
+    /// The files of unneeded roots and of databases that have no other root, and the hashes of those roots.
     fn idle(&self, databases: &[Listed], needed: &HashSet<Hash>) -> Result<(Vec<String>, Vec<Hash>)> {
         let (mut names, mut roots) = (Vec::new(), Vec::new());
         for Listed { incarnation, numbers, name } in databases {
             let mut left = numbers.len();
             for number in numbers {
                 let root = match backend::root_hash(&*self.backend, *incarnation, *number) {
-                    // It leads nowhere.
+                    // A corrupt root file refers to nothing.
                     Err(error) if error.code() == Code::DataLoss => None,
                     root => root?,
                 };
@@ -221,8 +220,9 @@ impl Store {
         Ok((names, roots))
     }
 
-    /// Puts directories before what they name, as far as `idle` roots lead: whatever cuts a collection off leaves none
-    /// there that looks whole. What no root leads to comes first, for it may name the rest.
+    /// Sorts parents before their children, as far as they are reachable from the `idle` roots, so that an interrupted
+    /// collection leaves no inner node that wrongly appears complete. Unreachable segments come first, because they may
+    /// refer to the rest.
     fn put_in_order(&self, garbage: &mut [Hash], idle: Vec<Hash>) {
         let mut heights: HashMap<Hash, u8> = garbage.iter().map(|hash| (*hash, u8::MAX)).collect();
         let mut walk = Walk::new(idle);
@@ -240,7 +240,7 @@ impl Store {
             });
             let read = self.backend.read(&some.iter().map(|(hash, _)| *hash).collect::<Vec<_>>());
             for ((hash, height), read) in some.into_iter().zip(read) {
-                // Below one that cannot be read there is no order to keep.
+                // The children of an unreadable node need no ordering.
                 if let Ok(directory) = read.and_then(|stored| Segment::decode(&hash, &stored)) {
                     walk.descend(&directory, height);
                 }

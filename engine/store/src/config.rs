@@ -8,9 +8,9 @@ use serde::{Deserialize, Deserializer};
 
 use crate::cache::{Caches, DiskCache};
 
-/// Of the memory that the process may have, one part in so many, unless the configuration says otherwise.
+/// The default cache size is the process's available memory divided by this.
 const SHARE: u64 = 4;
-/// Less than this would read the directories of a large database again and again.
+/// A smaller cache would repeatedly reread the inner nodes of a large database.
 const LEAST_BYTES: u64 = 64 << 20;
 
 /// The `[cache]` section. A size is a number of bytes, or a string such as `512MiB`.

@@ -19,7 +19,7 @@ use crate::Result;
 use crate::backend::files::trouble;
 use crate::traffic::{Origin, came};
 
-/// With a number, a file that is being written.
+/// The prefix of temporary files, followed by a number.
 const DRAFT: &str = "draft-";
 
 /// The location and maximum size of a disk cache.
@@ -41,10 +41,10 @@ pub(crate) struct CachedFiles {
 }
 
 impl CachedFiles {
-    /// Takes up what an earlier process has left.
+    /// Opens the cache, including the files that an earlier process left.
     ///
     /// # Errors
-    /// The folder cannot be made or read.
+    /// If the directory cannot be created or read.
     pub(crate) fn open(config: &DiskCache) -> Result<CachedFiles> {
         let failed = |error: std::io::Error| trouble(&config.folder, &error);
         fs::create_dir_all(&config.folder).map_err(failed)?;
@@ -53,9 +53,10 @@ impl CachedFiles {
             .max_capacity(config.bytes >> 10)
             .weigher(|_: &Hash, size: &u32| *size)
             .eviction_listener(move |hash, _, cause| {
-                // Two readers that fetch a segment at a time both put it: the file is that of the second one then.
+                // Two readers that fetch a segment concurrently both insert it; the file then belongs to the second
+                // entry.
                 if cause != RemovalCause::Replaced {
-                    // What cannot be removed is counted again at the next start.
+                    // A file that cannot be removed is counted again at the next start.
                     fs::remove_file(path(&backend, &hash)).unwrap_or_default();
                 }
             })
@@ -72,7 +73,7 @@ impl CachedFiles {
         Ok(CachedFiles { folder: config.folder.clone(), sizes, next: AtomicU64::new(0) })
     }
 
-    /// What it holds, and may hold.
+    /// Its size and capacity, in bytes.
     pub(crate) fn bytes(&self) -> [u64; 2] {
         weights(&self.sizes).map(|kib| kib << 10)
     }
@@ -95,7 +96,7 @@ impl CachedFiles {
         segment
     }
 
-    /// Lets the segments go that a database has written, and that are not `needed`.
+    /// Evicts the segments that a database wrote and that are not `needed`.
     pub(crate) fn tidy(&self, incarnation: Incarnation, needed: &HashSet<Hash>) {
         let idle: Vec<Hash> =
             self.sizes.iter().map(|(hash, _)| *hash).filter(|hash| !needed.contains(hash)).collect();
@@ -105,7 +106,7 @@ impl CachedFiles {
         self.sizes.run_pending_tasks();
     }
 
-    /// Keeps a segment if there is room: nothing depends on it.
+    /// Caches a segment, ignoring failures: nothing depends on it.
     pub(crate) fn put(&self, hash: Hash, stored: &Bytes) {
         let draft = self.folder.join(format!("{DRAFT}{}", self.next.fetch_add(1, Ordering::Relaxed)));
         let written = fs::write(&draft, stored).and_then(|()| fs::rename(&draft, path(&self.folder, &hash)));
@@ -116,13 +117,13 @@ impl CachedFiles {
     }
 }
 
-/// What a cache holds, and may hold.
+/// The size and capacity of a cache.
 pub(crate) fn weights<V: Clone + Send + Sync + 'static>(cache: &Cache<Hash, V>) -> [u64; 2] {
     cache.run_pending_tasks();
     [cache.weighted_size(), cache.policy().max_capacity().unwrap_or(0)]
 }
 
-/// The database that a segment's header names, see docs/format.md.
+/// The database incarnation in a segment's header; see docs/format.md.
 fn writer(file: &Path) -> Option<Incarnation> {
     let mut header = [0; 24];
     File::open(file).and_then(|mut file| file.read_exact(&mut header)).ok()?;
@@ -133,7 +134,7 @@ fn path(folder: &Path, hash: &Hash) -> PathBuf {
     folder.join(hash.to_hex())
 }
 
-/// Of files, in KiB, at least one.
+/// A file size in KiB, at least 1.
 fn size(bytes: u64) -> u32 {
     u32::try_from(bytes.div_ceil(1 << 10)).unwrap_or(u32::MAX).max(1)
 }

@@ -15,7 +15,7 @@ use crate::Result;
 use crate::backend::Backend;
 use crate::remote_segments::{self, RemoteSegments};
 
-/// Segments that are asked for at a time.
+/// The number of segments requested at a time.
 const BATCH: usize = 32;
 
 /// Segments by name, each with its height.
@@ -26,7 +26,7 @@ pub(crate) fn fill(backend: &dyn Backend, others: &RemoteSegments, root: Hash, t
         return Ok(());
     }
     let mut sink = backend.sink();
-    // Directories that were fetched, by their distance from the root.
+    // The fetched inner nodes, by depth below the root.
     let (mut directories, mut gap, mut written) = (Vec::new(), None, Vec::new());
     let mut level = SegmentHeights::from([(root, u8::MAX)]);
     while !level.is_empty() {
@@ -38,7 +38,7 @@ pub(crate) fn fill(backend: &dyn Backend, others: &RemoteSegments, root: Hash, t
             } else if thorough && (height > 0 || backend.verifies_leaves()) {
                 match read(backend, &hash) {
                     Ok(directory) => below.extend(directory.names(height)),
-                    // Any other trouble says nothing about the bytes.
+                    // Other errors do not imply that the segment is corrupt.
                     Err(error) if error.code() == Code::DataLoss => {
                         backend.set_aside(&hash)?;
                         lacking.push((hash, height));
@@ -65,7 +65,7 @@ pub(crate) fn fill(backend: &dyn Backend, others: &RemoteSegments, root: Hash, t
     }
     sink.flush()?;
     if let Some(hash) = gap {
-        // The leaves that could be had stay; a directory must not be there without all that it names.
+        // Keep the leaves that were fetched, but never store an inner node without all its children.
         return Err(missing(&hash));
     }
     for some in directories.into_iter().rev().filter(|some| !some.is_empty()) {
@@ -85,13 +85,14 @@ fn expect_readable(backend: &dyn Backend, written: &[Hash]) -> Result<()> {
     ))
 }
 
-/// A segment as it lies there, verified.
+/// Reads and verifies a segment from the backend.
 pub(crate) fn read(backend: &dyn Backend, hash: &Hash) -> Result<Segment> {
     let stored = backend.read(&[*hash]).pop().ok_or_else(|| missing(hash))??;
     Segment::decode(hash, &stored)
 }
 
-/// Hands those of `wanted` that somebody has to `take`, verified; answers with one that nobody has.
+/// Fetches and verifies the available segments of `wanted` and passes them to `take`. Returns one that no source has,
+/// if any.
 fn fetch(
     others: &RemoteSegments,
     wanted: &[(Hash, u8)],

@@ -20,13 +20,13 @@ use crate::backup::tail;
 use crate::owned;
 use crate::store::Store;
 
-/// Names of files, one a line.
+/// The file that lists file names, one per line.
 pub(crate) const LISTING: &str = "listing";
 const DATABASES: &str = "databases";
 pub(crate) const ROOTS: &str = "roots";
 const LISTED: [&str; 3] = [DATABASES, ROOTS, tail::FOLDER];
 const HASH_LINE: &str = "blake3 ";
-/// A damaged name of a segment with more wrong digits than this is not recognised.
+/// A corrupt segment hash with more wrong digits than this is not recognised.
 const WRONG_DIGITS: usize = 8;
 
 impl Store {
@@ -59,7 +59,8 @@ impl Store {
         self.backend.make()?;
         let lost = self.note_losses()?.then(|| LOST.to_owned());
         let mut written = None;
-        // Until it is true once written: it may have replaced the newer one of another process.
+        // Repeat until the listing is still accurate after the write, which may have replaced a newer one from another
+        // process.
         loop {
             let names: String =
                 self.listable()?.iter().chain(&lost).map(|name| format!("{name}\n")).collect();
@@ -126,7 +127,7 @@ impl Store {
         Ok(names)
     }
 
-    /// The databases whose file does not have their name, each with that.
+    /// The databases whose name file is wrong, each with its correct name.
     fn misnamed(&self) -> Result<Vec<(Incarnation, String)>> {
         let mut found = Vec::new();
         for Listed { incarnation, name, .. } in self.databases()? {
@@ -138,7 +139,7 @@ impl Store {
     }
 }
 
-/// The names in a listing. One of an earlier version has no hash.
+/// The file names in a listing. Listings of earlier versions have no hash.
 ///
 /// # Errors
 /// `DATA_LOSS`.
@@ -150,7 +151,8 @@ pub(crate) fn listed(text: &str) -> Result<impl Iterator<Item = &str>> {
     if is_whole { Ok(names.lines()) } else { Err(damaged(LISTING)) }
 }
 
-/// Whether a listing is that of a copy. One without a hash may be left over from an earlier version's move of a cluster.
+/// Whether a listing belongs to a backup. One without a hash may be left over from a cluster move by an earlier
+/// version.
 pub(crate) fn is_of_copy(listing: &str) -> bool {
     listing.starts_with(HASH_LINE)
 }
@@ -160,7 +162,7 @@ fn damaged(file: &str) -> Error {
         .hint("run 'annals verify --repair' to rewrite it")
 }
 
-/// The names of databases, as the files that have them in their own tell.
+/// Database names as recorded in the names of witness files, by incarnation.
 pub(crate) struct Witnesses(HashMap<String, Vec<String>>);
 
 impl Witnesses {
@@ -172,7 +174,7 @@ impl Witnesses {
         Ok(Witnesses(names))
     }
 
-    /// The name of a database whose file says `said`.
+    /// The name of a database whose name file contains `said`. Witness files take precedence.
     pub(crate) fn name(&self, incarnation: Incarnation, said: Option<String>) -> Option<String> {
         match self.0.get(&incarnation.to_hex()) {
             Some(names) if !said.as_ref().is_some_and(|said| names.contains(said)) => {
@@ -183,18 +185,18 @@ impl Witnesses {
     }
 }
 
-/// Notes what people call a database; the first name stays.
+/// Records the name of a database. The first name written wins.
 pub(crate) fn put_name(backend: &dyn Backend, incarnation: Incarnation, name: &str) -> Result<()> {
     backend.put_text(&backend::name(incarnation), name)?;
     witness(incarnation, name).map_or(Ok(()), |file| backend.put_text(&file, ""))
 }
 
-/// The files of that name, in the order in which they go.
+/// The files that record a database's name, in deletion order.
 pub(crate) fn name_files(incarnation: Incarnation, name: Option<&str>) -> impl Iterator<Item = String> {
     name.and_then(|name| witness(incarnation, name)).into_iter().chain([backend::name(incarnation)])
 }
 
-/// None for what no database is called: it comes from a damaged file, and must not become a path.
+/// The witness file of a name. `None` for an invalid name, which comes from a corrupt file and must not become a path.
 fn witness(incarnation: Incarnation, name: &str) -> Option<String> {
     let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
     is_name.then(|| format!("{}.{name}", backend::name(incarnation)))

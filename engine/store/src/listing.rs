@@ -67,7 +67,7 @@ impl Store {
             for number in listed.numbers {
                 match self.state(incarnation, number) {
                     Ok(state) => roots.extend(state),
-                    // It takes no other with it.
+                    // One unreadable restore point does not affect the others.
                     Err(error) => {
                         let file = backend::root(incarnation, number);
                         unreadable.push(Unreadable { number, file, error });
@@ -103,7 +103,7 @@ impl Store {
                 Err(error) if is_lost(&error) => error.message().to_owned(),
                 state => return state.map(drop),
             };
-            // Else a newer one has replaced it.
+            // Otherwise a newer root has replaced it.
             if greatest()? == Some(number) {
                 let file = backend::root(incarnation, number);
                 return Err(Error::new(
@@ -136,7 +136,7 @@ impl Store {
         Ok((greatest, None))
     }
 
-    /// The state that root number `number` is; none when its name has gone.
+    /// The restore point of root `number`; `None` if its root file has been removed.
     fn state(&self, incarnation: Incarnation, number: u64) -> Result<Option<Point>> {
         let Some(root) = self.root(incarnation, number)? else { return Ok(None) };
         let read = self.port().get(&[root])?.pop().ok_or_else(|| missing(&root))?;
@@ -149,7 +149,7 @@ impl Store {
     }
 }
 
-/// Whether nobody has what is missing, or it is damaged: it does not come back by itself.
+/// Whether the error is permanent: the data is corrupt, or no source has the missing segment.
 fn is_lost(error: &Error) -> bool {
     match error.code() {
         Code::DataLoss => true,

@@ -10,7 +10,7 @@ use crate::traffic::{Event, happened};
 /// Writes segments to a store.
 pub struct Sink<'a> {
     into: Box<dyn SegmentSink + 'a>,
-    /// what it has written is not to be taken for garbage meanwhile
+    /// protects the written segments from garbage collection
     _writing: Writing<'a>,
 }
 

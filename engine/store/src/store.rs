@@ -35,14 +35,14 @@ use crate::walk::{AT_A_TIME, Walk};
 pub struct Store {
     pub(crate) backend: Arc<dyn Backend>,
     port: Arc<CachedPort>,
-    /// of one process alone: who has what is missing here
+    /// for a member's own store: the source of missing segments
     others: Option<Arc<RemoteSegments>>,
-    /// of one that several processes share: who has what was written before it was theirs
+    /// for a shared store: the source of segments that were written before the cluster used this store
     lenders: Option<Arc<RemoteSegments>>,
     pub(crate) claims: Arc<Claims>,
-    /// the roots that are being brought here: two fills of one would fetch the same twice
+    /// the roots being copied here; concurrent fills of one root would fetch the same segments twice
     filling: Arc<Mutex<HashMap<Hash, Arc<Mutex<()>>>>>,
-    /// the databases that were read or named here: a store that several share may have others
+    /// the databases that this process has read or named; a shared store may contain others
     known: Arc<Mutex<HashSet<Incarnation>>>,
 }
 
@@ -144,7 +144,7 @@ impl Store {
     pub fn fill(&self, root: Hash, thorough: bool) -> Result<()> {
         let _bringing = self.claims.bring();
         self.complete(root, thorough)?;
-        // Not before: of a root that is not whole nobody can say what it needs, and nothing would be collected.
+        // Claim it only now: the segments of an incomplete root cannot be enumerated, which would block all collection.
         self.claims.claim_root(root);
         Ok(())
     }
@@ -174,7 +174,8 @@ impl Store {
     pub fn has(&self, hash: &Hash) -> bool {
         let _bringing = self.claims.bring();
         self.claims.claim_segments([*hash]);
-        // What cannot be told is fetched, or given, once more. A bucket compares by itself what it keeps.
+        // On an error, report the segment as absent so that it is transferred again. A bucket verifies its own
+        // contents.
         match self.backend.is_afar() {
             true => self.backend.have(&[*hash]).is_ok_and(|here| here == [true]),
             false => self.stored(hash).is_ok_and(|stored| stored.is_some()),
@@ -331,7 +332,7 @@ impl Store {
         number: u64,
         root: &Hash,
     ) -> Result<()> {
-        // The name first: a root that is found is not named again.
+        // Write the name first: it is not written again once the root exists.
         inventory::put_name(&*self.backend, incarnation, name)?;
         self.put_root(incarnation, number, root)
     }
@@ -351,7 +352,7 @@ impl Store {
         self.known.lock().unwrap_or_else(PoisonError::into_inner).insert(incarnation);
     }
 
-    /// Whether what the names of that database lead to is this process's to remove.
+    /// Whether this process may remove the data that the roots of this database refer to.
     pub(crate) fn is_ours(&self, incarnation: Incarnation) -> bool {
         self.is_own() || self.known.lock().unwrap_or_else(PoisonError::into_inner).contains(&incarnation)
     }
@@ -458,7 +459,7 @@ impl Store {
         Ok(self.root(incarnation, newest)?.map(|hash| (newest, hash)))
     }
 
-    /// The numbers of the roots that a database has here, in no order.
+    /// The root numbers of a database in this store, in unspecified order.
     pub(crate) fn numbers(&self, incarnation: Incarnation) -> Result<Vec<u64>> {
         let names = self.backend.names(&format!("roots/{}", incarnation.to_hex()))?;
         Ok(names.iter().filter_map(|number| number.parse().ok()).collect())

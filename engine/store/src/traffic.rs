@@ -12,7 +12,7 @@ pub(crate) enum Origin {
     Remote,
 }
 
-/// What was asked of a bucket.
+/// The kind of a request to a bucket.
 #[derive(Clone, Copy)]
 pub(crate) enum Request {
     Get,
@@ -21,7 +21,7 @@ pub(crate) enum Request {
     Delete,
 }
 
-/// What became of a segment.
+/// An event that affects a segment.
 #[derive(Clone, Copy)]
 pub(crate) enum Event {
     Written,
@@ -29,14 +29,14 @@ pub(crate) enum Event {
     Damaged,
 }
 
-/// What time is spent on.
+/// What a thread is waiting for.
 #[derive(Clone, Copy)]
 pub(crate) enum Wait {
     Fetch,
     Bucket,
 }
 
-/// Counts the time until it is dropped.
+/// Measures the time until it is dropped.
 pub(crate) struct WaitTimer(Wait, Instant);
 
 impl Wait {
@@ -77,7 +77,7 @@ pub(crate) fn retried() {
     RETRIES.fetch_add(1, Ordering::Relaxed);
 }
 
-/// Counts a segment of so many bytes that has come.
+/// Counts a segment of `bytes` bytes that was read from `origin`.
 pub(crate) fn came(origin: Origin, bytes: usize) {
     let count = &SEGMENTS[origin as usize];
     count.times.fetch_add(1, Ordering::Relaxed);

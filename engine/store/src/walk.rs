@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use annals_db::segment::{Hash, Segment};
 
-/// Segments that are looked at in one go.
+/// The number of segments visited per batch.
 pub(crate) const AT_A_TIME: usize = 64;
 
 /// Visits each segment reachable from a set of roots once. The caller decides where to descend.

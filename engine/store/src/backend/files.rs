@@ -26,19 +26,20 @@ pub struct Files {
     dir: PathBuf,
     /// makes temporary names unique within the process
     next: AtomicU64,
-    /// it was seen, or something names what is in it: if it is not there now, it is out of reach, and must not be made anew
+    /// the directory was seen, or something refers to its contents: if it is missing now, it is unavailable and must
+    /// not be recreated
     expected: AtomicBool,
     owner: Owner,
 }
 
-/// Who may put right what is wrong in a folder.
+/// Who may repair a directory.
 #[derive(Clone, Copy, PartialEq)]
 enum Owner {
-    /// several share it, or it is only read
+    /// it is shared or read-only
     Nobody,
-    /// whoever copies to it
+    /// the process that copies to it
     Copier,
-    /// one member, beside its log: it is made when it is not there, for others hold the same
+    /// one member, which keeps it next to its log; recreated if missing, because other members have the same data
     Member,
 }
 
@@ -68,7 +69,7 @@ impl Files {
         Ok(files)
     }
 
-    /// Opens a directory to copy to. One that goes away afterwards is not made anew.
+    /// Opens a directory as a copy destination. It is not recreated if it disappears later.
     pub(crate) fn open_copy(dir: &Path) -> Result<Files> {
         Ok(Files { owner: Owner::Copier, ..Files::open(dir)? })
     }
@@ -143,7 +144,7 @@ impl Files {
         backend::root_hash(self, incarnation, number)
     }
 
-    /// How large a file is, and when it was written; none when somebody has removed it.
+    /// The size and modification time of a file; `None` if it has been removed.
     fn about(&self, path: &Path) -> Result<Option<(u64, SystemTime)>> {
         match fs::metadata(path).and_then(|about| Ok((about.len(), about.modified()?))) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -151,7 +152,7 @@ impl Files {
         }
     }
 
-    /// Creates `path` with `bytes` unless it is there.
+    /// Creates `path` with `bytes` unless it exists.
     fn create(&self, path: &Path, bytes: &[u8]) -> Result<()> {
         if path.exists() {
             return Ok(());
@@ -165,13 +166,13 @@ impl Files {
         let (draft, mut file) = self.draft()?;
         let named = file.write_all(bytes).and_then(|()| file.sync_all()).and_then(|()| publish(&draft, path));
         if named.is_err() {
-            // The first error counts; what cannot be removed stays as a file that nothing reads.
+            // Report the first error. A file that cannot be removed is never read.
             fs::remove_file(&draft).unwrap_or_default();
         }
         named.and_then(|()| sync_folders(self.folders_of(path)))
     }
 
-    /// The folders that a file lies in, up to the store's own.
+    /// The parent directories of a file, up to the store's directory.
     pub(crate) fn folders_of<'a>(&self, path: &'a Path) -> impl Iterator<Item = &'a Path> {
         path.ancestors().skip(1).take_while(|folder| folder.starts_with(&self.dir))
     }
@@ -184,7 +185,7 @@ impl Backend for Files {
 
     fn check_writable(&self) -> Result<()> {
         let nearest = self.dir.ancestors().find(|folder| folder.is_dir()).unwrap_or(&self.dir);
-        // Without a name, so that nothing is left behind. One byte is enough to need free space.
+        // An unnamed file leaves nothing behind. One byte is enough to require free space.
         let tried = tempfile::tempfile_in(nearest).and_then(|mut file| file.write_all(&[0]));
         tried.map_err(|error| trouble(&self.dir, &error))
     }
@@ -207,7 +208,7 @@ impl Backend for Files {
         Ok(hashes.iter().map(is_here).collect())
     }
 
-    /// Its bytes stay for whoever wants to see what became of them.
+    /// The file is kept for diagnosis.
     fn set_aside(&self, hash: &Hash) -> Result<()> {
         if self.owner == Owner::Nobody {
             return Ok(());
@@ -223,7 +224,7 @@ impl Backend for Files {
     fn text(&self, name: &str) -> Result<Option<String>> {
         let path = self.dir.join(name);
         match fs::read(&path) {
-            // Whoever reads it finds the damage.
+            // The caller detects the corruption when it parses the text.
             Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(trouble(&path, &error)),
@@ -305,8 +306,8 @@ impl Backend for Files {
 }
 
 impl Files {
-    /// A new file under a temporary name. Processes in containers that share a directory can have the same id, so a
-    /// name that is taken, by another process or one that died, is passed over.
+    /// Creates a temporary file. Containers that share a directory can have the same process id, so a name that a
+    /// running or dead process has taken is skipped.
     pub(crate) fn draft(&self) -> io::Result<(PathBuf, File)> {
         loop {
             let number = self.next.fetch_add(1, Ordering::Relaxed);
@@ -320,8 +321,9 @@ impl Files {
     }
 }
 
-/// Gives a durable draft its own name, unless another has it; the draft is gone then. Where a file system has no hard
-/// links, the later of two that come at one instant wins: they are the same, or [`Files::put_root`] tells.
+/// Gives a synced temporary file its final name, unless that exists, and removes the temporary name. Without hard
+/// links, the later of two concurrent writers wins: their contents are equal, or [`Files::put_root`] reports the
+/// conflict.
 pub(crate) fn publish(draft: &Path, path: &Path) -> io::Result<()> {
     match fs::hard_link(draft, path) {
         Ok(()) => fs::remove_file(draft),
@@ -330,7 +332,7 @@ pub(crate) fn publish(draft: &Path, path: &Path) -> io::Result<()> {
     }
 }
 
-/// Makes names in these folders durable.
+/// Syncs the directories, which makes their entries durable.
 pub(crate) fn sync_folders<'a>(folders: impl IntoIterator<Item = &'a Path>) -> io::Result<()> {
     folders.into_iter().try_for_each(|folder| File::open(folder)?.sync_all())
 }
@@ -377,7 +379,7 @@ pub fn trouble(path: &Path, error: &io::Error) -> Error {
     Error::new(code, format!("{}: {error}", path.display())).hint(hint)
 }
 
-/// Whether the process, or the system, has as many files open as it may.
+/// Whether the process or the system has reached its limit of open files.
 pub(crate) fn is_out_of_files(error: &io::Error) -> bool {
     const ENFILE: i32 = 23;
     const EMFILE: i32 = 24;

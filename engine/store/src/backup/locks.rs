@@ -29,17 +29,17 @@ use crate::store::Store;
 const FOLDER: &str = "busy";
 const COPY: &str = "busy/copy";
 const PRUNE: &str = "busy/prune";
-/// While it is there, a directory may lack what it names.
+/// While this marker exists, an inner node may refer to missing segments.
 const CUT_OFF: &str = "busy/cut-off";
 const SPARE: &str = "spare";
-/// Some blocks: for the folder of the marks, and for one of them.
+/// A few reserved blocks: enough for the lock directory and one lock file.
 const SPARE_BYTES: usize = 16 << 10;
 
 const RENEWED_EVERY: Duration = Duration::from_secs(60);
-/// Whoever has not renewed its mark for so long is taken for dead. By then it has given up what it asked a bucket for
-/// last, too, if it only lost its way there.
+/// A lock that has not been renewed for this long has expired. By then, a holder that only lost its connection to the
+/// bucket has also abandoned its last request.
 const DEAD_AFTER: Duration = Duration::from_secs(600);
-/// Between two looks whether somebody prunes still.
+/// The interval between checks for a running prune.
 const PAUSE: Duration = Duration::from_millis(500);
 
 impl Store {
@@ -79,7 +79,7 @@ impl Store {
             if is_named {
                 return Ok(());
             }
-            // What it counted on may be gone.
+            // Segments that the copy relied on may have been removed.
             thorough = true;
         }
     }
@@ -139,12 +139,12 @@ impl Store {
         Ok(self.backend.text(SPARE)? == Some(" ".repeat(SPARE_BYTES)))
     }
 
-    /// Whether a prune has begun to remove, and has not come to its end.
+    /// Whether a prune has started removing files and has not finished.
     pub(crate) fn is_cut_off(&self) -> Result<bool> {
         self.is_marked(CUT_OFF)
     }
 
-    /// Waits until nobody prunes. True if one who did was cut off.
+    /// Waits until no prune is running. True if one was interrupted.
     fn await_prunes(&self) -> Result<bool> {
         while self.is_pruned()? {
             thread::sleep(PAUSE);
@@ -152,13 +152,13 @@ impl Store {
         self.is_cut_off()
     }
 
-    /// The marks of those who do such work. Marks of the dead go, where this process may remove anything.
+    /// The live locks of the given kinds. Removes expired locks, if this process may delete files.
     fn at_work(&self, kinds: &[&str]) -> Result<Vec<String>> {
         let mut living = Vec::new();
         let marks = self.backend.names(FOLDER)?.into_iter().map(|name| format!("{FOLDER}/{name}"));
         for mark in marks.filter(|mark| kinds.iter().any(|kind| owned::is_lock(mark, kind))) {
             let Some(renewed) = self.backend.text(&mark)? else { continue };
-            // A clock may be ahead, and its owner dead.
+            // A dead holder's clock may have been ahead.
             let silent_ms = now_ms().abs_diff(renewed.parse().unwrap_or(0));
             if u128::from(silent_ms) < DEAD_AFTER.as_millis() {
                 living.push(mark);
@@ -169,13 +169,13 @@ impl Store {
         Ok(living)
     }
 
-    /// Leaves a new mark, and answers with its name.
+    /// Creates a lock file and returns its name.
     fn mark(&self, kind: &str) -> Result<String> {
         let mark = format!("{kind}-{:016x}", fastrand::u64(..));
         self.backend.put_text(&mark, &now_ms().to_string()).map(|()| mark)
     }
 
-    /// Does `work` while `mark` is renewed, and takes that away.
+    /// Runs `work` while renewing the lock `mark`, then removes the lock.
     fn marked<T>(&self, mark: String, work: impl FnOnce(&str) -> Result<T>) -> Result<T> {
         let (working, ended) = channel();
         let done = thread::scope(|scope| {
@@ -185,14 +185,14 @@ impl Store {
             drop(working);
             done
         });
-        // One that cannot be removed is taken for a dead one's later.
+        // A lock that cannot be removed expires later.
         let _ = self.backend.remove(vec![mark]);
         done
     }
 
     fn renew(&self, mark: &str, ended: &Receiver<()>) {
         while ended.recv_timeout(RENEWED_EVERY) == Err(RecvTimeoutError::Timeout) {
-            // What somebody has removed must not come back; what cannot be renewed now may be the next time.
+            // Do not recreate a lock that another process removed. A failed renewal is retried next time.
             if self.is_marked(mark).unwrap_or(false) {
                 let _ = self.backend.replace_text(mark, &now_ms().to_string());
             }

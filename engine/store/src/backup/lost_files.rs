@@ -35,7 +35,7 @@ impl Store {
         Ok(found)
     }
 
-    /// Refuses a copy that has lost any.
+    /// Fails if the backup has lost files.
     pub(crate) fn refuse_losses(&self) -> Result<()> {
         let lost = self.losses()?;
         if lost.is_empty() { Ok(()) } else { Err(gone(lost)) }
@@ -82,14 +82,14 @@ impl Store {
             };
             let noted = self.backend.text(LOST)?.unwrap_or_default();
             let (here, mut lost) = (self.listable()?, BTreeSet::new());
-            // A damaged listing says nothing.
+            // A corrupt listing is ignored.
             let named = listed(&listing).into_iter().flatten().chain(noted.lines());
             for file in named.filter(|file| owned::is_listable(file)) {
                 if !here.contains(file) && (file.starts_with(ROOTS) || self.is_missed(file)?) {
                     lost.insert(file.to_owned());
                 }
             }
-            // A prune takes names away before it writes the listing.
+            // A prune removes files before it updates the listing.
             if lost.is_empty() || self.is_cut_off()? {
                 return Ok(BTreeSet::new());
             }

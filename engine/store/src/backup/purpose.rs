@@ -21,7 +21,7 @@ impl Store {
             return Ok(());
         }
         self.refuse_copy()?;
-        // Nobody keeps it true from now on.
+        // The listing is no longer maintained from now on.
         self.remove_list(LISTING)?;
         self.backend.put_text(CLUSTER, "")
     }

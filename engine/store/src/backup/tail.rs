@@ -53,7 +53,7 @@ pub struct End {
     pub position: Position,
 }
 
-/// A file of a tail, as its name tells.
+/// A file of a tail, as described by its name.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Piece {
     first: u64,
@@ -71,7 +71,7 @@ impl Piece {
         format!("{FOLDER}/{}/{}-{}", incarnation.to_hex(), self.first, self.last)
     }
 
-    /// Where its transactions begin, and those; none if `text` is not what was written.
+    /// Decodes the start position and the transactions; `None` if `text` is corrupt.
     fn decode(self, text: &str) -> Option<(Position, Vec<Bytes>)> {
         let lines = text.split_terminator('\n').map(|line| STANDARD.decode(line).ok().map(Bytes::from));
         let [before, bodies @ .., after] = &lines.collect::<Option<Vec<_>>>()?[..] else { return None };
@@ -122,7 +122,7 @@ impl Store {
         Ok(self.pieces_after(incarnation, t)?.last().map_or(t, |piece| T(piece.last)))
     }
 
-    /// Where a root stands.
+    /// The log position of a root.
     fn position(&self, incarnation: Incarnation, root: &Point) -> Result<Position> {
         Ok(Position { t: root.t, lineage: self.open_root(incarnation, root.root)?.1 })
     }
@@ -182,13 +182,13 @@ impl Store {
         t: T,
     ) -> Result<()> {
         self.put_named_root(incarnation, name, number, root)?;
-        // Whoever misses a piece must find the root.
+        // A reader that finds a piece missing must be able to find the root.
         self.put_listing()?;
         self.trim_tail(incarnation, t)
     }
 
-    /// Removes the pieces that a root covers, which an interrupted copy leaves behind, and all pieces of databases whose
-    /// roots have been pruned.
+    /// Removes the pieces that a root covers, which an interrupted copy leaves behind, and all pieces of databases
+    /// whose roots have been pruned.
     pub(crate) fn trim_tails(&self) -> Result<()> {
         let files = backend::list_files(&*self.backend, FOLDER)?;
         let incarnations: HashSet<_> =
@@ -200,7 +200,7 @@ impl Store {
         })
     }
 
-    /// Removes the pieces that end by `t`.
+    /// Removes the pieces that end at or before `t`.
     fn trim_tail(&self, incarnation: Incarnation, t: T) -> Result<()> {
         let covered = self.pieces(incarnation)?.into_iter().filter(|piece| piece.last <= t.0);
         let covered: Vec<String> = covered.map(|piece| piece.file(incarnation)).collect();
@@ -213,7 +213,7 @@ impl Store {
     /// Errors from [`Store::tail`]; `DATA_LOSS` if there are pieces after a gap.
     pub fn verify_tail(&self, incarnation: Incarnation) -> Result<T> {
         let verified = self.at_newest_root(incarnation, |root| {
-            // Before the tail is read: what is added meanwhile is no gap.
+            // List before reading the tail, so that a concurrently added piece is not mistaken for a gap.
             let last = self.pieces(incarnation)?.into_iter().max_by_key(|piece| piece.last);
             let Some(last) = last.filter(|last| last.last > root.t.0) else { return Ok(root.t) };
             let reached = root.t.0 + self.tail(incarnation, self.position(incarnation, &root)?)?.len() as u64;
@@ -242,7 +242,7 @@ impl Store {
         self.append(incarnation, start, &bodies).map(drop)
     }
 
-    /// Whether `file`, which is gone, was a piece that went further than its database does now.
+    /// Whether the missing `file` was a piece that extended beyond the current end of its database.
     pub(crate) fn is_missed(&self, file: &str) -> Result<bool> {
         let piece = backend::parts(file).and_then(|(of, name)| Some((of, Piece::named(name)?)));
         let Some((incarnation, piece)) = piece else { return Ok(false) };
@@ -270,7 +270,7 @@ impl Store {
         Ok(None)
     }
 
-    /// Reads from the newest root on, and once more if a newer one came meanwhile, which takes pieces away.
+    /// Calls `read` with the newest root, and retries if a newer root appeared meanwhile, since that removes pieces.
     fn at_newest_root<R>(
         &self,
         incarnation: Incarnation,
@@ -290,7 +290,7 @@ impl Store {
         Ok(names.iter().filter_map(|name| Piece::named(name)).collect())
     }
 
-    /// Those that lead on from `t`, in order.
+    /// The contiguous pieces that continue from `t`, in order.
     fn pieces_after(&self, incarnation: Incarnation, t: T) -> Result<Vec<Piece>> {
         let (mut pieces, mut reached) = (self.pieces(incarnation)?, t.0);
         pieces.sort_unstable();

@@ -28,7 +28,7 @@ pub(crate) struct Drafts<'a> {
 
 struct Draft {
     path: PathBuf,
-    /// until it was synced, or failed to be: a second sync would succeed without having written anything
+    /// `None` once a sync has been attempted: after a failure, a second sync would succeed without writing anything
     file: Option<File>,
     hash: Hash,
 }
@@ -60,7 +60,7 @@ impl<'a> Drafts<'a> {
         while let Some(draft) = self.drafts.last() {
             let path = self.files.segment(&draft.hash);
             make_folder(path.parent().expect("every segment is in a folder"))?;
-            // Under its hash it is the same whoever puts it, but one that is there may be damaged.
+            // Overwrite: a hash always has the same content, but an existing file may be corrupt.
             fs::rename(&draft.path, &path)?;
             folders.extend(self.files.folders_of(&path).map(Path::to_path_buf));
             self.drafts.pop();
@@ -86,7 +86,7 @@ impl SegmentSink for Drafts<'_> {
 impl Drop for Drafts<'_> {
     fn drop(&mut self) {
         for draft in &self.drafts {
-            // What cannot be removed stays as a file that nothing reads.
+            // A file that cannot be removed is never read.
             fs::remove_file(&draft.path).unwrap_or_default();
         }
     }
