@@ -85,7 +85,7 @@ impl Cursor<'_> {
     }
 
     fn date_and_time(&mut self, parts: &mut Parts) -> Option<()> {
-        // Each field may be left away with all that follow it. A `-` before an offset is told from a month by the colon.
+        // Any field may be omitted together with all later ones. A colon distinguishes a negative offset from a month.
         if self.0.as_bytes().get(3) == Some(&b':') || !self.eat('-') {
             return Some(());
         }
@@ -201,7 +201,7 @@ fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
 pub fn civil_from_days(days: i64) -> (i64, i64, i64) {
     let days = days + 719_468;
     let era = days.div_euclid(146_097);
-    // Small unsigned numbers are divided quicker.
+    // Division is faster on small unsigned integers.
     let day_of_era = days.rem_euclid(146_097) as u32;
     let year_of_era = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
