@@ -21,22 +21,22 @@ pub struct Database {
     pub incarnation: Incarnation,
     value: ArcSwap<Newest>,
     basis: watch::Sender<u64>,
-    /// the newest t that the group is known to have committed
+    /// the newest t that the cluster is known to have committed
     committed: watch::Sender<u64>,
 }
 
-/// A value and the chain up to it.
+/// A database value and its lineage hash.
 struct Newest {
     db: Db,
     lineage: Lineage,
 }
 
-/// What came of frames.
+/// The outcome of applying frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FramesTaken {
-    /// The value holds them all.
+    /// The value includes all of them.
     All,
-    /// They do not continue the value: what lies between has to be asked for.
+    /// They do not follow on from the value: the missing transactions must be requested.
     Gap,
 }
 
@@ -111,10 +111,10 @@ impl Database {
         }
     }
 
-    /// Takes frames of this database, in order. Those that it has already are passed over.
+    /// Applies frames of this database in order, skipping those already applied.
     ///
     /// # Errors
-    /// `DATA_LOSS` when the bytes of one are damaged, or of another version.
+    /// `DATA_LOSS` if a frame is corrupt or has another format version.
     pub(crate) fn take(&self, frames: &[v1::Frame]) -> Result<FramesTaken> {
         let held = self.value.load();
         let (mut db, mut lineage) = (held.db.clone(), held.lineage);
@@ -143,11 +143,11 @@ impl Database {
         taken
     }
 
-    /// Moves to a published root: on from it where the value is older, else over to it, which lets the novelty go that it
-    /// covers.
+    /// Moves to a published root. An older value restarts from the root; any other adopts it, which releases the
+    /// novelty that the root covers.
     ///
     /// # Errors
-    /// When the value cannot be read from there.
+    /// If the value cannot be read from the root.
     pub(crate) fn take_root(&self, base: Base, lineage: Lineage) -> Result<()> {
         let held = self.value.load();
         if held.db.basis().0 < base.t().0 {
@@ -165,7 +165,7 @@ impl Database {
         self.knows_committed(basis);
     }
 
-    /// Remembers that the group has committed `t`.
+    /// Records that the cluster has committed `t`.
     pub(crate) fn knows_committed(&self, t: u64) {
         self.committed.send_if_modified(|known| {
             let newer = t > *known;

@@ -57,7 +57,7 @@ struct Catalog {
     by_incarnation: HashMap<Incarnation, Arc<Database>>,
     /// In the catalog, and not readable yet.
     closed: BTreeMap<String, (Incarnation, Error)>,
-    /// In a store that is read once, and not readable.
+    /// Unreadable databases of a store that is read only once.
     unreadable: BTreeMap<String, Error>,
     /// A transactor has sent the catalog.
     heard: bool,
@@ -143,7 +143,7 @@ impl Databases {
     ) -> Result<Arc<Database>> {
         let mut changes = self.changes();
         let arrival = async { while find().is_err() && changes.changed().await.is_ok() {} };
-        // Whether it arrived in time is asked once more below.
+        // The lookup below determines whether it arrived in time.
         let _ = tokio::time::timeout(timeout, arrival).await;
         find()
     }
@@ -174,7 +174,7 @@ impl Databases {
         self.read().by_incarnation.get(&incarnation).cloned()
     }
 
-    /// Forgets what a catalog message says is gone.
+    /// Removes the databases that a catalog update drops, or that a snapshot omits.
     pub(crate) fn forget_missing(&self, update: &v1::CatalogUpdate) {
         let mut catalog = self.write();
         if update.snapshot {
@@ -184,33 +184,33 @@ impl Databases {
         update.dropped.iter().filter_map(|bytes| incarnation_of(bytes)).for_each(|id| catalog.forget(id));
     }
 
-    /// Says that a catalog message has been taken.
+    /// Signals that a catalog update has been applied.
     pub(crate) fn told(&self) {
         self.write().heard = true;
         self.changed.send_modify(|count| *count += 1);
     }
 
-    /// Adds a database without transactions of which there is no root.
+    /// Adds an empty database that has no root.
     pub(crate) fn add_empty(&self, info: &v1::DatabaseInfo, incarnation: Incarnation) {
         let db = Db::empty(incarnation, options_of(info));
         self.add(Database::new(info.name.clone(), db, Lineage::default()));
     }
 
-    /// Reads a published root, and moves its database there; one that is not here yet begins with it, as `name`.
+    /// Reads a published root and moves its database to it. An unknown database is created from it, as `name`.
     ///
     /// # Errors
-    /// Of the store; nothing has changed then.
+    /// Store errors, in which case nothing has changed.
     pub(crate) fn read_root(&self, incarnation: Incarnation, hash: &[u8], name: Option<&str>) -> Result<()> {
-        // First: while the new root cannot be read, the old one is.
+        // Lease the old root first: it stays in use for as long as the new one cannot be read.
         if let Some(database) = self.of(incarnation)
             && let Some(old) = database.db().base().filter(|old| old.hash.0 != hash)
         {
             self.leases.replaced(old);
         }
         let (base, lineage) = self.roots.open(incarnation, hash)?;
-        // What was excised, now or while this peer was away, is in segments that no newer root needs.
+        // Data that was excised, now or while this peer was offline, is in segments that no newer root needs.
         if self.of(incarnation).is_none_or(|database| database.db().has_excised()) {
-            // Nothing waits for it.
+            // Nothing depends on this cleanup, so a failure is only logged.
             if let Err(error) = self.roots.tidy(&base) {
                 tracing::warn!(%error, "the disk cache may still contain excised data");
             }
@@ -223,12 +223,13 @@ impl Databases {
         Ok(())
     }
 
-    /// Notes why a database of the catalog cannot be read yet.
+    /// Records why a database in the catalog cannot be read yet.
     pub(crate) fn close(&self, name: &str, incarnation: Incarnation, why: Error) {
         self.write().closed.insert(name.to_string(), (incarnation, why));
     }
 
-    /// Notes why a database cannot be read that is not tried again. Asking again is of no use, so the error does not say so.
+    /// Records why a database cannot be read and will not be retried. Retrying cannot help, so the error is made
+    /// non-retryable.
     pub(crate) fn give_up(&self, name: String, why: Error) {
         let why = match why.kind() {
             Kind::Unavailable => Error::new(Code::Storage, why.message())
@@ -242,7 +243,7 @@ impl Databases {
         let database = Arc::new(database);
         let mut catalog = self.write();
         catalog.closed.remove(&database.name);
-        // The name may have been another's, whose end is told in the same message.
+        // The name may have belonged to another database that the same message drops.
         if let Some(before) = catalog.by_name.insert(database.name.clone(), database.clone()) {
             catalog.by_incarnation.remove(&before.incarnation);
         }

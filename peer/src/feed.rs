@@ -26,13 +26,13 @@ use crate::databases::Databases;
 use crate::peer::{Config, Selection};
 use reception::Reception;
 
-/// A transactor that says nothing for this long is taken for dead: heartbeats come twice a second.
+/// A transactor that is silent for this long is considered dead. Heartbeats arrive twice per second.
 const SILENCE: Duration = Duration::from_secs(3);
-/// After all transactors have failed.
+/// The delay after all transactors have failed.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2)).with_jitter();
-/// The most bytes of one feed message: a batch is 1 MiB, a large transaction travels alone.
+/// Maximum size of a feed message. A batch is 1 MiB, but a large transaction is sent whole in its own message.
 const MESSAGE_BYTES: usize = 64 << 20;
-/// While frames come, how old what the transactors know of this peer may become. Heartbeats do the rest.
+/// The acknowledgement interval while frames are arriving. Otherwise, heartbeats trigger acknowledgements.
 const ACKNOWLEDGE_EVERY: Duration = Duration::from_millis(50);
 
 /// The state of the cluster, as reported by the feed.
@@ -66,7 +66,7 @@ pub(crate) struct Feed {
 }
 
 impl Feed {
-    /// Runs until stopped: listens to one transactor, moves on when the stream ends.
+    /// Runs until stopped: subscribes to one transactor, and moves to the next when the stream ends.
     pub(crate) async fn run(self) {
         let (mut at, mut failures, mut backoff) = (self.config.first_transactor(), 0, BACKOFF);
         let mut reception = Reception::new(self.databases.clone());
@@ -94,7 +94,7 @@ impl Feed {
         }
     }
 
-    /// Follows one transactor until its stream ends or falls silent.
+    /// Follows one transactor until its stream ends or times out.
     async fn listen(&self, endpoint: &str, reception: &mut Reception) -> Result<()> {
         let channel = annals_transport::connect(endpoint, &self.identity, &ConnectOptions::node())?;
         let mut client = FeedServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES);
@@ -121,7 +121,7 @@ impl Feed {
                         reception.outgoing.acknowledge = true;
                     }
                 }
-                // Closed when the call has ended, which the stream tells.
+                // The queue is closed once the call has ended, which the response stream reports.
                 Ok(permit) = send.reserve(), if reception.outgoing.is_due() => {
                     let term = self.group.borrow().term;
                     if let Some(request) = reception.outgoing.next(&self.databases, term) {
@@ -149,7 +149,7 @@ impl Feed {
         v1::SubscribeStart { subscriber: Some(self.config.subscriber.clone()), all, names, positions }
     }
 
-    /// Tells what a message says about the group.
+    /// Publishes the cluster status from a message.
     fn note(&self, endpoint: &str, message: &Message, trouble: Option<String>) {
         self.group.send_if_modified(|group| {
             let before = group.clone();
@@ -174,7 +174,7 @@ impl Feed {
     }
 }
 
-/// The moment up to which the sender of a message that comes `now` certainly knows what the group has committed.
+/// The time up to which the sender of a message received at `now` is certain to know the cluster's commits.
 fn heard(message: &Message, now: Instant) -> Option<Instant> {
     let Message::Heartbeat(heartbeat) = message else { return None };
     now.checked_sub(Duration::from_millis(heartbeat.silence_ms?.into()))

@@ -6,12 +6,12 @@ use annals_db::segment::{Base, Root};
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1;
 
-/// A lease ends with the last value that shares the record of its root.
+/// A lease ends when the last value that shares its root record is dropped.
 #[derive(Default)]
 pub(crate) struct Leases(Mutex<Vec<(v1::RootLease, Weak<Root>)>>);
 
 impl Leases {
-    /// Notes a root that a newer one is about to replace.
+    /// Leases a root that a newer one is about to replace.
     pub(crate) fn replaced(&self, base: &Base) {
         let (mut leases, root) = (self.0.lock().expect("no holder panics"), Arc::downgrade(&base.root));
         if !leases.iter().any(|(_, known)| known.ptr_eq(&root)) {
@@ -20,7 +20,7 @@ impl Leases {
         }
     }
 
-    /// Those that have not ended.
+    /// The leases that are still active.
     pub(crate) fn held(&self) -> Vec<v1::RootLease> {
         let mut leases = self.0.lock().expect("no holder panics");
         leases.retain(|(_, root)| root.strong_count() > 0);

@@ -23,7 +23,7 @@ use crate::roots;
 
 /// The timeout of a request to one transactor, which grows with each round over the transactors.
 const SYNC_TIMEOUT_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(3600));
-/// Between two rounds over the transactors.
+/// The delay between two rounds over the transactors.
 const ROUND_PAUSE: Duration = Duration::from_millis(100);
 
 /// Which databases a peer keeps.
@@ -47,7 +47,7 @@ pub struct Config {
 }
 
 impl Config {
-    /// Where to begin: peers spread over the transactors by their process id.
+    /// The transactor to try first. Peers are spread over the transactors by process id.
     pub(crate) fn first_transactor(&self) -> usize {
         self.subscriber.pid as usize % self.transactors.len()
     }
@@ -115,7 +115,7 @@ impl Peer {
         let (databases, mut taken) = (Arc::new(Databases::new(roots::of(first.clone()))), HashSet::new());
         for (store, number) in stores.iter().zip(1..) {
             let mut cut_short = store.cut_short()?;
-            // Of namesakes in one store the last is meant.
+            // If several databases in one store have the same name, the last one is used.
             let kept = store.list()?.into_iter().map(|kept| (kept.name, kept.incarnation));
             for (mut name, incarnation) in BTreeMap::from_iter(kept) {
                 while !taken.insert(name.clone()) {
@@ -235,7 +235,7 @@ impl Peer {
                         database.reached(t, left()).await?;
                         return Ok(database);
                     }
-                    // It has heard from a majority that there is none.
+                    // A majority has confirmed that the database does not exist.
                     Ok(Err(error)) if error.code() == Code::DbNotFound => return Err(error),
                     Ok(Err(error)) => last = error,
                     Err(_) => {
@@ -244,7 +244,8 @@ impl Peer {
                     }
                 }
             }
-            // A refusal is the answer; a transactor that is cut off from the others does not know that it is.
+            // A rejection is final, but unavailability is retried: a partitioned transactor does not know that it is
+            // cut off.
             if last.kind() != Kind::Unavailable || left().is_zero() {
                 return Err(last);
             }
@@ -276,7 +277,7 @@ impl Peer {
         })
     }
 
-    /// Which database has the name and what the group has committed of it, confirmed by a majority.
+    /// Requests the incarnation and committed t of the named database, confirmed by a majority.
     async fn ask_basis(&self, endpoint: &str, name: &str, timeout: Duration) -> Result<v1::SyncResponse> {
         let channel = self.connections.to(endpoint)?;
         let mut request = Request::new(v1::SyncRequest {

@@ -52,7 +52,7 @@ pub fn published(
     })
 }
 
-/// Held by the transactors.
+/// Fetched from the transactors.
 struct Fetched(Arc<CachedPort>);
 
 impl Roots for Fetched {

@@ -13,7 +13,7 @@ use annals_query::{SpillFile, SpillSpace};
 /// For [`annals_query::Resources::with_spill`].
 pub struct SpillFolder {
     path: PathBuf,
-    /// bytes that all files together may still grow by
+    /// the remaining space for all files together, in bytes
     free: Arc<AtomicU64>,
 }
 

@@ -9,16 +9,16 @@ use annals_wire::v1::subscribe_request::Request;
 
 use crate::databases::Databases;
 
-/// What is due.
+/// The pending requests.
 #[derive(Default)]
 pub(super) struct Outgoing {
-    /// The feed is to go on where these stand.
+    /// Databases for which the feed must resume from their current position.
     resume: BTreeSet<Incarnation>,
-    /// These have moved since the last acknowledgement.
+    /// Databases that have advanced since the last acknowledgement.
     moved: BTreeSet<Incarnation>,
-    /// An acknowledgement names every database: the transactor keeps the last one only.
+    /// Acknowledgements must list every database, because the transactor keeps only the last one.
     pub(super) whole: bool,
-    /// An acknowledgement is due, moved or not.
+    /// An acknowledgement is due, even if no database has advanced.
     pub(super) acknowledge: bool,
 }
 
@@ -35,7 +35,7 @@ impl Outgoing {
         self.acknowledge || !self.resume.is_empty()
     }
 
-    /// The next message, with positions as they are now.
+    /// The next request, with current positions.
     pub(super) fn next(&mut self, databases: &Databases, term: u64) -> Option<v1::SubscribeRequest> {
         let position = |id| databases.of(id).map(|database| database.position());
         while let Some(id) = self.resume.pop_first() {

@@ -25,10 +25,10 @@ use crate::databases::{Databases, incarnation_of};
 const MAX_STALLED_HEARTBEATS: u32 = 6;
 /// That limit doubles after each subscription that did not help, at most this many times.
 const DOUBLINGS: u32 = 5;
-/// Heartbeats between two attempts to read a root, at most.
+/// The maximum number of heartbeats between two attempts to read a root.
 const LONGEST_PAUSE: u32 = 16;
 
-/// One peer's ear.
+/// The receiving side of a peer's feed.
 pub(super) struct Reception {
     databases: Arc<Databases>,
     pub(super) outgoing: Outgoing,
@@ -36,16 +36,16 @@ pub(super) struct Reception {
     due: BTreeMap<Incarnation, Due>,
     /// Databases that were behind when last seen.
     lagging: BTreeMap<Incarnation, Lag>,
-    /// Asked for what is missing, and not there yet.
+    /// Databases whose missing transactions have been requested but have not arrived.
     asked: BTreeSet<Incarnation>,
-    /// Subscribed to without a position: they are read from the root that the catalog names.
+    /// Databases subscribed to without a position, which are reloaded from the root in the catalog.
     anew: BTreeSet<Incarnation>,
-    /// Subscriptions that ended because a database did not move.
+    /// The number of subscriptions that ended because a database did not advance.
     in_vain: u32,
 }
 
 struct Due {
-    /// Of a database that begins with this root.
+    /// The name of the database, if it is to be created from this root.
     name: Option<String>,
     hash: Vec<u8>,
     failures: u32,
@@ -55,10 +55,10 @@ struct Due {
 #[derive(Default)]
 struct Lag {
     basis: u64,
-    /// Heartbeats since it has moved.
+    /// Heartbeats since it last advanced.
     beats: u32,
     stuck: bool,
-    /// Why its newest transactions could not be taken.
+    /// Why its newest transactions could not be applied.
     why: Option<Error>,
 }
 
@@ -75,7 +75,7 @@ impl Reception {
         }
     }
 
-    /// Begins another subscription; answers with what the feed is to go on behind.
+    /// Starts a new subscription, and returns the positions from which the feed should resume.
     pub(super) fn begin(&mut self) -> Vec<v1::FeedPosition> {
         self.outgoing = Outgoing::default();
         self.due.clear();
@@ -87,10 +87,10 @@ impl Reception {
         known.map(|database| database.position()).collect()
     }
 
-    /// Takes one message.
+    /// Processes one message.
     ///
     /// # Errors
-    /// `BASIS_NOT_REACHED` when this transactor does not bring a database on: another may.
+    /// `BASIS_NOT_REACHED` if a database does not advance with this transactor; another one may do better.
     pub(super) fn take(&mut self, message: &Message) -> Result<()> {
         match message {
             Message::Catalog(update) => self.catalog(update),
@@ -101,7 +101,7 @@ impl Reception {
         Ok(())
     }
 
-    /// Why readers here may not see what the group has committed; none while every database follows.
+    /// Why readers may not see what the cluster has committed; `None` while every database is keeping up.
     pub(super) fn trouble(&self) -> Option<String> {
         let closed = self.due.values().filter_map(|due| due.name.as_ref());
         let closed = closed.map(|name| format!("the root of database '{name}' cannot be read"));
@@ -169,14 +169,14 @@ impl Reception {
                 }
                 lag.why = Some(why);
             }
-            // What is on the way already is missing something too: one question is enough.
+            // Frames already in flight have the same gap, so one request is enough.
             if !self.due.contains_key(&id) && self.asked.insert(id) {
                 self.outgoing.resume(id);
             }
         }
     }
 
-    /// The transactor has no more what follows here, but a root.
+    /// Handles the case that the transactor no longer has the next transactions, and offers a root instead.
     fn behind(&mut self, root: &v1::FeedBehind) {
         let Some(id) = incarnation_of(&root.incarnation) else { return };
         let name = self.due.get(&id).and_then(|due| due.name.clone());
@@ -184,7 +184,7 @@ impl Reception {
         if lacks && !self.read(id, Due { name, hash: root.root_hash.to_vec(), failures: 0, pause: 0 }) {
             return;
         }
-        // Not every transactor goes on by itself.
+        // Not every transactor resumes automatically.
         self.outgoing.resume(id);
     }
 
@@ -213,7 +213,7 @@ impl Reception {
         judged
     }
 
-    /// Remembers that the group has committed `t`, and looks after the database until it is there.
+    /// Records that the cluster has committed `t`, and tracks the database until it catches up.
     fn committed(&mut self, id: Incarnation, t: u64) {
         let Some(database) = self.databases.of(id) else { return };
         database.knows_committed(t);
@@ -222,7 +222,7 @@ impl Reception {
         }
     }
 
-    /// Looks at what was behind already at the last heartbeat.
+    /// Checks the databases that were already lagging at the previous heartbeat.
     fn judge(&mut self) -> Result<()> {
         let max_stalled = MAX_STALLED_HEARTBEATS << self.in_vain.min(DOUBLINGS);
         let mut hopeless = None;
@@ -271,14 +271,14 @@ impl Reception {
                 due.pause -= 1;
                 self.due.insert(id, due);
             } else if self.read(id, due) {
-                // What came in the meantime could not be taken.
+                // Frames that arrived in the meantime could not be applied.
                 self.outgoing.resume(id);
             }
         }
     }
 
-    /// Reads a root, or puts it off. Blocks: then the runtime's other tasks move to another thread, which is why a peer
-    /// needs a runtime of several.
+    /// Reads a root, or schedules a retry. It blocks in place, moving other tasks to another thread, which is why a
+    /// peer needs a multi-threaded runtime.
     fn read(&mut self, id: Incarnation, due: Due) -> bool {
         let read = || self.databases.read_root(id, &due.hash, due.name.as_deref());
         let Err(error) = tokio::task::block_in_place(read) else {
