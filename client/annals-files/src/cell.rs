@@ -17,7 +17,7 @@ pub fn write(text: &str) -> String {
 pub fn read(cell: &str) -> String {
     let quoted = cell.len() >= 2 && cell.starts_with('"') && cell.ends_with('"');
     let text = quoted.then(|| serde_json::from_str::<String>(cell).ok()).flatten();
-    // Quotes around any other text are its own: a song may be called "Heroes".
+    // Quotes around any other string are part of the value: a song may be called "Heroes".
     text.filter(|text| is_mistakable(text)).unwrap_or_else(|| cell.to_owned())
 }
 

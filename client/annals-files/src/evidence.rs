@@ -206,7 +206,7 @@ pub struct Column {
     pub(crate) addresses: usize,
     /// strings such as `12E345`, which parse as numbers but are more likely codes
     pub(crate) codes: usize,
-    /// strings that are a long in its only plain spelling
+    /// strings that are a long in canonical form
     pub(crate) plain_longs: usize,
     /// some number is written with a comma
     pub(crate) has_comma: bool,

@@ -55,7 +55,7 @@ pub struct Described {
     pub note: Option<String>,
 }
 
-/// The attribute of a column, and how its texts are read.
+/// The attribute of a column, and how its strings are parsed.
 #[derive(Clone, Debug)]
 struct Field {
     attribute: Attribute,
@@ -69,7 +69,7 @@ impl Field {
     }
 }
 
-/// By the name of the column; without a field it is left out.
+/// Fields by column name. A column without a field is skipped.
 type Fields = HashMap<Arc<str>, Option<Field>>;
 
 /// The mapping of a file's columns to attributes.
@@ -127,8 +127,8 @@ impl Plan {
         Ok(plan)
     }
 
-    /// What the records hold. Those that describe attributes are declared instead; malformed ones are refused when it
-    /// is their turn.
+    /// Collects the columns of all records. Records that describe attributes are declared instead; malformed ones are
+    /// rejected later, when they are converted.
     fn survey(&mut self, source: &Source, in_file: &mut HashSet<Keyword>) -> Result<Columns, Error> {
         let (mut columns, mut records) = (Columns::default(), source.records());
         for at in 0..source.len() {
@@ -157,8 +157,8 @@ impl Plan {
         Ok(ident)
     }
 
-    /// The namespace of columns that name none: as chosen, or the one whose attributes most columns are called like, or
-    /// the file's name.
+    /// The namespace for unqualified columns: the one specified, or else the one whose attributes match most column
+    /// names, or else the file name.
     fn choose_namespace(&mut self, name: &str, columns: &Columns, choices: &Choices) -> String {
         if let Some(chosen) = &choices.namespace {
             return chosen.clone();

@@ -13,9 +13,9 @@ use crate::plan::{ID, NAME_TAG};
 use crate::source::{Datum, json_value};
 use crate::spelling::{DayOrder, Decimal, instant, number, uuid, yes_or_no};
 
-/// Digits of a number in a file: reading one takes the square of them, and a bigint has at most 2,467.
+/// Maximum digits of a number in a file. Parsing takes quadratic time, and a bigint has at most 2,467 digits.
 const MAX_DIGITS: usize = 3_000;
-/// How the `:db/doc` of an attribute begins that records the name of its column.
+/// The prefix of a `:db/doc` that records the name of the attribute's column.
 const COLUMN_DOC: &str = "Imported from the column: ";
 
 /// The value type of an attribute.
@@ -159,7 +159,7 @@ impl Type {
         }
     }
 
-    /// In a tuple a reference is an id, an ident or a name that holds within the file.
+    /// In a tuple, a reference is an id, an ident or a file-local name.
     fn read_slot(&self, datum: &Datum, spelling: Spelling) -> Option<Edn> {
         match (self, datum) {
             (Type::Ref, Datum::Long(id)) => Some(Edn::long(*id)),
@@ -196,7 +196,7 @@ impl fmt::Display for Type {
     }
 }
 
-/// Doubles that are no numbers, as JSON exports name them.
+/// Parses non-finite doubles as JSON exports write them.
 fn unbounded(text: &str) -> Option<f64> {
     match text {
         "NaN" => Some(f64::NAN),

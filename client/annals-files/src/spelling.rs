@@ -12,7 +12,7 @@ pub use date::{DayOrder, instant};
 pub use number::{Decimal, number};
 pub(crate) use number::{is_kept_by_double, is_kept_by_float};
 
-/// How spreadsheets of other languages save true and false: in capitals.
+/// True and false as localized spreadsheets save them, in upper case.
 const TRUTH: [(&str, &str); 18] = [
     ("WAHR", "FALSCH"),
     ("VRAI", "FAUX"),

@@ -50,7 +50,7 @@ impl Plan {
         Ok(Field::of(attribute))
     }
 
-    /// A cell of a column that takes several values has one, or several as JSON.
+    /// A cell of a cardinality-many column holds one value, or several as a JSON array.
     fn several(&self, field: &Field, datum: &Datum) -> Result<Vec<Edn>, Error> {
         let is_tuple = matches!(field.attribute.value_type, Type::Tuple(_));
         let listed = match datum {
@@ -91,7 +91,7 @@ impl Plan {
         })
     }
 
-    /// An id, an ident, a name that holds within the file, or a map that names or describes the entity.
+    /// Converts a reference: an id, an ident, a file-local name, or a map that identifies or describes the entity.
     fn reference(&self, field: &Field, datum: &Datum) -> Result<Option<Edn>, Error> {
         let text = match datum {
             Datum::Long(id) => return Ok(Some(Edn::long(*id))),

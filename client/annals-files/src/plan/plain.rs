@@ -8,11 +8,11 @@ use crate::evidence::{Either, Verdict};
 use crate::source::{Source, json_value};
 use crate::spelling::{DayOrder, Decimal, instant, literals, number};
 
-/// How an instant ends that is a date.
+/// The suffix of an instant that is a plain date.
 const MIDNIGHT: &str = "T00:00:00.000-00:00";
 
 impl Plan {
-    /// Finds out whether the fields of `columns` are read in one way.
+    /// Determines whether all `columns` use the same decimal mark and date order.
     pub(super) fn compare_spellings(&mut self, columns: &Columns, choices: &Choices) {
         let (mut decimals, mut orders) = (Vec::new(), Vec::new());
         spellings(columns, &self.fields, &mut decimals, &mut orders);
@@ -54,7 +54,7 @@ impl Plan {
             .then(|| literals::respell(record, &Value::Object(entries).to_string()))
     }
 
-    /// Writes the numbers and dates among `entries` plainly; whether there are any.
+    /// Normalizes the numbers and dates in `entries`, and returns whether there are any.
     fn change_all(&self, fields: &Fields, entries: &mut Map<String, Value>) -> bool {
         let mut is_changed = false;
         for (name, value) in entries {
@@ -102,7 +102,7 @@ impl Plan {
     }
 }
 
-/// How the fields are read for which that matters.
+/// Collects the decimal mark or date order of each field whose parsing depends on it.
 fn spellings(columns: &Columns, fields: &Fields, decimals: &mut Vec<Decimal>, orders: &mut Vec<DayOrder>) {
     let matters = |either: &Either| matches!(either.verdict(true), Verdict::Only(_) | Verdict::Doubtful(_));
     for (name, column) in columns.iter() {
@@ -117,7 +117,7 @@ fn spellings(columns: &Columns, fields: &Fields, decimals: &mut Vec<Decimal>, or
     }
 }
 
-/// What all of them are, and whether they differ.
+/// The common value, if there is one, and whether the values differ.
 fn agreement<T: Copy + PartialEq>(all: &[T]) -> (Option<T>, bool) {
     let differ = all.windows(2).any(|pair| pair[0] != pair[1]);
     (all.first().copied().filter(|_| !differ), differ)

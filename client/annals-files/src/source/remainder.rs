@@ -10,7 +10,7 @@ use super::{Format, Source};
 use crate::names::Header;
 use crate::plan::ID;
 
-/// What stands before a name of the file, and whether an id leaves it there.
+/// The marker that precedes a file-local name, and whether it is kept when an id replaces the name.
 type Mark = (&'static str, bool);
 
 /// `"db/id": "e5"`
@@ -47,8 +47,8 @@ impl Source {
         with_ids(links.as_deref().unwrap_or(piece), marks, ids)
     }
 
-    /// A row of a table with each cell as `change` makes it of the column's name and the cell. Cells that stand for no
-    /// value go on doing so. `None` of what is no table.
+    /// Rewrites each cell of a table row with `change`, which receives the column name and the cell. Null cells are
+    /// unchanged. `None` if the source is not a table.
     pub(crate) fn rewrite(&self, row: &str, change: impl Fn(&str, &str) -> String) -> Option<String> {
         let is_null = |cell: &str| self.nulls.iter().any(|null| null == cell);
         let table = self.table.as_ref()?;
@@ -83,7 +83,7 @@ fn with_ids(text: &str, marks: &[Mark], ids: &HashMap<String, u64>) -> String {
     text
 }
 
-/// The names of the file in a text, in order, each with the place that an id would take.
+/// The file-local names in `text`, in order, each with the range that an id would replace.
 fn names(text: &str, marks: &[Mark]) -> Vec<(Range<usize>, String)> {
     let mut found = Vec::new();
     for (mark, stays) in marks {

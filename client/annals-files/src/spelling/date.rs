@@ -29,7 +29,7 @@ const MONTHS: [&str; 12] = [
 
 /// The shortest date: `1/2/2026`.
 const LEAST: usize = 8;
-/// The longest: `30 September 2026 12:00:00.000000 PM +00:00`, and some blanks.
+/// The longest date: `30 September 2026 12:00:00.000000 PM +00:00`, plus some spaces.
 const MOST: usize = 48;
 
 /// Parses a complete date, with or without a time, to milliseconds since 1970: `2026-12-18`, `18.12.2026 14:05`,
@@ -64,7 +64,7 @@ pub fn is_below_millis(text: &str) -> bool {
     digits.skip(3).any(|digit| digit != b'0')
 }
 
-/// The whole forms of ISO 8601; those that lack a day are years and codes.
+/// Parses complete ISO 8601 dates. Forms without a day are treated as years or codes.
 fn exact(text: &str) -> Option<i64> {
     let digits = text.trim_start_matches(['+', '-']);
     let has_day = digits.bytes().take_while(|byte| *byte != b'T').filter(|byte| *byte == b'-').count() == 2;
@@ -80,7 +80,7 @@ fn date_of(text: &str, order: DayOrder) -> Option<(u32, u32, u32)> {
         let number = text.parse::<u32>().ok().filter(|_| digits)?;
         match text.len() {
             4 => Some(number),
-            // As spreadsheets read it.
+            // Two-digit years are interpreted as spreadsheets do.
             2 if short => Some(if number < 30 { 2000 + number } else { 1900 + number }),
             _ => None,
         }
@@ -98,14 +98,15 @@ fn date_of(text: &str, order: DayOrder) -> Option<(u32, u32, u32)> {
         _ => {}
     }
     let (first, second) = (small(first)?, small(second)?);
-    // Nobody writes the month first and points.
+    // Dates separated by dots are never month-first.
     match order {
         DayOrder::MonthFirst if !text.contains('.') => Some((year, first, second)),
         _ => Some((year, second, first)),
     }
 }
 
-/// Two digits each between points or slashes. With hyphens they are codes, and with fewer digits versions.
+/// True for three pairs of digits separated by dots or slashes. With hyphens they are codes, and with fewer digits
+/// versions.
 fn is_short(text: &str) -> bool {
     let [_, _, first, _, _, second, _, _] = text.as_bytes() else { return false };
     first == second && matches!(first, b'.' | b'/')
@@ -118,7 +119,7 @@ fn month_named(text: &str) -> Option<u32> {
     u32::try_from(at + 1).ok()
 }
 
-/// `2:05 PM +0100` as `14:05+01:00`.
+/// Converts `2:05 PM +0100` to `14:05+01:00`.
 fn time_of(text: &str) -> Option<String> {
     let (clock, offset) = text.find(['+', '-', 'Z']).map_or((text, ""), |at| text.split_at(at));
     let (clock, half) = halves(clock.trim_end());
@@ -137,7 +138,7 @@ fn time_of(text: &str) -> Option<String> {
     Some(format!("{hour:02}:{rest}{offset}"))
 }
 
-/// The hours that `AM` or `PM` adds.
+/// Splits off `AM` or `PM`, and returns the hours that it adds.
 fn halves(clock: &str) -> (&str, Option<u32>) {
     let at = clock.len().saturating_sub(2);
     match clock.get(at..).map(str::to_ascii_uppercase).as_deref() {

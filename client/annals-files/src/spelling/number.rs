@@ -10,7 +10,7 @@ pub enum Decimal {
     Comma,
 }
 
-/// Between thousands in any locale: apostrophes, and the spaces that don't break a line.
+/// Thousands separators that are accepted in any locale: apostrophes and non-breaking or thin spaces.
 const GROUP_MARKS: [char; 5] = ['\'', '\u{2019}', '\u{a0}', '\u{202f}', '\u{2009}'];
 
 /// Normalizes a number to the form `-1234.5` or `1.5e3`. Returns `None` for a code with leading zeros (`007`) and for a
@@ -71,8 +71,8 @@ fn digits(number: &str) -> String {
     mantissa.replace(['-', '.'], "").trim_matches('0').to_owned()
 }
 
-/// Without its sign, and whether that is a minus. Accountants write `(15.25)` and `15.25-`; without a fraction these
-/// may be the number of a note.
+/// Strips the sign, and returns whether it is negative. Accounting forms such as `(15.25)` and `15.25-` count only with
+/// a fraction; otherwise they may be footnote numbers.
 fn sign(text: &str) -> (&str, bool) {
     let in_brackets = text.strip_prefix('(').and_then(|text| text.strip_suffix(')'));
     let behind = in_brackets.or_else(|| text.strip_suffix('-')).filter(|text| text.contains(['.', ',']));
@@ -82,7 +82,8 @@ fn sign(text: &str) -> (&str, bool) {
     }
 }
 
-/// Digits alone, or in groups of three with one and the same mark between them. In India all but the last are of two.
+/// Appends the integer part: plain digits, or groups of three with one consistent separator. In Indian notation, all
+/// groups but the last have two digits.
 fn push_whole(found: &mut String, whole: &str, group: char) -> Option<()> {
     let mark = whole.chars().find(|c| !c.is_ascii_digit());
     if (whole.len() > 1 && whole.starts_with('0')) || whole.is_empty() {
