@@ -1,8 +1,8 @@
 //! Maps the columns of a file to attributes, and its records to entities.
 //!
-//! A plan is made from all records and from the attributes of the database, and is shown before anything is written. The
-//! same file, choices and database give the same plan, also after its attributes are declared, so an import that is run
-//! again sends the same bytes.
+//! A plan is made from all records and from the attributes of the database, and is shown before anything is written.
+//! The same file, choices and database give the same plan, also after its attributes are declared, so an import that is
+//! run again sends the same bytes.
 
 mod attributes;
 mod columns;

@@ -1,7 +1,7 @@
 //! Parses numbers, dates and booleans as people and spreadsheets write them, in any locale.
 //!
-//! A value alone does not show whether `1.234` is more than a thousand, or whether `01/02/2026` is in January. The caller
-//! specifies the spelling; [`crate::evidence`] determines which spellings fit a whole column.
+//! A value alone does not show whether `1.234` is more than a thousand, or whether `01/02/2026` is in January. The
+//! caller specifies the spelling; [`crate::evidence`] determines which spellings fit a whole column.
 
 mod date;
 pub(crate) mod literals;

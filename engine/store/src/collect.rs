@@ -1,8 +1,9 @@
 //! Garbage collection: removes the segments that no root needs.
 //!
 //! A segment that no retained root refers to stays garbage, because two index jobs never write the same hash. But some
-//! segments have no root yet: those that a job is writing, those uploaded for a restore, and those of a root that is about
-//! to be published. They are *claimed* until a collection sees their root among the retained ones, for at most a day.
+//! segments have no root yet: those that a job is writing, those uploaded for a restore, and those of a root that is
+//! about to be published. They are *claimed* until a collection sees their root among the retained ones, for at most a
+//! day.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};

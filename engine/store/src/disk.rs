@@ -1,7 +1,7 @@
 //! A disk cache of remote segments, which survives restarts.
 //!
-//! The directory or any file in it may be lost at any time, and files are verified when they are read. Segments that are
-//! rarely read are evicted first.
+//! The directory or any file in it may be lost at any time, and files are verified when they are read. Segments that
+//! are rarely read are evicted first.
 
 use std::collections::HashSet;
 use std::fs::{self, File};

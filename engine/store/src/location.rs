@@ -1,7 +1,7 @@
 //! Store locations: the only code that interprets a path or URL that a user has written.
 //!
-//! A location is a directory, a bucket or a read-only web server. Parsing does not create anything. It rejects a spelling
-//! if part of it would be ignored, or if a mistyped URL would otherwise become the name of a local directory.
+//! A location is a directory, a bucket or a read-only web server. Parsing does not create anything. It rejects a
+//! spelling if part of it would be ignored, or if a mistyped URL would otherwise become the name of a local directory.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -143,8 +143,8 @@ pub(crate) fn read_only(location: impl fmt::Display) -> Error {
     )
 }
 
-/// Whether an argument is a URL, a mistyped URL or the address syntax of another tool (`host:/path`, `C:\path`, an ARN).
-/// Other names with a colon, such as `daily-02:00`, are paths.
+/// Whether an argument is a URL, a mistyped URL or the address syntax of another tool (`host:/path`, `C:\path`, an
+/// ARN). Other names with a colon, such as `daily-02:00`, are paths.
 fn is_meant_as_url(text: &str) -> bool {
     let is_scheme = |name: &str| Scheme::named(name.trim_start()).is_some();
     let first = text.split(['/', '\\']).next().unwrap_or_default();

@@ -185,8 +185,8 @@ impl Table {
         Ok(())
     }
 
-    /// True if most lines of a row are as wide as the header, the usual row or the row itself, and if they are separated
-    /// and end as the rows of the table do.
+    /// True if most lines of a row are as wide as the header, the usual row or the row itself, and if they are
+    /// separated and end as the rows of the table do.
     fn looks_joined(&self, text: &str, row: &Range<usize>, usual: usize) -> bool {
         let (before, after) = (&text[..row.start], &text[row.end..]);
         let is_crlf = after.starts_with("\r\n") || (after.is_empty() && before.ends_with("\r\n"));

@@ -4,7 +4,8 @@
 //! varint revision, varint next element
 //! varint attributes, by id; for each:
 //!   varint id, text ident, 1 type tag (0: every value has its own), 1 flags, 1 flags, tuple
-//!   flags: 1 many, 2 unique identity, 4 unique value, 8 indexed, 16 component, 32 no history, 64 fulltext, 128 in AVET whole
+//!   flags: 1 many, 2 unique identity, 4 unique value, 8 indexed, 16 component, 32 no history, 64 fulltext,
+//!     128 complete in AVET
 //!   second flags: 1 a tuple follows: 1 kind (0 composite, 1 heterogeneous, 2 homogeneous), varint slots,
 //!   for each a varint attribute (composite) or 1 type tag
 //! varint entities with an ident, by entity: varint entity, text ident

@@ -1,5 +1,5 @@
-//! A directory of write-once files. It uses `std::fs` directly: readers are synchronous, so a blocking read is one system
-//! call instead of a round trip through an async runtime.
+//! A directory of write-once files. It uses `std::fs` directly: readers are synchronous, so a blocking read is one
+//! system call instead of a round trip through an async runtime.
 
 mod drafts;
 

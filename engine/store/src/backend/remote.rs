@@ -243,7 +243,8 @@ impl Retry {
         self.deadline.saturating_sub(self.started.elapsed())
     }
 
-    /// Waits before the next attempt, or fails if there is none. `None` means that the deadline interrupted the last one.
+    /// Waits before the next attempt, or fails if there is none. `None` means that the deadline interrupted the last
+    /// one.
     pub(crate) async fn back_off(&mut self, failure: Option<Failure>) -> Response<()> {
         let mut failure = failure.or(self.last.take()).unwrap_or_else(Failure::no_response);
         traffic::requested(self.request, failure.cause == Cause::NotFound);

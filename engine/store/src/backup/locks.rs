@@ -1,8 +1,8 @@
 //! Locks between processes that copy to a backup and processes that prune it.
 //!
-//! A copy relies on existing segments, and a prune removes segments that no root refers to yet, so they must not overlap.
-//! Each writes its lock before looking for others, so if two start together at least one sees the other. A copy waits for
-//! a prune; a prune fails.
+//! A copy relies on existing segments, and a prune removes segments that no root refers to yet, so they must not
+//! overlap. Each writes its lock before looking for others, so if two start together at least one sees the other. A
+//! copy waits for a prune; a prune fails.
 //!
 //! ```text
 //! busy/copy-<16 hex>, busy/prune-<16 hex>    the time of the last renewal, in milliseconds

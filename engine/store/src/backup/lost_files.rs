@@ -1,5 +1,5 @@
-//! Detects files that a backup has lost. Without its newest root or the last piece of a tail, a backup looks complete but
-//! older; without any root of a database, a prune would treat that database as garbage.
+//! Detects files that a backup has lost. Without its newest root or the last piece of a tail, a backup looks complete
+//! but older; without any root of a database, a prune would treat that database as garbage.
 //!
 //! The listing reveals such losses. Before it is rewritten, the missing files that it names are recorded in `lost`.
 

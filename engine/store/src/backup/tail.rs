@@ -4,8 +4,9 @@
 //! ```text
 //! tails/<32 hex>/<first t>-<last t>    lines of base64: the lineage before, each transaction, the lineage after
 //! ```
-//! The lineages prove that a piece is intact and continues from the root. Pieces may arrive in any order, and overlap if
-//! two processes copy concurrently; a reader applies them up to the first gap. They are removed once a root covers them.
+//! The lineages prove that a piece is intact and continues from the root. Pieces may arrive in any order, and overlap
+//! if two processes copy concurrently; a reader applies them up to the first gap. They are removed once a root covers
+//! them.
 
 use std::collections::HashSet;
 use std::sync::Arc;

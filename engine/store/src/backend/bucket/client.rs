@@ -35,7 +35,8 @@ const AWS_CREDENTIALS: [&str; 5] = [
     "AWS_SKIP_SIGNATURE",
 ];
 
-/// The environment of this process. Surrounding whitespace is removed, because values from files often end in a newline.
+/// The environment of this process. Surrounding whitespace is removed, because values from files often end in a
+/// newline.
 pub(super) fn environment() -> Environment {
     let variables = std::env::vars_os();
     variables
@@ -183,8 +184,8 @@ fn endpoint(name: &str, text: &str) -> Result<String> {
     }
 }
 
-/// The client retries briefly by itself, so that one failed page does not restart a long listing. Further retries and the
-/// deadline are in [`crate::backend::remote`].
+/// The client retries briefly by itself, so that one failed page does not restart a long listing. Further retries and
+/// the deadline are in [`crate::backend::remote`].
 fn quick_retries() -> RetryConfig {
     RetryConfig { max_retries: 3, retry_timeout: Duration::from_secs(2), ..RetryConfig::default() }
 }

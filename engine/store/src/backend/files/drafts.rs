@@ -1,8 +1,8 @@
 //! Writes the segments of an index job in batches: write all, sync all, then rename all.
 //!
-//! Writing a batch before syncing any file lets one commit of the file system's journal cover them all. Each file is synced
-//! through the descriptor that wrote it, because another descriptor could miss a write error. The temporary files of an
-//! abandoned job are removed when its sink is dropped.
+//! Writing a batch before syncing any file lets one commit of the file system's journal cover them all. Each file is
+//! synced through the descriptor that wrote it, because another descriptor could miss a write error. The temporary
+//! files of an abandoned job are removed when its sink is dropped.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
