@@ -118,10 +118,10 @@ pub struct Inner {
     pub operators: Vec<Operator>,
 }
 
-/// What the pipelines of a nested query's call are.
+/// Returns the pipelines of a call's nested query.
 pub(crate) type NestedPlans<'a> = &'a dyn Fn(&Call) -> Vec<Inner>;
 
-/// A plan and what is known of its query.
+/// A plan, with the query information and measurements needed to explain it.
 pub(crate) struct Explain<'a> {
     checked: &'a CheckedQuery,
     logic: &'a LogicalPlan,
@@ -131,17 +131,17 @@ pub(crate) struct Explain<'a> {
     nested: NestedPlans<'a>,
 }
 
-/// A step that an error is blamed on.
+/// The step that an error is attributed to.
 pub(crate) struct FailedStep {
-    /// what it does
+    /// its description
     pub operator: String,
     /// its clause
     pub clause: Option<String>,
-    /// where that stands
+    /// the clause's position in the query text
     pub at: Option<Span>,
 }
 
-/// What is said of step number `id` in an error.
+/// Describes step `id` for an error.
 pub(crate) fn blamed(
     checked: &CheckedQuery,
     logic: &LogicalPlan,
@@ -167,7 +167,7 @@ pub(crate) fn blamed(
     None
 }
 
-/// The pipelines within a step, what they are, and what is bound where they start.
+/// The pipelines nested in a step, each with its label and the variables bound at its start.
 fn inner(step: &Step) -> Vec<(String, &Pipeline, VarSet)> {
     let seeded = |vars: &[VarId], seed: VarId| vars.iter().copied().chain([seed]).collect::<VarSet>();
     match &step.kind {
@@ -212,7 +212,7 @@ fn branches<'p>(branches: &'p [Pipeline], bound: &VarSet) -> Vec<(String, &'p Pi
 }
 
 impl<'a> Explain<'a> {
-    /// Of `plan`; `measured` is what a run of it took.
+    /// Prepares to explain `plan`. `measured` holds the measurements of a run, if any.
     pub(crate) fn new(
         checked: &'a CheckedQuery,
         logic: &'a LogicalPlan,
@@ -224,7 +224,7 @@ impl<'a> Explain<'a> {
         Explain { checked, logic, plan, names, measured, nested }
     }
 
-    /// The whole.
+    /// Builds the complete explanation.
     pub(crate) fn explanation(&self) -> Explanation {
         let (plan, query) = (self.plan, &self.checked.query);
         let streams = self.lead().map(|lead| self.names.of(lead));
@@ -253,7 +253,7 @@ impl<'a> Explain<'a> {
         }
     }
 
-    /// The variable in whose order rows leave as they come.
+    /// The sort variable, if the result is streamed.
     fn lead(&self) -> Option<VarId> {
         crate::plan::result_order::streamed_lead(self.checked, self.logic, self.plan)
     }
@@ -303,7 +303,7 @@ impl<'a> Explain<'a> {
         }
     }
 
-    /// What happens to the rows of the last step.
+    /// The operators that build the result from the output of the last step.
     fn result(&self, query: &Query, streams: Option<&str>) -> Vec<Operator> {
         let actual = self.measured.map(|measured| {
             let rows_in = match self.plan.root.steps.last() {

@@ -48,7 +48,7 @@ pub(crate) use callee::{check as check_callee, makes as makes_callee};
 pub(crate) use decimals::{MATH_CONTEXT, constant as decimal_constant};
 pub(crate) use text::plain as plain_text;
 
-/// What a function makes of one row.
+/// The result of a function for one row.
 pub(crate) type CallResult = Result<Datum, Error>;
 
 /// A function or predicate in a clause. Those that the planner or executor treats specially have their own variant, and
@@ -156,7 +156,7 @@ pub enum Operand<'a> {
 }
 
 impl Operand<'_> {
-    /// Its value in one row; nil for what is no value.
+    /// Its value in one row; nil for a database or a form.
     pub(crate) fn at(&self, row: usize) -> Datum {
         match self {
             Operand::Column(column) => column.get(row),
@@ -165,7 +165,7 @@ impl Operand<'_> {
         }
     }
 
-    /// The same for a row in which a column holds this value.
+    /// The operand for a single row, in which a column has the value `held`.
     pub(crate) fn of_one_row<'o>(&'o self, held: &'o Datum) -> Operand<'o> {
         if let Operand::Column(_) = self { Operand::Const(held) } else { *self }
     }
@@ -180,7 +180,7 @@ pub struct Evaluated {
     pub errors: Vec<(u32, Error)>,
 }
 
-/// True for an error of a nested call that ends the query too: nothing more needs to be asked.
+/// True for an error of a nested call that also ends the outer query, so that no further calls are needed.
 pub(crate) fn stops(error: &Error) -> bool {
     matches!(error.code(), Code::Cancelled | Code::DeadlineExceeded)
 }
@@ -188,23 +188,24 @@ pub(crate) fn stops(error: &Error) -> bool {
 /// The services that the executor provides to functions: running nested queries, and counting the calls that functions
 /// make. `query` is the query form and `args` are its arguments.
 pub trait Nested {
-    /// Runs `query` and answers its result.
+    /// Runs `query` and returns its result.
     ///
     /// # Errors
-    /// Whatever the nested query is refused with.
+    /// Any error of the nested query.
     fn run(&self, query: &Edn, args: &[Operand<'_>]) -> Result<Datum, Error>;
 
-    /// Counts `calls` that a function makes of others as rows of the query, and holds `bytes`, what it has made so far,
-    /// to the budget of memory.
+    /// Counts the `calls` that a function makes to others as rows of the query, and checks `bytes`, the size of its
+    /// results so far, against the memory limit.
     ///
     /// # Errors
-    /// `ROWS_BUDGET_EXCEEDED`, `MEMORY_BUDGET_EXCEEDED`, and what stops the query.
+    /// `ROWS_BUDGET_EXCEEDED`, `MEMORY_BUDGET_EXCEEDED`, and errors that stop the query.
     fn called(&self, calls: usize, bytes: usize) -> Result<(), Error> {
         let _ = (calls, bytes);
         Ok(())
     }
 
-    /// Answers `query` for each of `rows` rows of arguments. Whoever knows a quicker way than a run a row takes it.
+    /// Evaluates `query` for each of `rows` rows of arguments. Implementations can override the default of one run per
+    /// row.
     fn run_each(&self, query: &Edn, args: &[Operand<'_>], rows: usize) -> Evaluated {
         let (mut data, mut errors) = (Vec::with_capacity(rows), Vec::new());
         for row in 0..rows {

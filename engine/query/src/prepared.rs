@@ -45,18 +45,18 @@ pub struct Prepared {
     checked: Arc<CheckedQuery>,
     logic: Arc<LogicalPlan>,
     shapes: Vec<ArgumentShape>,
-    /// the stored functions that it calls, by number of the argument they are in
+    /// the stored functions that it calls, each with the index of the database argument that defines it
     stored: Vec<(usize, annals_db::Function)>,
     plans: PlanCache,
-    /// the one plan of a query about one entity
+    /// the only plan of a point query
     point: Option<OnceLock<ShapedPlan>>,
-    /// the queries within it
+    /// its nested queries
     nested: Arc<NestedCell>,
-    /// what its runs may use beside their own thread and memory
+    /// the shared cores and spill space that its runs may use
     resources: Option<Arc<Resources>>,
 }
 
-/// What of an argument a prepared query depends on.
+/// The properties of an argument that a prepared query depends on.
 #[derive(Clone, Debug, PartialEq)]
 enum ArgumentShape {
     Db(DbShape),
@@ -64,20 +64,20 @@ enum ArgumentShape {
     Data,
 }
 
-/// What of a database a prepared query depends on.
+/// The properties of a database that a prepared query depends on.
 #[derive(Clone, Debug, PartialEq)]
 struct DbShape {
     incarnation: Incarnation,
     schema: u64,
     history: bool,
-    /// it may show facts that break what the schema says by now
+    /// it may contain facts that violate the current schema's constraints
     loose: bool,
 }
 
 impl DbShape {
     fn of(db: &Db) -> DbShape {
         let (incarnation, schema, history) = (db.incarnation(), db.schema().revision(), db.view().history);
-        // Where that cannot be read nothing is taken for granted; the run tells what is wrong with the store.
+        // If this cannot be read, assume no constraints. The run will report the store error.
         let loose = db.is_older_than_constraints().unwrap_or(true);
         DbShape { incarnation, schema, history, loose }
     }
@@ -249,7 +249,7 @@ impl Prepared {
         Rows::new(RowsStart { checked, logic, plan, bound, args, ctx, nested, resources, position })
     }
 
-    /// The plan for these arguments, and whether it was known.
+    /// The plan for these arguments, and whether it was cached.
     fn planned(
         &self,
         bound: &BoundArguments<'_>,
@@ -293,7 +293,7 @@ impl Prepared {
     }
 }
 
-/// The plan of a query that `call` nests, as far as its arguments are known before anything runs.
+/// The plan of the nested query in `call`, based on the arguments that are known before execution.
 fn nested(query: &Query, call: &Call, bound: &BoundArguments<'_>, args: &[Argument]) -> Vec<Inner> {
     let Some(CallArg::Form(form)) = call.args.first() else { return Vec::new() };
     let unknown = || Argument::Data(Datum::Nil);
@@ -318,14 +318,14 @@ fn nested(query: &Query, call: &Call, bound: &BoundArguments<'_>, args: &[Argume
         _ if varying.is_empty() => (Prepared::new(form, &args), "query, once"),
         _ => (Prepared::new(form, &args), "query, once for each question"),
     };
-    // What is wrong with it is said when it runs, if it does.
+    // Errors in the nested query are reported if and when it runs.
     let explained = prepared.and_then(|prepared| prepared.explain(&args, None));
     let Ok(Explanation { mut operators, result, .. }) = explained else { return Vec::new() };
     operators.extend(result);
     vec![Inner { label: label.to_owned(), operators }]
 }
 
-/// A query and its rules with calls of stored functions spelled out.
+/// A query and its rules, with calls of stored functions expanded.
 struct Parsed {
     query: Query,
     rules: Option<Edn>,
@@ -342,11 +342,11 @@ fn parsed(query: &Edn, args: &[Argument]) -> Result<Parsed, Error> {
         _ => query,
     };
     let whole = |form: &Edn| match (&query.node, &form.node) {
-        // It says that text in text is no query.
+        // This reports that a string inside a string is not a query.
         (Form::Str(text), Form::Str(_)) => parse_text(text),
         _ => parse(form),
     };
-    // What only a database knows is spelled out before it is parsed.
+    // Calls of stored functions are expanded before parsing.
     let known = if calls_unknown(form) { None } else { Some(whole(form)?) };
     let mut rules = match &known {
         Some(query) => rules(query, form, args),
@@ -364,7 +364,8 @@ fn parsed(query: &Edn, args: &[Argument]) -> Result<Parsed, Error> {
     Ok(Parsed { query, rules, stored: stored.unwrap_or_default() })
 }
 
-/// The query that text holds. Where the text stands in another, its own places would point into that.
+/// Reads a query given as a string. If the string is part of a larger text, its spans are dropped, because they would
+/// be taken as offsets into that text.
 fn unquoted(text: &str, around: Span) -> Result<Edn, Error> {
     let read = annals_edn::read_one(text);
     if around.is_none() {
@@ -373,7 +374,8 @@ fn unquoted(text: &str, around: Span) -> Result<Edn, Error> {
     read.map(Edn::without_spans).map_err(|error| error.without_span().at(around))
 }
 
-/// The rules among `args`. They keep their places where these lie behind the query's: others would point into its text.
+/// The rules among `args`. Their spans are kept only if they follow the query's, since others would point into its
+/// text.
 fn rules(query: &Query, text: &Edn, args: &[Argument]) -> Option<Edn> {
     let at = query.inputs.iter().position(|input| matches!(input, Input::Rules(_)))?;
     match args.get(at)? {
@@ -394,17 +396,17 @@ fn shapes(query: &Query, args: &[Argument]) -> Vec<ArgumentShape> {
     args.iter().enumerate().map(shape).collect()
 }
 
-/// Input `i` is rules or a pull pattern.
+/// True if input `i` takes rules or a pull pattern.
 fn takes_form(query: &Query, i: usize) -> bool {
     matches!(query.inputs.get(i), Some(Input::Rules(_) | Input::Pull(..)))
 }
 
-/// Input `i` is rules: they are part of what is prepared, however they are given.
+/// True if input `i` takes rules, which are part of the prepared query in whatever form they are passed.
 fn takes_rules(query: &Query, i: usize) -> bool {
     matches!(query.inputs.get(i), Some(Input::Rules(_)))
 }
 
-/// Argument `i` has this shape.
+/// True if argument `i` has this shape.
 fn has_shape(query: &Query, i: usize, argument: &Argument, shape: &ArgumentShape) -> bool {
     match (argument, shape) {
         (Argument::Db(db), ArgumentShape::Db(shape)) => DbShape::of(db) == *shape,

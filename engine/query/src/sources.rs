@@ -34,10 +34,10 @@ pub(crate) const TX: usize = 3;
 /// asserted or retracted
 pub(crate) const OP: usize = 4;
 
-/// Something for each position of a pattern; those of a database have room without an allocation.
+/// One item per position of a pattern. The five positions of a database pattern need no allocation.
 pub(crate) type ByPosition<T> = SmallVec<[T; 5]>;
 
-/// The default for each of so many positions.
+/// The default value for each of `positions` positions.
 pub(crate) fn none<T: Default>(positions: usize) -> ByPosition<T> {
     match positions {
         5 => ByPosition::from_buf(Default::default()),
@@ -45,12 +45,12 @@ pub(crate) fn none<T: Default>(positions: usize) -> ByPosition<T> {
     }
 }
 
-/// What is read.
+/// A request to read from a source.
 #[derive(Clone, Debug)]
 pub(crate) struct ScanRequest {
     /// the attribute, where it is known
     pub attribute: Option<Arc<Attribute>>,
-    /// positions with one value for the whole scan, as the query gives it
+    /// the positions that are constant for the whole scan, unresolved
     pub fixed: ByPosition<Option<Datum>>,
     /// positions whose values are wanted
     pub wanted: ByPosition<bool>,
@@ -58,25 +58,25 @@ pub(crate) struct ScanRequest {
     pub index: Index,
     /// bounds of the value
     pub bounds: (Bound<Value>, Bound<Value>),
-    /// the fixed value is what a variable holds: it is compared, not read as an identifier
+    /// the fixed value comes from a variable, so it is compared as is rather than resolved as an identifier
     pub identity: bool,
-    /// rows before this value of the index's leading free component may be left out
+    /// rows before this value of the index's leading free component may be skipped
     pub start: Option<Datum>,
-    /// only this one of the parts that [`Source::split`] made of it
+    /// restricts the scan to one of the parts from [`Source::split`]
     pub part: Option<Box<Range>>,
 }
 
 /// Rows by position; positions that were not wanted are `None`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fields {
-    /// how many rows
+    /// the row count
     pub rows: usize,
     /// by position
     pub cols: Vec<Option<FrameColumn>>,
 }
 
 impl Fields {
-    /// Takes the column of a position that was wanted. Without rows there may be none.
+    /// Takes the column of a requested position. An empty result may have no columns.
     pub(crate) fn take(&mut self, position: usize) -> Result<FrameColumn, Error> {
         let column = self.cols.get_mut(position).and_then(Option::take);
         let column = column.or_else(|| (self.rows == 0).then(|| FrameColumn::Data(DatumColumn::empty())));
@@ -84,10 +84,10 @@ impl Fields {
     }
 }
 
-/// What a look-up found: row `i` belongs to key number `input[i]`, ascending.
+/// The matches of a lookup: row `i` belongs to key number `input[i]`, ascending.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FoundRows {
-    /// numbers of keys
+    /// the key index of each row
     pub input: Vec<u32>,
     /// the rows
     pub fields: Fields,
@@ -99,13 +99,13 @@ pub(crate) trait Cursor {
     fn next(&mut self) -> Result<Option<Fields>, Error>;
 }
 
-/// A source of patterns.
+/// A data source that patterns are evaluated on.
 pub(crate) trait Source<'a> {
-    /// Everything that `request` leaves, in the order of its index.
+    /// All rows that match `request`, in the order of its index.
     fn scan(&self, request: &ScanRequest) -> Result<Box<dyn Cursor + Send + 'a>, Error>;
 
-    /// The rows with each of `keys` (distinct, ascending in index order) in position `by`; `None` when this source
-    /// has no such look-up.
+    /// The rows that have one of `keys` (distinct, ascending in index order) in position `by`; `None` if this source
+    /// does not support the lookup.
     fn lookup(
         &self,
         request: &ScanRequest,
@@ -113,12 +113,12 @@ pub(crate) trait Source<'a> {
         keys: &DatumColumn,
     ) -> Result<Option<FoundRows>, Error>;
 
-    /// A scan in parts of about `rows` rows; none where it cannot be cut.
+    /// Splits a scan into parts of about `rows` rows. Empty if it cannot be split.
     fn split(&self, _: &ScanRequest, _rows: usize) -> Result<Vec<Range>, Error> {
         Ok(Vec::new())
     }
 
-    /// At most how many rows a look-up would find, if they can be many; for few keys.
+    /// An upper bound on the matches of a lookup that may have many. Intended for few keys.
     fn weight(&self, _: &ScanRequest, _: usize, _: &DatumColumn) -> Result<u64, Error> {
         Ok(0)
     }
@@ -127,7 +127,7 @@ pub(crate) trait Source<'a> {
 /// The sources of one run, by number.
 #[derive(Clone)]
 pub(crate) struct QuerySources<'a> {
-    /// a database or a relation each
+    /// by source number
     pub kinds: Vec<SourceKind<'a>>,
 }
 
@@ -153,7 +153,7 @@ impl<'a> QuerySources<'a> {
         }
     }
 
-    /// About how many rows a source other than a database has.
+    /// The estimated cardinality of a source other than a database.
     pub(crate) fn rows(&self, source: SourceId) -> f64 {
         match self.kinds.get(source.0 as usize) {
             Some(SourceKind::Relation(relation)) => relation.rows as f64,

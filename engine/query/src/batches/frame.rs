@@ -18,23 +18,23 @@ pub(crate) enum FrameColumn {
     Absent,
     /// the same for every row
     Const(Datum),
-    /// a value a row
+    /// one value per row
     Data(DatumColumn),
-    /// the same of decimals that fit a word
+    /// one decimal per row, each fitting in a machine word
     Decimals(DecimalColumn),
 }
 
 /// The mark of a row in which nothing failed.
 pub(crate) const SOUND: u32 = u32::MAX;
 
-/// Rows, column-wise.
+/// A batch of rows in columnar form.
 #[derive(Clone, Debug)]
 pub(crate) struct DataFrame {
-    /// how many rows
+    /// the row count
     pub rows: usize,
     /// by variable number
     pub cols: Vec<FrameColumn>,
-    /// the least number of a failed call a row, [`SOUND`] for none; empty when no row failed
+    /// for each row, the lowest number of a failed call, or [`SOUND`]; empty if no row failed
     pub marks: Vec<u32>,
 }
 
@@ -57,7 +57,7 @@ impl DataFrame {
     /// The column of a variable that a step reads.
     ///
     /// # Errors
-    /// `INTERNAL` where rows lack it: a plan that never bound it would else be answered as if it were nil.
+    /// `INTERNAL` if the variable is unbound. Otherwise a faulty plan would silently treat it as nil.
     pub(crate) fn bound(&self, var: VarId) -> Result<&FrameColumn, Error> {
         match self.col(var) {
             FrameColumn::Absent if self.rows > 0 => {
@@ -67,7 +67,7 @@ impl DataFrame {
         }
     }
 
-    /// As [`DataFrame::bound`], of several.
+    /// As [`DataFrame::bound`], for several variables.
     pub(crate) fn all_bound<'v>(
         &self,
         vars: impl IntoIterator<Item = &'v VarId>,
@@ -97,7 +97,7 @@ impl DataFrame {
         }
     }
 
-    /// The rows of `rows`, in that order, as often as they stand there; only the variables in `keep`.
+    /// The rows at the indexes `rows`, which may repeat, with only the variables in `keep`.
     pub(crate) fn gather(&self, rows: &[u32], keep: &VarSet) -> DataFrame {
         self.gather_some(rows, |var| keep.has(var))
     }
@@ -107,7 +107,7 @@ impl DataFrame {
         self.gather_some(rows, |_| true)
     }
 
-    /// The same of neighbouring rows.
+    /// Copies a contiguous range of rows, with all variables.
     pub(crate) fn slice(&self, rows: std::ops::Range<usize>) -> DataFrame {
         self.gather_all(&Vec::from_iter(rows.start as u32..rows.end as u32))
     }
@@ -135,7 +135,7 @@ impl DataFrame {
         self.gather(rows, keep)
     }
 
-    /// Marks `row` with the number of a failed call; the least number stays.
+    /// Marks `row` with the number of a failed call. The lowest number is kept.
     pub(crate) fn mark(&mut self, row: usize, call: u32) {
         if self.marks.is_empty() {
             self.marks = vec![SOUND; self.rows];
@@ -143,7 +143,7 @@ impl DataFrame {
         self.marks[row] = self.marks[row].min(call);
     }
 
-    /// True when something failed in `row`.
+    /// True if a call failed in `row`.
     pub(crate) fn marked(&self, row: usize) -> bool {
         self.marks.get(row).is_some_and(|&mark| mark != SOUND)
     }
@@ -166,7 +166,7 @@ impl DataFrame {
         }
     }
 
-    /// The same with copies of its texts, which keep no segment in memory.
+    /// Copies the strings, so that the frame pins no segments.
     pub(crate) fn with_own_texts(mut self) -> DataFrame {
         for col in &mut self.cols {
             if let FrameColumn::Data(DatumColumn::Stored(texts @ (Column::String(_) | Column::Keyword(_)))) =
@@ -191,7 +191,7 @@ impl DataFrame {
         }
     }
 
-    /// About how many bytes the rows take.
+    /// The approximate size of the rows in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.cols.iter().map(FrameColumn::bytes).sum()
     }
@@ -216,7 +216,7 @@ pub(crate) fn append_col(mine: &mut FrameColumn, left: usize, theirs: FrameColum
     }
 }
 
-/// A column of `rows` values, whatever it was.
+/// Converts any kind of column to `rows` explicit values.
 pub(crate) fn materialize(col: &FrameColumn, rows: usize) -> DatumColumn {
     match col {
         FrameColumn::Data(data) => data.clone(),
@@ -231,7 +231,7 @@ pub(crate) fn materialize(col: &FrameColumn, rows: usize) -> DatumColumn {
     }
 }
 
-/// The rows of `rows`; own bytes of text are copied only for the rows taken.
+/// Gathers `rows`. String bytes that the column owns are copied only for those rows.
 pub(crate) fn gather(data: &DatumColumn, rows: &[u32]) -> DatumColumn {
     match data {
         DatumColumn::Stored(column) => DatumColumn::Stored(column.gather(rows)),
@@ -289,7 +289,7 @@ impl FrameColumn {
         matches!(self, FrameColumn::Data(DatumColumn::Any(items)) if matches!(items[i], Datum::Failed))
     }
 
-    /// True when no row can hold the value of a failed call.
+    /// True if no row holds the value of a failed call.
     pub(crate) fn sound(&self) -> bool {
         match self {
             FrameColumn::Data(DatumColumn::Any(items)) => {
@@ -308,12 +308,12 @@ impl FrameColumn {
         )
     }
 
-    /// True for one bound to a value a row.
+    /// True if the column has one value per row.
     pub(crate) fn is_data(&self) -> bool {
         matches!(self, FrameColumn::Data(_) | FrameColumn::Decimals(_))
     }
 
-    /// As [`materialize`], without a copy where it is such a column.
+    /// As [`materialize`], without a copy if the column is already materialized.
     pub(crate) fn into_data(self, rows: usize) -> DatumColumn {
         match self {
             FrameColumn::Data(data) => data,
@@ -321,7 +321,7 @@ impl FrameColumn {
         }
     }
 
-    /// About how many bytes its rows take, with room to grow; of texts those that no segment holds anyway. O(1).
+    /// The approximate size in bytes, with room to grow. String bytes that are in a segment do not count. O(1).
     pub(crate) fn bytes(&self) -> usize {
         const ROW: usize = 16;
         match self {
@@ -350,12 +350,12 @@ impl From<PackedColumn> for FrameColumn {
     }
 }
 
-/// True where `rows` are 0, 1, 2 and so on. Without an early exit many are compared at a time.
+/// True if `rows` is 0, 1, 2 and so on. There is no early exit, so that the loop vectorizes.
 pub(crate) fn is_identity(rows: &[u32]) -> bool {
     rows.iter().zip(0..).fold(0, |differences, (row, i)| differences | (row ^ i)) == 0
 }
 
-/// The numbers of the rows for which something holds, found without a branch.
+/// Builds a selection vector from `truths`, without branching.
 #[inline]
 pub(crate) fn selected(truths: impl ExactSizeIterator<Item = bool>) -> Vec<u32> {
     let (mut rows, mut count) = (vec![0; truths.len()], 0);

@@ -4,25 +4,25 @@
 use crate::batches::key_table::{finish_hash, mix};
 use crate::batches::sharded_table::ShardedTable;
 
-/// So many words at least before direct addressing is thought of.
+/// The minimum number of words before direct addressing is considered.
 const MIN_DENSE: usize = 256;
-/// Places that a directly addressed table may have for each word in it.
+/// The maximum number of slots per word in a directly addressed table.
 const SPREAD: u64 = 16;
 
-/// Numbers of distinct words, ascending from 0.
+/// Assigns consecutive numbers from 0 to distinct words.
 #[derive(Clone, Debug)]
 pub(crate) struct IntMap {
-    /// how many words
+    /// the number of words
     len: u32,
     /// the least and the greatest word
     ends: (u64, u64),
-    /// the word of the first place
+    /// the word of the first slot
     first: u64,
-    /// number + 1 by place; 0 for none
+    /// number + 1 by slot; 0 if empty
     places: Vec<u32>,
-    /// words beyond the places, and their numbers
+    /// words outside the directly addressed range, with their numbers
     beyond: ShardedTable<(u64, u32)>,
-    /// how many words beyond have places considered again
+    /// the size of `beyond` at which direct addressing is reconsidered
     review: usize,
 }
 
@@ -34,7 +34,7 @@ impl Default for IntMap {
 }
 
 impl IntMap {
-    /// Calls `each` with every word and its number, in no order.
+    /// Calls `each` with every word and its number, in arbitrary order.
     pub(crate) fn each(&self, mut each: impl FnMut(u64, u32)) {
         for (place, number) in self.places.iter().enumerate().filter(|(_, number)| **number != 0) {
             each(self.first.wrapping_add(place as u64), number - 1);
@@ -79,7 +79,7 @@ impl IntMap {
         (number, number == next)
     }
 
-    /// Inserts the `word` of each of `keys` and fills in their `numbers`; answers how many words there are then.
+    /// Inserts the `word` of each of `keys` and fills in their `numbers`. Returns the new number of words.
     pub(crate) fn number<K: Copy>(
         &mut self,
         keys: &[K],
@@ -100,7 +100,7 @@ impl IntMap {
         self.len
     }
 
-    /// The same up to the first key that has no place; how many they were.
+    /// Numbers keys up to the first one outside the directly addressed range, and returns how many it numbered.
     fn number_placed<K: Copy>(&mut self, keys: &[K], word: impl Fn(K) -> u64, numbers: &mut [u32]) -> usize {
         let (first, places, mut done) = (self.first, &mut self.places[..], 0);
         for (key, number) in keys.iter().zip(numbers) {
@@ -116,30 +116,30 @@ impl IntMap {
         done
     }
 
-    /// Tells that up to `count` words from `least` to `most` come next.
+    /// Prepares for up to `count` words in the range `least..=most`.
     pub(crate) fn expect(&mut self, least: u64, most: u64, count: usize) {
         let known = |word: u64| (word.wrapping_sub(self.first) as usize) < self.places.len();
         if count < MIN_DENSE || (known(least) && known(most)) {
             return;
         }
         let ends = (self.ends.0.min(least), self.ends.1.max(most));
-        // They may be few that repeat, so more of the places must be thought to be taken.
+        // The words may repeat, so assume that only a quarter of them are distinct.
         self.address(ends, (self.len as usize + count / 4) as u64 * SPREAD);
     }
 
-    /// Addresses directly if what is known lies close together.
+    /// Switches to direct addressing if the known words are dense enough.
     #[cold]
     fn consider(&mut self) {
         self.review = self.beyond.len() * 2;
         self.address(self.ends, u64::from(self.len) * SPREAD);
     }
 
-    /// Makes places for all words from the least to the most, if these are not farther apart than `span`.
+    /// Extends direct addressing to all words in `least..=most`, if that range is no wider than `span`.
     fn address(&mut self, (least, most): (u64, u64), span: u64) {
         if most - least > span {
             return;
         }
-        // What comes next lies near, on either side.
+        // Leave room on both sides, because later words are likely to be close.
         let room = (most - least) / 2 + MIN_DENSE as u64;
         let first = least.saturating_sub(room);
         let len = (most.saturating_add(room) - first).saturating_add(1);

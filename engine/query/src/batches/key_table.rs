@@ -34,7 +34,7 @@ enum KeyForm {
     One(IntMap),
     /// a key and its id
     Two(ShardedTable<((u64, u64), u32)>),
-    /// hash and id of each key, and the keys column by column, with a row each
+    /// the hash and id of each key, and the key columns with one row per id
     Any(ShardedTable<(u64, u32)>, Vec<FrameColumn>),
 }
 
@@ -45,7 +45,7 @@ pub(crate) enum IntegerColumn<'a> {
     Refs(&'a [u64]),
     /// longs
     Longs(&'a [i64]),
-    /// one for all rows
+    /// a constant
     One(u64),
 }
 
@@ -95,7 +95,7 @@ pub(crate) fn ints(col: &FrameColumn) -> Option<IntegerColumn<'_>> {
 }
 
 impl KeyTable {
-    /// No keys yet, of `arity` columns.
+    /// Creates an empty table for keys of `arity` columns.
     pub(crate) fn new(arity: usize) -> KeyTable {
         let form = match arity {
             1 => KeyForm::One(IntMap::default()),
@@ -105,17 +105,17 @@ impl KeyTable {
         KeyTable { form, arity, len: 0 }
     }
 
-    /// How many keys.
+    /// The number of keys.
     pub(crate) fn len(&self) -> usize {
         self.len as usize
     }
 
-    /// About how many bytes they take.
+    /// The approximate size in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.len() * 16 * self.arity.max(1)
     }
 
-    /// Puts the keys of `rows` in; calls `each` with every row, the id of its key, and whether that is new.
+    /// Inserts the keys of `rows`, and calls `each` with every row, the id of its key and whether the key is new.
     #[inline]
     pub(crate) fn insert(
         &mut self,
@@ -153,8 +153,8 @@ impl KeyTable {
         }
     }
 
-    /// As [`KeyTable::insert`] for one column, with the rows from `from` on: fills in their `ids`. Texts that repeat are
-    /// hashed once for each place that they lie in.
+    /// As [`KeyTable::insert`] for one column: fills in `ids` for the rows starting at `from`. Repeated strings are
+    /// hashed once per address.
     pub(crate) fn number(&mut self, col: &FrameColumn, from: usize, ids: &mut [u32]) {
         let rows = from..from + ids.len();
         match (&mut self.form, ints(col)) {
@@ -205,7 +205,7 @@ impl KeyTable {
     ) {
         let (KeyForm::Any(table, keys), len) = (&mut self.form, &mut self.len) else { return };
         let hashes = hash_rows(cols, rows.clone());
-        // What is new is compared where it stands, and kept in one go.
+        // New keys are compared in the input columns, and copied in one batch at the end.
         let (held, mut new) = (*len, Vec::new());
         for (row, hash) in rows.zip(hashes) {
             let is = |&(h, id): &(u64, u32)| {
@@ -234,7 +234,7 @@ impl KeyTable {
         }
     }
 
-    /// The id of each row's key, [`NONE`] for one that is not there.
+    /// The id of each row's key, or [`NONE`] if it is absent.
     pub(crate) fn find(&self, cols: &[&FrameColumn], rows: usize) -> Vec<u32> {
         match &self.form {
             KeyForm::One(map) => match ints(cols[0]) {
@@ -268,7 +268,7 @@ impl KeyTable {
         found.unwrap_or(NONE)
     }
 
-    /// Turns the table into the general form when `cols` are not integers.
+    /// Converts the table to the general form if `cols` are not all integers.
     fn suit(&mut self, cols: &[&FrameColumn]) {
         if matches!(self.form, KeyForm::Any(..)) || cols.iter().all(|col| ints(col).is_some()) {
             return;
@@ -293,7 +293,7 @@ impl KeyTable {
     }
 }
 
-/// The first row of each of the ids that are `new` among `ids`.
+/// The first row in `ids` of each id in the range `new`.
 pub(crate) fn first_rows(ids: &[u32], new: Range<usize>) -> Vec<u32> {
     let (mut rows, mut found) = (vec![0; new.len()], 0);
     for (id, row) in ids.iter().zip(0..) {
@@ -312,10 +312,10 @@ pub(crate) struct RowGroups {
 }
 
 impl RowGroups {
-    /// From the key id of each row.
+    /// Groups rows by their key ids.
     ///
     /// # Errors
-    /// Those of `check`, which is asked after every [`BULK`] rows.
+    /// Errors of `check`, which is called after every [`BULK`] rows.
     pub(crate) fn new(ids: &[u32], keys: usize, check: Check<'_>) -> Result<RowGroups, Error> {
         let (mut starts, mut rows) = (vec![0u32; keys + 1], Vec::with_capacity(ids.len()));
         for piece in ids.chunks(BULK) {
@@ -374,13 +374,13 @@ fn find_pair(map: &ShardedTable<((u64, u64), u32)>, key: (u64, u64)) -> Option<u
     map.find(hash_pair(key), |item| item.0 == key).map(|(_, id)| id)
 }
 
-/// Tables take their buckets from the low bits, which a product leaves weak.
+/// Mixes the high bits into the low bits, which select the bucket but are weak after a multiplication.
 #[inline]
 pub(crate) fn finish_hash(hash: u64) -> u64 {
     hash ^ hash >> 32
 }
 
-/// Takes one word more into a hash; [`finish_hash`] it in the end.
+/// Mixes one word into a hash. Call [`finish_hash`] after the last.
 #[inline]
 pub(crate) fn mix(hash: u64, word: u64) -> u64 {
     (hash.rotate_left(23) ^ word).wrapping_mul(0x9E37_79B9_7F4A_7C15)
@@ -402,7 +402,7 @@ fn hash_ref(value: &ValueRef<'_>) -> u64 {
     }
 }
 
-/// A decimal of the same value that fits a word, though this one may have too many zeros for that.
+/// An equal decimal that fits in a word, even if this one has too many trailing zeros to fit.
 fn equal_word(value: &ValueRef<'_>) -> Option<Decimal> {
     let ValueRef::BigDec(decimal) = value else { return None };
     Decimal::of(value).or_else(|| {
@@ -435,7 +435,7 @@ fn hash_datum(datum: &Datum) -> u64 {
     }
 }
 
-/// A hash a row over `cols`, equal for identical rows whatever the columns' types.
+/// One hash per row of `cols`. Identical rows have equal hashes, regardless of the column types.
 pub(crate) fn hash_rows(cols: &[&FrameColumn], rows: Range<usize>) -> Vec<u64> {
     let mut hashes = vec![0u64; rows.len()];
     for col in cols {

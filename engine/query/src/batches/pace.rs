@@ -5,22 +5,22 @@ use annals_edn::Error;
 use crate::batches::frame::FrameColumn;
 use crate::batches::key_table::KeyTable;
 
-/// Rows that are handled between two looks.
+/// The number of rows processed between two checks.
 pub(crate) const BULK: usize = 1 << 16;
 
-/// Keys that are looked for in a large table between two looks: each may have to come from memory.
+/// The number of hash table probes between two checks. It is lower because each may miss the CPU caches.
 const KEYS: usize = BULK / 4;
 
-/// Told after every [`BULK`] rows or less how many they were; an error stops the work. A run gives one.
+/// Receives a row count at least every [`BULK`] rows. An error stops the work. The run supplies it.
 pub(crate) type Check<'c> = &'c dyn Fn(usize) -> Result<(), Error>;
 
-/// Asks `check` when `at` is a whole number of pieces.
+/// Calls `check` if `at` is a multiple of the piece size.
 #[inline]
 pub(crate) fn every_bulk(at: usize, check: Check<'_>) -> Result<(), Error> {
     if at.is_multiple_of(BULK) { check(BULK) } else { Ok(()) }
 }
 
-/// Puts every key of `cols` into `table`, as [`KeyTable::insert`].
+/// Inserts every key of `cols` into `table`, as [`KeyTable::insert`] does.
 pub(crate) fn insert(
     check: Check<'_>,
     table: &mut KeyTable,
@@ -38,7 +38,7 @@ pub(crate) fn insert(
     Ok(())
 }
 
-/// The same for one column: the id of each row.
+/// Inserts the keys of one column and returns the id of each row.
 pub(crate) fn number(
     check: Check<'_>,
     table: &mut KeyTable,

@@ -1,13 +1,13 @@
 //! Sorts numbered rows by one machine word. Dense keys, such as ids and ranks, are radix-sorted in O(n).
 
-/// Fewer rows are compared.
+/// Fewer rows than this use a comparison sort.
 const MIN_ROWS: usize = 256;
-/// Bits of a digit: its counters fit the first cache.
+/// The bits per digit, chosen so that the counters fit in the L1 cache.
 const DIGIT: u32 = 11;
-/// More digits than these cost more than comparing.
+/// With more digits than this, a comparison sort is faster.
 const MOST_DIGITS: u32 = 3;
 
-/// Sorts by word; the rows of one word ascend if they did before.
+/// Sorts by word. Rows with equal words stay in ascending order if they were before.
 pub(crate) fn sort(rows: &mut [(u64, u32)]) {
     if rows.is_sorted_by_key(|(word, _)| *word) {
         return;
@@ -16,7 +16,7 @@ pub(crate) fn sort(rows: &mut [(u64, u32)]) {
         rows.iter().fold((u64::MAX, 0), |(least, most), (word, _)| (least.min(*word), most.max(*word)));
     let digits = (u64::BITS - (most - least).leading_zeros()).div_ceil(DIGIT);
     if rows.len() < MIN_ROWS || digits > MOST_DIGITS {
-        // One wide number compares without a branch.
+        // A single wide key compares without a branch.
         rows.sort_unstable_by_key(|(word, row)| u128::from(*word) << 32 | u128::from(*row));
         return;
     }
@@ -42,8 +42,8 @@ pub(crate) fn sort(rows: &mut [(u64, u32)]) {
     }
 }
 
-/// True where each word is greater than the one before by `step` or more; it may be false if one is by 2^63. Without a
-/// comparison or an early exit many are looked at together.
+/// True if each word exceeds the previous one by at least `step`. A gap of 2^63 or more may give a false negative.
+/// There is no comparison or early exit, so that the loop vectorizes.
 pub(crate) fn ascend(words: &[u64], step: u64) -> bool {
     let pairs = words.iter().zip(words.get(1..).unwrap_or_default());
     pairs.fold(0, |borrows, (x, y)| borrows | y.wrapping_sub(*x).wrapping_sub(step) | (x & !y)) >> 63 == 0
@@ -56,7 +56,7 @@ pub(crate) fn distinct(mut words: Vec<u64>) -> (Vec<u64>, Option<Vec<u32>>) {
     }
     if ascend(&words, 0) {
         let (mut of_row, mut last, mut before) = (vec![0; words.len()], 0, words[0]);
-        // Without a branch, which would be mispredicted once a word.
+        // Branch-free, because a branch would be mispredicted once per distinct word.
         for (row, number) in of_row.iter_mut().enumerate() {
             last += usize::from(words[row] != before);
             before = words[row];

@@ -7,12 +7,12 @@
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 
-/// Items that one table holds.
+/// The number of items above which the table is split.
 const MANY: usize = 1 << 15;
-/// Tables for more.
+/// The number of shards after the split.
 const SHARDS: usize = 256;
 
-/// Items by hash. Hashes need good bits from the 40th to the 55th besides the lowest and the highest ones.
+/// Items by hash. Besides the lowest and highest bits of a hash, bits 40 to 55 must be well distributed.
 #[derive(Clone, Debug)]
 pub(crate) struct ShardedTable<T> {
     tables: Vec<HashTable<T>>,
@@ -26,18 +26,18 @@ impl<T> Default for ShardedTable<T> {
 }
 
 impl<T: Copy> ShardedTable<T> {
-    /// How many items.
+    /// The number of items.
     pub(crate) fn len(&self) -> usize {
         self.len
     }
 
-    /// The item of this hash that `is` the one looked for. O(1).
+    /// The item with this hash that satisfies `is`. O(1).
     #[inline]
     pub(crate) fn find(&self, hash: u64, is: impl FnMut(&T) -> bool) -> Option<T> {
         self.tables[shard(hash, self.tables.len())].find(hash, is).copied()
     }
 
-    /// The item that `is` the one looked for; `fresh` if there is none, which is put in. O(1).
+    /// The item that satisfies `is`. If there is none, inserts and returns `fresh`. O(1).
     #[inline]
     pub(crate) fn find_or_insert(
         &mut self,
@@ -58,7 +58,7 @@ impl<T: Copy> ShardedTable<T> {
         fresh
     }
 
-    /// All items, in no order.
+    /// All items, in arbitrary order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
         self.tables.iter().flatten()
     }
@@ -73,13 +73,13 @@ impl<T: Copy> ShardedTable<T> {
     }
 }
 
-/// The table of a hash, of `count` tables.
+/// The shard of a hash, out of `count` shards.
 #[inline]
 fn shard(hash: u64, count: usize) -> usize {
     if count == 1 {
         return 0;
     }
-    // The greater of two numbers is table i with a chance of 2i + 1 in 65,536.
+    // The maximum of two bytes selects shard i with probability (2i + 1) / 65,536.
     let (x, y) = (hash >> 40 & 0xff, hash >> 48 & 0xff);
     x.max(y) as usize
 }

@@ -19,9 +19,9 @@ use crate::batches::pace::{BULK, Check, every_bulk};
 use crate::batches::{key_table, radix_sort};
 use crate::values::datum::DatumColumn;
 
-/// So few rows are sorted as a whole: what is done for each key does not pay.
+/// Up to this many rows are insertion-sorted, because the setup for each key would not pay off.
 const FEW: usize = 16;
-/// What orders a signed number among words.
+/// Flipping this bit makes signed numbers sort correctly as unsigned integers.
 const SIGN: u64 = 1 << 63;
 
 /// One key of an order.
@@ -45,7 +45,7 @@ impl SortKey {
 /// The rows of `cols` in order; with `distinct`, one of each set of identical rows.
 ///
 /// # Errors
-/// Those of `check`, which is asked after every [`BULK`] rows or so.
+/// Errors of `check`, which is called about every [`BULK`] rows.
 pub(crate) fn sorted(
     cols: &[FrameColumn],
     rows: usize,
@@ -59,10 +59,10 @@ pub(crate) fn sorted(
     many(cols, rows, keys, distinct, check)
 }
 
-/// As [`sorted`], of rows that may have failed: the one that stays of identical rows gets the least of their marks.
+/// As [`sorted`], for rows that may have failed. The row that is kept gets the lowest mark of its duplicates.
 ///
 /// # Errors
-/// Those of `check`.
+/// Errors of `check`.
 pub(crate) fn sorted_frame(
     frame: &mut DataFrame,
     keys: &[SortKey],
@@ -86,8 +86,8 @@ pub(crate) fn sorted_frame(
     Ok(kept)
 }
 
-/// The rows that may be among the first `wanted` of distinct ones, ascending; `None` where the first key does not tell
-/// without a sort. O(n).
+/// The rows that may be among the first `wanted`, ascending, assuming distinct rows. `None` if the first key cannot
+/// decide that without a sort. O(n).
 pub(crate) fn candidates(
     cols: &[FrameColumn],
     rows: usize,
@@ -108,18 +108,18 @@ pub(crate) fn candidates(
     Some(order.iter().filter(|(code, _)| *code <= last).map(|(_, row)| *row).collect())
 }
 
-/// Where one row stands to another by `keys`.
+/// Compares two rows by `keys`.
 pub(crate) fn compare_rows(cols: &[FrameColumn], keys: &[SortKey], x: u32, y: u32) -> Ordering {
     let mut orders = keys.iter().map(|key| compare(&cols[key.column], key, x, y));
     orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
 }
 
-/// As [`sorted`], row by row, where equal keys mean identical rows.
+/// As [`sorted`], by insertion sort. Equal keys must imply identical rows.
 fn few(cols: &[FrameColumn], rows: usize, keys: &[SortKey], distinct: bool) -> Vec<u32> {
     let mut order: Vec<u32> = Vec::with_capacity(rows);
     for row in 0..rows as u32 {
         let compared = |other: &u32| compare_rows(cols, keys, *other, row);
-        // Rows often come in order.
+        // Search from the end, because rows are often already sorted.
         let mut at = order.len();
         let mut found = Ordering::Less;
         while at > 0 {
@@ -178,11 +178,11 @@ fn many(
     Ok(result)
 }
 
-/// How rows that repeat others are left out.
+/// How duplicate rows are removed.
 enum RepeatedRows {
-    /// they are not
+    /// none are removed
     Kept,
-    /// by row
+    /// a duplicate flag for each row
     Known(Vec<bool>),
     /// each row is compared with the one before
     Compared,
@@ -204,7 +204,7 @@ struct Sorter<'a> {
 }
 
 impl Sorter<'_> {
-    /// Which of the sorted rows repeat others, if the keys cover every column.
+    /// Decides how to remove duplicates from the sorted rows. The keys must cover every column.
     fn repeats(&self, rows: usize) -> RepeatedRows {
         // Identity is coarser than the order of decimals and of numbers of several types.
         if !self.mixed.is_empty() {
@@ -238,7 +238,7 @@ impl Sorter<'_> {
         }
         match (exact, col) {
             (Some(true), _) => {}
-            // Texts that begin alike, compared as the bytes that they are.
+            // Strings with equal prefixes are compared bytewise.
             (_, FrameColumn::Data(DatumColumn::Stored(Column::String(texts)))) => {
                 let ascending = |x: u32, y: u32| texts.bytes(x as usize).cmp(texts.bytes(y as usize));
                 match key.descending {
@@ -251,7 +251,7 @@ impl Sorter<'_> {
         for_ties(order, self.check, |run| self.sort(run, depth + 1))
     }
 
-    /// Sorts rows of equal codes by whole values and gives every run of equal values a code of its own.
+    /// Sorts rows with equal codes by their full values, and gives each run of equal values its own code.
     fn sort_ties(
         &self,
         order: &mut [(u64, u32)],
@@ -312,7 +312,7 @@ impl Sorter<'_> {
         self.sort_slice(order, Ord::cmp)
     }
 
-    /// A stable sort that can be stopped: chunks are sorted, then merged two by two.
+    /// A cancellable stable sort: chunks are sorted, then merged pairwise.
     fn sort_slice(
         &self,
         order: &mut [(u64, u32)],
@@ -387,7 +387,7 @@ fn for_ties(
     Ok(())
 }
 
-/// Gives every run of rows that `equal` joins a code of its own. Rows of unequal codes are unequal.
+/// Gives each run of `equal` rows its own code. Rows with different codes are assumed to differ.
 fn number_runs(
     order: &mut [(u64, u32)],
     check: Check<'_>,
@@ -406,8 +406,7 @@ fn number_runs(
     Ok(())
 }
 
-/// Fills in the codes; true when equal codes mean equal values, false when they may tie unequal ones, `None` when the
-/// column has no codes.
+/// Fills in the sort codes. Returns whether equal codes imply equal values, or `None` if the column cannot be encoded.
 fn encode(col: &FrameColumn, key: &SortKey, order: &mut [(u64, u32)]) -> Option<bool> {
     let exact = match col {
         FrameColumn::Data(DatumColumn::Stored(column)) => encode_stored(column, key, order)?,
@@ -420,7 +419,7 @@ fn encode(col: &FrameColumn, key: &SortKey, order: &mut [(u64, u32)]) -> Option<
     Some(exact)
 }
 
-/// In millionths, cut off where there are more digits at either end.
+/// Encodes decimals as millionths, truncating or saturating if they do not fit. True if all codes are exact.
 fn encode_decimals(decimals: &[Decimal], order: &mut [(u64, u32)]) -> bool {
     const FACTORS: [i64; 7] = [1_000_000, 100_000, 10_000, 1_000, 100, 10, 1];
     let mut exact = true;
@@ -466,7 +465,7 @@ fn encode_stored(column: &Column, key: &SortKey, order: &mut [(u64, u32)]) -> Op
             false
         }
         Column::Double(x) => {
-            // Both zeros are one, and so are all NaN.
+            // Both zeros get one code, and so do all NaNs.
             fill(order, |i| if x[i].is_nan() { u64::MAX } else { total(x[i] + 0.0) });
             true
         }
@@ -474,7 +473,7 @@ fn encode_stored(column: &Column, key: &SortKey, order: &mut [(u64, u32)]) -> Op
     })
 }
 
-/// A double's place in the IEEE total order.
+/// A double's rank in the IEEE total order.
 fn total(x: f64) -> u64 {
     let bits = x.to_bits();
     if bits >> 63 == 1 { !bits } else { bits | 1 << 63 }

@@ -6,22 +6,22 @@ use annals_db::{Column, TextColumn};
 use crate::batches::frame::FrameColumn;
 use crate::values::datum::DatumColumn;
 
-/// Fewer rows are hashed one by one.
+/// Fewer rows than this are hashed individually.
 const MIN_ROWS: usize = 256;
-/// Rows that a place must have on the average once a few hundred were seen, or it is given up.
+/// The minimum average number of rows per address after the first few hundred. Below it, the attempt is abandoned.
 const REPEATS: usize = 2;
-/// Places are remembered in a table of 2 to this power, which fits the first cache; a newer one ousts an older.
+/// The log2 size of the direct-mapped address cache, which fits in the L1 cache. A new address evicts an older one.
 const SLOT_BITS: u32 = 10;
 
-/// Rows by place.
+/// Rows numbered by the address of their string.
 pub(crate) struct TextPlaces {
-    /// of each row, in the order given
+    /// the number of each row, in input order
     pub numbers: Vec<u32>,
-    /// a row of each number
+    /// a representative row for each number
     pub first: Vec<u32>,
 }
 
-/// The texts of a column, if it is one of texts.
+/// The strings of a string or keyword column.
 pub(crate) fn texts(col: &FrameColumn) -> Option<&TextColumn> {
     match col {
         FrameColumn::Data(DatumColumn::Stored(Column::String(texts) | Column::Keyword(texts))) => Some(texts),
@@ -30,8 +30,8 @@ pub(crate) fn texts(col: &FrameColumn) -> Option<&TextColumn> {
 }
 
 impl TextPlaces {
-    /// Numbers `rows` by the place of their text; `None` when they are few, repeat seldom, or are held by the column
-    /// itself. Two numbers may stand for the same text.
+    /// Numbers `rows` by the address of their string. `None` if the rows are few, rarely repeat, or their strings are
+    /// owned by the column. Two numbers may denote the same string.
     pub(crate) fn of(texts: &TextColumn, rows: impl ExactSizeIterator<Item = u32>) -> Option<TextPlaces> {
         if rows.len() < MIN_ROWS {
             return None;

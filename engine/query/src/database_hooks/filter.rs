@@ -18,9 +18,9 @@ use crate::syntax::stored::predicate::{Predicate, SHOWN};
 use crate::values::argument::Argument;
 use crate::values::datum::Datum;
 
-/// What a datom is called in a predicate, in order.
+/// The variables for the components of a datom in a predicate, in order.
 const DATOM: [&str; 5] = ["?e", "?a", "?v", "?tx", "?added"];
-/// The number of a row of the batch.
+/// The variable for the row number within the batch.
 const ROW: &str = "?annals/row";
 
 /// Returns a database value that contains only the datoms that satisfy `predicate`. A datom must satisfy all filters,
@@ -37,7 +37,7 @@ pub fn filter(db: &Db, predicate: &Edn) -> Result<Db, Error> {
 
 /// A predicate as a query about numbered datoms.
 struct FilterQuery {
-    /// as it was given
+    /// the predicate as written
     name: String,
     query: Edn,
     rules: Edn,
@@ -53,7 +53,7 @@ fn no_rows() -> Argument {
 }
 
 impl FilterQuery {
-    /// Spells out what `predicate` asks, as `present` knows it.
+    /// Builds the query for `predicate`, using the definitions in `present`.
     fn of(present: &Db, predicate: &Edn) -> Result<FilterQuery, Error> {
         let (name, args) = named(predicate)?;
         let stored = match name.namespace() {
@@ -88,7 +88,7 @@ impl FilterQuery {
             None => (Edn::vector(vec![Edn::new(Node::List(call))]), Edn::vector(Vec::new())),
         };
         let query = query(clause);
-        // What it calls in turn is found in the value at its basis too, whatever the view.
+        // Functions that it calls are also resolved at the basis, regardless of the view.
         let mut linked = Some(rules);
         let args = [Argument::Db(present.clone()), Argument::Form(Edn::nil()), no_rows()];
         let found = link(&query, &mut linked, &args)?;
@@ -100,7 +100,7 @@ impl FilterQuery {
         })
     }
 
-    /// The arguments of a run, and the query ready for them.
+    /// The prepared query and the arguments for a run on `rows`.
     fn prepared(
         &self,
         db: &Db,
@@ -111,7 +111,7 @@ impl FilterQuery {
         Ok((self.ready.get(&args, |()| true, prepare)?, args))
     }
 
-    /// An error of the predicate, which has no place in the text of whoever reads.
+    /// Attributes an error to the filter, and drops its span, which does not refer to the reader's query.
     fn blamed(&self, error: Error) -> Error {
         error.without_span().with("filter", &self.name)
     }
@@ -139,7 +139,7 @@ impl Filter for FilterQuery {
     }
 }
 
-/// The function and the arguments that are written.
+/// Splits a predicate into its name and its explicit arguments, if any.
 fn named(predicate: &Edn) -> Result<(Symbol, Option<&[Edn]>), Error> {
     let of = |form: &Edn| match &form.node {
         Node::Symbol(name) => Some(name.clone()),

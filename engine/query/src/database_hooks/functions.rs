@@ -17,7 +17,7 @@ use crate::syntax::stored::body::{Body, DefaultAnswer, FunctionKind, Refusal, Tr
 use crate::syntax::stored::template::Bindings;
 use crate::values::datum::Datum;
 
-/// Compiled bodies kept; when more come, all are forgotten and the busy ones return by themselves.
+/// The maximum number of cached bodies. When it is reached, the cache is cleared and refills on demand.
 const KEPT: usize = 1024;
 
 /// Evaluates stored functions and caches their compiled form.
@@ -26,12 +26,12 @@ pub struct Datalog {
     bodies: Mutex<FxHashMap<Arc<str>, Arc<CompiledFunction>>>,
 }
 
-/// A compiled body, and its queries as they were prepared last.
+/// A compiled body, with its most recently prepared queries.
 struct CompiledFunction {
     body: Body,
-    /// of [`Body::ask`]
+    /// for [`Body::ask`]
     query: StoredQuery,
-    /// of each of [`Body::require`]
+    /// one for each of [`Body::require`]
     requirements: Vec<StoredQuery>,
 }
 
@@ -89,7 +89,7 @@ impl Datalog {
     }
 }
 
-/// The forms of one call.
+/// Expands one call to transaction forms.
 fn expand(
     function: &Function,
     compiled: &CompiledFunction,
@@ -125,7 +125,7 @@ fn expand(
     Ok(forms)
 }
 
-/// The template once, with new tempids of its own.
+/// Instantiates the template once, with fresh tempids.
 fn stand(
     transaction: &TransactionTemplate,
     template: &[Edn],
@@ -151,7 +151,7 @@ fn refused(name: &Keyword, refusal: &Refusal) -> Error {
     Error::new(code, message)
 }
 
-/// A built-in function called for a transaction: it asks no queries, and calls within it take fuel.
+/// The context of a built-in function called in a transaction: it cannot run queries, and inner calls consume fuel.
 struct FuelledFunction<'f>(&'f Fuel);
 
 impl Nested for FuelledFunction<'_> {

@@ -17,32 +17,32 @@ use crate::syntax::stored::ask::BodyQuery;
 use crate::values::argument::Argument;
 use crate::values::variable::VarId;
 
-/// What the held rows of one query of a function may take.
+/// The memory limit for one query of a stored function.
 const MAX_BYTES: usize = 64 << 20;
 
-/// One query of a body, as it was prepared last.
+/// One query of a body, cached in prepared form.
 #[derive(Default)]
 pub(super) struct StoredQuery(PreparedCell<PreparedForSchema>);
 
-/// What follows from the schema that a query was prepared for.
+/// The schema that a query was prepared for, and what was derived from it.
 struct PreparedForSchema {
     schema: Arc<Schema>,
-    /// parameters that stand for entities
+    /// the parameters that are used as entities
     entities: FxHashSet<Symbol>,
 }
 
 impl StoredQuery {
-    /// Whether `ask` has an answer.
+    /// Whether the condition `ask` is satisfied.
     pub(super) fn holds(&self, ask: &BodyQuery, call: &Call<'_>) -> Result<bool, Error> {
         Ok(matches!(self.answer(ask, call)?.node, Node::Bool(true)))
     }
 
-    /// The answer of `ask` in the shape of its `:find`.
+    /// The result of `ask`, in the shape of its `:find`.
     pub(super) fn answer(&self, ask: &BodyQuery, call: &Call<'_>) -> Result<Edn, Error> {
         self.run(ask, call, |shaper, rows| shaper.shape(rows))
     }
 
-    /// The rows of `ask` in canonical order; of a query that asks only whether, one without columns or none.
+    /// The rows of `ask` in canonical order. An existence test yields one empty row or none.
     pub(super) fn rows(&self, ask: &BodyQuery, call: &Call<'_>) -> Result<Vec<Vec<Edn>>, Error> {
         self.run(ask, call, |_, rows| rows)
     }
@@ -60,7 +60,7 @@ impl StoredQuery {
         for ((_, name), arg) in ask.params.iter().zip(&mut args[first..]) {
             let Argument::Form(form) = arg else { continue };
             if name.as_ref().is_some_and(|name| note.entities.contains(name)) && is_tempid(form) {
-                // No entity has this id: a tempid names nothing that is there.
+                // A tempid refers to no existing entity, so substitute an id that none has.
                 *form = Edn::long(-1);
             }
         }
@@ -98,7 +98,7 @@ impl StoredQuery {
     }
 }
 
-/// A string is one, unless it spells an ident; so is a negative number.
+/// True for a negative number, or a string that does not spell an ident.
 fn is_tempid(form: &Edn) -> bool {
     match &form.node {
         Node::Str(text) => !text.starts_with(':'),
@@ -107,7 +107,7 @@ fn is_tempid(form: &Edn) -> bool {
     }
 }
 
-/// The variables of inputs that stand where the database has entities.
+/// The input variables that are used in entity positions.
 fn entities(checked: &CheckedQuery, schema: &Schema) -> FxHashSet<Symbol> {
     let is_ref =
         |a| schema.attribute(a).is_some_and(|attribute| attribute.value_type == Some(ValueType::Ref));
@@ -123,7 +123,7 @@ fn entities(checked: &CheckedQuery, schema: &Schema) -> FxHashSet<Symbol> {
     vars.into_iter().map(|var| checked.query.name(var).clone()).collect()
 }
 
-/// The entities of `get-else` and its kin.
+/// Collects the entity arguments of `get-else`, `get-some` and `missing?`.
 fn of_calls(clauses: &[Clause], vars: &mut Vec<VarId>) {
     for clause in clauses {
         match clause {

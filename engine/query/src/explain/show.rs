@@ -7,21 +7,21 @@ use annals_edn::{Edn, Node, Symbol};
 use super::{Actual, Explanation, Inner, Operator};
 use crate::run::meter::Spent;
 
-/// Lines longer than this do not push the numbers of the others further to the right.
+/// Lines longer than this are ignored when the numbers are aligned.
 const WIDEST: usize = 72;
 
-/// An estimate is pointed out when it is wrong by more than so many times, and by so many rows.
+/// An estimate is flagged if it is off by more than this factor and by more than `WRONG_ROWS` rows.
 const WRONG_TIMES: f64 = 10.0;
 const WRONG_ROWS: f64 = 100.0;
 
 impl Explanation {
-    /// Steps of the query itself, with the rows that they were wrongly expected to make and those that they made.
+    /// The top-level steps whose cardinality was misestimated, with their estimated and actual rows.
     fn misestimated(&self) -> impl Iterator<Item = (usize, f64, u64)> {
         let may_end_early = self.result.iter().any(|operator| operator.kind == "limit");
         self.operators.iter().enumerate().filter_map(move |(at, operator)| {
             let ((expected, _), made) = (operator.expected?, operator.actual.as_ref()?.rows_out);
             let exceeds = |more: f64, less: f64| more > less * WRONG_TIMES && more > less + WRONG_ROWS;
-            // The estimate of a pattern is of what the comparisons after it leave.
+            // A pattern's estimate includes the selectivity of the comparisons that follow it.
             let is_filtered = self.operators.get(at + 1).is_some_and(|next| next.kind == "filter");
             let is_wrong = (exceeds(made as f64, expected) && !is_filtered)
                 || (exceeds(expected, made as f64) && !may_end_early);
@@ -139,12 +139,12 @@ fn counted(n: u64, what: &str) -> String {
     format!("{n} {what}{plural}")
 }
 
-/// A number of rows that is an estimate.
+/// Formats an estimated row count.
 fn about(rows: f64) -> String {
     if rows > 0.0 && rows < 0.95 { format!("{rows:.1}") } else { format!("{rows:.0}") }
 }
 
-/// Nanoseconds for people.
+/// Formats nanoseconds in a readable unit.
 fn time(nanos: f64) -> String {
     match nanos {
         n if n < 99_950.0 => format!("{:.1} µs", n / 1e3),
@@ -254,12 +254,12 @@ fn long(n: u64) -> Edn {
     Edn::new(Node::Long(n.try_into().unwrap_or(i64::MAX)))
 }
 
-/// A tenth is exact enough for what is a guess or a time.
+/// Rounds to one decimal place, which is enough for estimates and times.
 fn double(x: f64) -> Edn {
     Edn::new(Node::Double((x * 10.0).round() / 10.0))
 }
 
-/// A variable; a constant that stands for one keeps its text.
+/// A variable as a symbol, or a constant as its text.
 fn symbol(name: &str) -> Edn {
     match name.starts_with('?') {
         true => Edn::new(Node::Symbol(Symbol::new(name))),

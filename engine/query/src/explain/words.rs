@@ -13,9 +13,10 @@ use crate::syntax::ast::Query;
 use crate::syntax::clause_text::{constant, joined};
 use crate::values::variable::{VarId, VarSet};
 
-/// Names of variables as people know them.
+/// The display names of variables.
 ///
-/// A constant is itself. A variable of a rule that stands in several places has a name for each: `?x`, `?x%2`.
+/// A constant is shown as its value. A variable of a rule that is inlined several times gets one name per instance:
+/// `?x`, `?x%2`.
 pub(crate) struct VariableNames<'a> {
     query: &'a Query,
     logic: &'a LogicalPlan,
@@ -23,17 +24,17 @@ pub(crate) struct VariableNames<'a> {
     given: RefCell<GivenNames>,
 }
 
-/// Names as they were given.
+/// The names assigned so far.
 #[derive(Default)]
 struct GivenNames {
     known: FxHashMap<VarId, String>,
     taken: FxHashSet<String>,
-    /// by name as it was written: the last number that was tried
+    /// by original name: the last suffix tried
     next: FxHashMap<String, usize>,
 }
 
 impl<'a> VariableNames<'a> {
-    /// Of one query; those that it names itself come first.
+    /// Creates the names for one query. Its own variables are named first, so they take precedence.
     pub(crate) fn new(query: &'a Query, logic: &'a LogicalPlan) -> VariableNames<'a> {
         let fixed = logic.fixed.iter().copied().collect();
         let names = VariableNames { query, logic, fixed, given: RefCell::default() };
@@ -90,7 +91,7 @@ impl<'a> VariableNames<'a> {
         self.fixed.contains_key(&var)
     }
 
-    /// What `step` does.
+    /// Describes `step`.
     pub(crate) fn step(&self, step: &Step) -> String {
         match &step.kind {
             StepKind::Scan(scan) => match &scan.pattern {
@@ -175,7 +176,7 @@ impl<'a> VariableNames<'a> {
         format!("({})", joined(std::iter::once(call.function.name().to_owned()).chain(args)))
     }
 
-    /// Index and range of what a scan reads in a database.
+    /// The index and range that a database scan reads.
     pub(crate) fn range(&self, scan: &ScanStep) -> Option<(&'static str, String)> {
         let ScanPattern::Data(pattern) = &scan.pattern else { return None };
         let fixed = |var: Option<VarId>| var.filter(|var| self.is_fixed(*var)).map(|var| self.of(var));
@@ -213,7 +214,7 @@ impl<'a> VariableNames<'a> {
         }
     }
 
-    /// What a step is joined by.
+    /// The join keys of a step.
     pub(crate) fn keys(&self, step: &Step) -> Vec<String> {
         match &step.kind {
             StepKind::Lookup(lookup) => self.all([lookup.key]),
@@ -236,7 +237,7 @@ impl<'a> VariableNames<'a> {
         }
     }
 
-    /// What a step binds of what is kept, given what is bound before; all of it is bound afterwards.
+    /// The variables that a step newly binds and keeps. Adds all of its variables to `bound`.
     pub(crate) fn binds(&self, step: &Step, bound: &mut VarSet) -> Vec<String> {
         let vars: VarSet = vars(&step.kind).into_iter().filter(|var| !self.is_fixed(*var)).collect();
         let new = vars.without(bound);

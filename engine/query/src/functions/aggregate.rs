@@ -37,7 +37,7 @@ impl Aggregate {
         self.apply_to(Group { values, rows, check: &|_| Ok(()) }, seed)
     }
 
-    /// The same, for as long as the group's `check` lets it go on.
+    /// Aggregates `group`, stopping if its `check` fails.
     pub(crate) fn apply_to(self, group: Group<'_>, seed: u64) -> Result<Datum, Error> {
         match self {
             Aggregate::Stored(_) => Err(Error::new(
@@ -63,19 +63,19 @@ impl Aggregate {
     }
 }
 
-/// What is aggregated. It may be large: `check` is asked now and then whether to go on.
+/// The values to aggregate. There may be many, so `check` is called periodically.
 #[derive(Clone, Copy)]
 pub(crate) struct Group<'g> {
-    /// of all groups
+    /// the values of all groups
     pub values: &'g DatumColumn,
-    /// of this one, at least one
+    /// the rows of this group, at least one
     pub rows: &'g [u32],
-    /// stops the work
+    /// the cancellation check
     pub check: Check<'g>,
 }
 
 impl Group<'_> {
-    /// All the values in index order, repeats too: what a stored aggregate is asked about.
+    /// All values in index order, including duplicates. This is the input of a stored aggregate.
     pub(crate) fn ordered(&self) -> Result<Datum, Error> {
         Ok(Datum::vector(self.data(&self.sorted(&[SortKey::index(0)], false)?)))
     }
@@ -84,7 +84,7 @@ impl Group<'_> {
         rows.iter().map(|&row| self.values.get(row as usize)).collect()
     }
 
-    /// Its rows in the order of their values, equal ones as they stand.
+    /// Its rows, stably sorted by value.
     fn sorted(&self, keys: &[SortKey], distinct: bool) -> Result<Vec<u32>, Error> {
         let group = [FrameColumn::Data(self.values.gather(self.rows))];
         let order = sort::sorted(&group, self.rows.len(), keys, distinct, self.check)?;
@@ -96,7 +96,7 @@ impl Group<'_> {
         self.sorted(&[SortKey::index(0)], true)
     }
 
-    /// Its rows by comparison, ties in index order.
+    /// Its rows in comparison order, with ties in index order.
     fn compared(&self, descending: bool) -> Result<Vec<u32>, Error> {
         self.sorted(&[SortKey { column: 0, descending, compared: true }, SortKey::index(0)], false)
     }
@@ -135,7 +135,8 @@ impl Group<'_> {
         }
     }
 
-    /// Of the population. Longs and doubles exactly, rounded once; the rest as doubles.
+    /// The population variance. Longs and doubles are exact until one final rounding; other types are converted to
+    /// doubles.
     fn variance(&self) -> Result<f64, Error> {
         let (mut sum, mut squares) = (Exact::default(), Exact::default());
         for (at, &row) in self.rows.iter().enumerate() {
@@ -180,7 +181,7 @@ impl Group<'_> {
 fn between(x: &Datum, y: &Datum) -> Result<Datum, Error> {
     let (x, y) = (Number::from_datum(x)?, Number::from_datum(y)?);
     let half = match (&x, &y) {
-        // Two great longs have a mean in 64 bits though not a sum.
+        // The mean of two large longs fits in 64 bits even if their sum does not.
         (Number::Long(x), Number::Long(y)) => Number::Long(((i128::from(*x) + i128::from(*y)) / 2) as i64),
         _ => calculate(Arithmetic::Divide, &calculate(Arithmetic::Add, &x, &y)?, &Number::Long(2))?,
     };
@@ -213,7 +214,7 @@ fn extreme_of(values: &DatumColumn, rows: &[u32], wanted: Ordering) -> u32 {
     }
 }
 
-/// The most that `rand` and `sample` draw.
+/// The maximum number of values that `rand` draws.
 const MAX_DRAWN: u64 = 1_000_000;
 
 fn below(seed: &mut u64, bound: usize) -> usize {

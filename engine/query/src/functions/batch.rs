@@ -67,7 +67,7 @@ impl Function {
         self.call_within(args, &OutsideRuns)
     }
 
-    /// [`Function::call`], on the account of a run.
+    /// [`Function::call`], charged to a run.
     pub(crate) fn call_within(self, args: &[Datum], nested: &dyn Nested) -> Result<Datum, Error> {
         match self {
             Function::Compare(comparison) => Ok(Datum::bool(comparison.holds_of(&args[0], &args[1]))),
@@ -87,7 +87,7 @@ impl Function {
     }
 }
 
-/// Calls that belong to no run.
+/// The context for calls outside any run.
 struct OutsideRuns;
 
 impl Nested for OutsideRuns {
@@ -116,19 +116,19 @@ fn typed<'a>(args: &[Operand<'a>], rows: usize) -> Option<Vec<TypedOperand<'a>>>
     args.iter().map(|arg| TypedOperand::of_operand(arg, rows)).collect()
 }
 
-/// True for an error that ends the query, and so the calls for the rows that are left.
+/// True for an error that ends the query, so that the remaining rows are not evaluated.
 fn ends(error: &Error) -> bool {
     stops(error) || matches!(error.code(), Code::RowsBudgetExceeded | Code::MemoryBudgetExceeded)
 }
 
-/// A call of constants and one column of texts that repeat, as states and kinds do: once for each place of a text.
+/// Evaluates a call on constants and one low-cardinality string column, once per string address.
 fn by_place(
     function: Function,
     operands: &[Operand<'_>],
     rows: usize,
     nested: &dyn Nested,
 ) -> Option<Evaluated> {
-    /// Longer answers are not copied for each row unseen by the limits.
+    /// Longer results are not replicated here, where the memory limit would not see the copies.
     const MOST_BYTES: usize = 4096;
     let mut columns =
         operands.iter().enumerate().filter(|(_, operand)| matches!(operand, Operand::Column(_)));
@@ -147,7 +147,7 @@ fn by_row(function: Function, operands: &[Operand<'_>], rows: usize, nested: &dy
     let (mut data, mut errors) = (Vec::with_capacity(rows), FailedRows::new());
     let varies = operands.iter().any(|operand| matches!(operand, Operand::Column(_)));
     if !varies && rows > 0 {
-        // One answer for all rows, shared.
+        // One result, shared by all rows.
         return match function.call_within(&args, nested).and_then(bounded) {
             // A typed column would copy a tuple for every row.
             Ok(datum @ Datum::Value(Value::Tuple(_))) => {
@@ -207,7 +207,7 @@ fn constant(operand: &Operand<'_>) -> Datum {
     }
 }
 
-/// Puts the values of `row` among the constants.
+/// Overwrites the column arguments in `args` with the values of `row`.
 pub(super) fn refresh(args: &mut [Datum], operands: &[Operand<'_>], row: usize) {
     for (arg, operand) in args.iter_mut().zip(operands) {
         if let Operand::Column(column) = operand {

@@ -19,7 +19,7 @@ fn fold(function: &str, args: &[Datum], join: fn(i64, i64) -> i64) -> CallResult
     Ok(Datum::long(bits))
 }
 
-/// The bit of that number.
+/// The mask of bit `number`.
 fn bit(number: i64) -> i64 {
     1_i64.wrapping_shl(number as u32)
 }

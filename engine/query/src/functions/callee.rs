@@ -14,41 +14,41 @@ use super::{Function, Nested, collections};
 use crate::functions::CallResult;
 use crate::values::datum::{Datum, show};
 
-/// The functions that make functions.
+/// The functions that return functions.
 const MAKERS: [&str; 4] = ["partial", "comp", "juxt", "complement"];
 
-/// A function that was given to another.
+/// A function passed as an argument.
 pub(super) enum Callee {
-    /// one of the tables, as it was named
+    /// a built-in function, with the name that was written
     Named(Symbol, Function, Arity),
-    /// a keyword: what the argument has under it
+    /// a keyword, which is looked up in the argument
     Key(Datum),
-    /// a collection: what it has under the argument
+    /// a collection, in which the argument is looked up
     Held(Datum),
-    /// with arguments that come first
+    /// a function with leading arguments
     Partial(Box<Callee>, Vec<Datum>),
-    /// each is called with what the next one answers
+    /// each is called with the result of the next
     Composed(Vec<Callee>),
-    /// a vector of what each answers
+    /// returns a vector of their results
     Juxtaposed(Vec<Callee>),
-    /// the opposite
+    /// negates the result
     Complement(Box<Callee>),
 }
 
-/// True for the name of a function that makes functions.
+/// True for the name of a function that returns functions.
 pub(crate) fn makes(name: &Symbol) -> bool {
     MAKERS.contains(&plain(name.as_str()))
 }
 
-/// Refuses a form that stands for no function.
+/// Rejects a form that does not denote a function.
 ///
 /// # Errors
-/// `UNKNOWN_FUNCTION`, `FUNCTION_FAILED` for what cannot be called.
+/// `UNKNOWN_FUNCTION`, or `FUNCTION_FAILED` for a value that cannot be called.
 pub(crate) fn check(form: &Edn) -> Result<(), Error> {
     Callee::of(&Datum::from_edn(form)?).map(|_| ())
 }
 
-/// What `maker` answers.
+/// The result of calling `maker`.
 pub(super) fn make(maker: &str, args: &[Datum]) -> CallResult {
     let mut call = vec![Datum::Value(Value::Symbol(Symbol::new(maker)))];
     call.extend_from_slice(args);
@@ -85,7 +85,7 @@ impl Callee {
         }
     }
 
-    /// A vector: what one of [`MAKERS`] answered, or a collection.
+    /// Interprets a vector as a result of one of [`MAKERS`], or else as a collection.
     fn made(datum: &Datum) -> Result<Callee, Error> {
         let parts = datum.items().unwrap_or_default();
         let Some((Datum::Value(Value::Symbol(maker)), given)) = parts.split_first() else {
@@ -105,7 +105,7 @@ impl Callee {
         })
     }
 
-    /// Calls it, on the account of the run.
+    /// Calls the function, charged to the run.
     pub(super) fn call(&self, args: &[Datum], nested: &dyn Nested) -> CallResult {
         nested.called(1, 0)?;
         bounded(match self {
@@ -136,7 +136,7 @@ impl Callee {
     }
 }
 
-/// Whoever looks up takes what is looked for, and what to answer in its stead.
+/// Checks the arity of a lookup, which takes one argument and an optional default.
 fn check_look_up(by: &Datum, args: &[Datum]) -> Result<(), Error> {
     check_arity(&Symbol::new(show(by)), (1, 2), args.len())
 }

@@ -8,7 +8,7 @@ use crate::functions::CallResult;
 use crate::values::compare::equal;
 use crate::values::datum::Datum;
 
-/// The most elements that `range` makes.
+/// The maximum number of elements that `range` returns.
 pub(super) const MAX_RANGE: i64 = 1_000_000;
 
 /// The elements of a collection or the characters of a string; nil has none.
@@ -82,7 +82,7 @@ pub(super) fn nth(args: &[Datum]) -> CallResult {
     }
 }
 
-/// What `get` finds, `None` when there is nothing.
+/// The lookup of `get`; `None` if the key is absent.
 fn find(collection: &Datum, key: &Datum) -> Result<Option<Datum>, Error> {
     match (collection, key) {
         (Datum::Entity(entity), Datum::Value(Value::Keyword(key))) if key.as_str() == "db/id" => {
@@ -140,8 +140,8 @@ pub(super) fn concat(args: &[Datum]) -> CallResult {
     joined("concat", args)
 }
 
-/// The elements of collections, one after another. They are counted first: one collection may be there many times over,
-/// at no cost so far.
+/// Concatenates collections. Their lengths are checked first, because one shared collection may occur many times at no
+/// cost until it is copied.
 pub(super) fn joined(function: &str, parts: &[Datum]) -> CallResult {
     let mut count = 0;
     for part in parts {
@@ -167,7 +167,7 @@ pub(super) fn reverse(args: &[Datum]) -> CallResult {
     Ok(Datum::vector(all))
 }
 
-/// How many to take; fewer than none is none.
+/// A count argument. Negative counts are treated as zero.
 pub(super) fn how_many(datum: &Datum) -> Option<usize> {
     match datum {
         Datum::Value(Value::Long(..0)) => Some(0),

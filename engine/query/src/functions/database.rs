@@ -14,10 +14,10 @@ use crate::values::datum::{Datum, DatumColumn};
 use crate::values::entity::Entity;
 use crate::values::identify::{self, Role};
 
-/// The most transactions that one call of a function of the log reads.
+/// The maximum number of transactions that one call of a log function reads.
 const MAX_LOG_TRANSACTIONS: usize = 100_000;
 
-/// Calls `function` once a row.
+/// Calls `function` once per row.
 pub(super) fn eval(function: Function, args: &[Operand<'_>], rows: usize, nested: &dyn Nested) -> Evaluated {
     let done = match function {
         Function::GetElse => get_else_column(args),
@@ -71,7 +71,7 @@ pub(super) fn eval(function: Function, args: &[Operand<'_>], rows: usize, nested
     Evaluated { column: DatumColumn::from_data(answers.data), errors }
 }
 
-/// An answer a row, and the rows whose questions are remembered: a nested query is run once for rows that ask the same.
+/// The result of each row, and a cache by arguments, so that a nested query runs once for rows with equal arguments.
 struct RememberedAnswers {
     known: FxHashMap<Vec<Datum>, usize>,
     data: Vec<Datum>,
@@ -89,7 +89,7 @@ impl RememberedAnswers {
     }
 }
 
-/// True for what is identical to nothing that prints differently, as decimals of another scale do.
+/// True if no identical value prints differently, as decimals of another scale do.
 fn prints_alone(datum: &Datum) -> bool {
     match datum {
         Datum::Nil => true,
@@ -143,8 +143,8 @@ fn database<'a>(function: Function, operands: &[Operand<'a>]) -> Result<&'a Db, 
     }
 }
 
-/// The values of an attribute of an entity under the database's view, in index order, retracted ones too if it is a
-/// history: of these `get-else` and `get-some` take the first.
+/// An entity's values for an attribute in the database's view, in index order. A history view includes retracted
+/// values. `get-else` and `get-some` use the first.
 fn values(db: &Db, e: EntityId, attribute: &Attribute) -> Result<Vec<Value>, Error> {
     if !db.view().history {
         return Ok(db.values(e, attribute.id)?.into_iter().map(|(value, _)| value).collect());
@@ -216,7 +216,7 @@ fn missing_column(args: &[Operand<'_>]) -> Option<Evaluated> {
     Some(Evaluated { column: column.into(), errors: Vec::new() })
 }
 
-/// Ids, and longs as values of an attribute that has such: they stand for themselves.
+/// The fast path for columns that need no conversion: ids, and longs for an attribute of type long.
 fn identify_column(role: Role, args: &[Operand<'_>]) -> Option<Evaluated> {
     let [Operand::Db(db), Operand::Column(column @ DatumColumn::Stored(stored))] = args else { return None };
     let is_same = match (role, stored) {
@@ -229,8 +229,8 @@ fn identify_column(role: Role, args: &[Operand<'_>]) -> Option<Evaluated> {
     is_same.then(|| Evaluated { column: (*column).clone(), errors: Vec::new() })
 }
 
-/// What the entities of a column have of an attribute, and where the values of each row begin; `None` where rows are
-/// better asked one by one.
+/// Probes an attribute for a column of entities. Returns the matches and the index of each row's first value, or `None`
+/// if the rows should be evaluated individually.
 fn probed(
     db: &Db,
     entities: &DatumColumn,
@@ -272,7 +272,7 @@ fn missing(db: &Db, e: &Datum, attribute: &Datum) -> Result<Datum, Error> {
     Ok(Datum::bool(values(db, e, &attribute)?.is_empty()))
 }
 
-/// The ident of an entity; a keyword is one already.
+/// The ident of an entity. A keyword is returned unchanged.
 fn ident(db: &Db, e: &Datum) -> Result<Datum, Error> {
     if let Datum::Value(Value::Keyword(_)) = e {
         return Ok(e.clone());
@@ -286,7 +286,7 @@ fn entity(db: &Db, e: &Datum) -> Result<Datum, Error> {
     Ok(found.map_or(Datum::Nil, |entity| Datum::Entity(Arc::new(entity))))
 }
 
-/// The first argument is the query: written out, or the value of a variable.
+/// Runs a nested query. The first argument is the query, as a literal or the value of a variable.
 fn query(operands: &[Operand<'_>], row: usize, args: &[Datum], nested: &dyn Nested) -> Result<Datum, Error> {
     let held;
     let form = match operands.first() {
@@ -309,7 +309,7 @@ fn query(operands: &[Operand<'_>], row: usize, args: &[Datum], nested: &dyn Nest
     nested.run(form, &inputs).map_err(|error| error.with("row", row))
 }
 
-/// A t, a transaction's entity or an instant, as the first transaction from there on; nil is `open`.
+/// Converts a t, a transaction entity or an instant to the first t at or after it. Nil yields `open`.
 fn point(function: &str, db: &Db, datum: &Datum, open: T) -> Result<T, Error> {
     match datum {
         Datum::Nil => Ok(open),

@@ -41,7 +41,7 @@ pub(super) fn format(args: &[Datum]) -> CallResult {
     Ok(made.into_datum())
 }
 
-/// One value as its specifier shows it, before it is padded with spaces.
+/// Formats one value according to its specifier, before padding with spaces.
 fn convert(specifier: &Specifier<'_>, value: &Datum) -> Result<String, Error> {
     let truncated = |text: String| match specifier.precision {
         Some(most) => text.chars().take(most).collect(),

@@ -24,7 +24,7 @@ pub(super) enum FunctionArguments {
 }
 
 impl FunctionArguments {
-    /// Whether `position` of `args` arguments is one.
+    /// Whether the argument at `position` is a function, in a call with `args` arguments.
     pub(super) fn has(self, position: usize, args: usize) -> bool {
         match self {
             FunctionArguments::First => position == 0,
@@ -36,7 +36,7 @@ impl FunctionArguments {
     }
 }
 
-/// What a function answers for the elements of collections, taken side by side as far as the shortest goes.
+/// Maps a function over collections in parallel, up to the length of the shortest.
 fn answers(name: &str, args: &[Datum], nested: &dyn Nested) -> Result<Vec<Datum>, Error> {
     let function = Callee::of(&args[0])?;
     let all: Vec<Vec<Datum>> = args[1..].iter().map(|part| items(name, part)).collect::<Result<_, _>>()?;
@@ -71,7 +71,7 @@ pub(super) fn keep(args: &[Datum], nested: &dyn Nested) -> CallResult {
     Ok(Datum::vector(answers))
 }
 
-/// The elements of a collection, each after what a function answers about it.
+/// The pairs of a function's result and the element, for each element of a collection.
 fn judged<'n>(
     name: &str,
     args: &[Datum],
@@ -83,7 +83,7 @@ fn judged<'n>(
     Ok(elements.map(judge))
 }
 
-/// The elements about which the answer is neither nil nor false, or the others.
+/// The elements for which the truthiness of the result is `wanted`.
 fn chosen(name: &str, args: &[Datum], nested: &dyn Nested, wanted: bool) -> CallResult {
     let choose = |judged: Result<(Datum, Datum), Error>| match judged {
         Ok((answer, element)) => (answer.truthy() == wanted).then_some(Ok(element)),
@@ -100,7 +100,7 @@ pub(super) fn remove(args: &[Datum], nested: &dyn Nested) -> CallResult {
     chosen("remove", args, nested, false)
 }
 
-/// How many elements there are before the first about which the answer is nil or false.
+/// The number of leading elements for which the result is truthy.
 fn leading(name: &str, args: &[Datum], nested: &dyn Nested) -> Result<usize, Error> {
     let mut count = 0;
     for judged in judged(name, args, nested)? {
@@ -122,7 +122,7 @@ pub(super) fn drop_while(args: &[Datum], nested: &dyn Nested) -> CallResult {
     Ok(Datum::vector(items("drop-while", &args[1])?.into_iter().skip(count).collect()))
 }
 
-/// The first answer that is neither nil nor false.
+/// The first result that is neither nil nor false.
 fn first_truth(name: &str, args: &[Datum], nested: &dyn Nested) -> CallResult {
     for judged in judged(name, args, nested)? {
         let (answer, _) = judged?;
@@ -181,7 +181,7 @@ pub(super) fn partition_by(args: &[Datum], nested: &dyn Nested) -> CallResult {
     Ok(Datum::vector(runs(&keyed, |_, elements| elements)))
 }
 
-/// What `make` makes of each stretch of equal keys: of its first pair and the vector of its elements.
+/// Calls `make` for each run of equal keys, with its first pair and the vector of its elements.
 fn runs<X>(keyed: &[(Datum, Datum)], make: impl Fn(&(Datum, Datum), Datum) -> X) -> Vec<X> {
     let elements = |run: &[(Datum, Datum)]| Datum::vector(run.iter().map(|(_, one)| one.clone()).collect());
     keyed.chunk_by(|x, y| x.0.cmp_index(&y.0).is_eq()).map(|run| make(&run[0], elements(run))).collect()
@@ -217,7 +217,7 @@ pub(super) fn sort_by(args: &[Datum], nested: &dyn Nested) -> CallResult {
     Ok(sorted(judged("sort-by", &args, nested)?.collect::<Result<_, _>>()?, descends))
 }
 
-/// The argument about which the answer is the greatest or the least; of equals the last.
+/// The argument with the greatest or least key. The last one wins a tie.
 fn extreme(name: &str, args: &[Datum], nested: &dyn Nested, greatest: bool) -> CallResult {
     let all = [args[0].clone(), Datum::vector(args[1..].to_vec())];
     let keyed: Vec<_> = judged(name, &all, nested)?.collect::<Result<_, _>>()?;

@@ -9,13 +9,13 @@ use regex_syntax::ast::parse::Parser;
 use regex_syntax::ast::{self, Ast, ClassPerl, ClassPerlKind, ClassSetItem, ClassUnicode, ClassUnicodeKind};
 use regex_syntax::ast::{Flag, FlagsItemKind, GroupKind, Literal, Span, Visitor};
 
-/// What ends a line, and so is no `.`.
+/// Java's `.`: any character except a line terminator.
 const DOT: &str = r"[^\n\r\x{85}\x{2028}\x{2029}]";
 
-/// The expression that matches what Java matches with `pattern`.
+/// Translates the Java `pattern` to an equivalent expression.
 ///
 /// # Errors
-/// The reason why it is none, or cannot be matched in linear time.
+/// The reason why it is invalid or cannot be matched in linear time.
 pub(super) fn translated(pattern: &str) -> Result<String, String> {
     let ast = Parser::new().parse(pattern).map_err(|error| error.kind().to_string())?;
     let writer =
@@ -26,7 +26,7 @@ pub(super) fn translated(pattern: &str) -> Result<String, String> {
     }
 }
 
-/// Which flags hold where the writer stands.
+/// The flags in effect at the writer's position.
 #[derive(Clone, Copy, Default)]
 struct Flags {
     /// `i`
@@ -40,20 +40,20 @@ struct Flags {
 }
 
 impl Flags {
-    /// Letters of A to Z are written in both cases, as the crate would ignore the case of all letters.
+    /// True if ASCII letters must be written in both cases, because the crate's `i` flag would fold all letters.
     fn spells_cases(self) -> bool {
         self.any_case && !self.unicode_case && !self.unicode_classes
     }
 }
 
-/// Copies the pattern but for what means another thing.
+/// Copies the pattern, rewriting the constructs whose meaning differs.
 struct RegexWriter<'a> {
     pattern: &'a str,
-    /// how much of it is copied
+    /// the number of bytes copied so far
     done: usize,
     out: String,
     flags: Flags,
-    /// those outside the groups that are open
+    /// the flags outside each open group
     around: Vec<Flags>,
 }
 
@@ -114,7 +114,7 @@ impl RegexWriter<'_> {
         self.put(&class.span, &format!("[{not}{held}]"));
     }
 
-    /// `\p{Alpha}` and its kin.
+    /// Translates POSIX classes such as `\p{Alpha}`.
     fn posix(&mut self, class: &ClassUnicode) {
         const NAMES: [&str; 13] = [
             "Lower", "Upper", "ASCII", "Alpha", "Digit", "Alnum", "Punct", "Graph", "Print", "Blank",

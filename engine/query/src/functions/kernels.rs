@@ -35,7 +35,7 @@ impl<'a> TypedOperand<'a> {
         }
     }
 
-    /// Of one that has just so many rows.
+    /// Converts `operand`. A column must have exactly `rows` rows.
     pub(super) fn of_operand(operand: &Operand<'a>, rows: usize) -> Option<TypedOperand<'a>> {
         match operand {
             Operand::Column(DatumColumn::Stored(column)) if column.len() == rows => Some(Stored(column)),
@@ -54,7 +54,7 @@ impl<'a> TypedOperand<'a> {
 }
 
 impl Function {
-    /// The answers of `rows` calls, if there is a kernel for them.
+    /// The results of `rows` calls, if there is a kernel for them.
     pub(crate) fn eval_kernel(self, args: &[TypedOperand<'_>], rows: usize) -> Option<PackedColumn> {
         let column = match (self, args) {
             (Function::Arithmetic(operation), [_, _, ..]) => {
@@ -81,7 +81,7 @@ impl Function {
         Some(column.into())
     }
 
-    /// Whether each of `rows` calls answers neither nil nor false, if there is a kernel for them.
+    /// Whether the result of each of `rows` calls is truthy, if there is a kernel for them.
     pub(crate) fn test_kernel(self, args: &[TypedOperand<'_>], rows: usize) -> Option<Vec<bool>> {
         if let (Function::Scalar(_), [Const(pattern), Stored(Column::String(all))]) = (self, args) {
             return texts::matching(self.name(), pattern, all);
@@ -93,7 +93,7 @@ impl Function {
     }
 }
 
-/// A test of stored values of any types, borrowed.
+/// Applies `test` to each pair of stored values, of any type, without copying them.
 fn pairs(
     x: TypedOperand<'_>,
     y: TypedOperand<'_>,

@@ -69,7 +69,7 @@ pub(super) fn find(args: &[Datum]) -> CallResult {
     Ok(found.map_or(Datum::Nil, |(key, value)| Datum::vector(vec![key, value])))
 }
 
-/// In a vector, at a position of it or just past its end.
+/// `assoc` on a vector, at an existing index or just past the end.
 fn assoc_vector(mut all: Vec<Datum>, args: &[Datum]) -> CallResult {
     for pair in args.chunks(2) {
         let at = match (&pair[0], pair.get(1)) {
@@ -142,7 +142,7 @@ pub(super) fn union(args: &[Datum]) -> CallResult {
     Ok(Datum::set(sets.concat()))
 }
 
-/// What of the first set the others have, or have not.
+/// The members of the first set that are in all the others if `kept`, and otherwise in none of them.
 fn narrowed(function: &str, args: &[Datum], kept: bool) -> CallResult {
     let mut all = set_items(function, &args[0])?;
     for other in &args[1..] {

@@ -23,7 +23,7 @@ fn pair(args: &[Datum]) -> Result<(Number, Number), Error> {
     Ok((Number::from_datum(&args[0])?, Number::from_datum(&args[1])?))
 }
 
-/// All arguments by one operation, step by step: what lies between must not be too large either.
+/// Folds `operation` over all arguments. The size limit applies to intermediate results too.
 pub(super) fn arithmetic(operation: Arithmetic, args: &[Datum]) -> CallResult {
     let Some((first, more)) = args.split_at_checked(2) else { return fold(operation, args) };
     more.iter()
@@ -65,7 +65,7 @@ fn extreme(args: &[Datum], wanted: std::cmp::Ordering) -> CallResult {
     let mut best = (Number::from_datum(&args[0])?, &args[0]);
     for datum in &args[1..] {
         let number = Number::from_datum(datum)?;
-        // Of equal numbers the later is answered, and a NaN wherever one is.
+        // The later of equal numbers is returned, and any NaN wins.
         let keeps = compare_numbers_rounded(&best.0, &number) == wanted && !is_nan(&number);
         if !keeps && !is_nan(&best.0) {
             best = (number, datum);
@@ -135,7 +135,7 @@ pub(super) fn long(args: &[Datum]) -> CallResult {
     Ok(Datum::long(long.ok_or_else(overflow)?))
 }
 
-/// A long of 32 bits.
+/// Converts to a long that must fit in 32 bits.
 pub(super) fn int(args: &[Datum]) -> CallResult {
     match long(args)? {
         Datum::Value(Value::Long(x)) if i32::try_from(x).is_err() => Err(overflow()),

@@ -19,7 +19,7 @@ fn millis(function: &str, datum: &Datum) -> Result<i64, Error> {
     }
 }
 
-/// Year, month and day, both from 1.
+/// Year, month and day. Months and days start at 1.
 fn date(function: &str, args: &[Datum]) -> Result<(i64, i64, i64), Error> {
     Ok(instant::civil_from_days(millis(function, &args[0])?.div_euclid(DAY_MS)))
 }
@@ -51,7 +51,7 @@ pub(super) fn get_day(args: &[Datum]) -> CallResult {
     Ok(Datum::long((millis(".getDay", &args[0])?.div_euclid(DAY_MS) + 4).rem_euclid(7)))
 }
 
-/// How many `unit` have passed of the `whole` that an instant lies in.
+/// The number of `unit`s elapsed in the `whole` period that contains an instant.
 pub(super) fn part(function: &str, args: &[Datum], whole: i64, unit: i64) -> CallResult {
     Ok(Datum::long(millis(function, &args[0])?.rem_euclid(whole) / unit))
 }
@@ -70,7 +70,7 @@ pub(super) fn read_instant(args: &[Datum]) -> CallResult {
     Ok(Datum::Value(Value::Instant(ms)))
 }
 
-/// `java.util.Date.`: the instant that is so many milliseconds after 1970.
+/// `java.util.Date.`: converts milliseconds since 1970 to an instant.
 pub(super) fn instant_of_millis(args: &[Datum]) -> CallResult {
     match &args[0] {
         Datum::Value(Value::Long(ms)) => Ok(Datum::Value(Value::Instant(*ms))),
@@ -94,8 +94,8 @@ pub(super) fn equals(args: &[Datum]) -> CallResult {
     Ok(Datum::bool(equal(&args[0], &args[1]) && form(&args[0]) == form(&args[1])))
 }
 
-/// Less than, equal to or more than 0, as the first value is less, equal or more. Of texts it says by how much: how far
-/// apart the first characters are that differ, or else how much longer one is.
+/// Negative, zero or positive as the first value is less, equal or greater. For strings, it is the difference of the
+/// first unequal characters, or else of the lengths.
 pub(super) fn compare_any(args: &[Datum]) -> CallResult {
     Ok(Datum::long(match (&args[0], &args[1]) {
         (Datum::Value(Value::String(x)), Datum::Value(Value::String(y))) => distance(x, y),
@@ -103,7 +103,7 @@ pub(super) fn compare_any(args: &[Datum]) -> CallResult {
     }))
 }
 
-/// The same of two values of one type.
+/// `.compareTo`, which requires two values of the same type.
 pub(super) fn compare_to(args: &[Datum]) -> CallResult {
     match (&args[0], &args[1]) {
         (Datum::Value(x), Datum::Value(y)) if x.value_type() == y.value_type() => compare_any(args),
@@ -141,7 +141,7 @@ pub(super) fn last_index(args: &[Datum]) -> CallResult {
     last_index_of(args).map(or_minus_one)
 }
 
-/// The t of a transaction; a t is itself.
+/// The t of a transaction. A t is returned unchanged.
 pub(super) fn t_of_tx(args: &[Datum]) -> CallResult {
     transaction("tx->t", &args[0]).map(|t| Datum::long(t.0 as i64))
 }

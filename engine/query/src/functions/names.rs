@@ -6,12 +6,12 @@ use annals_edn::{Code, Error, Symbol};
 use super::scalar::{self, ALIASES, Eval, TABLE};
 use super::{Aggregate, Arithmetic, Comparison, Function, Scalar};
 
-/// The least and the most arguments.
+/// The minimum and maximum number of arguments.
 pub(super) type Arity = (usize, usize);
 
 const ANY: usize = usize::MAX;
 
-/// Those that are not in the table of scalar functions.
+/// The functions that are not in the table of scalar functions.
 pub(super) const SPECIAL: [(&str, Function, Arity); 25] = [
     ("<", Function::Compare(Comparison::Less), (2, 2)),
     ("<=", Function::Compare(Comparison::LessOrEqual), (2, 2)),
@@ -54,7 +54,7 @@ pub(super) const AGGREGATES: [&str; 11] = [
     "rand",
 ];
 
-/// Functions that there are not because each call answers otherwise.
+/// Functions that are omitted because they are not deterministic.
 const CHANGE: [&str; 9] = [
     "java.util.Date.",
     "java.util.UUID/randomUUID",
@@ -152,7 +152,7 @@ fn special(name: &str) -> Option<(Function, Arity)> {
     SPECIAL.iter().find(|(known, _, _)| *known == name).map(|(_, function, arity)| (*function, *arity))
 }
 
-/// The name without the namespaces that need not be written.
+/// The name without an optional namespace.
 pub(super) fn plain(name: &str) -> &str {
     let stripped = ["clojure.core/", "datomic.api/", "annals/", "java.lang."]
         .iter()
@@ -173,7 +173,7 @@ fn unknown(name: &Symbol, plain: &str) -> Error {
     }
     let near = match bare(plain) == plain {
         true => by_bare_name(plain),
-        // An alias of a namespace means something only where it was made.
+        // A namespace alias is valid only where it was declared, so also try the bare name.
         false => nearest(plain, known()).or_else(|| by_bare_name(bare(plain))),
     };
     match near {
@@ -199,7 +199,7 @@ fn by_bare_name(name: &str) -> Option<&'static str> {
     known().find(|name| *name == near).or_else(|| known().find(|name| bare(name) == near))
 }
 
-/// Refuses more or fewer arguments than a function takes.
+/// Rejects a call with the wrong number of arguments.
 pub(super) fn check_arity(name: &Symbol, arity: Arity, args: usize) -> Result<(), Error> {
     match args < arity.0 || args > arity.1 {
         true => Err(mismatch(name, arity, args)),

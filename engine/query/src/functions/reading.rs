@@ -8,7 +8,7 @@ use super::text_builder::TextBuilder;
 use crate::functions::CallResult;
 use crate::values::datum::Datum;
 
-/// What was parsed, nil where the text is something else.
+/// The parsed value, or nil if parsing failed.
 fn parsed(value: Option<Value>) -> CallResult {
     Ok(value.map_or(Datum::Nil, Datum::Value))
 }
@@ -42,7 +42,7 @@ pub(super) fn parse_uuid(args: &[Datum]) -> CallResult {
     }
 }
 
-/// A number in text, or the refusal of what is none.
+/// Parses a number from a string, and fails if it is not one.
 fn required(function: &str, args: &[Datum], parse: fn(&[Datum]) -> CallResult) -> CallResult {
     match parse(args)? {
         Datum::Nil => {
@@ -64,7 +64,7 @@ pub(super) fn double_of(args: &[Datum]) -> CallResult {
     required("Double/parseDouble", args, parse_double)
 }
 
-/// The first form of a text; nil of an empty one.
+/// The first form in a string; nil if there is none.
 pub(super) fn read_string(args: &[Datum]) -> CallResult {
     let whole = text("read-string", &args[0])?;
     match annals_edn::read_all(whole).map_err(Error::without_span)?.first() {

@@ -5,15 +5,15 @@ use annals_edn::{Code, Error};
 
 use crate::values::datum::{Datum, show};
 
-/// The longest text that a function makes, in bytes.
+/// The maximum length in bytes of a string that a function returns.
 pub(super) const MAX_TEXT: usize = 16 << 20;
-/// The most bits of a bigint that a function makes.
+/// The maximum number of bits in a bigint that a function returns.
 pub(super) const MAX_BITS: u64 = 1 << 20;
-/// The most values in a collection that a function makes.
+/// The maximum number of values in a collection that a function returns.
 pub(super) const MAX_PARTS: usize = 4 << 20;
-/// A text or number in a collection counts for one more value with each so many bytes.
+/// A string or number in a collection counts as one extra value per this many bytes.
 pub(super) const PART_BYTES: usize = 256;
-/// The most collections inside one another that a function makes.
+/// The maximum nesting depth of a collection that a function returns.
 pub(super) const MAX_DEPTH: usize = 256;
 
 /// `FUNCTION_FAILED`: `datum` is not what `function` takes.
@@ -22,7 +22,7 @@ pub(super) fn wrong(function: &str, wanted: &str, datum: &Datum) -> Error {
     Error::new(Code::FunctionFailed, message).with("function", function)
 }
 
-/// `FUNCTION_FAILED`: the answer would take so much memory that a few more calls would fill it.
+/// `FUNCTION_FAILED`: the result is so large that a few more calls would exhaust memory.
 pub(super) fn too_large() -> Error {
     Error::new(Code::FunctionFailed, "the function result exceeds the size limit")
         .with(

@@ -15,10 +15,10 @@ use super::text_builder::TextBuilder;
 use crate::functions::CallResult;
 use crate::values::datum::Datum;
 
-/// The most bytes a compiled pattern may take.
+/// The maximum size of a compiled pattern in bytes.
 const MAX_COMPILED_BYTES: usize = 1 << 20;
 
-/// How many compiled patterns a thread keeps: those of the query it runs.
+/// The number of compiled patterns cached per thread, for the query that it runs.
 const MAX_KEPT: usize = 32;
 
 /// A pattern and whether it must match the whole text.
@@ -78,8 +78,8 @@ pub(super) fn pattern<'a>(function: &str, datum: &'a Datum) -> Result<&'a str, E
     }
 }
 
-/// The match, or a vector of it and its groups. These may hold one text many times over: each takes its part of what is
-/// `left`.
+/// The match, or a vector of the match and its groups. Groups can repeat the same text many times, so each is charged
+/// to `left`.
 fn groups(captures: &Captures<'_>, left: &mut usize) -> CallResult {
     let mut group = |at: usize| {
         let found = captures.get(at).map(|found| found.as_str());
@@ -132,7 +132,7 @@ pub(super) fn re_seq(args: &[Datum]) -> CallResult {
     })?
 }
 
-/// All matches replaced, or the first alone.
+/// Replaces all matches, or only the first.
 fn replaced(function: &str, args: &[Datum], first: bool) -> CallResult {
     let (whole, pattern) = (text(function, &args[0])?, pattern(function, &args[1])?);
     let by = text(function, &args[2])?;
@@ -159,7 +159,7 @@ pub(super) fn re_replace_first(args: &[Datum]) -> CallResult {
     replaced(".replaceFirst", args, true)
 }
 
-/// Of a regular expression as `re-replace`; a string is replaced as it stands.
+/// Replaces a regular expression as `re-replace` does, or a string literally.
 pub(super) fn replace(args: &[Datum]) -> CallResult {
     match args[1] {
         Datum::Regex(_) => replaced("replace", args, false),
@@ -174,7 +174,7 @@ pub(super) fn replace_first(args: &[Datum]) -> CallResult {
     }
 }
 
-/// What stands in place of a match.
+/// A parsed replacement string.
 struct Replacement(Vec<ReplacementPart>);
 
 enum ReplacementPart {
@@ -213,7 +213,8 @@ impl Replacement {
     }
 }
 
-/// The group that is named behind a dollar sign, and how long its name is: as many digits as still name one.
+/// The group referenced after a dollar sign, and the length of the reference. It takes as many digits as still denote a
+/// group.
 fn group(text: &str, regex: &Regex) -> Option<(usize, usize)> {
     if let Some(name) = text.strip_prefix('{') {
         let name = &name[..name.find('}')?];
@@ -233,7 +234,8 @@ fn no_group(text: &str, regex: &Regex) -> Error {
         .hint(r"write $1 or ${name} for a group, $0 for the whole match, and \$ for a literal dollar sign")
 }
 
-/// Without a limit, or with 0, empty parts at the end are dropped; a limit above 0 is the most parts, one below 0 none.
+/// Without a limit or with 0, trailing empty parts are dropped. A positive limit is the maximum number of parts, and a
+/// negative one means no maximum.
 pub(super) fn split(args: &[Datum]) -> CallResult {
     let (whole, pattern) = (text("split", &args[0])?, pattern("split", &args[1])?);
     let limit = match args.get(2) {
@@ -250,7 +252,7 @@ pub(super) fn split(args: &[Datum]) -> CallResult {
     })
 }
 
-/// What stands between the matches. An empty match at the beginning separates nothing.
+/// The text between the matches. An empty match at the start does not split.
 fn parts<'a>(regex: &Regex, whole: &'a str, most: Option<usize>) -> Vec<&'a str> {
     let (mut parts, mut from) = (Vec::new(), 0);
     for found in regex.find_iter(whole).filter(|found| found.end() > 0) {

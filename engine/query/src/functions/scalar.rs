@@ -17,7 +17,7 @@ use crate::values::number::{Arithmetic, IntegerDivision};
 pub(super) enum Eval {
     /// a pure function of values
     OfValues(fn(&[Datum]) -> Result<Datum, Error>),
-    /// one that calls the functions which stand at these places among its arguments
+    /// a higher-order function, with the positions of its function arguments
     OfFunctions(fn(&[Datum], &dyn Nested) -> Result<Datum, Error>, FunctionArguments),
 }
 
@@ -48,7 +48,7 @@ const fn takes(
     Entry { name, arity: (least, most), eval: Eval::OfFunctions(eval, places) }
 }
 
-/// Its place in the table.
+/// Finds a function in the table by name or alias.
 pub(super) fn find(name: &str) -> Option<Scalar> {
     let name = ALIASES.iter().find(|(alias, _)| *alias == name).map_or(name, |(_, name)| name);
     // The static methods of Math have the names of clojure.math.
@@ -60,7 +60,7 @@ pub(super) fn find(name: &str) -> Option<Scalar> {
     TABLE.iter().position(|entry| is_named(entry.name)).map(|at| Scalar(at as u16))
 }
 
-/// Other names that people write.
+/// Alternative names, each with its canonical name.
 pub(super) const ALIASES: &[(&str, &str)] = &[
     ("mapv", "map"),
     ("filterv", "filter"),

@@ -44,7 +44,7 @@ pub(super) fn cons(args: &[Datum]) -> CallResult {
     Ok(Datum::vector(all))
 }
 
-/// `conj` and `into`: to a map pairs or maps, to a set, to a vector or a list.
+/// `conj` and `into`: adds pairs or maps to a map, and elements to a set, a vector or a list.
 fn added(function: &str, to: &Datum, more: &[Datum]) -> CallResult {
     if let Datum::Map(_) = to {
         let mut all = maps::entries(function, to)?;
@@ -135,10 +135,10 @@ fn is_sequence(datum: &Datum) -> bool {
     matches!(datum, Datum::Vector(_) | Datum::Value(Value::Tuple(_)))
 }
 
-/// The elements of vectors in vectors, to any depth; of what is no vector, nothing.
+/// The elements of nested vectors, to any depth. Empty if the argument is not a vector.
 pub(super) fn flatten(args: &[Datum]) -> CallResult {
     let mut flat = Vec::new();
-    // What is still to be looked at, the next last.
+    // A stack of the values still to visit.
     let mut left: Vec<Datum> = if is_sequence(&args[0]) { vec![args[0].clone()] } else { Vec::new() };
     while let Some(datum) = left.pop() {
         match is_sequence(&datum) {

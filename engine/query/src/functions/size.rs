@@ -10,11 +10,11 @@ use super::Nested;
 use super::refusal::{MAX_BITS, MAX_DEPTH, MAX_PARTS, MAX_TEXT, PART_BYTES, too_large};
 use crate::values::datum::Datum;
 
-/// Refuses a value so large that a few more calls would fill the memory, or so deep that it cannot be taken apart.
+/// Rejects a value so large that a few more calls would exhaust memory, or too deeply nested to traverse.
 pub(super) fn bounded(datum: Datum) -> Result<Datum, Error> {
     let small = match &datum {
         Datum::Value(Value::BigInt(n)) => n.bits() <= MAX_BITS,
-        // A few digits far from the point become as many zeros where it is converted, added or compared.
+        // A few digits with a large exponent expand to that many zeros when converted, added or compared.
         Datum::Value(Value::BigDec(n)) => {
             n.digits() <= MAX_BITS / 3 && n.fractional_digit_count().unsigned_abs() <= MAX_DECIMAL_DIGITS
         }
@@ -31,16 +31,15 @@ pub(super) fn bounded(datum: Datum) -> Result<Datum, Error> {
     }
 }
 
-/// Takes one part of so many bytes off those that are `left`; false where there are not so many. A long one counts for
-/// several.
+/// Charges one part of `bytes` bytes to `left`; false if too few remain. A long part counts as several.
 pub(super) fn take_part(left: &mut usize, bytes: usize) -> bool {
     let rest = left.checked_sub(1 + bytes / PART_BYTES);
     *left = rest.unwrap_or(0);
     rest.is_some()
 }
 
-/// Whether a value has at most `left` parts, parts of parts included, and `depth` levels; parts that are shared count
-/// each time, for they are copied where it is printed or answered.
+/// Whether a value has at most `left` parts, counted recursively, and `depth` levels. Shared parts count each time,
+/// because they are copied when the value is printed or returned.
 fn fits(datum: &Datum, left: &mut usize, depth: usize) -> bool {
     if let Datum::Value(value) = datum {
         return fits_value(value, left, depth);
@@ -68,7 +67,7 @@ fn fits_value(value: &Value, left: &mut usize, depth: usize) -> bool {
     }
 }
 
-/// The bytes, about, of a text or a number of any length; 0 of all else.
+/// The approximate size in bytes of a variable-length value; 0 for all others.
 fn bytes_of(value: &Value) -> usize {
     match value {
         Value::String(text) | Value::Uri(text) => text.len(),
@@ -81,10 +80,10 @@ fn bytes_of(value: &Value) -> usize {
     }
 }
 
-/// The bytes after which what was made is held to the budget again.
+/// The number of bytes between two checks of the memory limit.
 const STRETCH: usize = 1 << 16;
 
-/// What calls have answered, while it is held.
+/// Tracks the memory of call results while they are held.
 pub(super) struct AnswerMemory<'n> {
     nested: &'n dyn Nested,
     bytes: usize,
@@ -92,12 +91,12 @@ pub(super) struct AnswerMemory<'n> {
 }
 
 impl<'n> AnswerMemory<'n> {
-    /// Nothing yet.
+    /// Starts at zero bytes.
     pub(super) fn new(nested: &'n dyn Nested) -> AnswerMemory<'n> {
         AnswerMemory { nested, bytes: 0, counted: 0 }
     }
 
-    /// Adds an answer, and answers it.
+    /// Accounts for a result and returns it.
     pub(super) fn add(&mut self, answer: Datum) -> Result<Datum, Error> {
         self.bytes += own_bytes(&answer);
         if self.bytes - self.counted > STRETCH {
@@ -108,7 +107,7 @@ impl<'n> AnswerMemory<'n> {
     }
 }
 
-/// The bytes, about, that a value takes beside itself. What others hold too costs nothing more.
+/// The approximate heap size of a value, excluding shared allocations.
 fn own_bytes(datum: &Datum) -> usize {
     match datum {
         Datum::Value(value) => own_bytes_of_value(value),

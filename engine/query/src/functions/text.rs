@@ -59,7 +59,7 @@ pub(super) fn is_char(args: &[Datum]) -> CallResult {
     Ok(Datum::bool(matches!(args[0], Datum::Char(_))))
 }
 
-/// A keyword or a symbol, as `keyword` and `symbol` ask, with a namespace or without, as `qualified` asks.
+/// Tests for a keyword or a symbol, as the flags allow. `qualified` requires or forbids a namespace.
 fn is_name(datum: &Datum, keyword: bool, symbol: bool, qualified: Option<bool>) -> CallResult {
     let namespaced = match datum {
         Datum::Value(Value::Keyword(name)) if keyword => Some(name.namespace().is_some()),
@@ -104,7 +104,7 @@ pub(super) fn inst_ms(args: &[Datum]) -> CallResult {
     }
 }
 
-/// What `str` makes of one argument: text as it is, nil nothing, everything else as it is written.
+/// `str` of one argument: a string is unchanged, nil is empty, and anything else is printed.
 pub(crate) fn plain(datum: &Datum) -> String {
     match datum {
         Datum::Nil => String::new(),
@@ -121,7 +121,7 @@ pub(crate) fn plain(datum: &Datum) -> String {
     }
 }
 
-/// A floating number of that size as Java writes it: `1.0`, `1.0E21`, `Infinity`.
+/// Formats a floating-point `number`, whose value is `size`, as Java does: `1.0`, `1.0E21`, `Infinity`.
 fn floating(number: &(impl Debug + LowerExp), size: f64) -> String {
     let plain = size == 0.0 || (1e-3..1e7).contains(&size.abs());
     if size.is_nan() || plain {
@@ -186,7 +186,7 @@ pub(super) fn namespace(args: &[Datum]) -> CallResult {
     Ok(namespace.map_or(Datum::Nil, Datum::text))
 }
 
-/// The text of a name to be made, of one argument or of namespace and name.
+/// The text of a new keyword or symbol, from one argument or from a namespace and a name.
 fn joined(function: &str, args: &[Datum]) -> Result<Arc<str>, Error> {
     let part = |datum: &Datum| match datum {
         Datum::Value(Value::Keyword(keyword)) => Ok(keyword.as_str().to_owned()),
@@ -279,7 +279,7 @@ pub(super) fn join(args: &[Datum]) -> CallResult {
     Ok(made.into_datum())
 }
 
-/// The first `most` places of a part replaced.
+/// Replaces the first `most` occurrences of a substring.
 fn replaced(function: &str, args: &[Datum], most: usize) -> CallResult {
     let ((whole, part), by) = (two(function, args)?, text(function, &args[2])?);
     let (mut made, mut from) = (TextBuilder::default(), 0);
@@ -300,7 +300,7 @@ pub(super) fn replace_first(args: &[Datum]) -> CallResult {
     replaced("replace-first", args, 1)
 }
 
-/// The position in characters of a place in bytes.
+/// Converts a byte offset to a character position.
 fn characters_before(whole: &str, found: Option<usize>) -> CallResult {
     Ok(found.map_or(Datum::Nil, |at| Datum::long(whole[..at].chars().count() as i64)))
 }

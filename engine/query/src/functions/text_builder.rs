@@ -5,7 +5,7 @@ use annals_edn::Error;
 use super::refusal::{MAX_TEXT, too_large};
 use crate::values::datum::Datum;
 
-/// Text under construction. It never grows beyond what a function may answer.
+/// A string under construction. It never exceeds the size limit of function results.
 #[derive(Default)]
 pub(super) struct TextBuilder(String);
 
@@ -13,7 +13,7 @@ impl TextBuilder {
     /// Adds a piece.
     ///
     /// # Errors
-    /// `FUNCTION_FAILED` where the text would be too long.
+    /// `FUNCTION_FAILED` if the string would be too long.
     pub(super) fn push(&mut self, piece: &str) -> Result<(), Error> {
         if self.0.len() + piece.len() > MAX_TEXT {
             return Err(too_large());

@@ -25,9 +25,9 @@ use crate::values::variable::{VarId, VarSet};
 /// A part of a table in semi-naive iteration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TableDelta {
-    /// before the last round
+    /// the rows from before the last round
     Old,
-    /// what the last round added
+    /// the rows that the last round added
     Delta,
     /// both
     Whole,
@@ -38,13 +38,13 @@ pub(crate) enum TableDelta {
 pub(crate) struct LogicalPlan {
     /// `:where` and the inputs that are relations
     pub main: Conjunction,
-    /// how many variables, those of inlined rules included
+    /// the number of variables, including those of inlined rules
     pub width: usize,
-    /// variables that have one value for the whole run, and where it comes from
+    /// variables that are constant for the whole run, with the source of each value
     pub fixed: Vec<(VarId, Fixed)>,
-    /// the clauses that nodes come from, by number of origin
+    /// the original clauses, by clause id
     pub written: Vec<WrittenClause>,
-    /// variables that lowering made for one that was written
+    /// maps each variable introduced by lowering to the original variable
     pub names: FxHashMap<VarId, VarId>,
 }
 
@@ -53,37 +53,37 @@ pub(crate) struct LogicalPlan {
 pub(crate) struct WrittenClause {
     /// the clause
     pub clause: Clause,
-    /// the rule in whose body it stands
+    /// the rule whose body contains it
     pub rule: Option<Symbol>,
 }
 
-/// Which clause something comes from: index into [`LogicalPlan::written`].
+/// The clause that a node or step originates from: an index into [`LogicalPlan::written`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ClauseId(pub u32);
 
 impl ClauseId {
-    /// No clause: inputs, equalities of repeated variables, what the planner adds.
+    /// No clause. Used for inputs, equalities of repeated variables and nodes added by the planner.
     pub(crate) const NONE: ClauseId = ClauseId(u32::MAX);
 }
 
-/// Where the one value of a variable comes from.
+/// The source of a fixed variable's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fixed {
     /// a constant of the query
     Const(ConstId),
     /// an input, or a slot of an input that is a tuple
     Input(usize, Option<usize>),
-    /// an input as the database knows it: index into the query's given variables
+    /// an input resolved against the database: an index into the query's given variables
     Given(usize),
-    /// what another fixed variable has, as the query's identifier of this index says it stands for
+    /// another fixed variable's value, resolved as the query's identifier at this index specifies
     Identifier(VarId, usize),
-    /// what another fixed variable has, as a value of this type; nil if it is none
+    /// another fixed variable's value, converted to this type; nil if it does not convert
     Typed(VarId, ValueType),
-    /// the least text after all that begin with what another fixed variable has; nil if there is none
+    /// the exclusive upper bound of the strings prefixed by another fixed variable's value; nil if there is none
     After(VarId),
 }
 
-/// All of these hold. The order is the written one; it breaks ties of the planner.
+/// Conditions that must all hold, in written order. The planner uses that order to break ties.
 pub(crate) type Conjunction = Vec<Node>;
 
 /// One condition.
@@ -101,9 +101,9 @@ pub(crate) enum Node {
     Filter(Call),
     /// a function's result is bound
     Bind(Call, Binding),
-    /// no solution
+    /// the body has no solution
     Not(NotNode),
-    /// a solution of some branch
+    /// at least one branch has a solution
     Or(OrNode),
     /// a call of a recursive rule
     Rule(RuleNode),
@@ -111,7 +111,7 @@ pub(crate) enum Node {
     Table(TableNode),
 }
 
-/// What stands in the attribute's place.
+/// The term in the attribute position.
 #[derive(Clone, Debug)]
 pub(crate) enum AttributeTerm {
     /// an attribute of the schema
@@ -122,7 +122,7 @@ pub(crate) enum AttributeTerm {
     Blank,
 }
 
-/// `[e a v tx op]`. `None` is a blank; no variable stands twice.
+/// `[e a v tx op]`. `None` is a blank; no variable occurs twice.
 #[derive(Clone, Debug)]
 pub(crate) struct DataPattern {
     /// which database
@@ -137,20 +137,20 @@ pub(crate) struct DataPattern {
     pub tx: Option<VarId>,
     /// asserted or retracted
     pub op: Option<VarId>,
-    /// where it stood
+    /// its position in the query text
     pub at: Span,
     /// its clause
     pub origin: ClauseId,
 }
 
-/// A pattern on a relation; no variable stands twice.
+/// A pattern on a relation; no variable occurs twice.
 #[derive(Clone, Debug)]
 pub(crate) struct TuplePattern {
     /// which relation
     pub source: SourceId,
     /// by position
     pub terms: Vec<Option<VarId>>,
-    /// where it stood
+    /// its position in the query text
     pub at: Span,
     /// its clause
     pub origin: ClauseId,
@@ -161,11 +161,11 @@ pub(crate) struct TuplePattern {
 pub(crate) struct InputPattern {
     /// which input
     pub input: usize,
-    /// one a slot
+    /// the variable of each slot
     pub slots: Vec<Option<VarId>>,
-    /// one slot: the rows are the values themselves
+    /// the input has one slot, and each row is a bare value
     pub collection: bool,
-    /// slots in the form that the database knows: slot, index into the query's given variables, variable
+    /// slots resolved against the database: (slot, index into the query's given variables, variable)
     pub resolved: Vec<(usize, usize, VarId)>,
 }
 
@@ -176,9 +176,9 @@ pub(crate) struct Call {
     pub function: Function,
     /// its arguments
     pub args: Vec<CallArg>,
-    /// place among the calls as written
+    /// its index among the calls, in written order
     pub number: u32,
-    /// where it stood
+    /// its position in the query text
     pub at: Span,
     /// its clause
     pub origin: ClauseId,
@@ -200,7 +200,7 @@ pub(crate) enum CallArg {
 pub(crate) struct NotNode {
     /// bound outside
     pub join: Vec<VarId>,
-    /// what must have no solution
+    /// the negated clauses
     pub body: Conjunction,
     /// its clause
     pub origin: ClauseId,
@@ -209,11 +209,11 @@ pub(crate) struct NotNode {
 /// or-join, or a rule of several branches.
 #[derive(Clone, Debug)]
 pub(crate) struct OrNode {
-    /// shared with the outside
+    /// the variables shared with the enclosing clauses
     pub join: Vec<VarId>,
-    /// those of `join` that must be bound outside
+    /// the subset of `join` that the enclosing clauses must bind
     pub required: VarSet,
-    /// what the branches bind each of `join` to, as far as places tell values apart
+    /// for each variable of `join`, the kinds of values that the branches bind it to
     pub gives: Vec<ValueKinds>,
     /// conjunctions
     pub branches: Vec<Conjunction>,
@@ -228,7 +228,7 @@ pub(crate) struct RuleNode {
     pub program: Arc<RuleComponent>,
     /// which of them is called
     pub goal: usize,
-    /// no variable stands twice
+    /// no variable occurs twice
     pub args: Vec<VarId>,
     /// its clause
     pub origin: ClauseId,
@@ -237,11 +237,11 @@ pub(crate) struct RuleNode {
 /// Within a recursive rule: the table of a rule of its component.
 #[derive(Clone, Debug)]
 pub(crate) struct TableNode {
-    /// index into [`RuleComponent::preds`]; once the program is planned, a table
+    /// an index into [`RuleComponent::preds`]; a table number once the component is planned
     pub pred: usize,
-    /// which rows of it
+    /// which rows are read
     pub part: TableDelta,
-    /// no variable stands twice
+    /// no variable occurs twice
     pub args: Vec<VarId>,
     /// its clause
     pub origin: ClauseId,
@@ -257,46 +257,46 @@ pub(crate) struct RuleComponent {
 /// One branch of a recursive rule.
 #[derive(Clone, Debug)]
 pub(crate) struct RuleBranch {
-    /// its arguments; no variable stands twice
+    /// its arguments; no variable occurs twice
     pub head: Vec<VarId>,
-    /// what must hold of them
+    /// its clauses
     pub body: Conjunction,
 }
 
 /// All branches of one recursive rule.
 #[derive(Clone, Debug)]
 pub(crate) struct RecursiveRule {
-    /// how many arguments
+    /// the number of arguments
     pub arity: usize,
-    /// which must be bound at a call
+    /// whether each argument must be bound by the caller
     pub required: Vec<bool>,
-    /// one of which must hold
+    /// the alternatives; at least one must hold
     pub branches: Vec<RuleBranch>,
-    /// what each argument takes and gives
+    /// the kinds of values that each argument accepts and produces
     pub params: Vec<RuleParam>,
 }
 
-/// What an argument of a recursive rule takes and gives, as far as values can name something.
+/// The values that an argument of a recursive rule accepts and produces, for identifier resolution.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RuleParam {
-    /// it stands in a place of a pattern that takes this
+    /// the restricted pattern position in which the argument occurs
     pub takes: Option<RestrictedPlace>,
-    /// what clauses of the rule bind it to
+    /// the kinds of values that the rule's clauses bind it to
     pub gives: ValueKinds,
 }
 
-/// A place of a pattern that takes less than any value.
+/// A pattern position that accepts only certain values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RestrictedPlace {
     /// which database
     pub source: SourceId,
-    /// as what a value is taken
+    /// how a value is interpreted there
     pub role: Role,
-    /// what is taken as something else than it is
+    /// the kinds of values that must be converted first
     pub converts: ValueKinds,
 }
 
-/// Kinds of values that places tell apart, a bit each.
+/// A bit set of the kinds of values that pattern positions distinguish.
 pub(crate) type ValueKinds = u8;
 
 impl DataPattern {
@@ -311,14 +311,14 @@ impl DataPattern {
 }
 
 impl InputPattern {
-    /// Every variable, those of slots first.
+    /// Every variable, slot variables first.
     pub(crate) fn vars(&self) -> impl Iterator<Item = VarId> + '_ {
         self.slots.iter().flatten().copied().chain(self.resolved.iter().map(|(_, _, var)| *var))
     }
 }
 
 impl Call {
-    /// Text and prefix, where it asks whether the one starts with the other.
+    /// The string and the prefix, if this is a call of `starts-with?`.
     pub(crate) fn prefix(&self) -> Option<(VarId, VarId)> {
         match self.args.as_slice() {
             [CallArg::Var(text), CallArg::Var(prefix)]
@@ -340,7 +340,7 @@ impl Call {
 }
 
 impl Node {
-    /// What it shares with its neighbours: every variable that it reads or binds.
+    /// Every variable that the node reads or binds.
     pub(crate) fn vars(&self) -> VarSet {
         match self {
             Node::Data(x) => x.vars().collect(),
@@ -370,7 +370,7 @@ impl Node {
         }
     }
 
-    /// What must be bound before it can run.
+    /// The variables that must be bound before the node can run.
     pub(crate) fn needs(&self) -> VarSet {
         match self {
             Node::Filter(call) | Node::Bind(call, _) => call.vars().collect(),

@@ -8,7 +8,7 @@ use crate::syntax::ast::{OrderKey, Query};
 use crate::syntax::check::CheckedQuery;
 use crate::values::variable::VarId;
 
-/// The variable that the result is sorted by first, if a scan could deliver that order.
+/// The result's first sort variable, if a scan could produce that order.
 pub(crate) fn wanted_lead(checked: &CheckedQuery, logic: &LogicalPlan) -> Option<VarId> {
     let fixed = |var: &VarId| logic.fixed.iter().any(|(fixed, _)| fixed == var);
     if checked.query.aggregates() {
@@ -22,13 +22,13 @@ pub(crate) fn wanted_lead(checked: &CheckedQuery, logic: &LogicalPlan) -> Option
     vars.into_iter().find(|var| !fixed(var))
 }
 
-/// The variable in whose order rows leave while they are found.
+/// The sort variable, if rows can be streamed in its order as they are produced.
 pub(crate) fn streamed_lead(checked: &CheckedQuery, logic: &LogicalPlan, plan: &Plan) -> Option<VarId> {
     let ascends = checked.query.order_by.first().is_none_or(|key| !key.descending);
     wanted_lead(checked, logic).filter(|var| ascends && plan.lead == Some(*var))
 }
 
-/// The variable of `key`, if few rows are wanted and a scan by value has them in the order that is asked for.
+/// The variable of `key`, if the query has a limit and a scan by value produces the requested order.
 fn scanned(query: &Query, logic: &LogicalPlan, key: &OrderKey) -> Option<VarId> {
     query.limit?;
     let var = match query.find.elements.get(key.column) {

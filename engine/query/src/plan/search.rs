@@ -25,28 +25,28 @@ use cost::{AccessMethod, PricedPath, PricedTest, Pricing, RangeBounds};
 use partial_order::{OrderProgress, OrderSearch, PartialOrder, SemiJoinGroup};
 use semi_joins::SemiJoinCandidate;
 
-/// How many partial orders of one length go on, by the number of nodes.
+/// The beam width, as (maximum number of nodes, partial orders kept per length).
 const BEAMS: [(usize, usize); 2] = [(24, 24), (64, 4)];
-/// The same where a pipeline stands inside another.
+/// The maximum beam width for a nested pipeline.
 const INNER_BEAM: usize = 6;
-/// An order that costs less for each pair of nodes, nanoseconds, is not worth a second search with clauses that are
-/// tests together: that takes about so long.
+/// The approximate time of a second search with semi-join groups, in nanoseconds per pair of nodes. Cheaper orders are
+/// not worth that search.
 const WORTH_IT: f64 = 1_000.0;
-/// Values that such a test is priced for.
+/// The numbers of distinct keys for which a semi-join is costed.
 const FEW_VALUES: f64 = 16.0;
 const MANY_VALUES: f64 = 2048.0;
 
-/// What a search works with.
+/// The state of a plan search.
 pub(crate) struct Search<'s, 'a> {
-    /// counts
+    /// cardinality estimates
     pub statistics: &'s mut Statistics<'a>,
-    /// variables with one value for the whole run
+    /// variables that are constant for the whole run
     pub fixed: VarSet,
-    /// by prefix: where texts that begin with it end
+    /// maps a prefix to the end of its range of strings
     pub ends: FxHashMap<VarId, VarId>,
-    /// variables given out
+    /// the number of variables allocated
     pub width: u32,
-    /// steps given out
+    /// the number of steps allocated
     pub steps: usize,
     /// picks at random, for tests
     pub dice: Option<SeededChoices>,
@@ -63,12 +63,12 @@ impl SeededChoices {
     }
 }
 
-/// What a pipeline starts from.
+/// The input rows of a pipeline.
 #[derive(Clone, Debug)]
 pub(crate) struct Seeds {
-    /// bound a row
+    /// the variables bound per row
     pub bound: VarSet,
-    /// how many rows
+    /// the estimated row count
     pub rows: f64,
     /// one row of constants
     pub unit: bool,
@@ -80,46 +80,46 @@ impl Seeds {
         Seeds { bound: VarSet::default(), rows: 1.0, unit: true }
     }
 
-    /// Rows that bind these.
+    /// `rows` rows that bind `bound`.
     pub(crate) fn rows(bound: VarSet, rows: f64) -> Seeds {
         Seeds { bound, rows, unit: false }
     }
 }
 
-/// The nodes of one pipeline, and what is wanted of their order.
+/// The nodes of one pipeline, and the requirements on their order.
 #[derive(Clone, Copy)]
 pub(crate) struct SearchInput<'n> {
-    /// the last of them stand for `groups`
+    /// the trailing nodes represent `groups`
     pub nodes: &'n [Node],
-    /// some of the others as one
+    /// sets of nodes that can run as one semi-join
     pub groups: &'n [SemiJoinGroup],
     /// bounds from predicates
     pub bounds: &'n RangeBounds,
-    /// what the pipeline starts from
+    /// the input rows
     pub seeds: &'n Seeds,
-    /// what is needed at the end
+    /// the output variables
     pub out: &'n VarSet,
     /// the variable that the result is sorted by
     pub lead: Option<VarId>,
 }
 
 impl SearchInput<'_> {
-    /// How many nodes there are to take.
+    /// The number of nodes to order, excluding groups.
     pub(crate) fn single(&self) -> usize {
         self.nodes.len() - self.groups.len()
     }
 }
 
-/// An order of nodes, each with the way it is run.
+/// An order of nodes, each with its access path.
 #[derive(Clone, Debug)]
 pub(crate) struct JoinOrder {
     /// first to last
     pub picks: Vec<PricedPath>,
     /// nanoseconds
     pub cost: f64,
-    /// nanoseconds, with sorting the rows
+    /// nanoseconds, including the final sort
     pub total: f64,
-    /// rows at the end
+    /// the output cardinality
     pub rows: f64,
 }
 
@@ -130,10 +130,10 @@ impl JoinOrder {
     }
 }
 
-/// Plans a whole query: `out` is kept at the end, `lead` the variable that the result is sorted by first.
+/// Plans a whole query. `out` holds the output variables, and `lead` is the result's first sort variable.
 ///
 /// # Errors
-/// Of the store, and `INSUFFICIENT_BINDING` for what no order can bind.
+/// Store errors, and `INSUFFICIENT_BINDING` if no order binds every variable.
 pub(crate) fn plan(
     logic: &LogicalPlan,
     statistics: &mut Statistics<'_>,
@@ -159,32 +159,32 @@ pub(crate) fn plan(
     })
 }
 
-/// A pipeline and what is known of its rows.
+/// A pipeline and the known properties of its output.
 pub(crate) struct BuiltPipeline {
     /// the steps
     pub pipeline: Pipeline,
     /// the variable that rows are sorted by
     pub lead: Option<VarId>,
-    /// rows are distinct by what is kept
+    /// rows are distinct on the output variables
     pub distinct: bool,
-    /// rows are distinct by `lead` alone
+    /// rows are distinct on `lead` alone
     pub single: bool,
 }
 
 impl Search<'_, '_> {
-    /// A variable of its own.
+    /// Allocates a variable.
     pub(crate) fn fresh(&mut self) -> VarId {
         self.width += 1;
         VarId(self.width - 1)
     }
 
-    /// The number of a new step.
+    /// Allocates a step number.
     pub(crate) fn step(&mut self) -> usize {
         self.steps += 1;
         self.steps - 1
     }
 
-    /// The best order of `nodes` that is found, as steps.
+    /// Searches for the best order of `nodes` and converts it to steps.
     pub(crate) fn pipeline(
         &mut self,
         nodes: &[Node],
@@ -199,7 +199,7 @@ impl Search<'_, '_> {
             None => order.total > WORTH_IT * (nodes.len() * nodes.len()) as f64,
             Some(dice) => dice.roll(2) == 0,
         };
-        // Within a pipeline, a group among them, this would multiply from depth to depth.
+        // In nested pipelines, including those of groups, a second search would multiply the work at each level.
         if !worth_it || !seeds.unit {
             return self.emit(nodes, &bounds, &order, seeds, out);
         }
@@ -218,7 +218,7 @@ impl Search<'_, '_> {
         self.emit(&all, &bounds, &found.unwrap_or(order), seeds, out)
     }
 
-    /// The ways to ask for a group of `nodes` as a whole.
+    /// The access paths for running a group of `nodes` as one semi-join.
     fn priced(
         &mut self,
         nodes: &[Node],
@@ -245,7 +245,7 @@ impl Search<'_, '_> {
         Ok(SemiJoinGroup { members: group.members.to_vec(), ways })
     }
 
-    /// The best order that is found and costs less than `limit`.
+    /// The best order found that costs less than `limit`.
     fn best(&mut self, input: SearchInput<'_>, limit: f64) -> Result<Option<JoinOrder>, Error> {
         let single = input.single();
         let private = private(&input.nodes[..single], input.out);
@@ -284,7 +284,7 @@ impl Search<'_, '_> {
     }
 }
 
-/// Variables that one node has and nobody else asks for.
+/// The variables that occur in only one node and are not in `out`.
 fn private(nodes: &[Node], out: &VarSet) -> VarSet {
     let (mut seen, mut shared) = (VarSet::default(), out.clone());
     for var in nodes.iter().flat_map(|node| node.vars().iter().collect::<Vec<_>>()) {
@@ -295,7 +295,7 @@ fn private(nodes: &[Node], out: &VarSet) -> VarSet {
     seen.without(&shared)
 }
 
-/// Goes on with any node each time.
+/// Completes an order by choosing each node at random.
 fn random(
     dice: &mut SeededChoices,
     pricing: &mut Pricing<'_, '_>,
@@ -316,7 +316,7 @@ fn random(
 /// A partial order with one more node.
 #[derive(Clone, Copy)]
 struct Extension {
-    /// number of the order that goes on
+    /// the index of the order that is extended
     from: usize,
     pick: PricedPath,
     tally: OrderProgress,
@@ -324,7 +324,7 @@ struct Extension {
 }
 
 impl Extension {
-    /// Takes the other's place if that is more promising.
+    /// Replaces this extension with `other` if that is more promising.
     fn improve(&mut self, other: Extension) {
         if other.promise < self.promise {
             *self = other;
@@ -332,14 +332,14 @@ impl Extension {
     }
 }
 
-/// Partial orders of one length: of those with the same nodes and the same order of rows the cheapest.
+/// Partial orders of one length. Only the cheapest is kept for each set of nodes and sort order.
 #[derive(Default)]
 struct Frontier {
     reached: Vec<Extension>,
     places: FxHashMap<(u64, bool, Option<VarId>), usize>,
-    /// how many are wanted
+    /// the beam width
     width: usize,
-    /// all go on from one order: only ways to run the same node can lead to the same nodes
+    /// all extend one order, so only access paths of the same node can produce the same set
     alone: bool,
 }
 
@@ -364,7 +364,7 @@ impl Frontier {
         }
     }
 
-    /// Takes out the most promising, in order of promise; of equal ones those that came first.
+    /// Removes and returns the most promising extensions, best first. Ties keep insertion order.
     fn best(&mut self) -> Vec<Extension> {
         let mut order: Vec<(f64, usize)> =
             self.reached.iter().enumerate().map(|(at, reach)| (reach.promise, at)).collect();

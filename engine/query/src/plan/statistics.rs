@@ -26,13 +26,13 @@ use crate::values::datum::Datum;
 use crate::values::identify;
 use crate::values::variable::VarId;
 
-/// Datoms whose values are looked at where counting does not tell.
+/// The number of datoms sampled if a range count is not available.
 const SAMPLE: usize = 128;
 
-/// Rows of an input that explaining does not know.
+/// The assumed row count of an input that is unknown to `explain`.
 const SOME_ROWS: f64 = 10.0;
 
-/// A range that the planner counted, in terms of the query: no literal in it.
+/// A range that the planner counted, described by variables rather than literals.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct CountKey {
     source: SourceId,
@@ -43,12 +43,12 @@ pub(crate) struct CountKey {
 }
 
 impl CountKey {
-    /// True when what it counts depends on an argument or a constant.
+    /// True if the count depends on an argument or a constant.
     pub(crate) fn has_parameter(&self) -> bool {
         self.e.is_some() || self.by_value()
     }
 
-    /// True when it is a part of an attribute that a value or bounds leave.
+    /// True if the range is restricted by a value or bounds, and not by an entity.
     fn by_value(&self) -> bool {
         self.e.is_none() && (self.v.is_some() || self.bounds != (Bound::Unbounded, Bound::Unbounded))
     }
@@ -59,34 +59,34 @@ pub(crate) fn magnitude(rows: f64) -> u8 {
     ((rows + 1.0).log2() / 2.0) as u8
 }
 
-/// What one run knows of its sources and constants.
+/// The statistics of one run's sources and constants.
 pub(crate) struct Statistics<'a> {
     sources: &'a QuerySources<'a>,
     fixed: &'a DataFrame,
     counts: FxHashMap<CountKey, f64>,
     asked: Vec<CountKey>,
-    /// rows of each input; none where it has none or is not known yet
+    /// the row count of each input; zero if it has no rows or is not known yet
     pub(crate) inputs: SmallVec<[usize; 4]>,
-    /// facts may have several values, and values several entities, where the schema says one
+    /// the data may violate the schema's cardinality-one and uniqueness constraints
     pub(crate) loose: bool,
-    /// by attribute: entities, values
+    /// cached distinct counts by attribute; the flag selects values rather than entities
     samples: FxHashMap<(SourceId, u32, bool), f64>,
     value_samples: ValueSamples,
 }
 
-/// How values are spread, by attribute: taken when a plan is made, and kept beside it.
+/// Value distributions by attribute, sampled during planning and stored with the plan.
 pub(crate) type ValueSamples = FxHashMap<(SourceId, u32), Arc<ValueSample>>;
 
-/// What was counted to make a plan.
+/// The statistics that a plan was based on.
 pub(crate) struct PlanningCosts {
-    /// in the order asked
+    /// the counted ranges, in request order
     pub ranges: Vec<CountKey>,
-    /// what some were told from
+    /// the samples that some counts were estimated from
     pub value_samples: ValueSamples,
 }
 
 impl<'a> Statistics<'a> {
-    /// Over these sources, with these values of fixed variables.
+    /// Creates statistics for `sources`, with `fixed` as the values of the fixed variables.
     pub(crate) fn new(sources: &'a QuerySources<'a>, fixed: &'a DataFrame) -> Self {
         Statistics {
             sources,
@@ -100,7 +100,7 @@ impl<'a> Statistics<'a> {
         }
     }
 
-    /// The ranges that were counted, in the order asked, and the spreads that some were told from.
+    /// The counted ranges in request order, and the samples that some were estimated from.
     pub(crate) fn counted(self) -> PlanningCosts {
         PlanningCosts { ranges: self.asked, value_samples: self.value_samples }
     }
@@ -115,7 +115,7 @@ impl<'a> Statistics<'a> {
         self.sources.rows(source)
     }
 
-    /// Rows of an input; some, where it is not known yet.
+    /// The row count of an input, or a default if it is not known yet.
     pub(crate) fn input_rows(&self, input: usize) -> f64 {
         self.inputs.get(input).filter(|rows| **rows > 0).map_or(SOME_ROWS, |rows| *rows as f64)
     }
@@ -157,7 +157,7 @@ impl<'a> Statistics<'a> {
         })
     }
 
-    /// How many values `node` may give to `var` at most.
+    /// An upper bound on the number of distinct values that `node` binds `var` to.
     pub(crate) fn values_of(&mut self, node: &Node, var: VarId) -> Result<f64, Error> {
         match node {
             Node::Data(DataPattern { source, a: AttributeTerm::Known(a), e, .. }) if *e == Some(var) => {
@@ -170,7 +170,7 @@ impl<'a> Statistics<'a> {
         }
     }
 
-    /// About how many datoms have the value that a datom has: more than the average value has, where some have many.
+    /// The estimated number of datoms that have the value of a random datom. With skew, this exceeds the average.
     pub(crate) fn datoms_per_shared_value(
         &mut self,
         source: SourceId,
@@ -197,7 +197,7 @@ impl<'a> Statistics<'a> {
         Ok(value_sample)
     }
 
-    /// What a sample tells, which is taken once.
+    /// Computes a distinct count once and caches it.
     fn sampled(
         &mut self,
         key: (SourceId, u32, bool),
@@ -256,10 +256,10 @@ impl<'a> Statistics<'a> {
         Ok(count)
     }
 
-    /// Counts a range, whether or not it was counted before; where AVET does not hold it, `value_samples` tell.
+    /// Counts a range, bypassing the cache. Ranges that are not in AVET are estimated from `value_samples`.
     ///
     /// # Errors
-    /// Of the store, and of identifiers among the arguments.
+    /// Store errors, and errors from resolving identifiers in the arguments.
     pub(crate) fn measured(&self, key: &CountKey, value_samples: &ValueSamples) -> Result<f64, Error> {
         self.db(key.source).map_or(Ok(0.0), |db| self.measure(db, key, value_samples))
     }
@@ -294,14 +294,14 @@ impl<'a> Statistics<'a> {
         Ok(attribute.map_or(count, |a| self.share(db, &a, key, count)))
     }
 
-    /// Where it is told at once how many datoms have a value: what a run pays for its plan.
+    /// The fast path for counting the datoms with one value. Every run pays this cost to validate its plan.
     fn of_value(&self, db: &Db, key: &CountKey) -> Option<u64> {
         let value = key.v.filter(|_| key.e.is_none()).and_then(|var| self.fixed(var))?.value()?;
         let attribute = db.schema().attribute(AttrId(key.attribute?))?;
         db.count_value(attribute.id, &value_of(value.as_ref(), attribute.value_type?)?)
     }
 
-    /// What of an attribute that AVET does not hold has a value or lies between bounds.
+    /// Estimates the datoms with a value or within bounds, for an attribute that is not in AVET.
     fn told(&self, db: &Db, a: &Attribute, key: &CountKey, value_sample: &ValueSample) -> Result<f64, Error> {
         match key.v.map(|var| self.fixed(var)) {
             Some(Some(datum)) => {
@@ -317,7 +317,7 @@ impl<'a> Statistics<'a> {
         }
     }
 
-    /// What of `count` datoms one entity or one value has on average, where explaining does not know which.
+    /// The average share of `count` per entity or value, if `explain` does not know which one is meant.
     fn share(&self, db: &Db, a: &Attribute, key: &CountKey, count: f64) -> f64 {
         let unknown = |var: Option<VarId>| var.is_some_and(|var| self.fixed(var).is_none());
         let parts = match (unknown(key.e), unknown(key.v)) {
@@ -328,7 +328,7 @@ impl<'a> Statistics<'a> {
         (count / parts).max(1.0)
     }
 
-    /// The range of an attribute that value or bounds leave; `None` when no value can match.
+    /// The range of an attribute restricted by a value or bounds; `None` if no value can match.
     fn value_range(&self, db: &Db, a: &Attribute, key: &CountKey) -> Result<Option<Range>, Error> {
         if let Some(datum) = key.v.and_then(|var| self.fixed(var)) {
             let value = identify::value(db, a, datum)?;
@@ -349,7 +349,7 @@ impl<'a> Statistics<'a> {
     }
 }
 
-/// Missing values bound nothing.
+/// Treats a bound with a missing value as unbounded.
 trait BoundOfValue {
     fn transpose(self) -> Bound<Value>;
 }

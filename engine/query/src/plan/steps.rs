@@ -23,25 +23,25 @@ use crate::plan::logical::TableDelta;
 use crate::syntax::ast::Binding;
 use crate::values::variable::{VarId, VarSet};
 
-/// How a whole query runs.
+/// The physical plan of a query.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
-    /// what makes the rows
+    /// the top-level pipeline
     pub root: Pipeline,
     /// the variable by which the rows arrive in ascending index order
     pub lead: Option<VarId>,
-    /// rows are distinct by the variables that are kept
+    /// rows are distinct on the output variables
     pub distinct: bool,
-    /// rows are distinct by `lead` alone
+    /// rows are distinct on `lead` alone
     pub single: bool,
-    /// how many variables, those that only the plan has included
+    /// the number of variables, including those added by the planner
     pub width: usize,
-    /// how many steps, those of inner pipelines included: the numbers of counters
+    /// the number of steps, including those of nested pipelines; each has its own counters
     pub steps: usize,
 }
 
 impl Plan {
-    /// Of a query that has no rows.
+    /// The plan of a query with an empty result.
     pub(crate) fn nothing() -> Plan {
         let root = Pipeline::default();
         Plan { root, lead: None, distinct: true, single: false, width: 0, steps: 0 }
@@ -53,53 +53,53 @@ impl Plan {
 pub(crate) struct Pipeline {
     /// shared with the operators that run them
     pub steps: Vec<Arc<Step>>,
-    /// rows it is thought to make
+    /// the estimated output cardinality
     pub rows: f64,
-    /// what it is thought to cost, nanoseconds
+    /// the estimated cost in nanoseconds
     pub cost: f64,
 }
 
 /// One step.
 #[derive(Clone, Debug)]
 pub(crate) struct Step {
-    /// number of its counters
+    /// the index of its counters
     pub id: usize,
-    /// what it does
+    /// the operation
     pub kind: StepKind,
     /// variables that are still needed after it
     pub keep: VarSet,
-    /// rows it is thought to make
+    /// the estimated output cardinality
     pub rows: f64,
-    /// what it is thought to cost by itself, nanoseconds
+    /// the estimated cost of this step alone, in nanoseconds
     pub cost: f64,
     /// the clause it comes from
     pub origin: ClauseId,
 }
 
-/// What a step does. The operator that does it shares what is said here.
+/// The operation of a step. The payload is shared with the operator that executes it.
 #[derive(Clone, Debug)]
 pub(crate) enum StepKind {
-    /// joins every row with a scan of the pattern that its constants restrict
+    /// joins every row with a scan of the pattern, restricted by its constants
     Scan(Arc<ScanStep>),
-    /// joins with what the source finds by the bound variables
+    /// joins by looking up the bound variables in the source
     Lookup(Arc<LookupStep>),
     /// joins with the rows of an input
     Rows(Arc<InputPattern>),
-    /// joins with the rows of another pipeline, by the variables that both bind
+    /// joins with the rows of another pipeline on their common variables
     Hash(Arc<HashStep>),
-    /// keeps rows in which both are identical, or gives one the value of the other
+    /// keeps rows in which both are identical, or binds one to the value of the other
     Same(VarId, VarId),
     /// keeps rows for which a predicate holds
     Filter(Arc<Call>),
     /// binds what a function returns
     Bind(Arc<BindStep>),
-    /// keeps one row of those that are identical in what is kept
+    /// removes rows that are duplicates on these variables
     Distinct(Arc<[VarId]>),
     /// keeps rows for which the body has no solution
     Not(Arc<NotStep>),
     /// keeps rows for which one of several bodies has a solution
     Exists(Arc<ExistsStep>),
-    /// keeps rows by whether a body has a solution that is greater, or less
+    /// filters rows by whether a body has a greater or lesser solution
     Extremum(Arc<ExtremumStep>),
     /// joins with the union of the branches
     Union(Arc<UnionStep>),
@@ -114,7 +114,7 @@ pub(crate) enum StepKind {
 /// A scan of a database or a relation.
 #[derive(Clone, Debug)]
 pub(crate) struct ScanStep {
-    /// what is read
+    /// the pattern to read
     pub pattern: ScanPattern,
     /// which index, for a database
     pub index: Index,
@@ -131,20 +131,20 @@ pub(crate) enum ScanPattern {
     Tuple(TuplePattern),
 }
 
-/// A batched look-up in a database.
+/// A batched lookup in a database.
 #[derive(Clone, Debug)]
 pub(crate) struct LookupStep {
-    /// what is read
+    /// the pattern to read
     pub pattern: DataPattern,
-    /// by what
+    /// the key position
     pub by: LookupBy,
-    /// the variable that stands there
+    /// the variable in the key position
     pub key: VarId,
-    /// one key may have very many rows
+    /// one key may match very many rows
     pub many: bool,
 }
 
-/// What a look-up starts from.
+/// The key position of a lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LookupBy {
     /// the entity
@@ -158,7 +158,7 @@ pub(crate) enum LookupBy {
 }
 
 impl LookupBy {
-    /// The variable that stands there in `pattern`.
+    /// The variable in this position of `pattern`.
     pub(crate) fn key(self, pattern: &DataPattern) -> Option<VarId> {
         match (self, &pattern.a) {
             (LookupBy::Entity, _) => pattern.e,
@@ -173,80 +173,80 @@ impl LookupBy {
 /// A call whose result is bound.
 #[derive(Clone, Debug)]
 pub(crate) struct BindStep {
-    /// what is called
+    /// the call
     pub call: Call,
-    /// what its result becomes
+    /// how its result is bound
     pub binding: Binding,
 }
 
-/// A hash join: the other pipeline is run once, on the constants alone.
+/// A hash join. The build side runs once, seeded with the constants only.
 #[derive(Clone, Debug)]
 pub(crate) struct HashStep {
-    /// makes the rows of the table
+    /// the build side
     pub build: Pipeline,
-    /// joined by
+    /// the join keys
     pub keys: Vec<VarId>,
-    /// added
+    /// the variables that the build side adds
     pub outs: Vec<VarId>,
 }
 
 /// An anti-join: the body runs on the distinct join values.
 #[derive(Clone, Debug)]
 pub(crate) struct NotStep {
-    /// bound outside, and what the body is seeded with
+    /// the join variables, which seed the body
     pub join: Vec<VarId>,
-    /// numbers the seeds
+    /// holds the number of each seed row
     pub seed: VarId,
-    /// what must have no solution
+    /// the negated pipeline
     pub body: Pipeline,
 }
 
-/// An anti-join or semi-join of which only the solution farthest beyond matters: the body runs on the distinct join
+/// An anti-join or semi-join that depends only on the maximum or minimum solution. The body runs on the distinct join
 /// values.
 #[derive(Clone, Debug)]
 pub(crate) struct ExtremumStep {
-    /// bound outside, and what the body is seeded with
+    /// the join variables, which seed the body
     pub join: Vec<VarId>,
-    /// numbers the seeds
+    /// holds the number of each seed row
     pub seed: VarId,
-    /// makes the solutions
+    /// produces the solutions
     pub body: Pipeline,
-    /// what a solution must pass beside a row
+    /// the comparison between a solution and an input row
     pub test: ExtremumTest,
-    /// rows stay that have one; else those that have none
+    /// true to keep rows with a matching solution, false to keep those without
     pub wanted: bool,
 }
 
 /// A semi-join: the bodies run on the distinct join values.
 #[derive(Clone, Debug)]
 pub(crate) struct ExistsStep {
-    /// bound outside, and what the bodies are seeded with
+    /// the join variables, which seed the bodies
     pub join: Vec<VarId>,
-    /// numbers the seeds
+    /// holds the number of each seed row
     pub seed: VarId,
-    /// one of which must have a solution
+    /// at least one must have a solution
     pub bodies: Vec<Pipeline>,
-    /// nothing in them can fail: the first solution is enough
+    /// no call in the bodies can fail, so the first solution is enough
     pub sure: bool,
 }
 
-/// A union: the branches run on the distinct values of what is bound.
+/// A union: the branches run on the distinct values of the bound variables.
 #[derive(Clone, Debug)]
 pub(crate) struct UnionStep {
     /// bound outside
     pub bound: Vec<VarId>,
     /// bound by the branches
     pub outs: Vec<VarId>,
-    /// numbers the seeds
+    /// holds the number of each seed row
     pub seed: VarId,
-    /// one a branch
+    /// one pipeline per branch
     pub branches: Vec<Pipeline>,
 }
 
-/// A recursive rule, by semi-naive iteration from the values of its bound arguments.
+/// A recursive rule, evaluated by semi-naive iteration from the values of its bound arguments.
 #[derive(Clone, Debug)]
 pub(crate) struct FixpointStep {
-    /// rules of tables
+    /// the tables and their rules
     pub program: Arc<FixpointPlan>,
     /// arguments, in order
     pub args: Vec<VarId>,
@@ -257,28 +257,28 @@ pub(crate) struct FixpointStep {
 /// Tables and the rules that fill them. Table 0 is the goal.
 #[derive(Clone, Debug)]
 pub(crate) struct FixpointPlan {
-    /// columns of each table
+    /// the number of columns of each table
     pub arities: Vec<usize>,
-    /// the table of the goal's demand, seeded with the bound arguments
+    /// the goal's demand table, seeded with the bound arguments
     pub demand: Option<usize>,
-    /// what fills them
+    /// the rules that fill the tables
     pub rules: Vec<FixpointRule>,
 }
 
-/// One way to fill a table.
+/// A rule that adds rows to a table.
 #[derive(Clone, Debug)]
 pub(crate) struct FixpointRule {
     /// which table
     pub table: usize,
     /// its columns
     pub head: Vec<VarId>,
-    /// makes rows that bind the head
+    /// produces rows that bind the head
     pub body: Pipeline,
-    /// the table whose newest rows it reads; without one it runs in the first round only
+    /// the table whose delta it reads; without one, it runs in the first round only
     pub delta: Option<usize>,
 }
 
-/// Within a recursive rule: a table, whole or what the last round added.
+/// Within a recursive rule: a read of a table or of its delta.
 #[derive(Clone, Debug)]
 pub(crate) struct TableStep {
     /// which table
@@ -287,18 +287,18 @@ pub(crate) struct TableStep {
     pub args: Vec<VarId>,
     /// which part
     pub part: TableDelta,
-    /// those of `args` that are bound before
+    /// the subset of `args` that is already bound
     pub keys: Vec<VarId>,
 }
 
 /// A transitive closure.
 #[derive(Clone, Debug)]
 pub(crate) struct ClosureStep {
-    /// reached from
+    /// the start node
     pub from: VarId,
-    /// reached
+    /// the end node
     pub to: VarId,
-    /// which ends are bound before
+    /// whether each end is already bound
     pub bound: (bool, bool),
     /// the relation
     pub edge: Edge,
@@ -309,11 +309,11 @@ pub(crate) struct ClosureStep {
 pub(crate) enum Edge {
     /// a reference attribute
     Attribute(DataPattern),
-    /// any conjunction of two ends
+    /// any conjunction with two endpoints
     Body(Box<EdgeBody>),
 }
 
-/// A relation that is a conjunction, as the pipelines that find its pairs.
+/// A relation defined by a conjunction, as the pipelines that produce its pairs.
 #[derive(Clone, Debug)]
 pub(crate) struct EdgeBody {
     /// its ends
@@ -322,6 +322,6 @@ pub(crate) struct EdgeBody {
     pub forward: Pipeline,
     /// seeded with the second end
     pub backward: Pipeline,
-    /// seeded with nothing
+    /// seeded with neither end
     pub whole: Pipeline,
 }

@@ -30,7 +30,7 @@ pub(crate) fn databases<'a>(query: &crate::syntax::ast::Query, args: &'a [Argume
 /// Binds `args`.
 ///
 /// # Errors
-/// `INVALID_DATA_SOURCE`, `ARGS_MISMATCH`, and those of identifiers.
+/// `INVALID_DATA_SOURCE`, `ARGS_MISMATCH`, and errors from resolving identifiers.
 pub(crate) fn bind<'a>(
     checked: &CheckedQuery,
     logic: &LogicalPlan,
@@ -39,7 +39,7 @@ pub(crate) fn bind<'a>(
     bound(checked, logic, args, KnownInputs::Nothing)
 }
 
-/// As [`bind`], with the rows of one input given column by column. No two of them are the same.
+/// As [`bind`], with the rows of one input given as columns. The rows must be distinct.
 ///
 /// # Errors
 /// As [`bind`].
@@ -53,7 +53,7 @@ pub(crate) fn bind_rows<'a>(
     bound(checked, logic, args, KnownInputs::Rows(input, columns))
 }
 
-/// As [`bind`] for a query that is only explained: inputs that are nil are not known yet.
+/// As [`bind`], for a query that is only explained. A nil input stands for an unknown value.
 ///
 /// # Errors
 /// As [`bind`].
@@ -65,13 +65,13 @@ pub(crate) fn sketch<'a>(
     bound(checked, logic, args, KnownInputs::Unknown)
 }
 
-/// What is known of inputs beside their arguments.
+/// Information about the inputs in addition to their arguments.
 #[derive(Clone, Copy)]
 enum KnownInputs<'c> {
     Nothing,
-    /// those that are nil are not known yet
+    /// nil inputs stand for unknown values
     Unknown,
-    /// the rows of one
+    /// the rows of one input
     Rows(usize, &'c [DatumColumn]),
 }
 
@@ -114,10 +114,10 @@ fn bound<'a>(
     Ok(BoundArguments { sources, fixed, inputs, nothing })
 }
 
-/// Refuses constants of patterns that identify nothing where they stand, whether or not the plan comes to read them.
+/// Rejects pattern constants that are invalid in their position, even if the plan never reads them.
 fn constants(query: &Query, sources: &QuerySources<'_>) -> Result<(), Error> {
     let mut databases = (0..sources.kinds.len() as u16).filter_map(|at| sources.database(SourceId(at)));
-    // Rules read what they are called on; with several databases that is only known when they run.
+    // A rule reads its caller's source. With several databases, that is known only at run time.
     let only = databases.next().filter(|_| databases.next().is_none());
     let bodies = query.rules.iter().flat_map(|rule| &rule.branches).map(|branch| branch.clauses.as_slice());
     for clauses in std::iter::once(query.clauses.as_slice()).chain(bodies) {
@@ -150,7 +150,7 @@ fn pattern_constants(query: &Query, db: &Db, pattern: &Pattern) -> Result<(), Er
         if let Some(datum) = identifier(term) {
             let datum = datum?;
             let found = identify::entity(db, &datum).map_err(refused(term))?;
-            // A lookup ref asks whether there is such an entity; an ident that is not there is misspelt.
+            // A lookup ref may legitimately match nothing, but an unknown ident is a misspelling.
             if found.is_none() && matches!(datum, Datum::Value(Value::Keyword(_))) {
                 return Err(refused(term)(identify::names_nothing(&datum)));
             }
@@ -194,7 +194,7 @@ struct Binder<'b, 'a> {
     checked: &'b CheckedQuery,
     args: &'a [Argument],
     sources: &'b QuerySources<'a>,
-    /// nil stands for what is not known yet
+    /// nil stands for an unknown value
     sketch: bool,
     beside: KnownInputs<'b>,
 }
@@ -209,7 +209,7 @@ impl Binder<'_, '_> {
         Ok(found)
     }
 
-    /// An error about what is given for an input points at the input.
+    /// Points an error about an argument at its input.
     fn at_input(&self, error: Error, input: usize) -> Error {
         self.checked
             .query
@@ -256,8 +256,8 @@ impl Binder<'_, '_> {
                 Fixed::Given(at) => {
                     let given = &self.checked.given[*at];
                     let value = values.constant(given.given).cloned().unwrap_or(Datum::Nil);
-                    // What names nothing becomes nil, which matches nothing, and is not dropped: inside a not it
-                    // keeps its row.
+                    // An unresolved identifier becomes nil, which matches nothing. It is not dropped, because a `not`
+                    // must keep its row.
                     self.resolve(given.source, given.role, &value)?.into()
                 }
             };
@@ -266,7 +266,7 @@ impl Binder<'_, '_> {
         Ok(values)
     }
 
-    /// What is given for an input, or one slot of its tuple.
+    /// The argument of an input, or one slot of its tuple.
     fn input(&self, input: usize, slot: Option<usize>) -> Result<Datum, Error> {
         let given = self.argument(input)?;
         let Some(slot) = slot else { return Ok(given) };
@@ -274,7 +274,7 @@ impl Binder<'_, '_> {
         items.get(slot).cloned().ok_or_else(|| short(input, items.len()))
     }
 
-    /// The value as the database knows it; `None` when it names nothing.
+    /// Resolves a value against the database; `None` if it identifies nothing.
     fn resolve(&self, source: SourceId, role: Role, datum: &Datum) -> Result<Option<Value>, Error> {
         let Some(db) = self.sources.database(source) else { return Ok(None) };
         let found = match role {
@@ -293,7 +293,7 @@ impl Binder<'_, '_> {
         }
     }
 
-    /// The rows of an input, without repeats; what names nothing is nil in its resolved form.
+    /// The distinct rows of an input. The resolved form of an unresolved identifier is nil.
     fn rows(&mut self, form: &InputPattern) -> Result<InputRows, Error> {
         if self.unknown(form.input) {
             return Ok(InputRows::default());
@@ -331,7 +331,7 @@ impl Binder<'_, '_> {
         Ok(InputRows { rows: rows.len(), cols: (0..width).map(column).collect() })
     }
 
-    /// Rows that are known column by column.
+    /// The rows of an input that is given as columns.
     fn columns(&self, form: &InputPattern, columns: &[DatumColumn]) -> Result<InputRows, Error> {
         let (rows, mut cols) = (columns.first().map_or(0, DatumColumn::len), columns.to_vec());
         for (slot, given, _) in &form.resolved {
@@ -342,7 +342,7 @@ impl Binder<'_, '_> {
         Ok(InputRows { rows, cols })
     }
 
-    /// Adds the resolved forms to a row, nil for what names nothing.
+    /// Appends the resolved forms to a row, with nil for unresolved identifiers.
     fn complete(&self, form: &InputPattern, slots: &[Datum], row: &mut Vec<Datum>) -> Result<(), Error> {
         for (slot, given, _) in &form.resolved {
             let Given { source, role, .. } = self.checked.given[*given];
@@ -351,7 +351,7 @@ impl Binder<'_, '_> {
         Ok(())
     }
 
-    /// Refuses an input that binds nothing and was not given.
+    /// Rejects a missing or nil argument for a blank input.
     fn check_blanks(&self) -> Result<(), Error> {
         for (input, form) in self.checked.query.inputs.iter().enumerate() {
             if let Input::Binding(Binding::Blank, _) = form
@@ -371,7 +371,7 @@ fn short(input: usize, len: usize) -> Error {
     )
 }
 
-/// The least text after all that begin with `prefix`: its last character that has a next one is replaced by that.
+/// The least string greater than all that start with `prefix`, formed by incrementing its last incrementable character.
 fn after(prefix: Option<&Value>) -> Option<Value> {
     let Some(Value::String(prefix)) = prefix else { return None };
     let next = |(at, last): (usize, char)| {

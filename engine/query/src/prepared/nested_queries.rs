@@ -27,36 +27,36 @@ use allowance::Allowance;
 use answers::{NumberedAnswers, SHARE, columns, taken_apart};
 use at_once::{AtOnce, split};
 
-/// The most queries inside one another.
+/// The maximum nesting depth of queries.
 const MAX_NESTED: usize = 16;
 
-/// The most calls whose answers are remembered.
+/// The maximum number of calls whose results are cached.
 const CALLS: usize = 64;
 
-/// What a run costs beside its plan, nanoseconds.
+/// The fixed overhead of a run, in nanoseconds.
 const RUN: f64 = 15_000.0;
 
-/// What taking many questions together costs once, nanoseconds.
+/// The one-time cost of preparing the batched form of a query, in nanoseconds.
 const PREPARING: f64 = 100_000.0;
 
 /// Nested queries, prepared once for all runs of the outer one.
 pub(crate) type NestedCell = PreparedCell<NestedQuery>;
 
-/// What is noted of a prepared nested query.
+/// The note stored with a prepared nested query.
 pub(crate) struct NestedQuery {
     form: Edn,
-    /// the same for many questions, once that was wanted
+    /// the batched form, prepared on first use
     at_once: OnceLock<AtOnce>,
 }
 
-/// Runs nested queries under the flag and the budgets of the outer one.
+/// Runs nested queries under the cancellation flag and the limits of the outer query.
 pub(crate) struct NestedQueryRunner<'a> {
     ctx: QueryCtx<'a>,
     prepared: Arc<NestedCell>,
     resources: Option<Arc<Resources>>,
-    /// what each call has been asked
+    /// the cached results of each call
     known: RefCell<Vec<NumberedAnswers>>,
-    /// in a measured run
+    /// recorded only in a measured run
     runs: RefCell<Vec<NestedRun>>,
     /// rows read and produced: all nested queries of a run share its budgets
     spent: Cell<(u64, u64)>,
@@ -66,7 +66,7 @@ thread_local! {
     static DEPTH: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }
 
-/// One query deeper for as long as it lives.
+/// Increments the nesting depth until it is dropped.
 struct NestingGuard;
 
 impl NestingGuard {
@@ -88,7 +88,7 @@ impl Drop for NestingGuard {
 }
 
 impl<'a> NestedQueryRunner<'a> {
-    /// Under this context.
+    /// Creates a runner for the outer query's `ctx`.
     pub(crate) fn new(
         ctx: QueryCtx<'a>,
         prepared: Arc<NestedCell>,
@@ -138,7 +138,7 @@ impl Nested for NestedQueryRunner<'_> {
         let mut known = self.known.borrow_mut();
         let at = known.iter().position(|known| known.are_of(query, args));
         let mut answers = at.map_or_else(|| NumberedAnswers::new(query, args), |at| known.swap_remove(at));
-        // Queries within this one have a runner of their own.
+        // Queries nested in this one have their own runner.
         drop(known);
         let asked = answers.number(args, rows, self.ctx.limits.bytes);
         let budget = self.budget();
@@ -158,7 +158,7 @@ impl Nested for NestedQueryRunner<'_> {
     }
 }
 
-/// Rows that ask a query different things.
+/// Rows that pass distinct argument tuples to a query.
 #[derive(Clone, Copy)]
 struct DistinctArguments<'q> {
     query: &'q Edn,
@@ -167,7 +167,7 @@ struct DistinctArguments<'q> {
 }
 
 impl NestedQueryRunner<'_> {
-    /// The answers to all that is asked, which ends with `allowance`.
+    /// Evaluates all argument tuples, until `allowance` is exhausted.
     fn answer(
         &self,
         asked: &DistinctArguments<'_>,
@@ -179,7 +179,7 @@ impl NestedQueryRunner<'_> {
                 let single = |row: &u32| self.single(asked.query, &arguments(asked.args, *row as usize));
                 asked.rows.iter().map(|row| allowance.ask(|| single(row))).collect()
             }
-            // It may be one that fails, or too much for the memory together.
+            // Bisect: one tuple may have failed, or the whole batch may not fit in memory.
             Err(error) if !stops(&error) && allowance.check().is_ok() => {
                 let (first, second) = asked.rows.split_at(asked.rows.len() / 2);
                 let mut answers = self.answer(&DistinctArguments { rows: first, ..*asked }, allowance);
@@ -190,12 +190,13 @@ impl NestedQueryRunner<'_> {
         }
     }
 
-    /// The limits of the outer query, to hold answers to.
+    /// A budget with the outer query's limits, for checking results.
     fn budget(&self) -> Budget<'_> {
         Budget { ctx: self.ctx, counters: RefCell::default(), meter: None }
     }
 
-    /// The answers found in one run; none where each has to be asked by itself, or that is thought to be quicker.
+    /// Evaluates all tuples in one run. `None` if they must be evaluated individually, or that is estimated to be
+    /// faster.
     fn at_once(&self, asked: &DistinctArguments<'_>) -> Result<Option<Vec<Datum>>, Error> {
         let Some(first) = asked.rows.first().filter(|_| asked.rows.len() > 1) else { return Ok(None) };
         let _level = NestingGuard::enter()?;
@@ -240,7 +241,7 @@ impl NestedQueryRunner<'_> {
         self.prepared.get(args, |known| known.form == *query, prepare)
     }
 
-    /// What the nested queries of this run may still use.
+    /// The context with the limits that remain for this run's nested queries.
     fn left(&self) -> QueryCtx<'_> {
         let ((datoms, produced), mut ctx) = (self.spent.get(), self.ctx);
         ctx.limits.datoms = ctx.limits.datoms.saturating_sub(datoms);
@@ -248,7 +249,8 @@ impl NestedQueryRunner<'_> {
         ctx
     }
 
-    /// All rows of a run. What it took is put down to the account, unless it fails and is `tried` again in another way.
+    /// Collects all rows of a run and charges its usage, unless it fails and, with `tried`, will be retried another
+    /// way.
     fn taken(&self, query: &Edn, mut rows: Rows<'_>, tried: bool) -> Result<RowBatch, Error> {
         let (mut all, budget) = (RowBatch::default(), self.budget());
         let end = loop {
@@ -270,14 +272,14 @@ impl NestedQueryRunner<'_> {
         if !tried || end.as_ref().err().is_none_or(stops) {
             let Counters { datoms, produced, .. } = rows.counters();
             let spent = self.spent.get();
-            // A call costs something even where it finds nothing.
+            // Charge one extra row, so that a call with an empty result is not free.
             self.spent.set((spent.0 + datoms, spent.1 + produced + 1));
         }
         end
     }
 }
 
-/// What a nested query is given for one row.
+/// The arguments of a nested query for one row.
 fn arguments(args: &[Operand<'_>], row: usize) -> Vec<Argument> {
     let argument = |arg: &Operand<'_>| match arg {
         Operand::Db(db) => Argument::Db((*db).clone()),

@@ -19,7 +19,7 @@ use crate::run::context::BoundArguments;
 use crate::sources::SourceKind;
 use crate::syntax::ast::SourceId;
 
-/// The most plans that are kept for one query.
+/// The maximum number of cached plans per query.
 const MAX_PLANS: usize = 64;
 
 /// What a plan depends on: magnitudes of ranges, types of constants, magnitudes of inputs.
@@ -39,22 +39,22 @@ struct CachedPlans {
     known: FxHashMap<PlanKey, ShapedPlan>,
 }
 
-/// Magnitudes of the ranges without a parameter, by number in `asked`, and of which state they are told.
+/// The magnitudes of the ranges without parameters, by index in `asked`, and the database states that they apply to.
 struct StateMagnitudes {
     at: SmallVec<[DatabaseState; 1]>,
     asked: Arc<Vec<CountKey>>,
     magnitudes: Vec<Option<u8>>,
 }
 
-/// What decides how much a database has. Two speculations on one basis are taken for the same: a plan for the other is
-/// right too.
+/// The state that determines a database's cardinalities. Two speculations on one basis count as the same, since a plan
+/// for one is also correct for the other.
 type DatabaseState = (Incarnation, T, View);
 
 impl PlanCache {
-    /// The plan for what `statistics` tells of these arguments.
+    /// Finds the cached plan for these arguments, based on `statistics`.
     ///
     /// # Errors
-    /// Of the store, and of identifiers among the arguments.
+    /// Store errors, and errors from resolving identifiers in the arguments.
     pub(crate) fn find(
         &self,
         statistics: &Statistics<'_>,
@@ -68,7 +68,7 @@ impl PlanCache {
         Ok(plans.known.get(&key).cloned())
     }
 
-    /// Keeps a plan and the ranges that were counted to make it.
+    /// Caches a plan with the ranges that were counted for it.
     ///
     /// # Errors
     /// As [`PlanCache::find`].
@@ -82,7 +82,8 @@ impl PlanCache {
         let mut plans = CachedPlans::clone(&self.plans.load());
         let known: FxHashSet<&CountKey> = plans.asked.iter().collect();
         let new: Vec<CountKey> = ranges.into_iter().filter(|key| !known.contains(key)).collect();
-        // By other spreads the plans that are there would not be found again, but one of few datoms says nothing of many.
+        // New samples would change the keys of cached plans, so keep the old ones, unless the attribute's size has
+        // changed by an order of magnitude.
         let grew = |(attribute, value_sample): (&(SourceId, u32), &Arc<ValueSample>)| {
             let known = plans.value_samples.get(attribute);
             known.is_some_and(|known| magnitude(known.datoms()) != magnitude(value_sample.datoms()))
@@ -98,7 +99,7 @@ impl PlanCache {
         let statistics = Statistics::new(&bound.sources, &bound.fixed);
         let key = self.key(&plans, &statistics, bound)?;
         plans.known.insert(key, plan.clone());
-        // Of two plans made at once one is lost, and made again when it is needed.
+        // If two plans are inserted concurrently, one is lost and is recreated when needed.
         self.plans.store(Arc::new(plans));
         Ok(())
     }

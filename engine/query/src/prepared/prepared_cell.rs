@@ -7,7 +7,7 @@ use annals_edn::Error;
 use crate::prepared::Prepared;
 use crate::values::argument::Argument;
 
-/// The most queries that one cell keeps.
+/// The maximum number of queries per cell.
 const MOST: usize = 8;
 
 /// A cache of the most recently prepared queries, each with a note from its owner.
@@ -50,7 +50,7 @@ impl<Note> PreparedCell<Note> {
         if let Some(known) = lock().iter().rev().find(fits) {
             return Ok(known.clone());
         }
-        // Nobody waits for it: two who need the same at once both prepare it.
+        // The lock is not held while preparing, so concurrent callers may both prepare the same query.
         let (prepared, note) = prepare()?;
         let made = Arc::new(PreparedWithNote { prepared: Arc::new(prepared), note });
         let mut kept = lock();

@@ -51,7 +51,7 @@ impl Entity {
     }
 }
 
-/// An entity that is touched, with what was read of it.
+/// An entity being touched, with the attributes read so far.
 struct TouchedEntity {
     entity: Entity,
     parent: Option<usize>,
@@ -61,7 +61,7 @@ struct TouchedEntity {
 
 enum TouchedValue {
     Form(Edn),
-    /// the component of this number
+    /// the component at this node index
     Node(usize),
 }
 
@@ -89,7 +89,7 @@ fn on_path(nodes: &[TouchedEntity], from: usize, id: EntityId) -> bool {
     false
 }
 
-/// The map of the first node; components come after whoever has them, so maps are made from the last on.
+/// Builds the map of the first node. Components follow their owners, so the maps are built in reverse order.
 fn assembled(nodes: Vec<TouchedEntity>) -> Edn {
     let mut forms: Vec<Edn> = vec![Edn::nil(); nodes.len()];
     for (at, node) in nodes.into_iter().enumerate().rev() {

@@ -157,16 +157,16 @@ impl IndexPull {
     }
 }
 
-/// Entities pulled in one go.
+/// The number of entities pulled per batch.
 const WALKED: usize = 8192;
 
 /// A cursor over the entities of an index pull.
 pub struct Walk<'a> {
-    /// none when it is at its end
+    /// `None` once the scan is exhausted
     scan: Option<Scan<'a>>,
     batch: Batch,
     index: Index,
-    /// read and not yet given
+    /// read but not yet returned
     found: VecDeque<u64>,
     skip: usize,
     left: usize,
@@ -210,7 +210,7 @@ impl Walk<'_> {
         Ok(true)
     }
 
-    /// Reads to the end and turns round. No more is held than is wanted: the last ones.
+    /// Reads to the end and reverses the order, retaining only the last entities that are needed.
     fn turn(&mut self) -> Result<(), Error> {
         let wanted = self.left.saturating_add(self.skip);
         while self.read()? {

@@ -15,19 +15,19 @@ pub(super) struct Layout {
 /// One pattern or sub-pattern.
 pub(super) struct PatternLevel {
     pub(super) slots: Vec<AttributeSlot>,
-    /// the key of the id, if it is asked for
+    /// the key of the id, if it is requested
     pub(super) id: Option<Edn>,
-    /// all attributes, with keys of text or keywords
+    /// selects all attributes, with string or keyword keys
     pub(super) wildcard: Option<Wildcard>,
-    /// what an entity shows depends on the path to it: it recurs, or follows components
+    /// an entity's output depends on the path to it, because the level recurses or follows components
     pub(super) on_path: bool,
-    /// nothing but the wildcard: what components are shown by
+    /// the level has only the wildcard, as used for expanding components
     pub(super) whole: bool,
 }
 
 /// One attribute of a level.
 pub(super) struct AttributeSlot {
-    /// `None`: the database knows no such attribute
+    /// `None` if the attribute does not exist
     pub(super) attribute: Option<Arc<Attribute>>,
     pub(super) reverse: bool,
     pub(super) key: Edn,
@@ -37,30 +37,30 @@ pub(super) struct AttributeSlot {
     pub(super) child: ReferencedEntities,
 }
 
-/// What becomes of the entities that a slot refers to.
+/// How the entities that a slot refers to are output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReferencedEntities {
-    /// the values are no references
+    /// the values are not references
     Value,
     /// `{:db/id n}`
     Id,
-    /// that level
+    /// pulled with this level
     Level(usize),
-    /// that level, which shows parts whole
+    /// components, expanded in full with this level
     Part(usize),
-    /// the slot's own level, once more, at most so often
+    /// pulled recursively with the slot's own level, up to this depth
     Recur(Option<u64>),
 }
 
 impl PatternLevel {
-    /// A slot of it leads to the level itself.
+    /// True if one of its slots recurses.
     pub(super) fn recurs(&self) -> bool {
         self.slots.iter().any(|slot| matches!(slot.child, ReferencedEntities::Recur(_)))
     }
 }
 
 impl AttributeSlot {
-    /// Shown as a vector.
+    /// True if the values are output as a vector.
     pub(super) fn is_many(&self) -> bool {
         self.attribute.as_ref().is_some_and(|attribute| match self.reverse {
             true => !attribute.component,
@@ -68,7 +68,7 @@ impl AttributeSlot {
         })
     }
 
-    /// How many values are shown at most.
+    /// The maximum number of values in the output.
     pub(super) fn limit(&self) -> usize {
         match self.limit {
             _ if !self.is_many() => usize::MAX,
@@ -79,7 +79,7 @@ impl AttributeSlot {
 }
 
 impl Layout {
-    /// Lays `pattern` out.
+    /// Resolves `pattern` against `schema`.
     pub(super) fn new(pattern: &Pattern, schema: &Schema) -> Layout {
         let mut layout = Layout { levels: Vec::new() };
         layout.add(pattern, schema);
@@ -103,7 +103,7 @@ impl Layout {
     }
 
     fn slot(&mut self, spec: &Spec, wildcard: Option<Wildcard>, schema: &Schema) -> AttributeSlot {
-        // An attribute whose own name begins with an underscore is meant before the reverse of another.
+        // An attribute whose own name starts with an underscore takes precedence over a reverse reference.
         let forward = if spec.reverse { underscored(&spec.attr, schema) } else { None };
         let reverse = spec.reverse && forward.is_none();
         let attribute = forward.or_else(|| schema.attribute_of(&spec.attr).cloned());
@@ -127,7 +127,7 @@ impl Layout {
         }
     }
 
-    /// The level that shows a component whole.
+    /// The level that expands a component in full.
     pub(super) fn everything(&mut self, like: Option<Wildcard>) -> usize {
         let wildcard = Some(like.unwrap_or(Wildcard::Symbol));
         let whole = |level: &PatternLevel| level.whole && level.wildcard == wildcard;
@@ -140,7 +140,7 @@ impl Layout {
     }
 }
 
-/// The key of ids: `:db/id`, or its text.
+/// The key of ids: `:db/id`, as a keyword or a string.
 pub(super) fn id_key(wildcard: Option<Wildcard>) -> Edn {
     match wildcard {
         Some(Wildcard::Text) => Edn::string(":db/id"),

@@ -33,49 +33,49 @@ pub struct Pull<'a> {
 
 static NEVER: AtomicBool = AtomicBool::new(false);
 
-/// Entities that are identified between two looks at the cancel flag.
+/// The number of identifiers resolved between two cancellation checks.
 const IDENTIFIED: usize = 1024;
 
-/// An entity to show at some level.
+/// An entity to output at some level.
 #[derive(Clone, Copy)]
 struct PulledNode {
     entity: u64,
-    /// where it stands on its path, [`NONE`] where that does not matter
+    /// the index of its path step, or [`NONE`] if the path does not matter
     path: u32,
-    /// it stands on its path twice: of what recurs only ids are shown
+    /// it already occurs on its path, so recursive slots output only ids
     seen: bool,
 }
 
-/// A step of a path, linked upwards.
+/// A step of a path, linked to its parent.
 struct PathStep {
     entity: u64,
     parent: u32,
     depth: u32,
-    /// number among [`PullRun::lefts`], [`NONE`] where nothing recurs
+    /// an index into [`PullRun::lefts`], or [`NONE`] if nothing recurses
     left: u32,
 }
 
-/// Of each recursive slot of a level, how often it may still be followed.
+/// The remaining recursion depth of each recursive slot of a level.
 type RemainingRecursion = SmallVec<[u64; 2]>;
 
 const NONE: u32 = u32::MAX;
 
-/// Entities of one level of the layout, with what was read of them.
+/// The entities at one level of the layout, with the data read for them.
 struct Visit {
     level: usize,
     nodes: Vec<PulledNode>,
-    /// one a slot of the level; of a wildcard level more, one an attribute found
+    /// one per slot of the level, plus one per attribute found by a wildcard
     read: Vec<AttributeRead>,
 }
 
-/// What was read of one attribute.
+/// The data read for one attribute.
 struct AttributeRead {
     slot: SlotRef,
-    /// values, or what refers to the node
+    /// the values or, for a reverse slot, the referring entities
     values: Column,
-    /// of each node, its values: first and number
+    /// the start and length of each node's values
     spans: Vec<(u32, u32)>,
-    /// of each value, in the order of the nodes, what is shown
+    /// how each value is output, in node order
     shown: ValueDisplay,
 }
 
@@ -85,26 +85,26 @@ enum SlotRef {
     Found(Box<super::layout::AttributeSlot>),
 }
 
-/// How the values of an attribute are shown.
+/// How the values of an attribute are output.
 enum ValueDisplay {
     /// as values
     Value,
     /// as `{:db/id n}`
     Id,
-    /// by the nodes of a later visit: one a value, in order; `[SKIP]` for none, `[ID]` for an id alone
+    /// as nodes of a later visit, one per value, in order; `[SKIP]` omits a value and `[ID]` outputs only its id
     Visit { visit: usize, nodes: Vec<u32>, starts: Vec<u32> },
 }
 
 const SKIP: u32 = u32::MAX;
 const ID: u32 = u32::MAX - 1;
 
-/// A pull on its way.
+/// The state of a pull in progress.
 struct PullRun<'p, 'a> {
     pull: &'p Pull<'a>,
     layout: &'p mut Layout,
     visits: Vec<Visit>,
     steps: Vec<PathStep>,
-    /// shared by the steps from one entity
+    /// each is shared by the steps that leave one entity
     lefts: Vec<RemainingRecursion>,
     nodes: usize,
 }
@@ -214,7 +214,7 @@ pub fn pull_many_until(
     Ok(ids.iter().map(form).collect())
 }
 
-/// The entity that a form identifies; numbers that are no ids and nil identify none.
+/// The entity that a form identifies. Nil and numbers that are not ids identify none.
 pub(crate) fn identify(db: &Db, form: &Edn) -> Result<Option<EntityId>, Error> {
     match Datum::from_edn(form)? {
         Datum::Nil | Datum::Value(Value::Double(_) | Value::BigDec(_) | Value::Float(_)) => Ok(None),

@@ -7,10 +7,10 @@ use crate::syntax::pull_pattern::Xform;
 use crate::values::datum::Datum;
 
 impl Xform {
-    /// Applies it to a value, or to nil where there is none.
+    /// Applies the function to a value, which is nil if it is missing.
     ///
     /// # Errors
-    /// `EDN_…` from `read-string`; `FUNCTION_FAILED` for a value it does not take.
+    /// `EDN_…` from `read-string`; `FUNCTION_FAILED` for an unsupported value.
     pub(super) fn apply(self, value: &Edn) -> Result<Edn, Error> {
         let keyword = value.as_keyword().map(|name| (name.namespace(), name.name()));
         let name = keyword.or(value.as_symbol().map(|name| (name.namespace(), name.name())));

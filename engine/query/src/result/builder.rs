@@ -22,18 +22,18 @@ pub(crate) struct ResultBuilder<'r, 'a> {
     pub shape: &'r ResultShape,
     pub budget: &'r Budget<'a>,
     pub context: &'r RunContext<'a>,
-    /// of aggregates that pick at random
+    /// the seed for random aggregates
     pub seed: u64,
-    /// number of the step that this work counts as
+    /// the number of the step that this work is charged to
     pub step: usize,
 }
 
-/// Some rows of the result in order.
+/// A sorted part of the result.
 pub(crate) struct OrderedRows {
-    /// by column of the basis, or by find element of groups
+    /// by basis column, or by find element for groups
     pub cols: Vec<DatumColumn>,
     pub rows: usize,
-    /// as those of a frame
+    /// failure marks, as in a frame
     pub marks: Vec<u32>,
 }
 
@@ -45,7 +45,7 @@ pub(crate) struct SortedRows {
 }
 
 impl ResultBuilder<'_, '_> {
-    /// One or more whole lead values: sorted, distinct.
+    /// Sorts and deduplicates a frame that contains all rows for each of its lead values.
     pub(crate) fn part(&self, frame: DataFrame) -> Result<OrderedRows, Error> {
         let mut basis = self.shape.basis_of(frame);
         if matches!(self.shape.mode, Mode::Pass(_)) {
@@ -63,14 +63,14 @@ impl ResultBuilder<'_, '_> {
         })
     }
 
-    /// Distinct rows in order, and their marks if there are any: a row failed if one that is identical did.
+    /// The distinct rows in order, and their marks if any. A row counts as failed if any of its duplicates failed.
     fn in_order(&self, rows: &mut DataFrame) -> Result<(Vec<u32>, Vec<u32>), Error> {
         let order = sort::sorted_frame(rows, &self.shape.keys, !self.shape.distinct, &self.budget.pace())?;
         let marks = order.iter().map_while(|row| rows.marks.get(*row as usize).copied()).collect();
         Ok((order, marks))
     }
 
-    /// All rows in order, or their groups. Of those that are given out, `left` after `skip`, none may have failed.
+    /// Sorts or groups all rows. Fails if any returned row (`left` rows after `skip`) has failed.
     pub(crate) fn whole(&self, all: Collector<'_>, skip: u64, left: u64) -> Result<SortedRows, Error> {
         self.budget.measure(self.step, || self.sorted(all, skip, left))
     }
@@ -85,13 +85,13 @@ impl ResultBuilder<'_, '_> {
         Ok(SortedRows { cols: all.cols, order })
     }
 
-    /// Fails if one of the rows did that are given out, `left` after `skip`.
+    /// Fails if any returned row (`left` rows after `skip`) has failed.
     pub(crate) fn refuse_given(&self, marks: &[u32], skip: u64, left: u64) -> Result<(), Error> {
         let within = |at: u64| at.min(marks.len() as u64) as usize;
         self.context.refuse_failed(&marks[within(skip)..within(skip.saturating_add(left))])
     }
 
-    /// What the query of a stored aggregate answers about the values of a group.
+    /// Evaluates the query of a stored aggregate on the values of one group.
     fn stored_aggregate(&self, constant: u32, values: &Datum) -> Result<Datum, Error> {
         let query = self.query;
         let spelled = query.constant(ConstId(constant)).as_seq().unwrap_or_default();
@@ -109,7 +109,7 @@ impl ResultBuilder<'_, '_> {
         self.context.nested.run(ask, &args).map_err(Error::without_span)
     }
 
-    /// The groups in order, the first `wanted` at least.
+    /// The groups in order, including at least the first `wanted`.
     fn aggregate(&self, all: Collector<'_>, wanted: usize) -> Result<SortedRows, Error> {
         self.context.refuse_failed(&[all.mark])?;
         all.refusal.map_or(Ok(()), Err)?;
@@ -129,7 +129,7 @@ impl ResultBuilder<'_, '_> {
         Ok(SortedRows { cols: groups.cols, order })
     }
 
-    /// The answers of all aggregates.
+    /// Computes the final values of all aggregates.
     pub(crate) fn finish(&self, groups: GroupTable<'_>) -> Result<DataFrame, Error> {
         let of_one = |aggregate: Aggregate, group: Group<'_>| match aggregate {
             Aggregate::Stored(constant) => self.stored_aggregate(constant, &group.ordered()?),

@@ -17,33 +17,33 @@ use crate::run::parallel::Sink;
 use crate::values::compare::compare;
 use crate::values::datum::Datum;
 
-/// Fewer rows are not looked through for the first ones.
+/// The minimum number of buffered rows before pruning to the top rows.
 const PRUNED_ROWS: usize = 8192;
-/// Nor fewer than so many times those that are wanted.
+/// Pruning also waits for this multiple of the wanted row count.
 const PRUNED_SHARE: usize = 4;
-/// What sorting takes for a row beside the row: its code and number, twice, and its place in the end.
+/// The sort overhead in bytes per row: two copies of its sort code and row number, plus its final position.
 pub(crate) const SORT_BYTES: usize = 36;
 
 /// The rows of one thread.
 pub(crate) struct Collector<'s> {
     shape: &'s ResultShape,
-    /// rows of the result up to the last that is given out
+    /// the offset plus the limit
     wanted: usize,
-    /// rows of the basis, unless they are grouped as they come
+    /// the basis rows, unless they are aggregated on arrival
     pub rows: GatheredRows,
     pub groups: Option<GroupTable<'s>>,
     repeats: EarlyDistinct,
-    /// what the last wanted row so far is ordered by
+    /// the first sort key of the last wanted row so far
     last: Option<Datum>,
     /// the least mark of all rows
     pub mark: u32,
-    /// of an aggregate; it waits for the end, since a call that fails in a later row is told first
+    /// an aggregate's error; deferred to the end, because a failed call in a later row takes precedence
     pub refusal: Option<Error>,
     has_disk: bool,
 }
 
 impl<'s> Collector<'s> {
-    /// Without rows. Where there is a disk to go on with, it gives up while there is room to sort what it holds.
+    /// Creates an empty collector. With `has_disk`, it reports the memory limit while there is still room to sort.
     pub(crate) fn new(shape: &'s ResultShape, wanted: usize, has_disk: bool) -> Collector<'s> {
         let streams = shape.aggregates && (shape.distinct || shape.elements.iter().all(ignores_repeats));
         Collector {
@@ -59,7 +59,7 @@ impl<'s> Collector<'s> {
         }
     }
 
-    /// With the rows of another thread, in none of which something failed.
+    /// Merges the collector of another thread, which must have no failed rows.
     pub(crate) fn merge(&mut self, budget: &Budget<'_>, other: Collector<'_>) -> Result<(), Error> {
         if let (Some(mine), Some(theirs)) = (&mut self.groups, other.groups) {
             mine.merge(theirs, &budget.pace())?;
@@ -67,13 +67,13 @@ impl<'s> Collector<'s> {
         other.rows.into_pieces().try_for_each(|piece| self.rows.add(budget, piece))
     }
 
-    /// The rows of `basis` that one comparison does not put after the wanted ones.
+    /// Filters out the rows of `basis` whose first sort key is after that of the last wanted row.
     fn up_to_last(&self, basis: &DataFrame) -> Option<DataFrame> {
         let (last, key) = (self.last.as_ref()?, self.shape.keys.first()?);
         let beyond = if key.descending { Comparison::Less } else { Comparison::Greater };
         let column = &basis.cols[key.column];
         let after = match last {
-            // A tie that only predicates see in one slot would let a later slot decide against the sort order.
+            // Predicates can see a tie in a slot where the sort order does not, and then let a later slot decide.
             Datum::Value(Value::Tuple(_)) => {
                 (0..basis.rows).map(|row| beyond.holds(compare(&column.get(row), last))).collect()
             }
@@ -83,7 +83,7 @@ impl<'s> Collector<'s> {
             }
         };
         let before = basis.gather_all(&selected(after.into_iter().map(|after| !after)));
-        // Few rows of each batch would keep many segments until they are pruned.
+        // Copy the strings, or a few rows per batch would pin many segments until they are pruned.
         Some(if before.rows * PRUNED_SHARE < basis.rows { before.with_own_texts() } else { before })
     }
 
@@ -97,7 +97,7 @@ impl<'s> Collector<'s> {
         let mut order = some.as_mut().map_or(Ok(Vec::new()), first)?;
         match some {
             Some(some) if order.len() >= self.wanted => all = some,
-            // They repeated one another.
+            // There were no candidates, or too few distinct ones.
             _ => order = first(&mut all)?,
         }
         order.truncate(self.wanted);

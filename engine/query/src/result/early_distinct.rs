@@ -10,39 +10,39 @@ use crate::run::budget::Budget;
 use crate::run::paced;
 use crate::values::variable::VarId;
 
-/// So many rows are sorted in less time than it takes to look for repeats among them.
+/// Up to this many rows, sorting is faster than checking for duplicates.
 const FEW: usize = 4096;
-/// Of the rows after these so many tell whether to look.
+/// The number of rows sampled after that to decide whether to deduplicate.
 const TRIED: usize = 512;
 
-/// The rows that were seen, for as long as at least half of them repeat others.
+/// Tracks the rows seen, for as long as at least half of all rows are duplicates.
 pub(crate) struct EarlyDistinct {
-    /// rows so far, or since it began to look
+    /// the number of rows so far, or since deduplication started
     taken: usize,
     look: DistinctState,
 }
 
 enum DistinctState {
-    /// few rows have come so far
+    /// too few rows have arrived to decide
     NotYet,
     Among(KeyTable),
     NoMore,
 }
 
 impl EarlyDistinct {
-    /// Of the rows of a result; with `distinct` there are none.
+    /// Creates the filter. With `distinct`, the rows have no duplicates and it is disabled.
     pub(crate) fn new(distinct: bool) -> EarlyDistinct {
         EarlyDistinct { taken: 0, look: if distinct { DistinctState::NoMore } else { DistinctState::NotYet } }
     }
 
-    /// Forgets the rows so far: none of them comes again.
+    /// Forgets the rows seen so far, once none of them can recur.
     pub(crate) fn forget(&mut self, basis: &[VarId]) {
         if let DistinctState::Among(seen) = &mut self.look {
             (self.taken, *seen) = (0, KeyTable::new(basis.len()));
         }
     }
 
-    /// `frame` without rows that were there before; some may stay.
+    /// Removes previously seen rows from `frame`. Some duplicates may remain.
     pub(crate) fn leave_out(
         &mut self,
         budget: &Budget<'_>,
@@ -55,7 +55,7 @@ impl EarlyDistinct {
             return Ok(frame);
         }
         let cols = frame.all_bound(basis)?;
-        // Of rows that are identical and print differently the least is kept, which sorting finds.
+        // Among identical rows that print differently, the least must be kept, which requires the sort.
         if cols.is_empty()
             || cols.iter().any(|col| matches!(col, FrameColumn::Decimals(_)) || sort::is_mixed(col))
         {
@@ -73,7 +73,7 @@ impl EarlyDistinct {
     }
 }
 
-/// Whether at least half of the first `rows` repeat others.
+/// Enables deduplication if at least half of the first `rows` rows are duplicates.
 fn try_out(cols: &[&FrameColumn], rows: usize) -> DistinctState {
     let mut tried = KeyTable::new(cols.len());
     tried.insert(cols, 0..rows, |_, _, _| {});

@@ -19,7 +19,7 @@ use crate::values::datum::Datum;
 use crate::values::identify;
 use crate::values::variable::VarId;
 
-/// How many times more rows are read when too few were.
+/// The factor by which the range grows after an attempt yields too few rows.
 pub(crate) const GROWTH: u64 = 16;
 
 /// The scan whose greatest values come first in the result.
@@ -30,7 +30,7 @@ pub(crate) struct GreatestRows {
 }
 
 impl GreatestRows {
-    /// Of a plan that begins with such a scan.
+    /// Returns the scan if the plan starts with one that qualifies.
     pub(crate) fn new(checked: &CheckedQuery, logic: &LogicalPlan, plan: &Plan) -> Option<GreatestRows> {
         checked.query.order_by.first().filter(|key| key.descending)?;
         let lead =
@@ -49,10 +49,10 @@ impl GreatestRows {
         })
     }
 
-    /// A value from which on about `rows` datoms lie, or some times as many; `None` where that is nearly all.
+    /// A lower bound with between `rows` and a few times as many datoms above it; `None` if that is nearly all of them.
     ///
     /// # Errors
-    /// Of the store.
+    /// Store errors.
     pub(crate) fn start(&self, context: &RunContext<'_>, rows: u64) -> Result<Option<Datum>, Error> {
         let Some(db) = context.sources.database(self.source) else { return Ok(None) };
         let held = |var: VarId| context.constants.col(var).get(0).value().cloned();
@@ -66,7 +66,7 @@ impl GreatestRows {
         if self.count(db, i64::MIN, &end)? <= *enough.end() {
             return Ok(None);
         }
-        // More than enough lie from `low` on, too few from `high` on.
+        // Invariant: too many datoms are at or above `low`, and too few at or above `high`.
         let (mut low, mut high) = (i64::MIN, i64::MAX);
         loop {
             let middle = low.midpoint(high);
@@ -88,7 +88,7 @@ impl GreatestRows {
         }
     }
 
-    /// About how many datoms lie between a value and the end of the scan.
+    /// The estimated number of datoms between `from` and the end of the scan.
     fn count(&self, db: &Db, from: i64, end: &Bound<Value>) -> Result<u64, Error> {
         let from = self.value(from);
         match end {

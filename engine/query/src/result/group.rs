@@ -23,24 +23,24 @@ use crate::values::argument::Argument;
 pub(crate) struct GroupTable<'s> {
     shape: &'s ResultShape,
     numbers: GroupNumbers,
-    /// rows, by group
+    /// the row count of each group
     counts: Vec<u64>,
     /// by find element
     columns: Vec<Accumulator>,
-    /// of the rows that it was given
+    /// the total size of the input rows
     row_bytes: usize,
 }
 
-/// Numbers keys in the order in which they come.
+/// Numbers group keys in order of first occurrence.
 ///
-/// Each column is numbered by itself, in the way that is quickest for its type, and then together with those before it.
+/// Each column is numbered separately, using the fastest method for its type, and then paired with the preceding ones.
 struct GroupNumbers {
     columns: Vec<KeyTable>,
     pairs: Vec<KeyTable>,
 }
 
 impl<'s> GroupTable<'s> {
-    /// Without rows. With `distinct` none will come twice.
+    /// Creates an empty table. `distinct` promises that the input has no duplicate rows.
     pub(crate) fn new(shape: &'s ResultShape, distinct: bool) -> GroupTable<'s> {
         let is_all_that_differs = |column: usize| {
             (0..shape.basis.len()).all(|other| other == column || shape.group_by.contains(&other))
@@ -63,10 +63,10 @@ impl<'s> GroupTable<'s> {
         GroupTable { shape, numbers, counts: Vec::new(), columns, row_bytes: 0 }
     }
 
-    /// Takes rows of the basis.
+    /// Aggregates a batch of basis rows.
     ///
     /// # Errors
-    /// What an aggregate refuses, and those of `check`.
+    /// Errors of an aggregate or of `check`.
     pub(crate) fn add(&mut self, basis: &DataFrame, check: Check<'_>) -> Result<(), Error> {
         self.row_bytes += basis.bytes();
         let keys = self.shape.group_by.iter().map(|column| &basis.cols[*column]);
@@ -85,10 +85,10 @@ impl<'s> GroupTable<'s> {
         Ok(())
     }
 
-    /// Takes the groups of another thread.
+    /// Merges the groups of another thread.
     ///
     /// # Errors
-    /// Those of `check`.
+    /// Errors of `check`.
     pub(crate) fn merge(&mut self, other: GroupTable<'_>, check: Check<'_>) -> Result<(), Error> {
         if other.counts.is_empty() {
             return Ok(());
@@ -104,10 +104,10 @@ impl<'s> GroupTable<'s> {
             .try_for_each(|(mine, theirs)| mine.merge(theirs, &other.counts, rows))
     }
 
-    /// A column for each find element, a row for each group, in no order.
+    /// Returns one column per find element and one row per group, unsorted.
     ///
     /// # Errors
-    /// What an aggregate refuses, and those of `check`.
+    /// Errors of an aggregate or of `check`.
     pub(crate) fn finish(self, of_one: OfOneGroup<'_>, check: Check<'_>) -> Result<DataFrame, Error> {
         drop(self.numbers);
         let finished = self.columns.into_iter().zip(&self.shape.elements).map(|(column, elem)| {
@@ -120,12 +120,13 @@ impl<'s> GroupTable<'s> {
         })
     }
 
-    /// What counts where more would be refused: rows that fit the limit can always be grouped.
+    /// The size charged if spilling is not possible. It is capped at the input size, so rows that fit the limit can
+    /// always be grouped.
     pub(crate) fn least_bytes(&self) -> usize {
         self.bytes().min(self.row_bytes)
     }
 
-    /// About how many bytes it holds.
+    /// The approximate size in bytes.
     pub(crate) fn bytes(&self) -> usize {
         let numbers = self.numbers.columns.iter().chain(&self.numbers.pairs).map(KeyTable::bytes);
         numbers.chain(self.columns.iter().map(Accumulator::bytes)).sum::<usize>()
@@ -134,7 +135,7 @@ impl<'s> GroupTable<'s> {
 }
 
 impl GroupNumbers {
-    /// The group of each row, and the first rows of those that are not among the `known` ones.
+    /// The group of each row, and the first row of each group after the `known` ones.
     fn of<'k>(
         &mut self,
         keys: impl Iterator<Item = &'k FrameColumn>,
@@ -159,7 +160,7 @@ impl GroupNumbers {
     }
 }
 
-/// One number for two, small where both are: pairs are counted square by square.
+/// A pairing function that enumerates pairs square by square, so the result is small if both inputs are.
 #[inline]
 fn pair(x: u32, y: u32) -> u64 {
     let (greater, x, y) = (u64::from(x.max(y)), u64::from(x), u64::from(y));
@@ -176,7 +177,7 @@ pub(crate) fn is_random(elem: &FindElem) -> bool {
     matches!(aggregate, Aggregate::Rand | Aggregate::RandN(_) | Aggregate::Sample(_))
 }
 
-/// True where rows that repeat others change nothing.
+/// True if duplicate rows do not affect the element's value.
 pub(crate) fn ignores_repeats(elem: &FindElem) -> bool {
     let FindElem::Aggregate { aggregate, .. } = elem else { return true };
     matches!(
@@ -190,7 +191,7 @@ pub(crate) fn ignores_repeats(elem: &FindElem) -> bool {
     )
 }
 
-/// A number that follows from incarnations, bases, views, the query and its arguments, and nothing else.
+/// A random seed that depends only on the incarnations, bases, views, query and arguments.
 pub(crate) fn seed(checked: &CheckedQuery, args: &[Argument]) -> u64 {
     let mut hasher = FxHasher::default();
     checked.query.hash(&mut hasher);

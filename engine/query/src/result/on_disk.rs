@@ -17,10 +17,10 @@ use crate::run::resources::SpillSpace;
 use external_sort::{ExternalSort, MergedRuns};
 
 impl<'a> ResultBuilder<'_, 'a> {
-    /// All that `pipe` makes, in the order of the result. Its rows may repeat, whatever the plan says.
+    /// Sorts the output of `pipe` on disk into result order. Its rows may contain duplicates, regardless of the plan.
     ///
     /// # Errors
-    /// Of the run and of a failed call in a group; `MEMORY_BUDGET_EXCEEDED` where the disk does not take it either.
+    /// Execution errors, and failed calls in a group. `MEMORY_BUDGET_EXCEEDED` if spilling fails too.
     pub(crate) fn on_disk(
         &self,
         mut pipe: RunningPipeline<'a>,

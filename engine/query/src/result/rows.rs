@@ -33,7 +33,7 @@ use crate::syntax::check::CheckedQuery;
 use crate::values::argument::Argument;
 use crate::values::datum::{Datum, DatumColumn};
 
-/// Rows of a batch that is cut out of a sorted result.
+/// The number of rows per batch returned from a sorted result.
 const CHUNK: usize = 4096;
 
 /// A batch of result rows, with one column per `:find` element. The column of a pull expression contains the entity.
@@ -46,7 +46,7 @@ pub struct RowBatch {
 }
 
 impl RowBatch {
-    /// Appends the rows of `other`, of the same query.
+    /// Appends the rows of `other`, which must come from the same query.
     pub(crate) fn append(&mut self, other: RowBatch) {
         if self.rows == 0 {
             *self = other;
@@ -56,7 +56,7 @@ impl RowBatch {
         self.columns.iter_mut().zip(&other.columns).for_each(|(mine, theirs)| frame::append(mine, theirs));
     }
 
-    /// Its first `most` rows.
+    /// The first `most` rows.
     pub(crate) fn first(self, most: u64) -> RowBatch {
         if self.rows as u64 <= most {
             return self;
@@ -85,44 +85,44 @@ pub struct Rows<'a> {
     plan: Arc<Plan>,
     budget: Budget<'a>,
     context: RunContext<'a>,
-    /// where rows leave as they are found
+    /// set if the result is streamed
     pipe: Option<RunningPipeline<'a>>,
-    /// the rows after those that are sorted in memory
+    /// the spilled rows that follow those sorted in memory
     on_disk: Option<Box<MergedRuns>>,
     shape: Arc<ResultShape>,
-    /// of aggregates that pick at random
+    /// the seed for random aggregates
     seed: u64,
     repeats: EarlyDistinct,
     top: Option<GreatestRows>,
     state: ResultState,
-    /// rows still to be passed over
+    /// rows still to be skipped
     skip: u64,
-    /// rows still to be given out
+    /// rows still to be returned
     left: u64,
-    /// where the scan was told to start
+    /// the lead value at which the scan resumes
     start: Option<Datum>,
     position: Position,
 }
 
-/// What a result starts from.
+/// The inputs for creating a result stream.
 pub(crate) struct RowsStart<'s, 'a> {
     pub checked: &'s Arc<CheckedQuery>,
     pub logic: &'s Arc<LogicalPlan>,
     pub plan: ShapedPlan,
     pub bound: BoundArguments<'a>,
-    /// as they were given
+    /// the original arguments
     pub args: &'s [Argument],
     pub ctx: QueryCtx<'a>,
     pub nested: Box<dyn NestedQueries + 'a>,
     pub resources: Option<Arc<Resources>>,
-    /// how far the result was taken already
+    /// the position to resume from
     pub position: Option<&'s Position>,
 }
 
 enum ResultState {
-    /// more to pull; rows whose lead value may go on
+    /// still reading; holds back the rows whose lead value may continue in the next batch
     Pulling(DataFrame),
-    /// sorted, given out up to here
+    /// sorted, and returned up to this index
     Sorted(SortedRows, usize),
     Done,
 }
@@ -198,7 +198,7 @@ impl<'a> Rows<'a> {
     }
 
     fn next_measured(&mut self) -> Result<Option<RowBatch>, Error> {
-        // Making the result has the number after the steps, all of it the next one.
+        // Result building is measured as step `steps`, and the whole run as step `steps + 1`.
         let (whole, meter) = (self.plan.steps + 1, self.budget.meter.take());
         let Some(meter) = meter else { return self.advance().map_err(|error| self.blamed(error)) };
         self.budget.meter = Some(meter.fresh());
@@ -208,7 +208,7 @@ impl<'a> Rows<'a> {
         result.map_err(|error| self.blamed(error))
     }
 
-    /// Names the operator at work when a budget ran out or the query was stopped.
+    /// Adds the running operator and its clause to a budget or cancellation error.
     fn blamed(&self, error: Error) -> Error {
         let step = error.details().iter().find(|(name, _)| name == STEP).and_then(|(_, id)| id.parse().ok());
         let blamed = step.and_then(|id| explain::blamed(&self.checked, &self.logic, &self.plan, id));
@@ -236,7 +236,7 @@ impl<'a> Rows<'a> {
                     let cols: Vec<DatumColumn> = cols.iter().map(|col| pick(col, picked)).collect();
                     let rows = picked.len();
                     *at = take;
-                    // What failed was refused when it was sorted.
+                    // Failed rows were already reported during the sort.
                     OrderedRows { cols, rows, marks: Vec::new() }
                 }
                 ResultState::Pulling(_) => match self.pull()? {
@@ -279,7 +279,7 @@ impl<'a> Rows<'a> {
         RunMeasurements { counters: self.counters(), spent, rows: self.position.rows }
     }
 
-    /// What is remembered of this run where `query` was nested in another.
+    /// The record of this run as the nested query `query`.
     pub(crate) fn as_nested(&self, query: Edn) -> NestedRun {
         NestedRun {
             query,
@@ -292,7 +292,7 @@ impl<'a> Rows<'a> {
         }
     }
 
-    /// Pulls once; rows in order, or `None` when there is nothing to give out yet.
+    /// Pulls one batch. Returns sorted rows, or `None` if none are ready yet.
     fn pull(&mut self) -> Result<Option<OrderedRows>, Error> {
         if self.shape.mode == Mode::Whole {
             self.state = self.whole()?;
@@ -301,7 +301,7 @@ impl<'a> Rows<'a> {
         let next = self.found()?;
         let ResultState::Pulling(pending) = &mut self.state else { return Ok(None) };
         let mut frame = std::mem::replace(pending, DataFrame::empty(0));
-        // What was held back has one lead value.
+        // The rows held back all have the same lead value.
         let (ended, held) = (next.is_none(), frame.rows);
         if let Some(next) = next {
             frame.append(next);
@@ -319,7 +319,7 @@ impl<'a> Rows<'a> {
             self.state = ResultState::Pulling(frame);
             return Ok(None);
         }
-        // Lead values that leave do not come again.
+        // A lead value never recurs once it has been emitted.
         self.repeats.forget(&self.shape.basis);
         if ended {
             self.state = ResultState::Done;
@@ -337,7 +337,7 @@ impl<'a> Rows<'a> {
         self.builder().part(frame).map(Some)
     }
 
-    /// The next rows of the pipeline, without most of those that were there before.
+    /// The next rows of the pipeline, with most duplicates removed.
     fn found(&mut self) -> Result<Option<DataFrame>, Error> {
         let run = Execution { budget: &self.budget, context: &self.context, tables: None };
         while let Some(pipe) = &mut self.pipe
@@ -362,8 +362,7 @@ impl<'a> Rows<'a> {
         }
     }
 
-    /// Passes over what is skipped, cuts off what is too much, and notes the position. Rows given out must not have
-    /// failed.
+    /// Applies the offset and the limit, and updates the position. Fails if a returned row has failed.
     fn cut(&mut self, settled: OrderedRows) -> Result<Option<RowBatch>, Error> {
         let OrderedRows { mut cols, rows, marks } = settled;
         let lead = match self.shape.mode {
@@ -402,7 +401,7 @@ impl<'a> Rows<'a> {
         Ok(Some(RowBatch { rows: to - from, columns }))
     }
 
-    /// Notes the last lead value of rows `from..to`, and how many rows up to it have that value.
+    /// Records the last lead value of rows `from..to`, and the number of rows so far with that value.
     fn note_lead(&mut self, col: &DatumColumn, from: usize, to: usize) {
         let last = col.get(to - 1);
         let same = (from..to).rev().take_while(|&i| col.get(i) == last).count();
@@ -412,7 +411,7 @@ impl<'a> Rows<'a> {
     }
 }
 
-/// A plan with what was measured of it and of the nested queries that it ran.
+/// Explains a plan with its measurements and those of its nested queries.
 fn explained(
     checked: &CheckedQuery,
     logic: &LogicalPlan,
@@ -439,7 +438,7 @@ fn inner(seen: &NestedRun) -> Inner {
     Inner { label: format!("query, run {} times for {rows} rows", seen.runs), operators }
 }
 
-/// Where the last run of identical values begins; the first `same` are known to be identical.
+/// The start of the last run of identical values. The first `same` rows are known to be identical.
 fn last_change(col: &FrameColumn, same: usize, rows: usize) -> usize {
     (same.max(1)..rows).rev().find(|&i| !key_table::identical(col, i, col, i - 1)).unwrap_or(0)
 }

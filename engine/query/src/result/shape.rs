@@ -11,7 +11,7 @@ use crate::syntax::ast::FindElem;
 use crate::syntax::check::CheckedQuery;
 use crate::values::variable::VarId;
 
-/// A plan, and what follows from it for the result. Cheap to clone.
+/// A plan and the result shape derived from it. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct ShapedPlan {
     pub plan: Arc<Plan>,
@@ -19,7 +19,7 @@ pub(crate) struct ShapedPlan {
 }
 
 impl ShapedPlan {
-    /// Of a query that runs by `plan`.
+    /// Derives the result shape for `plan`.
     pub(crate) fn new(checked: &CheckedQuery, logic: &LogicalPlan, plan: Plan) -> ShapedPlan {
         let shape = Arc::new(ResultShape::new(checked, logic, &plan));
         ShapedPlan { plan: Arc::new(plan), shape }
@@ -30,33 +30,33 @@ impl ShapedPlan {
 #[derive(Debug)]
 pub(crate) struct ResultShape {
     pub basis: Vec<VarId>,
-    /// by which the basis is sorted
+    /// the sort keys of the basis
     pub keys: Vec<SortKey>,
     /// basis column of each find element
     pub find: Vec<usize>,
     pub elements: Vec<FindElem>,
-    /// with aggregates: the basis columns of the find elements that are none
+    /// with aggregates: the basis columns of the find elements that are not aggregated
     pub group_by: Vec<usize>,
-    /// by which groups are sorted, of find elements
+    /// the sort keys of the groups, as indexes of find elements
     pub group_order: Vec<SortKey>,
     pub aggregates: bool,
     pub distinct: bool,
     pub mode: Mode,
 }
 
-/// How the order comes about.
+/// How the result order is produced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
-    /// the scan delivers it, a row for each value of the lead column
+    /// the scan is sorted by this lead column, with one row per value
     Pass(usize),
-    /// the scan delivers the lead, column number
+    /// the scan is sorted by this lead column, and rows with equal lead values are sorted afterwards
     ByLead(usize),
-    /// everything is sorted
+    /// all rows are materialized and sorted
     Whole,
 }
 
 impl ResultShape {
-    /// Of a query that runs by `plan`.
+    /// Derives the result shape for `plan`.
     fn new(checked: &CheckedQuery, logic: &LogicalPlan, plan: &Plan) -> ResultShape {
         let query = &checked.query;
         let basis = query.basis();
@@ -107,7 +107,7 @@ impl ResultShape {
         }
     }
 
-    /// The rows of `frame` with the columns of the basis, in its order.
+    /// Projects `frame` onto the basis columns, in basis order.
     pub(crate) fn basis_of(&self, mut frame: DataFrame) -> DataFrame {
         let cols = self.basis.iter().map(|var| std::mem::take(&mut frame.cols[var.0 as usize])).collect();
         DataFrame { cols, ..frame }

@@ -120,7 +120,7 @@ impl Query {
         !self.rows_may_repeat() && self.order_by.is_empty()
     }
 
-    /// Whether equal rows may stand in the result: under `:with` without aggregates, and with pulls.
+    /// Whether the result may contain equal rows: under `:with` without aggregates, and with pulls.
     fn rows_may_repeat(&self) -> bool {
         self.pulls() || (!self.with.is_empty() && !self.aggregates())
     }
@@ -130,7 +130,7 @@ impl Query {
         self.find.elements.iter().any(|elem| matches!(elem, FindElem::Pull { .. }))
     }
 
-    /// Whether the rows that a run gives are not yet those of the answer.
+    /// Whether the rows of a run need a shaper to become the rows of the result.
     pub(crate) fn needs_shaping(&self) -> bool {
         self.rows_may_repeat() || self.return_map.is_some()
     }
@@ -166,7 +166,7 @@ fn pulled(db: &Db, pull: &mut Pull<'_>, column: &DatumColumn) -> Result<Vec<Edn>
     Ok(ids.iter().map(form).collect())
 }
 
-/// A row as a map; of equal keys the first wins.
+/// A row as a map. If keys are equal, the first is kept.
 fn map(names: &ReturnMap, cells: Vec<Edn>) -> Edn {
     let mut entries: Vec<(Edn, Edn)> = Vec::with_capacity(cells.len());
     for (name, cell) in names.names.iter().zip(cells) {

@@ -40,12 +40,12 @@ impl Default for QueryLimits {
     }
 }
 
-/// Names the step that an error is blamed on.
+/// The error detail that names the responsible step.
 pub(crate) const STEP: &str = "step";
 
-/// What to do about a budget of rows or bytes.
+/// The hint for an exceeded row or memory limit.
 const NARROW: &str = "make the reported step more selective, or raise the limit ([limits] on a peer server)";
-/// A query that has made more gives way to others.
+/// A query that has produced more rows than this yields to other queries.
 const SMALL_ROWS: u64 = 1_000;
 
 static NEVER: AtomicBool = AtomicBool::new(false);
@@ -70,12 +70,12 @@ pub struct Counters {
 }
 
 impl Counters {
-    /// Of so many steps, which have done nothing yet.
+    /// Zeroed counters for `steps` steps.
     pub(crate) fn of(steps: usize) -> Counters {
         Counters { steps: vec![(0, 0); steps], ..Counters::default() }
     }
 
-    /// Adds those of another run of the same plan.
+    /// Adds the counters of another run of the same plan.
     pub(crate) fn add(&mut self, other: &Counters) {
         self.datoms += other.datoms;
         self.produced += other.produced;
@@ -87,18 +87,18 @@ impl Counters {
     }
 }
 
-/// The limits of one run, and how far it has come.
+/// The limits of one run, and its usage so far.
 pub(crate) struct Budget<'a> {
-    /// stop and limits
+    /// the cancellation flag and the limits
     pub ctx: QueryCtx<'a>,
-    /// so far
+    /// the usage so far
     pub counters: RefCell<Counters>,
-    /// in a measured run
+    /// set if the run is measured
     pub meter: Option<Meter<'a>>,
 }
 
 impl Budget<'_> {
-    /// Does `work` for a step; in a measured run it is put down to its account.
+    /// Runs `work` and, in a measured run, charges it to `step`.
     pub(crate) fn measure<R>(&self, step: usize, work: impl FnOnce() -> R) -> R {
         match &self.meter {
             Some(meter) => meter.measure(step, work),
@@ -106,7 +106,7 @@ impl Budget<'_> {
         }
     }
 
-    /// Checks the cancel flag, and time and what was read against the budgets.
+    /// Checks the cancellation flag, the time limit and the limit on rows read.
     ///
     /// # Errors
     /// `CANCELLED`, `DEADLINE_EXCEEDED`, `ROWS_BUDGET_EXCEEDED`.
@@ -142,7 +142,7 @@ impl Budget<'_> {
             )
     }
 
-    /// Counts what a step did and holds it to the budget.
+    /// Counts a step's input and output rows, and enforces the row limit.
     ///
     /// # Errors
     /// `ROWS_BUDGET_EXCEEDED`.
@@ -162,7 +162,7 @@ impl Budget<'_> {
         Err(Error::new(Code::RowsBudgetExceeded, message).with("limit", limit).with(STEP, step).hint(NARROW))
     }
 
-    /// Counts rows that a step makes on the way to its result.
+    /// Counts the intermediate rows of a step, which are not part of its output.
     ///
     /// # Errors
     /// As [`Budget::count`].
@@ -181,7 +181,7 @@ impl Budget<'_> {
         self.check()
     }
 
-    /// [`Budget::moved`], for work that knows no run.
+    /// [`Budget::moved`] as a callback, for code that has no access to the run.
     pub(crate) fn pace(&self) -> impl Fn(usize) -> Result<(), Error> {
         |rows| self.moved(rows)
     }
@@ -191,12 +191,12 @@ impl Budget<'_> {
         self.counters.borrow_mut().datoms += rows as u64;
     }
 
-    /// The bytes that one step takes at most where it has the choice: others need some too.
+    /// The most bytes that one step uses for optional state, which leaves room for other steps.
     pub(crate) fn share(&self) -> usize {
         self.ctx.limits.bytes / 4
     }
 
-    /// Holds rows that are kept to the budget.
+    /// Enforces the memory limit on `bytes` of retained rows.
     ///
     /// # Errors
     /// `MEMORY_BUDGET_EXCEEDED`.
@@ -210,7 +210,7 @@ impl Budget<'_> {
         Err(error.with("bytes", bytes).hint(NARROW))
     }
 
-    /// Holds a step that makes many rows of one to the budgets while it is at it: `rows` of `width` values so far.
+    /// Enforces the limits while a step expands rows. It has produced `rows` rows of `width` values so far.
     ///
     /// # Errors
     /// `ROWS_BUDGET_EXCEEDED`, `MEMORY_BUDGET_EXCEEDED`.
@@ -219,7 +219,7 @@ impl Budget<'_> {
         self.check_bytes(rows * (4 + 32 * width))
     }
 
-    /// Holds the rows that one step has made to the budget.
+    /// Enforces the row limit on the output of one step.
     ///
     /// # Errors
     /// `ROWS_BUDGET_EXCEEDED`.

@@ -16,9 +16,9 @@ use crate::run::pipeline::BatchOperator;
 use crate::values::datum::DatumColumn;
 use crate::values::variable::{VarId, VarSet};
 
-/// A join with a transitive closure; what one batch has found serves the next.
+/// A join with a transitive closure. Results are cached across batches.
 pub(crate) struct ClosureJoin {
-    /// number of the step, on whose account the pairs are counted
+    /// the number of the step that the pairs are charged to
     id: usize,
     closure: Arc<ClosureStep>,
     graph: Option<Graph>,
@@ -28,12 +28,12 @@ pub(crate) struct ClosureJoin {
 }
 
 impl ClosureJoin {
-    /// Of step number `id`.
+    /// Creates the operator for step `id`.
     pub(crate) fn new(id: usize, closure: Arc<ClosureStep>) -> ClosureJoin {
         ClosureJoin { id, closure, graph: None, reached: FxHashMap::default(), pairs: None }
     }
 
-    /// Both ends free: every pair beside every row.
+    /// Both ends free: the cross product of the rows and all pairs.
     fn free(&mut self, run: Execution<'_, '_>, frame: DataFrame, keep: &VarSet) -> Result<DataFrame, Error> {
         let closure = &*self.closure;
         let pairs = match &mut self.pairs {
@@ -70,7 +70,7 @@ impl ClosureJoin {
         Ok(joined)
     }
 
-    /// One end bound: what each distinct value reaches, beside its rows.
+    /// One end bound: joins each row with the nodes reachable from its value.
     fn bound(
         &mut self,
         run: Execution<'_, '_>,
@@ -106,7 +106,7 @@ impl ClosureJoin {
         Ok(joined)
     }
 
-    /// Both ends bound: rows whose second end is reached from the first.
+    /// Both ends bound: keeps the rows whose second end is reachable from the first.
     fn test(&mut self, run: Execution<'_, '_>, frame: DataFrame, keep: &VarSet) -> Result<DataFrame, Error> {
         let closure = &*self.closure;
         let graph = self.graph.get_or_insert_with(|| Graph::new(Direction::Forward));
@@ -126,7 +126,7 @@ impl ClosureJoin {
     }
 }
 
-/// Binds `var` where somebody asks for it.
+/// Binds `var` if it is in `keep`.
 fn set(
     frame: &mut DataFrame,
     var: VarId,

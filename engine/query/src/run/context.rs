@@ -22,64 +22,64 @@ use crate::values::datum::DatumColumn;
 /// Rows of an input that is a collection or a relation.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct InputRows {
-    /// how many
+    /// the row count
     pub rows: usize,
     /// by slot, then the resolved forms
     pub cols: Vec<DatumColumn>,
 }
 
-/// By number of input; queries have few.
+/// Indexed by input number; queries have few inputs.
 pub(crate) type InputList = SmallVec<[Option<Arc<InputRows>>; 4]>;
 
-/// What binding makes of the arguments.
+/// The arguments of a query after binding.
 pub(crate) struct BoundArguments<'a> {
     /// by source number
     pub sources: QuerySources<'a>,
     /// one row with the value of each fixed variable
     pub fixed: DataFrame,
-    /// by number of input
+    /// by input number
     pub inputs: InputList,
-    /// an input names nothing: there are no rows
+    /// an input identifies no entity, so the result is empty
     pub nothing: bool,
 }
 
-/// What a run reads, and what its operators share.
+/// The data sources of a run, and the state that its operators share.
 pub(crate) struct RunContext<'a> {
-    /// by number
+    /// by source number
     pub sources: QuerySources<'a>,
     /// one row with every constant
     pub constants: DataFrame,
-    /// by number of input
+    /// by input number
     pub inputs: InputList,
     /// the first error of each call that failed on a row
     pub errors: RefCell<BTreeMap<u32, Error>>,
-    /// once a step has one
+    /// created on first use
     pub tables: OnceCell<Arc<SharedTables>>,
-    /// cores and disk, where some were lent
+    /// shared cores and spill space, if the caller provided them
     pub resources: Option<Arc<Resources>>,
-    /// the result drops repeats whatever the plan says, so steps may let some pass
+    /// the result is deduplicated regardless of the plan, so steps may let duplicates through
     pub tolerates_repeats: bool,
-    /// how often a join has scanned a side that it cannot hold
+    /// the number of times that a hash join has rescanned a build side that does not fit in memory
     pub rescans: Cell<u32>,
-    /// what decides comparisons with the greatest or least, by number of step
+    /// the cached extrema of extremum steps, by step number
     pub farthest: RefCell<FxHashMap<usize, FarthestSolutions>>,
     /// runs nested queries
     pub nested: Box<dyn NestedQueries + 'a>,
 }
 
-/// What operators are given.
+/// The execution state passed to operators.
 #[derive(Clone, Copy)]
 pub(crate) struct Execution<'e, 'a> {
-    /// what may be used
+    /// the limits and usage
     pub budget: &'e Budget<'a>,
-    /// what is read
+    /// the sources and shared state
     pub context: &'e RunContext<'a>,
     /// within a recursive rule: its tables
     pub tables: Option<&'e RuleTables>,
 }
 
 impl<'a> RunContext<'a> {
-    /// Before any step has run.
+    /// Creates the context of a run that has not started.
     pub(crate) fn new(
         bound: BoundArguments<'a>,
         nested: Box<dyn NestedQueries + 'a>,
@@ -101,7 +101,7 @@ impl<'a> RunContext<'a> {
         }
     }
 
-    /// For another thread of the same run.
+    /// Creates a context for another thread of the same run.
     pub(crate) fn fork(&self) -> RunContext<'_> {
         let (sources, fixed, inputs) = (self.sources.clone(), self.constants.clone(), self.inputs.clone());
         let bound = BoundArguments { sources, fixed, inputs, nothing: false };
@@ -111,20 +111,20 @@ impl<'a> RunContext<'a> {
         }
     }
 
-    /// What steps build once.
+    /// The tables that are built once per run.
     pub(crate) fn tables(&self) -> &Arc<SharedTables> {
         self.tables.get_or_init(Arc::default)
     }
 
-    /// Remembers why call number `call` failed, if it is the first time.
+    /// Records the error of call number `call`, unless it already has one.
     pub(crate) fn fail(&self, call: u32, error: Error) {
         self.errors.borrow_mut().entry(call).or_insert(error);
     }
 
-    /// Refuses rows with these marks if a call failed in one of them.
+    /// Fails if any of `marks` records a failed call.
     ///
     /// # Errors
-    /// Of the first call that failed.
+    /// The error of the lowest-numbered failed call.
     pub(crate) fn refuse_failed(&self, marks: &[u32]) -> Result<(), Error> {
         let Some(mark) = marks.iter().copied().min().filter(|mark| *mark != SOUND) else { return Ok(()) };
         let error = self.errors.borrow().get(&mark).cloned();

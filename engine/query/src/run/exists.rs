@@ -13,20 +13,20 @@ use crate::run::pipeline::{BatchOperator, RunningPipeline};
 use crate::run::union::{CorrelationKeys, seeds_of};
 use crate::values::variable::{VarId, VarSet};
 
-/// Seeds are kept for the next batches while fewer than these were met, or most of them come again.
+/// Seeds are cached across batches while there are fewer than this, or while most rows repeat a seed.
 const KEPT: usize = 1 << 16;
 
-/// What was found for a row.
+/// The outcome of the test for one row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SolutionFound {
     Nothing,
-    /// a solution in which a call failed: its number
+    /// a solution in which the call with this number failed
     Failed(u32),
     Something,
 }
 
 impl SolutionFound {
-    /// With one more solution, and its mark. If a sound one is `enough`, it decides; else one that failed does.
+    /// Adds a solution with this `mark`. With `enough`, a solution without a failure wins; otherwise a failed one does.
     fn and(self, mark: u32, enough: bool) -> SolutionFound {
         match (self, mark) {
             (SolutionFound::Something, _) if enough => self,
@@ -38,20 +38,20 @@ impl SolutionFound {
     }
 }
 
-/// What is asked of seeds.
+/// The test to run for each seed.
 #[derive(Clone, Copy)]
 struct ExistsRequest<'q> {
     bodies: &'q [Pipeline],
-    /// one sound solution decides, whatever fails besides
+    /// one solution without a failure decides, even if others fail
     enough: bool,
 }
 
-/// What bodies find for each value of what they are seeded with. Each is asked once in a run, as long as values repeat.
+/// Memoizes the outcome for each seed. A seed is evaluated once per run, as long as seeds keep repeating.
 struct RememberedSolutions {
     seeds: CorrelationKeys,
     /// by seed
     found: Vec<SolutionFound>,
-    /// rows since the seeds were last forgotten
+    /// rows seen since the cache was last cleared
     met: usize,
 }
 
@@ -60,7 +60,7 @@ impl RememberedSolutions {
         RememberedSolutions { seeds: CorrelationKeys::new(join, seed), found: Vec::new(), met: 0 }
     }
 
-    /// What is found for each row of `frame`.
+    /// The outcome for each row of `frame`.
     fn of(
         &mut self,
         run: Execution<'_, '_>,
@@ -81,7 +81,7 @@ impl RememberedSolutions {
         Ok(of_row.into_iter().map(|seed| self.found[seed as usize]).collect())
     }
 
-    /// Asks about `new` seeds; where a solution is enough, each body only about those that have none yet.
+    /// Evaluates the `new` seeds. If one solution is enough, each body runs only on the seeds that have none yet.
     fn ask(
         &mut self,
         run: Execution<'_, '_>,
@@ -115,7 +115,7 @@ fn without_solution(seeds: &DataFrame, found: &[SolutionFound]) -> DataFrame {
     seeds.gather(&open.collect::<Vec<u32>>(), &(0..seeds.cols.len() as u32).map(VarId).collect())
 }
 
-/// The rows of `frame` for which something else than `stops` was found.
+/// The rows of `frame` whose outcome is not `stops`.
 fn passing(mut frame: DataFrame, found: &[SolutionFound], stops: SolutionFound, keep: &VarSet) -> DataFrame {
     let rows: Vec<u32> = (0..frame.rows as u32).filter(|row| found[*row as usize] != stops).collect();
     for row in &rows {
@@ -126,14 +126,14 @@ fn passing(mut frame: DataFrame, found: &[SolutionFound], stops: SolutionFound, 
     frame.select(&rows, keep)
 }
 
-/// Rows for which a body has no solution.
+/// Keeps the rows for which the body has no solution.
 pub(crate) struct AntiJoin {
     not: Arc<NotStep>,
     verdicts: RememberedSolutions,
 }
 
 impl AntiJoin {
-    /// Of what must have no solution.
+    /// Creates the operator for a `not` step.
     pub(crate) fn new(not: Arc<NotStep>) -> AntiJoin {
         let verdicts = RememberedSolutions::new(&not.join, not.seed);
         AntiJoin { not, verdicts }
@@ -152,14 +152,14 @@ impl BatchOperator for AntiJoin {
     }
 }
 
-/// Rows for which one of several bodies has a solution.
+/// Keeps the rows for which at least one body has a solution.
 pub(crate) struct SemiJoin {
     exists: Arc<ExistsStep>,
     verdicts: RememberedSolutions,
 }
 
 impl SemiJoin {
-    /// Of what must have a solution.
+    /// Creates the operator for an `exists` step.
     pub(crate) fn new(exists: Arc<ExistsStep>) -> SemiJoin {
         let verdicts = RememberedSolutions::new(&exists.join, exists.seed);
         SemiJoin { exists, verdicts }

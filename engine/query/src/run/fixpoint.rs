@@ -22,29 +22,29 @@ use crate::run::pipeline::{BatchOperator, collect};
 use crate::values::datum::DatumColumn;
 use crate::values::variable::{VarId, VarSet};
 
-/// The rows of one table; ids of rows are in order of arrival.
+/// The rows of one table, numbered in insertion order.
 #[derive(Debug)]
 pub(crate) struct RuleTable {
     keys: KeyTable,
     /// by position
     pub cols: Vec<DatumColumn>,
-    /// rows before the last round
+    /// the row count before the last round
     pub old: usize,
-    /// rows after the last round; later ones belong to the next
+    /// the row count after the last round; later rows belong to the next round
     pub seen: usize,
 }
 
 /// All tables of a recursive rule.
 #[derive(Debug, Default)]
 pub(crate) struct RuleTables {
-    /// by number
+    /// by table number
     pub tables: Vec<RuleTable>,
     indexes: RefCell<FxHashMap<(usize, Vec<usize>), TableIndex>>,
-    /// the mark of a row that failed inside, for all
+    /// the lowest mark of any row that failed in a rule; it applies to all answers
     mark: Option<u32>,
 }
 
-/// Rows of a table by some of its columns.
+/// An index of a table on some of its columns.
 #[derive(Debug)]
 struct TableIndex {
     keys: KeyTable,
@@ -58,7 +58,7 @@ impl RuleTable {
         RuleTable { keys: KeyTable::new(arity), cols, old: 0, seen: 0 }
     }
 
-    /// Adds the rows that are not there.
+    /// Inserts the rows that are not already present.
     fn insert(&mut self, budget: &Budget<'_>, cols: &[&FrameColumn], rows: usize) -> Result<(), Error> {
         let mut fresh = Vec::new();
         pace::insert(&budget.pace(), &mut self.keys, cols, rows, |row, _, new| {
@@ -84,7 +84,7 @@ impl RuleTable {
         self.keys.len()
     }
 
-    /// Begins a round: what has been added since the last is the newest part. True if there is any.
+    /// Begins a round: the rows added since the last one become the delta. True if the delta is not empty.
     fn advance(&mut self) -> bool {
         self.old = self.seen;
         self.seen = self.len();
@@ -98,7 +98,7 @@ impl RuleTables {
         RuleTables { tables, indexes: RefCell::default(), mark: None }
     }
 
-    /// Calls `each` with every row that has matches, and the rows of the table that it matches by these columns.
+    /// Probes `table` on the columns at `positions`, and calls `each` with every matching input row and its matches.
     pub(crate) fn probe(
         &self,
         table: usize,
@@ -122,7 +122,7 @@ impl RuleTables {
 }
 
 impl TableIndex {
-    /// Takes in the rows that the table has gained.
+    /// Indexes the rows added to the table since the last call.
     fn extend(&mut self, table: &RuleTable, positions: &[usize]) {
         let len = table.len();
         if self.upto == len {
@@ -150,7 +150,7 @@ pub(crate) struct FixpointJoin {
 }
 
 impl FixpointJoin {
-    /// Of the rule's tables and what is asked of them.
+    /// Creates the operator for a fixpoint step.
     pub(crate) fn new(fix: Arc<FixpointStep>) -> FixpointJoin {
         FixpointJoin { fix, tables: None }
     }
@@ -176,7 +176,7 @@ impl BatchOperator for FixpointJoin {
     }
 }
 
-/// Rows beside the answers that match what they bind.
+/// Joins the rows with the answers that match their bound arguments.
 fn answer(
     run: Execution<'_, '_>,
     fix: &FixpointStep,
@@ -212,7 +212,7 @@ fn answer(
     Ok(joined)
 }
 
-/// Runs rules until nothing new is found.
+/// Runs the rules until they reach a fixpoint.
 fn saturate(
     run: Execution<'_, '_>,
     plan: &FixpointPlan,

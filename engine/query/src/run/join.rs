@@ -14,7 +14,7 @@ use crate::run::paced::{self, GatheredRows, RowPairs};
 use crate::run::pipeline::{BatchOperator, RunningPipeline};
 use crate::values::variable::{VarId, VarSet};
 
-/// Rows to join with, by key.
+/// The build side of a join, indexed by key.
 pub(crate) struct JoinTable {
     rows: DataFrame,
     keys: Vec<VarId>,
@@ -35,7 +35,7 @@ impl JoinTable {
         Ok(JoinTable { rows, keys, table, groups })
     }
 
-    /// Joins `frame` with the rows; `outs` come from them. If none of these is kept, a row comes out once at most.
+    /// Probes the table with `frame` and adds `outs`. If none of them is kept, this is a semi-join.
     pub(crate) fn join(
         &self,
         run: Execution<'_, '_>,
@@ -78,7 +78,7 @@ impl JoinTable {
     }
 }
 
-/// Rows of one frame beside rows of another, from which `outs` are taken.
+/// Materializes the `pairs` of rows from `frame` and `other`, taking `outs` from `other`.
 pub(crate) fn paired(
     run: Execution<'_, '_>,
     frame: &DataFrame,
@@ -100,25 +100,25 @@ pub(crate) fn paired(
     Ok(joined)
 }
 
-/// A hash join; its other side runs when the first rows arrive, once in a run however often the join is opened.
+/// A hash join. The build side runs when the first rows arrive, once per run even if the join is opened repeatedly.
 ///
-/// A side that is too large for the memory stays on the disk where it is: it is scanned again for every large batch, and
-/// only what matches that is held.
+/// A build side that does not fit in memory is not spilled. It is rescanned for every large batch, and only the rows
+/// that match the batch are retained.
 pub(crate) struct HashJoin {
-    /// number of the step, under which the run keeps the other side
+    /// the step number, under which the run caches the build side
     id: usize,
     hash: Arc<HashStep>,
-    /// once it was asked for
+    /// set on first use
     build: Option<Option<Arc<JoinTable>>>,
 }
 
 impl HashJoin {
-    /// Of step number `id`.
+    /// Creates the operator for step `id`.
     pub(crate) fn new(id: usize, hash: Arc<HashStep>) -> HashJoin {
         HashJoin { id, hash, build: None }
     }
 
-    /// The other side, unless it is too large.
+    /// The whole build side, or `None` if it is too large.
     fn whole(&self, run: Execution<'_, '_>) -> Result<Option<JoinTable>, Error> {
         let has_choice = run.context.resources.is_some() && !self.hash.keys.is_empty();
         let mut all = GatheredRows::default();
@@ -132,7 +132,7 @@ impl HashJoin {
         self.indexed(run, all).map(Some)
     }
 
-    /// What the other side has of the keys of `frame`.
+    /// The rows of the build side that match the keys of `frame`.
     fn matching(&self, run: Execution<'_, '_>, frame: &DataFrame) -> Result<JoinTable, Error> {
         run.context.rescans.update(|rescans| rescans + 1);
         let keys = &self.hash.keys;
@@ -180,13 +180,13 @@ pub(crate) struct InputJoin {
 }
 
 impl InputJoin {
-    /// Of an input that is a collection or a relation.
+    /// Creates the operator for an input that is a collection or a relation.
     pub(crate) fn new(input: Arc<InputPattern>) -> InputJoin {
         InputJoin { input, build: None }
     }
 }
 
-/// The rows of `input` by what `frame` binds of them, and the variables that they bind.
+/// Indexes the rows of `input` by the variables that `frame` binds. Also returns the variables that they add.
 fn indexed(
     run: Execution<'_, '_>,
     input: &InputPattern,
@@ -222,7 +222,7 @@ impl BatchOperator for InputJoin {
     }
 }
 
-/// Where `keys` stand among the arguments of a rule.
+/// The positions of `keys` among the arguments of a rule.
 pub(super) fn argument_positions(args: &[VarId], keys: &[VarId]) -> Result<Vec<usize>, Error> {
     let position = |key: &VarId| {
         let found = args.iter().position(|arg| arg == key);
@@ -231,13 +231,13 @@ pub(super) fn argument_positions(args: &[VarId], keys: &[VarId]) -> Result<Vec<u
     keys.iter().map(position).collect()
 }
 
-/// A join with a part of a table of the recursive rule at work.
+/// A join with part of a table of the recursive rule that is being evaluated.
 pub(crate) struct TableJoin {
     read: Arc<TableStep>,
 }
 
 impl TableJoin {
-    /// Of the table that is read.
+    /// Creates the operator for a table step.
     pub(crate) fn new(read: Arc<TableStep>) -> TableJoin {
         TableJoin { read }
     }

@@ -23,36 +23,36 @@ use crate::sources::{self, FoundRows, ScanRequest, Source};
 use crate::values::datum::DatumColumn;
 use crate::values::variable::{VarId, VarSet};
 
-/// So few keys are asked how much they have, before they are looked up in one go.
+/// For up to this many keys, the number of matches is estimated before the lookup.
 const FEW_KEYS: usize = 16;
-/// What orders a long among words.
+/// Flipping this bit makes longs sort correctly as unsigned integers.
 const SIGN: u64 = 1 << 63;
-/// More rows than this are not looked up in one go.
+/// The maximum estimated number of matches for a single lookup call.
 const HEAVY: u64 = 1 << 17;
-/// Rows that are scanned into a table in the time that one key out of order is looked up.
+/// The number of rows that can be loaded into a table in the time of one unsorted lookup.
 const ROWS_A_KEY: usize = 8;
-/// Smaller batches do not count towards that.
+/// Batches with fewer keys do not count toward building a table.
 const MANY_KEYS: usize = 256;
 
-/// A join with what a source finds by a bound variable. Where that binds nothing that anybody asks for later, it is a
-/// test: a row passes once, however much is found for it.
+/// An index join that looks up a bound variable in a source. If it binds nothing that is needed later, it is a
+/// semi-join: each row passes at most once.
 pub(crate) struct LookupJoin {
-    /// number of the step
+    /// the step number
     id: usize,
     lookup: Arc<LookupStep>,
-    /// keys so far that came in no order
+    /// the number of unsorted keys so far
     astray: usize,
-    /// once they were enough to ask for one
+    /// set once there were enough unsorted keys to justify a table
     table: Option<Option<Arc<EntityTable>>>,
 }
 
 impl LookupJoin {
-    /// Of what step number `id` looks up.
+    /// Creates the operator for step `id`.
     pub(crate) fn new(id: usize, lookup: Arc<LookupStep>) -> LookupJoin {
         LookupJoin { id, lookup, astray: 0, table: None }
     }
 
-    /// The whole attribute, from when keys out of order have cost as much as it does.
+    /// A table of the whole attribute, built once unsorted lookups have cost as much as loading it.
     fn table(
         &mut self,
         run: Execution<'_, '_>,
@@ -60,7 +60,7 @@ impl LookupJoin {
         keys: &[u64],
     ) -> Result<Option<Arc<EntityTable>>, Error> {
         let (pattern, request) = (&self.lookup.pattern, &ask.request);
-        // Another batch may have the value bound in another way.
+        // The value may be bound differently in another batch.
         let is_same = |v| request.fixed[sources::V].is_some() == run.context.constants.constant(v).is_some();
         let is_plain =
             ask.by == sources::E && ask.tests.is_empty() && (pattern.tx, pattern.op) == (None, None);
@@ -71,7 +71,7 @@ impl LookupJoin {
             && let Some(attribute) = request.attribute.as_ref().filter(|it| it.cardinality == Cardinality::One)
             && !radix_sort::ascend(&keys[..MANY_KEYS], 0)
             && let Some(db) = run.context.sources.database(pattern.source)
-            // A filter is asked about what is looked up only: it may be slow, or fail for others.
+            // A filter must see only the datoms that are looked up: it may be slow, or fail on others.
             && db.filter_names().next().is_none()
         {
             self.astray += keys.len();
@@ -117,13 +117,13 @@ impl BatchOperator for LookupJoin {
     }
 }
 
-/// What is asked, and what is done with the answer.
+/// A request to the source, and how to use the returned columns.
 struct LookupRequest {
     request: ScanRequest,
     by: usize,
     /// positions that become variables
     outs: Vec<(usize, VarId)>,
-    /// positions that must equal a variable that is bound a row
+    /// positions that must equal a variable that is bound per row
     tests: Vec<(usize, VarId)>,
 }
 
@@ -164,7 +164,7 @@ impl LookupRequest {
         LookupRequest { request, by, outs, tests }
     }
 
-    /// What `source` has of `keys`. Where few of them have very much, that is read batch by batch.
+    /// Looks up `keys` in `source`. If a few keys have very many matches, they are read in batches.
     fn found(
         &self,
         run: Execution<'_, '_>,
@@ -184,7 +184,7 @@ impl LookupRequest {
         for i in 0..keys.len() {
             request.fixed[self.by] = Some(keys.get(i));
             let mut cursor = source.scan(&request)?;
-            // Where it is only asked whether there is something, the first rows tell.
+            // A semi-join can stop after the first batch.
             let enough = |found: &FoundRows| {
                 self.outs.is_empty() && self.tests.is_empty() && found.input.last() == Some(&(i as u32))
             };
@@ -210,7 +210,7 @@ impl LookupRequest {
     ) -> Result<DataFrame, Error> {
         let FoundRows { input, mut fields } = found;
         if input.is_empty() {
-            // A source that finds nothing may answer without columns.
+            // An empty result may have no columns.
             let mut nothing = frame.gather(&[], keep);
             self.outs.iter().for_each(|(_, var)| nothing.set(*var, FrameColumn::Data(DatumColumn::empty())));
             return Ok(nothing);
@@ -219,7 +219,7 @@ impl LookupRequest {
             let rows = self.met(run, &frame, keys, &input, &fields.cols)?;
             return Ok(frame.select(&rows, keep));
         }
-        // Every key has just one answer.
+        // Every key has exactly one match.
         if self.tests.is_empty() && input.len() == keys.distinct.len() && is_identity(&input) {
             let mut frame = frame;
             frame.keep(keep);
@@ -249,7 +249,7 @@ impl LookupRequest {
         Ok(joined)
     }
 
-    /// The rows for which something was found that passes the tests.
+    /// The rows that have a match that passes the tests.
     fn met(
         &self,
         run: Execution<'_, '_>,
@@ -267,7 +267,7 @@ impl LookupRequest {
         Ok(left)
     }
 
-    /// Leaves only pairs whose tested positions are identical.
+    /// Keeps only the pairs whose tested positions are identical.
     fn test(
         &self,
         frame: &DataFrame,
@@ -320,7 +320,7 @@ struct DistinctKeys {
 impl DistinctKeys {
     fn of(run: Execution<'_, '_>, col: &FrameColumn, rows: usize) -> Result<DistinctKeys, Error> {
         match key_table::ints(col) {
-            // Keys ascend as the source's values do, negative ones first.
+            // Sort keys in the source's order, with negative values first.
             Some(IntegerColumn::Longs(longs)) => {
                 let words = longs.iter().map(|long| *long as u64 ^ SIGN).collect();
                 let long = |word: u64| (word ^ SIGN) as i64;
@@ -355,7 +355,7 @@ impl DistinctKeys {
         Ok(DistinctKeys { distinct: data.gather(&first), of_row: Some(of_row) })
     }
 
-    /// The rows that have an answer.
+    /// The rows that have a match.
     fn met(&self, input: &[u32]) -> Vec<u32> {
         let Some(of_row) = &self.of_row else {
             let mut rows = input.to_vec();
@@ -367,7 +367,7 @@ impl DistinctKeys {
         (0..).zip(of_row).filter(|(_, key)| met[**key as usize]).map(|(row, _)| row).collect()
     }
 
-    /// Rows beside answers, in the order of rows.
+    /// The pairs of rows and their matches, in row order.
     fn pairs(&self, run: Execution<'_, '_>, input: &[u32]) -> Result<RowPairs, Error> {
         let Some(of_row) = &self.of_row else {
             let (left, right) = (input.to_vec(), (0..input.len() as u32).collect());

@@ -59,7 +59,7 @@ pub struct Spent {
 }
 
 impl Spent {
-    /// Adds what something else took.
+    /// Adds another measurement.
     pub(crate) fn add(&mut self, other: &Spent) {
         self.calls += other.calls;
         self.nanos += other.nanos;
@@ -80,12 +80,12 @@ impl<'a> Meter<'a> {
         Meter { timer, reads, spent: RefCell::default() }
     }
 
-    /// Another one on the same clock.
+    /// Creates an empty meter on the same clock.
     pub(crate) fn fresh(&self) -> Meter<'a> {
         Meter::new(self.timer, self.reads)
     }
 
-    /// Adds what another one has measured.
+    /// Adds the measurements of another meter.
     pub(crate) fn absorb(&self, other: Option<Meter<'a>>) {
         let Some(other) = other else { return };
         let (mut mine, theirs) = (self.spent.borrow_mut(), other.spent.into_inner());
@@ -94,7 +94,7 @@ impl<'a> Meter<'a> {
         mine.iter_mut().zip(&theirs).for_each(|(mine, theirs)| mine.add(theirs));
     }
 
-    /// Does `work` and adds what it took to the account of `step`.
+    /// Runs `work` and charges its time and reads to `step`.
     pub(crate) fn measure<R>(&self, step: usize, work: impl FnOnce() -> R) -> R {
         let (nanos, (segments, bytes)) = (self.timer.elapsed(), self.reads.so_far());
         let result = work();
@@ -112,7 +112,7 @@ impl<'a> Meter<'a> {
         result
     }
 
-    /// By number of step; `steps` of them at least.
+    /// The measurements by step number, padded to at least `steps` entries.
     pub(crate) fn spent(&self, steps: usize) -> Vec<Spent> {
         let mut spent = self.spent.borrow().clone();
         spent.resize(spent.len().max(steps), Spent::default());
@@ -120,11 +120,11 @@ impl<'a> Meter<'a> {
     }
 }
 
-/// What a run has measured.
+/// The measurements of a run.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RunMeasurements {
     pub counters: Counters,
-    /// by number of step, then making the result, then everything; empty where time was not taken
+    /// by step number, then result building, then the total; empty if the run was not timed
     pub spent: Vec<Spent>,
     /// rows of the result
     pub rows: u64,

@@ -10,39 +10,39 @@ use crate::plan::steps::Plan;
 use crate::run::meter::RunMeasurements;
 use crate::syntax::check::CheckedQuery;
 
-/// Runs nested queries, and knows what they took.
+/// Runs nested queries and tracks their usage.
 pub(crate) trait NestedQueries: Nested + Send {
-    /// Rows that they have read and produced so far.
+    /// The rows read and produced by nested queries so far.
     fn spent(&self) -> (u64, u64);
 
-    /// Those of a measured run.
+    /// The nested runs recorded in a measured run.
     fn runs(&self) -> Vec<NestedRun>;
 
-    /// One for another thread of the same run.
+    /// Creates a runner for another thread of the same run.
     fn fork(&self) -> Box<dyn NestedQueries + '_>;
 }
 
-/// What is remembered of a nested query in a measured run.
+/// The record of a nested query in a measured run.
 #[derive(Clone)]
 pub(crate) struct NestedRun {
     /// its form
     pub query: Edn,
-    /// the query as it was checked
+    /// the validated query
     pub checked: Arc<CheckedQuery>,
     /// its logical form
     pub logic: Arc<LogicalPlan>,
-    /// the plan that was taken
+    /// the chosen plan
     pub plan: Arc<Plan>,
-    /// how often it ran by such a plan
+    /// the number of runs with such a plan
     pub runs: u64,
-    /// what that took
+    /// their combined measurements
     pub measured: RunMeasurements,
     /// the queries nested in it
     pub deeper: Vec<NestedRun>,
 }
 
 impl NestedRun {
-    /// Adds it to `all`, together with runs of the same query by plans of the same length.
+    /// Adds this record to `all`, merging it with one of the same query whose plan has as many steps.
     pub(crate) fn add_to(self, all: &mut Vec<NestedRun>) {
         let same = |known: &&mut NestedRun| known.query == self.query && known.plan.steps == self.plan.steps;
         match all.iter_mut().find(same) {

@@ -11,10 +11,10 @@ use crate::run::budget::Budget;
 use crate::values::datum::DatumColumn;
 use crate::values::variable::{VarId, VarSet};
 
-/// The rows of `rows`, as [`DataFrame::gather`].
+/// Gathers `rows`, as [`DataFrame::gather`] does.
 ///
 /// # Errors
-/// `CANCELLED` and of budgets, as everything here.
+/// `CANCELLED` and budget errors, like every fallible function in this module.
 pub(crate) fn gather(
     budget: &Budget<'_>,
     from: &DataFrame,
@@ -34,8 +34,8 @@ pub(crate) fn gather(
     Ok(all)
 }
 
-/// Frames that become one in the end. Until then they are kept in pieces: a long column that grows is moved again and
-/// again, as a whole.
+/// Frames that will be concatenated. They are kept in pieces until then, because growing one long column would copy it
+/// repeatedly.
 #[derive(Default)]
 pub(crate) struct GatheredRows {
     pieces: SmallVec<[DataFrame; 1]>,
@@ -44,7 +44,7 @@ pub(crate) struct GatheredRows {
 }
 
 impl GatheredRows {
-    /// Adds the rows of `frame`, which binds what the others do.
+    /// Adds the rows of `frame`, which must bind the same variables as the others.
     pub(crate) fn add(&mut self, budget: &Budget<'_>, frame: DataFrame) -> Result<(), Error> {
         self.rows += frame.rows;
         self.bytes += frame.bytes();
@@ -55,27 +55,27 @@ impl GatheredRows {
         budget.check_bytes(self.bytes)
     }
 
-    /// How many there are.
+    /// The row count.
     pub(crate) fn rows(&self) -> usize {
         self.rows
     }
 
-    /// About how many bytes they take.
+    /// The approximate size in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// All rows, as they are kept.
+    /// All rows, in their stored pieces.
     pub(crate) fn into_pieces(self) -> impl Iterator<Item = DataFrame> {
         self.pieces.into_iter()
     }
 
-    /// True without any.
+    /// True if there are no rows.
     pub(crate) fn is_empty(&self) -> bool {
         self.rows == 0
     }
 
-    /// All rows; `None` without any.
+    /// All rows as one frame; `None` if there are none.
     pub(crate) fn whole(self, budget: &Budget<'_>) -> Result<Option<DataFrame>, Error> {
         let mut pieces = self.pieces.into_iter();
         let Some(mut all) = pieces.next() else { return Ok(None) };
@@ -88,7 +88,7 @@ impl GatheredRows {
     }
 }
 
-/// As [`column()`], of any column of a frame.
+/// As [`column()`], for any kind of frame column.
 pub(crate) fn frame_column(
     budget: &Budget<'_>,
     from: &FrameColumn,
@@ -100,7 +100,7 @@ pub(crate) fn frame_column(
     }
 }
 
-/// The rows of one column.
+/// Gathers `rows` from one column.
 pub(crate) fn column(budget: &Budget<'_>, from: &DatumColumn, rows: &[u32]) -> Result<DatumColumn, Error> {
     if rows.len() <= BULK {
         return Ok(frame::gather(from, rows));
@@ -114,7 +114,7 @@ pub(crate) fn column(budget: &Budget<'_>, from: &DatumColumn, rows: &[u32]) -> R
     Ok(all)
 }
 
-/// Appends `from`. A long column that must be moved for that is moved piece by piece.
+/// Appends `from`. If a long column must be reallocated, it is copied piece by piece.
 pub(crate) fn append(budget: &Budget<'_>, to: &mut DatumColumn, from: &DatumColumn) -> Result<(), Error> {
     if to.len() > BULK && !to.has_room(from.len()) {
         *to = copy(budget, to, to.len() + from.len())?;
@@ -136,8 +136,8 @@ pub(crate) fn copy(budget: &Budget<'_>, from: &DatumColumn, more: usize) -> Resu
     Ok(all.into())
 }
 
-/// The rows of `frame` whose `vars` no row before had, as `seen` remembers, and every row in which a call failed: such
-/// a row stands for no sound one.
+/// The rows of `frame` whose `vars` are not yet in `seen`, plus every row in which a call failed. A failed row must not
+/// replace a valid duplicate.
 pub(crate) fn unseen(
     budget: &Budget<'_>,
     seen: &mut KeyTable,
@@ -164,26 +164,26 @@ pub(crate) fn unseen(
     Ok(rows)
 }
 
-/// Rows of two sides beside one another.
+/// The matching row pairs of a join.
 #[derive(Debug, Default)]
 pub(crate) struct RowPairs {
-    /// rows of the one side
+    /// rows of the probe side
     pub left: Vec<u32>,
     /// rows of the other side
     pub right: Vec<u32>,
-    /// pairs when the run was looked at last
+    /// the number of pairs at the last budget check
     pub looked: usize,
-    /// a row is put beside the first of its matches only
+    /// each row is paired with its first match only
     pub once: bool,
 }
 
 impl RowPairs {
-    /// None yet. With `once` it is only asked whether a row has a match: then it comes out once, whatever it matches.
+    /// Creates an empty list. With `once`, the join is a semi-join: each row that has a match appears once.
     pub(crate) fn new(once: bool) -> RowPairs {
         RowPairs { once, ..RowPairs::default() }
     }
 
-    /// Puts `row` beside each of `matches`.
+    /// Pairs `row` with each of `matches`.
     pub(crate) fn add(&mut self, budget: &Budget<'_>, row: u32, matches: &[u32]) -> Result<(), Error> {
         let matches = self.wanted(matches);
         if matches.len() <= BULK {
@@ -198,14 +198,14 @@ impl RowPairs {
         Ok(())
     }
 
-    /// As [`RowPairs::add`], without a look at the run: for matches that are few.
+    /// As [`RowPairs::add`], without a budget check. For small numbers of matches.
     pub(crate) fn extend(&mut self, row: u32, matches: &[u32]) {
         let matches = self.wanted(matches);
         self.left.extend(std::iter::repeat_n(row, matches.len()));
         self.right.extend_from_slice(matches);
     }
 
-    /// The rows of `frame` as they stand here; not copied where all come out once.
+    /// Gathers the left rows from `frame`, without a copy if `once` is set and every row matches.
     pub(crate) fn rows(
         &self,
         budget: &Budget<'_>,
@@ -219,7 +219,7 @@ impl RowPairs {
         if self.once { &matches[..matches.len().min(1)] } else { matches }
     }
 
-    /// Puts `row` beside the rows `from..to`.
+    /// Pairs `row` with the rows `from..to`.
     pub(crate) fn add_range(
         &mut self,
         budget: &Budget<'_>,
@@ -244,7 +244,7 @@ impl RowPairs {
         Ok(())
     }
 
-    /// Long lists that grow are moved as a whole.
+    /// Reserves space up front, because growing a long list copies all of it.
     fn make_room(&mut self, more: usize) {
         self.left.reserve(more);
         self.right.reserve(more);

@@ -21,41 +21,41 @@ use crate::run::context::{Execution, RunContext};
 use crate::run::pipeline::{self, RunningPipeline, is_nested};
 use crate::run::resources::Resources;
 
-/// Steps that make fewer rows together than so many morsels have are over before a thread has started.
+/// Steps that produce fewer than this many morsels of rows in total finish before a thread could start.
 const WORTH_MORSELS: usize = 12;
-/// A scan of fewer parts leaves threads idle.
+/// A scan with fewer parts would leave threads idle.
 const FEWEST_PARTS: usize = 4;
-/// The most slices that are wanted of rows which were made beforehand, unless they would be longer than a batch.
+/// The target number of slices of precomputed rows. There are more if a slice would exceed a batch.
 const SLICES: usize = 16;
-/// What the planner takes a row to cost that a scan reads and drops, and a little more; nanoseconds.
+/// Slightly more than the planner's cost, in nanoseconds, of a row that a scan reads and discards.
 const SCANNED_ROW: f64 = 30.0;
 const STACK_BYTES: usize = 8 << 20;
 
-/// Where the rows of one thread end.
+/// The destination of one thread's rows.
 pub(crate) trait Sink: Send {
-    /// Takes rows, in no order.
+    /// Adds rows, which arrive in no particular order.
     fn add(&mut self, budget: &Budget<'_>, frame: DataFrame) -> Result<(), Error>;
 
-    /// About how many bytes it holds.
+    /// The approximate size in bytes.
     fn bytes(&self) -> usize;
 }
 
-/// What a thread takes at a time.
+/// A unit of work for one thread.
 enum Morsel {
     /// a part of the scan
     Range(Range),
-    /// some of the rows that the steps before have made
+    /// a slice of the output of the preceding steps
     Rows(Arc<DataFrame>, std::ops::Range<usize>),
 }
 
-/// What the threads of a run share.
+/// The state that the threads of a run share.
 struct SharedWork<S> {
     morsels: VecDeque<Morsel>,
-    /// those that no thread fills at present
+    /// the sinks that no thread is using
     sinks: Vec<S>,
-    /// of all morsels that are done
+    /// the totals of all completed morsels
     counters: Counters,
-    /// of all sinks, and of rows that were made beforehand
+    /// the size of all sinks and of the precomputed rows
     bytes: usize,
     failure: Option<Error>,
 }
@@ -68,16 +68,16 @@ struct Crew<'c, S> {
     shared: Mutex<SharedWork<S>>,
 }
 
-/// Runs `pipeline` to its end, into as many sinks as it had threads. `None` where one thread is as quick.
+/// Runs `pipeline` to completion in parallel and returns the threads' sinks. `None` if one thread is as fast.
 ///
 /// # Errors
-/// Of sources and budgets, and `CANCELLED`; `FUNCTION_FAILED`, which names no row, as soon as a call fails.
+/// Source and budget errors, and `CANCELLED`. `FUNCTION_FAILED`, without naming a row, as soon as a call fails.
 pub(crate) fn run<S: Sink>(
     run: Execution<'_, '_>,
     pipeline: &Pipeline,
     new_sink: &(dyn Fn() -> S + Sync),
 ) -> Result<Option<Vec<S>>, Error> {
-    // Times of steps that overlap would not add up.
+    // The times of overlapping steps would not add up, so measured runs use one thread.
     let may_share = |resources: &&Resources| resources.threads_per_query > 1 && run.budget.meter.is_none();
     let Some(resources) = run.context.resources.as_deref().filter(may_share) else { return Ok(None) };
     let Some((done, morsels)) = morsels(run, pipeline, resources.part_rows)? else { return Ok(None) };
@@ -93,7 +93,7 @@ pub(crate) fn run<S: Sink>(
     failure.map_or(Ok(Some(sinks)), Err)
 }
 
-/// How many steps were run for them, and the morsels; `None` where too little is left to share.
+/// The number of steps already run to produce the morsels, and the morsels; `None` if too little work remains.
 fn morsels(
     run: Execution<'_, '_>,
     pipeline: &Pipeline,
@@ -124,14 +124,14 @@ fn morsels(
     Ok(Some((done, (0..made.rows).step_by(each).map(slice).collect())))
 }
 
-/// True for a step that must see all its rows, or that every thread would work out again.
+/// True for a step that must see all its rows, or whose work every thread would repeat.
 fn runs_alone(step: &Step) -> bool {
     use StepKind::{Closure, Distinct, Extremum, Fixpoint, Scan};
     matches!(step.kind, Scan(_) | Distinct(_) | Extremum(_) | Closure(_) | Fixpoint(_)) || is_nested(step)
 }
 
 impl<S: Sink> Crew<'_, S> {
-    /// Works until no morsel is left and every helper has ended.
+    /// Works until no morsel is left and every helper has finished.
     fn lead(&self, context: &RunContext<'_>, resources: &Resources) {
         thread::scope(|scope| {
             let (mut helpers, mut traffic) =
@@ -143,7 +143,7 @@ impl<S: Sink> Crew<'_, S> {
                     let (context, mut traffic) = (context.fork(), resources.traffic());
                     let help = move || core.run(|| self.work(&context, || !traffic.is_crowded()));
                     let thread = thread::Builder::new().name("query-helper".into()).stack_size(STACK_BYTES);
-                    // Where the system has no thread to give, the query goes on without.
+                    // If the thread cannot be spawned, the query continues without it.
                     helpers.extend(thread.spawn_scoped(scope, help));
                 }
                 true
@@ -151,7 +151,7 @@ impl<S: Sink> Crew<'_, S> {
         });
     }
 
-    /// Takes one morsel after another, while there are some and `goes_on` says so.
+    /// Processes morsels until none is left or `goes_on` returns false.
     fn work(&self, context: &RunContext<'_>, mut goes_on: impl FnMut() -> bool) {
         let mut sink = self.shared().sinks.pop().unwrap_or_else(self.new_sink);
         let budget = Budget { ctx: self.ctx, counters: RefCell::default(), meter: None };
@@ -174,7 +174,7 @@ impl<S: Sink> Crew<'_, S> {
         shared.sinks.push(sink);
     }
 
-    /// One morsel. Rows and bytes are held to the limits together with those of the other threads.
+    /// Processes one morsel. The row and memory limits apply to the total of all threads.
     fn drain<'a>(
         &self,
         run: Execution<'_, 'a>,

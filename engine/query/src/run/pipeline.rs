@@ -31,37 +31,37 @@ use crate::sources::{self, Cursor, Fields, ScanRequest, Source};
 use crate::values::datum::{Datum, DatumColumn};
 use crate::values::variable::{VarId, VarSet};
 
-/// A step that makes one batch of one batch.
+/// An operator that maps one batch to one batch.
 pub(crate) trait BatchOperator: Send {
-    /// The rows that `frame` becomes, in its order, with the variables in `keep`.
+    /// Transforms `frame`, preserving its order and retaining the variables in `keep`.
     fn apply(&mut self, run: Execution<'_, '_>, frame: DataFrame, keep: &VarSet) -> Result<DataFrame, Error>;
 
-    /// Variables that it joins by, and those that it binds: rows whose join value failed are passed around it.
+    /// The join variables and the variables that it binds. Rows with a failed join value bypass the operator.
     fn joins(&self) -> (Vec<VarId>, Vec<VarId>) {
         (Vec::new(), Vec::new())
     }
 }
 
-/// A pipeline at work.
+/// The execution state of a pipeline.
 pub(crate) struct RunningPipeline<'a> {
     seeds: Option<DataFrame>,
     before: Vec<(Arc<Step>, Box<dyn BatchOperator>)>,
     scan: Option<PipelineScan<'a>>,
     after: Vec<(Arc<Step>, Box<dyn BatchOperator>)>,
-    /// rows that have yet to go through the steps from a number on, the next ones last
+    /// a stack of rows that must still pass through the steps from a given index
     pending: Vec<PendingRows>,
-    /// rows that wait for others before a nested query is asked, by number of its step
+    /// rows buffered before a nested query, sorted by step index
     waiting: SmallVec<[WaitingRows; 1]>,
     start: Option<Datum>,
-    /// rows that it starts from
+    /// the number of seed rows
     seeded: usize,
 }
 
-/// Rows before a step that takes as many together as it can get.
+/// Rows buffered before a step that works best on large batches.
 struct WaitingRows {
     step: usize,
     held: GatheredRows,
-    /// so many go on without waiting for more
+    /// the row count at which the buffer is flushed
     enough: usize,
 }
 
@@ -70,46 +70,46 @@ struct PipelineScan<'a> {
     step: Arc<Step>,
     scan: Arc<ScanStep>,
     open: Option<OpenScan<'a>>,
-    /// all that it reads
+    /// if set, the only range that it reads
     part: Option<Box<Range>>,
 }
 
-/// A frame too large for one step, taken in pieces.
+/// A frame that is too large for one step and is processed in pieces.
 struct PendingRows {
     step: usize,
     frame: DataFrame,
     from: usize,
 }
 
-/// The most rows that a step is given at a time.
+/// The maximum number of input rows per step invocation.
 const PIECE: usize = 1 << 15;
-/// The most rows that a step should make of a piece: what lies between two looks at the cancel flag.
+/// The target maximum output of a step per piece, which bounds the work between cancellation checks.
 const MADE: u64 = 1 << 17;
-/// Rows for a step that is thought to multiply them, until it is known by how much.
+/// The piece size for a step with a high estimated fan-out, until its actual fan-out is known.
 const FIRST_PIECE: usize = 64;
-/// The most rows that a nested query is asked about at a time. Where somebody waits for the first rows of a result, the
-/// first go on at once, and then some times as many each time.
+/// The maximum batch size for a nested query. If the result is streamed, the first rows pass immediately and the batch
+/// size then grows geometrically.
 const TOGETHER: usize = 1 << 17;
 const GROWTH: usize = 4;
-/// What is thought to multiply.
+/// The estimated fan-out above which a step starts with small pieces.
 const MULTIPLIES: f64 = 8.0;
 
-/// A scan under way.
+/// A scan in progress.
 struct OpenScan<'a> {
     left: DataFrame,
     cursor: Box<dyn Cursor + Send + 'a>,
-    /// position and variable of what is wanted
+    /// the position and variable of each output column
     outs: Vec<(usize, VarId)>,
 }
 
 impl<'a> RunningPipeline<'a> {
-    /// Starts a pipeline from `seeds`. With `start`, rows whose leading value is before it may be left out.
+    /// Starts a pipeline from `seeds`. With `start`, rows whose leading value is before it may be skipped.
     pub(crate) fn new(pipeline: &Pipeline, seeds: DataFrame, start: Option<Datum>) -> RunningPipeline<'a> {
         let scan = pipeline.steps.iter().enumerate().find_map(|(at, step)| match &step.kind {
             StepKind::Scan(scan) => Some((at, step, scan)),
             _ => None,
         });
-        // Without a scan the seeds are what comes first: they may be many.
+        // Without a scan, the seeds take its place as the source of rows, and there may be many.
         let (before, after) = scan.map_or((0, 0), |(at, ..)| (at, at + 1));
         let operators =
             |steps: &[Arc<Step>]| steps.iter().map(|step| (step.clone(), operator(step))).collect();
@@ -133,13 +133,13 @@ impl<'a> RunningPipeline<'a> {
         }
     }
 
-    /// The same for somebody who takes all rows before doing anything with them.
+    /// Uses full batches from the start, for a caller that consumes all rows before using any.
     pub(crate) fn patient(mut self) -> RunningPipeline<'a> {
         self.waiting.iter_mut().for_each(|waiting| waiting.enough = TOGETHER);
         self
     }
 
-    /// After its end: starts again from other seeds, or on another part of its scan. Steps keep what they have learnt.
+    /// Restarts a finished pipeline with other seeds, or on another part of its scan. Steps keep their cached state.
     pub(crate) fn again(&mut self, seeds: DataFrame, part: Option<Range>) {
         self.seeds = Some(seeds);
         if let Some(scan) = &mut self.scan {
@@ -147,15 +147,15 @@ impl<'a> RunningPipeline<'a> {
         }
     }
 
-    /// The next batch, not empty; `None` at the end.
+    /// The next non-empty batch; `None` at the end.
     ///
     /// # Errors
-    /// Of sources and budgets, and `CANCELLED`.
+    /// Source and budget errors, and `CANCELLED`.
     pub(crate) fn next(&mut self, run: Execution<'_, 'a>) -> Result<Option<DataFrame>, Error> {
         loop {
             let (mut at, mut frame, mut last) = match self.piece(run)? {
                 Some((at, frame)) => (at, frame, false),
-                // Nothing more comes to the first that wait.
+                // The input is exhausted, so flush the first non-empty buffer.
                 None => match self.waiting.iter_mut().find(|waiting| !waiting.held.is_empty()) {
                     Some(waiting) => (waiting.step, DataFrame::empty(0), true),
                     None => return Ok(None),
@@ -175,7 +175,7 @@ impl<'a> RunningPipeline<'a> {
                 let (step, operator) = &mut self.after[at];
                 let rescans = run.context.rescans.get();
                 frame = pass(run, step, operator.as_mut(), frame)?;
-                // A batch costs this step much, however few rows it has.
+                // The step rescans for every batch, however small, so buffer its input from now on.
                 if run.context.rescans.get() > rescans
                     && let Err(place) = self.waiting.binary_search_by_key(&at, |waiting| waiting.step)
                 {
@@ -192,7 +192,7 @@ impl<'a> RunningPipeline<'a> {
         }
     }
 
-    /// The next rows, and the number of the step that they go on with.
+    /// The next rows, and the index of the step at which they resume.
     fn piece(&mut self, run: Execution<'_, 'a>) -> Result<Option<(usize, DataFrame)>, Error> {
         let Some(PendingRows { step, frame, from }) = self.pending.pop() else {
             let scan = self.scan.as_ref().map(|scan| scan.step.id);
@@ -207,7 +207,7 @@ impl<'a> RunningPipeline<'a> {
         Ok(Some((step, piece)))
     }
 
-    /// How many rows step number `at` is given at a time: fewer if it multiplies them.
+    /// The number of input rows per invocation of step `at`: fewer if it has a high fan-out.
     fn most(&self, run: Execution<'_, '_>, at: usize) -> usize {
         let step = &self.after[at].0;
         let before = match at.checked_sub(1) {
@@ -249,7 +249,7 @@ impl<'a> RunningPipeline<'a> {
 }
 
 impl WaitingRows {
-    /// `frame` and the rows that waited, if they are enough or the `last`; else none.
+    /// Buffers `frame`. Returns the buffered rows if there are enough or this is the `last` call, and none otherwise.
     fn with(&mut self, budget: &Budget<'_>, frame: DataFrame, last: bool) -> Result<DataFrame, Error> {
         if frame.rows > 0 {
             self.held.add(budget, frame)?;
@@ -262,7 +262,7 @@ impl WaitingRows {
     }
 }
 
-/// True for a step that asks a nested query.
+/// True for a step that runs a nested query.
 pub(crate) fn is_nested(step: &Step) -> bool {
     match &step.kind {
         StepKind::Bind(bind) => bind.call.function == Function::Query,
@@ -272,7 +272,7 @@ pub(crate) fn is_nested(step: &Step) -> bool {
 }
 
 impl<'a> PipelineScan<'a> {
-    /// The first rows, beside those of `left`.
+    /// Opens the scan and returns its first rows, joined with `left`.
     fn begin(
         &mut self,
         run: Execution<'_, 'a>,
@@ -355,7 +355,7 @@ fn repeat(left: &DataFrame, rows: usize) -> DataFrame {
     DataFrame { rows, cols: left.cols.iter().map(repeated).collect(), marks }
 }
 
-/// A scan of the constants alone, in parts of about `rows` rows; none where it cannot be cut.
+/// Splits a scan that depends only on constants into parts of about `rows` rows. Empty if it cannot be split.
 pub(crate) fn split(context: &RunContext<'_>, scan: &ScanStep, rows: usize) -> Result<Vec<Range>, Error> {
     let (request, _) = request(&context.constants, scan, None, |_| false)?;
     ask_source(context, scan, |source| source.split(&request, rows))
@@ -377,7 +377,7 @@ fn ask_source<'a, R>(
     ask(source).map_err(|error| error.at(at))
 }
 
-/// What a scan asks of its source, and which positions it binds.
+/// The request that a scan sends to its source, and the positions that it binds.
 fn request(
     left: &DataFrame,
     scan: &ScanStep,
@@ -453,7 +453,7 @@ pub(crate) fn positions(pattern: &DataPattern) -> (Option<Arc<annals_db::Attribu
     (known, terms)
 }
 
-/// Says which step was at work when a budget ran out or the query was stopped; of nested ones the innermost.
+/// Adds the running step to a budget or cancellation error. For nested steps, the innermost one is reported.
 fn blame(error: Error, step: Option<usize>) -> Error {
     let stopped =
         [Code::Cancelled, Code::DeadlineExceeded, Code::RowsBudgetExceeded, Code::MemoryBudgetExceeded];
@@ -480,7 +480,7 @@ fn pass(
         .map_err(|error| blame(error, Some(step.id)))
 }
 
-/// Applies one step, around which rows pass whose join value failed.
+/// Applies one step. Rows with a failed join value bypass it.
 fn pass_around(
     run: Execution<'_, '_>,
     step: &Step,
@@ -509,7 +509,7 @@ fn pass_around(
     Ok(result)
 }
 
-/// What does the work of `step`. Nobody else looks at the kind of a step that runs.
+/// Creates the operator for `step`. This is the only place where execution dispatches on the kind of a step.
 fn operator(step: &Step) -> Box<dyn BatchOperator> {
     match &step.kind {
         StepKind::Scan(_) => Box::new(MisplacedScan),
@@ -530,7 +530,7 @@ fn operator(step: &Step) -> Box<dyn BatchOperator> {
     }
 }
 
-/// A second scan in one pipeline, which no plan has.
+/// Reports a second scan in one pipeline, which no valid plan has.
 struct MisplacedScan;
 
 impl BatchOperator for MisplacedScan {

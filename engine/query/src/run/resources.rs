@@ -4,10 +4,10 @@ use std::cell::Cell;
 use std::io::{self, Read, Seek, Write};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// Rows of a scan that a thread takes at a time: some hundred microseconds, after which it may make way.
+/// The rows of a scan per morsel: a few hundred microseconds of work, after which a thread can yield.
 const PART_ROWS: usize = 16_384;
 
-/// A core is left to other queries until so many parts were done without one coming.
+/// A core stays reserved for other queries until this many parts complete without a new query arriving.
 const CALM_PARTS: usize = 32;
 
 /// The cores and disk space shared by the queries that are [`crate::Prepared::using`] them.
@@ -16,20 +16,20 @@ pub struct Resources {
     pub(crate) threads_per_query: usize,
     pub(crate) part_rows: usize,
     pub(crate) spill: Option<Box<dyn SpillSpace>>,
-    /// threads that are at work on a query
+    /// the number of threads running a query
     busy: AtomicUsize,
-    /// how often a query has set to work
+    /// the number of times that a query has started or resumed work
     arrivals: AtomicUsize,
-    /// parts for which a core is still left to others
+    /// the number of parts for which a core remains reserved
     reserved: AtomicUsize,
 }
 
 /// Temporary storage for rows that exceed the memory limit of their query.
 pub trait SpillSpace: Send + Sync {
-    /// A new, empty file that is gone once it is dropped.
+    /// Creates an empty file that is deleted when it is dropped.
     ///
     /// # Errors
-    /// Of the file system. The query ends with them, as with those of the file.
+    /// File system errors. They fail the query, as do I/O errors on the file.
     fn create(&self) -> io::Result<Box<dyn SpillFile>>;
 }
 
@@ -38,17 +38,17 @@ pub trait SpillFile: Read + Write + Seek + Send {}
 
 impl<F: Read + Write + Seek + Send> SpillFile for F {}
 
-/// A core that is counted as busy for as long as this lives.
+/// A guard that counts one core as busy until it is dropped.
 pub(crate) struct BusyCore<'r>(&'r Resources);
 
-/// Tells whether other queries have come since it was last asked.
+/// Detects whether other queries have arrived since the last check.
 pub(crate) struct Traffic<'r> {
     resources: &'r Resources,
     arrivals: usize,
 }
 
 thread_local! {
-    /// This thread is counted already: a query that begins on it is nested in another.
+    /// True if this thread is already counted as busy, so a query that starts on it is a nested query.
     static COUNTED: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -87,7 +87,7 @@ impl Resources {
         Resources { spill: Some(Box::new(space)), ..self }
     }
 
-    /// Does `work` for a query on its own thread, which never waits for a core.
+    /// Runs `work` on the query's own thread, which never waits for a core.
     pub(crate) fn at_work<R>(&self, work: impl FnOnce() -> R) -> R {
         if COUNTED.get() {
             return work();
@@ -103,7 +103,7 @@ impl Resources {
 }
 
 impl<'r> Traffic<'r> {
-    /// Cores for at most so many more threads, as far as they are free.
+    /// Claims up to `most` idle cores for helper threads.
     pub(crate) fn take_cores(&mut self, most: usize) -> Vec<BusyCore<'r>> {
         let (cores, resources) = (self.usable_cores(), self.resources);
         let take =
@@ -111,12 +111,13 @@ impl<'r> Traffic<'r> {
         (0..most).map_while(take).map(|_| BusyCore(resources)).collect()
     }
 
-    /// True when a thread that only helps should give its core back.
+    /// True if a helper thread should release its core.
     pub(crate) fn is_crowded(&mut self) -> bool {
         self.resources.busy.load(Relaxed) > self.usable_cores()
     }
 
-    /// Small queries spend most of their time on the way to the engine and back, so a core is left to them while they come.
+    /// The cores available to this query. Small queries spend most of their time in transit, outside the engine, so one
+    /// core is reserved while they keep arriving.
     fn usable_cores(&mut self) -> usize {
         let before = std::mem::replace(&mut self.arrivals, self.resources.arrivals.load(Relaxed));
         let Resources { cores, reserved, .. } = self.resources;
@@ -129,7 +130,7 @@ impl<'r> Traffic<'r> {
 }
 
 impl BusyCore<'_> {
-    /// Does `work` on it, and gives it back.
+    /// Runs `work` on this core, then releases it.
     pub(crate) fn run<R>(self, work: impl FnOnce() -> R) -> R {
         struct Counted;
         impl Drop for Counted {

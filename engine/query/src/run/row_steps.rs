@@ -18,14 +18,14 @@ use crate::syntax::ast::Binding;
 use crate::values::datum::{Datum, DatumColumn};
 use crate::values::variable::{VarId, VarSet};
 
-/// Two variables are identical, or one is given the other's value.
+/// Tests that two variables are identical, or binds one to the other's value.
 pub(crate) struct UnifyVariables {
     x: VarId,
     y: VarId,
 }
 
 impl UnifyVariables {
-    /// Of these two.
+    /// Creates the operator for `x` and `y`.
     pub(crate) fn new(x: VarId, y: VarId) -> UnifyVariables {
         UnifyVariables { x, y }
     }
@@ -65,14 +65,14 @@ impl BatchOperator for UnifyVariables {
     }
 }
 
-/// One row of those that are identical in some variables.
+/// Removes rows that are duplicates on some variables.
 pub(crate) struct DistinctRows {
     vars: Arc<[VarId]>,
     seen: KeyTable,
 }
 
 impl DistinctRows {
-    /// By `vars`.
+    /// Creates an operator that deduplicates on `vars`.
     pub(crate) fn new(vars: Arc<[VarId]>) -> DistinctRows {
         let seen = KeyTable::new(vars.len());
         DistinctRows { vars, seen }
@@ -90,13 +90,13 @@ impl BatchOperator for DistinctRows {
     }
 }
 
-/// A predicate.
+/// Filters rows by a predicate.
 pub(crate) struct FilterRows {
     call: Arc<Call>,
 }
 
 impl FilterRows {
-    /// Rows for which `call` holds.
+    /// Creates an operator that keeps the rows for which `call` holds.
     pub(crate) fn new(call: Arc<Call>) -> FilterRows {
         FilterRows { call }
     }
@@ -137,7 +137,7 @@ impl BatchOperator for FilterRows {
     }
 }
 
-/// The arguments of a call as kernels take them.
+/// The arguments of a call as typed kernel operands.
 fn typed<'f>(call: &Call, frame: &'f DataFrame) -> Option<SmallVec<[TypedOperand<'f>; 3]>> {
     let operand = |arg: &CallArg| match arg {
         CallArg::Var(var) => TypedOperand::of_column(frame.col(*var)),
@@ -146,7 +146,7 @@ fn typed<'f>(call: &Call, frame: &'f DataFrame) -> Option<SmallVec<[TypedOperand
     call.args.iter().map(operand).collect()
 }
 
-/// The rows of a frame for which a call can be made: all but those in which an argument failed.
+/// The rows of a frame on which a call can be evaluated: those without a failed argument.
 struct CallableRows<'c> {
     call: &'c Call,
     good: Option<Vec<u32>>,
@@ -201,7 +201,7 @@ fn defect(what: &str) -> Error {
     Error::new(Code::Internal, what)
 }
 
-/// A column of the `good` rows, where the frame's own does not serve as it is.
+/// An argument's column restricted to the `good` rows; `None` if the frame's column can be used directly.
 fn narrow(frame: &DataFrame, arg: &CallArg, good: Option<&[u32]>) -> Option<DatumColumn> {
     let CallArg::Var(var) = arg else { return None };
     match (frame.col(*var), good) {
@@ -211,13 +211,13 @@ fn narrow(frame: &DataFrame, arg: &CallArg, good: Option<&[u32]>) -> Option<Datu
     }
 }
 
-/// A function whose result is bound.
+/// Evaluates a function and binds its result.
 pub(crate) struct BindResults {
     step: Arc<BindStep>,
 }
 
 impl BindResults {
-    /// Of a call and what its result becomes.
+    /// Creates the operator for a bind step.
     pub(crate) fn new(step: Arc<BindStep>) -> BindResults {
         BindResults { step }
     }
@@ -296,7 +296,7 @@ impl BindResults {
     }
 }
 
-/// Sets the columns; of a variable that is bound already only rows with the same value stay.
+/// Sets the columns. If a variable is already bound, keeps only the rows with the same value.
 fn unify(frame: DataFrame, rows: &[u32], columns: Vec<(VarId, DatumColumn)>, keep: &VarSet) -> DataFrame {
     let identity = rows.len() == frame.rows && rows.iter().enumerate().all(|(i, row)| i == *row as usize);
     let mut wide = if identity { frame } else { frame.gather_all(rows) };
@@ -319,7 +319,7 @@ fn unify(frame: DataFrame, rows: &[u32], columns: Vec<(VarId, DatumColumn)>, kee
     wide.select(&rows, keep)
 }
 
-/// The results of good rows among all rows; the others failed.
+/// Scatters the results of the good rows over all rows, and marks the others as failed.
 fn widen(column: DatumColumn, calls: &CallableRows<'_>, rows: usize) -> DatumColumn {
     let Some(good) = &calls.good else { return column };
     let mut all = vec![Datum::Failed; rows];
@@ -338,7 +338,7 @@ fn put_failed(column: DatumColumn, row: usize) -> DatumColumn {
     DatumColumn::Any(items)
 }
 
-/// Results taken apart into rows.
+/// Collection results unnested into rows.
 struct UnnestedResults<'b> {
     binding: &'b Binding,
     rows: Vec<u32>,

@@ -11,13 +11,13 @@ use crate::run::lookup::entity_table::EntityTable;
 /// The tables of one run.
 #[derive(Default)]
 pub(crate) struct SharedTables {
-    /// the other sides of hash joins
+    /// the build sides of hash joins
     pub joins: BuiltOnce<JoinTable>,
-    /// attributes that are looked up in no order
+    /// attributes that are probed with unsorted keys
     pub entities: BuiltOnce<EntityTable>,
 }
 
-/// By number of step; `None` where the step must do without.
+/// Tables by step number; `None` if the step's table could not be built.
 pub(crate) struct BuiltOnce<T>(Mutex<FxHashMap<usize, Option<Arc<T>>>>);
 
 impl<T> Default for BuiltOnce<T> {
@@ -27,7 +27,7 @@ impl<T> Default for BuiltOnce<T> {
 }
 
 impl<T> BuiltOnce<T> {
-    /// The table of `step`. The first to ask builds it while others wait, so `build` must not ask for another.
+    /// The table of `step`. The first caller builds it under the lock, so `build` must not request another table.
     pub(crate) fn get(
         &self,
         step: usize,

@@ -17,20 +17,19 @@ use crate::run::pipeline::{BatchOperator, collect};
 use crate::values::datum::Datum;
 use crate::values::variable::{VarId, VarSet};
 
-/// The distinct values of some variables, numbered in the order in which they were met: what pipelines inside a step
-/// start from.
+/// The distinct values of some variables, numbered in order of first occurrence. They seed a step's nested pipelines.
 pub(crate) struct CorrelationKeys {
     vars: Vec<VarId>,
     seed: VarId,
     known: KeyTable,
-    /// those numbers beside the scales of decimals, once there were any: a body may tell `1.0M` from `1.00M`
+    /// key numbers paired with decimal scales, once a decimal occurs: a body may distinguish `1.0M` from `1.00M`
     scaled: Option<KeyTable>,
-    /// without variables there is one seed: whether it was given out
+    /// whether the single seed has been returned, if there are no variables
     given: bool,
 }
 
 impl CorrelationKeys {
-    /// Of `vars`; their numbers go to `seed`.
+    /// Creates an empty set of keys on `vars`. Their numbers are bound to `seed`.
     pub(crate) fn new(vars: &[VarId], seed: VarId) -> CorrelationKeys {
         CorrelationKeys {
             vars: vars.to_vec(),
@@ -41,7 +40,7 @@ impl CorrelationKeys {
         }
     }
 
-    /// The number of each row of `frame`, and the seeds that are new as rows, numbered from 0 among themselves.
+    /// The seed number of each row of `frame`, and a frame of the new seeds, which are numbered from 0 within it.
     pub(crate) fn number(
         &mut self,
         run: Execution<'_, '_>,
@@ -73,28 +72,28 @@ impl CorrelationKeys {
         Ok((of_row, Some(base)))
     }
 
-    /// Gives every seed out anew.
+    /// Forgets all seeds, so that each is returned as new again.
     pub(crate) fn forget(&mut self) {
         *self = CorrelationKeys::new(&self.vars, self.seed);
     }
 
-    /// What they are values of.
+    /// The key variables.
     pub(crate) fn vars(&self) -> &[VarId] {
         &self.vars
     }
 
-    /// Where their numbers go.
+    /// The variable that holds the seed numbers.
     pub(crate) fn seed(&self) -> VarId {
         self.seed
     }
 
-    /// About how many bytes they take.
+    /// The approximate size in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.known.bytes() + self.scaled.as_ref().map_or(0, KeyTable::bytes)
     }
 }
 
-/// Notes the number of each row's key; answers with the rows whose keys are new.
+/// Stores the number of each row's key in `of_row`, and returns the rows whose keys are new.
 fn numbered(table: &mut KeyTable, cols: &[&FrameColumn], of_row: &mut [u32]) -> Vec<u32> {
     let mut new = Vec::new();
     table.insert(cols, 0..of_row.len(), |row, id, is_new| {
@@ -104,7 +103,7 @@ fn numbered(table: &mut KeyTable, cols: &[&FrameColumn], of_row: &mut [u32]) -> 
     new
 }
 
-/// So many seeds without decimals, under the numbers that they have.
+/// A table of `seeds` existing seeds without decimals, which preserves their numbers.
 fn without_scales(seeds: usize) -> KeyTable {
     let (ids, scales) = (Column::Ref((0..seeds as u64).collect()), Column::Ref(vec![0; seeds]));
     let mut table = KeyTable::new(2);
@@ -112,7 +111,7 @@ fn without_scales(seeds: usize) -> KeyTable {
     table
 }
 
-/// A hash of the scales of all decimals so far; 0 without any.
+/// Folds the scales of the decimals in `datum` into the hash `code`, which stays 0 if there are none.
 fn with_scales(code: u64, datum: &Datum) -> u64 {
     match datum {
         Datum::Value(Value::BigDec(x)) => FxBuildHasher.hash_one((code, x.fractional_digit_count())),
@@ -123,7 +122,7 @@ fn with_scales(code: u64, datum: &Datum) -> u64 {
 /// The number of each row's seed.
 ///
 /// # Errors
-/// `INTERNAL` for rows that lost it.
+/// `INTERNAL` if the seed column is missing.
 pub(crate) fn seeds_of(frame: &DataFrame, seed: VarId) -> Result<IntegerColumn<'_>, Error> {
     match key_table::ints(frame.col(seed)) {
         Some(seeds) => Ok(seeds),
@@ -138,7 +137,7 @@ pub(crate) struct UnionJoin {
 }
 
 impl UnionJoin {
-    /// Of the branches.
+    /// Creates the operator for a union step.
     pub(crate) fn new(union: Arc<UnionStep>) -> UnionJoin {
         UnionJoin { union }
     }
@@ -180,7 +179,7 @@ impl BatchOperator for UnionJoin {
     }
 }
 
-/// Makes columns of what is constant in one branch: it may not be in the next. Drops all else.
+/// Materializes the constant columns in `outs`, since another branch may have other values, and drops all others.
 fn spread_outs(frame: &mut DataFrame, outs: &VarSet) {
     let rows = frame.rows;
     for (i, col) in frame.cols.iter_mut().enumerate() {

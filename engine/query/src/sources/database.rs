@@ -29,9 +29,9 @@ use keys::{entities, values_of};
 
 use super::{A, Cursor, E, Fields, FoundRows, OP, ScanRequest, Source, TX, V};
 
-/// From so many keys on a scan beside them is considered.
+/// The minimum number of keys for which a merge scan is considered.
 const MERGE_KEYS: usize = 64;
-/// Rows that a scan may pass for each key and still be cheaper than a search for it.
+/// The maximum number of scanned rows per key at which a merge is cheaper than searching for each key.
 const MERGE_ROWS: u64 = 10;
 
 /// A database value as a source.
@@ -47,7 +47,7 @@ struct ScanRange {
     value: Option<Value>,
 }
 
-/// The ranges of a scan: one of a known attribute.
+/// The ranges of a scan. A known attribute has only one.
 type ScanRanges = SmallVec<[ScanRange; 1]>;
 
 impl<'a> Source<'a> for Database<'a> {
@@ -144,7 +144,7 @@ impl Database<'_> {
             (None, None) => None,
         };
         let parts = match attribute {
-            // Where a variable names the attribute, an identifier that names nothing matches nothing of it.
+            // If the attribute is a variable, an unresolved identifier matches nothing instead of failing.
             Some(attribute) if request.attribute.is_none() => {
                 unless_unidentified(self.known(request, entity, &attribute))?.into_iter().collect()
             }
@@ -154,7 +154,7 @@ impl Database<'_> {
         Ok(Some((parts, residual)))
     }
 
-    /// The rows of one transaction, from the log, where the scan would read a whole attribute or everything for them.
+    /// Reads the rows of one transaction from the log, if the scan would otherwise read a whole attribute or index.
     fn of_transaction(
         &self,
         request: &ScanRequest,
@@ -183,7 +183,7 @@ impl Database<'_> {
         identify::attribute(self.0, datum).ok()
     }
 
-    /// A fixed value as one of the attribute; `None` when none can be equal to it.
+    /// Converts a fixed value to the attribute's type; `None` if no value of the attribute can equal it.
     fn value(&self, request: &ScanRequest, a: &Attribute, datum: &Datum) -> Result<Option<Value>, Error> {
         if !request.identity {
             return identify::value(self.0, a, datum);
@@ -280,8 +280,8 @@ impl Database<'_> {
         self.found(request, probe, &numbers, value)
     }
 
-    /// The range from the first to the last of many entities with one value, if they are a good part of what lies in it:
-    /// then one scan beside them is cheaper than a look-up of the value of each.
+    /// The AVET range of `value` from the first to the last of `entities`, if they are many and dense in it. One merge
+    /// scan is then cheaper than looking up each entity's value.
     fn crowded(&self, a: &Attribute, entities: &[u64], value: &Value) -> Result<Option<Range>, Error> {
         let (Some(first), Some(last)) = (entities.first(), entities.last()) else { return Ok(None) };
         if entities.len() < MERGE_KEYS {
@@ -294,7 +294,7 @@ impl Database<'_> {
         Ok((rows <= entities.len() as u64 * MERGE_ROWS).then_some(range))
     }
 
-    /// Which entities have the one value of `range`, by one scan of it.
+    /// Finds the `entities` that have the single value of `range`, by merging them with a scan of it.
     fn merge(
         &self,
         a: &Attribute,
@@ -331,7 +331,7 @@ impl Database<'_> {
         self.found(request, Probe { input, e, v: v.into(), t }, &numbers, None)
     }
 
-    /// Filters what a probe found, and numbers it by the keys as they were given.
+    /// Filters the matches of a probe, and maps them back to the original key indexes.
     fn found(
         &self,
         request: &ScanRequest,
@@ -377,7 +377,7 @@ impl Database<'_> {
         for i in 0..keys.len() {
             let key = keys.get(i);
             let is_id = key.value().is_some_and(|value| value.as_ref().as_integer().is_some());
-            // Client ids are facts of a transaction only where a query names their attribute.
+            // Client ids count as facts of a transaction only if the query names their attribute.
             let unnamed =
                 by == A && self.attribute(&key).is_some_and(|attribute| attribute.id == attr::TX_ID);
             if (by != V && !is_id) || unnamed {
@@ -395,7 +395,7 @@ impl Database<'_> {
 }
 
 impl Fields {
-    /// Appends rows of the same positions.
+    /// Appends rows that have the same positions.
     pub(crate) fn append(&mut self, other: Fields) {
         if self.rows == 0 {
             *self = other;
@@ -410,7 +410,7 @@ impl Fields {
     }
 }
 
-/// Nothing in place of the refusal of an identifier.
+/// Turns the error for an unresolved identifier into `None`.
 fn unless_unidentified<T>(found: Result<Option<T>, Error>) -> Result<Option<T>, Error> {
     match found {
         Err(error) if identify::is_unidentified(error.code()) => Ok(None),
@@ -418,8 +418,8 @@ fn unless_unidentified<T>(found: Result<Option<T>, Error>) -> Result<Option<T>, 
     }
 }
 
-/// Equal values lie together in AVET. Decimals, which attributes without a type may have too, may lie apart
-/// (scale), so they are compared row by row.
+/// True if equal values are adjacent in AVET. Equal decimals of different scales are not always, and untyped attributes
+/// can contain decimals too, so these are compared row by row.
 fn is_found_by_value(attribute: &Attribute) -> bool {
     use ValueType::{BigDec, Tuple};
     attribute.kept_in_avet() && !matches!(attribute.value_type, None | Some(BigDec | Tuple))

@@ -18,7 +18,7 @@ const CHUNK: usize = 256;
 /// The datoms of transactions `start..end`.
 #[derive(Clone, Copy)]
 pub(crate) struct Events<'a> {
-    /// whose log
+    /// the database whose log is read
     pub db: &'a Db,
     /// first transaction
     pub start: T,
@@ -29,7 +29,7 @@ pub(crate) struct Events<'a> {
 /// The rows of the transaction table `start..end`: entity, instant.
 #[derive(Clone, Copy)]
 pub(crate) struct Transactions<'a> {
-    /// whose log
+    /// the database whose log is read
     pub db: &'a Db,
     /// first transaction
     pub start: T,
@@ -69,7 +69,7 @@ impl<'a> Source<'a> for Transactions<'a> {
     }
 }
 
-/// Refuses patterns of more terms than a row has.
+/// Rejects a pattern that has more terms than a row has columns.
 fn check_width(request: &ScanRequest, width: usize) -> Result<(), Error> {
     let terms = request.wanted.len();
     if terms <= width {

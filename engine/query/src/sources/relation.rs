@@ -9,22 +9,22 @@ use crate::batches::frame::FrameColumn;
 use crate::batches::key_table;
 use crate::values::datum::{Datum, DatumColumn};
 
-/// Rows of one width, column-wise.
+/// Rows of equal width, in columnar form.
 #[derive(Clone, Debug)]
 pub(crate) struct Relation {
-    /// how many rows
+    /// the row count
     pub rows: usize,
     /// by position
     pub cols: Vec<DatumColumn>,
-    /// as it was given
+    /// the original value
     pub datum: Datum,
 }
 
 impl Relation {
-    /// From a collection of tuples; columns past the shortest tuple are left out.
+    /// Creates a relation from a collection of tuples, truncated to the width of the shortest.
     ///
     /// # Errors
-    /// `INVALID_DATA_SOURCE` for what is no collection of tuples.
+    /// `INVALID_DATA_SOURCE` if `datum` is not a collection of tuples.
     pub(crate) fn new(datum: &Datum) -> Result<Relation, Error> {
         let refuse = || {
             Error::new(

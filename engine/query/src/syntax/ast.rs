@@ -475,7 +475,7 @@ impl Query {
     }
 }
 
-/// Calls `visit` for every clause, those inside not and or after the one they stand in.
+/// Calls `visit` for every clause, including those inside `not` and `or`, in pre-order.
 pub(crate) fn visit_clauses<'c>(clauses: &'c [Clause], visit: &mut impl FnMut(&'c Clause)) {
     for clause in clauses {
         visit(clause);

@@ -4,7 +4,7 @@ use annals_edn::Edn;
 
 use crate::syntax::ast::{Arg, Binding, Call, Clause, Or, Query, SourceId, Term, VarId};
 
-/// The longest text of a clause; what is longer ends in dots.
+/// The maximum length of a clause's text. Longer text is truncated with an ellipsis.
 const LONGEST: usize = 160;
 
 /// `clause` as text, on one line.
@@ -101,7 +101,7 @@ impl ClauseWriter<'_> {
         }
     }
 
-    /// A source where it must be written.
+    /// The name of a source, unless it is the default.
     fn source(&self, source: SourceId) -> Option<String> {
         Some(self.named(source)).filter(|name| name != "$")
     }
@@ -114,7 +114,7 @@ impl ClauseWriter<'_> {
     }
 }
 
-/// With spaces between.
+/// Joins `parts` with spaces.
 pub(crate) fn joined(parts: impl Iterator<Item = String>) -> String {
     parts.collect::<Vec<_>>().join(" ")
 }

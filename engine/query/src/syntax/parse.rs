@@ -106,17 +106,17 @@ pub fn parse_text(text: &str) -> Result<Query, Error> {
     }
 }
 
-/// An `INVALID_QUERY` at a place.
+/// An `INVALID_QUERY` error at `span`.
 pub(crate) fn invalid(span: Span, message: impl Into<String>) -> Error {
     Error::new(Code::InvalidQuery, message).at(span)
 }
 
-/// A variable: a symbol with a question mark first.
+/// A variable: a symbol that starts with a question mark.
 pub(crate) fn variable(form: &Edn) -> Option<&Symbol> {
     symbol(form).filter(|name| name.as_str().starts_with('?'))
 }
 
-/// A source: a symbol with a dollar sign first.
+/// A source: a symbol that starts with a dollar sign.
 pub(crate) fn source(form: &Edn) -> Option<&Symbol> {
     symbol(form).filter(|name| name.as_str().starts_with('$'))
 }
@@ -134,14 +134,14 @@ pub(crate) fn symbol(form: &Edn) -> Option<&Symbol> {
     }
 }
 
-/// A symbol that names something, and is no variable, source or blank.
+/// A symbol that is a name, rather than a variable, source, blank or other syntax.
 pub(crate) fn plain_symbol(form: &Edn) -> Option<&Symbol> {
     symbol(form).filter(|name| {
         !name.as_str().starts_with(['?', '$', '%']) && !matches!(name.as_str(), "_" | "..." | ".")
     })
 }
 
-/// A call, `(f ?x)`, which may stand in brackets as well: `[f ?x]`.
+/// A call, written as `(f ?x)` or `[f ?x]`.
 pub(crate) fn called(form: &Edn) -> Option<&[Edn]> {
     match &form.node {
         Node::List(items) => Some(items),

@@ -25,7 +25,7 @@ pub enum Argument {
 }
 
 impl Argument {
-    /// The same, its database reading through a port that counts.
+    /// A copy of the argument whose database counts its reads in `reads`.
     pub(crate) fn counting(&self, reads: &Arc<Reads>) -> Result<Argument, Error> {
         Ok(match self {
             Argument::Db(db) => Argument::Db(db.counting(reads)?),

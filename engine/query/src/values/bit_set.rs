@@ -1,6 +1,6 @@
 //! Bit sets of small integers.
 
-/// A set of small numbers, as bits. Numbers below 64, which nearly all are, take no memory of their own.
+/// A bit set of small numbers. Numbers below 64, the common case, need no allocation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct BitSet {
     first: u64,
@@ -16,7 +16,7 @@ impl BitSet {
         word >> (number % 64) & 1 == 1
     }
 
-    /// Puts `number` in; true when it was not.
+    /// Inserts `number`; true if it was absent.
     #[inline]
     pub(crate) fn add(&mut self, number: usize) -> bool {
         let word = if number < 64 { &mut self.first } else { self.word(number / 64 - 1) };
@@ -34,7 +34,7 @@ impl BitSet {
         &mut self.rest[at]
     }
 
-    /// Puts all of `other` in.
+    /// Adds all members of `other`.
     #[inline]
     pub(crate) fn join(&mut self, other: &BitSet) {
         self.first |= other.first;
@@ -43,26 +43,26 @@ impl BitSet {
         }
     }
 
-    /// What is in this and not in `other`.
+    /// The members that are not in `other`.
     pub(crate) fn without(&self, other: &BitSet) -> BitSet {
         let word = |(i, word): (usize, &u64)| word & !other.rest.get(i).copied().unwrap_or(0);
         BitSet { first: self.first & !other.first, rest: self.rest.iter().enumerate().map(word).collect() }
     }
 
-    /// True when something is in both.
+    /// True if the sets intersect.
     #[inline]
     pub(crate) fn meets(&self, other: &BitSet) -> bool {
         self.first & other.first != 0 || self.rest.iter().zip(&other.rest).any(|(x, y)| x & y != 0)
     }
 
-    /// True when all of `other` is in it.
+    /// True if `other` is a subset.
     #[inline]
     pub(crate) fn covers(&self, other: &BitSet) -> bool {
         let lacks = |(i, word): (usize, &u64)| word & !self.rest.get(i).copied().unwrap_or(0) != 0;
         other.first & !self.first == 0 && !other.rest.iter().enumerate().any(lacks)
     }
 
-    /// Takes everything out.
+    /// Removes all members.
     #[inline]
     pub(crate) fn clear(&mut self) {
         self.first = 0;
@@ -75,7 +75,7 @@ impl BitSet {
         self.first == 0 && self.rest.iter().all(|word| *word == 0)
     }
 
-    /// Ascending.
+    /// The members in ascending order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = usize> + '_ {
         let words = std::iter::once(self.first).chain(self.rest.iter().copied());
         words.enumerate().flat_map(|(at, word)| bits(word).map(move |bit| at * 64 + bit))
@@ -85,7 +85,7 @@ impl BitSet {
 /// The bits that are set, ascending.
 fn bits(word: u64) -> impl Iterator<Item = usize> {
     let lowest = |word: u64| (word != 0).then_some(word);
-    // Taking 1 away and keeping what both have clears the lowest.
+    // `word & (word - 1)` clears the lowest set bit.
     std::iter::successors(lowest(word), move |word| lowest(word & (word - 1)))
         .map(|word| word.trailing_zeros() as usize)
 }

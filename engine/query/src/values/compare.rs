@@ -128,7 +128,7 @@ fn order_values(
     }
 }
 
-/// Booleans below numbers, everything else above, as the type tags have it.
+/// The rank of the type tag: booleans sort below numbers, and everything else above.
 fn type_rank(value: &ValueRef<'_>) -> u8 {
     value.value_type().rank()
 }
@@ -241,7 +241,7 @@ pub fn equal_values(x: &ValueRef<'_>, y: &ValueRef<'_>) -> bool {
     }
 }
 
-/// The number of an integer of any type, if it is one and fits 128 bits; greater ones are compared as they are.
+/// An integer of any type as an `i128`, if it fits. Larger ones are compared in their own representation.
 fn integer(value: &ValueRef<'_>) -> Option<i128> {
     match value {
         ValueRef::BigInt(x) => BigInt::to_i128(x),
@@ -252,7 +252,7 @@ fn integer(value: &ValueRef<'_>) -> Option<i128> {
 /// `==`: numbers by value.
 ///
 /// # Errors
-/// `FUNCTION_FAILED` for what is no number.
+/// `FUNCTION_FAILED` if either value is not a number.
 pub fn same_number(x: &Datum, y: &Datum) -> Result<bool, annals_edn::Error> {
     let (x, y) = (Number::from_datum(x)?, Number::from_datum(y)?);
     let nan = |number: &Number| matches!(number, Number::Double(x) if x.is_nan());

@@ -146,7 +146,7 @@ impl Datum {
         }
     }
 
-    /// Its place among the types: stored ones by tag, a vector as a tuple.
+    /// The sort rank of its type. Stored types rank by tag, and a vector ranks as a tuple.
     fn rank(&self) -> u8 {
         match self {
             Datum::Nil => 0,
@@ -269,7 +269,7 @@ impl DatumColumn {
         }
     }
 
-    /// True if `more` rows can be appended where it lies.
+    /// True if `more` rows can be appended without reallocating.
     pub(crate) fn has_room(&self, more: usize) -> bool {
         match self {
             DatumColumn::Stored(column) => column.has_room(more),

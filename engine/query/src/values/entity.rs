@@ -51,10 +51,10 @@ impl PartialEq for Entity {
 }
 
 impl Entity {
-    /// What `identify` finds in `db`.
+    /// The entity that `identify` resolves in `db`.
     ///
     /// # Errors
-    /// `INVALID_VIEW` for a history, those of `identify`.
+    /// `INVALID_VIEW` for a history view, and errors of `identify`.
     pub(crate) fn identified(
         db: &Db,
         identify: impl FnOnce() -> Result<Option<EntityId>, Error>,

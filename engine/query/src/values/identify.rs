@@ -46,7 +46,7 @@ pub fn entity(db: &Db, datum: &Datum) -> Result<Option<EntityId>, Error> {
     }
 }
 
-/// What a value that a query found or computed stands for; `None` for one that stands for nothing there.
+/// Resolves a value that a query read or computed; `None` if it identifies nothing in this role.
 ///
 /// # Errors
 /// `LOOKUP_REF_ATTR_NOT_UNIQUE`, and `NOT_AN_ENTITY` for a lookup ref of an unknown attribute.
@@ -148,7 +148,7 @@ pub fn attribute(db: &Db, datum: &Datum) -> Result<Arc<Attribute>, Error> {
     };
     let Some(entity) = entity else {
         return match datum {
-            // Where attributes need not be declared, one that nobody used yet has no facts.
+            // If attributes need not be declared, an unused one simply has no facts.
             Datum::Value(Value::Keyword(ident)) if !db.options().schema_on_write => {
                 Ok(Arc::new(Attribute::unused(ident.clone())))
             }
@@ -208,21 +208,21 @@ pub fn value(db: &Db, attribute: &Attribute, datum: &Datum) -> Result<Option<Val
                 .hint(format!("write :{text}"))
                 .with("attribute", &attribute.ident)),
         },
-        // Bytes are no keys: they are found by what else is known of their entity.
+        // Byte arrays cannot be keys. They are reached through other attributes of their entity.
         (ValueType::Bytes, _) => Ok(None),
         (ty, value) => Ok(convert(ty, value)),
     }
 }
 
-/// What of the values of `attribute` in index order lies on the right side of `bound`, by comparison: perhaps a value more
-/// where equal numbers differ in the index. Unbounded where the index cannot tell.
+/// Converts a comparison bound to an index bound on the values of `attribute`. It may admit an extra value where equal
+/// numbers differ in the index, and is unbounded if the index cannot be used.
 pub(crate) fn bound(attribute: &Attribute, bound: Bound<Value>, is_start: bool) -> Bound<Value> {
     use Value::{BigDec, Double, Instant, Long, String};
     let (Bound::Included(value) | Bound::Excluded(value)) = &bound else { return bound };
     // Everything that rounds to a double lies strictly between its neighbours, and so do both zeros.
     let outward = |x: f64| if is_start { x.next_down() } else { x.next_up() };
     let double = |x: f64| Bound::Included(Double(outward(x)));
-    // Decimals are equal whatever their scale.
+    // Equal decimals can differ in scale, so widen the bound by one unit in the last place.
     let decimal = |x: BigDecimal| {
         let least = BigDecimal::new(1.into(), x.fractional_digit_count());
         Bound::Included(BigDec(Arc::new(if is_start { x - least } else { x + least })))
@@ -244,7 +244,7 @@ pub(crate) fn bound(attribute: &Attribute, bound: Bound<Value>, is_start: bool) 
     }
 }
 
-/// As [`convert`], ids of entities included: the value of type `ty` that `=` takes for the same.
+/// As [`convert`], including entity ids: the value of type `ty` that is equal under `=`.
 pub(crate) fn integer_or_same(ty: ValueType, value: &Value) -> Option<Value> {
     match (ty, value) {
         (ValueType::Ref, Value::Long(n)) => EntityId::from_long(*n).map(Value::Ref),
@@ -253,7 +253,7 @@ pub(crate) fn integer_or_same(ty: ValueType, value: &Value) -> Option<Value> {
     }
 }
 
-/// `value` as one of type `ty` that is identical to it or the same integer.
+/// Converts `value` to type `ty`, if the result is identical or the same number.
 fn convert(ty: ValueType, value: &Value) -> Option<Value> {
     match (ty, value) {
         (ValueType::Long, Value::BigInt(n)) => n.to_i64().map(Value::Long),

@@ -125,7 +125,7 @@ impl Number {
     }
 }
 
-/// `FUNCTION_FAILED`: a number was wanted.
+/// The `FUNCTION_FAILED` error for a value that is not a number.
 #[must_use]
 pub fn not_a_number(datum: &Datum) -> Error {
     Error::new(Code::FunctionFailed, format!("{} is not a number", crate::values::datum::show(datum)))
@@ -213,7 +213,7 @@ pub(crate) fn decimal(operation: Arithmetic, x: &BigDecimal, y: &BigDecimal) -> 
     })
 }
 
-/// The product with the scales added; the operator of the library answers `1.00 * 2` with the scale of 2.
+/// The product, whose scale is the sum of the scales. The library's operator gives `1.00 * 2` the scale of `2`.
 fn product(x: &BigDecimal, y: &BigDecimal) -> BigDecimal {
     let ((x, x_scale), (y, y_scale)) = (x.as_bigint_and_scale(), y.as_bigint_and_scale());
     BigDecimal::new(x.as_ref() * y.as_ref(), x_scale + y_scale)
@@ -224,7 +224,7 @@ fn product(x: &BigDecimal, y: &BigDecimal) -> BigDecimal {
 pub(crate) enum IntegerDivision {
     /// towards zero
     Quot,
-    /// what quot leaves
+    /// with the dividend's sign
     Rem,
     /// with the divisor's sign
     Mod,

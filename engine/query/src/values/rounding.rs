@@ -90,7 +90,7 @@ pub(crate) fn divide_exactly(x: &BigDecimal, y: &BigDecimal) -> Result<BigDecima
     Ok(BigDecimal::new(digits, scale))
 }
 
-/// The integer part of `x / y`, as near to the difference of their scales as it can be written.
+/// The integer part of `x / y`, with the scale closest to the difference of their scales that can represent it.
 pub(crate) fn integer_quotient(x: &BigDecimal, y: &BigDecimal) -> Result<BigDecimal, Error> {
     Ok(trimmed(&divide_to_scale(x, y, 0, Some(RoundingMode::Down))?, preferred_scale(x, y)))
 }

@@ -17,36 +17,36 @@ impl VarSet {
         self.0.has(var.0 as usize)
     }
 
-    /// Puts `var` in; true when it was not.
+    /// Inserts `var`; true if it was absent.
     #[inline]
     pub(crate) fn add(&mut self, var: VarId) -> bool {
         self.0.add(var.0 as usize)
     }
 
-    /// Puts all of `other` in.
+    /// Adds all members of `other`.
     #[inline]
     pub(crate) fn join(&mut self, other: &VarSet) {
         self.0.join(&other.0);
     }
 
-    /// What is in this and not in `other`.
+    /// The members that are not in `other`.
     pub(crate) fn without(&self, other: &VarSet) -> VarSet {
         VarSet(self.0.without(&other.0))
     }
 
-    /// True when something is in both.
+    /// True if the sets intersect.
     #[inline]
     pub(crate) fn meets(&self, other: &VarSet) -> bool {
         self.0.meets(&other.0)
     }
 
-    /// True when all of `other` are in it.
+    /// True if `other` is a subset.
     #[inline]
     pub(crate) fn covers(&self, other: &VarSet) -> bool {
         self.0.covers(&other.0)
     }
 
-    /// Takes everything out.
+    /// Removes all members.
     #[inline]
     pub(crate) fn clear(&mut self) {
         self.0.clear();
@@ -58,7 +58,7 @@ impl VarSet {
         self.0.is_empty()
     }
 
-    /// Ascending.
+    /// The members in ascending order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = VarId> + '_ {
         self.0.iter().map(|number| VarId(number as u32))
     }

@@ -7,20 +7,20 @@
 use bigdecimal::num_bigint::{BigInt, Sign};
 use bigdecimal::{Signed, ToPrimitive, Zero};
 
-/// 2 to this power is what the lowest bit stands for.
+/// The exponent of the lowest bit.
 const LOWEST: i64 = -2148;
 
 /// (2148 + 2048 + 64) bits, and room for carries.
 const LIMBS: usize = 136;
 
-/// After so many additions limbs are carried.
+/// Carries are propagated after this many additions.
 const MAX_UNCARRIED: u32 = 1 << 30;
 
 /// The exact sum.
 pub(super) struct Exact {
     limbs: [i64; LIMBS],
     uncarried: u32,
-    /// what NaN and the infinities added up to, if there were any
+    /// the sum of the NaNs and infinities, if there were any
     special: Option<f64>,
 }
 
@@ -111,7 +111,7 @@ impl Exact {
         sum
     }
 
-    /// (the sum and `integers`) / `count`, rounded once.
+    /// (sum + `integers`) / `count`, rounded once.
     pub(super) fn mean_with(&self, integers: &BigInt, count: u64) -> f64 {
         if let Some(special) = self.special {
             return special;
@@ -138,12 +138,12 @@ pub(super) fn quotient(numerator: i128, denominator: i128) -> f64 {
     let value = if magnitude == 0 || divisor == 1 {
         magnitude as f64
     } else if magnitude <= EXACT && divisor <= EXACT {
-        // Doubles both, so that their division rounds once.
+        // Both are exact as doubles, so the division rounds once.
         magnitude as f64 / divisor as f64
     } else if divisor > u128::from(u64::MAX) {
         return ratio(&numerator.into(), &denominator.into(), 0);
     } else {
-        // Scaled so that the quotient has 64 bits or more; one sticky bit keeps what the division left.
+        // Scaled so that the quotient has at least 64 bits. A sticky bit records a nonzero remainder.
         let shift = magnitude.leading_zeros();
         let scaled = magnitude << shift;
         let bits = (scaled / divisor) | u128::from(!scaled.is_multiple_of(divisor));
@@ -171,7 +171,7 @@ pub(super) fn ratio(numerator: &BigInt, denominator: &BigInt, exponent: i64) -> 
     if numerator.is_zero() {
         return 0.0;
     }
-    // Scaled so that the quotient has 64 to 66 bits, then one sticky bit keeps what the division left.
+    // Scaled so that the quotient has 64 to 66 bits. A sticky bit records a nonzero remainder.
     let scale = 65 - (numerator.bits() as i64 - denominator.bits() as i64);
     let magnitude = numerator.abs();
     let (scaled, divisor) = match scale >= 0 {

@@ -3,25 +3,25 @@
 
 use super::exact::{self, Exact};
 
-/// How many exponents a fixed point serves.
+/// The number of exponents that one fixed-point format covers.
 const EXPONENTS: i64 = 63;
-/// The least exponent, as doubles hold them, of the point that serves 10^-6 to 10^12.
+/// The lowest biased exponent of the default format, which covers 10^-6 to 10^12.
 const USUAL: i64 = 1003;
-/// Exponents between which no result leaves the normal numbers.
+/// The range of exponents in which all results are normal numbers.
 const LEAST: i64 = 200;
 const MOST: i64 = 1800;
-/// From an exponent as doubles hold it to that of their last bit.
+/// The offset from a double's biased exponent to the exponent of its last bit.
 const BIAS: i64 = 1075;
 
-/// What some doubles are multiples of.
+/// A fixed-point format: the unit that a set of doubles are multiples of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct FixedPoint {
-    /// the least exponent
+    /// the lowest biased exponent
     least: i64,
 }
 
 impl FixedPoint {
-    /// For doubles like these. Threads mostly choose the same, so that their sums can be added as they are.
+    /// A format for doubles like these. Threads usually choose the same one, so that their sums can be added directly.
     pub(super) fn near(some: &[f64]) -> FixedPoint {
         let usual = FixedPoint { least: USUAL };
         let odd: Vec<&f64> = some.iter().filter(|x| usual.number(**x).is_none()).collect();
@@ -31,10 +31,10 @@ impl FixedPoint {
         }
     }
 
-    /// `x` as an integer, if it is one.
+    /// `x` in this format, if it is exactly representable.
     #[inline]
     pub(super) fn number(self, x: f64) -> Option<i128> {
-        // Zeros are common and come at random, so they take no branch.
+        // Zeros are common and unpredictable, so they are handled without a branch.
         let (bits, is_some) = (x.to_bits() as i64, -i64::from(x != 0.0));
         let (shift, sign) = ((exponent(x) - self.least) & is_some, bits >> 63);
         let mantissa = (bits & ((1 << 52) - 1) | 1 << 52) & is_some;
@@ -43,10 +43,10 @@ impl FixedPoint {
             .then(|| i128::from((mantissa ^ sign) - sign) * i128::from(1_i64 << shift))
     }
 
-    /// The sum of [`FixedPoint::number`] of all, unless one is large or no integer. Several times as quick: adding a great
-    /// constant rounds a double to an integer that stands in its last bits, for many at a time.
+    /// The sum of [`FixedPoint::number`] over `all`, unless a value is too large or not representable. Several times
+    /// faster: adding a large constant rounds a double to an integer in its low bits, which vectorizes.
     pub(super) fn sum(self, all: &[f64]) -> Option<i128> {
-        /// Of each of the two integers that a double is cut into.
+        /// The width of each of the two integers that a double is split into.
         const BITS: i64 = 51;
         let rounding = |exponent: i64| f64::from_bits((exponent as u64) << 52 | 1 << 51);
         let (coarse, fine) = (rounding(self.least + BITS), rounding(self.least));
@@ -69,13 +69,13 @@ impl FixedPoint {
         exact::quotient(sum, count.into()) * 2f64.powi((self.least - BIAS) as i32)
     }
 
-    /// Adds `sum` to one of any doubles.
+    /// Adds `sum` to a general exact sum.
     pub(super) fn add_to(self, sum: i128, exact: &mut Exact) {
         exact.add_parts(sum < 0, sum.unsigned_abs(), self.least - BIAS);
     }
 }
 
-/// 0 for zeros and what is too small, 2047 for what is no number.
+/// The biased exponent: 0 for zeros and subnormals, 2047 for NaN and the infinities.
 #[inline]
 fn exponent(x: f64) -> i64 {
     ((x.to_bits() >> 52) & 0x7ff) as i64

@@ -5,14 +5,14 @@ use annals_db::Column;
 use crate::batches::frame::{FrameColumn, append_col};
 use crate::batches::key_table::{KeyTable, first_rows};
 
-/// Each value once, and the groups that have it.
+/// The distinct values, and the groups that contain each.
 pub(super) struct GroupDistinct {
     numbers: KeyTable,
     /// by number
     values: FrameColumn,
-    /// by number of value, a bit for each of the first groups: mostly there are no more
+    /// by value number: a bit for each of the first 64 groups, which are usually all
     in_groups: Vec<u64>,
-    /// group and number of value in a word, for the later groups
+    /// group and value number packed in a word, for later groups
     pairs: Vec<u64>,
     seen: KeyTable,
 }
@@ -23,13 +23,13 @@ impl GroupDistinct {
         GroupDistinct { numbers: KeyTable::new(1), values, in_groups, pairs, seen: KeyTable::new(1) }
     }
 
-    /// Takes values and the group of each.
+    /// Adds values, given the group of each.
     pub(super) fn add(&mut self, values: &FrameColumn, groups: &[u32]) {
         let numbers = self.number(values, groups.len());
         self.note(groups.iter().copied().zip(numbers));
     }
 
-    /// Takes what another thread has, whose groups are `groups` here.
+    /// Merges the state of another thread, whose groups map to `groups` here.
     pub(super) fn merge(&mut self, other: &GroupDistinct, groups: &[u32]) {
         let numbers = self.number(&other.values, other.numbers.len());
         self.note(other.all().map(|(group, number)| (groups[group as usize], numbers[number as usize])));
@@ -70,7 +70,7 @@ impl GroupDistinct {
             .insert(&[&keys], 0..later.len(), |row, _, new| self.pairs.extend(new.then_some(later[row])));
     }
 
-    /// Every group with the number of each of its values.
+    /// All pairs of group and value number.
     fn all(&self) -> impl Iterator<Item = (u32, u32)> {
         let first = self.in_groups.iter().zip(0..).flat_map(|(bits, number)| {
             let left = std::iter::successors(Some(*bits), |bits| Some(bits & bits.wrapping_sub(1)));

@@ -10,7 +10,7 @@ use crate::batches::frame::FrameColumn::{self, Data, Decimals};
 use crate::values::compare::{compare, compare_doubles, compare_values};
 use crate::values::datum::DatumColumn::{Any, Stored};
 
-/// Puts those of `values` into `best`, which has a row for each group, that compare to it as `wanted`.
+/// Updates `best`, which has one row per group, with the `values` that compare to it as `wanted`.
 pub(super) fn improve(best: &mut FrameColumn, values: &FrameColumn, rows: GroupedRows<'_>, wanted: Ordering) {
     let directed = |order: Ordering| if wanted.is_lt() { order } else { order.reverse() };
     match (&mut *best, values) {

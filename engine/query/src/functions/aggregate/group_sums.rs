@@ -17,19 +17,19 @@ use crate::batches::pace::{Check, every_bulk};
 use crate::values::datum::DatumColumn::{self, Stored};
 use crate::values::number::Number;
 
-/// By group.
+/// The sum of each group.
 #[derive(Default)]
 pub(super) struct GroupSums {
     unit: Option<Unit>,
     words: Vec<i128>,
-    /// of decimals: the greatest so far, which is that of the word
+    /// for decimals: the largest scale so far, which is the scale of the word
     scales: Vec<u8>,
     others: FxHashMap<u32, Sums>,
-    /// some of the others hold doubles, and are large for it
+    /// some of `others` contain doubles, which makes them large
     other_doubles: bool,
 }
 
-/// What the words count.
+/// The unit of the sums in `words`.
 #[derive(Clone, Copy, PartialEq)]
 enum Unit {
     Long,
@@ -41,7 +41,7 @@ impl GroupSums {
     /// Adds a batch.
     ///
     /// # Errors
-    /// `FUNCTION_FAILED` for what is no number.
+    /// `FUNCTION_FAILED` if a value is not a number.
     pub(super) fn add(&mut self, values: &FrameColumn, rows: GroupedRows<'_>) -> Result<(), Error> {
         self.grow(rows.groups);
         self.unit = self.unit.or_else(|| match values {
@@ -86,7 +86,7 @@ impl GroupSums {
         Ok(())
     }
 
-    /// Adds the sums of another thread, whose groups are `rows` here and have `counts` rows.
+    /// Merges the sums of another thread, whose groups map to `rows` here and have `counts` rows.
     pub(super) fn merge(&mut self, mut other: GroupSums, counts: &[u64], rows: GroupedRows<'_>) {
         self.grow(rows.groups);
         self.unit = self.unit.or(other.unit);
@@ -100,10 +100,10 @@ impl GroupSums {
         }
     }
 
-    /// The sums of groups of `counts` rows, or their `means`.
+    /// The sums of groups with `counts` rows, or their `means`.
     ///
     /// # Errors
-    /// `INTEGER_OVERFLOW`, and those of `check`.
+    /// `INTEGER_OVERFLOW`, and errors of `check`.
     pub(super) fn finish(
         mut self,
         counts: &[u64],
@@ -131,7 +131,7 @@ impl GroupSums {
         self.scales.resize(groups, 0);
     }
 
-    /// Answers the rows that it could not add.
+    /// Returns the rows that it could not add.
     fn add_words<T: Copy>(
         &mut self,
         values: &[T],
@@ -139,7 +139,7 @@ impl GroupSums {
         word: impl Fn(T) -> Option<i128>,
     ) -> Vec<usize> {
         let (words, mut left) = (&mut self.words[..], Vec::new());
-        // One sum stays in registers.
+        // A single sum can stay in registers.
         if let [only] = words
             && let Some(sum) = values.iter().try_fold(*only, |sum, x| sum.checked_add(word(*x)?))
         {
@@ -156,7 +156,7 @@ impl GroupSums {
         left
     }
 
-    /// Answers the rows that it could not add.
+    /// Returns the rows that it could not add.
     fn add_decimals(
         &mut self,
         values: impl Iterator<Item = Option<Decimal>>,
@@ -171,7 +171,7 @@ impl GroupSums {
         left
     }
 
-    /// False where the sum would not fit.
+    /// Adds `digits` at `scale`; false if the sum would overflow.
     #[inline]
     fn add_scaled(&mut self, group: usize, digits: i128, scale: u8) -> bool {
         #[inline(never)]
@@ -186,7 +186,7 @@ impl GroupSums {
         sum.inspect(|sum| (self.words[group], self.scales[group]) = (*sum, greater)).is_some()
     }
 
-    /// The answers, where the words tell all and each fits a word itself.
+    /// The results as a typed column, if all sums are in `words` and each result fits in a machine word.
     fn typed(&self, counts: &[u64], means: bool) -> Option<FrameColumn> {
         let groups = 0..counts.len();
         let long = |group: usize| i64::try_from(self.words[group]).ok();
@@ -213,10 +213,10 @@ impl GroupSums {
         })
     }
 
-    /// All of a group of `count` rows as a general sum.
+    /// Removes the total of a group with `count` rows, as a general sum.
     fn take(&mut self, group: usize, count: u64) -> Sums {
         let (mut sums, word) = (self.others.remove(&(group as u32)).unwrap_or_default(), self.words[group]);
-        // A word that nothing was added to has no say in the type of the sum.
+        // A word that nothing was added to must not affect the type of the sum.
         match self.unit.filter(|_| sums.count < count) {
             None => {}
             Some(Unit::Long) => sums.longs += word,

@@ -24,17 +24,17 @@ use crate::values::datum::{Datum, DatumColumn};
 pub(crate) struct GroupedRows<'g> {
     /// by row
     pub ids: &'g [u32],
-    /// the first row of each group that is new; these are the last groups
+    /// the first row of each new group; new groups have the highest numbers
     pub new: &'g [u32],
-    /// how many groups there are with them
+    /// the number of groups, including the new ones
     pub groups: usize,
 }
 
-/// What is kept of a column's values, for all groups.
+/// The aggregation state of one column, for all groups.
 pub(crate) struct Accumulator(Kept);
 
 enum Kept {
-    /// the value that the group is of; of decimals the one with the least scale
+    /// the group key; among equal decimals, the one with the smallest scale
     Key(FrameColumn),
     /// nothing: rows are counted anyway
     Count,
@@ -55,11 +55,11 @@ struct HeldValues {
     values: FrameColumn,
 }
 
-/// Answers an aggregate for one group by itself.
+/// Computes an aggregate for a single group.
 pub(crate) type OfOneGroup<'o> = &'o dyn Fn(Aggregate, Group<'_>) -> Result<Datum, Error>;
 
 impl Accumulator {
-    /// For an aggregate; without one for a column that rows are grouped by.
+    /// Creates the state for `aggregate`, or for a grouping column if it is `None`.
     pub(crate) fn new(aggregate: Option<Aggregate>) -> Accumulator {
         Accumulator(match aggregate {
             None => Kept::Key(FrameColumn::Absent),
@@ -73,15 +73,15 @@ impl Accumulator {
         })
     }
 
-    /// Of a column that rows are grouped by: its value for each group.
+    /// The value of each group, if this is a grouping column.
     pub(crate) fn key(&self) -> Option<&FrameColumn> {
         if let Kept::Key(values) = &self.0 { Some(values) } else { None }
     }
 
-    /// Takes a batch.
+    /// Adds a batch.
     ///
     /// # Errors
-    /// `FUNCTION_FAILED` for a sum of what is no number.
+    /// `FUNCTION_FAILED` if a summed value is not a number.
     pub(crate) fn add(&mut self, values: &FrameColumn, rows: GroupedRows<'_>) -> Result<(), Error> {
         let begin_groups = |best: &mut FrameColumn| {
             if !rows.new.is_empty() {
@@ -107,7 +107,7 @@ impl Accumulator {
         Ok(())
     }
 
-    /// Takes what another thread has of the same column, whose groups are `rows` here and have `counts` rows.
+    /// Merges another thread's state for the same column, whose groups map to `rows` here and have `counts` rows.
     ///
     /// # Errors
     /// As [`Accumulator::add`].
@@ -129,10 +129,10 @@ impl Accumulator {
         Ok(())
     }
 
-    /// The answers for groups of `counts` rows.
+    /// The results for groups with `counts` rows.
     ///
     /// # Errors
-    /// What the aggregate refuses, and those of `check`.
+    /// Errors of the aggregate or of `check`.
     pub(crate) fn finish(
         self,
         counts: &[u64],
@@ -155,7 +155,7 @@ impl Accumulator {
         })
     }
 
-    /// About how many bytes it holds.
+    /// The approximate size in bytes.
     pub(crate) fn bytes(&self) -> usize {
         match &self.0 {
             Kept::Key(values) | Kept::Extreme(values, _) => values.bytes(),
@@ -215,7 +215,7 @@ impl HeldValues {
     }
 }
 
-/// By selection instead of a sort. O(n).
+/// The median, by selection instead of sorting. O(n).
 fn median<T: Copy>(
     all: &[T],
     rows: &[u32],

@@ -78,7 +78,7 @@ impl Sums {
         }
     }
 
-    /// In the widest kind that the group has.
+    /// The sum, in the widest numeric type in the group.
     pub(super) fn sum(self) -> Result<Datum, Error> {
         if self.doubles.is_some() {
             return Ok(Datum::Value(Value::Double(self.divided(1))));
@@ -115,10 +115,10 @@ impl Sums {
     }
 }
 
-/// Scales of which sums are kept apart.
+/// The maximum number of scales that get their own integer sum.
 const SCALES: usize = 4;
 
-/// The sum of decimals. Those of one scale, as sums of money are, are added as integers.
+/// A sum of decimals. Those with the same scale, such as amounts of money, are added as integers.
 #[derive(Default)]
 struct Decimals {
     /// a scale and the sum of its unscaled values
@@ -132,7 +132,7 @@ impl Decimals {
         let (unscaled, scale) = x.as_bigint_and_scale();
         let known = self.scaled.iter().position(|(known, _)| *known == scale);
         match (known, unscaled.to_i64()) {
-            // Fewer than 2^63 of them fit any memory.
+            // This cannot overflow, because 2^63 values would not fit in memory.
             (Some(at), Some(unscaled)) => self.scaled[at].1 += i128::from(unscaled),
             (None, Some(unscaled)) if self.scaled.len() < SCALES => {
                 self.scaled.push((scale, unscaled.into()));

@@ -18,10 +18,10 @@ const MONTHS: [&str; 12] = [
     "November",
     "December",
 ];
-/// From that of 1970-01-01.
+/// Starts with the weekday of 1970-01-01.
 const WEEKDAYS: [&str; 7] = ["Thursday", "Friday", "Saturday", "Sunday", "Monday", "Tuesday", "Wednesday"];
 
-/// What the conversion `%t` followed by `letter` shows of an instant; `None` for an unknown letter.
+/// Formats an instant for the conversion `%t` followed by `letter`; `None` for an unknown letter.
 pub(super) fn field(letter: char, ms: i64) -> Option<String> {
     let (days, in_day) = (ms.div_euclid(DAY_MS), ms.rem_euclid(DAY_MS));
     let (year, month, day) = civil_from_days(days);

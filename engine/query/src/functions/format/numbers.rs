@@ -66,13 +66,13 @@ fn scientific(specifier: &Specifier<'_>, size: &BigDecimal, places: i64) -> Resu
     Ok(format!("{}e{exponent:+03}", fixed(specifier, &BigDecimal::new(digits, scale + exponent), places)?))
 }
 
-/// The power of ten of the first digit, after rounding to so many significant digits.
+/// The decimal exponent of the first digit, after rounding to `significant` digits.
 fn exponent(size: &BigDecimal, significant: i64) -> Result<i64, Error> {
     let rounded = to_precision(size, significant.unsigned_abs(), HALF_UP)?;
     Ok(if rounded.is_zero() { 0 } else { rounded.digits() as i64 - 1 - rounded.fractional_digit_count() })
 }
 
-/// What stands before and after the digits.
+/// The prefix and suffix that show the sign.
 fn sign(specifier: &Specifier<'_>, is_negative: bool) -> (&'static str, &'static str) {
     match is_negative {
         true if specifier.has('(') => ("(", ")"),

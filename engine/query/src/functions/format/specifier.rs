@@ -6,7 +6,7 @@ use annals_edn::{Code, Error};
 const MAX_NUMBER: usize = 1024;
 const FLAGS: &str = "-#+ 0,(<";
 
-/// Which argument a specifier shows.
+/// The argument that a specifier formats.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ArgumentIndex {
     /// the one after the last that was taken in order
@@ -53,7 +53,7 @@ impl<'a> Specifier<'a> {
             source: &text[..text.len() - letters.as_str().len()],
             argument: match index {
                 _ if flags.contains('<') => ArgumentIndex::Previous,
-                // Index 0 names no argument.
+                // Index 0 is invalid, and wraps to an index that has no argument.
                 Some(index) => ArgumentIndex::At(index.wrapping_sub(1)),
                 None => ArgumentIndex::Next,
             },

@@ -24,7 +24,7 @@ enum Numbers<'a> {
 
 use Numbers::{Decimals, Doubles, Longs};
 
-/// All arguments by one operation, from the left.
+/// Folds `operation` over all arguments from the left.
 pub(super) fn calculate(
     operation: Arithmetic,
     args: &[TypedOperand<'_>],
@@ -41,7 +41,7 @@ pub(super) fn calculate(
     Some(all.into_column(rows))
 }
 
-/// Functions of numbers that have names.
+/// Evaluates a named numeric function.
 pub(super) fn eval(function: &str, args: &[TypedOperand<'_>], rows: usize) -> Option<PackedColumn> {
     let answers = match (function, args) {
         ("inc", [x]) => return calculate(Arithmetic::Add, &[*x, Const(&Datum::long(1))], rows),
@@ -68,7 +68,7 @@ pub(super) fn eval(function: &str, args: &[TypedOperand<'_>], rows: usize) -> Op
     Some(answers.into_column(rows))
 }
 
-/// Numbers by value, or instants.
+/// Compares numbers by value, or instants.
 pub(super) fn compare(
     comparison: Comparison,
     x: TypedOperand<'_>,
@@ -124,7 +124,7 @@ fn ordered<T: Copy, K: PartialOrd>(
     }
 }
 
-/// Both sides with the greater scale, where each has one for all rows, as a column of prices has.
+/// Rescales both sides to the larger scale, if each has a uniform scale, as a column of prices does.
 fn at_one_scale<'l>(
     x: &'l Lane<'_, Decimal>,
     y: &'l Lane<'_, Decimal>,
@@ -180,7 +180,7 @@ fn decimals(
     }
 }
 
-/// With the difference of the scales, and as many more digits as it takes.
+/// The exact quotient. Its scale is the difference of the scales, or more if needed.
 fn quotient(x: Decimal, y: Decimal) -> Option<Decimal> {
     let (mut digits, mut scale) = (x.digits(), x.scale());
     while digits.checked_rem(y.digits())? != 0 {
@@ -189,7 +189,8 @@ fn quotient(x: Decimal, y: Decimal) -> Option<Decimal> {
     Decimal::new(digits / y.digits(), scale.checked_sub(y.scale())?)
 }
 
-/// The decimal that Java prints a double as, if that has few digits: up to 15, no two decimals are one double.
+/// The decimal that Java prints for a double, if it is short. Up to 15 digits, no two decimals round to the same
+/// double.
 fn shortest_decimal(x: f64) -> Option<Decimal> {
     let shortest = (0..=6).find_map(|scale| {
         let digits = x * 10_i64.pow(scale) as f64;
@@ -270,7 +271,7 @@ impl<T: Copy> Lane<'_, T> {
         }
     }
 
-    /// As [`Lane::zip`], of what cannot fail: beside a constant the loop has nothing else in it.
+    /// As [`Lane::zip`], for a test that cannot fail. With a constant operand, the loop contains only the test.
     fn test(&self, other: &Lane<'_, T>, holds: impl Fn(T, T) -> bool) -> Option<Lane<'static, bool>> {
         match (self, other) {
             (Lane::Rows(x), &Lane::One(y)) => Some(Lane::Rows(x.iter().map(move |x| holds(*x, y)).collect())),
@@ -287,7 +288,8 @@ impl<T: Copy> Lane<'_, T> {
     }
 }
 
-/// All answers, if none is missing. Into places that are there: collecting options would grow the vector row by row.
+/// All results, or `None` if one is missing. The vector is preallocated, because collecting options would grow it row
+/// by row.
 #[inline(never)]
 fn every<'r, R: Copy + Default>(answers: impl ExactSizeIterator<Item = Option<R>>) -> Option<Lane<'r, R>> {
     let mut all = vec![R::default(); answers.len()];

@@ -8,7 +8,7 @@ use super::TypedOperand::{self, Const, Stored};
 use crate::functions::regexes;
 use crate::values::datum::Datum;
 
-/// More text than this is made row by row, where it is held to the limits as it grows.
+/// Larger output is produced row by row, where the limits are checked as it grows.
 const MOST_BYTES: usize = 1 << 20;
 
 /// A function of a string and of `more` arguments, which must be constants.
@@ -34,7 +34,7 @@ pub(super) fn eval(function: &str, texts: &TextColumn, more: &[TypedOperand<'_>]
     }
 }
 
-/// Whether a regular expression is found in each text, which is quicker told than what is found.
+/// Whether a regular expression matches each string, which is faster than extracting the match.
 pub(super) fn matching(function: &str, pattern: &Datum, texts: &TextColumn) -> Option<Vec<bool>> {
     let whole = match function {
         "re-find" => false,
@@ -48,7 +48,7 @@ pub(super) fn matching(function: &str, pattern: &Datum, texts: &TextColumn) -> O
     .ok()
 }
 
-/// `=` of strings or keywords and one of their type.
+/// `=` between a string or keyword column and a constant of the same type.
 pub(super) fn equal(x: TypedOperand<'_>, y: TypedOperand<'_>) -> Option<Vec<bool>> {
     let (texts, one) = match (x, y) {
         (Stored(Column::String(texts)), Const(Datum::Value(Value::String(one)))) => (texts, &**one),
@@ -83,7 +83,7 @@ fn holding(function: &str, texts: &TextColumn, part: &[u8]) -> Option<Vec<bool>>
     })
 }
 
-/// The first so many characters and the others.
+/// Splits `text` after `characters` characters.
 #[inline]
 fn split(text: &str, characters: usize) -> Option<(&str, &str)> {
     if text.as_bytes().get(..characters)?.is_ascii() {

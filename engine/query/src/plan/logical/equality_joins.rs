@@ -12,10 +12,10 @@ use super::{AttributeTerm, Call, CallArg, Conjunction, Fixed, LogicalPlan, Node}
 use crate::functions::Function;
 use crate::values::variable::VarId;
 
-/// The types of values that patterns of known attributes bind.
+/// The value types of the variables bound by patterns with known attributes.
 type VariableTypes = FxHashMap<VarId, ValueType>;
 
-/// Rewrites the equalities of `logic`, those in its nots and ors too. Recursive rules stay as they are.
+/// Rewrites the equalities of `logic`, including those inside `not` and `or`. Recursive rules are not changed.
 pub(crate) fn join(logic: &mut LogicalPlan) {
     let mut main = std::mem::take(&mut logic.main);
     conjunction(logic, &mut main, &VariableTypes::default());
@@ -39,7 +39,7 @@ fn conjunction(logic: &mut LogicalPlan, nodes: &mut Conjunction, outer: &Variabl
     }
 }
 
-/// Puts a join in the place of the equality of `x` and `y` that stands at `at`, if it can be one.
+/// Replaces the equality of `x` and `y` at index `at` with a join, if possible.
 fn equality(
     logic: &mut LogicalPlan,
     nodes: &mut Conjunction,
@@ -80,7 +80,7 @@ fn sides(call: &Call) -> Option<(VarId, VarId)> {
     }
 }
 
-/// The variable that a pattern binds to a value, and the value's type, if identity is equality for that.
+/// The value variable of a pattern and its type, if equality is the same as identity for that type.
 fn value_of(node: &Node) -> Option<(VarId, ValueType)> {
     use ValueType::{Boolean, Instant, Keyword, Long, Ref, String, Uuid};
     let Node::Data(pattern) = node else { return None };

@@ -11,30 +11,31 @@ use super::{AttributeTerm, Call, CallArg, ClauseId, Conjunction, Node, OrNode};
 use crate::functions::{Comparison, Function};
 use crate::values::variable::{VarId, VarSet};
 
-/// More clauses are not looked through.
+/// Conjunctions with more nodes than this are not analyzed.
 const MOST_NODES: usize = 64;
 
-/// A comparison that solutions must pass: `inner`, which they bind, with `outer` of the row.
+/// A comparison that a solution must satisfy, between its own `inner` and the input row's `outer`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ExtremumTest {
     /// bound by the clauses
     pub inner: VarId,
-    /// how they compare
+    /// the operator
     pub comparison: Comparison,
-    /// bound outside, and nowhere else in the clauses
+    /// bound outside, and not otherwise used in the clauses
     pub outer: VarId,
 }
 
 impl ExtremumTest {
-    /// True for one that looks for something less.
+    /// True if the test looks for a lesser value, so that the minimum decides.
     pub(crate) fn is_least(&self) -> bool {
         matches!(self.comparison, Comparison::Less | Comparison::LessOrEqual)
     }
 }
 
-/// The comparison in `body` of a variable of its own with one of `join` that stands nowhere else in it, and its place.
+/// Finds a comparison in `body` between a local variable and a variable of `join` that occurs nowhere else in `body`.
+/// Returns it with its index.
 pub(crate) fn extremum(body: &[Node], join: &[VarId], fixed: &VarSet) -> Option<(usize, ExtremumTest)> {
-    // What may fail on a row, or costs much for one, is better asked of few.
+    // Clauses that can fail or are expensive per row should run on as few rows as possible.
     if !body.iter().all(is_plain) {
         return None;
     }
@@ -61,7 +62,7 @@ fn comparison(node: &Node) -> Option<(VarId, Comparison, VarId)> {
     Some((*left, *comparison, *right))
 }
 
-/// Patterns and comparisons.
+/// True for patterns and comparisons.
 pub(crate) fn is_plain(node: &Node) -> bool {
     match node {
         Node::Data(_) | Node::Same(..) => true,
@@ -72,20 +73,20 @@ pub(crate) fn is_plain(node: &Node) -> bool {
     }
 }
 
-/// Makes one node of clauses that only look for something beyond a row, in `main` and in its nots and ors. Others ask for
-/// `out`.
+/// Combines clauses that only test for a greater or lesser value into one node, in `main` and inside its `not` and `or`
+/// nodes. `out` holds the variables that are needed afterwards.
 pub(crate) fn isolate(main: &mut Conjunction, out: &VarSet, fixed: &VarSet) {
     isolate_in(main, OuterVariables { given: &VarSet::default(), out, fixed });
 }
 
-/// What is known around a conjunction.
+/// The variables in the context of a conjunction.
 #[derive(Clone, Copy)]
 struct OuterVariables<'v> {
-    /// bound before it begins
+    /// bound before it runs
     given: &'v VarSet,
-    /// asked for after it
+    /// needed after it
     out: &'v VarSet,
-    /// with one value for the whole run
+    /// constant for the whole run
     fixed: &'v VarSet,
 }
 
@@ -119,12 +120,12 @@ fn isolate_in(nodes: &mut Conjunction, around: OuterVariables<'_>) {
     }
 }
 
-/// The nodes that only tell whether there is something beyond what the others bind, by the comparison at `at`, and the
-/// variables that they share with these.
+/// The nodes that only test, through the comparison at `at`, whether a value exceeds one that the other nodes bind, and
+/// the variables that the two groups share.
 fn beyond(nodes: &[Node], at: usize, around: OuterVariables<'_>) -> Option<(Vec<usize>, Vec<VarId>)> {
     let (left, _, right) = comparison(&nodes[at]).filter(|(left, _, right)| left != right)?;
     [(left, right), (right, left)].into_iter().find_map(|(inner, outer)| {
-        // They hang on what has the value that is compared.
+        // The group is anchored at the entity that has the compared value.
         let entity = nodes.iter().find_map(|node| match node {
             Node::Data(pattern) if pattern.v == Some(inner) || pattern.e == Some(inner) => pattern.e,
             _ => None,
@@ -141,7 +142,7 @@ fn beyond(nodes: &[Node], at: usize, around: OuterVariables<'_>) -> Option<(Vec<
         let join: Vec<VarId> = vars.iter().filter(|var| known.has(*var) && !around.fixed.has(*var)).collect();
         let others = (0..nodes.len()).filter(|at| !members.contains(at));
         let bound = bound_by(others.map(|at| &nodes[at]).collect(), around);
-        // Compared with more than that, each row would be a question of its own.
+        // Any further comparison with an outer variable would need a separate evaluation per row.
         let compares = |member: &&usize| **member != at && !matches!(nodes[**member], Node::Data(_));
         let is_own = |member: &usize| !join.iter().any(|var| nodes[*member].vars().has(*var));
         let body: Vec<Node> = members.iter().map(|at| nodes[*at].clone()).collect();
@@ -155,7 +156,7 @@ fn beyond(nodes: &[Node], at: usize, around: OuterVariables<'_>) -> Option<(Vec<
     })
 }
 
-/// What `nodes` bind without others, each once it has what it needs.
+/// The variables that `nodes` can bind on their own, running each node once its inputs are bound.
 fn bound_by(mut nodes: Vec<&Node>, around: OuterVariables<'_>) -> VarSet {
     let mut bound = around.given.clone();
     bound.join(around.fixed);
@@ -169,7 +170,7 @@ fn bound_by(mut nodes: Vec<&Node>, around: OuterVariables<'_>) -> VarSet {
     bound
 }
 
-/// The nodes that are not reached from `known` variables but through `hinge`, ascending, and all that is reached.
+/// The nodes that are reachable from `known` only through `hinge`, ascending, and the variables reached without it.
 fn apart(nodes: &[Node], mut known: VarSet, hinge: &VarSet, fixed: &VarSet) -> (Vec<usize>, VarSet) {
     let vars: Vec<VarSet> = nodes.iter().map(|node| node.vars().without(fixed)).collect();
     let mut members: Vec<usize> = (0..nodes.len()).collect();
@@ -180,8 +181,8 @@ fn apart(nodes: &[Node], mut known: VarSet, hinge: &VarSet, fixed: &VarSet) -> (
     }
 }
 
-/// True when each pattern of `members` stands among the others too. Where none has a constant, nothing is lost by not
-/// beginning with them.
+/// True if the attribute of each pattern in `members` also occurs in another node. If no member has a constant, the
+/// plan then loses nothing by not starting with them.
 fn repeats(nodes: &[Node], members: &[usize]) -> bool {
     let attribute = |at: usize| match &nodes[at] {
         Node::Data(pattern) => match &pattern.a {

@@ -25,13 +25,13 @@ use crate::values::identify;
 use crate::values::variable::{VarId, VarSet};
 use names::{OuterNames, has_bigint};
 
-/// The most nodes a query may have once its rules stand in it.
+/// The maximum number of clauses in a query after its rules are inlined.
 const MAX_EXPANDED_CLAUSES: usize = 10_000;
 
-/// Lowers `checked`; `databases` by source number.
+/// Lowers `checked`. `databases` is indexed by source number.
 ///
 /// # Errors
-/// `NOT_AN_ENTITY` for unknown attributes, `QUERY_TOO_COMPLEX` when rules multiply beyond measure.
+/// `NOT_AN_ENTITY` for unknown attributes, `QUERY_TOO_COMPLEX` if rules expand to too many clauses.
 pub(crate) fn lower(checked: &CheckedQuery, databases: &[Option<&Db>]) -> Result<LogicalPlan, Error> {
     let query = &checked.query;
     let mut lowering = Lowering {
@@ -70,13 +70,13 @@ struct Lowering<'a> {
     query: &'a Query,
     given: &'a [Given],
     identifiers: &'a [Identifier],
-    /// of inputs and constants as the database knows them: as they were given
+    /// maps the resolved form of an input or constant to its original form
     as_given: FxHashMap<VarId, VarId>,
     databases: &'a [Option<&'a Db>],
     width: u32,
     consts: FxHashMap<ConstId, VarId>,
     fixed: Vec<(VarId, Fixed)>,
-    /// inputs and constants that may be bigints or hold some
+    /// inputs and constants that may be or contain bigints
     bigints: VarSet,
     written: Vec<WrittenClause>,
     names: FxHashMap<VarId, VarId>,
@@ -86,18 +86,18 @@ struct Lowering<'a> {
     origin: ClauseId,
     /// the recursive component whose bodies are being lowered, and its rules
     component: Option<(usize, Vec<usize>)>,
-    /// what the rules of the component take and give, while names are resolved in their bodies
+    /// the parameters of the component's rules, while identifiers in their bodies are resolved
     params: Vec<Vec<RuleParam>>,
-    /// calls that were added to those of the query
+    /// the number of calls added by lowering
     calls: u32,
 }
 
-/// How names of one body are read.
+/// The variable scope of one body.
 struct Scope {
     names: FxHashMap<VarId, VarId>,
-    /// what a rule's body reads by default
+    /// the default data source of a rule body
     caller: SourceId,
-    /// names not in the table stand for themselves
+    /// variables that are not in `names` map to themselves
     open: bool,
 }
 
@@ -113,7 +113,7 @@ impl Lowering<'_> {
         VarId(self.width - 1)
     }
 
-    /// Inputs: single values are fixed variables, the rest are nodes.
+    /// Lowers the inputs. Single values become fixed variables, and the rest become nodes.
     fn inputs(&mut self) -> Conjunction {
         let mut nodes = Conjunction::new();
         for (input, form) in self.query.inputs.iter().enumerate() {
@@ -143,7 +143,7 @@ impl Lowering<'_> {
         }
     }
 
-    /// Fixes `var`, and the forms in which databases know it.
+    /// Registers `var` and its resolved forms as fixed variables.
     fn fix(&mut self, var: VarId, value: Fixed, nodes: &mut Conjunction) {
         if self.fixed.iter().any(|(known, _)| *known == var) {
             let twin = self.fresh();
@@ -166,7 +166,7 @@ impl Lowering<'_> {
         Node::Rows(InputPattern { input, slots, collection, resolved })
     }
 
-    /// Gives a variable that stands a second time a name of its own, and says that both are the same.
+    /// Replaces each repeated occurrence of a variable with a fresh variable and an equality.
     fn distinct_terms(
         &mut self,
         mut terms: Vec<Option<VarId>>,
@@ -183,7 +183,7 @@ impl Lowering<'_> {
         terms
     }
 
-    /// Notes where the nodes that follow come from.
+    /// Records `clause` as the origin of the nodes that follow.
     fn enter(&mut self, clause: &Clause) -> Result<(), Error> {
         self.origin = ClauseId(self.written.len() as u32);
         if self.written.len() < MAX_EXPANDED_CLAUSES {
@@ -223,7 +223,8 @@ impl Lowering<'_> {
         var
     }
 
-    /// A constant in a call of a rule: what it identifies, if it does; as written for functions that see `names`.
+    /// The variable for a constant in a rule call, resolved if it is an identifier. With `names`, functions still see
+    /// the constant as written.
     fn rule_constant(&mut self, id: ConstId, names: bool) -> VarId {
         let given = self.constant(id);
         let Some(at) = self.identifiers.iter().position(|known| known.constant == id) else { return given };
@@ -238,12 +239,12 @@ impl Lowering<'_> {
         var
     }
 
-    /// The variable as it was given: what functions and places of plain values see of inputs.
+    /// The unresolved form of `var`, which functions and plain value positions use for inputs.
     fn plain(&self, var: VarId) -> VarId {
         self.as_given.get(&var).copied().unwrap_or(var)
     }
 
-    /// The variables that `bodies` share with what is around them: of inputs both forms, if both are used.
+    /// The variables that `bodies` share with the enclosing clauses, including both forms of an input if both are used.
     fn joined(&self, mut join: Vec<VarId>, bodies: &[Conjunction]) -> Vec<VarId> {
         let given = join.iter().filter_map(|var| self.as_given.get(var)).copied();
         let used = |var: &VarId| bodies.iter().flatten().any(|node| node.vars().has(*var));
@@ -282,7 +283,7 @@ impl Lowering<'_> {
                 out.push(Node::Bind(call, binding));
                 Ok(())
             }
-            // Nothing is negated: every row stays.
+            // An empty `not` keeps every row.
             Clause::Not(not) if not.clauses.is_empty() => Ok(()),
             Clause::Not(not) => {
                 let join = not.join.iter().map(|v| self.var(*v, &mut scope.names, scope.open)).collect();
@@ -308,7 +309,7 @@ impl Lowering<'_> {
         Ok(())
     }
 
-    /// An or of `branches`, which may need more of `join` than is `required` as written.
+    /// An `or` of `branches`. It may require more variables of `join` than the written `required`.
     fn either(
         &self,
         join: Vec<VarId>,
@@ -401,7 +402,7 @@ impl Lowering<'_> {
         Call { function, args, number, at, origin }
     }
 
-    /// Texts with a prefix lie between it and the next that is no longer: names that, to bound scans by.
+    /// For a fixed prefix, adds a variable for the end of its range of strings, so that scans can be bounded.
     fn end_prefix(&mut self, call: &Call) {
         let Some((_, prefix)) = call.prefix() else { return };
         let is_fixed = self.fixed.iter().any(|(var, _)| *var == prefix);
@@ -427,7 +428,8 @@ impl Lowering<'_> {
         }
     }
 
-    /// A call of a rule: its body if it does not recurse, its table inside its own component, a program otherwise.
+    /// Lowers a rule call: inlined if the rule is not recursive, a table read within its own component, and a call of
+    /// the component otherwise.
     fn rule(&mut self, call: &RuleCall, scope: &mut Scope, out: &mut Conjunction) -> Result<(), Error> {
         let origin = self.origin;
         let source = scope.source(call.source);
@@ -481,7 +483,7 @@ impl Lowering<'_> {
         Ok(())
     }
 
-    /// A branch's body with its head variables named `args`.
+    /// Lowers a branch's body, with its head variables renamed to `args`.
     fn body(
         &mut self,
         rule: usize,
@@ -536,13 +538,13 @@ impl Lowering<'_> {
     }
 }
 
-/// Whether the values of an attribute are what inputs are taken for, where these may be given otherwise.
+/// Whether the attribute's values are ids or numbers, so that inputs must be used in their resolved form.
 fn takes_ids_or_numbers(attribute: &Attribute) -> bool {
     use ValueType::{BigInt, Float, Long, Ref};
     matches!(attribute.value_type, Some(Ref | Long | BigInt | Float))
 }
 
-/// An or whose branches call the rules of the component becomes one body a branch, so that such calls stand in no or.
+/// Expands an `or` that contains recursive calls into one body per branch, so that no such call is inside an `or`.
 fn flatten(body: Conjunction) -> Vec<Conjunction> {
     let recurses = |node: &Node| matches!(node, Node::Or(or) if or.branches.iter().any(calls_table));
     let Some(at) = body.iter().position(recurses) else { return vec![body] };
@@ -562,7 +564,7 @@ fn calls_table(body: &Conjunction) -> bool {
     })
 }
 
-/// A vector of rules, `[[(name ?x) …] …]`: as a datum it would forget which parts were lists.
+/// True for a vector of rules, `[[(name ?x) …] …]`. Converting it to a datum would lose which parts are lists.
 fn is_rules(form: &annals_edn::Edn) -> bool {
     use annals_edn::Node::{List, Vector};
     let Vector(rules) = &form.node else { return false };

@@ -13,13 +13,12 @@ use crate::values::variable::{VarId, VarSet};
 pub(crate) struct Closure {
     /// the relation
     pub body: Conjunction,
-    /// its ends
+    /// its two endpoints
     pub ends: (VarId, VarId),
 }
 
-/// The closure that `program` is, if it is one: one rule of two arguments, one branch that does not recurse, and
-/// branches that join it with itself.
-/// Variables in `fixed` are constants: each corresponds only to itself.
+/// Recognizes `program` as a transitive closure: one rule with two arguments, one non-recursive branch, and branches
+/// that join the relation with itself. Variables in `fixed` are constants and match only themselves.
 pub(crate) fn recognise(program: &RuleComponent, fixed: &VarSet) -> Option<Closure> {
     let [pred] = program.preds.as_slice() else { return None };
     if pred.arity != 2 || pred.required.contains(&true) {
@@ -58,7 +57,7 @@ fn chains(x: VarId, y: VarId, first: &TableNode, second: &TableNode) -> bool {
     first.args[0] == x && second.args[1] == y && first.args[1] == second.args[0] && first.args[1] != y
 }
 
-/// True when `nodes` are the relation between `ends`, up to names.
+/// True if `nodes` are the relation between `ends`, up to variable renaming.
 fn same(nodes: &[&Node], closure: &Closure, ends: (VarId, VarId), fixed: &VarSet) -> bool {
     let mut names = Renaming { fixed, there: FxHashMap::default(), back: FxHashMap::default() };
     names.pair(closure.ends.0, ends.0)

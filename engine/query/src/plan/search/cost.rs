@@ -25,51 +25,51 @@ pub(crate) use range_bounds::{RangeBounds, bounds, value_bounds};
 const SEEK: f64 = 500.0;
 const SCAN_ROW: f64 = 10.0;
 const GALLOP: f64 = 60.0;
-/// Meeting one key on a pass over all rows.
+/// Matching one key during a merge pass over all rows.
 const MERGE: f64 = 20.0;
-/// The same in an attribute with one value an entity, where batches are full: in order they are copied as slices, in no
-/// order found in a table.
+/// The same for a cardinality-one attribute with full batches: sorted keys copy slices, and unsorted keys probe a
+/// table.
 const SINGLE: f64 = 5.0;
-/// What keeps that from being expected of few keys.
+/// A fixed cost that rules out the full-batch rate for few keys.
 const FULL_BATCHES: f64 = 300_000.0;
 const VALUE_PROBE: f64 = 150.0;
-/// What a look-up costs more that finds nothing in the caches of the processor.
+/// The extra cost of a lookup that misses the CPU caches.
 const MISS: f64 = 80.0;
-/// How many such misses a key costs: by value on the way to its leaf, its rows and their entities; in a table, where many
-/// are awaited at once.
+/// Cache misses per key: in a lookup by value, for the path to the leaf, its rows and their entities; in a table, where
+/// many misses overlap.
 const VALUE_MISSES: f64 = 4.0;
 const TABLE_MISSES: f64 = 0.6;
-/// So many rows lie in these caches, and so many do not.
+/// Row counts that fit in the CPU caches entirely, and effectively not at all.
 const CACHED_ROWS: f64 = 65_536.0;
 const UNCACHED_ROWS: f64 = 2_097_152.0;
-/// A key of a history, which is looked up by a scan of its own.
+/// One key in a history view, which needs its own scan.
 const HISTORY_KEY: f64 = 2500.0;
-/// Facts that a transaction is thought to have asserted.
+/// The assumed number of facts that a transaction asserts.
 const ASSERTED: f64 = 100.0;
-/// Finding them in the log, and which of them still hold.
+/// Reading those facts from the log and checking which are still current.
 const TRANSACTION_KEY: f64 = 100_000.0;
-/// Putting one row into the table of a hash join.
+/// Inserting one row into the build side of a hash join.
 pub(crate) const BUILD_ROW: f64 = 30.0;
 const PROBE_ROW: f64 = 15.0;
 const OUT_ROW: f64 = 8.0;
 const CALL_ROW: f64 = 20.0;
-/// Asking a nested query about one row of many.
+/// Evaluating a nested query for one row of a large batch.
 const QUERY_ROW: f64 = 2_000.0;
 /// Sorting one row into the canonical order.
 pub(crate) const SORT_ROW: f64 = 40.0;
-/// More rows are not told apart: the cost of a long order would be no number any more.
+/// The cap on cardinality estimates, which keeps the cost of a long order finite.
 pub(crate) const MOST_ROWS: f64 = 1e60;
-/// What it costs to look for a row among those seen.
+/// Checking one row for duplicates.
 pub(crate) const DISTINCT_ROW: f64 = 30.0;
-/// What a row costs the steps after this one, whatever they are.
+/// The assumed cost of one row in all later steps.
 pub(crate) const CARRY_ROW: f64 = 60.0;
 
 /// How a node would be run.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum AccessMethod {
-    /// a scan of this index, first of its pipeline
+    /// a scan of this index, at the start of its pipeline
     Scan(Index),
-    /// a batched look-up
+    /// a batched lookup
     Lookup(LookupBy),
     /// a hash join with a scan of this index
     Hash(Index),
@@ -77,33 +77,32 @@ pub(crate) enum AccessMethod {
     Plain,
 }
 
-/// One way to run a node, whatever number of rows comes before it.
+/// One way to run a node, independent of its input cardinality.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct AccessPath {
-    /// how
+    /// the access method
     pub choice: AccessMethod,
-    /// rows after it, however many come before
+    /// output rows independent of the input
     pub rows: f64,
-    /// rows after it for each row before
+    /// output rows per input row
     pub ratio: f64,
-    /// nanoseconds, however many rows come before
+    /// the startup cost in nanoseconds
     pub once: f64,
-    /// nanoseconds for each row before
+    /// nanoseconds per input row
     pub each: f64,
-    /// the variable its rows are sorted by, if it is a scan; whose values it looks up, if that is quicker in their
-    /// order
+    /// for a scan, the variable that its rows are sorted by; for a lookup, the key, if sorted keys are faster
     pub lead: Option<VarId>,
-    /// nanoseconds more for each row before if they come in another order
+    /// extra nanoseconds per input row if the input is not sorted by `lead`
     pub astray: f64,
 }
 
 impl AccessPath {
-    /// One that makes `ratio` rows of each row.
+    /// A path that produces `ratio` rows per input row.
     fn each(choice: AccessMethod, ratio: f64, once: f64, each: f64) -> AccessPath {
         AccessPath { choice, rows: 0.0, ratio, once, each, lead: None, astray: 0.0 }
     }
 
-    /// The same among so many rows, by values of `key`.
+    /// Adds the cost of cache misses when searching `rows` rows by `key`.
     fn among(self, rows: f64, key: Option<VarId>) -> AccessPath {
         let astray = miss(rows);
         match self.choice {
@@ -114,7 +113,7 @@ impl AccessPath {
                 AccessPath { lead: key, astray: astray * TABLE_MISSES, ..self }
             }
             AccessMethod::Lookup(_) => AccessPath { lead: key, astray, ..self },
-            // A table has no order.
+            // A hash table does not benefit from sorted input.
             AccessMethod::Hash(_) => {
                 AccessPath { once: self.once + rows * astray, each: self.each + astray, ..self }
             }
@@ -122,21 +121,21 @@ impl AccessPath {
         }
     }
 
-    /// A scan that comes first.
+    /// A scan that starts a pipeline.
     fn first(index: Index, rows: f64, cost: f64, lead: Option<VarId>) -> AccessPath {
         let choice = AccessMethod::Scan(index);
         AccessPath { choice, rows, ratio: 0.0, once: cost, each: 0.0, lead, astray: 0.0 }
     }
 
-    /// The same with at most `most` rows for each row before, and the price of the rows that come out. A look-up finds
-    /// them all first.
+    /// Caps the fan-out at `most` and adds the cost of the output rows. A lookup pays for all matches, even those above
+    /// the cap.
     fn priced(self, most: f64) -> AccessPath {
         let ratio = self.ratio.min(most);
         let made = if matches!(self.choice, AccessMethod::Lookup(_)) { self.ratio } else { ratio };
         AccessPath { ratio, once: self.once + self.rows * OUT_ROW, each: self.each + made * OUT_ROW, ..self }
     }
 
-    /// What it comes to for node number `node` after `rows` rows, which come in the order of `sorted`.
+    /// Costs this path for `node`, given `rows` input rows sorted by `sorted`.
     pub(crate) fn after(&self, rows: f64, node: usize, sorted: Option<VarId>) -> PricedPath {
         let is_scan = matches!(self.choice, AccessMethod::Scan(_));
         let astray = if is_scan || self.lead == sorted { 0.0 } else { self.astray };
@@ -151,16 +150,16 @@ impl AccessPath {
     }
 }
 
-/// One way to go on.
+/// An access path costed for a specific input.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PricedPath {
     /// which node
     pub node: usize,
-    /// how
+    /// the access method
     pub choice: AccessMethod,
-    /// rows after it
+    /// the output cardinality
     pub rows: f64,
-    /// at most so many of them differ in what is needed afterwards
+    /// an upper bound on the rows that are distinct on the variables needed later
     pub distinct: f64,
     /// nanoseconds
     pub cost: f64,
@@ -168,27 +167,26 @@ pub(crate) struct PricedPath {
     pub lead: Option<VarId>,
 }
 
-/// What is known where a node would run.
+/// The state of the plan where a node would run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PathContext<'b> {
-    /// what is bound, fixed variables included
+    /// the bound variables, including fixed ones
     pub bound: &'b VarSet,
-    /// nothing but one row of constants so far
+    /// the input is still the single row of constants
     pub unit: bool,
-    /// its value comes from another pattern of the same attribute: the more datoms have a value, the more often it
-    /// comes
+    /// the value comes from another pattern on the same attribute, so frequent values are probed more often
     pub skewed: bool,
 }
 
-/// Prices nodes.
+/// Estimates the costs of nodes.
 pub(crate) struct Pricing<'s, 'a> {
-    /// counts
+    /// cardinality estimates
     pub statistics: &'s mut Statistics<'a>,
-    /// variables with one value for the whole run
+    /// variables that are constant for the whole run
     pub fixed: &'s VarSet,
     /// bounds from predicates
     pub bounds: &'s RangeBounds,
-    /// variables that one node has and nobody else asks for
+    /// variables that occur in only one node and are not in the output
     pub private: &'s VarSet,
 }
 
@@ -244,8 +242,8 @@ impl Pricing<'_, '_> {
         })
     }
 
-    /// How many rows `node` makes of one at most. One, where nobody else asks for what it would bind: then it only
-    /// tells whether there is something.
+    /// The maximum fan-out of `node`. It is one if nothing else uses the variables that the node binds, because the
+    /// node is then a semi-join.
     fn most(&self, node: &Node, bound: &VarSet) -> f64 {
         let asked = |var: VarId| !bound.has(var) && !self.private.has(var);
         let spreads = matches!(node, Node::Bind(..));
@@ -266,7 +264,7 @@ impl Pricing<'_, '_> {
         Ok(AccessPath::each(AccessMethod::Plain, ratio, 0.0, each))
     }
 
-    /// About how many rows a row becomes in a conjunction: its most restrictive pattern.
+    /// Estimates the fan-out of a conjunction as that of its most selective pattern.
     fn guess(&mut self, body: &[Node], before: PathContext<'_>) -> Result<f64, Error> {
         let bounds = bounds(body, self.fixed, &FxHashMap::default());
         let (fixed, private) = (self.fixed, self.private);
@@ -321,7 +319,7 @@ impl Pricing<'_, '_> {
         }
     }
 
-    /// Ways to run a pattern of a known attribute, without the price of the rows that come out.
+    /// The access paths of a pattern with a known attribute, excluding the cost of the output rows.
     fn known(
         &mut self,
         pattern: &DataPattern,
@@ -333,7 +331,7 @@ impl Pricing<'_, '_> {
         let (e, v) = (shape.fixed_e, shape.fixed_v);
         let matching = self.statistics.restricted(pattern.source, &pattern.a, e, v, shape.bounds)?;
         let avet = attribute.kept_in_avet();
-        // Without an index by value all is read; other values are left out then, what lies beyond bounds only later.
+        // Without AVET, the whole attribute is read. A fixed value filters during the scan, but bounds only later.
         let read = if avet || shape.fixed_e.is_some() { matching } else { datoms };
         let held = if shape.fixed_v.is_some() { matching } else { read };
         let once = SEEK + (read - held) * SCAN_ROW + held * BUILD_ROW;
@@ -349,7 +347,7 @@ impl Pricing<'_, '_> {
                 vec![hash]
             });
         }
-        // Bounds of a value that comes from elsewhere have counted there.
+        // The bounds of an already bound value were accounted for where it was bound.
         let share = if shape.v { 1.0 } else { (matching / datoms.max(1.0)).min(1.0) };
         let (per_entity, per_value) =
             self.fan_out(pattern.source, attribute, shape, before.skewed, datoms)?;
@@ -384,13 +382,13 @@ impl Pricing<'_, '_> {
         Ok(match avet && shape.fixed_e.is_none() {
             false => vec![hash(ratio)],
             true if history => vec![look_up(0.0, HISTORY_KEY), hash(ratio)],
-            // References are found as entities are.
+            // Lookups by reference cost the same as lookups by entity.
             true if attribute.is_ref() => by_id(look_up, datoms, hash(ratio)),
             true => vec![look_up(0.0, VALUE_PROBE), hash(ratio)],
         })
     }
 
-    /// How many datoms an entity and a value have. Samples are taken only where a look-up's fan-out hangs on them.
+    /// The number of datoms per entity and per value. Samples are taken only if a lookup's fan-out depends on them.
     fn fan_out(
         &mut self,
         source: SourceId,
@@ -459,14 +457,14 @@ impl Pricing<'_, '_> {
     }
 }
 
-/// What it costs to ask a test about so many values.
+/// The cost of a semi-join for a given number of distinct keys.
 pub(crate) struct PricedTest {
     pub values: f64,
     pub order: JoinOrder,
 }
 
-/// The ways to run a test, priced for few values and for many: for each row, or once for each of the `values` that
-/// there are.
+/// The access paths of a semi-join, costed for few keys and for many: evaluated per row, or once for each of the
+/// `values` distinct keys.
 pub(crate) fn semi_join_paths(few: &PricedTest, many: &PricedTest, values: f64) -> Vec<AccessPath> {
     let way = |ratio: f64, once, each| {
         AccessPath::each(AccessMethod::Plain, ratio.min(1.0), SEEK + once, PROBE_ROW + each)
@@ -478,13 +476,13 @@ pub(crate) fn semi_join_paths(few: &PricedTest, many: &PricedTest, values: f64) 
     ]
 }
 
-/// What finding one of so many rows costs more than finding one of a few.
+/// The extra cost of cache misses when finding one of `rows` rows.
 fn miss(rows: f64) -> f64 {
     let part = (rows / CACHED_ROWS).log2() / (UNCACHED_ROWS / CACHED_ROWS).log2();
     MISS * part.clamp(0.0, 1.0)
 }
 
-/// Few ids are searched for, many are met on one pass beside them, or all is hashed.
+/// The access paths by id: galloping search for few ids, a merge pass for many, or a hash join.
 fn by_id(look_up: impl Fn(f64, f64) -> AccessPath, datoms: f64, hash: AccessPath) -> Vec<AccessPath> {
     vec![look_up(0.0, GALLOP), look_up(datoms * SCAN_ROW, MERGE), hash]
 }
@@ -493,7 +491,7 @@ fn by_transaction(ratio: f64) -> AccessPath {
     AccessPath::each(AccessMethod::Lookup(LookupBy::Transaction), ratio, SEEK, TRANSACTION_KEY)
 }
 
-/// Scans that can come first, by entity and by value, of an attribute that has so many datoms that match and in all.
+/// The scans by entity and by value that can start a pipeline, for an attribute with `matching` of `datoms` datoms.
 fn scans(
     pattern: &DataPattern,
     attribute: &Attribute,
@@ -503,7 +501,7 @@ fn scans(
 ) -> Vec<AccessPath> {
     let scan = |index, read: f64, lead| AccessPath::first(index, matching, SEEK + read * SCAN_ROW, lead);
     let avet = attribute.kept_in_avet();
-    // Decimals of one value may lie apart, and be another row of the result each.
+    // Equal decimals are not always adjacent, and each may be a separate result row.
     let apart = matches!(attribute.value_type, None | Some(ValueType::BigDec | ValueType::Tuple));
     let by_value = pattern.v.filter(|_| !apart);
     match (shape.fixed_e, shape.fixed_v) {
@@ -517,12 +515,12 @@ fn scans(
     }
 }
 
-/// How a pattern's positions stand.
+/// Which positions of a pattern are join keys, fixed or bounded.
 struct PatternShape {
     e: bool,
     v: bool,
     a: bool,
-    /// a transaction is known, and can be looked up
+    /// the transaction is bound and can be used for a lookup
     tx: bool,
     fixed_e: Option<VarId>,
     fixed_v: Option<VarId>,
@@ -537,7 +535,7 @@ fn scan_index(shape: &PatternShape, avet: bool) -> Index {
     if avet && (shape.fixed_v.is_some() || bounded) { Index::Avet } else { Index::Aevt }
 }
 
-/// The part of the rows that a predicate lets through. What bounds a variable has done so where the variable came from.
+/// The selectivity of a predicate. It is 1 for range bounds, which are accounted for where the variable is bound.
 pub(crate) fn passing(call: &Call, fixed: &VarSet, bounds: &RangeBounds) -> f64 {
     let mut open = call.vars().filter(|var| !fixed.has(*var));
     if (matches!(call.function, Function::Compare(_)) || call.prefix().is_some())

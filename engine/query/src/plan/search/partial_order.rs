@@ -24,48 +24,48 @@ use crate::syntax::ast::{Binding, SourceId};
 use crate::values::bit_set::BitSet;
 use crate::values::variable::{VarId, VarSet};
 
-/// What a node that costs next to nothing costs for each row.
+/// The cost per row of a free node, that is, one with negligible cost.
 const FREE_ROW: f64 = 10.0;
-/// Fewer rows are not looked through for repeats before the next node, and more only if there are so many of each.
+/// Rows are deduplicated before the next node only above `SOME` rows and `REPEATS` copies per distinct row.
 const SOME: f64 = 64.0;
 pub(crate) const REPEATS: f64 = 2.0;
-/// Fewer rows find what they look up in the caches of the processor, whatever their order.
+/// With fewer rows, lookups hit the CPU caches in any order.
 const LONG_RUN: f64 = 16_384.0;
-/// Among more nodes nobody looks what is still needed.
+/// With more nodes than this, the search does not consider deduplication.
 const MANY: usize = 24;
-/// Fewer rows are not expected: something may come after all.
+/// The lower bound on cardinality estimates, since an estimate of zero may be wrong.
 const FEWEST: f64 = 1e-3;
 
-/// How far a partial order has come, in numbers.
+/// The running totals of a partial order.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OrderProgress {
-    /// nodes to go
+    /// the number of nodes remaining
     pub left: usize,
     /// nanoseconds so far
     pub cost: f64,
     /// rows so far
     pub rows: f64,
-    /// stands for the set of nodes taken: a hash each, together by exclusive or
+    /// identifies the set of nodes taken: the XOR of their hashes
     pub taken: u64,
     /// rows are sorted by the variable that the result is sorted by
     pub sorted: bool,
-    /// what they are sorted by, where there are so many that look-ups feel it
+    /// the variable that rows are sorted by, if there are enough rows for that to affect lookups
     pub run: Option<VarId>,
-    /// something other than nodes that run in one way only was taken
+    /// a node with an access method other than `Plain` has been taken
     begun: bool,
 }
 
-/// What taking a node changes.
+/// The effect of taking a node on the set of nodes taken.
 #[derive(Clone, Copy)]
 struct NodeWeight {
-    /// how many it stands for
+    /// the number of nodes that it represents
     nodes: usize,
-    /// of these, together by exclusive or
+    /// the XOR of their hashes
     hash: u64,
 }
 
 impl OrderProgress {
-    /// With one more node of this weight; `lead` is what the result is sorted by.
+    /// The totals after adding `pick`. `lead` is the result's sort variable.
     fn add(self, pick: &PricedPath, weight: NodeWeight, lead: Option<VarId>) -> OrderProgress {
         let begins = !self.begun && pick.choice != AccessMethod::Plain;
         OrderProgress {
@@ -79,12 +79,12 @@ impl OrderProgress {
         }
     }
 
-    /// What it costs if nothing is left to do but sort.
+    /// The cost so far plus the final sort.
     pub(crate) fn total(&self) -> f64 {
         self.cost + if self.sorted { 0.0 } else { self.rows * SORT_ROW }
     }
 
-    /// What it costs so far, and what its rows cost whatever comes next.
+    /// The ranking in the beam: the total so far plus the cost of carrying the rows through later steps.
     pub(crate) fn promise(&self) -> f64 {
         self.total() + self.rows * CARRY_ROW * self.left.min(1) as f64
     }
@@ -93,64 +93,64 @@ impl OrderProgress {
 /// A partial order.
 #[derive(Clone, Debug)]
 pub(crate) struct PartialOrder {
-    /// its numbers
+    /// its running totals
     pub tally: OrderProgress,
-    /// numbers of nodes, as a set
+    /// the indexes of the nodes taken
     taken: BitSet,
-    /// what is bound, fixed variables included
+    /// the bound variables, including fixed ones
     bound: VarSet,
-    /// nothing but one row of constants so far
+    /// the input is still the single row of constants
     unit: bool,
-    /// place of its last node on the trail
+    /// the index of its last node in the trail
     last: Option<usize>,
 }
 
-/// Some nodes that can run as one, which is a node of its own behind all others.
+/// Nodes that can run as one semi-join. The group is appended to the node list as a node of its own.
 pub(crate) struct SemiJoinGroup {
-    /// their numbers
+    /// their indexes
     pub members: Vec<usize>,
-    /// the ways to run it, once all that it needs is bound
+    /// its access paths, once its inputs are bound
     pub ways: Vec<AccessPath>,
 }
 
-/// Nodes that may run by themselves once the order goes on in one way.
+/// The free nodes that become runnable when an order is extended.
 type FreedNodes = SmallVec<[usize; 8]>;
 type NodeVariables = SmallVec<[VarId; 4]>;
 
-/// The nodes of one pipeline.
+/// The search state for the nodes of one pipeline.
 pub(crate) struct OrderSearch<'n> {
     input: SearchInput<'n>,
-    /// variables with one value for the whole run
+    /// variables that are constant for the whole run
     fixed: &'n VarSet,
-    /// variables of each node, those aside that are fixed
+    /// the variables of each node, excluding fixed ones
     vars: Vec<NodeVariables>,
-    /// what the nodes that cost next to nothing need, of what is not fixed
+    /// the variables that each free node requires, excluding fixed ones
     needs: Vec<Option<NodeVariables>>,
-    /// the part of the rows that those are thought to leave
+    /// the estimated selectivity of each free node
     passing: Vec<f64>,
-    /// by node: others that find entities by the same value of the same attribute, the one before and the one after it
+    /// by node: the previous and the next pattern with the same attribute and value variable
     twins: FxHashMap<usize, SmallVec<[usize; 2]>>,
-    /// by variable: the nodes that cost next to nothing and use it
+    /// by variable: the free nodes that use it
     free: FxHashMap<VarId, SmallVec<[usize; 4]>>,
     scratch: Scratch,
-    /// for each node, what it costs by what was bound
+    /// by node: cached access paths for each set of bound variables
     known: Vec<SmallVec<[PricedPaths; 2]>>,
-    /// nodes as they were taken, each with the place of the one before it
+    /// the nodes taken, each with the index of its predecessor
     trail: Vec<(PricedPath, Option<usize>)>,
 }
 
-/// What is looked at to find which nodes run by themselves; empty between two looks.
+/// Scratch space for finding runnable free nodes; empty between uses.
 #[derive(Default)]
 struct Scratch {
-    /// bound by the nodes looked at
+    /// variables bound by the nodes visited
     bound: VarSet,
-    /// nodes that were put into the queue
+    /// nodes that have been queued
     met: BitSet,
-    /// by round and number
+    /// ordered by round, then by node index
     queue: BinaryHeap<Reverse<(usize, usize)>>,
 }
 
-/// The ways to run a node where these of its variables are bound, by place; `None` for more than a word can tell.
+/// The access paths of a node for one set of bound variables. `bound` is a bit mask, or `None` above 64 variables.
 struct PricedPaths {
     bound: Option<u64>,
     unit: bool,
@@ -159,7 +159,7 @@ struct PricedPaths {
 }
 
 impl<'n> OrderSearch<'n> {
-    /// Of the nodes of `input`.
+    /// Creates the search state for `input`.
     pub(crate) fn new(input: SearchInput<'n>, fixed: &'n VarSet) -> OrderSearch<'n> {
         let SearchInput { nodes, bounds, .. } = input;
         let mut free: FxHashMap<VarId, SmallVec<[usize; 4]>> = FxHashMap::default();
@@ -179,12 +179,12 @@ impl<'n> OrderSearch<'n> {
         OrderSearch { input, fixed, vars, needs, passing, twins, free, scratch, known, trail }
     }
 
-    /// The nodes that are taken with `node`, if it stands for several.
+    /// The group that `node` represents, if any.
     fn group(&self, node: usize) -> Option<&'n SemiJoinGroup> {
         node.checked_sub(self.input.single()).map(|number| &self.input.groups[number])
     }
 
-    /// True when `node`, or a part of it, was taken.
+    /// True if `node`, or any member of its group, has been taken.
     fn is_taken(&self, partial: &PartialOrder, node: usize) -> bool {
         let has = |node: usize| partial.taken.has(node);
         self.group(node).map_or_else(|| has(node), |group| group.members.iter().copied().any(has))
@@ -206,7 +206,7 @@ impl<'n> OrderSearch<'n> {
         tally.add(pick, self.weight(pick.node), self.input.lead)
     }
 
-    /// The order of no nodes but those that need nothing.
+    /// The initial order, which contains only the free nodes whose inputs are already bound.
     pub(crate) fn start(&mut self) -> PartialOrder {
         let mut bound = self.input.seeds.bound.clone();
         bound.join(self.fixed);
@@ -222,7 +222,7 @@ impl<'n> OrderSearch<'n> {
         partial
     }
 
-    /// Calls `each` with every way to run one more node and the numbers that it leads to.
+    /// Calls `each` with every possible next node and access path, and the resulting totals.
     pub(crate) fn open(
         &mut self,
         pricing: &mut Pricing<'_, '_>,
@@ -250,10 +250,11 @@ impl<'n> OrderSearch<'n> {
         Ok(())
     }
 
-    /// `partial` with one more node, and those that it sets free. Repeats that it leaves are dropped before the next.
+    /// Extends `partial` with one node and the free nodes that it enables. Duplicates are removed before the next node
+    /// if that pays off.
     ///
     /// # Errors
-    /// Of the store.
+    /// Store errors.
     pub(crate) fn follow(
         &mut self,
         pricing: &mut Pricing<'_, '_>,
@@ -281,14 +282,14 @@ impl<'n> OrderSearch<'n> {
         Ok(longer)
     }
 
-    /// How many rows after `partial` differ in what other nodes and the result need, at most.
+    /// An upper bound on the rows of `partial` that are distinct on the variables still needed.
     fn distinct(&self, pricing: &mut Pricing<'_, '_>, partial: &PartialOrder) -> Result<f64, Error> {
         let single = 0..self.input.single();
         let mut needed = self.input.out.clone();
         for node in single.clone().filter(|node| !self.is_taken(partial, *node)) {
             needed.extend(self.vars[node].iter().copied());
         }
-        // Seeds are distinct together.
+        // The seed variables are distinct as a tuple, so they count once.
         let (mut seeds, mut rows) = (f64::INFINITY, 1.0);
         for var in needed.iter().filter(|var| partial.bound.has(*var) && !self.fixed.has(*var)) {
             if self.input.seeds.bound.has(var) {
@@ -329,7 +330,7 @@ impl<'n> OrderSearch<'n> {
             }
         }
         partial.bound.extend(self.vars[pick.node].iter().copied());
-        // One row stays one row, but what it computes is no constant to a scan.
+        // There is still one row, but a scan cannot use a computed value as a constant.
         partial.unit = partial.unit
             && match node {
                 Node::Filter(_) | Node::Not(_) => true,
@@ -340,7 +341,7 @@ impl<'n> OrderSearch<'n> {
         partial.last = Some(self.trail.len() - 1);
     }
 
-    /// The place in `known` of what `node` costs after `partial`.
+    /// The index in `known` of the access paths of `node` after `partial`, which are computed on first use.
     fn price(
         &mut self,
         pricing: &mut Pricing<'_, '_>,
@@ -373,13 +374,13 @@ impl<'n> OrderSearch<'n> {
         Ok(known.len() - 1)
     }
 
-    /// A node that costs next to nothing, after so many rows.
+    /// Costs a free node for the rows in `tally`.
     fn free_pick(&self, node: usize, tally: &OrderProgress) -> PricedPath {
         let (rows, cost) = (tally.rows * self.passing[node], tally.rows * FREE_ROW);
         PricedPath { node, choice: AccessMethod::Plain, rows, distinct: f64::INFINITY, cost, lead: None }
     }
 
-    /// The nodes that run by themselves once `node` has run after `partial`.
+    /// The free nodes that become runnable when `node` is added to `partial`.
     fn freed(&mut self, partial: &PartialOrder, node: usize) -> FreedNodes {
         if self.free.is_empty() || !self.vars[node].iter().any(|var| self.free.contains_key(var)) {
             return FreedNodes::new();
@@ -388,8 +389,7 @@ impl<'n> OrderSearch<'n> {
         self.cascade(partial)
     }
 
-    /// What was woken, and what that wakes in turn, in the order in which they are taken: by number, again and again
-    /// until none is left.
+    /// Drains the queue, including nodes woken along the way. Nodes are taken in repeated passes in index order.
     fn cascade(&mut self, partial: &PartialOrder) -> FreedNodes {
         let mut freed = FreedNodes::new();
         while let Some(Reverse((round, node))) = self.scratch.queue.pop() {
@@ -401,7 +401,7 @@ impl<'n> OrderSearch<'n> {
         freed
     }
 
-    /// Notes what `node` binds, and wakes the nodes that waited for it, each in its round.
+    /// Records the variables that `node` binds, and wakes the nodes that wait for them, each in its `round`.
     fn bind(&mut self, partial: &PartialOrder, node: usize, round: impl Fn(usize) -> usize) {
         let bound = &mut self.scratch.bound;
         let new = |var: &&VarId| !partial.bound.has(**var) && bound.add(**var);
@@ -414,7 +414,7 @@ impl<'n> OrderSearch<'n> {
         }
     }
 
-    /// Puts `node` into the queue if it costs next to nothing and has all that it needs.
+    /// Queues `node` if it is free and its inputs are bound.
     fn wake(&mut self, partial: &PartialOrder, node: usize, round: usize) {
         let Some(needs) = &self.needs[node] else { return };
         let bound = |var: &VarId| partial.bound.has(*var) || self.scratch.bound.has(*var);
@@ -428,7 +428,7 @@ impl<'n> OrderSearch<'n> {
     }
 }
 
-/// True for what costs next to nothing and can only help.
+/// True for a node with negligible cost that never adds rows.
 fn is_free(node: &Node) -> bool {
     match node {
         Node::Filter(call) | Node::Bind(call, _) if call.function == Function::Query => false,
@@ -440,7 +440,7 @@ fn is_free(node: &Node) -> bool {
     }
 }
 
-/// Patterns that find entities by the same value of one attribute.
+/// Links the patterns that have the same attribute and value variable.
 fn twins(nodes: &[Node], fixed: &VarSet) -> FxHashMap<usize, SmallVec<[usize; 2]>> {
     let mut last: FxHashMap<(SourceId, AttrId, VarId), usize> = FxHashMap::default();
     let mut twins: FxHashMap<usize, SmallVec<[usize; 2]>> = FxHashMap::default();

@@ -13,22 +13,22 @@ use crate::plan::logical::extremum::is_plain;
 use crate::plan::logical::{ClauseId, Node, OrNode};
 use crate::values::variable::{VarId, VarSet};
 
-/// More clauses are not looked through.
+/// Conjunctions with more nodes than this are not analyzed.
 const MOST_NODES: usize = 16;
-/// More groups are not considered; the largest are.
+/// The maximum number of groups considered; the largest are kept.
 const MOST_GROUPS: usize = 8;
 
-/// Some nodes of a conjunction, and the same as one node.
+/// Nodes of a conjunction that can be combined into one semi-join.
 #[derive(Clone, Debug)]
 pub(crate) struct SemiJoinCandidate {
-    /// the only variable that others ask for
+    /// the only variable that is used outside the group
     pub key: VarId,
-    /// numbers of nodes, ascending
+    /// node indexes, ascending
     pub members: SmallVec<[usize; 4]>,
 }
 
 impl SemiJoinCandidate {
-    /// The members as one node that needs the key.
+    /// The members as one node that requires the key.
     pub(crate) fn node(&self, nodes: &[Node]) -> Node {
         let body = self.members.iter().map(|member| nodes[*member].clone()).collect();
         let required = [self.key].into_iter().collect();
@@ -37,7 +37,8 @@ impl SemiJoinCandidate {
     }
 }
 
-/// The groups among `nodes`. Others may ask for what is in `asked`, and for anything but `fixed` variables two nodes share.
+/// The candidate groups among `nodes`. A variable is used outside a group if it is in `asked`, or is shared with
+/// another node and not `fixed`.
 pub(crate) fn groups(nodes: &[Node], asked: &VarSet, fixed: &VarSet) -> Vec<SemiJoinCandidate> {
     if !(3..=MOST_NODES).contains(&nodes.len()) {
         return Vec::new();
@@ -49,7 +50,7 @@ pub(crate) fn groups(nodes: &[Node], asked: &VarSet, fixed: &VarSet) -> Vec<Semi
             shared.add(var);
         }
     }
-    // Somewhere two nodes of a group share what nobody else asks for.
+    // A group needs two nodes that share a variable outside `asked`.
     if shared.without(asked).is_empty() {
         return Vec::new();
     }
@@ -76,7 +77,7 @@ pub(crate) fn groups(nodes: &[Node], asked: &VarSet, fixed: &VarSet) -> Vec<Semi
     groups
 }
 
-/// True when somebody asks for one of `vars` that is not `key`.
+/// True if `asked` contains any of `vars` other than `key`.
 fn others(vars: &VarSet, key: VarId, asked: &VarSet) -> bool {
     vars.iter().any(|var| var != key && asked.has(var))
 }

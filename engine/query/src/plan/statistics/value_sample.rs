@@ -6,13 +6,13 @@ use std::ops::Bound;
 
 use annals_db::{AttrId, Db, Value};
 
-/// The part of an attribute between two bounds where nothing is known.
+/// The default selectivity of a range if there are no statistics.
 const UNKNOWN_PART: f64 = 0.3;
 
-/// The least part that is expected between two bounds: values are not spread evenly, and newer ones lie beyond.
+/// The minimum selectivity of a range: values are not uniform, and newer ones may be outside the indexed range.
 const LEAST_PART: f64 = 0.002;
 
-/// Some values of an attribute, and how many datoms they stand for.
+/// A sample of an attribute's values, and the number of datoms that it represents.
 #[derive(Debug)]
 pub(crate) struct ValueSample {
     /// ascending
@@ -23,8 +23,8 @@ pub(crate) struct ValueSample {
 }
 
 impl ValueSample {
-    /// Of an attribute that has so many datoms, from the values of some that were picked evenly. Without any of them
-    /// `distinct` tells how many values there are.
+    /// Builds the estimates from an evenly spaced `sample` of `datoms` datoms. If the sample is empty, `distinct` is
+    /// used as the number of distinct values.
     pub(crate) fn new(mut sample: Vec<Value>, datoms: f64, distinct: u64) -> ValueSample {
         sample.sort_unstable_by(Value::cmp_index);
         let (mut met, mut once, mut twice, mut pairs) = (0.0, 0.0, 0.0, 0.0);
@@ -38,7 +38,7 @@ impl ValueSample {
         let distinct = match sample.is_empty() {
             true => distinct as f64,
             false if n >= datoms => met,
-            // How many were not met follows from how many were met once and twice (Chao).
+            // The Chao estimator: infer the number of unseen values from those seen once and twice.
             false => met + once * (once - 1.0) / (2.0 * (twice + 1.0)),
         };
         let distinct = distinct.clamp(1.0, datoms.max(1.0));
@@ -46,27 +46,27 @@ impl ValueSample {
         ValueSample { sample, datoms, distinct, datoms_per_shared_value }
     }
 
-    /// How many datoms the attribute had.
+    /// The number of datoms when the sample was taken.
     pub(crate) fn datoms(&self) -> f64 {
         self.datoms
     }
 
-    /// About how many values there are, at least one.
+    /// The estimated number of distinct values, at least one.
     pub(crate) fn distinct(&self) -> f64 {
         self.distinct
     }
 
-    /// About how many datoms have the value that a datom has: more than the average value has, where some have many.
+    /// The estimated number of datoms that have the value of a random datom. With skew, this exceeds the average.
     pub(crate) fn datoms_per_shared_value(&self) -> f64 {
         self.datoms_per_shared_value
     }
 
-    /// About how many datoms have a value.
+    /// The average number of datoms per value.
     pub(crate) fn average(&self) -> f64 {
         self.datoms / self.distinct
     }
 
-    /// About how many datoms have this value.
+    /// The estimated number of datoms with this value.
     pub(crate) fn equal(&self, value: &Value) -> f64 {
         let n = self.sample.len() as f64;
         let met = self.before(value, Ordering::is_le) - self.before(value, Ordering::is_lt);
@@ -76,7 +76,7 @@ impl ValueSample {
         }
     }
 
-    /// As [`ValueSample::between`] where there is no sample, from the least and the greatest value in the index.
+    /// As [`ValueSample::between`] if there is no sample, using the minimum and maximum in the index.
     pub(crate) fn between_in_index(
         &self,
         db: &Db,
@@ -93,7 +93,7 @@ impl ValueSample {
         Some((self.datoms * part.max(LEAST_PART)).max(self.average()))
     }
 
-    /// About how many datoms have a value between these.
+    /// The estimated number of datoms with a value within the bounds.
     pub(crate) fn between(&self, start: &Bound<Value>, end: &Bound<Value>) -> f64 {
         if self.sample.is_empty() {
             return self.datoms * UNKNOWN_PART;
@@ -108,12 +108,12 @@ impl ValueSample {
             Bound::Excluded(value) => self.before(value, Ordering::is_lt),
             Bound::Unbounded => self.sample.len(),
         };
-        // Between two of the sample there may be some that were not met.
+        // There may be unsampled values between two adjacent samples.
         let met = (last.saturating_sub(first) as f64).max(0.5);
         self.datoms * met / self.sample.len() as f64
     }
 
-    /// How many of the sample stand so to `value`; those come first.
+    /// The number of leading samples whose ordering relative to `value` satisfies `is_so`.
     fn before(&self, value: &Value, is_so: impl Fn(Ordering) -> bool) -> usize {
         self.sample.partition_point(|other| is_so(other.cmp_index(value)))
     }

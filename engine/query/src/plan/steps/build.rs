@@ -24,19 +24,19 @@ use crate::plan::search::cost::{
 use crate::plan::search::{BuiltPipeline, JoinOrder, Search, Seeds};
 use crate::values::variable::{VarId, VarSet};
 
-/// Repeats are dropped before a step that multiplies rows by at least this.
+/// Duplicates are removed before a step whose fan-out exceeds this.
 const MULTIPLIES: f64 = 1.2;
-/// Among so few rows they are only looked for before a step that makes very many.
+/// With at most `FEW` rows, duplicates are removed only before a step that produces more than `VERY_MANY`.
 const FEW: f64 = 16.0;
 const VERY_MANY: f64 = 1024.0;
-/// An attribute of fewer datoms has not very many for any key.
+/// In an attribute with fewer datoms, no key is treated as having very many matches.
 const MANY: f64 = 131_072.0;
 
-/// Where the emission of one pipeline stands.
+/// A pipeline under construction.
 struct PipelineDraft<'n> {
-    /// the nodes whose steps are there
+    /// the nodes already converted to steps
     done: Vec<&'n Node>,
-    /// bound a row
+    /// the variables bound per row
     bound: VarSet,
     rows: f64,
     steps: Vec<Arc<Step>>,
@@ -44,7 +44,7 @@ struct PipelineDraft<'n> {
 }
 
 impl Search<'_, '_> {
-    /// The steps of `order`; `out` is kept at the end.
+    /// Converts `order` to steps. `out` holds the output variables.
     pub(crate) fn emit(
         &mut self,
         nodes: &[Node],
@@ -98,7 +98,7 @@ impl Search<'_, '_> {
         at.steps.push(Arc::new(Step { id, kind, keep, rows: at.rows, cost, origin }));
     }
 
-    /// Variables that nobody needs any more may have left repeats behind: drop them before they multiply.
+    /// Removes the duplicates left by projecting away unneeded variables, before a later step multiplies them.
     fn drop_repeats(&mut self, at: &mut PipelineDraft<'_>, needed: &VarSet, distinct: f64) {
         let kept: VarSet = at.bound.iter().filter(|var| needed.has(*var)).collect();
         if at.distinct.proven(&kept) {
@@ -111,7 +111,7 @@ impl Search<'_, '_> {
         self.push(at, StepKind::Distinct(kept.iter().collect()), kept, cost, ClauseId::NONE);
     }
 
-    /// True for a join that binds nothing that is `needed` after it: a row passes once, however much is found for it.
+    /// True for a semi-join: it binds nothing that is `needed` later, so each row passes at most once.
     fn is_test(&self, node: &Node, choice: AccessMethod, bound: &VarSet, needed: &VarSet) -> bool {
         let joins = !matches!(node, Node::Bind(..)) && !matches!(choice, AccessMethod::Scan(_));
         joins && !node.vars().without(bound).without(&self.fixed).meets(needed)
@@ -155,7 +155,7 @@ impl Search<'_, '_> {
         })
     }
 
-    /// Those of `vars` that are bound here, fixed ones only if asked for.
+    /// The subset of `vars` that is bound here, including fixed variables only if `with_fixed`.
     fn bound_of(&self, vars: &[VarId], at: &PipelineDraft<'_>, with_fixed: bool) -> Vec<VarId> {
         let is_bound = |var: &VarId| at.bound.has(*var) || (with_fixed && self.fixed.has(*var));
         vars.iter().copied().filter(is_bound).collect()
@@ -188,7 +188,7 @@ impl Search<'_, '_> {
         })
     }
 
-    /// Whether one key of a look-up can have so many rows that they are better read batch by batch.
+    /// Whether one lookup key can match so many rows that they should be read in batches.
     fn may_be_many(&mut self, pattern: &DataPattern, by: LookupBy) -> bool {
         let AttributeTerm::Known(attribute) = &pattern.a else { return false };
         let single = match by {
@@ -222,7 +222,7 @@ impl Search<'_, '_> {
         StepKind::Hash(Arc::new(HashStep { build: Pipeline { steps: vec![step], rows, cost }, keys, outs }))
     }
 
-    /// Rows that a hash join is thought to be built from, and their clause.
+    /// The estimated cardinality of a hash join's build side, and its clause.
     fn build_side(&mut self, scan: &ScanStep) -> (f64, ClauseId) {
         match &scan.pattern {
             ScanPattern::Tuple(pattern) => (self.statistics.relation_rows(pattern.source), pattern.origin),
@@ -236,7 +236,7 @@ impl Search<'_, '_> {
         }
     }
 
-    /// Rows that a pipeline inside is thought to start from: distinct values of `join` in one batch.
+    /// The estimated seed count of a nested pipeline: the distinct values of `join` in one batch.
     fn seeds(&mut self, join: &[VarId], at: &PipelineDraft<'_>) -> Result<f64, Error> {
         let mut rows = at.rows.min(BATCH_ROWS as f64);
         if let [key] = join {
@@ -257,7 +257,7 @@ impl Search<'_, '_> {
         Ok(StepKind::Not(Arc::new(NotStep { join, seed, body })))
     }
 
-    /// The test by the greatest or least solution of `nodes`, if that decides.
+    /// An extremum step for `nodes`, if their maximum or minimum solution decides the test.
     fn extremum(
         &mut self,
         nodes: &Conjunction,
@@ -273,7 +273,7 @@ impl Search<'_, '_> {
         Ok(Some(ExtremumStep { join, seed, body, test, wanted }))
     }
 
-    /// What finds the solutions of `nodes` for distinct values of `join`, each with the number of its `seed` and `out`.
+    /// Plans `nodes` for the distinct values of `join`. Each solution carries its `seed` number and `out`.
     fn seeded(
         &mut self,
         nodes: &Conjunction,
@@ -289,7 +289,7 @@ impl Search<'_, '_> {
         Ok(self.pipeline(nodes, Seeds::rows(bound, rows), &out, None)?.pipeline)
     }
 
-    /// A union, or no more than a test where nobody needs what the branches would bind.
+    /// A union, or a semi-join if no variable that the branches bind is needed later.
     fn or(&mut self, or: &OrNode, at: &PipelineDraft<'_>, needed: &VarSet) -> Result<StepKind, Error> {
         let bound = self.bound_of(&or.join, at, false);
         let free = |var: &VarId| !bound.contains(var) && !self.fixed.has(*var) && needed.has(*var);
@@ -360,7 +360,7 @@ impl Search<'_, '_> {
     }
 }
 
-/// For each place in the order, what is needed there or later; one more for the end.
+/// The variables needed at or after each position of the order, plus a final entry for the output.
 fn needed(nodes: &[Node], order: &JoinOrder, out: &VarSet) -> Vec<VarSet> {
     let mut sets = vec![out.clone()];
     for pick in order.picks.iter().rev() {

@@ -9,43 +9,43 @@ use crate::plan::logical::{AttributeTerm, DataPattern, Node};
 use crate::syntax::ast::Binding;
 use crate::values::variable::{VarId, VarSet};
 
-/// What has made rows so far, and what determines what.
+/// The variables that have produced rows so far, and the functional dependencies between them.
 #[derive(Clone, Debug)]
 pub(crate) struct Distinctness {
-    /// variables, and stand-ins for blanks, that may take several values
+    /// the variables, including placeholders for blanks, that may take several values
     all: VarSet,
-    /// for each rule, how many variables must be known, and what is known then
+    /// for each dependency: the number of determining variables, and the dependent variables
     rules: Vec<(u32, VariableList)>,
-    /// by variable: the rules that it must be known for
+    /// by variable: the dependencies in which it is a determinant
     users: FxHashMap<VarId, SmallVec<[u32; 4]>>,
-    /// known from the start
+    /// variables determined from the start
     given: VariableList,
-    /// the next stand-in for a blank
+    /// the next placeholder for a blank
     next: u32,
     fixed: VarSet,
 }
 
 type VariableList = SmallVec<[VarId; 2]>;
 
-/// What a source's facts are like.
+/// How a source's facts can repeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FactRepetition {
-    /// one value, or one entity, where the schema says so
+    /// the schema's cardinality and uniqueness constraints hold
     AsDeclared,
-    /// each once
+    /// each fact occurs once, but those constraints may not hold
     Older,
-    /// as often as they were asserted and retracted
+    /// a fact occurs once per assertion and retraction
     Events,
 }
 
 impl Distinctness {
-    /// Nothing but `fixed` variables, and `seeds`, by which rows are distinct. Blanks are numbered from `width`.
+    /// Starts with the `fixed` variables and with rows that are distinct on `seeds`. Blanks are numbered after `width`.
     pub(crate) fn new(fixed: &VarSet, seeds: &VarSet, width: u32) -> Distinctness {
         let (rules, users, given) = Default::default();
         Distinctness { all: seeds.clone(), rules, users, given, next: width + 64, fixed: fixed.clone() }
     }
 
-    /// Takes in what `node` adds.
+    /// Adds the variables and dependencies of `node`.
     pub(crate) fn add(&mut self, node: &Node, facts: FactRepetition) {
         match node {
             Node::Data(pattern) => self.data(pattern, facts),
@@ -72,19 +72,19 @@ impl Distinctness {
         }
     }
 
-    /// Takes in a node that makes no row twice: what it tells of variables holds, but it adds nothing to tell apart.
+    /// Adds a semi-join: its dependencies hold, but it does not multiply rows, so its variables need not be determined.
     pub(crate) fn add_test(&mut self, node: &Node, facts: FactRepetition) {
         let all = self.all.clone();
         self.add(node, facts);
         self.all = all;
     }
 
-    /// Says that a step has just made rows distinct by `kept`.
+    /// Records that a step has made the rows distinct on `kept`.
     pub(crate) fn reset(&mut self, kept: &VarSet) {
         self.all = kept.clone();
     }
 
-    /// True when rows are distinct by `kept`. Linear in the rules that follow from it.
+    /// True if rows are distinct on `kept`. Linear in the number of dependencies reachable from it.
     pub(crate) fn proven(&self, kept: &VarSet) -> bool {
         let mut known = self.fixed.clone();
         let mut open: Vec<VarId> = kept.iter().chain(self.given.iter().copied()).collect();
@@ -105,7 +105,7 @@ impl Distinctness {
         known.covers(&self.all)
     }
 
-    /// Says that whoever knows `left` knows `right`.
+    /// Records that `left` functionally determines `right`.
     fn rule(&mut self, left: impl IntoIterator<Item = VarId>, right: impl IntoIterator<Item = VarId>) {
         let mut left: VariableList = left.into_iter().filter(|var| !self.fixed.has(*var)).collect();
         left.sort_unstable();

@@ -26,13 +26,13 @@ struct AdornedRule {
     pred: usize,
     /// which arguments are bound
     bound: Vec<bool>,
-    /// the table of its answers
+    /// its answer table
     answers: usize,
-    /// the table of what is asked of it, where something is bound
+    /// its demand table, if any argument is bound
     demand: Option<usize>,
 }
 
-/// Tables as they are asked for.
+/// The tables, allocated on first use.
 struct DemandTables {
     known: Vec<AdornedRule>,
     arities: Vec<usize>,
@@ -40,7 +40,7 @@ struct DemandTables {
 }
 
 impl DemandTables {
-    /// The rule with these arguments bound.
+    /// Finds or creates the adorned rule with these arguments bound.
     fn of(&mut self, pred: usize, bound: &[bool], arity: usize) -> &AdornedRule {
         let is_it = |known: &AdornedRule| known.pred == pred && known.bound == bound;
         if let Some(at) = self.known.iter().position(is_it) {
@@ -99,7 +99,7 @@ impl Search<'_, '_> {
         Ok(FixpointPlan { arities: tables.arities, demand, rules })
     }
 
-    /// One branch of an adorned rule: the rule of its answers, and one for the demand of each call in it.
+    /// Drafts one branch of an adorned rule: a rule for its answers, and a demand rule for each call in it.
     fn branch(
         &self,
         program: &RuleComponent,
@@ -170,7 +170,7 @@ impl Search<'_, '_> {
     }
 }
 
-/// Moves to `done` every node that is connected with what is known (or all that can run, with nothing demanded).
+/// Moves to `done` every runnable node that is connected to `known`, or every runnable node if `all` is set.
 pub(crate) fn absorb(left: &mut Vec<&Node>, known: &mut VarSet, done: &mut Conjunction, all: bool) {
     loop {
         let ready = |node: &&Node| {
@@ -186,7 +186,7 @@ pub(crate) fn absorb(left: &mut Vec<&Node>, known: &mut VarSet, done: &mut Conju
     }
 }
 
-/// The call of a table with the most arguments known.
+/// The table call with the most bound arguments.
 fn next_call(left: &[&Node], known: &VarSet) -> Option<usize> {
     let calls = left.iter().enumerate().filter_map(|(i, node)| match node {
         Node::Table(call) => Some((i, call.args.iter().filter(|arg| known.has(**arg)).count())),

@@ -15,36 +15,37 @@ use crate::plan::logical::{ClauseId, Node, RuleBranch, RuleComponent, TableNode}
 use crate::plan::search::Search;
 use crate::values::variable::{VarId, VarSet};
 
-/// Arities of tables and what fills them: answers 0, the goal's demand 1, then demands beside what they go back to.
+/// Table arities and rules. Table 0 holds the answers and table 1 the goal's demand. The rest hold demands, each paired
+/// with the goal arguments that it originates from.
 pub(crate) struct TailForm {
     pub(crate) arities: Vec<usize>,
     pub(crate) drafts: Vec<RuleDraft>,
 }
 
-/// A form under way.
+/// A tail form under construction.
 struct TailTables {
     form: TailForm,
     known: Vec<(usize, Vec<bool>)>,
     open: VecDeque<usize>,
 }
 
-/// What is asked of a rule.
+/// The demand on a rule.
 struct RuleDemand<'d> {
     /// the table that holds it
     table: usize,
     /// which arguments of the rule are bound
     mask: &'d [bool],
-    /// which arguments of the goal are
+    /// which arguments of the goal are bound
     goal: &'d [bool],
-    /// those of the goal, as variables
+    /// the variables for the goal's bound arguments
     seeds: &'d [VarId],
 }
 
-/// The first of the tables of demands.
+/// The number of the first demand table after the goal's.
 const FIRST: usize = 2;
 
 impl TailTables {
-    /// The table of demands of a rule with these arguments bound, under `seeds` arguments of the goal.
+    /// The demand table of a rule with these arguments bound. `seeds` is the number of bound goal arguments.
     fn of(&mut self, pred: usize, mask: &[bool], seeds: usize) -> usize {
         let is_it = |(known, bound): &(usize, Vec<bool>)| *known == pred && bound == mask;
         if let Some(at) = self.known.iter().position(is_it) {
@@ -58,7 +59,7 @@ impl TailTables {
 }
 
 impl Search<'_, '_> {
-    /// The form for a call of rule number `goal` with these arguments bound; `None` where some call is not last.
+    /// The tail form for a call of rule `goal` with these arguments bound; `None` if some call is not a tail call.
     pub(crate) fn tail_form(
         &mut self,
         program: &RuleComponent,
@@ -99,7 +100,7 @@ impl Search<'_, '_> {
         let is_call = |node: &&Node| matches!(node, Node::Table(_));
         let mut calls = body.iter().filter(is_call);
         let Some(Node::Table(call)) = calls.next() else {
-            // Answers of the goal: its bound arguments as they were asked for, the others as found here.
+            // An answer of the goal: bound arguments come from the original call, and the others from this branch.
             let (mut asked, mut found) = (seeds.iter(), free.iter());
             let column = |bound: &bool| if *bound { asked.next() } else { found.next() }.copied();
             let head = goal.iter().map(column).collect::<Option<Vec<VarId>>>()?;
@@ -124,7 +125,7 @@ impl Search<'_, '_> {
     }
 }
 
-/// Those that are bound, and the others.
+/// Splits `args` into bound and free arguments.
 fn split(args: &[VarId], mask: &[bool]) -> (Vec<VarId>, Vec<VarId>) {
     let (bound, free): (Vec<_>, Vec<_>) = args.iter().zip(mask).partition(|(_, bound)| **bound);
     let vars = |pairs: Vec<(&VarId, &bool)>| pairs.into_iter().map(|(var, _)| *var).collect();

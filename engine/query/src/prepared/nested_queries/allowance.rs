@@ -7,32 +7,32 @@ use crate::functions::stops;
 use crate::run::budget::Budget;
 use crate::values::datum::Datum;
 
-/// Lets questions be asked until the outer query is stopped, or the answers take all the memory that it has.
+/// Permits evaluations until the outer query is stopped or the results exceed its memory limit.
 pub(super) struct Allowance<'b, 'a> {
     budget: &'b Budget<'a>,
-    /// values in the answers so far, about
+    /// the approximate number of values in the results so far
     parts: usize,
     ended: Option<Error>,
 }
 
 impl<'b, 'a> Allowance<'b, 'a> {
-    /// Within this budget.
+    /// Creates an allowance within `budget`.
     pub(super) fn new(budget: &'b Budget<'a>) -> Allowance<'b, 'a> {
         Allowance { budget, parts: 0, ended: None }
     }
 
-    /// Whether anything may still be asked.
+    /// Checks that evaluation may continue.
     ///
     /// # Errors
-    /// What ended it.
+    /// The error that exhausted the allowance.
     pub(super) fn check(&self) -> Result<(), Error> {
         self.ended.clone().map_or(Ok(()), Err)
     }
 
-    /// What `ask` answers. Once this has ended it is not called.
+    /// Calls `ask`, unless the allowance is exhausted.
     ///
     /// # Errors
-    /// Those of `ask`, and what ended this.
+    /// Errors of `ask`, and the error that exhausted the allowance.
     pub(super) fn ask(&mut self, ask: impl FnOnce() -> Result<Datum, Error>) -> Result<Datum, Error> {
         self.check()?;
         let answer = ask();

@@ -16,29 +16,29 @@ use crate::syntax::ast::FindShape;
 use crate::values::argument::Argument;
 use crate::values::datum::{Datum, DatumColumn};
 
-/// The number of a question that nobody remembers.
+/// The number of an argument tuple whose result is not cached.
 const ALONE: u32 = u32::MAX;
 
-/// Answers that are remembered may take this part of the memory that a query has.
+/// Cached results may use the query's memory limit divided by this.
 pub(super) const SHARE: usize = 4;
 
-/// What a call was asked so far, by number.
+/// The argument tuples of a call so far and their results, by number.
 pub(super) struct NumberedAnswers {
     query: Edn,
-    /// by argument, what is the same in every row
+    /// for each argument, its value if that is the same in every row
     fixed: Vec<FixedArgument>,
     questions: KeyTable,
     answers: Vec<Result<Datum, Error>>,
-    /// values in the answers, about
+    /// the approximate number of values in the results
     parts: usize,
 }
 
-/// An argument that does not differ from row to row.
+/// The cache identity of an argument across rows.
 enum FixedArgument {
-    /// it does
+    /// differs from row to row
     Varies,
     Value(Datum),
-    /// a source or a form: these stay in their places for as long as the outer query runs
+    /// the address of a source or a form, which is stable while the outer query runs
     Place(usize),
 }
 
@@ -63,7 +63,7 @@ impl FixedArgument {
     }
 }
 
-/// True for one that cannot be told from the other; a collection only for itself.
+/// True if the values are indistinguishable. Collections are compared by address.
 fn is_same(known: &Datum, given: &Datum) -> bool {
     match (known, given) {
         (Datum::Value(Value::Tuple(x)), Datum::Value(Value::Tuple(y))) => Arc::ptr_eq(x, y),
@@ -74,15 +74,15 @@ fn is_same(known: &Datum, given: &Datum) -> bool {
     }
 }
 
-/// Rows with the numbers of what they ask.
+/// The argument tuple number of each row.
 pub(super) struct NumberedRows {
     of_row: Vec<u32>,
-    /// rows that ask something new, in the order of its numbers
+    /// the first row of each new tuple, in order of tuple number
     pub new: Vec<u32>,
 }
 
 impl NumberedAnswers {
-    /// None yet, to `query` with arguments like these.
+    /// Creates an empty cache for `query` with arguments like `args`.
     pub(super) fn new(query: &Edn, args: &[Operand<'_>]) -> NumberedAnswers {
         let fixed: Vec<FixedArgument> = args.iter().map(FixedArgument::new).collect();
         let varying = fixed.iter().filter(|arg| matches!(arg, FixedArgument::Varies)).count();
@@ -90,14 +90,14 @@ impl NumberedAnswers {
         NumberedAnswers { query: query.clone(), fixed, questions, answers, parts: 0 }
     }
 
-    /// True for those of the same call.
+    /// True if this is the cache of the same call.
     pub(super) fn are_of(&self, query: &Edn, args: &[Operand<'_>]) -> bool {
         self.query == *query
             && self.fixed.len() == args.len()
             && self.fixed.iter().zip(args).all(|(known, arg)| known.is(arg))
     }
 
-    /// Numbers what `rows` rows ask. Answers that take too much of `bytes` are forgotten before.
+    /// Numbers the argument tuples of `rows` rows. Clears the cache first if it exceeds its share of `bytes`.
     pub(super) fn number(&mut self, args: &[Operand<'_>], rows: usize, bytes: usize) -> NumberedRows {
         let columns: Vec<&DatumColumn> = columns(args).collect();
         if self.bytes() > bytes / SHARE {
@@ -123,18 +123,18 @@ impl NumberedAnswers {
         NumberedRows { of_row, new }
     }
 
-    /// Adds the answers to what was new.
+    /// Adds the results for the new tuples.
     pub(super) fn add(&mut self, answers: Vec<Result<Datum, Error>>) {
         self.parts += answers.iter().flatten().map(parts).sum::<usize>();
         self.answers.extend(answers);
     }
 
-    /// About how many bytes the answers take.
+    /// The approximate size of the results in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.parts * size_of::<Datum>()
     }
 
-    /// The answer for each row; `ask` tells those that nobody remembers.
+    /// The result for each row. Uncached rows are evaluated with `ask`.
     pub(super) fn of(
         &self,
         asked: &NumberedRows,
@@ -160,12 +160,13 @@ pub(super) fn columns<'o>(args: &[Operand<'o>]) -> impl Iterator<Item = &'o Datu
     })
 }
 
-/// True for what is identical to nothing that prints differently, as decimals of another scale do. Nil is refused row by row.
+/// True if the value can be a cache key: no identical value prints differently, as decimals of another scale do. Nil is
+/// excluded, so that it is rejected row by row.
 fn prints_alone(column: &DatumColumn, row: usize) -> bool {
     column.get_ref(row).is_some_and(|value| !matches!(value, ValueRef::BigDec(_) | ValueRef::Tuple(_)))
 }
 
-/// About how many values there are in an answer.
+/// The approximate number of values in a result.
 pub(super) fn parts(answer: &Datum) -> usize {
     match answer {
         Datum::Value(Value::Tuple(slots)) => 1 + slots.len(),

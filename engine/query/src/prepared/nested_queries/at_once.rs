@@ -21,16 +21,16 @@ use crate::syntax::ast::{At, Binding, FindElem, FindShape, Input, Query, VarId};
 use crate::values::argument::Argument;
 use crate::values::datum::{Datum, DatumColumn};
 
-/// A query that takes what differs from row to row together.
+/// The batched form of a query, which takes its varying arguments as one relation.
 pub(super) struct AtOnce {
-    /// none where each row has to be asked by itself
+    /// `None` if each row must be evaluated individually
     prepared: Option<Prepared>,
-    /// numbers of the arguments that differ
+    /// the indexes of the varying arguments
     varying: Vec<usize>,
     part: AnswerPart,
 }
 
-/// What an answer shows of its rows: so many are passed over, then so many given.
+/// The offset and limit that apply to the result of each argument tuple.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct AnswerPart {
     skip: usize,
@@ -38,7 +38,7 @@ pub(crate) struct AnswerPart {
 }
 
 impl AtOnce {
-    /// Of `query`; `args` are those of one row.
+    /// Prepares the batched form of `query`. `args` are the arguments of one row.
     pub(super) fn new(
         query: &Edn,
         operands: &[Operand<'_>],
@@ -46,20 +46,20 @@ impl AtOnce {
         resources: Option<Arc<Resources>>,
     ) -> AtOnce {
         let varying: Vec<usize> = varying(operands).collect();
-        // What is wrong with it is said when it runs for one row.
+        // Errors are reported when the query runs for a single row.
         let prepared = Prepared::over_rows(query, &without(args, &varying), &varying);
         let (prepared, part) = prepared.ok().flatten().unzip();
         let prepared = prepared.map(|prepared| Prepared { resources, ..prepared });
         AtOnce { prepared, varying, part: part.unwrap_or_default() }
     }
 
-    /// True where arguments like these differ from row to row in the same places.
+    /// True if the same arguments vary in `operands`.
     pub(super) fn is_for(&self, operands: &[Operand<'_>]) -> bool {
         varying(operands).eq(self.varying.iter().copied())
     }
 
-    /// What is found for all `questions`, unless that is expected to take longer than `most` nanoseconds or each has to be
-    /// asked by itself. `args` are those of one row.
+    /// Runs the query for all `questions`. `None` if its estimated cost exceeds `most` nanoseconds or each tuple must
+    /// be evaluated individually. `args` are the arguments of one row.
     pub(super) fn run<R>(
         &self,
         questions: &[DatumColumn],
@@ -79,7 +79,7 @@ impl AtOnce {
         Ok(worth_it.then(|| take(prepared.rows(plan, bound, &args, ctx, None))))
     }
 
-    /// What an answer shows of its rows.
+    /// Applies the offset and limit to the rows of one result.
     pub(super) fn shown<'r>(&self, rows: &'r [u32]) -> &'r [u32] {
         let AnswerPart { skip, most } = self.part;
         let rows = &rows[skip.min(rows.len())..];
@@ -87,19 +87,19 @@ impl AtOnce {
     }
 }
 
-/// The numbers of the arguments that differ from row to row.
+/// The indexes of the arguments that differ from row to row.
 fn varying(operands: &[Operand<'_>]) -> impl Iterator<Item = usize> {
     (0..operands.len()).filter(|at| matches!(operands[*at], Operand::Column(_)))
 }
 
-/// The arguments without those that differ. What takes none of these must still be given something.
+/// Replaces the varying arguments with a placeholder, since even a blank input requires an argument.
 fn without(args: &[Argument], varying: &[usize]) -> Vec<Argument> {
     let mut args = args.to_vec();
     varying.iter().for_each(|at| args[*at] = Argument::Data(Datum::bool(true)));
     args
 }
 
-/// `found` without the `questions` that its rows answer, and which rows answer each.
+/// Removes the argument columns from `found`, and groups its rows by the tuple in `questions` that they belong to.
 pub(super) fn split(
     questions: &[DatumColumn],
     mut found: RowBatch,
@@ -124,9 +124,9 @@ pub(super) fn split(
 }
 
 impl Prepared {
-    /// Prepares `query` for the arguments at `varying` as rows of the first of them. They are the first columns of its
-    /// result, which holds all that each of them finds, whatever part its answer shows. None for a query that has to be
-    /// asked row by row.
+    /// Prepares `query` to take the arguments at `varying` as one relation, in place of the first of them. They become
+    /// the first columns of the result, to which no offset or limit is applied. `None` if the query must run row by
+    /// row.
     ///
     /// # Errors
     /// As [`Prepared::new`].
@@ -145,7 +145,7 @@ impl Prepared {
         Ok(Some((prepared, part)))
     }
 
-    /// What a run on `args` is expected to take, nanoseconds.
+    /// The estimated time of a run on `args`, in nanoseconds.
     ///
     /// # Errors
     /// As [`Prepared::run`].
@@ -155,7 +155,7 @@ impl Prepared {
         let query = &self.checked.query;
         let once = matches!(query.find.shape, FindShape::Scalar | FindShape::Tuple);
         let most = if once { 1 } else { query.limit.unwrap_or(u64::MAX) };
-        // Rows that leave as they are found end the run when there are enough.
+        // A streamed run stops as soon as it reaches the limit.
         let share = if shape.mode == Mode::Whole { 1.0 } else { most as f64 / plan.root.rows.max(1.0) };
         Ok(plan.root.cost * share.min(1.0))
     }
@@ -163,7 +163,7 @@ impl Prepared {
 
 /// `query` with the inputs at `varying` as one relation, whose columns come first in the result.
 fn taking_rows(mut query: Query, varying: &[usize]) -> Option<Query> {
-    // What is drawn depends on the arguments as a whole.
+    // The random seed depends on all arguments, so batching would change the result.
     if query.find.elements.iter().any(is_random) {
         return None;
     }

@@ -11,7 +11,7 @@ use crate::plan::logical::{AttributeTerm, LogicalPlan, Node};
 use crate::values::datum::DatumColumn;
 use crate::values::variable::VarId;
 
-/// True where a join with `questions`, the columns of input number `input`, finds what asking each of them does.
+/// True if a join with `questions`, the columns of input `input`, gives the same results as one run per row.
 pub(super) fn join_alike(logic: &LogicalPlan, input: usize, questions: &[DatumColumn]) -> bool {
     let rows = logic.main.iter().find_map(|node| match node {
         Node::Rows(rows) if rows.input == input => Some(rows),
@@ -28,7 +28,7 @@ pub(super) fn join_alike(logic: &LogicalPlan, input: usize, questions: &[DatumCo
     })
 }
 
-/// The variables in the value's place of patterns, and the attributes beside them.
+/// Collects the variables in the value position of patterns, with their attributes.
 fn add_places<'l>(nodes: &'l [Node], places: &mut Vec<(VarId, &'l AttributeTerm)>) {
     for node in nodes {
         match node {
@@ -48,7 +48,7 @@ fn are_taken_as_they_are<'l>(
         let value = |at: usize| questions.get_ref(at);
         (0..questions.len()).all(|at| value(at).is_some_and(|value| value.value_type() == ty))
     };
-    // Numbers are resolved for attributes of one type.
+    // A number is resolved for only one attribute type.
     let mut number = None;
     attributes.all(|attribute| match attribute {
         AttributeTerm::Known(attribute) => match attribute.value_type {

@@ -6,16 +6,16 @@ use super::super::layout::{AttributeSlot, id_key};
 use super::{AttributeRead, ID, PullRun, SKIP, SlotRef, ValueDisplay};
 use crate::values::datum::value_to_edn;
 
-/// What the nodes of a visit show; nothing for those without any match.
+/// The output of each node of a visit; `None` for a node without any match.
 #[derive(Default)]
 struct NodeForms {
     shown: Vec<Option<Edn>>,
-    /// how often each is still to be shown
+    /// the remaining number of uses of each
     wanted: Vec<u32>,
 }
 
 impl NodeForms {
-    /// What node number `node` shows: a copy, the last time the thing itself.
+    /// The output of `node`: a clone, or the original on its last use.
     fn take(&mut self, node: u32) -> Option<Edn> {
         let (node, left) = (node as usize, &mut self.wanted[node as usize]);
         *left -= 1;
@@ -24,7 +24,7 @@ impl NodeForms {
 }
 
 impl PullRun<'_, '_> {
-    /// The forms of the first visit, which is of the entities asked for.
+    /// The forms of the first visit, which holds the requested entities.
     pub(super) fn assemble(&mut self) -> Result<Vec<Option<Edn>>, Error> {
         let mut forms: Vec<NodeForms> = self.visits.iter().map(|_| NodeForms::default()).collect();
         for read in self.visits.iter().flat_map(|visit| &visit.read) {

@@ -14,31 +14,31 @@ use super::{
 use crate::batches::radix_sort;
 use crate::syntax::pull_pattern::{DEFAULT_LIMIT, Wildcard};
 
-/// Entities that are read at a time, before the cancel flag is looked at again.
+/// The number of entities read between two cancellation checks.
 const CHUNK: usize = 8192;
 
 /// The entities of a visit.
 struct VisitedEntities {
     /// distinct, ascending
     entities: Vec<u64>,
-    /// the number of each node's; `None`: in order
+    /// the index of each node's entity; `None` if node `i` has entity `i`
     of_node: Option<Vec<u32>>,
 }
 
-/// From one level of a pattern to another.
+/// A step from one level of a pattern to another.
 #[derive(Clone, Copy)]
 struct Descent {
     level: usize,
     child: usize,
-    /// by a reference to a part, found by a wildcard
+    /// through a component reference without a subpattern
     parts: bool,
 }
 
-/// An attribute found by a wildcard: which, the entities that have it by position, their values.
+/// An attribute found by a wildcard, with the index of the entity of each value, and the values.
 type WildcardAttribute = (Arc<Attribute>, Vec<u32>, Column);
 
 impl PullRun<'_, '_> {
-    /// Reads everything that the pattern asks of `entities`, ascending and distinct.
+    /// Reads everything that the pattern selects from `entities`, which must be ascending and distinct.
     pub(super) fn read(&mut self, entities: &[u64]) -> Result<(), Error> {
         let nodes = entities.iter().map(|&entity| self.root(0, entity)).collect();
         self.visits.push(Visit { level: 0, nodes, read: Vec::new() });
@@ -112,7 +112,7 @@ impl PullRun<'_, '_> {
         Ok(read)
     }
 
-    /// Reads one slot of a level; `recursive` is its number among the recursive ones.
+    /// Reads one slot of a level. `recursive` is its index among the recursive slots.
     fn slot(
         &mut self,
         level: usize,
@@ -161,7 +161,7 @@ impl PullRun<'_, '_> {
         Some(AttributeRead { slot: SlotRef::Slot(at), values, spans, shown: ValueDisplay::Value })
     }
 
-    /// The values of an attribute, or what refers to the keys by it, and whose they are.
+    /// Probes an attribute, forward or in reverse. Returns the key index of each match, and the matches.
     fn probe(&self, attribute: &Attribute, reverse: bool, keys: &[u64]) -> Result<(Vec<u32>, Column), Error> {
         let db = self.pull.db;
         let (mut input, mut found) = (Vec::new(), Column::Mixed(Vec::new()));
@@ -187,7 +187,7 @@ impl PullRun<'_, '_> {
         Ok((input, found))
     }
 
-    /// A visit of another level by all entities referred to, each once if its path does not matter.
+    /// Adds a visit of another level for all referenced entities, each once if its path does not matter.
     fn children(
         &mut self,
         descent: Descent,
@@ -195,8 +195,8 @@ impl PullRun<'_, '_> {
         spans: &[(u32, u32)],
         nodes: &[PulledNode],
     ) -> Result<ValueDisplay, Error> {
-        // Parts go on along the path of the entity they belong to, so that a cycle of them ends. What a pattern
-        // spells out ends by itself, and a path that recursion took to that entity is not theirs.
+        // Components continue their owner's path, so that component cycles terminate. Explicit subpatterns are finite
+        // anyway, and components do not inherit a path that recursion took to their owner.
         let Descent { level, child, parts } = descent;
         let from = &self.layout.levels[level];
         let (continues, recurs) = (parts && from.wildcard.is_some(), from.recurs());
@@ -243,7 +243,7 @@ impl PullRun<'_, '_> {
         ValueDisplay::Visit { visit: self.visits.len() - 1, nodes: shown, starts }
     }
 
-    /// A visit of the same level, one step further on each path.
+    /// Adds a visit of the same level, one step further along each path.
     fn recur(
         &mut self,
         level: usize,
@@ -278,7 +278,7 @@ impl PullRun<'_, '_> {
         Ok(self.add_visit(level, visited, shown, starts))
     }
 
-    /// Every attribute of the entities that no slot of the level names.
+    /// Reads all attributes of the entities, except those that a slot of the level names.
     fn everything(
         &mut self,
         level: usize,
@@ -317,7 +317,7 @@ impl PullRun<'_, '_> {
         Ok(())
     }
 
-    /// The attributes of the entities with their values, by attribute; without those that a slot names.
+    /// Scans the entities and groups their values by attribute, except for attributes that a slot names.
     fn scan(&self, level: usize, keys: &[u64]) -> Result<Vec<WildcardAttribute>, Error> {
         let db = self.pull.db;
         let slots = &self.layout.levels[level].slots;
@@ -354,7 +354,7 @@ impl PullRun<'_, '_> {
     }
 }
 
-/// Of each node, its first value and how many are shown.
+/// The index of each node's first value, and the number of values to output.
 fn spans(input: &[u32], keys: &VisitedEntities, limit: usize) -> Vec<(u32, u32)> {
     let mut of_key = vec![(0u32, 0u32); keys.entities.len()];
     let mut at = 0;
@@ -370,7 +370,7 @@ fn spans(input: &[u32], keys: &VisitedEntities, limit: usize) -> Vec<(u32, u32)>
     }
 }
 
-/// Values without a declared type as the ids that they may stand for, if all of them may.
+/// Converts values without a declared type to entity ids, if all of them are valid ids.
 fn ids(values: &Column) -> Option<Column> {
     let id = |row| values.get(row).as_integer().and_then(EntityId::from_long).map(|e| e.0);
     (0..values.len()).map(id).collect::<Option<Vec<u64>>>().map(Column::Ref)

@@ -21,10 +21,10 @@ const VECTOR: u8 = 2;
 const SET: u8 = 3;
 const MAP: u8 = 4;
 const IN_MEMORY: u8 = 5;
-/// What a value on the heap takes, about.
+/// The approximate size of a heap-allocated value.
 const BOXED_BYTES: usize = 64;
 
-/// Where some rows lie.
+/// The location of a block of rows in the file.
 pub(super) struct Block {
     at: u64,
     bytes: usize,
@@ -33,11 +33,11 @@ pub(super) struct Block {
     rows: usize,
 }
 
-/// Blocks are all written before the first is read.
+/// A spill file. All blocks are written before the first is read.
 pub(super) struct BlockFile {
     file: Box<dyn SpillFile>,
     len: u64,
-    /// what has no bytes, as an entity with its database
+    /// values that cannot be serialized, such as an entity with its database
     in_memory: Vec<Datum>,
 }
 
@@ -67,13 +67,13 @@ impl BlockFile {
         Ok(DataFrame { marks, ..self.decode(values, block.rows)? })
     }
 
-    /// The rows as they would be read, which keep no segment in memory for their texts.
+    /// A copy of the rows as they would be read back, so that their strings pin no segments.
     pub(super) fn detached(&mut self, frame: &DataFrame) -> Result<DataFrame, Error> {
         let bytes = self.encode(frame);
         self.decode(&bytes, frame.rows)
     }
 
-    /// About how many bytes it holds in memory.
+    /// The approximate bytes held in memory.
     pub(super) fn bytes(&self) -> usize {
         self.in_memory.len() * BOXED_BYTES
     }
@@ -147,7 +147,7 @@ impl BlockFile {
     }
 }
 
-/// About how many bytes rows take when they are read again, each with texts of its own.
+/// The approximate size of the rows when read back, with their own copies of strings.
 pub(super) fn weight(frame: &DataFrame) -> usize {
     let beside = |col: &FrameColumn| match col {
         FrameColumn::Data(DatumColumn::Any(_) | DatumColumn::Stored(Column::Mixed(_)))

@@ -15,28 +15,28 @@ use crate::result::collector::SORT_BYTES;
 use crate::run::budget::Budget;
 use crate::run::resources::SpillSpace;
 
-/// Blocks of a run: as many runs are merged in the memory that one took.
+/// The number of blocks per run, and so the number of runs that can be merged in the memory of one.
 const BLOCKS: usize = 256;
-/// Rows of a block at least.
+/// The minimum number of rows per block.
 const BLOCK_ROWS: usize = 32;
 
-/// Takes rows.
+/// The input phase: buffers rows and spills them as sorted runs.
 pub(crate) struct ExternalSort {
     runs: MergedRuns,
-    /// of the rows that are held
+    /// the size of the buffered rows
     bytes: usize,
 }
 
-/// Gives them out in order.
+/// The output phase: merges the runs and returns the rows in order.
 pub(crate) struct MergedRuns {
     keys: Vec<SortKey>,
-    /// identical rows leave once
+    /// whether duplicates are removed
     distinct: bool,
     file: BlockFile,
     blocks: Vec<Block>,
     /// the first row of each block
     firsts: DataFrame,
-    /// numbers of blocks, by their first rows
+    /// block numbers, sorted by first row
     unread: VecDeque<u32>,
     /// rows in memory
     held: DataFrame,
@@ -80,10 +80,10 @@ impl ExternalSort {
 }
 
 impl MergedRuns {
-    /// The next rows, at least one; `None` at the end.
+    /// The next non-empty batch; `None` at the end.
     pub(crate) fn next(&mut self, budget: &Budget<'_>) -> Result<Option<DataFrame>, Error> {
         while !self.unread.is_empty() {
-            // What stayed behind is sorted again, so as much again is read.
+            // The leftover rows are sorted again, so read at least as many new ones to amortize that.
             let enough = 2 * self.held.rows;
             while self.held.rows <= enough
                 && let Some(block) = self.unread.pop_front()
@@ -108,7 +108,7 @@ impl MergedRuns {
         Ok(None)
     }
 
-    /// The rows that were held, and their order.
+    /// Removes the buffered rows, and returns them with their sort order.
     fn take_sorted(&mut self, budget: &Budget<'_>) -> Result<(DataFrame, Vec<u32>), Error> {
         let mut all = std::mem::replace(&mut self.held, DataFrame::empty(0));
         let order = sort::sorted_frame(&mut all, &self.keys, self.distinct, &budget.pace())?;

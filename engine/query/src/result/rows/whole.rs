@@ -14,7 +14,7 @@ use crate::run::pipeline::RunningPipeline;
 use crate::values::datum::Datum;
 
 impl<'a> Rows<'a> {
-    /// Everything that is wanted, in order.
+    /// Materializes and sorts all requested rows.
     pub(super) fn whole(&mut self) -> Result<ResultState, Error> {
         let refusal = match self.in_memory() {
             Err(error) if error.code() == Code::MemoryBudgetExceeded => error,
@@ -30,7 +30,7 @@ impl<'a> Rows<'a> {
         Ok(ResultState::Sorted(SortedRows::default(), 0))
     }
 
-    /// What follows the sorted rows that were given out.
+    /// The state after the current sorted rows are exhausted: the next spilled batch, or the end.
     pub(super) fn after_sorted(&mut self) -> Result<ResultState, Error> {
         let Some(runs) = &mut self.on_disk else { return Ok(ResultState::Done) };
         let next = self.budget.measure(self.plan.steps, || runs.next(&self.budget))?;
@@ -39,7 +39,7 @@ impl<'a> Rows<'a> {
         Ok(ResultState::Sorted(SortedRows { order: (0..frame.rows as u32).collect(), cols: frame.cols }, 0))
     }
 
-    /// Of the greatest rows no more are read than it takes, if a scan can start there.
+    /// Sorts in memory. A descending top-n query reads only as much of the index as it needs, if the scan allows.
     fn in_memory(&self) -> Result<SortedRows, Error> {
         let wanted = self.skip.saturating_add(self.left);
         let mut most = wanted;
@@ -55,7 +55,8 @@ impl<'a> Rows<'a> {
         match self.on_free_cores() {
             Ok(Some(sorted)) => return Ok(sorted),
             Ok(None) => {}
-            // Which row an error names must not depend on threads, and one thread holds each group only once.
+            // Retry on one thread: the row in an error must be deterministic, and one thread holds each group only
+            // once.
             Err(error) if matches!(error.code(), Code::FunctionFailed | Code::MemoryBudgetExceeded) => {
                 self.count_anew()
             }
@@ -97,7 +98,7 @@ impl<'a> Rows<'a> {
         Execution { budget: &self.budget, context: &self.context, tables: None }
     }
 
-    /// An attempt that was given up counts towards the limit of time only.
+    /// Resets the counters, so that an abandoned attempt counts only toward the time limit.
     fn count_anew(&self) {
         self.budget.counters.replace(Counters::of(self.plan.steps + 1));
         self.context.errors.take();

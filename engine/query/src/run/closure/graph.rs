@@ -20,7 +20,7 @@ use crate::run::pipeline::{collect, positions};
 use crate::sources::{self, ScanRequest, Source};
 use crate::values::datum::DatumColumn;
 
-/// From the first end to the second, or back.
+/// The direction in which edges are followed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Direction {
     /// along the relation
@@ -29,7 +29,7 @@ pub(crate) enum Direction {
     Backward,
 }
 
-/// Values with dense numbers.
+/// Interns values as dense node numbers.
 #[derive(Debug)]
 pub(crate) struct NodeNumbers {
     keys: KeyTable,
@@ -37,13 +37,13 @@ pub(crate) struct NodeNumbers {
     pub values: DatumColumn,
 }
 
-/// What is known of the relation so far, in one direction.
+/// The edges fetched so far, in one direction.
 #[derive(Debug)]
 pub(crate) struct Graph {
     /// its nodes
     pub nodes: NodeNumbers,
     direction: Direction,
-    /// where the neighbours of each node lie, once fetched
+    /// the range of each node's neighbours in `targets`, once fetched
     spans: Vec<Option<(u32, u32)>>,
     targets: Vec<u32>,
 }
@@ -53,7 +53,7 @@ impl NodeNumbers {
         NodeNumbers { keys: KeyTable::new(1), values: DatumColumn::empty() }
     }
 
-    /// The numbers of a column's values.
+    /// Interns a column's values and returns their numbers.
     pub(crate) fn intern(&mut self, col: &FrameColumn, rows: usize) -> Vec<u32> {
         let (mut ids, mut fresh) = (Vec::with_capacity(rows), Vec::new());
         self.keys.insert(&[col], 0..rows, |row, id, new| {
@@ -73,14 +73,14 @@ impl NodeNumbers {
         ids
     }
 
-    /// How many.
+    /// The number of nodes.
     pub(crate) fn len(&self) -> usize {
         self.keys.len()
     }
 }
 
 impl Graph {
-    /// Nothing fetched yet.
+    /// Creates an empty graph.
     pub(crate) fn new(direction: Direction) -> Graph {
         Graph { nodes: NodeNumbers::new(), direction, spans: Vec::new(), targets: Vec::new() }
     }
@@ -93,7 +93,7 @@ impl Graph {
         }
     }
 
-    /// What is reached from `start` by one step or more, in order of discovery.
+    /// The nodes reachable from `start` by one or more edges, in order of discovery.
     pub(crate) fn reach(
         &mut self,
         run: Execution<'_, '_>,
@@ -121,7 +121,7 @@ impl Graph {
         Ok(reached)
     }
 
-    /// Fetches the neighbours of those of `level` that lack them.
+    /// Fetches the neighbours of the nodes in `level` that are not cached yet.
     pub(crate) fn fetch(
         &mut self,
         run: Execution<'_, '_>,
@@ -155,14 +155,14 @@ impl Graph {
         run.budget.check_bytes(self.targets.len() * 4 + self.nodes.len() * 40)
     }
 
-    /// Pairs of nodes from a batched look-up, by source.
+    /// Fetches edges with a batched lookup, grouped by source node.
     fn by_attribute(
         &mut self,
         run: Execution<'_, '_>,
         pattern: &DataPattern,
         missing: &[u32],
     ) -> Result<(Vec<u32>, Vec<u32>), Error> {
-        // A node that is no id, such as text bound elsewhere, is nobody's neighbour.
+        // A node that is not an id, such as a string bound elsewhere, has no neighbours.
         let id = |node: &u32| Some((self.nodes.values.get_ref(*node as usize)?.as_integer()? as u64, *node));
         let mut keys: Vec<(u64, u32)> = missing.iter().filter_map(id).collect();
         keys.sort_unstable();
@@ -183,7 +183,7 @@ impl Graph {
         Ok((sources, targets))
     }
 
-    /// Pairs of nodes from a pipeline seeded with the missing ones, by source.
+    /// Fetches edges with a pipeline seeded with the `missing` nodes, grouped by source node.
     fn by_body(
         &mut self,
         run: Execution<'_, '_>,
@@ -207,7 +207,7 @@ impl Graph {
     }
 }
 
-/// The whole closure, of step number `id`: two columns, sorted where they are ids.
+/// Computes the whole closure for step `id` as two columns, sorted if the nodes are ids.
 pub(crate) fn whole(run: Execution<'_, '_>, step: &ClosureStep, id: usize) -> Result<DataFrame, Error> {
     let (rows, from, to) = edges(run, step)?;
     let mut nodes = NodeNumbers::new();
@@ -255,7 +255,7 @@ pub(crate) fn whole(run: Execution<'_, '_>, step: &ClosureStep, id: usize) -> Re
     Ok(found.whole(run.budget)?.unwrap_or_else(|| DataFrame::empty(2)))
 }
 
-/// Sorts what one start reached and clears the bits that it set.
+/// Sorts the nodes reached from one start node and clears their bits in `seen`.
 fn tidy(reached: &mut [u32], seen: &mut [u64]) {
     if reached.len() * 8 < seen.len() {
         reached.iter().for_each(|node| seen[*node as usize / 64] = 0);
@@ -272,7 +272,7 @@ fn tidy(reached: &mut [u32], seen: &mut [u64]) {
     }
 }
 
-/// Interns ids in ascending order, so that numbers sort as they do.
+/// Interns ids in ascending order, so that node numbers sort like the ids.
 fn number_in_order(nodes: &mut NodeNumbers, from: &FrameColumn, to: &FrameColumn, rows: usize) {
     let (Some(x), Some(y)) = (key_table::ints(from), key_table::ints(to)) else { return };
     let mut all = x.to_vec(rows);

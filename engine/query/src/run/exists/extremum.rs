@@ -14,26 +14,26 @@ use crate::run::union::{CorrelationKeys, seeds_of};
 use crate::values::datum::Datum;
 use crate::values::variable::{VarId, VarSet};
 
-/// Keeps rows by the farthest solution of a body. It runs once in a run for each value of what it is seeded with, however
-/// often the join is opened.
+/// Filters rows by the maximum or minimum solution of a body. The body runs once per seed in a run, even if the join is
+/// opened several times.
 pub(crate) struct ExtremumJoin {
-    /// number of the step, under which the run keeps what was found
+    /// the step number, under which the run caches the extrema
     id: usize,
     step: Arc<ExtremumStep>,
 }
 
-/// What a body found that is farthest.
+/// The extreme solutions of a body.
 pub(crate) struct FarthestSolutions {
     seeds: CorrelationKeys,
-    /// how many seeds the body has run for
+    /// the number of seeds evaluated
     count: usize,
-    /// By seed, the farthest solution: first among exact values, then among doubles and floats. Comparisons round
-    /// only between the two kinds, so the farthest of one kind cannot stand in for the other.
+    /// The extreme solution by seed: first among exact values, then among doubles and floats. Comparisons round only
+    /// between the two kinds, so the extremum of one kind cannot replace that of the other.
     farthest: [Vec<Option<Datum>>; 2],
 }
 
 impl ExtremumJoin {
-    /// Of step number `id`.
+    /// Creates the operator for step `id`.
     pub(crate) fn new(id: usize, step: Arc<ExtremumStep>) -> ExtremumJoin {
         ExtremumJoin { id, step }
     }
@@ -65,7 +65,7 @@ impl FarthestSolutions {
         Ok(of_row)
     }
 
-    /// Notes what was found for the newest `count` seeds.
+    /// Records the solutions of the newest `count` seeds.
     fn note(&mut self, step: &ExtremumStep, found: &DataFrame, count: usize) -> Result<(), Error> {
         let from = self.count;
         self.count += count;
@@ -85,7 +85,7 @@ impl FarthestSolutions {
             };
             if held.as_ref().is_none_or(is_beyond) {
                 let value = inner.get(row);
-                // What does not even compare with itself is beyond nothing.
+                // A value that does not compare with itself, such as NaN, is never an extremum.
                 if Comparison::LessOrEqual.holds_of(&value, &value) {
                     *held = Some(value);
                 }
@@ -98,7 +98,7 @@ impl FarthestSolutions {
 impl BatchOperator for ExtremumJoin {
     fn apply(&mut self, run: Execution<'_, '_>, frame: DataFrame, keep: &VarSet) -> Result<DataFrame, Error> {
         let (step, test) = (&*self.step, self.step.test);
-        // The body may not run while the others' solutions are borrowed: it may have such a step too.
+        // Release the borrow of the shared map before running the body, which may contain an extremum step too.
         let known = run.context.farthest.borrow_mut().remove(&self.id);
         let mut solutions = known.unwrap_or_else(|| FarthestSolutions::new(step));
         let seeds = solutions.seeds(run, step, &frame)?;

@@ -14,21 +14,22 @@ use crate::sources::{E, Fields, ScanRequest, Source, V};
 use crate::values::datum::DatumColumn;
 use crate::values::variable::{VarId, VarSet};
 
-/// Ids between the first entity and the last, at most, for each row.
+/// The maximum size of the entity id range, per row.
 const SPREAD: u64 = 32;
-/// What a row takes while the table is built, without the places.
+/// The bytes per row while the table is built, excluding the index by entity.
 pub(super) const ROW_BYTES: usize = 32;
 
-/// The one value of each entity.
+/// The single value of each entity.
 pub(crate) struct EntityTable {
     first: u64,
-    /// by distance from the first entity
+    /// row numbers, indexed by offset from the first entity id
     rows: Vec<u32>,
     values: FrameColumn,
 }
 
 impl EntityTable {
-    /// Of what `request` finds for any entity; `None` where they lie far apart or one has several values.
+    /// Loads the matches of `request` for all entities; `None` if the ids are too sparse or an entity has several
+    /// values.
     pub(super) fn new(
         budget: &Budget<'_>,
         source: &dyn Source<'_>,
@@ -61,7 +62,7 @@ impl EntityTable {
             .collect()
     }
 
-    /// The rows of `frame` for which something was `found`, with that as `out`.
+    /// Keeps the rows of `frame` that were `found`, and binds their values to `out`.
     pub(super) fn join(
         &self,
         mut frame: DataFrame,

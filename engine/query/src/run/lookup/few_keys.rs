@@ -13,23 +13,23 @@ use crate::sources::database::keys::value_of;
 use crate::values::datum::DatumColumn;
 use crate::values::variable::{VarId, VarSet};
 
-/// The most rows that are looked up one by one.
+/// The maximum number of rows that are looked up individually.
 const ROWS: usize = 16;
-/// The most rows that may be found for them.
+/// The maximum number of matches for those rows.
 const FOUND: usize = 1024;
 
-/// What was found for the rows of a frame.
+/// The matches for the rows of a frame.
 pub(crate) struct FewKeysLookup {
-    /// the row that each answer belongs to, ascending
+    /// the input row of each match, ascending
     rows: SmallVec<[u32; ROWS]>,
-    /// how many datoms there were, more than answers where it was only asked whether there are some
+    /// the number of datoms read; in a semi-join it can exceed the number of output rows
     read: usize,
-    /// what the answers bind
+    /// the variable that the matches bind, and its values
     out: Option<(VarId, DatumColumn)>,
 }
 
 impl FewKeysLookup {
-    /// What `lookup` finds for `frame`, if it is of this kind; it may ask nothing but what lies opposite the key.
+    /// Runs `lookup` on `frame` if the fast path applies. The lookup may bind only the position opposite the key.
     pub(crate) fn find(
         run: Execution<'_, '_>,
         frame: &DataFrame,
@@ -39,7 +39,7 @@ impl FewKeysLookup {
         if frame.rows > ROWS { None } else { sought(run, frame, &lookup.pattern, lookup.by, keep) }
     }
 
-    /// The same for a scan of what one entity or one value has, beside the one row of `frame`.
+    /// The same for a scan of one entity or one value, if `frame` has a single row.
     pub(crate) fn scan(
         run: Execution<'_, '_>,
         frame: &DataFrame,
@@ -52,7 +52,7 @@ impl FewKeysLookup {
             FrameColumn::Const(datum) => datum.value().map(Value::as_ref),
             _ => None,
         };
-        // What a constant must be resolved for is left to the scan.
+        // Constants that need resolving are left to the general scan.
         if value(pattern.e).is_some_and(|e| e.as_integer().is_some()) {
             return sought(run, frame, pattern, LookupBy::Entity, keep);
         }
@@ -61,7 +61,7 @@ impl FewKeysLookup {
         if is_value { sought(run, frame, pattern, LookupBy::Value, keep) } else { None }
     }
 
-    /// The rows of `frame` beside the answers.
+    /// Joins the rows of `frame` with their matches.
     pub(crate) fn join(self, run: Execution<'_, '_>, mut frame: DataFrame, keep: &VarSet) -> DataFrame {
         run.budget.read(self.read);
         let is_whole = self.rows.len() == frame.rows && self.rows.iter().zip(0..).all(|(row, i)| *row == i);
@@ -77,7 +77,7 @@ impl FewKeysLookup {
     }
 }
 
-/// What the keys in `frame` have of the attribute of `pattern`.
+/// Looks up the keys of `frame` in the attribute of `pattern`.
 fn sought(
     run: Execution<'_, '_>,
     frame: &DataFrame,
@@ -102,7 +102,7 @@ fn sought(
     let keys = frame.col(key);
     let found = db.dense(index, a.id, |dense| seek(dense, index, ty, keys, frame.rows, out));
     if found.is_none() && matches!(keys, FrameColumn::Const(_)) && by == LookupBy::Entity {
-        // A scan of one entity does not count as reading the attribute, but here it does.
+        // A scan of one entity does not count as a read of the attribute, so record one here.
         db.warm(index, a.id);
     }
     found?

@@ -13,7 +13,7 @@ use super::ScanRange;
 use crate::batches::frame::{FrameColumn, selected};
 use crate::sources::{A, ByPosition, Cursor, E, Fields, OP, ScanRequest, TX, V};
 
-/// What rows must have beside lying in their range.
+/// The residual predicate: conditions that rows must satisfy in addition to being in the range.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Residual {
     pub(crate) attribute: Option<u32>,
@@ -21,7 +21,7 @@ pub(crate) struct Residual {
     pub(crate) added: Option<bool>,
 }
 
-/// A scan part by part.
+/// A cursor that scans its ranges in sequence.
 pub(crate) struct DatabaseCursor<'a> {
     db: &'a Db,
     parts: smallvec::IntoIter<[ScanRange; 1]>,
@@ -29,11 +29,11 @@ pub(crate) struct DatabaseCursor<'a> {
     residual: Residual,
     wanted: ByPosition<bool>,
     columns: Columns,
-    /// of the values that later steps keep, where the index does not have them together
+    /// the bounds of the values that later steps keep; an AEVT scan uses them to skip leaves
     bounds: (Bound<Value>, Bound<Value>),
 }
 
-/// Rows that were found at once.
+/// A cursor over one precomputed batch.
 pub(crate) struct SingleBatch(pub(crate) Option<Fields>);
 
 impl Cursor for SingleBatch {
@@ -43,7 +43,7 @@ impl Cursor for SingleBatch {
 }
 
 impl<'a> DatabaseCursor<'a> {
-    /// Of the rows in `parts` that fit.
+    /// Creates a cursor over the rows in `parts` that satisfy `residual`.
     pub(crate) fn new(
         db: &'a Db,
         request: &ScanRequest,
@@ -85,12 +85,12 @@ impl Cursor for DatabaseCursor<'_> {
 }
 
 impl Residual {
-    /// All rows fit.
+    /// True if there are no conditions.
     pub(crate) fn is_open(&self) -> bool {
         self.attribute.is_none() && self.t.is_none() && self.added.is_none()
     }
 
-    /// Takes the rows that fit out of a batch.
+    /// Extracts the matching rows of a batch.
     pub(crate) fn fields(&self, batch: &mut PackedBatch, value: Option<&Value>, wanted: &[bool]) -> Fields {
         if self.is_open() && value.is_none() {
             let mut cols = vec![None; 5];
@@ -131,7 +131,7 @@ impl Residual {
     }
 }
 
-/// The rows of a column that are identical to `value`; all without one.
+/// The rows of a column that are identical to `value`, or all rows if it is `None`.
 pub(crate) fn equal_rows(column: &PackedColumn, value: Option<&Value>, rows: usize) -> Vec<u32> {
     let Some(value) = value else { return (0..rows as u32).collect() };
     let all = 0..rows;

@@ -6,7 +6,7 @@ use annals_db::{Column, EntityId, ValueRef, ValueType};
 
 use crate::values::datum::DatumColumn;
 
-/// Keys as entity ids, ascending, and their numbers where some were left out.
+/// The keys as entity ids, ascending, with their original indexes if some may have been dropped.
 pub(crate) fn entities(keys: &DatumColumn) -> (Cow<'_, [u64]>, Option<Vec<u32>>) {
     match keys {
         DatumColumn::Stored(Column::Ref(ids)) => (ids.into(), None),
@@ -20,7 +20,7 @@ pub(crate) fn entities(keys: &DatumColumn) -> (Cow<'_, [u64]>, Option<Vec<u32>>)
     }
 }
 
-/// A key as a value of a type; `None` when it can be none.
+/// Converts a key to type `ty`; `None` if that is not possible.
 pub(crate) fn value_of(key: ValueRef<'_>, ty: ValueType) -> Option<ValueRef<'_>> {
     match (key, ty) {
         (ValueRef::Long(x), ValueType::Ref) => EntityId::from_long(x).map(ValueRef::Ref),
@@ -29,7 +29,7 @@ pub(crate) fn value_of(key: ValueRef<'_>, ty: ValueType) -> Option<ValueRef<'_>>
     }
 }
 
-/// Keys as values of a type, and their numbers where some were left out; `None` when none can be.
+/// Converts keys to type `ty`, with their original indexes if some may have been dropped; `None` if none converts.
 pub(crate) fn values_of(keys: &DatumColumn, ty: ValueType) -> Option<(Column, Option<Vec<u32>>)> {
     match (keys, ty) {
         (DatumColumn::Stored(Column::Ref(x)), ValueType::Ref) => return Some((Column::Ref(x.clone()), None)),

@@ -6,10 +6,10 @@ use super::InputShape;
 use crate::functions::Function;
 use crate::syntax::ast::{Arg, Call, Clause, FindElem, Input, Pattern, Query, SourceId, Term};
 
-/// The most terms of a pattern on a database.
+/// The maximum number of terms in a database pattern.
 const MAX_TERMS: usize = 5;
 
-/// Whether there are as many arguments as inputs and each is of its kind; for each source whether it is a database.
+/// Checks the number and kinds of the arguments. Returns whether each source is a database.
 pub(crate) fn check(query: &Query, inputs: &[InputShape]) -> Result<Vec<bool>, Error> {
     let (wanted, given) = (query.inputs.len(), inputs.len());
     if given < wanted {
@@ -41,14 +41,14 @@ pub(crate) fn check(query: &Query, inputs: &[InputShape]) -> Result<Vec<bool>, E
     Ok(query.sources.iter().map(is_db).collect())
 }
 
-/// Where an input stands in `:in`.
+/// The position of an input in `:in`.
 pub(crate) fn span(input: &Input) -> Span {
     match input {
         Input::Source(_, at) | Input::Rules(at) | Input::Pull(_, at) | Input::Binding(_, at) => at.0,
     }
 }
 
-/// Whether databases stand where databases must, and patterns on them are no longer than a datom.
+/// Checks that sources are databases where required, and that database patterns have at most five terms.
 pub(crate) fn check_sources(query: &Query, databases: &[bool]) -> Result<(), Error> {
     let is_db = |source: SourceId| databases.get(source.0 as usize).copied();
     for elem in &query.find.elements {
@@ -82,7 +82,7 @@ pub(crate) fn check_sources(query: &Query, databases: &[bool]) -> Result<(), Err
     check_rules(query)
 }
 
-/// For `[name ?x]` in a query that is given no rules.
+/// The error for `[name ?x]` in a query without rules.
 fn no_rule(name: &Symbol, pattern: &Pattern) -> Error {
     let hint = match Function::resolve(name, pattern.terms.len() - 1) {
         Ok(_) => format!("enclose a function call in its own brackets: [({name} …)]"),
@@ -97,7 +97,7 @@ fn no_rule(name: &Symbol, pattern: &Pattern) -> Error {
         .hint(hint)
 }
 
-/// Refuses the call of a rule that reads a source where the query has none for it.
+/// Rejects a call of a rule that reads a source if the query has no default source.
 fn check_rules(query: &Query) -> Result<(), Error> {
     let mut sourceless = Vec::new();
     super::calls::visit(&query.clauses, &mut |clause| {
@@ -119,7 +119,7 @@ fn check_rules(query: &Query) -> Result<(), Error> {
         .hint(format!("add $ to :in, or specify the data source: ({source} {} …)", call.name)))
 }
 
-/// By rule: whether it reads what it is called on, itself or through others.
+/// For each rule, whether it reads its caller's source, directly or through other rules.
 fn reading(query: &Query) -> Vec<bool> {
     let mut reads = vec![false; query.rules.len()];
     loop {

@@ -8,7 +8,7 @@ use crate::syntax::ast::{Clause, Input, Query, Rule, RuleCall};
 use crate::syntax::parse::names::Names;
 use crate::syntax::parse::rules::{self, Rules};
 
-/// Parses those of the rules given for `%` that are called into the query; answers the names of all.
+/// Parses the rules passed for `%` and adds those that are called to the query. Returns the names of all rules.
 pub(crate) fn add_rules(query: &mut Query, rules: Option<&Edn>) -> Result<Vec<Symbol>, Error> {
     let takes_rules = query.inputs.iter().any(|input| matches!(input, Input::Rules(_)));
     let Some(form) = rules.filter(|_| takes_rules) else { return Ok(Vec::new()) };
@@ -28,10 +28,10 @@ pub(crate) fn add_rules(query: &mut Query, rules: Option<&Edn>) -> Result<Vec<Sy
     Ok(names)
 }
 
-/// The most clauses of a query with its rules; the checks take time in the square of it at worst.
+/// The maximum number of clauses in a query and its rules. The checks take quadratic time in the worst case.
 const MAX_CLAUSES: usize = 4_000;
 
-/// Refuses a query of too many clauses.
+/// Rejects a query with too many clauses.
 pub(crate) fn limit(query: &Query) -> Result<(), Error> {
     let mut count = 0;
     let rules = query.rules.iter().flat_map(|rule| &rule.branches).map(|branch| branch.clauses.as_slice());
@@ -82,7 +82,7 @@ fn unknown<'a>(call: &RuleCall, takes_rules: bool, known: impl Iterator<Item = &
     let error = error.with("rule", &call.name);
     match nearest(call.name.as_str(), known) {
         Some(near) => error.hint(format!("did you mean {near}?")),
-        // Whoever calls a function wrote a clause without its vector.
+        // The name is a function, so the clause is missing its enclosing vector.
         None if Function::resolve(&call.name, call.args.len()).is_ok() => {
             error.hint(format!("enclose a function call in a vector: [({} …)]", call.name))
         }
@@ -113,7 +113,7 @@ fn set_rules(
     Ok(())
 }
 
-/// Calls `visit` for every clause, those inside not and or after the one they stand in.
+/// Calls `visit_one` for every clause, including those inside `not` and `or`, in pre-order.
 pub(crate) fn visit(
     clauses: &[Clause],
     visit_one: &mut impl FnMut(&Clause) -> Result<(), Error>,

@@ -4,8 +4,8 @@ use rustc_hash::FxHashSet;
 
 use crate::syntax::ast::{Clause, FindElem, OrderKey, Query, Term, VarId};
 
-/// The basis variables in the order that rows are sorted by: those of find columns that stand for entities or
-/// transactions of a database pattern or under a pull, the other find columns, those of `:with`.
+/// The basis variables in sort order: find columns that are pulled or are the entity or transaction of a database
+/// pattern, then the other find columns, then those of `:with`.
 pub(crate) fn order(query: &Query, databases: &[bool]) -> Vec<OrderKey> {
     let mut entities = FxHashSet::default();
     super::calls::visit(&query.clauses, &mut |clause| {

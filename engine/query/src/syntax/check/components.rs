@@ -27,7 +27,7 @@ pub(crate) fn find(query: &mut Query) -> Result<(), Error> {
     negation(query, &components)
 }
 
-/// Calls `visit` for every call of a rule, with whether it stands in a not.
+/// Calls `visit` for every rule call, with whether it is inside a `not`.
 fn calls<'a>(clauses: &'a [Clause], negated: bool, visit: &mut impl FnMut(&'a RuleCall, bool)) {
     for clause in clauses {
         match clause {
@@ -59,7 +59,7 @@ fn negation(query: &Query, components: &[usize]) -> Result<(), Error> {
     Ok(())
 }
 
-/// Tarjan's algorithm without recursion: a number a node, equal in one component, callees before callers.
+/// Iterative Tarjan's algorithm. Returns the component number of each node, with callees numbered before callers.
 fn components(callees: &[Vec<usize>]) -> Vec<usize> {
     const NONE: usize = usize::MAX;
     let n = callees.len();
@@ -76,7 +76,7 @@ fn components(callees: &[Vec<usize>]) -> Vec<usize> {
                 next += 1;
                 open.push(node);
             } else {
-                // A callee whose component is finished must not lower anything.
+                // A callee in a finished component must not lower the low link.
                 let callee = callees[node][edge - 1];
                 if component[callee] == NONE {
                     low[node] = low[node].min(low[callee]);

@@ -10,7 +10,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::{Given, Identifier, InputShape, Role};
 use crate::syntax::ast::{Clause, Input, Pattern, Query, SourceId, Term, Var, VarId, visit_vars};
 
-/// Splits what must be split.
+/// Splits each input variable whose resolved value can differ from its original one.
 pub(crate) fn split(query: &mut Query, databases: &[bool], inputs: &[InputShape]) -> Vec<Given> {
     let mut bound: Vec<VarId> = Vec::new();
     for input in &query.inputs {
@@ -48,7 +48,7 @@ pub(crate) fn split(query: &mut Query, databases: &[bool], inputs: &[InputShape]
     given
 }
 
-/// The constants in calls of rules that identify something of a database.
+/// The constants in rule calls that must be resolved against a database.
 pub(crate) fn constants(query: &Query, databases: &[bool], inputs: &[InputShape]) -> Vec<Identifier> {
     let mut found = Vec::new();
     let mut caller = None;
@@ -59,7 +59,7 @@ pub(crate) fn constants(query: &Query, databases: &[bool], inputs: &[InputShape]
     found
 }
 
-/// `caller` is the first source that a rule is called on: bodies of rules are taken to read that one.
+/// `caller` is the first source that a rule is called on. Rule bodies are assumed to read that one.
 fn add_constants(
     query: &Query,
     databases: &[bool],
@@ -93,7 +93,7 @@ struct RoleFinder<'a> {
     inputs: &'a [InputShape],
     databases: &'a [bool],
     best: Option<(SourceId, Role)>,
-    /// rules and arguments that were looked at
+    /// the rule arguments already visited
     seen: FxHashSet<(usize, usize, SourceId)>,
 }
 
@@ -150,7 +150,7 @@ impl RoleFinder<'_> {
     }
 }
 
-/// What a value of that attribute stands for, if it may differ from what is given.
+/// The role of a value of `attribute`, if its resolved form can differ from the original.
 fn value_role(query: &Query, inputs: &[InputShape], source: SourceId, attribute: Term) -> Option<Role> {
     let Term::Const(id) = attribute else { return None };
     let InputShape::Db(schema) = &inputs[query.sources.get(source.0 as usize)?.input] else { return None };
@@ -173,7 +173,8 @@ fn attribute_of<'a>(schema: &'a Schema, form: &Node) -> Option<&'a annals_db::At
     }
 }
 
-/// Puts the resolved variables where databases are read; as the value of a pattern only if it `takes` them.
+/// Substitutes the resolved variables in database reads. A pattern's value is replaced only if `takes` accepts the
+/// pattern.
 fn substitute(
     clauses: &mut [Clause],
     databases: &[bool],
@@ -209,7 +210,7 @@ fn substitute(
     }
 }
 
-/// The variables to join, each in the forms in which the clauses use it, and how many of them are required.
+/// The join variables, each in the forms that the clauses use, and the number that are required.
 fn joined(
     join: &[VarId],
     required: usize,

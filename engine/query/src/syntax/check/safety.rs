@@ -12,13 +12,13 @@ use crate::syntax::ast::{
 };
 use crate::syntax::parse::free;
 
-/// The most rules that may call one another in a row, for the sake of the stack.
+/// The maximum depth of a chain of rule calls, which protects the stack.
 const MAX_CHAIN: usize = 200;
 
 /// Which variables are bound, by number.
 type BoundVariables = Vec<bool>;
 
-/// Checks that everything the query finds is bound and everything it asks can be asked.
+/// Checks that every result variable is bound and every clause can run.
 pub(crate) fn check(query: &Query, databases: &[bool]) -> Result<(), Error> {
     let mut safety = Safety::new(query, databases);
     let mut bound = vec![false; query.vars.len()];
@@ -63,10 +63,10 @@ fn unbound(query: &Query, elem: &FindElem) -> Error {
         .hint(format!("bind {name} in :in, or in a :where clause outside any not clause"))
 }
 
-/// What is known of a rule called with some arguments bound.
+/// The safety of a rule for one set of bound arguments.
 #[derive(Clone, Copy, PartialEq)]
 enum RuleStatus {
-    /// being looked at, taken for safe meanwhile
+    /// being checked, and assumed safe meanwhile
     Open,
     Safe,
     Unsafe,
@@ -81,17 +81,17 @@ struct Safety<'a> {
     /// rules are called on databases, not on relations
     rules_read_databases: bool,
     known: FxHashMap<BoundRule, RuleStatus>,
-    /// open rules that were taken for safe, in order
+    /// the open rules that were assumed safe, in order
     assumed: Vec<BoundRule>,
     chain: usize,
-    /// by rule: whether it can have a row at all, given data
+    /// by rule: whether it can produce a row for some data
     productive: Vec<bool>,
-    /// rules that an error is being looked for in
+    /// the rules currently being searched for the cause of an error
     explained: Vec<usize>,
 }
 
-/// The rules that have a branch in which every rule called is productive too: one that only calls itself, be it through
-/// others, never has a first row to start from.
+/// Finds the productive rules: those with a branch that calls only productive rules. A rule without a base case, even
+/// if it recurses through others, never produces a first row.
 fn productive(query: &Query) -> Vec<bool> {
     fn starts(clauses: &[Clause], known: &[bool]) -> bool {
         clauses.iter().all(|clause| match clause {
@@ -130,8 +130,8 @@ impl<'a> Safety<'a> {
         Safety { query, databases, rules_read_databases, known, assumed, chain: 0, productive, explained }
     }
 
-    /// Runs what can run, and answers the indexes of what cannot. Calls of rules come last, so that they find as much
-    /// bound as possible.
+    /// Runs the clauses that can run, and returns the indexes of the others. Rule calls go last, so that as many of
+    /// their arguments as possible are bound.
     fn run(&mut self, clauses: &[Clause], bound: &mut BoundVariables) -> Result<Vec<usize>, Error> {
         let mut pending: Vec<usize> = (0..clauses.len()).collect();
         loop {
@@ -174,7 +174,7 @@ impl<'a> Safety<'a> {
         }
     }
 
-    /// `[?e _ _]`, which holds of every entity there is, before anything else names `?e`.
+    /// True for `[?e _ _]`, which matches every entity, if nothing before it mentions `?e`.
     fn asks_nothing(&self, clause: &Clause, named: &BoundVariables) -> bool {
         let Clause::Pattern(pattern) = clause else { return false };
         let [Term::Var(e), rest @ ..] = pattern.terms.as_slice() else { return false };
@@ -196,7 +196,7 @@ impl<'a> Safety<'a> {
         !reads_database || pattern.terms.iter().any(known)
     }
 
-    /// The branch that cannot run, with what it leaves unbound.
+    /// The first branch that cannot run, with the variables that it leaves unbound.
     fn unready_branch(
         &mut self,
         or: &Or,
@@ -249,7 +249,7 @@ impl<'a> Safety<'a> {
         self.chain -= 1;
         let safe = safe?;
         if !safe {
-            // What was found safe meanwhile may have leant on this rule.
+            // Rules found safe in the meantime may have relied on this one.
             self.known.retain(|_, status| *status != RuleStatus::Safe);
         }
         self.known.insert(adorned, if safe { RuleStatus::Safe } else { RuleStatus::Unsafe });
@@ -278,8 +278,8 @@ impl<'a> Safety<'a> {
         Ok(self.productive[adorned.0] || adornment.iter().all(|bound| *bound))
     }
 
-    /// Whether a recursive branch computes its arguments from those of the recursive call: from nothing bound that
-    /// need not end.
+    /// Whether a recursive branch computes its arguments from those of the recursive call. With no argument bound, that
+    /// may not terminate.
     fn makes_values(&self, rule: usize, branch: &Branch) -> bool {
         let component = self.query.rules[rule].component;
         let mut derived: Vec<VarId> = Vec::new();
@@ -303,7 +303,7 @@ impl<'a> Safety<'a> {
         branch.head.iter().any(|var| made.contains(var))
     }
 
-    /// The error for a clause that never can run.
+    /// The error for a clause that can never run.
     fn explain(&mut self, clause: &Clause, bound: &BoundVariables) -> Error {
         if let Clause::Rule(call) = clause
             && !self.explained.contains(&call.rule)
@@ -364,8 +364,8 @@ impl<'a> Safety<'a> {
         Error::new(Code::InsufficientBinding, message).at(clause.span()).hint(hint)
     }
 
-    /// What is wrong with the rule and not with its call: a clause that cannot run whatever is bound, or an argument that
-    /// no clause has.
+    /// An error in the rule rather than in its call: a clause that cannot run even with all arguments bound, or an
+    /// argument that no clause uses.
     fn fault_of_rule(&mut self, call: &RuleCall, bound: &BoundVariables) -> Option<Error> {
         let query = self.query;
         for branch in &query.rules[call.rule].branches {
@@ -391,13 +391,13 @@ impl<'a> Safety<'a> {
         None
     }
 
-    /// An argument that the rule requires to be bound is `_`.
+    /// True if the call passes `_` for an argument that the rule requires to be bound.
     fn requires_blank(&self, call: &RuleCall) -> bool {
         let required = &self.query.rules[call.rule].required;
         call.args.iter().zip(required).any(|(arg, required)| *required && *arg == Term::Blank)
     }
 
-    /// The variables that a rule requires to be bound and are not; where it requires none, all that are not.
+    /// The names of the unbound required arguments or, if there are none, of all unbound arguments.
     fn required(&self, call: &RuleCall, bound: &BoundVariables) -> String {
         let rule = &self.query.rules[call.rule];
         let unbound = call.args.iter().zip(&rule.required).filter_map(|(arg, required)| match arg {
@@ -413,7 +413,7 @@ impl<'a> Safety<'a> {
         unbound.collect::<Vec<_>>().join(" ")
     }
 
-    /// What is wrong inside a not whose variables are all bound.
+    /// The error message for the body of a `not` whose join variables are all bound.
     fn inside(&mut self, clauses: &[Clause], bound: &BoundVariables) -> String {
         let mut bound = bound.clone();
         match self.run(clauses, &mut bound) {
@@ -438,7 +438,7 @@ fn is_given(arg: &Term, bound: &BoundVariables) -> bool {
     }
 }
 
-/// Only those of `vars` that are bound.
+/// `bound` restricted to `vars`.
 fn only(bound: &BoundVariables, vars: &[VarId]) -> BoundVariables {
     let mut inside = vec![false; bound.len()];
     vars.iter().for_each(|var| inside[var.0 as usize] = bound[var.0 as usize]);

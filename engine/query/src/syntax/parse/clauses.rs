@@ -18,7 +18,7 @@ fn is_empty_not(form: &Edn) -> bool {
     matches!(form.as_list(), Some([head]) if head.as_symbol().is_some_and(|name| name.as_str() == "not"))
 }
 
-/// A clause is known by how it begins; whether its brackets are round or square means nothing.
+/// Parses a clause. Its first element determines its kind, in round or square brackets alike.
 fn clause(form: &Edn, names: &mut Names) -> Result<Clause, Error> {
     let Some(items) = elements(form) else {
         return Err(invalid(form, "invalid clause")
@@ -46,7 +46,7 @@ fn invalid(form: &Edn, message: impl Into<String>) -> Error {
     Error::new(Code::InvalidClause, message).at(form.span)
 }
 
-/// `($source not …)` and its kin: clauses inside read that source.
+/// `($source not …)` and similar forms, whose inner clauses read that source.
 fn scoped(form: &Edn, name: &Symbol, at: Span, rest: &[Edn], names: &mut Names) -> Result<Clause, Error> {
     let source = names.source(name, at)?;
     let outer = names.set_default(Some(source));
@@ -136,7 +136,7 @@ fn expression(form: &Edn, items: &[Edn], at: Span, rest: &[Edn], names: &mut Nam
     }
 }
 
-/// `(:a/name ?map)` and `(#{1 2} ?x)`: what `get` finds.
+/// Parses `(:a/name ?map)` and `(#{1 2} ?x)` as calls of `get`.
 fn look_up(head: &Edn, args: &[Edn], at: Span, names: &mut Names) -> Result<(Function, Vec<Arg>), Error> {
     let function = Function::resolve(&Symbol::new("get"), args.len() + 1).map_err(|error| error.at(at))?;
     let mut forms = args.to_vec();
@@ -145,7 +145,7 @@ fn look_up(head: &Edn, args: &[Edn], at: Span, names: &mut Names) -> Result<(Fun
     Ok((function, arguments(function, &forms, names)?))
 }
 
-/// `(pull $ pattern ?e)`: a query of its own, which pulls from that entity.
+/// Parses `(pull $ pattern ?e)` as a nested query that pulls from that entity.
 fn pull(args: &[Edn], at: Span, names: &mut Names) -> Result<(Function, Vec<Arg>), Error> {
     let [from, pattern, e] = args else {
         return Err(Error::new(Code::ArgsMismatch, "pull takes a database, a pattern and an entity")
@@ -167,7 +167,7 @@ fn pull(args: &[Edn], at: Span, names: &mut Names) -> Result<(Function, Vec<Arg>
     Ok((Function::Query, arguments(Function::Query, &given, names)?))
 }
 
-/// What nobody knows as a function may be a rule.
+/// Adds a hint that an unknown function may be a rule.
 fn unknown_function(error: Error, name: &Symbol, names: &Names) -> Error {
     const RULE: &str = "to call a rule, omit the outer brackets: (rule ?x)";
     let near = error.hint_text().filter(|hint| hint.starts_with("did you mean")).map(str::to_owned);
@@ -192,7 +192,7 @@ fn arguments(function: Function, forms: &[Edn], names: &mut Names) -> Result<Vec
                 ));
             }
             _ => {
-                // Queries and rules are data full of variables.
+                // Queries and rules are data that legitimately contains variables.
                 if quoted.is_none() && function != Function::Query {
                     plain_data(form)?;
                 }
@@ -209,8 +209,8 @@ fn arguments(function: Function, forms: &[Edn], names: &mut Names) -> Result<Vec
     Ok(args)
 }
 
-/// Refuses an argument that must be computed: a call, or a collection with a variable in it. Taken for data it would
-/// answer, wrongly.
+/// Rejects an argument that would need evaluation: a call, or a collection that contains a variable. Treating it as
+/// data would silently give a wrong result.
 fn plain_data(form: &Edn) -> Result<(), Error> {
     match &form.node {
         _ if variable(form).is_some() => Err(invalid(form, "a collection literal cannot contain a variable")
@@ -346,7 +346,7 @@ fn branch(form: &Edn, names: &mut Names) -> Result<Vec<Clause>, Error> {
     }
 }
 
-/// `[?a ?b]` or `[[?a] ?b]`: the variables, and how many of them, from the first, are required.
+/// Parses `[?a ?b]` or `[[?a] ?b]`. Returns the variables and the number of leading ones that are required.
 fn join_head(form: &Edn, names: &mut Names) -> Result<(Vec<(Symbol, VarId)>, usize), Error> {
     let Some(items) = elements(form) else {
         return Err(invalid(form, "the join variables must be in a vector"));
@@ -363,7 +363,7 @@ fn join_head(form: &Edn, names: &mut Names) -> Result<(Vec<(Symbol, VarId)>, usi
     Ok((shared, required.len()))
 }
 
-/// The variables that a head requires to be bound, which stand first in brackets of their own, and the others.
+/// Splits a head into its required variables, which come first in their own brackets, and the others.
 pub(crate) fn required_first(items: &[Edn]) -> (&[Edn], &[Edn]) {
     match items.split_first().map(|(first, rest)| (elements(first), rest)) {
         Some((Some(required), rest)) => (required, rest),
@@ -371,7 +371,7 @@ pub(crate) fn required_first(items: &[Edn]) -> (&[Edn], &[Edn]) {
     }
 }
 
-/// Parses where only the shared variables are those outside.
+/// Runs `parse` in a new scope that inherits only the `shared` variables.
 fn inside<T>(
     shared: &[(Symbol, VarId)],
     names: &mut Names,
@@ -384,7 +384,7 @@ fn inside<T>(
     parsed
 }
 
-/// The variables that clauses share with what stands around them, in order of appearance.
+/// The variables that `clauses` share with their context, in order of appearance.
 pub(crate) fn free(clauses: &[Clause]) -> Vec<VarId> {
     let mut vars = Vec::new();
     clauses.iter().for_each(|clause| {

@@ -54,7 +54,7 @@ fn column_var(form: &Edn, names: &mut Names) -> Result<VarId, Error> {
     names.known_var(name).ok_or_else(|| unbound(name, form))
 }
 
-/// A column that no clause or input mentions.
+/// The error for a column that no clause or input mentions.
 fn unbound(name: &Symbol, form: &Edn) -> Error {
     Error::new(Code::UnboundQueryVariables, format!("unbound variable {name}"))
         .at(form.span)
@@ -106,7 +106,7 @@ fn pull_input(name: &Symbol, form: &Edn, inputs: &[Input]) -> Result<usize, Erro
     })
 }
 
-/// What linking makes of a stored aggregate: `(annals/aggregate [query rules name] ?x)`.
+/// The linked form of a stored aggregate: `(annals/aggregate [query rules name] ?x)`.
 pub(crate) const STORED: &str = "annals/aggregate";
 
 fn aggregate(form: &Edn, name: &Symbol, args: &[Edn], names: &mut Names) -> Result<FindElem, Error> {
@@ -123,7 +123,7 @@ fn aggregate(form: &Edn, name: &Symbol, args: &[Edn], names: &mut Names) -> Resu
         [number, var] => match number.node {
             Node::Long(n) if n >= 0 => (Some(n as u64), var),
             _ => {
-                // One that takes no number is wrong in another way.
+                // If the aggregate takes no count, report that instead.
                 Aggregate::resolve(name, Some(1)).map_err(|error| error.at(form.span))?;
                 let message = format!("the count of {name} must be a non-negative integer literal");
                 return Err(invalid(number.span, message));
@@ -140,7 +140,7 @@ fn aggregate(form: &Edn, name: &Symbol, args: &[Edn], names: &mut Names) -> Resu
     Ok(FindElem::Aggregate { aggregate, var: column_var(var, names)?, at: At(form.span) })
 }
 
-/// For `(sum (* 2 ?x))` and `(max (count ?x))`.
+/// The error for `(sum (* 2 ?x))` and `(max (count ?x))`.
 fn call_in_aggregate(name: &Symbol, call: &Edn) -> Error {
     let hint = match aggregate_hint(call) {
         Some(_) => format!(

@@ -43,7 +43,7 @@ fn input(number: usize, form: &Edn, before: &[Input], names: &mut Names) -> Resu
     }
 }
 
-/// `?x`, `_`, `[?x _]`, `[?x ...]`, `[[?x _]]` or `[[?x _] ...]`, which are the same.
+/// Parses `?x`, `_`, `[?x _]`, `[?x ...]`, or `[[?x _]]` and its equivalent `[[?x _] ...]`.
 pub(crate) fn binding(form: &Edn, names: &mut Names) -> Result<Binding, Error> {
     if is_blank(form) {
         return Ok(Binding::Blank);

@@ -5,7 +5,7 @@ use rustc_hash::FxHashMap;
 
 use crate::syntax::ast::{ConstId, Constant, Source, SourceId, Var, VarId};
 
-/// What has been named so far, and what names mean where the parser stands.
+/// The symbol tables, and the parser's current scope.
 #[derive(Default)]
 pub(crate) struct Names {
     pub(crate) vars: Vec<Var>,
@@ -16,25 +16,25 @@ pub(crate) struct Names {
     default: Option<SourceId>,
     /// in a rule's body, where only the caller's source can be read
     in_rule: bool,
-    /// the query is given rules
+    /// the query has a `%` input
     pub(crate) takes_rules: bool,
 }
 
-/// What is put back when a scope is left.
+/// The state that is restored when a scope is left.
 pub(crate) struct OuterScope {
     scope: FxHashMap<Symbol, VarId>,
     default: Option<SourceId>,
 }
 
 impl Names {
-    /// Goes on numbering where a query's numbers end, for the rules that are given with it.
+    /// Continues a query's numbering, for the rules that are passed with it.
     pub(crate) fn for_rules(vars: Vec<Var>, constants: Vec<Constant>, calls: u32) -> Names {
         let default = Some(SourceId::CALLER);
         Names { vars, constants, calls, default, in_rule: true, takes_rules: true, ..Names::default() }
     }
 
-    /// Whether a vector that begins with this name is a clause of its own: a rule called in square brackets, or a `not`.
-    /// Where there are no rules it is a pattern on a relation that holds symbols.
+    /// Whether a vector that starts with this name is a compound clause, such as a `not` or a rule call in square
+    /// brackets. Without rules, it is a pattern on a relation that contains symbols.
     pub(crate) fn names_clause(&self, name: &Symbol) -> bool {
         self.takes_rules || matches!(name.as_str(), "not" | "not-join" | "or" | "or-join" | "and")
     }
@@ -55,7 +55,7 @@ impl Names {
         self.scope.get(name).copied()
     }
 
-    /// Makes `name` known in this scope under a number it has in another.
+    /// Adds `name` to this scope with its number from another scope.
     pub(crate) fn share(&mut self, name: &Symbol, id: VarId) {
         self.scope.insert(name.clone(), id);
     }
@@ -83,7 +83,7 @@ impl Names {
         self.calls - 1
     }
 
-    /// Makes a source known.
+    /// Registers a source.
     pub(crate) fn add_source(&mut self, name: &Symbol, input: usize) -> SourceId {
         let id = SourceId(self.sources.len() as u16);
         self.sources.push(Source { name: name.clone(), input });
@@ -108,12 +108,12 @@ impl Names {
         })
     }
 
-    /// The source of clauses that name none, if there is one.
+    /// The default source, if there is one.
     pub(crate) fn implied(&self) -> Option<SourceId> {
         self.default
     }
 
-    /// The source of a clause that names none and reads one.
+    /// The default source, for a clause that requires one.
     pub(crate) fn default_source(&self, span: Span) -> Result<SourceId, Error> {
         self.default.ok_or_else(|| {
             let hint = match self.sources.first() {
@@ -124,7 +124,7 @@ impl Names {
         })
     }
 
-    /// Makes `source` the one of clauses that name none, and answers which was.
+    /// Sets the default source and returns the previous one.
     pub(crate) fn set_default(&mut self, source: Option<SourceId>) -> Option<SourceId> {
         std::mem::replace(&mut self.default, source)
     }

@@ -8,17 +8,17 @@ use super::names::Names;
 use super::{aggregate_hint, clauses, elements, plain_symbol, variable};
 use crate::syntax::ast::{At, Branch, Clause, Rule, VarId, visit_clauses};
 
-/// Rules as they were read: those that are called, and how all are named.
+/// The parsed rules that are called, and the names of all rules.
 pub(crate) struct Rules {
     pub(crate) called: Vec<Rule>,
     pub(crate) names: Vec<Symbol>,
 }
 
-/// The rules that `clauses` call, directly or not, by name in the order of calls. What is wrong with others is nobody's
-/// concern: sets of rules are shared between queries. Components and recursion are the check's to find.
+/// Parses the rules that `clauses` call, directly or indirectly, grouped by name in call order. Errors in other rules
+/// are ignored, because queries share rule sets. Validation finds components and recursion later.
 pub(crate) fn parse(form: &Edn, names: &mut Names, clauses: &[Clause]) -> Result<Rules, Error> {
     let Node::Str(text) = &form.node else { return all(form, names, clauses) };
-    // Places in text that is itself in quotes are not those of the text around it, so the whole is shown.
+    // Spans in a quoted string do not refer to the enclosing text, so errors point at the whole string.
     let parsed = annals_edn::read_one(text).and_then(|rules| all(&rules.without_spans(), names, clauses));
     parsed.map_err(|error| error.without_span().at(form.span))
 }
@@ -52,7 +52,7 @@ fn all(form: &Edn, names: &mut Names, clauses: &[Clause]) -> Result<Rules, Error
     let mut at = 0;
     while let Some(name) = open.get(at) {
         at += 1;
-        // Each is read once; a name that no rule has is reported where it is called.
+        // Each rule is parsed once. An unknown name is reported at its call.
         let Some(place) = places.remove(name) else { continue };
         for rule in &written[place].1 {
             open.extend(called(add(written[place].0, rule, names, &mut rules)?));
@@ -61,7 +61,7 @@ fn all(form: &Edn, names: &mut Names, clauses: &[Clause]) -> Result<Rules, Error
     Ok(Rules { called: rules, names: written.into_iter().map(|(name, _)| name.clone()).collect() })
 }
 
-/// `(name ?a ?b)`, with which one rule begins.
+/// True for a rule head, such as `(name ?a ?b)`.
 fn is_head(form: &Edn) -> bool {
     matches!(elements(form), Some([name, vars @ ..]) if plain_symbol(name).is_some() && vars.iter().all(is_of_head))
 }
@@ -72,7 +72,7 @@ fn is_of_head(form: &Edn) -> bool {
         || elements(form).is_some_and(|vars| vars.iter().all(|var| variable(var).is_some()))
 }
 
-/// `nil` and `[]`, which programs leave among rules.
+/// True for `nil` and `[]`, which generated rule sets may contain.
 fn is_nothing(form: &Edn) -> bool {
     matches!(form.node, Node::Nil) || elements(form).is_some_and(<[Edn]>::is_empty)
 }
@@ -92,7 +92,7 @@ fn invalid(form: &Edn, message: impl Into<String>) -> Error {
     Error::new(Code::InvalidRule, message).at(form.span)
 }
 
-/// One rule, of which only the name is known.
+/// The forms of one rule, of which only the name has been parsed.
 struct RuleForms<'a> {
     form: &'a Edn,
     head_form: &'a Edn,
@@ -115,7 +115,7 @@ impl<'a> RuleForms<'a> {
     }
 }
 
-/// Adds a rule, and answers its clauses.
+/// Adds a rule and returns its clauses.
 fn add<'r>(
     name: &Symbol,
     rule: &RuleForms<'_>,
@@ -136,7 +136,7 @@ fn add<'r>(
     join(rules, name, branch, required, rule.head_form)
 }
 
-/// Adds a branch to the rule of its name, and answers its clauses.
+/// Adds a branch to the rule with its name, and returns its clauses.
 fn join<'r>(
     rules: &'r mut Vec<Rule>,
     name: &Symbol,
@@ -165,7 +165,7 @@ fn join<'r>(
 struct RuleHead {
     vars: Vec<VarId>,
     at: Vec<At>,
-    /// how many of them, from the first, stand in brackets
+    /// the number of leading variables that are in brackets
     required: usize,
 }
 

@@ -5,14 +5,14 @@ use annals_edn::{Code, Edn, Error, Node, Span};
 
 use super::invalid;
 
-/// The forms of one section and where its keyword stood.
+/// The forms of one section, and the span of its keyword.
 #[derive(Clone, Copy)]
 pub(crate) struct Section<'a> {
     pub(crate) forms: &'a [Edn],
     pub(crate) span: Span,
 }
 
-/// What a query consists of.
+/// The sections of a query.
 #[derive(Default)]
 pub(crate) struct Sections<'a> {
     pub(crate) find: Option<Section<'a>>,
@@ -31,7 +31,7 @@ const NAMES: [&str; 10] =
     ["find", "keys", "syms", "strs", "with", "in", "where", "order-by", "limit", "offset"];
 
 impl<'a> Sections<'a> {
-    /// Cuts a query in either form and checks that what must be there is.
+    /// Splits a query in either form, and checks that the required sections are present.
     pub(crate) fn of(form: &'a Edn) -> Result<Sections<'a>, Error> {
         let sections = match &form.node {
             Node::Vector(items) | Node::List(items) => Sections::of_list(items)?,
@@ -80,7 +80,7 @@ impl<'a> Sections<'a> {
             }
             let forms = match &value.node {
                 _ if matches!(name.as_str(), "limit" | "offset") => std::slice::from_ref(value),
-                // What makes queries says so of a section that it has nothing for.
+                // Query builders use nil for an empty section.
                 Node::Nil if name.as_str() == "in" => &[],
                 Node::Nil => continue,
                 Node::Vector(items) | Node::List(items) => items,

@@ -23,7 +23,7 @@ impl Pattern {
 fn pattern(form: &Edn) -> Result<Pattern, Error> {
     let items = match &form.node {
         Node::Vector(items) | Node::List(items) => items.as_slice(),
-        // A bare map asks for nothing, as in the original: its entries are no attributes.
+        // A bare map selects nothing, as in Datomic: its entries are not attributes.
         Node::Map(_) => &[],
         _ => return Err(Error::new(Code::InvalidPull, "a pull pattern must be a vector").at(form.span)),
     };
@@ -120,7 +120,7 @@ fn reversed(name: &Keyword) -> Option<Keyword> {
     })
 }
 
-/// `limit` and `default`, of the forms `(limit :a 5)` and `(default :a 0)`; in a list also as text.
+/// The head of the legacy forms `(limit :a 5)` and `(default :a 0)`. In a list, it can also be a string.
 fn legacy(head: &Edn, in_list: bool) -> Option<&str> {
     let name = match &head.node {
         Node::Symbol(name) => name.as_str(),
@@ -161,7 +161,7 @@ fn with_options(
             "limit" => spec.limit = limit(&pair[1])?,
             "default" => spec.default = default(&pair[1]),
             "xform" => spec.xform = Some(xform(&pair[1])?),
-            // Unknown options are ignored, as the original does.
+            // Unknown options are ignored, as in Datomic.
             _ => {}
         }
     }

@@ -11,7 +11,7 @@ use super::template::variables;
 use crate::syntax::check::{InputShape, check};
 use crate::syntax::parse::parse;
 
-/// True for the one row of a query that is asked only whether it has an answer.
+/// The variable that is true in the single result row of an existence test.
 const OK: &str = "?annals/ok";
 
 /// One query of a body.
@@ -19,12 +19,12 @@ pub(crate) struct BodyQuery {
     /// in map form
     pub(crate) query: Edn,
     rules: Option<Edn>,
-    /// which parameters it takes, and their names where they are one variable
+    /// the indexes of the parameters that it uses, with the names of the scalar ones
     pub(crate) params: Vec<(usize, Option<Symbol>)>,
 }
 
 impl BodyQuery {
-    /// Asks for the variables `row`, which must be bound; without any, whether there is an answer.
+    /// A query for the variables `row`, which must be bound, or an existence test if `row` is empty.
     pub(crate) fn rows_of(
         row: &[Symbol],
         params: &[FunctionParam],
@@ -45,7 +45,7 @@ impl BodyQuery {
         }
     }
 
-    /// Asks whether `clauses` have an answer.
+    /// A query that tests whether `clauses` have a solution.
     pub(crate) fn whether(params: &[FunctionParam], rules: Option<&Edn>, clauses: Option<&Edn>) -> BodyQuery {
         let symbol = |name: &str| Edn::new(Node::Symbol(Symbol::new(name)));
         let truth = Edn::new(Node::List(vec![symbol("ground"), Edn::bool(true)]));
@@ -55,7 +55,7 @@ impl BodyQuery {
         BodyQuery::new(vec![(Edn::keyword("find"), find)], params, rules, Some(&Edn::vector(all)))
     }
 
-    /// The query of these entries, and of what is common to all.
+    /// Builds a query from `entries` plus the common `:in` and `:where` sections.
     pub(crate) fn new(
         mut entries: Vec<(Edn, Edn)>,
         params: &[FunctionParam],
@@ -80,7 +80,7 @@ impl BodyQuery {
         }
     }
 
-    /// True when it asks about each of `count` parameters.
+    /// True if the query uses all `count` parameters.
     pub(crate) fn takes_all(&self, count: usize) -> bool {
         self.params.len() == count
     }
@@ -90,10 +90,10 @@ impl BodyQuery {
         self.rules.as_ref()
     }
 
-    /// Everything that can be wrong with the query before it runs.
+    /// Runs all checks that are possible before execution.
     pub(crate) fn verify(&self, schema: &Arc<Schema>) -> Result<(), Error> {
         let parsed = match parse(&self.query) {
-            // What it calls may be written in the same transaction, or later.
+            // A function that it calls may be defined in the same transaction, or later.
             Err(error) if error.code() == Code::UnknownFunction && calls_unknown(&self.query) => {
                 return Ok(());
             }
@@ -107,7 +107,7 @@ impl BodyQuery {
         check(&parsed, self.rules.as_ref(), &shapes).map(drop)
     }
 
-    /// What the query is given beside the database, of the arguments of a call: rules, then those that it asks about.
+    /// The query's arguments after the database: the rules, then the call arguments that it uses.
     pub(crate) fn arguments<'a>(&'a self, args: &'a [Edn]) -> impl Iterator<Item = Edn> + 'a {
         self.rules.iter().cloned().chain(self.params.iter().map(|(at, _)| args[*at].clone()))
     }

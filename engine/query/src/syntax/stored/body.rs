@@ -16,12 +16,12 @@ const KEYS: [&str; 11] =
 pub(crate) struct Body {
     pub(crate) params: Vec<FunctionParam>,
     pub(crate) require: Vec<Requirement>,
-    /// the query of `:where`; none where there is nothing to ask
+    /// the query of `:where`, if the body needs one
     pub(crate) ask: Option<BodyQuery>,
     pub(crate) kind: FunctionKind,
 }
 
-/// What a function is for.
+/// The kind of a stored function.
 pub(crate) enum FunctionKind {
     Transaction(TransactionTemplate),
     Query,
@@ -31,13 +31,13 @@ pub(crate) enum FunctionKind {
 /// The parts that only transaction functions have.
 pub(crate) struct TransactionTemplate {
     pub(crate) forms: Vec<Edn>,
-    /// variables of the forms that the query answers, in the order of its columns
+    /// the template variables that the query binds, in column order
     pub(crate) row: Vec<Symbol>,
     pub(crate) new: Vec<Symbol>,
     pub(crate) otherwise: Option<DefaultAnswer>,
 }
 
-/// What stands in place of the template when the query has no answer.
+/// The alternative to the template if the query has no rows.
 pub(crate) enum DefaultAnswer {
     Forms(Vec<Edn>),
     Refuse(Refusal),
@@ -48,7 +48,7 @@ pub(crate) struct Requirement {
     pub(crate) refusal: Refusal,
 }
 
-/// What a function says when it refuses.
+/// The error that a function reports when it rejects a transaction.
 pub(crate) struct Refusal {
     pub(crate) message: Option<String>,
     pub(crate) conflict: bool,
@@ -59,7 +59,7 @@ pub(crate) struct FunctionParam {
     pub(crate) number: usize,
     pub(crate) form: Edn,
     pub(crate) vars: Vec<Symbol>,
-    /// the variable, if it is nothing but one
+    /// the variable, if the parameter is a single variable
     pub(crate) scalar: Option<Symbol>,
 }
 
@@ -100,7 +100,8 @@ impl Body {
         Ok(Body { params, require, ask, kind })
     }
 
-    /// Checks the queries on the schema of `db`. Unknown attributes are found when it runs, they may come later.
+    /// Checks the queries against the schema of `db`. Unknown attributes are reported only at run time, because they
+    /// may be defined later.
     ///
     /// # Errors
     /// `INVALID_FUNCTION`, naming the part and what is wrong with it.
@@ -254,7 +255,7 @@ fn requirement(form: &Edn, params: &[FunctionParam], rules: Option<&Edn>) -> Res
     }
 }
 
-/// `{:message text :category :incorrect|:conflict}`, and the keys `also`.
+/// Parses `{:message text :category :incorrect|:conflict}`, also allowing the keys in `also`.
 fn refusal(part: &str, form: &Edn, also: &[&str]) -> Result<Refusal, Error> {
     let Node::Map(entries) = &form.node else {
         return Err(invalid(part, &format!("expected a map, found {form}")));

@@ -12,15 +12,15 @@ use crate::functions::{Aggregate, Function};
 use crate::syntax::parse::{STORED_AGGREGATE, called, parse_inputs, variable};
 use crate::values::argument::Argument;
 
-/// A query with its calls of stored functions spelled out.
+/// A query with its calls of stored functions expanded.
 pub(crate) struct Linked {
     pub(crate) query: Edn,
-    /// what was found, and at which argument's database
+    /// the functions found, each with the index of the database argument that defines it
     pub(crate) found: Vec<(usize, Stored)>,
 }
 
 impl Linked {
-    /// Whether the functions are what they were.
+    /// Whether the functions are unchanged.
     pub(crate) fn still_holds(found: &[(usize, Stored)], args: &[Argument]) -> bool {
         found.iter().all(|(at, stored)| match args.get(*at) {
             Some(Argument::Db(db)) => {
@@ -31,10 +31,10 @@ impl Linked {
     }
 }
 
-/// Spells out `query`, and the rules among `args` in place. Nothing is copied where no stored function is called.
+/// Expands the stored function calls in `query`, and in `rules` in place. Nothing is copied if there are none.
 ///
 /// # Errors
-/// `INVALID_FUNCTION`, `NOT_A_DATA_FUNCTION`, `ARGS_MISMATCH`, those of the store.
+/// `INVALID_FUNCTION`, `NOT_A_DATA_FUNCTION`, `ARGS_MISMATCH`, and store errors.
 pub(crate) fn link(query: &Edn, rules: &mut Option<Edn>, args: &[Argument]) -> Result<Option<Linked>, Error> {
     if !calls_unknown(query) && !rules.as_ref().is_some_and(calls_unknown) {
         return Ok(None);
@@ -48,7 +48,7 @@ pub(crate) fn link(query: &Edn, rules: &mut Option<Edn>, args: &[Argument]) -> R
     Ok(Some(Linked { query, found: linker.found }))
 }
 
-/// The database `$`; a history shows several versions of a function, so none is called on it.
+/// The database `$`. A history view has several versions of a function, so none can be called on it.
 fn default_database<'a>(query: &Edn, args: &'a [Argument]) -> Result<Option<(usize, &'a Db)>, Error> {
     let parsed = parse_inputs(query)?;
     let Some(source) = parsed.sources.iter().find(|source| source.name.as_str() == "$") else {
@@ -60,7 +60,7 @@ fn default_database<'a>(query: &Edn, args: &'a [Argument]) -> Result<Option<(usi
     })
 }
 
-/// The name, the arguments and their number, of a call that no built-in function answers.
+/// The name and arguments of a call to a namespaced function that is not built in.
 fn unknown_call(form: &Edn) -> Option<(&Symbol, &[Edn])> {
     let (head, args) = called(form)?.split_first()?;
     let name = head.as_symbol().filter(|_| variable(head).is_none())?;
@@ -71,7 +71,7 @@ fn unknown_call(form: &Edn) -> Option<(&Symbol, &[Edn])> {
     }
 }
 
-/// The call that a clause begins with. In a query that was a value all brackets are square.
+/// The call that a clause starts with. In a query that was passed as a value, all brackets are square.
 fn call_of(clause: &Edn) -> Option<&Edn> {
     match &clause.node {
         Node::Vector(items) => items.first().filter(|first| called(first).is_some()),
@@ -94,7 +94,7 @@ pub(crate) fn calls_unknown(form: &Edn) -> bool {
     }
 }
 
-/// The columns of a query in vector form, and those of a map that may be one.
+/// The `:find` elements of a query in vector form, or of a map that may be a query.
 fn columns(form: &Edn) -> &[Edn] {
     match &form.node {
         Node::Vector(items) if is_section(items.first(), "find") => {
@@ -110,7 +110,7 @@ fn is_section(form: Option<&Edn>, name: &str) -> bool {
     form.and_then(Edn::as_keyword).is_some_and(|keyword| keyword.as_str() == name)
 }
 
-/// Whether a column is, or has in its brackets, an aggregate that is not built in.
+/// Whether a column is or contains an aggregate that is not built in.
 fn finds_unknown(column: &Edn) -> bool {
     let within =
         |column: &Edn| matches!(&column.node, Node::Vector(items) if items.iter().any(finds_unknown));
@@ -166,7 +166,7 @@ impl Linker<'_> {
         Ok(Edn { node, span: form.span })
     }
 
-    /// A query in vector form, section by section.
+    /// Links a query in vector form, section by section.
     fn query(&mut self, items: &[Edn]) -> Result<Vec<Edn>, Error> {
         let mut section = "";
         let mut linked = Vec::with_capacity(items.len());
@@ -183,7 +183,7 @@ impl Linker<'_> {
         Ok(linked)
     }
 
-    /// A column of `:find`, or several in brackets.
+    /// Links a column of `:find`, or several in brackets.
     fn column(&mut self, form: &Edn) -> Result<Edn, Error> {
         let Some((name, arg)) = unknown_aggregate(form) else {
             let Node::Vector(items) = &form.node else { return Ok(form.clone()) };
@@ -210,7 +210,7 @@ impl Linker<'_> {
         Ok(Edn { node: Node::List(call), span: form.span })
     }
 
-    /// The function of that name, its body compiled, and fit for as many arguments.
+    /// Finds the stored function `name`, compiles its body and checks its arity.
     fn stored(&self, name: &Symbol, args: &[Edn]) -> Result<Option<(Stored, Body)>, Error> {
         let ident = Keyword::new(name.shared().clone());
         let Some(stored) = Stored::find(self.db, &ident)? else { return Ok(None) };
@@ -219,14 +219,14 @@ impl Linker<'_> {
         Ok(Some((stored, body)))
     }
 
-    /// Remembers what was found.
+    /// Records a function that the query depends on.
     fn find(&mut self, stored: &Stored) {
         if !self.found.iter().any(|(_, known)| known == stored) {
             self.found.push((self.at, stored.clone()));
         }
     }
 
-    /// `(q (quote query) $ rules args…)`; nothing when no function has the name.
+    /// Expands a call to `(q (quote query) $ rules args…)`; `None` if no function has the name.
     fn spell(&mut self, name: &Symbol, args: &[Edn]) -> Result<Option<Node>, Error> {
         let Some((stored, body)) = self.stored(name, args)? else { return Ok(None) };
         let ident = &stored.name;

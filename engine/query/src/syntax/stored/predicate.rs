@@ -5,10 +5,11 @@ use annals_edn::{Code, Edn, Error, Node, Symbol, read_one};
 
 use super::body::{Body, FunctionKind};
 
-/// The rule that the predicate of a filter becomes. Entities that it is given by name are ids in all of it.
+/// The name of the rule that a filter's predicate becomes. Entity identifiers passed to it are resolved to ids
+/// throughout.
 pub(crate) const SHOWN: &str = "annals/shown";
 
-/// A function that answers with true or not at all.
+/// A stored function that returns true or nothing.
 pub(crate) struct Predicate {
     function: Function,
     body: Body,
@@ -18,7 +19,7 @@ impl Predicate {
     /// Compiles the body.
     ///
     /// # Errors
-    /// `NOT_A_DATA_FUNCTION` for a function that is no predicate; of the body.
+    /// `NOT_A_DATA_FUNCTION` if the function is not a predicate, and errors in the body.
     pub(crate) fn of(function: &Function) -> Result<Predicate, Error> {
         let body = Body::parse(&read_one(&function.body)?)
             .map_err(|error| error.without_span().with("function", &function.name))?;
@@ -42,8 +43,8 @@ impl Predicate {
         super::body::check_arity(&self.function.name, &self.body, given)
     }
 
-    /// The rules that say the same under the name of `rule`, its own among them; `None` where a parameter is taken
-    /// apart, which the head of a rule cannot.
+    /// The equivalent rule, named `rule`, followed by the body's own rules. `None` if a parameter is destructured,
+    /// which a rule head cannot do.
     pub(crate) fn as_rules(&self, rule: &str) -> Option<Edn> {
         let ask = self.body.ask.as_ref()?;
         let vars: Option<Vec<Edn>> = self

@@ -6,10 +6,10 @@ use rustc_hash::FxHashMap;
 
 use crate::syntax::parse::variable;
 
-/// What variables of a template stand for.
+/// The values of a template's variables.
 #[derive(Default)]
 pub(crate) struct Bindings {
-    /// the form, and of how many nodes it is
+    /// each form, with its node count
     values: FxHashMap<Symbol, (Edn, u64)>,
 }
 
@@ -19,7 +19,7 @@ impl Bindings {
         self.values.insert(name.clone(), (value, nodes));
     }
 
-    /// `template` with every variable replaced. A unit of fuel for every node made.
+    /// `template` with every variable replaced. Each node created costs one unit of fuel.
     pub(crate) fn fill(&self, template: &Edn, fuel: &Fuel) -> Result<Edn, Error> {
         if let Some((value, nodes)) = variable(template).and_then(|name| self.values.get(name)) {
             fuel.burn(*nodes)?;
@@ -51,7 +51,7 @@ pub(crate) fn variables(form: &Edn, found: &mut Vec<Symbol>) {
     children(form, &mut |child| variables(child, found));
 }
 
-/// The form without places in a text.
+/// A copy of the form without spans.
 pub(crate) fn placeless(form: &Edn) -> Edn {
     let all = |items: &[Edn]| items.iter().map(placeless).collect();
     let node = match &form.node {

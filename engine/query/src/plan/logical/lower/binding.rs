@@ -5,7 +5,8 @@ use crate::plan::logical::{Conjunction, Node, RecursiveRule, RuleBranch};
 use crate::values::variable::{VarId, VarSet};
 
 impl Lowering<'_> {
-    /// Adds to `required` what some branch cannot bind even from all the others, then what it cannot bind from these.
+    /// Adds to `required` each variable that some branch cannot bind even if all others are bound, then each variable
+    /// that it cannot bind from the required ones.
     pub(super) fn require(&self, join: &[VarId], branches: &[Conjunction], required: &mut VarSet) {
         for var in join {
             let others: VarSet = join.iter().copied().filter(|other| other != var).collect();
@@ -24,7 +25,7 @@ impl Lowering<'_> {
         self.binds_with(body, given, &[])
     }
 
-    /// As [`Lowering::binds`], where calls of the rules of a component have these required arguments.
+    /// As [`Lowering::binds`], given the `required` arguments of the component's rules.
     fn binds_with(&self, body: &[Node], given: &VarSet, required: &[Vec<bool>]) -> VarSet {
         let mut bound: VarSet = self.fixed.iter().map(|(var, _)| *var).collect();
         bound.join(given);
@@ -50,13 +51,13 @@ impl Lowering<'_> {
         }
     }
 
-    /// As [`Lowering::require`], for the rules of a component: what one needs, its callers may need.
+    /// As [`Lowering::require`], for the rules of a component. Requirements propagate to callers, up to a fixpoint.
     pub(super) fn require_arguments(&self, preds: &mut [RecursiveRule]) {
         loop {
             let required: Vec<Vec<bool>> = preds.iter().map(|pred| pred.required.clone()).collect();
             for pred in preds.iter_mut() {
                 for RuleBranch { head, body } in &pred.branches {
-                    // A call binds all its arguments once those that it needs are bound.
+                    // A call binds all its arguments once the required ones are bound.
                     let binds = |given: &VarSet| self.binds_with(body, given, &required);
                     let others = |at: usize| (0..head.len()).filter(move |other| *other != at);
                     for at in 0..head.len() {

@@ -29,33 +29,33 @@ pub(super) use given::has_bigint;
 use given::{BIGINTS, NAMES, PossibleValues, PossibleValuesByVariable};
 use places::{RestrictedVariables, put};
 
-/// Numbers calls that are added from behind: of several that fail, those of the query are told first.
+/// Added calls are numbered downward from here, so that errors of the query's own calls are reported first.
 const LAST_CALL: u32 = u32::MAX - 1;
 
-/// What is around a conjunction.
+/// The context of a conjunction.
 #[derive(Default)]
 pub(super) struct OuterNames {
-    /// what the clauses there give the variables that they share with it
+    /// the values that the enclosing clauses can bind the shared variables to
     held: PossibleValuesByVariable,
-    /// places there where these variables stand as they are
+    /// the outer positions in which these variables occur without conversion
     places: FxHashMap<VarId, RestrictedPlace>,
     /// the variables that are bound before it runs
     given: VarSet,
 }
 
-/// A conjunction as those of its nodes see it that hold others.
+/// A conjunction as the context of its `not` and `or` nodes.
 struct ConjunctionNames<'a> {
     around: &'a OuterNames,
     held: PossibleValuesByVariable,
     places: FxHashMap<VarId, RestrictedPlace>,
-    /// by variable that an or shares: the nodes that give it, and what
+    /// for each variable shared with an `or`: the nodes that bind it, and their possible values
     givers: FxHashMap<VarId, Vec<(usize, PossibleValues)>>,
-    /// the variables that hold something else than some place takes
+    /// the variables that need conversion for some position
     apart: VarSet,
 }
 
 impl ConjunctionNames<'_> {
-    /// What is around node number `at`.
+    /// The context of node `at`.
     fn around(&self, at: usize, node: &Node) -> OuterNames {
         let mut around = OuterNames::default();
         for var in node.vars().iter() {
@@ -63,7 +63,7 @@ impl ConjunctionNames<'_> {
             for (_, given) in self.givers.get(&var).into_iter().flatten().filter(|(giver, _)| *giver != at) {
                 held.get_or_insert_default().join(*given);
             }
-            // A not gives nothing, so what all give is what the others do.
+            // A `not` binds nothing, so the values from all nodes equal those from the other nodes.
             let held = if let Node::Not(_) = node { self.held.get(&var).copied() } else { held };
             around.held.extend(held.map(|held| (var, held)));
             let place = self.places.get(&var).or_else(|| self.around.places.get(&var));
@@ -74,8 +74,8 @@ impl ConjunctionNames<'_> {
 }
 
 impl Lowering<'_> {
-    /// Takes apart the variables of `nodes` that hold something else than their places take. True if there are any, or
-    /// some in an or.
+    /// Splits the variables of `nodes` whose values need conversion for their positions. True if any were split, here
+    /// or inside an `or`.
     pub(super) fn resolve_names(&mut self, nodes: &mut Conjunction, around: &OuterNames) -> bool {
         let held = self.holdings(nodes, &around.held);
         let places = RestrictedVariables::of(nodes, &self.params);
@@ -97,13 +97,13 @@ impl Lowering<'_> {
         changed
     }
 
-    /// The same for the bodies of the rules of a component. Tells what their arguments take and give.
+    /// Resolves identifiers in the rule bodies of a component, and infers the parameters of its rules.
     pub(super) fn resolve_names_in_rules(&mut self, rules: &mut [RecursiveRule]) {
         let none = rules.iter().map(|rule| rule.params.clone()).collect();
         let outer = std::mem::replace(&mut self.params, none);
         while self.learn_params(rules) {}
         for RuleBranch { head, body } in rules.iter_mut().flat_map(|rule| &mut rule.branches) {
-            // What a body cannot bind by itself its callers must.
+            // Callers must bind the arguments that a body cannot.
             let bound = self.binds(body, &VarSet::default());
             let given = head.iter().copied().filter(|var| !bound.has(*var)).collect();
             self.resolve_names(body, &OuterNames { given, ..OuterNames::default() });
@@ -112,7 +112,7 @@ impl Lowering<'_> {
         rules.iter_mut().zip(known).for_each(|(rule, params)| rule.params = params);
     }
 
-    /// Takes in what one more look at the bodies tells of the arguments; false when that is nothing new.
+    /// Runs one round of parameter inference over the bodies. False if nothing changed.
     fn learn_params(&mut self, rules: &[RecursiveRule]) -> bool {
         let mut learnt = false;
         for (at, rule) in rules.iter().enumerate() {
@@ -123,7 +123,7 @@ impl Lowering<'_> {
                     let RuleParam { takes, gives } = self.params[at][number];
                     let gives = gives | held.get(head).map_or(0, |held| held.kinds);
                     let place = places.of_var.iter().find(|(var, _)| var == head).map(|(_, place)| *place);
-                    // What gives names takes what it is given.
+                    // An argument that can produce identifiers accepts its input unconverted.
                     let takes = takes.or(place).filter(|_| gives & NAMES == 0);
                     let param = RuleParam { takes, gives };
                     learnt |= param != self.params[at][number];
@@ -162,9 +162,8 @@ impl Lowering<'_> {
         ConjunctionNames { around, held: held.clone(), places: standing, givers, apart: apart.clone() }
     }
 
-    /// Gives a variable of its own to each place that takes something else than its variable holds, and tells whether
-    /// there are any. Where a value can only be computed from what it would find, it finds ids, as clauses without
-    /// names do.
+    /// Gives each position that needs a conversion its own variable, and returns whether there were any. If a value can
+    /// only be computed from the pattern's own result, nothing is split and the pattern binds ids as usual.
     fn take_apart(
         &mut self,
         nodes: &mut Conjunction,
@@ -195,7 +194,7 @@ impl Lowering<'_> {
         false
     }
 
-    /// Resolves names in node number `at`, a not or an or; true if that may need more than before.
+    /// Resolves identifiers in node `at`, a `not` or an `or`. True if it may now require more variables.
     fn resolve_names_inside(
         &mut self,
         nodes: &mut Conjunction,
@@ -211,7 +210,7 @@ impl Lowering<'_> {
             Node::Not(not) => self.resolve_names_in_not(not, inside),
             Node::Or(or) => {
                 inside.given = or.required.clone();
-                // Names that only the or itself can find are none that it is given.
+                // Identifiers that only the `or` itself can bind are not its inputs.
                 if or.join.iter().any(|var| neighbours.apart.has(*var)) {
                     let bound = self.binds(nodes, &neighbours.around.given);
                     inside.given.extend(or.join.iter().copied().filter(|var| bound.has(*var)));
@@ -242,8 +241,8 @@ impl Lowering<'_> {
         }
     }
 
-    /// The variables that hold ids or numbers around a not whose body finds other names for these, and the places that
-    /// tell what the names stand for.
+    /// The variables that hold ids or numbers outside a `not` but are bound to other identifiers in its body, with the
+    /// positions that determine how to resolve them.
     fn named_in(&self, not: &NotNode, around: &OuterNames) -> Vec<(VarId, RestrictedPlace)> {
         if around.places.is_empty() {
             return Vec::new();
@@ -264,8 +263,8 @@ impl Lowering<'_> {
         named
     }
 
-    /// Lets the body of a not find these variables by itself, and joins what they stand for. It becomes a rule,
-    /// which can begin with the body: in its place it would be read anew for each row around.
+    /// Makes the body of a `not` bind these variables itself, and joins on the resolved ids. The body becomes a rule,
+    /// whose plan can start with it; inline, it would be evaluated again for each outer row.
     fn join_by_ids(&mut self, not: &mut NotNode, named: &[(VarId, RestrictedPlace)]) {
         let args: Vec<VarId> = not.join.iter().copied().filter(|var| !self.is_fixed(*var)).collect();
         let (arity, mut made) = (args.len(), Conjunction::new());
@@ -284,7 +283,7 @@ impl Lowering<'_> {
         not.body = vec![Node::Rule(RuleNode { program, goal: 0, args, origin: not.origin })];
     }
 
-    /// Whether `var` may hold what the place takes as something else. Of what is fixed sources take care.
+    /// Whether `var` may hold a value that `place` must convert. Sources convert fixed variables themselves.
     fn is_apart(&self, held: &PossibleValuesByVariable, var: VarId, place: &RestrictedPlace) -> bool {
         held.get(&var).is_some_and(|held| held.kinds & place.converts != 0) && !self.is_fixed(var)
     }
@@ -293,7 +292,7 @@ impl Lowering<'_> {
         self.fixed.iter().any(|(fixed, _)| *fixed == var)
     }
 
-    /// A variable for what `var` stands for in a place, and the call that binds it.
+    /// Creates a variable for the resolved value of `var` in `place`, and the call that binds it.
     fn identified(&mut self, var: VarId, place: &RestrictedPlace, at: Span, made: &mut Conjunction) -> VarId {
         let twin = self.fresh();
         self.names.insert(twin, self.names.get(&var).copied().unwrap_or(var));

@@ -12,8 +12,8 @@ use crate::values::variable::{VarId, VarSet};
 /// Bounds that predicates put on variables, by variable.
 pub(crate) type RangeBounds = FxHashMap<VarId, (Bound<VarId>, Bound<VarId>)>;
 
-/// The bounds that comparisons with fixed variables put on the values of patterns, and prefixes: `ends` tells where
-/// those end.
+/// The bounds on pattern values from comparisons with fixed variables and from prefix tests. `ends` maps each prefix to
+/// the end of its range.
 pub(crate) fn bounds(nodes: &[Node], fixed: &VarSet, ends: &FxHashMap<VarId, VarId>) -> RangeBounds {
     let mut bounds = RangeBounds::default();
     for node in nodes {

@@ -20,16 +20,16 @@ use crate::values::variable::{VarId, VarSet};
 /// Ids and longs.
 pub(super) const INTEGERS: ValueKinds = 1;
 pub(super) const BIGINTS: ValueKinds = 2;
-/// What may name an entity or an attribute: keywords, symbols, texts, lookup refs.
+/// Values that can identify an entity or an attribute: keywords, symbols, strings and lookup refs.
 pub(super) const NAMES: ValueKinds = 4;
 const ANY: ValueKinds = INTEGERS | BIGINTS | NAMES;
 
-/// What a variable may hold.
+/// The kinds of values that a variable may hold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct PossibleValues {
     pub(super) kinds: ValueKinds,
-    /// a clause gives it that no place could turn round: what is computed, and names that are found. Without one the
-    /// first clause as written says what the variable holds.
+    /// bound by a clause that no position can invert: a computed value, or an identifier read from data. Otherwise the
+    /// first clause in written order determines the kinds.
     pub(super) firm: bool,
 }
 
@@ -41,7 +41,7 @@ impl PossibleValues {
         PossibleValues { kinds, firm: kinds != 0 }
     }
 
-    /// Takes in what one more clause gives.
+    /// Merges in the values that another clause binds.
     pub(super) fn join(&mut self, other: PossibleValues) {
         match (self.firm, other.firm) {
             (true, true) => self.kinds |= other.kinds,
@@ -54,11 +54,11 @@ impl PossibleValues {
 
 pub(super) type GivenByNode = SmallVec<[(VarId, PossibleValues); 4]>;
 
-/// By variable.
+/// The possible values of each variable.
 pub(super) type PossibleValuesByVariable = FxHashMap<VarId, PossibleValues>;
 
 impl Lowering<'_> {
-    /// What `nodes` and the clauses around them give each variable.
+    /// The possible values of each variable, from `nodes` and the enclosing clauses.
     pub(super) fn holdings(
         &self,
         nodes: &[Node],
@@ -72,7 +72,7 @@ impl Lowering<'_> {
         held
     }
 
-    /// What the branches of an or bind each of `join` to.
+    /// The kinds of values that the branches of an `or` bind each variable of `join` to.
     pub(in crate::plan::logical::lower) fn given_by(
         &self,
         join: &[VarId],
@@ -88,7 +88,7 @@ impl Lowering<'_> {
         gives
     }
 
-    /// What one node gives by itself.
+    /// The variables that one node binds, with their possible values.
     pub(super) fn gives(&self, node: &Node) -> GivenByNode {
         let args = |vars: &[VarId], params: &[RuleParam]| {
             vars.iter().zip(params).map(|(var, param)| (*var, PossibleValues::firm(param.gives))).collect()
@@ -120,7 +120,7 @@ impl Lowering<'_> {
                 .map(|(var, kinds)| (*var, PossibleValues::firm(*kinds)))
                 .collect(),
             Node::Rule(rule) => args(&rule.args, &rule.program.preds[rule.goal].params),
-            // Nothing is known of them yet while their bodies are lowered.
+            // The parameters are not known yet while the rule bodies are being lowered.
             Node::Table(table) => {
                 self.params.get(table.pred).map_or(GivenByNode::new(), |params| args(&table.args, params))
             }
@@ -128,10 +128,10 @@ impl Lowering<'_> {
         }
     }
 
-    /// What a pattern's value may be.
+    /// The possible values in a pattern's value position.
     fn stored(&self, pattern: &DataPattern) -> PossibleValues {
         use ValueType::{BigInt, Keyword, Long, Ref, String, Symbol, Tuple};
-        // Through any attribute only references are followed: other values are compared as they are.
+        // With an unknown attribute, only references are resolved; other values are compared unchanged.
         let AttributeTerm::Known(attribute) = &pattern.a else { return PossibleValues::ID };
         match attribute.value_type {
             Some(Long | Ref) => PossibleValues::ID,
@@ -145,7 +145,7 @@ impl Lowering<'_> {
         }
     }
 
-    /// Whether a call may give a bigint though no clause gives it one.
+    /// Whether a call may return a bigint even if no clause passes it one.
     fn makes_bigints(&self, call: &Call) -> bool {
         match call.function {
             Function::Query | Function::Entity | Function::TxData => true,
@@ -157,7 +157,7 @@ impl Lowering<'_> {
         }
     }
 
-    /// Whether an attribute that the call names may have such values.
+    /// Whether an attribute named in the call may contain bigints.
     fn reads_bigints(&self, call: &Call) -> bool {
         let Some(CallArg::Source(source)) = call.args.first() else { return false };
         let Some(db) = self.databases.get(source.0 as usize).copied().flatten() else { return false };
@@ -186,7 +186,7 @@ impl Lowering<'_> {
     }
 }
 
-/// What is computed may be a bigint if what it is computed from is one.
+/// Propagates bigints through calls: a result may be a bigint if an argument is.
 fn spread_bigints(nodes: &[Node], held: &mut PossibleValuesByVariable) {
     let found = held.iter().filter(|(_, held)| held.kinds & BIGINTS != 0);
     let mut found: Vec<VarId> = found.map(|(var, _)| *var).collect();
@@ -212,12 +212,12 @@ fn spread_bigints(nodes: &[Node], held: &mut PossibleValuesByVariable) {
     }
 }
 
-/// What a function's result gives its binding; `bigints` if these may be among what it takes or makes.
+/// The possible values that a call binds. `bigints` is true if it may receive or produce bigints.
 fn results(call: &Call, binding: &Binding, bigints: bool) -> GivenByNode {
     let bigints = if bigints { BIGINTS } else { 0 };
     let kinds = |slot: usize| match call.function {
         Function::Compare(_) | Function::Equal | Function::NotEqual | Function::SameNumber => 0,
-        // The second gives what its place takes.
+        // `Identify` returns exactly what its position accepts.
         Function::Missing | Function::Identify(_) => 0,
         Function::TxIds => INTEGERS,
         Function::Arithmetic(_) => INTEGERS | bigints,
@@ -232,7 +232,7 @@ fn results(call: &Call, binding: &Binding, bigints: bool) -> GivenByNode {
         Binding::Tuple(slots) | Binding::Relation(slots) => slots.iter().copied().collect(),
     };
     let bound = slots.into_iter().enumerate().filter_map(|(slot, var)| Some((var?, slot)));
-    // What a call is given it does not give.
+    // A call does not bind its own arguments.
     let own: VarSet = call.vars().collect();
     bound
         .filter(|(var, _)| !own.has(*var))
@@ -240,7 +240,7 @@ fn results(call: &Call, binding: &Binding, bigints: bool) -> GivenByNode {
         .collect()
 }
 
-/// Whether a constant is a bigint or holds one.
+/// Whether a constant is or contains a bigint.
 pub(in crate::plan::logical::lower) fn has_bigint(form: &Edn) -> bool {
     match &form.node {
         Form::BigInt(_) => true,

@@ -8,7 +8,7 @@ use crate::plan::logical::{AttributeTerm, DataPattern, Node, RestrictedPlace, Ru
 use crate::values::identify::Role;
 use crate::values::variable::VarId;
 
-/// A place that takes less than any value, in its node.
+/// A restricted position within a node.
 #[derive(Clone, Copy)]
 pub(super) enum NodePosition {
     Entity,
@@ -16,13 +16,13 @@ pub(super) enum NodePosition {
     Value,
     Transaction,
     Argument(usize),
-    /// one side of an equality whose other side stands in such a place
+    /// one side of an equality whose other side is in a restricted position
     Side(bool),
 }
 
 type PlacesInNode = SmallVec<[(NodePosition, VarId, RestrictedPlace); 4]>;
 
-/// The variables that stand in places which take less than any value, nested clauses included.
+/// The variables that occur in restricted positions, including in nested clauses.
 #[derive(Default)]
 pub(super) struct RestrictedVariables {
     pub(super) of_var: Vec<(VarId, RestrictedPlace)>,
@@ -50,7 +50,7 @@ impl RestrictedVariables {
         }
     }
 
-    /// Those of one node by itself.
+    /// The restricted positions of one node, excluding nested clauses.
     pub(super) fn within(&self, node: &Node, params: &[Vec<RuleParam>]) -> PlacesInNode {
         let args = |vars: &[VarId], params: &[RuleParam]| {
             let taking = vars.iter().zip(params).enumerate();
@@ -98,7 +98,7 @@ fn within_pattern(pattern: &DataPattern) -> PlacesInNode {
     places.into_iter().filter_map(|(slot, var, place)| Some((slot, var?, place?))).collect()
 }
 
-/// Puts `var` into a place.
+/// Sets the variable at a position of `node`.
 pub(super) fn put(node: &mut Node, slot: NodePosition, var: VarId) {
     match (node, slot) {
         (Node::Data(pattern), NodePosition::Entity) => pattern.e = Some(var),
