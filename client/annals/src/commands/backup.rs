@@ -72,8 +72,8 @@ async fn prune(backup: &str, keep: usize, dry_run: bool) -> Outcome {
         }
     }
     let (left, gone) = (HumanBytes(kept_bytes), HumanBytes(removed_bytes));
-    let outcome = if dry_run { "would be removed" } else { "removed" };
-    line(format_args!("{removed} segments, {gone}, {outcome}; {left} retained"))?;
+    let outcome = if dry_run { "would go" } else { "are gone" };
+    line(format_args!("{removed} segments, {gone}, {outcome}; {left} stay"))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -109,13 +109,13 @@ pub async fn restore(profile: Option<&Path>, arguments: RestoreArguments) -> Out
     let name = arguments.name.unwrap_or_else(|| database.name.clone());
     let Restored { t, bytes } =
         restore::run(&client, store, database, &name, arguments.t.map(T), &reporter()).await?;
-    line(format_args!("{name} restored at t {t}; {} uploaded", HumanBytes(bytes)))?;
+    line(format_args!("{name} is there, as at t {t}; {} were sent", HumanBytes(bytes)))?;
     Ok(ExitCode::SUCCESS)
 }
 
 pub async fn fork(profile: Option<&Path>, ForkArguments { database, name }: ForkArguments) -> Outcome {
     let t = restore::fork(&connect(profile)?, &database, &name).await?;
-    line(format_args!("{name} forked from {database} at t {t}"))?;
+    line(format_args!("{name} begins as {database} at t {t}"))?;
     Ok(ExitCode::SUCCESS)
 }
 

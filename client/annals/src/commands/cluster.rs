@@ -25,27 +25,27 @@ pub async fn run(client: &Client, command: ClusterCommand) -> Outcome {
             with_spinner(format!("adding node {node} at {address}"), client.add_member(node, &address))
                 .await?;
             line(format_args!(
-                "node {node} was added as a learner and is catching up; next: annals cluster promote {node}"
+                "node {node} is being filled; then: annals cluster promote {node}"
             ))?;
         }
         ClusterCommand::Promote { node, wait } => {
             with_spinner(format!("node {node} is catching up"), client.promote_member(node, wait.timeout))
                 .await?;
-            line(format_args!("node {node} is now a voter"))?;
+            line(format_args!("node {node} votes"))?;
         }
         ClusterCommand::Remove { node } => {
             client.remove_member(node).await?;
-            line(format_args!("node {node} was removed from the cluster; stop its process"))?;
+            line(format_args!("node {node} is no member any more; stop its process"))?;
         }
         ClusterCommand::Shrink { last } => shrink(client, last).await?,
         ClusterCommand::Replace { node, address, wait } => {
             let replaced = client.replace_member(node, address.as_deref(), wait.timeout);
             with_spinner(format!("replacing node {node}"), replaced).await?;
-            line(format_args!("node {node} was replaced and has caught up"))?;
+            line(format_args!("node {node} is filled and in its place"))?;
         }
         ClusterCommand::Transfer { node } => {
             client.transfer_leader(node).await?;
-            line(format_args!("node {node} is now the leader"))?;
+            line(format_args!("node {node} leads"))?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -72,10 +72,10 @@ async fn shrink(client: &Client, last: u64) -> Result<(), crate::failure::Failur
                 _ => return Err(error.into()),
             }
         }
-        line(format_args!("node {node} was removed from the cluster"))?;
+        line(format_args!("node {node} is no member any more"))?;
     }
     if leaving.is_empty() {
-        line(format_args!("no member has a node id above {last}"))?;
+        line(format_args!("no member has a number above {last}"))?;
     }
     Ok(())
 }
@@ -98,6 +98,6 @@ fn as_text(status: &v1::StatusResponse) -> String {
         let votes = if member.voter { "yes" } else { "no" };
         table.add_row([&member.id, role, votes, &behind, &member.endpoint]);
     }
-    let changing = if status.changing { "  membership change in progress" } else { "" };
+    let changing = if status.changing { "  a member joins or leaves at this moment" } else { "" };
     format!("cluster {}  term {}{changing}\n{table}", status.cluster_id, status.term)
 }

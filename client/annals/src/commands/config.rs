@@ -25,7 +25,7 @@ pub fn run(command: ConfigCommand) -> Outcome {
             let (kind, settings) = settings(&arguments)?;
             print_warnings(kind, &settings);
             check(kind, &settings)?;
-            line(format_args!("{} is valid", kind.title()))?;
+            line(format_args!("{} is in order", kind.title()))?;
         }
         ConfigCommand::Init { kind } => print(settings::sample(kind_of(kind)))?,
     }

@@ -47,7 +47,7 @@ fn a_configuration_is_shown_with_its_sources_and_checked() {
     std::fs::write(folder.join("bad.toml"), sample.replace("\nlisten", "\nlisen")).expect("written");
     let variables = [("ANNALS_ADVERTISE", "a:1"), ("ANNALS_TLS_CERT", "x")];
     for (arguments, exit, parts) in [
-        ("config check t.toml", 0, &["is valid", "did you mean ANNALS_TLS__CERT?"][..]),
+        ("config check t.toml", 0, &["in order", "did you mean ANNALS_TLS__CERT?"][..]),
         (
             "config show t.toml --set raft.heartbeat_ms=100",
             0,
