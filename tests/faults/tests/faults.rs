@@ -3,11 +3,14 @@
 use std::path::Path;
 use std::process::Command;
 
-use annals_faults::scenario;
+use annals_faults::{namespace, scenario};
 use annals_suite::harness::{annals, skip_test};
 
 #[test]
 fn clients_see_one_machine_while_a_cluster_fails_in_many_ways() {
+    if let Some(reason) = namespace::refused() {
+        return skip_test(&reason);
+    }
     let mut faults = Command::new(env!("CARGO_BIN_EXE_annals-faults"));
     let status = faults.env("ANNALS", annals()).args(["--seed", "1", "short"]).status();
     assert!(status.expect("it is built").success(), "see above");

@@ -484,7 +484,7 @@ async fn a_full_disk_is_told_and_loses_nothing() {
     let mut config = Config::read(&cluster.path(1)).unwrap();
     let Some(disk) = Disk::mount(&cluster.dir.path().join("disk"), "1m") else {
         // Written directly, because the test harness captures `eprintln!`.
-        let skipped = b"\nSKIPPED a_full_disk_is_told_and_loses_nothing: cannot mount a tmpfs\n";
+        let skipped = b"\nSKIPPED test a_full_disk_is_told_and_loses_nothing: cannot mount a tmpfs\n";
         std::io::stderr().write_all(skipped).unwrap();
         return;
     };

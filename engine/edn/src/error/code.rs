@@ -367,7 +367,7 @@ codes! {
             "The database does not exist.",
             "List the databases with `annals db list`, or create one with `annals db create`.";
         MemberNotFound => "MEMBER_NOT_FOUND",
-            "The cluster has no member with this id, or the member does not have the required role.",
+            "The cluster has no member with this id, or it is not a voter or learner as the operation requires.",
             "List the members with `annals cluster status`.";
         FileNotFound => "FILE_NOT_FOUND",
             "A file does not exist or cannot be read.",
@@ -418,7 +418,7 @@ codes! {
     }
     Busy {
         Overloaded => "OVERLOADED",
-            "Too many requests are in progress.",
+            "Too much work is in progress, or a required resource is busy.",
             "Retry after a delay. The client library does this automatically.";
         MessageTooLarge => "MESSAGE_TOO_LARGE",
             "A message exceeds the maximum size for its connection.",
