@@ -24,9 +24,7 @@ pub async fn run(client: &Client, command: ClusterCommand) -> Outcome {
         ClusterCommand::Add { node, address } => {
             with_spinner(format!("adding node {node} at {address}"), client.add_member(node, &address))
                 .await?;
-            line(format_args!(
-                "node {node} is being filled; then: annals cluster promote {node}"
-            ))?;
+            line(format_args!("node {node} is being filled; then: annals cluster promote {node}"))?;
         }
         ClusterCommand::Promote { node, wait } => {
             with_spinner(format!("node {node} is catching up"), client.promote_member(node, wait.timeout))

@@ -340,7 +340,7 @@ pub(super) const PROFILE: &[Table] = &[table(
         required("endpoints", "The addresses of peer servers, which receive queries and transactions"),
         optional(
             "transactors",
-            "The addresses of transactors, for the database catalog and `annals cluster`",
+            "The addresses of transactors, for the database catalog, `annals cluster`, backup and restore",
         )
         .default("[]"),
         CA,
