@@ -313,7 +313,7 @@ impl Config {
             return Err(Error::new(Code::Config, message).with("field", "data_dir"));
         }
         if !self.join.is_empty() && (self.bootstrap || !members.is_empty()) {
-            let message = "join cannot be combined with members or bootstrap: join is for an existing cluster, and they \
+            let message = "join cannot be combined with members or bootstrap: join is for an existing cluster, but members and bootstrap \
              create a new one";
             return Err(Error::new(Code::Config, message).with("field", "join"));
         }

@@ -68,7 +68,7 @@ impl<E: Engine> GroupMember<E> {
         if let Some((_, member, _)) = known.first() {
             let message = format!("member {number} already exists, at {}", member.addr);
             return Err(Error::new(Code::MemberAlive, message).hint(format!(
-                "give the new member another number, or run 'annals cluster replace {number}' if the \
+                "give the new member a different node id, or run 'annals cluster replace {number}' if the \
                  existing one is lost"
             )));
         }
@@ -146,7 +146,7 @@ impl<E: Engine> GroupMember<E> {
             if lost.0 == self.raft().node_id() || !self.is_lost(lost).await {
                 let message = format!("node {number} is still an active member");
                 return Err(Error::new(Code::MemberAlive, message)
-                    .hint("to replace it, first stop it and move its data directory away"));
+                    .hint("to replace it, first stop it and move its data directory aside"));
             }
             self.admit_learner(number, addr).await?;
         }

@@ -135,7 +135,7 @@ impl Source {
         remove_fence(&mut text);
         if reading.format.is_none() && is_markup(&text) {
             return Err(malformed("the file is HTML or XML, which cannot be imported").hint(
-                "open it in a spreadsheet and save it as .xlsx or CSV; --format csv reads it as a table",
+                "open it in a spreadsheet application and save it as .xlsx or CSV; --format csv reads it as a table",
             ));
         }
         let format = reading.format.unwrap_or_else(|| format_of(name, &text));

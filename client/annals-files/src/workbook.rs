@@ -86,7 +86,7 @@ pub fn read(bytes: &[u8], reading: &Reading) -> Result<Option<Sheet>, Error> {
     if let Some((first, count)) = merges.repeated() {
         let first = reference(first);
         notes.push(format!(
-            "repeated the values of merged cells in {count} cells that they cover (first: {first})"
+            "copied the values of merged cells into {count} cells that they cover (first: {first})"
         ));
     }
     Ok(Some(Sheet { name, others, text, separator, rows, notes, has_rounded_numbers }))
@@ -256,7 +256,7 @@ fn formulas_without_results(book: &mut Xlsx<Cursor<&[u8]>>, name: &str) -> Resul
     Ok(first.map(reference).map(|first| {
         format!(
             "skipped {count} formulas without a stored result (first: {first}); \
-             save the workbook in a spreadsheet to calculate them"
+             save the workbook in a spreadsheet application to calculate them"
         )
     }))
 }
@@ -276,7 +276,7 @@ fn rejected(error: impl Into<calamine::Error>) -> Error {
         | Any::Xls(XlsError::Password)
         | Any::Ods(OdsError::Password) => {
             Error::new(Code::InvalidArgument, "the workbook is protected by a password")
-                .hint("open it in a spreadsheet, and save the sheet as CSV or a copy without a password")
+                .hint("open it in a spreadsheet application, and save the sheet as CSV or save a copy without a password")
         }
         Any::Xlsx(XlsxError::CellLimitExceeded { .. })
         | Any::Xlsb(XlsbError::CellLimitExceeded { .. })
@@ -288,7 +288,7 @@ fn rejected(error: impl Into<calamine::Error>) -> Error {
 
 fn corrupt(reason: impl std::fmt::Display) -> Error {
     Error::new(Code::InvalidArgument, format!("the workbook is corrupt: {reason}"))
-        .hint("copy it again, or open it in a spreadsheet and save the sheet as CSV")
+        .hint("copy it again, or open it in a spreadsheet application and save the sheet as CSV")
 }
 
 fn too_large() -> Error {

@@ -239,7 +239,7 @@ pub enum DbCommand {
         /// With 'write', attributes must be declared before use; with 'read', they are declared on first use
         #[arg(long, value_enum, default_value = "write")]
         schema_flexibility: Flexibility,
-        /// Whether to keep retracted and replaced facts for queries of the past
+        /// Whether to keep retracted and replaced facts for historical queries
         #[arg(long, value_name = "BOOL", default_value = "true", action = clap::ArgAction::Set)]
         keep_history: bool,
         /// Do not fail if the database already exists
@@ -438,7 +438,7 @@ pub struct DatomsArguments {
     /// The leading components of the datoms as EDN, in index order
     #[arg(allow_negative_numbers = true)]
     pub components: Vec<String>,
-    /// Start at the components and continue to the end of the index, instead of matching them
+    /// Scan from the given components to the end of the index, instead of listing only matching datoms
     #[arg(long)]
     pub seek: bool,
     #[command(flatten)]

@@ -174,7 +174,7 @@ fn file(rest: &str) -> Result<PathBuf, String> {
         Some(rest) => {
             let (host, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
             if !host.is_empty() && !host.eq_ignore_ascii_case("localhost") {
-                return Err(format!("'{host}' would be a host name; a local path follows three slashes"));
+                return Err(format!("'{host}' is interpreted as a host name; use file:/// for a local path"));
             }
             path
         }

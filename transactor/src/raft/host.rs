@@ -324,7 +324,7 @@ impl RaftHandle {
         let taken =
             async { while metrics.borrow_watched().snapshot <= before && metrics.changed().await.is_ok() {} };
         if tokio::time::timeout(SNAPSHOT_WAIT, taken).await.is_err() {
-            tracing::debug!("no snapshot taken: roots cover no newer log index");
+            tracing::debug!("no snapshot taken: no newer log index is covered by published roots");
         }
     }
 

@@ -171,7 +171,7 @@ pub fn set_aside(dir: &Path) -> Result<PathBuf, Error> {
 /// The recovery hint for a member that has lost its log. It keeps its number, certificate and configuration.
 pub(crate) fn replace_hint(number: u64) -> String {
     format!(
-        "in a multi-member cluster, move the data directory away, start the member with an empty one, and \
+        "in a multi-member cluster, move the data directory aside, start the member with an empty one, and \
          run 'annals cluster replace {number}'; it then catches up from the other members"
     )
 }

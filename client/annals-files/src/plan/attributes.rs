@@ -126,7 +126,7 @@ impl<'a> Matcher<'a> {
             Some([one, other, ..]) if words.name != words.slug || is_by_position => {
                 let message = format!("the columns {one:?} and {other:?} both match the attribute {ident}");
                 Err(Error::new(Code::InvalidArgument, message).hint(format!(
-                    "rename the columns after their attributes, such as {}, or declare new attributes with \
+                    "rename the columns to match their attributes, such as {}, or declare new attributes with \
                      --namespace",
                     ident.as_str()
                 )))

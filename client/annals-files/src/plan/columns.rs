@@ -193,7 +193,7 @@ fn key_column(columns: &Columns, key: &str) -> Result<String, Error> {
         [only] => return Ok((*only).to_owned()),
         // A table without rows has nothing to identify.
         [] if names().next().is_none() => return Ok(key.to_owned()),
-        [] => format!("there is no column {key:?} with values"),
+        [] => format!("the column {key:?} does not exist or is empty"),
         _ => format!("--key {key:?} matches several columns"),
     };
     let names: Vec<&str> = names().collect();

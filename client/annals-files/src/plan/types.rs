@@ -133,7 +133,7 @@ impl Typing<'_> {
         if let Some(seen) = &column.below_millis {
             let (shown, flag) = (self.shown(seen), self.flag("instant"));
             return Ok(Found::string(Some(format!(
-                "{shown} is finer than a millisecond; {flag} truncates it"
+                "{shown} has sub-millisecond precision; {flag} truncates it"
             ))));
         }
         let Some(way) = self.dates(false)? else { return Ok(Found::string(self.why_string())) };
@@ -149,7 +149,7 @@ impl Typing<'_> {
         let first = column.first_text.as_ref().filter(|_| others * 2 >= column.values);
         Found::string(first.map(|Seen { at, text }| {
             let line = self.source.line(*at);
-            format!("{text:?} in row {line} is a text cell; --type converts, --null skips such cells")
+            format!("{text:?} in row {line} is a text cell; use --type to convert such cells, or --null to skip them")
         }))
     }
 

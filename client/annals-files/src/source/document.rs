@@ -41,7 +41,10 @@ pub fn select(
             return Err(malformed(format!("invalid JSON in line {line}: {reason}")));
         }
         let Some(value) = descend(text, document.clone(), path, &mut skipped) else {
-            let error = malformed(format!("the document in line {} has no single key {path:?}", line()));
+            let error = malformed(format!(
+                "the document in line {} must contain the key {path:?} exactly once",
+                line()
+            ));
             let keys = members(text, document.clone()).into_iter().map(|(key, _)| key).collect();
             let paths = Some(candidates(text, document.clone(), MAX_DEPTH)).filter(|paths| !paths.is_empty());
             return Err(error.hint(format!("specify --records with one of {}", list(&paths.unwrap_or(keys)))));

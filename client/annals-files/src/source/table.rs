@@ -134,7 +134,7 @@ impl Table {
                 continue;
             }
             let Some(name) = self.names.get(column) else {
-                let message = format!("the row has a value beyond the last of {} columns", self.names.len());
+                let message = format!("the row has a value outside the table's {} columns", self.names.len());
                 return Err(malformed(message).hint(match self.is_sheet {
                     true => "name the column, or remove the value",
                     false => "put quotes around a value that contains the separator",

@@ -35,7 +35,7 @@ pub enum BackupCommand {
         /// The directory or URL of the backup
         #[arg(value_name = "LOCATION")]
         location: String,
-        /// How many restore points to keep per database name, counting earlier databases of that name
+        /// How many restore points to keep per database name, including those of earlier databases with that name
         #[arg(long, value_name = "N", value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..))]
         keep: usize,
         /// Report what would be removed, without removing it
@@ -49,7 +49,7 @@ pub struct RestoreArguments {
     /// The directory or URL of the backup
     #[arg(value_name = "LOCATION")]
     pub location: String,
-    /// The name of the database in the backup, or the listed id of an earlier database with that name
+    /// The name of the database in the backup, or the id of an earlier database, as shown by 'annals backup list'
     pub database: String,
     /// The name of the restored database [default: its name in the backup]
     #[arg(long = "as", value_name = "NAME")]

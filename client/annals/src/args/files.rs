@@ -54,7 +54,7 @@ pub struct ImportArguments {
     /// Records per transaction; an interrupted import must be resumed with the same number
     #[arg(long, value_name = "LINES", default_value = "1000", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub batch: u32,
-    /// Import records that were already imported, even if that duplicates those without a key
+    /// Reimport records that were already imported; records without a key are duplicated
     #[arg(long)]
     pub again: bool,
     /// Show the column mapping and the first entities without writing anything

@@ -67,7 +67,7 @@ async fn prune(backup: &str, keep: usize, dry_run: bool) -> Outcome {
             0 if dry_run => note(format_args!("the replaced database '{name}' ({id}) would be removed")),
             0 => note(format_args!("the replaced database '{name}' ({id}) was removed")),
             _ => note(format_args!(
-                "an earlier database named '{name}' ({id}) keeps {kept} of its restore points, with any data excised since"
+                "an earlier database named '{name}' ({id}) keeps {kept} of its restore points, which may contain data that has since been excised"
             )),
         }
     }

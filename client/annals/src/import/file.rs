@@ -211,7 +211,7 @@ impl Lines<'_> {
 /// The error for later parts of a rejected entity, which must not be imported partially.
 fn unmade(name: &str) -> Error {
     Error::new(Code::NotAnEntity, format!("the first record named {name:?} was not imported"))
-        .hint("correct that record, and import both")
+        .hint("correct that record, then import both records")
 }
 
 fn id_of(hasher: &blake3::Hasher) -> TxId {

@@ -132,7 +132,7 @@ impl Fuel {
             format!("the functions of the transaction exceed the limit of {} units of fuel", self.limit);
         Error::new(Code::FuelExhausted, message)
             .with("limit", format!("{} units of fuel", self.limit))
-            .hint("narrow the queries in the functions; a unit is a row read or produced, or a form element")
+            .hint("make the queries in the functions more selective; a unit is a row read or produced, or a form element")
     }
 }
 

@@ -105,7 +105,7 @@ fn check_idents(used: &FxHashMap<AttrId, &Attribute>, datoms: &[Datom]) -> Resul
                     .with("attribute", ":db/ident")
                     .with("value", ident)
                     .with("entity", datom.e)
-                    .hint("declare the attribute in an earlier transaction than the first one that uses it"),
+                    .hint("declare the attribute in a separate transaction before using it"),
             )?;
         }
     }

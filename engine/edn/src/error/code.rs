@@ -76,7 +76,7 @@ codes! {
             "Increase the timeout, or read at an earlier t. Use `annals cluster status` to find lagging peers.";
         StreamStalled => "STREAM_STALLED",
             "The stream was closed because the receiver did not read from it for too long.",
-            "Read the stream faster, or fetch the result in pages. The last resume token continues the result.";
+            "Read the stream faster, or fetch the result in pages. Use the last resume token to continue reading.";
     }
     Interrupted {
         Cancelled => "CANCELLED",

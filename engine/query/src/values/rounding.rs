@@ -80,7 +80,9 @@ pub(crate) fn divide_exactly(x: &BigDecimal, y: &BigDecimal) -> Result<BigDecima
     while !rest.is_zero() {
         if scale >= last {
             return Err(Error::new(Code::FunctionFailed, "the quotient has no exact decimal representation")
-                .hint("divide to a scale: (.divide ?x ?y 2 java.math.RoundingMode/HALF_UP)"));
+                .hint(
+                    "specify a scale and a rounding mode: (.divide ?x ?y 2 java.math.RoundingMode/HALF_UP)",
+                ));
         }
         rest *= 10;
         digits = digits * 10 + &rest / divisor;

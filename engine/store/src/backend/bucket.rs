@@ -105,7 +105,7 @@ impl Backend for Bucket {
         }
         let message = format!("{} overwrites an existing object in a conditional write", self.remote.name);
         Err(Error::new(Code::Config, message).hint(
-            "use an object store that supports If-None-Match, or let each member keep its own segments",
+            "use an object store that supports If-None-Match, or let each member store segments locally",
         ))
     }
 

@@ -216,11 +216,8 @@ fn occupied(mark: &str) -> Error {
 }
 
 fn taken_for_dead() -> Error {
-    Error::new(
-        Code::Overloaded,
-        "the lock of this prune expired while the process was suspended or disconnected",
-    )
-    .hint("run the prune again; it has removed nothing that is needed")
+    Error::new(Code::Overloaded, "the prune lock expired while the process was suspended or disconnected")
+        .hint("run the prune again; no required data was removed")
 }
 
 #[cfg(test)]

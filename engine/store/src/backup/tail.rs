@@ -306,8 +306,9 @@ impl Store {
     fn read_piece(&self, incarnation: Incarnation, piece: Piece) -> Result<(Position, Vec<Bytes>)> {
         let file = piece.file(incarnation);
         let lost = |how: &str| {
-            Error::new(Code::DataLoss, format!("{file} is {how}"))
-                .hint("run 'annals verify --repair', or delete that file to end the backup before it")
+            Error::new(Code::DataLoss, format!("{file} is {how}")).hint(
+                "run 'annals verify --repair', or delete that file to truncate the backup at that point",
+            )
         };
         let text = self.backend.text(&file)?.ok_or_else(|| lost("missing"))?;
         piece.decode(&text).ok_or_else(|| lost("corrupt"))

@@ -229,8 +229,10 @@ impl<'a> Resolver<'a> {
                     database.reached(t.0, self.wait()).await?.at(t)?
                 }
                 _ => {
-                    let message =
-                        format!("database '{}' is not the one that this result started from", wanted.name);
+                    let message = format!(
+                        "database '{}' is not the database that this result was originally read from",
+                        wanted.name
+                    );
                     return Err(Error::new(Code::CursorExpired, message)
                         .hint("send the request again without a resume token"));
                 }

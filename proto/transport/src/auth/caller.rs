@@ -127,7 +127,7 @@ impl Principal {
     /// The principal that this one forwards a request for.
     pub(crate) fn forwarded(&self, encoded: &[u8]) -> Result<Arc<Principal>, Error> {
         let Some(node) = self.identities.first().filter(|_| self.has_everywhere(Role::Node)) else {
-            let error = role_missing(self, Role::Node, " to name another caller");
+            let error = role_missing(self, Role::Node, " to act on behalf of another caller");
             return Err(error.hint("remove the caller field and the annals-caller header from the request"));
         };
         let parse = |uri| Identity::parse(uri).filter(|identity| identity.cluster == node.cluster);

@@ -78,7 +78,7 @@ fn a_script_stops_at_its_first_error_and_marks_it() {
         ("[{:pet/name \"Rex}]", 12, "(line 2, column 13)"),
         ("\\c cats", 15, "(line 2, column 1)"),
         ("\\d pet/nmae", 12, "did you mean :pet/name?"),
-        ("\\as-of 1", 12, "while reading the past (line 3, column 1)"),
+        ("\\as-of 1", 12, "while reading a past state of the database (line 3, column 1)"),
     ];
     for (statement, code, message) in cases {
         let output =

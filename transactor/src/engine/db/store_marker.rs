@@ -44,7 +44,7 @@ impl StoreMarker {
             return;
         }
         if let Err(error) = fs::write(&self.file, &self.url) {
-            tracing::warn!(%error, file = %self.file.display(), "could not record the store in use");
+            tracing::warn!(%error, file = %self.file.display(), "could not record which store is in use");
         }
         *recorded = Some(self.url.clone());
     }

@@ -141,8 +141,10 @@ impl Session {
 
     async fn transact(&mut self, transactions: &[Source<'_>]) -> Result<(), Stop> {
         if self.view.as_of.is_some() {
-            let error =
-                Error::new(Code::InvalidArgument, "cannot commit a transaction while reading the past");
+            let error = Error::new(
+                Code::InvalidArgument,
+                "cannot commit a transaction while reading a past state of the database",
+            );
             return Err(error.hint(r"return to the present with \as-of").into());
         }
         let database = self.selected()?.to_owned();
