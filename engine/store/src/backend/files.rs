@@ -75,10 +75,12 @@ impl Files {
     }
 
     fn make_there(&self) -> Result<()> {
+        // Read first: another thread may create the store and set the flag after this one has found it missing.
+        let expected = self.expected.load(Ordering::Acquire);
         if self.is_there()? {
             return Ok(());
         }
-        if self.expected.load(Ordering::Relaxed) && self.owner != Owner::Member {
+        if expected && self.owner != Owner::Member {
             return Err(self.out_of_reach());
         }
         self.create(&self.dir.join("format"), backend::FORMAT.as_bytes())?;
@@ -90,7 +92,7 @@ impl Files {
         match fs::read_to_string(&path) {
             Ok(format) => {
                 backend::check_format(self.dir.display(), &format)?;
-                self.expected.store(true, Ordering::Relaxed);
+                self.expected.store(true, Ordering::Release);
                 Ok(true)
             }
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
