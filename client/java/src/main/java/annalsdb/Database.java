@@ -163,8 +163,11 @@ public final class Database {
             .unary(ExplainRequest.newBuilder().setQuery(request).build()).getText();
     }
 
-    /** Returns the attributes of an entity that a pattern selects. The map is empty if the pattern finds nothing. */
-    public Map<String, Object> pull(String pattern, Object entity) {
+    /**
+     * Returns the attributes of an entity that a pattern selects. The map is empty if the pattern finds nothing. Its
+     * keys are strings, unless the pattern renames one with {@code :as} to another type.
+     */
+    public Map<Object, Object> pull(String pattern, Object entity) {
         var request = PullRequest.newBuilder().setDatabase(value()).setPattern(Encoder.text(pattern))
             .addEntityRefs(Encoder.entity(entity)).setAnswerBytes(Pool.MAX_MESSAGE_BYTES).build();
         var response =
@@ -179,7 +182,7 @@ public final class Database {
     }
 
     /** Returns all attributes of an entity. The map is empty if there is no such entity. */
-    public Map<String, Object> entity(Object entity) {
+    public Map<Object, Object> entity(Object entity) {
         var request = EntityRequest.newBuilder().setDatabase(value()).addEntityRefs(Encoder.entity(entity))
             .setAnswerBytes(Pool.MAX_MESSAGE_BYTES).build();
         var response = call("QueryService/Entity", EntityResponse.getDefaultInstance(), Map.of()).unary(request);

@@ -46,12 +46,11 @@ final class Decoder {
             Map.copyOf(tempIds), datoms);
     }
 
-    /** Returns a pulled map. Keys that the pattern renames to other types become their text. */
-    static Map<String, Object> entity(Value value) {
-        var entity = new LinkedHashMap<String, Object>();
+    /** Returns a pulled map, which is empty if nothing was found. */
+    static Map<Object, Object> entity(Value value) {
+        var entity = new LinkedHashMap<Object, Object>();
         if (value(value) instanceof Map<?, ?> map) {
-            map.forEach((key, item) ->
-                entity.put(key instanceof Keyword keyword ? keyword.name() : String.valueOf(key), item));
+            map.forEach((key, item) -> entity.put(key instanceof Keyword keyword ? keyword.name() : key, item));
         }
         return entity;
     }

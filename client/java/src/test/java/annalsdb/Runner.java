@@ -171,7 +171,7 @@ final class Runner {
         return Map.of(value.getClass().getSimpleName().toLowerCase(Locale.ROOT), value.toString());
     }
 
-    private static Object entity(Map<String, Object> map) {
+    private static Object entity(Map<Object, Object> map) {
         return map.isEmpty() ? null : json(map);
     }
 
