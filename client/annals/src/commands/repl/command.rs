@@ -126,6 +126,13 @@ impl<'a> Source<'a> {
 /// Parses a statement. Returns `None` if it has only comments. The span of an error refers to `text`.
 pub fn parse(text: &str) -> Result<Option<Command<'_>>, Error> {
     let statement = Source { text, start: 0 };
+    // Only a line feed ends a comment, so with CR line endings the first comment would hide the rest of a script.
+    let mut comments = tokens(text).filter(|token| token.class == Class::Comment).map(|token| token.range);
+    if let Some(comment) = comments.find(|range| text[range.clone()].trim_end().contains('\r')) {
+        let error =
+            statement.part(comment.start, comment.start + 1).invalid("comment contains a carriage return");
+        return Err(error.hint("save the script with LF or CRLF line endings"));
+    }
     let Some((first, rest)) = statement.split_first() else { return Ok(None) };
     match (first.text, rest.text) {
         ("help" | r"\?" | r"\h", "") => Ok(Some(Command::Help)),
@@ -267,6 +274,7 @@ mod tests {
         assert_eq!(marked("\\as-of last week ; why"), "last week");
         assert_eq!(marked("\\timing maybe"), "maybe");
         assert_eq!(marked(" \\nope 1"), "\\nope");
+        assert_eq!(marked("; CR line endings\r[{:a 1}]\r"), ";");
     }
 
     #[test]
