@@ -2,6 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use annals_edn::Span;
 use annals_wire::v1;
 
 use crate::client::{Client, MESSAGE_BYTES, Read, queries, retry, timeout_of};
@@ -45,6 +46,16 @@ impl With {
     pub fn is_empty(&self) -> bool {
         self.tx_data.is_empty()
     }
+
+    /// The transaction in this list that caused `error`, and the position in its text. Such an error has no
+    /// [`Error::span`], which would refer to the query.
+    #[must_use]
+    pub fn locate(&self, error: &Error) -> Option<(&str, Span)> {
+        let detail = |key: &str| error.details().iter().find(|(name, _)| name == key).map(|(_, value)| value);
+        let text = self.tx_data.get(detail("with")?.parse::<usize>().ok()?)?;
+        let (start, end) = detail("bytes")?.split_once("..")?;
+        Some((text.as_str(), Span { start: start.parse().ok()?, end: end.parse().ok()? }))
+    }
 }
 
 impl Client {
@@ -52,8 +63,8 @@ impl Client {
     /// which can be passed to [`With::at`], and their reports.
     ///
     /// # Errors
-    /// The error of the first rejected transaction, with its number in the detail `with`, and the errors of
-    /// [`Client::query`].
+    /// The error of the first rejected transaction, with its index in the detail `with` (see [`With::locate`]), and the
+    /// errors of [`Client::query`].
     pub async fn with(&self, database: &str, read: &Read) -> Result<(u64, Vec<Report>)> {
         let timeout = timeout_of(&read.options);
         let request = v1::SpeculateRequest {

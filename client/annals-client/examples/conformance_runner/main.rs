@@ -65,11 +65,7 @@ impl Runner {
                 report(&client.transact_as(db, &text("data"), TxId::random(), self.timeout()).await?)
             }
             "pipeline" => self.pipeline(db, texts("transactions")).await?,
-            "speculate" => {
-                let (_, reports) =
-                    client.with(db, &Read { with: read.with.and(text("data")), ..read }).await?;
-                report(reports.last().expect("one report per transaction"))
-            }
+            "speculate" => report(client.with(db, &read).await?.1.last().expect("a report for the data")),
             "query" => {
                 rows(client.query(db, string(&request["query"]), &texts("args"), &read).await?).await?
             }
@@ -149,7 +145,7 @@ impl Runner {
         Read {
             view: v1::View { as_of, since, history: request["history"] == true },
             options: v1::StreamOptions { timeout_ms, ..v1::StreamOptions::default() },
-            with: items(&request["with"]).iter().map(edn_text).fold(With::new(), With::and),
+            with: speculation(request),
             filters: Vec::new(),
         }
     }
@@ -157,6 +153,12 @@ impl Runner {
     fn timeout(&self) -> Duration {
         Duration::from_millis(self.timeout_ms.into())
     }
+}
+
+/// The transactions of `with`, followed by the `data` of a `speculate` request.
+fn speculation(request: &Value) -> With {
+    let data = (request["op"] == "speculate").then_some(&request["data"]);
+    items(&request["with"]).iter().chain(data).map(edn_text).fold(With::new(), With::and)
 }
 
 fn timeout_ms(request: &Value) -> Option<u32> {
@@ -199,14 +201,14 @@ fn describe(error: &Error, request: &Value) -> Value {
 fn marked_line(error: &Error, request: &Value) -> Option<String> {
     let numbered = |detail: &str, field: &str| {
         let (_, number) = error.details().iter().find(|(name, _)| name == detail)?;
-        items(&request[field]).get(number.parse::<usize>().ok()? - 1).map(edn_text)
+        items(&request[field]).get(number.parse::<usize>().ok()?.checked_sub(1)?).map(edn_text)
     };
     let source = numbered("argument", "args")
-        .or_else(|| numbered("with", "with"))
         .or_else(|| numbered("transaction", "transactions"))
         .or_else(|| request["query"].as_str().or(request["pattern"].as_str()).map(str::to_owned))
         .unwrap_or_else(|| edn_text(&request["data"]));
-    let span = error.span()?;
+    let with = speculation(request);
+    let (source, span) = with.locate(error).or_else(|| Some((source.as_str(), error.span()?)))?;
     let (before, rest) = source.split_at_checked(span.start as usize)?;
     let (before, rest) = (before.rsplit('\n').next()?, rest.lines().next()?);
     let indent: String = before.chars().map(|c| if c == '\t' { c } else { ' ' }).collect();
