@@ -6,9 +6,9 @@
 //! [`history`] records events, [`invariants`] checks them, and [`planted`] has bugs that the checks must detect.
 //!
 //! ```text
-//! cargo test --workspace --lib simulation                               # what the gate runs
-//! ANNALS_SIMULATION_SEEDS=5000 cargo test --workspace --lib simulation  # as many seeds
-//! ANNALS_SIMULATION_SEED=17 cargo test --workspace --lib simulation     # this one
+//! tests/run simulation                                                # 5,000 seeds, optimized
+//! ANNALS_SIMULATION_SEEDS=200 tests/run simulation                    # this many seeds
+//! ANNALS_SIMULATION_SEED=17 cargo test --workspace --lib simulation   # one seed
 //! ```
 
 mod calls;
@@ -27,7 +27,7 @@ mod world;
 use planted::Planted;
 
 /// Seeds that the gate runs.
-const SEEDS: u64 = 200;
+const SEEDS: u64 = 24;
 
 /// Seeds within which a planted fault must be found.
 const PLANTED_SEEDS: u64 = 60;

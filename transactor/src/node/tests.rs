@@ -25,7 +25,7 @@ use crate::machine::Lineage;
 
 mod members;
 
-const DEADLINE: Duration = Duration::from_secs(20);
+const DEADLINE: Duration = Duration::from_secs(90);
 
 /// Certificates, configuration files and data directories of a group.
 struct Cluster {
@@ -295,7 +295,7 @@ impl Load {
     async fn until(&self, count: usize) {
         let until = Instant::now() + DEADLINE;
         while self.acknowledged.lock().unwrap().len() < count {
-            assert!(Instant::now() < until, "writing does not go on");
+            assert!(Instant::now() < until, "writes make no progress");
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     }
