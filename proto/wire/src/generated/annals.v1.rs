@@ -2721,7 +2721,7 @@ pub enum ErrorCode {
     Unsupported = 100,
     /// The database does not exist.
     DbNotFound = 101,
-    /// The cluster has no member with this id, or the member does not have the required role.
+    /// The cluster has no member with this id, or it is not a voter or learner as the operation requires.
     MemberNotFound = 102,
     /// A file does not exist or cannot be read.
     FileNotFound = 103,
@@ -2753,7 +2753,7 @@ pub enum ErrorCode {
     Storage = 115,
     /// The Raft log of a member is corrupt or missing.
     DamagedLog = 116,
-    /// Too many requests are in progress.
+    /// Too much work is in progress, or a required resource is busy.
     Overloaded = 117,
     /// A message exceeds the maximum size for its connection.
     MessageTooLarge = 118,

@@ -738,7 +738,7 @@ export enum ErrorCode {
   DB_NOT_FOUND = 101,
 
   /**
-   * The cluster has no member with this id, or the member does not have the required role.
+   * The cluster has no member with this id, or it is not a voter or learner as the operation requires.
    *
    * @generated from enum value: ERROR_CODE_MEMBER_NOT_FOUND = 102;
    */
@@ -845,7 +845,7 @@ export enum ErrorCode {
   DAMAGED_LOG = 116,
 
   /**
-   * Too many requests are in progress.
+   * Too much work is in progress, or a required resource is busy.
    *
    * @generated from enum value: ERROR_CODE_OVERLOADED = 117;
    */
