@@ -50,7 +50,8 @@ def command(*words: str) -> str:
 
 def answer(log: str) -> str:
     """The log of a command has its standard error too, where a slow one says what it waits for."""
-    return "".join(line for line in log.splitlines(True) if not line.startswith(("waiting: ", "could not get the latest ")))
+    notes = ("waiting: ", "could not get the latest ")
+    return "".join(line for line in log.splitlines(True) if not line.startswith(notes))
 
 
 def wait_for(what: str, condition: Callable[[], bool], seconds: float = DEADLINE) -> None:

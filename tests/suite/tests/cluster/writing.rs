@@ -88,8 +88,8 @@ fn configured_limits_hold_for_what_is_committed_and_what_is_not() {
     let draft = folder.path().join("draft.edn");
     let long = format!("[{{:n/name \"{}\"}}]", "x".repeat(101));
     for (text, code, says) in [
-        ("[{:n/v 1} {:n/v 2} {:n/v 3} {:n/v 4}]", "TX_TOO_LARGE", ["4 datoms or more", "may have 3"]),
-        (&long, "VALUE_OUT_OF_RANGE", ["has 101 bytes", "may have 100"]),
+        ("[{:n/v 1} {:n/v 2} {:n/v 3} {:n/v 4}]", "TX_TOO_LARGE", ["at least 4 datoms", "maximum of 3"]),
+        (&long, "VALUE_OUT_OF_RANGE", ["of 101 bytes", "maximum of 100"]),
     ] {
         std::fs::write(&draft, text).expect("the folder is writable");
         let draft = draft.to_str().expect("a path of UTF-8");
