@@ -12,6 +12,7 @@ import pytest
 
 import annalsdb
 from annalsdb import attribute, lookup
+from annalsdb._encode import Value, put
 
 NUMBERS = "[:find ?n :where [_ :p/n ?n]]"
 
@@ -25,6 +26,18 @@ def db(annals_db):
 def test_a_transaction_id_commits_once(db):
     tx_id = uuid4()
     assert db.transact([{"p/n": 1}], tx_id=tx_id) == db.transact([{"p/n": 1}], tx_id=tx_id)
+
+
+def test_equal_sets_are_encoded_alike():
+    first, second = Value(), Value()
+    assert list({0, 8}) != list({8, 0})
+    put(first, {0, 8})
+    put(second, {8, 0})
+    assert first.SerializeToString() == second.SerializeToString()
+
+
+def test_an_infinite_timeout_does_not_expire(db):
+    assert db.query("[:find ?e . :where [?e :db/ident :db/doc]]", timeout=float("inf")).one()
 
 
 def test_pairs_are_lookup_refs_and_views_are_arguments(db):

@@ -68,6 +68,8 @@ def _put_composite(target: Value, value: Any, depth: int) -> None:
         _put_items(target.vector_value, value, depth)
     elif isinstance(value, Set):
         _put_items(target.set_value, value, depth)
+        # The order of a set differs between processes, and a retry under the same id must send the same bytes.
+        target.set_value.values.sort(key=lambda item: item.SerializeToString())
     elif isinstance(value, Tagged):
         target.tagged_value.tag = value.tag
         put(target.tagged_value.value, value.value, depth)

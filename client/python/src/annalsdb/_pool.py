@@ -27,6 +27,8 @@ _CHANNEL_OPTIONS = (
     # Despite its name, this is the connect timeout.
     ("grpc.min_reconnect_backoff_ms", 5000),
 )
+# gRPC treats a deadline that overflows its clock as expired.
+MAX_TIMEOUT_SECONDS = 1e6
 
 
 class Pool:
@@ -91,7 +93,7 @@ class Attempts:
 
     def __init__(self, pool: Pool, call: Call[Any]) -> None:
         self._pool, self._call = pool, call
-        self._timeout = pool.timeout if call.timeout is None else call.timeout
+        self._timeout = min(pool.timeout if call.timeout is None else call.timeout, MAX_TIMEOUT_SECONDS)
         self._at = pool.next_endpoint()
         self._deadline, self._failures = time.monotonic() + self._timeout, 0
         self._progressed = False
