@@ -7,8 +7,9 @@
 //!
 //! | Module | Contents |
 //! |---|---|
+//! | [`context`] | The id and the span of the request that a thread is working on |
 //! | [`auth`] | Identities, roles and database scopes |
-//! | [`telemetry`] | Logging and metrics |
+//! | [`telemetry`] | Logging, metrics and traces |
 //! | [`process`] | Settings, runtimes, supervised tasks and signals |
 //! | [`tls`] | Certificates, keys and the built-in CA |
 //! | [`client`] | Channels, retry backoff, multiplexed transactions and segment fetches |
@@ -22,6 +23,7 @@
 pub mod auth;
 pub mod client;
 mod compat;
+pub mod context;
 pub mod process;
 #[cfg(feature = "server")]
 pub mod server;
@@ -35,6 +37,7 @@ pub use client::segments::SegmentSource;
 pub use client::{Backoff, Connections, Transactions};
 #[doc(hidden)]
 pub use compat::*;
+pub use context::{RequestContext, RequestId, TraceParent};
 pub use process::settings::Settings;
 pub use process::tasks::Tasks;
 #[cfg(feature = "server")]

@@ -16,6 +16,7 @@ use tonic::metadata::AsciiMetadataValue;
 use super::identity::{Identity, Principal, Role, encode_identities};
 use super::routes::{Access, Route, ScopeRule};
 use super::scope::{Scope, role_missing};
+use crate::context::{RequestContext, RequestId};
 
 /// The request header in which a node names the caller that it forwards a request for.
 pub const CALLER_HEADER: &str = "annals-caller";
@@ -24,13 +25,23 @@ pub const CALLER_HEADER: &str = "annals-caller";
 const MAX_ENCODED_BYTES: usize = 1 << 10;
 
 /// Who made a request, and which databases the request can access. It has no default, and cloning it does not allocate.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Two requests of the same caller have equal values: the request id is not compared.
+#[derive(Clone, Debug)]
 pub struct Caller {
     principal: Arc<Principal>,
     /// The role that the request's route requires.
     role: Role,
     scope: Scope,
+    request_id: RequestId,
 }
+
+impl PartialEq for Caller {
+    fn eq(&self, other: &Self) -> bool {
+        self.principal == other.principal && self.role == other.role && self.scope == other.scope
+    }
+}
+
+impl Eq for Caller {}
 
 impl Caller {
     /// Authorizes `principal` for a request on `route`.
@@ -51,7 +62,7 @@ impl Caller {
     pub fn in_process(scope: Scope) -> Self {
         let mut principal = Principal::with_identities(Vec::new());
         "this process".clone_into(&mut principal.name);
-        Self { principal: Arc::new(principal), role: Role::Admin, scope }
+        Self { principal: Arc::new(principal), role: Role::Admin, scope, request_id: current_request_id() }
     }
 
     /// The caller that the server's middleware attached to a request.
@@ -74,14 +85,21 @@ impl Caller {
         &self.scope
     }
 
-    /// The caller of a message that names `forwarded` as its caller. If that is empty, it is this caller.
+    /// The id of the request.
+    #[must_use]
+    pub fn request_id(&self) -> RequestId {
+        self.request_id
+    }
+
+    /// The caller of a message that names `forwarded` as its caller. If that is empty, it is this caller. The result
+    /// has the id of the current request, because each message of a shared call is a request of its own.
     ///
     /// # Errors
     /// [`Code::RoleMissing`] if this caller is not a node, or the forwarded one lacks the role of this request;
     /// [`Code::Unauthenticated`] if `forwarded` is malformed.
     pub fn on_behalf_of(&self, forwarded: &[u8]) -> Result<Self, Error> {
         if forwarded.is_empty() {
-            return Ok(self.clone());
+            return Ok(Self { request_id: RequestId::current().unwrap_or(self.request_id), ..self.clone() });
         }
         Self::new(self.principal.forwarded(forwarded)?, self.role, ScopeRule::Databases)
     }
@@ -100,14 +118,17 @@ impl Caller {
         if narrowed.is_empty() { encoded.clone() } else { encode_identities(&narrowed) }
     }
 
-    /// Names this caller in the headers of a request that is forwarded. `database` is empty for a request on the
-    /// cluster.
+    /// Names this caller and the current trace in the headers of a request that is forwarded. `database` is empty for a
+    /// request on the cluster.
     #[must_use]
     pub fn attach<T>(&self, mut request: Request<T>, database: &str) -> Request<T> {
         let encoded = self.encode(database);
         if !encoded.is_empty() {
             let value = AsciiMetadataValue::try_from(encoded).expect("identities are printable ASCII");
             request.metadata_mut().insert(CALLER_HEADER, value);
+        }
+        if let Some(parent) = RequestContext::current().trace_parent() {
+            parent.attach(request.metadata_mut());
         }
         request
     }
@@ -119,7 +140,7 @@ impl Caller {
             ScopeRule::Databases => Scope::limited(principal.clone(), role),
             ScopeRule::Cluster => return Err(role_missing(&principal, role, " for all databases")),
         };
-        Ok(Self { principal, role, scope })
+        Ok(Self { principal, role, scope, request_id: current_request_id() })
     }
 }
 
@@ -137,6 +158,10 @@ impl Principal {
         };
         Ok(Arc::new(Principal::with_identities(identities.ok_or_else(malformed)?)))
     }
+}
+
+fn current_request_id() -> RequestId {
+    RequestId::current().unwrap_or_else(RequestId::random)
 }
 
 pub(super) fn missing_caller() -> Error {
