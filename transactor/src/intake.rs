@@ -22,6 +22,7 @@ mod gate;
 mod leadership;
 mod opener;
 mod pending;
+mod stages;
 mod submit;
 mod tally;
 mod throttle;
@@ -57,6 +58,7 @@ pub use workers::Evaluators;
 /// The maximum size of a request's data, in bytes. The expanded transaction has separate limits.
 pub const MAX_REQUEST_BYTES: usize = 8 << 20;
 /// The maximum total size of the requests that await evaluation, in bytes. Further requests are rejected as busy.
+/// A low memory limit reduces it.
 pub const MAX_QUEUED_BYTES: usize = 64 << 20;
 /// Sections evaluated but not yet in an entry.
 const SECTION_QUEUE: usize = 64;
@@ -188,8 +190,8 @@ impl<E: Engine> Intake<E> {
             );
         }
         // Counted before it can be evaluated, so that the counter never underflows.
-        let waiting = Counted::new(&self.shared.queued_bytes, size)?;
-        if self.shared.max_novelty_bytes.is_some_and(|max| self.shared.committed.novelty_bytes() > max) {
+        let waiting = Counted::new(&self.shared.queued_bytes, size, self.shared.max_queued_bytes())?;
+        if self.shared.max_novelty_bytes.is_some_and(|max| self.shared.committed.novelty_load() > max) {
             let error = Error::new(
                 Code::Overloaded,
                 "indexing is behind; new transactions are rejected until it catches up",
@@ -211,7 +213,7 @@ impl<E: Engine> Intake<E> {
     #[must_use]
     pub fn pause(&self) -> Option<Duration> {
         let pause =
-            self.shared.throttle.take(self.shared.committed.novelty_bytes(), self.shared.max_novelty_bytes?);
+            self.shared.throttle.take(self.shared.committed.novelty_load(), self.shared.max_novelty_bytes?);
         pause.inspect(|pause| self.tally().slowed_us.add(pause.as_micros() as u64))
     }
 
@@ -260,6 +262,10 @@ impl<E: Engine> Shared<E> {
         Ok(Arc::clone(actors.entry(incarnation).or_insert_with(|| Arc::new(Actor::new(slot)))))
     }
 
+    fn max_queued_bytes(&self) -> usize {
+        self.committed.usage().budget.queued_bytes.min(MAX_QUEUED_BYTES as u64) as usize
+    }
+
     /// Schedules every actor, so that it observes the current phase.
     fn wake_all(&self) {
         let actors: Vec<_> =
@@ -275,9 +281,9 @@ struct Counted<'a> {
 }
 
 impl<'a> Counted<'a> {
-    fn new(total: &'a AtomicUsize, size: usize) -> Result<Self, Error> {
+    fn new(total: &'a AtomicUsize, size: usize, max: usize) -> Result<Self, Error> {
         let this = Self { total, size };
-        if total.fetch_add(size, Ordering::Relaxed) + size > MAX_QUEUED_BYTES {
+        if total.fetch_add(size, Ordering::Relaxed) + size > max {
             return Err(
                 Error::new(Code::Overloaded, "too many transactions are queued").with("retry-after-ms", 100)
             );

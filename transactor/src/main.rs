@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use annals_edn::Error;
 use annals_transactor::config::Config;
 use annals_transport::process::settings::Kind;
-use annals_transport::telemetry::LogFormat;
+use annals_transport::telemetry::{LogFormat, traces};
 use annals_transport::{Settings, process};
 use clap::Parser;
 
@@ -44,6 +44,8 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let (format, level) = (arguments.log_format, arguments.log_level.clone());
     process::run(format, &level, |stop| async move {
-        annals_transactor::node::process::run_as(&config(&arguments)?, stop, |_| {}).await
+        let config = config(&arguments)?;
+        let _last_spans = traces::start(&config.tracing, "annals-transactor")?;
+        annals_transactor::node::process::run_as(&config, stop, |_| {}).await
     })
 }

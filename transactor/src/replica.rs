@@ -7,6 +7,7 @@ pub(crate) mod changes;
 pub mod committed;
 pub mod ring;
 pub mod subscribers;
+mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -14,6 +15,7 @@ use std::time::Duration;
 
 use annals_db::{Incarnation, Options};
 use annals_edn::{Code, Error};
+use annals_transport::TraceParent;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1;
 use bytes::Bytes;
@@ -22,7 +24,7 @@ use crate::engine::Engine;
 use crate::machine::{
     Action, CommandResult, CommittedTx, Database, LogPosition, Machine, RetireRoots, RootHash, RootRef, State,
 };
-use crate::raft::Replicated;
+use crate::raft::{Replicated, trace_contexts};
 use committed::{Committed, DatabaseSlot, Tip};
 use ring::{Read, RingFrame};
 
@@ -206,8 +208,9 @@ impl<E: Engine> Replica<E> {
     }
 
     fn count_novelty(&self, inner: &Inner) {
-        self.committed
-            .set_novelty_bytes(self.committed.all().iter().map(|slot| self.uncovered(inner, slot)).sum());
+        let slots = self.committed.all();
+        self.committed.set_novelty_bytes(slots.iter().map(|slot| self.uncovered(inner, slot)).sum());
+        self.committed.usage().recount(&*self.engine, &slots);
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -226,6 +229,7 @@ impl<E: Engine> Replica<E> {
                     tips.remove(&incarnation);
                     if let Some(slot) = self.committed.remove(incarnation) {
                         self.committed.take_novelty_bytes(self.uncovered(inner, &slot));
+                        self.committed.usage().changed(self.engine.novelty_datoms(&slot.tip().value), 0);
                     }
                 }
                 Action::Published(incarnation, root) => {
@@ -261,6 +265,7 @@ impl<E: Engine> Replica<E> {
         // After a restart, the log may repeat transactions that the adopted root covers. They only advance the lineage.
         let covered = inner.adopted.get(&frame.incarnation).is_some_and(|root| frame.t <= root.covers_t);
         if !covered {
+            let datoms = self.engine.novelty_datoms(&tip.value);
             tip.value = match slot.take_expected(frame.lineage) {
                 Some(value) => value,
                 None if slot.is_stranded() => tip.value.clone(),
@@ -272,6 +277,7 @@ impl<E: Engine> Replica<E> {
             };
             slot.ring().push(ring_frame(frame));
             self.committed.add_novelty_bytes(frame.body.len() as u64);
+            self.committed.usage().changed(datoms, self.engine.novelty_datoms(&tip.value));
         }
         tip.t = frame.t;
         tip.lineage = frame.lineage;
@@ -437,10 +443,11 @@ fn ring_frame(frame: &CommittedTx) -> RingFrame {
         prev_lineage: Bytes::copy_from_slice(&frame.prev_lineage.0),
         lineage: Bytes::copy_from_slice(&frame.lineage.0),
         tx_body: frame.body.clone(),
+        traceparent: trace_contexts::find(frame.lineage).map(TraceParent::encode).unwrap_or_default(),
     };
     let encoded = annals_wire::feed::encode_frame(&message);
-    // The body is the message's last field. Sharing the encoded frame's memory allows the log entry to be freed.
-    let body = encoded.slice(encoded.len() - frame.body.len()..);
+    // Sharing the encoded frame's memory allows the log entry to be freed.
+    let body = annals_wire::feed::body_of(&message, &encoded);
     debug_assert_eq!(body, frame.body);
     RingFrame { t: frame.t, prev_lineage: frame.prev_lineage, lineage: frame.lineage, encoded, body }
 }

@@ -17,6 +17,7 @@ use crate::pool::Pool;
 use crate::profile::Profile;
 use crate::results::{Results, Source};
 use crate::session_basis::SessionBasis;
+use crate::trace_context::traced;
 use crate::with::With;
 
 /// The timeout of a call for which the caller specifies none.
@@ -362,7 +363,7 @@ where
     let mut attempts = pool.attempts(Instant::now() + timeout);
     loop {
         let attempt_timeout = attempts.left().min(max_attempt_time) + GRACE;
-        let mut message = Request::new(request.clone());
+        let mut message = traced(request.clone());
         message.set_timeout(attempt_timeout);
         // The request's own timeout starts only once the connection is established.
         match tokio::time::timeout(attempt_timeout + GRACE, call(attempts.over(way)?, message)).await {

@@ -8,8 +8,9 @@
 //! Modules: [`profile`] has the connection settings and [`pool`] the connections with failover. [`client`] and
 //! [`entities`] have the basic calls, [`results`] and [`answer`] result streams and their shapes, [`mod@transact`] and
 //! [`stream`] single and pipelined transactions, [`with`] speculation, and [`mod@explain`] query plans. [`survey`],
-//! [`members`] and [`storage`] are for administration.
+//! [`activity`], [`members`] and [`storage`] are for administration. [`propagate_traces`] adds W3C trace context to every request.
 
+pub mod activity;
 pub mod answer;
 pub mod client;
 pub mod entities;
@@ -23,6 +24,7 @@ mod session_basis;
 pub mod storage;
 pub mod stream;
 pub mod survey;
+mod trace_context;
 pub mod transact;
 pub mod with;
 
@@ -33,6 +35,7 @@ pub use explain::Explanation;
 pub use profile::Profile;
 pub use results::{Results, Row};
 pub use stream::{Outcome, StreamOptions, TransactStream};
+pub use trace_context::propagate_traces;
 pub use transact::{Report, TxId};
 pub use with::With;
 

@@ -227,7 +227,7 @@ impl Source {
 
     async fn send(&self, channel: Channel, left: std::time::Duration) -> Result<Events, Status> {
         fn timed<T>(message: T, left: std::time::Duration) -> Request<T> {
-            let mut request = Request::new(message);
+            let mut request = crate::trace_context::traced(message);
             request.set_timeout(left + GRACE);
             request
         }

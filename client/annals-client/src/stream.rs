@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use annals_edn::{Code, Error, Kind};
-use annals_transport::Backoff;
+use annals_transport::{Backoff, TraceParent};
 use annals_wire::v1::transact_service_client::TransactServiceClient;
 use annals_wire::v1::transact_stream_request::Request as Message;
 use annals_wire::{from_status, v1};
@@ -21,12 +21,15 @@ use tonic::{Status, Streaming};
 use crate::Result;
 use crate::client::{Client, DEFAULT_TIMEOUT, MESSAGE_BYTES};
 use crate::pool::is_transient;
+use crate::trace_context;
 use crate::transact::{Report, TxId};
 
 /// The maximum number of transactions in flight on one stream.
 pub const MAX_IN_FLIGHT: usize = 1024;
 /// The total size of the transactions in flight at which a stream is full.
 pub const MAX_BYTES_IN_FLIGHT: usize = 8 << 20;
+/// How long [`TransactStream::close`] waits for the server to end the call.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The backoff between calls that break without any response.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1)).with_jitter();
 
@@ -78,6 +81,7 @@ pub struct TransactStream {
 struct Sent {
     id: TxId,
     tx_data: String,
+    parent: Option<TraceParent>,
 }
 
 struct Call {
@@ -125,7 +129,7 @@ impl TransactStream {
         if self.unanswered.is_empty() {
             self.deadline = Instant::now() + self.options.timeout;
         }
-        let sent = Sent { id, tx_data: tx_data.into() };
+        let sent = Sent { id, tx_data: tx_data.into(), parent: trace_context::current() };
         self.bytes += sent.tx_data.len();
         if let Some(call) = &self.call {
             // The channel can hold every transaction in flight. A closed call is detected when its responses are read.
@@ -160,9 +164,23 @@ impl TransactStream {
             match answer.map_err(|_| unheard(self.options.timeout))? {
                 Ok(Some(response)) => return self.committed(response),
                 Ok(None) => self.give_up_call().await,
-                Err(status) if breaks_only_the_call(&status) => self.give_up_call().await,
+                Err(status) if breaks_only_the_call(&status) => {
+                    self.give_up_call().await;
+                    let retry_at = Instant::now() + self.client.shared.peers.delay_after(&status);
+                    tokio::time::sleep_until(retry_at.min(self.deadline)).await;
+                }
                 Err(status) => return Ok(self.refused(from_status(&status))),
             }
+        }
+    }
+
+    /// Ends the call normally, so that servers do not count it as cancelled. Read all outcomes first: the transactions
+    /// still in flight may or may not be committed. A later [`TransactStream::send`] opens a new call.
+    pub async fn close(&mut self) {
+        if let Some(Call { requests, mut responses }) = self.call.take() {
+            drop(requests);
+            // Every outcome is known, so a failure here is of no consequence.
+            let _ = tokio::time::timeout(CLOSE_TIMEOUT, responses.message()).await;
         }
     }
 
@@ -242,6 +260,7 @@ impl Sent {
         let transaction = v1::StreamedTransaction {
             tx_id: self.id.0.to_vec().into(),
             tx_data: self.tx_data.clone(),
+            traceparent: self.parent.map(TraceParent::encode).unwrap_or_default(),
             ..v1::StreamedTransaction::default()
         };
         v1::TransactStreamRequest { request: Some(Message::Transaction(transaction)) }

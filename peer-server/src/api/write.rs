@@ -2,10 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use annals_transport::Caller;
+use annals_transport::{Caller, child_span};
 use annals_wire::v1;
 use annals_wire::v1::transact_stream_request::Request as Message;
 use futures_util::Stream;
+use tracing::Instrument;
 
 use super::{Api, timeout_or};
 use crate::Result;
@@ -27,7 +28,15 @@ impl Api {
         let caller = caller.on_behalf_of(&request.caller)?;
         caller.scope().check(&request.database)?;
         let deadline = Instant::now() + timeout_or(request.timeout_ms, DEFAULT_TIMEOUT);
-        self.forward.commit(&caller, request, deadline).await
+        let span = child_span!(
+            "forward",
+            otel.kind = "client",
+            rpc.system.name = "grpc",
+            db.system.name = "annals",
+            db.operation.name = "transact",
+            db.namespace = request.database,
+        );
+        self.forward.commit(&caller, request, deadline).instrument(span).await
     }
 
     /// Commits a stream of transactions in order. `first` is the message that opens the stream.

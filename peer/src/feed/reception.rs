@@ -13,6 +13,8 @@ use std::sync::Arc;
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
+use annals_transport::telemetry::traces;
+use annals_transport::{RequestContext, TraceParent};
 use annals_wire::v1;
 use annals_wire::v1::subscribe_response::Message;
 
@@ -42,6 +44,8 @@ pub(super) struct Reception {
     anew: BTreeSet<Incarnation>,
     /// The number of subscriptions that ended because a database did not advance.
     in_vain: u32,
+    /// The t of each database when this peer first saw it. Catching up to there is not part of any trace.
+    first_seen: BTreeMap<Incarnation, u64>,
 }
 
 struct Due {
@@ -72,6 +76,7 @@ impl Reception {
             asked: BTreeSet::new(),
             anew: BTreeSet::new(),
             in_vain: 0,
+            first_seen: BTreeMap::new(),
         }
     }
 
@@ -125,7 +130,10 @@ impl Reception {
     fn catalog(&mut self, update: &v1::CatalogUpdate) {
         for info in &update.databases {
             match incarnation_of(&info.incarnation) {
-                Some(id) => self.learn(id, info),
+                Some(id) => {
+                    self.first_seen.entry(id).or_insert(if update.snapshot { info.t } else { 0 });
+                    self.learn(id, info);
+                }
                 None => tracing::warn!(database = info.name, "the catalog contains a malformed incarnation"),
             }
         }
@@ -133,6 +141,7 @@ impl Reception {
         update.dropped.iter().filter_map(|bytes| incarnation_of(bytes)).for_each(|id| {
             self.due.remove(&id);
             self.lagging.remove(&id);
+            self.first_seen.remove(&id);
         });
         self.databases.told();
     }
@@ -152,7 +161,9 @@ impl Reception {
         for run in frames.chunk_by(|x, y| x.incarnation == y.incarnation) {
             let Some(database) = self.databases.by_incarnation(&run[0].incarnation) else { continue };
             let (id, before) = (database.incarnation, database.basis());
+            let spans = self.spans(&database, run);
             let taken = database.take(run);
+            drop(spans);
             if database.basis() > before {
                 self.asked.remove(&id);
                 self.outgoing.moved(id);
@@ -174,6 +185,17 @@ impl Reception {
                 self.outgoing.resume(id);
             }
         }
+    }
+
+    /// Begins a span for each sampled transaction in `frames`, which become visible together.
+    fn spans(&self, database: &crate::Database, frames: &[v1::Frame]) -> Vec<RequestContext> {
+        let span = |frame: &v1::Frame| {
+            let parent = TraceParent::parse(&frame.traceparent)?;
+            let first_seen = self.first_seen.get(&database.incarnation).copied().unwrap_or_default();
+            (frame.t > first_seen.max(database.basis()))
+                .then(|| traces::applying(parent, &database.name, frame.t))
+        };
+        frames.iter().filter_map(span).collect()
     }
 
     /// Handles the case that the transactor no longer has the next transactions, and offers a root instead.

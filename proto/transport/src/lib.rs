@@ -45,6 +45,8 @@ pub use server::health::{Readiness, State};
 #[cfg(feature = "server")]
 pub use server::{Backlog, BufferedRequests, Deadline, Handle, Limits, RemoteAddr, Server, timed};
 pub use telemetry::metrics::Metrics;
+#[cfg(feature = "server")]
+pub use telemetry::traces::TracingConfig;
 pub use telemetry::writer::NonBlockingWriter;
 #[cfg(feature = "ca")]
 pub use tls::authority::{Authority, machine_name};

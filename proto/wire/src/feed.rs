@@ -24,6 +24,15 @@ pub fn encode_frame(frame: &v1::Frame) -> Bytes {
     out.freeze()
 }
 
+/// The body of `frame` as a part of `encoded`, which is the result of [`encode_frame`].
+#[must_use]
+pub fn body_of(frame: &v1::Frame, encoded: &Bytes) -> Bytes {
+    // Only the trace context follows the body.
+    let following = v1::Frame { traceparent: frame.traceparent.clone(), ..v1::Frame::default() };
+    let end = encoded.len() - following.encoded_len();
+    encoded.slice(end - frame.tx_body.len()..end)
+}
+
 /// An item sent on the feed.
 #[derive(Debug)]
 pub enum FeedItem {
@@ -85,6 +94,14 @@ impl Decoder for FeedCodec {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_body_is_found_with_and_without_a_trace_context() {
+        for traceparent in [String::new(), "0".repeat(55)] {
+            let frame = v1::Frame { t: 1, tx_body: "body".into(), traceparent, ..v1::Frame::default() };
+            assert_eq!(body_of(&frame, &encode_frame(&frame)), "body");
+        }
+    }
 
     #[test]
     fn joined_frames_read_as_a_batch() {

@@ -15,6 +15,7 @@ use super::Answer;
 use super::chain::RequestChain;
 use super::gate::Epoch;
 use super::pending::Pending;
+use super::stages::Stages;
 use crate::engine::{Engine, Request};
 use crate::machine::Lineage;
 use crate::replica::committed::DatabaseSlot;
@@ -30,6 +31,7 @@ pub(super) struct Work {
     /// The stream that it belongs to.
     pub(super) chain: Option<RequestChain>,
     pub(super) arrived: Instant,
+    pub(super) stages: Stages,
 }
 
 /// The outcome of a section, as reported to the actor.
@@ -127,10 +129,11 @@ impl<E: Engine> Actor<E> {
         if !self.pending.join(request.tx_id, request.request_hash, caller)? {
             return Ok(false);
         }
+        let (arrived, stages) = (Instant::now(), Stages::queued());
         let mut inbox = self.inbox();
         let order = inbox.next_order;
         inbox.next_order += 1;
-        inbox.arrivals.push_back(Work { order, request, counted: true, chain, arrived: Instant::now() });
+        inbox.arrivals.push_back(Work { order, request, counted: true, chain, arrived, stages });
         Ok(true)
     }
 

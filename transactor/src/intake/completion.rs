@@ -44,7 +44,9 @@ pub(super) fn spawn<E: Engine>(shared: Arc<Shared<E>>, raft: &RaftHandle) -> mps
     tx
 }
 
-fn complete_entry<E: Engine>(shared: &Shared<E>, epoch: Epoch, jobs: Vec<Job<E>>, outcome: Outcome) {
+fn complete_entry<E: Engine>(shared: &Shared<E>, epoch: Epoch, mut jobs: Vec<Job<E>>, outcome: Outcome) {
+    let transactions = jobs.iter().map(|job| job.accepted.len()).sum();
+    jobs.iter_mut().flat_map(|job| &mut job.accepted).for_each(|one| one.work.stages.settle(transactions));
     let outcomes: Vec<SectionOutcome> = match outcome {
         Outcome::Applied { result: CommandResult::Batch(results), .. } => {
             results.into_iter().map(outcome_of).collect()

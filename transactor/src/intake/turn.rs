@@ -153,7 +153,7 @@ fn one<E: Engine>(
     shared: &Shared<E>,
     actor: &Arc<Actor<E>>,
     state: &mut EvaluatorState<E>,
-    work: Work,
+    mut work: Work,
 ) -> Option<(Tx, Accepted)> {
     if state.is_cut(&work) {
         follow(shared, actor, state, work);
@@ -172,7 +172,8 @@ fn one<E: Engine>(
             return None;
         }
     }
-    match evaluated(&*shared.engine, &speculation.value, &work.request) {
+    let evaluate = || evaluated(&*shared.engine, &speculation.value, &work.request);
+    match work.stages.evaluate(&actor.slot.name, evaluate) {
         Ok(Decision { after, t, tx, datoms }) => {
             debug_assert_eq!(t, speculation.t + 1, "the engine numbers transactions densely");
             let lineage = speculation.lineage.next(&tx.body);
@@ -180,6 +181,7 @@ fn one<E: Engine>(
             speculation.value = after;
             speculation.t = t;
             speculation.lineage = lineage;
+            work.stages.commit(t, datoms, lineage);
             let receipt = receipt(actor, t, &tx, lineage);
             Some((tx, Accepted { work, receipt, datoms: datoms as u64 }))
         }

@@ -4,11 +4,12 @@
 use std::time::Duration;
 
 use annals_edn::{Code, Error, Kind};
-use annals_transport::Caller;
+use annals_transport::{Caller, RequestContext, child_span};
 use annals_wire::from_status;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
+use tracing::Instrument;
 
 use super::caller;
 use crate::engine::Engine;
@@ -40,10 +41,13 @@ impl Origin {
     }
 }
 
-/// The request that forwards `message`, with the remaining time as its timeout.
+/// The request that forwards `message`, with the remaining time as its timeout and the current trace context.
 pub(super) fn forwarded<T>(message: T, deadline: Instant) -> Request<T> {
     let mut request = Request::new(message);
     request.metadata_mut().insert(FORWARDED, tonic::metadata::MetadataValue::from_static("1"));
+    if let Some(parent) = RequestContext::current().trace_parent() {
+        parent.attach(request.metadata_mut());
+    }
     request.set_timeout(deadline.saturating_duration_since(Instant::now()));
     request
 }
@@ -77,7 +81,9 @@ where
         let attempt = match (phase, group.leader_elsewhere()) {
             (Phase::Following { .. }, Some((id, member))) if may_forward => {
                 let channel = group.parts().channels.get(id, &member, Purpose::Forward);
-                let answer = tokio::time::timeout_at(deadline, remote(channel)).await;
+                let span = child_span!("forward", otel.kind = "client", rpc.system.name = "grpc");
+                let call = span.in_scope(|| remote(channel)).instrument(span);
+                let answer = tokio::time::timeout_at(deadline, call).await;
                 answer.map_or_else(
                     |_| Err(no_leader()),
                     |answer| answer.map(Response::into_inner).map_err(|status| from_status(&status)),

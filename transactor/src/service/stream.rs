@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
+use annals_transport::telemetry::traces::{ServerSpan, SharedCall};
 use annals_transport::{Backlog, BufferedRequests, Caller};
 use annals_wire::sizes::{fitted, limit};
 use annals_wire::v1::transact_stream_request::Request as Message;
@@ -21,8 +22,8 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
-use super::incarnation_of;
 use super::transact::{reported, request_of};
+use super::{caller, incarnation_of};
 use crate::engine::{Engine, Request};
 use crate::group::GroupMember;
 use crate::intake::{Answer, Phase, RequestChain, Submitted};
@@ -44,17 +45,22 @@ pub(super) type Responses = BoxStream<'static, Result<v1::TransactStreamResponse
 /// Accepts a stream if this member is the writer and the caller can access its database.
 pub(super) async fn start<E: Engine>(
     group: GroupMember<E>,
-    caller: Caller,
     draining: CancellationToken,
     backlog: &Backlog,
-    requests: Streaming<v1::TransactStreamRequest>,
+    request: tonic::Request<Streaming<v1::TransactStreamRequest>>,
 ) -> Result<Responses, Status> {
-    let mut requests = BufferedRequests::open(requests, backlog);
+    let (caller, call) = (caller(&request)?, SharedCall::stream(&request));
+    let mut requests = BufferedRequests::open(request.into_inner(), backlog);
     let greeting = tokio::time::timeout(FIRST_MESSAGE_TIMEOUT, requests.message()).await;
-    let late = |_| Status::deadline_exceeded("timed out waiting for the first message of the stream");
+    let late = |_| {
+        to_status(&Error::new(
+            Code::DeadlineExceeded,
+            "timed out waiting for the first message of the stream",
+        ))
+    };
     let first = greeting.map_err(late)?.transpose()?;
     let session = match first.and_then(|request| request.request) {
-        Some(Message::Start(start)) => Session::open(group, &caller, draining, requests, &start).await,
+        Some(Message::Start(start)) => Session::open(group, &caller, call, draining, requests, &start).await,
         _ => Err(Error::new(
             Code::InvalidArgument,
             "the first message of a transaction stream must be a start message",
@@ -68,6 +74,7 @@ pub(super) async fn start<E: Engine>(
 struct Session<E: Engine> {
     group: GroupMember<E>,
     slot: Arc<DatabaseSlot<E>>,
+    call: SharedCall,
     omit_datoms: bool,
     /// The maximum size of a response.
     most: usize,
@@ -80,7 +87,7 @@ struct Session<E: Engine> {
     waiting: VecDeque<InFlightTransaction>,
     bytes: usize,
     /// A transaction that did not fit in the writer's queue and must be resubmitted.
-    held: Option<Request>,
+    held: Option<(Request, ServerSpan)>,
     /// The newest transaction in flight was submitted by another call, so nothing may be submitted after it yet.
     joined: bool,
     /// More may come from the client.
@@ -90,6 +97,8 @@ struct Session<E: Engine> {
 struct InFlightTransaction {
     answer: oneshot::Receiver<Answer>,
     size: usize,
+    /// `None` for the error of a message that is not a transaction.
+    span: Option<ServerSpan>,
 }
 
 enum Event {
@@ -103,6 +112,7 @@ impl<E: Engine> Session<E> {
     async fn open(
         group: GroupMember<E>,
         caller: &Caller,
+        call: SharedCall,
         draining: CancellationToken,
         requests: BufferedRequests<v1::TransactStreamRequest>,
         start: &v1::TransactStreamStart,
@@ -116,6 +126,7 @@ impl<E: Engine> Session<E> {
         Ok(Self {
             group,
             slot,
+            call,
             omit_datoms: start.omit_datoms,
             most: limit(start.answer_bytes),
             draining,
@@ -166,28 +177,25 @@ impl<E: Engine> Session<E> {
             Some(Ok(message)) => message.request,
             None => return self.reads = false,
             // Too large, too many, or not what it should be; or the client is gone, and nobody hears.
-            Some(Err(status)) => return self.refuse(from_status(&status)),
+            Some(Err(status)) => return self.refuse(from_status(&status), None),
         };
         self.rests_until = self.group.parts().intake.pause().map(|pause| Instant::now() + pause);
-        let request = match message {
-            Some(Message::Transaction(v1::StreamedTransaction { tx_id, tx_data, data })) => {
-                request_of(&tx_id, tx_data, data.as_ref())
-            }
-            _ => Err(Error::new(
-                Code::InvalidArgument,
-                "only transactions may follow the start message of a stream",
-            )),
+        let Some(Message::Transaction(transaction)) = message else {
+            let message = "only transactions may follow the start message of a stream";
+            return self.refuse(Error::new(Code::InvalidArgument, message), None);
         };
-        match request {
-            Ok(request) => self.hand_in(request),
-            Err(error) => self.refuse(error),
+        let span = self.call.begin(&transaction.traceparent);
+        match request_of(&transaction.tx_id, transaction.tx_data, transaction.data.as_ref()) {
+            Ok(request) => self.hand_in(request, span),
+            Err(error) => self.refuse(error, Some(span)),
         }
     }
 
-    fn hand_in(&mut self, request: Request) {
+    fn hand_in(&mut self, request: Request, span: ServerSpan) {
         let size = request.tx_data.len();
         let intake = &self.group.parts().intake;
-        let answer = match intake.submit_in(&self.chain, self.slot.incarnation, request.clone()) {
+        let submit = || intake.submit_in(&self.chain, self.slot.incarnation, request.clone());
+        let answer = match span.context().in_scope(submit) {
             Ok(Submitted::Queued(answer)) => answer,
             Ok(Submitted::Joined(answer)) => {
                 self.joined = true;
@@ -195,36 +203,42 @@ impl<E: Engine> Session<E> {
             }
             Err(error) if error.code() == Code::Overloaded => {
                 self.rests_until = Some(Instant::now() + RETRY);
-                return self.held = Some(request);
+                return self.held = Some((request, span));
             }
-            Err(error) => return self.refuse(error),
+            Err(error) => return self.refuse(error, Some(span)),
         };
         self.bytes += size;
-        self.waiting.push_back(InFlightTransaction { answer, size });
+        self.waiting.push_back(InFlightTransaction { answer, size, span: Some(span) });
     }
 
     fn go_on(&mut self) {
         self.rests_until = None;
-        if let Some(request) = self.held.take() {
-            self.hand_in(request);
+        if let Some((request, span)) = self.held.take() {
+            self.hand_in(request, span);
         }
     }
 
     /// Queues an error as the response to the latest request, and stops reading.
-    fn refuse(&mut self, error: Error) {
+    fn refuse(&mut self, error: Error, span: Option<ServerSpan>) {
         let (sender, answer) = oneshot::channel();
         // The receiver is right here.
         let _ = sender.send(Err(error));
-        self.waiting.push_back(InFlightTransaction { answer, size: 0 });
+        self.waiting.push_back(InFlightTransaction { answer, size: 0, span });
         self.reads = false;
     }
 
     /// Reports the outcome of the oldest transaction in flight. An error ends the stream.
     fn report(&mut self, answer: Answer) -> Result<v1::TransactStreamResponse, Status> {
-        if let Some(answered) = self.waiting.pop_front() {
-            self.bytes -= answered.size;
-            self.joined &= !self.waiting.is_empty();
+        let Some(answered) = self.waiting.pop_front() else { return self.response(answer) };
+        self.bytes -= answered.size;
+        self.joined &= !self.waiting.is_empty();
+        match answered.span {
+            Some(span) => span.finish(self.response(answer)),
+            None => self.response(answer),
         }
+    }
+
+    fn response(&mut self, answer: Answer) -> Result<v1::TransactStreamResponse, Status> {
         let report = answer.and_then(|receipt| {
             let report = reported(&self.group, &self.slot.tip().value, &receipt, !self.omit_datoms)?;
             Ok(v1::TransactResponse { report: Some(fitted(report, self.most)), replayed: receipt.replayed })

@@ -55,7 +55,8 @@ impl Callers {
         if latest.0 != call.caller {
             *latest = (call.caller.clone(), self.connection.on_behalf_of(&call.caller)?);
         }
-        Ok(latest.1.clone())
+        // Gives the cached caller the id of this request.
+        latest.1.on_behalf_of(b"")
     }
 }
 
@@ -169,9 +170,8 @@ impl<E: Engine> TransactService for Service<E> {
         &self,
         request: Request<Streaming<v1::TransactStreamRequest>>,
     ) -> Result<Response<stream::Responses>, Status> {
-        let caller = caller(&request)?;
         let (group, draining) = (self.group.clone(), self.draining.clone());
-        stream::start(group, caller, draining, &self.backlog, request.into_inner()).await.map(Response::new)
+        stream::start(group, draining, &self.backlog, request).await.map(Response::new)
     }
 }
 

@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use annals_edn::Error;
 use annals_transport::process::Signals;
 use annals_transport::process::settings::Kind;
+use annals_transport::telemetry::traces;
 use annals_transport::{NonBlockingWriter, Settings};
 
 use super::dev::children::READY_PREFIX;
@@ -16,6 +17,7 @@ use crate::commands::{Outcome, internal};
 pub async fn transactor(arguments: &ServerArguments) -> Outcome {
     let stop = stopped(Signals::listen().map_err(internal)?, arguments.stop_with_input);
     let config = annals_transactor::config::Config::of(&settings(Kind::Transactor, &arguments.settings)?)?;
+    let _last_spans = traces::start(&config.tracing, "annals-transactor")?;
     annals_transactor::node::process::run_as(&config, stop, announce_ready).await?;
     Ok(ExitCode::SUCCESS)
 }
@@ -23,6 +25,7 @@ pub async fn transactor(arguments: &ServerArguments) -> Outcome {
 pub async fn peer_server(arguments: &ServerArguments) -> Outcome {
     let stop = stopped(Signals::listen().map_err(internal)?, arguments.stop_with_input);
     let config = annals_peer_server::Config::of(&settings(Kind::PeerServer, &arguments.settings)?)?;
+    let _last_spans = traces::start(&config.tracing, "annals-peer-server")?;
     annals_peer_server::run_as(config, stop, announce_ready).await?;
     Ok(ExitCode::SUCCESS)
 }

@@ -85,7 +85,15 @@ impl Origin {
         self.db = self.db.apply(&body).unwrap();
         self.lineage = self.lineage.next(&tx_body);
         let v1::FeedPosition { incarnation, t, lineage } = self.position();
-        v1::Frame { incarnation, epoch: 1, t, prev_lineage: before, lineage, tx_body: tx_body.into() }
+        v1::Frame {
+            incarnation,
+            epoch: 1,
+            t,
+            prev_lineage: before,
+            lineage,
+            tx_body: tx_body.into(),
+            traceparent: String::new(),
+        }
     }
 
     fn publish(&mut self, shelf: &Shelf) -> v1::FeedBehind {

@@ -22,6 +22,8 @@ use tokio_stream::Stream;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::context::{RequestContext, TraceParent};
+
 /// The maximum size of one response, which contains the transaction's datoms.
 pub(crate) const ANSWER_BYTES: usize = 64 << 20;
 /// The allowance for the framing around the responses in a message.
@@ -72,7 +74,8 @@ impl Transactions {
         Self(Arc::new(Endpoint { channel, shared: Mutex::default(), alone: AtomicBool::new(false) }))
     }
 
-    /// Sends a transaction and waits for its response. Must be called inside a tokio runtime.
+    /// Sends a transaction and waits for its response. Must be called inside a tokio runtime. The transaction
+    /// continues the trace in the `traceparent` header of `request`, or else that of the current request.
     ///
     /// # Errors
     /// The server's rejection. As with any call, the outcome of the transaction is unknown after a connection failure.
@@ -80,23 +83,28 @@ impl Transactions {
         &self,
         request: Request<v1::TransactRequest>,
     ) -> Result<Response<v1::TransactResponse>, Status> {
+        let parent = TraceParent::of(request.metadata()).or_else(|| RequestContext::current().trace_parent());
         if self.0.alone.load(Ordering::Relaxed) || request.get_ref().encoded_len() > MAX_SHARED_BYTES {
-            return self.alone(request).await;
+            return self.alone(request, parent).await;
         }
-        let Some(mut waiting) = self.shared().push(request.get_ref()) else {
-            return self.alone(request).await;
+        let Some(mut waiting) = self.shared().push(request.get_ref(), parent) else {
+            return self.alone(request, parent).await;
         };
         match (&mut waiting.answer).await {
             Ok(answer) => answer.map(Response::new),
-            Err(_) if self.0.alone.load(Ordering::Relaxed) => self.alone(request).await,
+            Err(_) if self.0.alone.load(Ordering::Relaxed) => self.alone(request, parent).await,
             Err(_) => Err(ended()),
         }
     }
 
     async fn alone(
         &self,
-        request: Request<v1::TransactRequest>,
+        mut request: Request<v1::TransactRequest>,
+        parent: Option<TraceParent>,
     ) -> Result<Response<v1::TransactResponse>, Status> {
+        if let Some(parent) = parent {
+            parent.attach(request.metadata_mut());
+        }
         TransactServiceClient::new(self.0.channel.clone())
             .max_decoding_message_size(ANSWER_BYTES)
             .transact(request)
@@ -178,7 +186,12 @@ impl Shared {
     }
 
     /// Queues a transaction. `None` if there is no room.
-    fn push(self: &Arc<Self>, request: &v1::TransactRequest) -> Option<PendingTransaction> {
+    fn push(
+        self: &Arc<Self>,
+        request: &v1::TransactRequest,
+        parent: Option<TraceParent>,
+    ) -> Option<PendingTransaction> {
+        let traceparent = parent.map(TraceParent::encode).unwrap_or_default();
         let mut state = self.state();
         if !state.is_open || state.waiting.len() >= MAX_PENDING {
             return None;
@@ -189,7 +202,7 @@ impl Shared {
         state.waiting.insert(number, sender);
         let most = ANSWER_BYTES as u32;
         let request = v1::TransactRequest { answer_bytes: request.answer_bytes.min(most), ..request.clone() };
-        state.queue.push(v1::NumberedTransaction { number, request: Some(request) });
+        state.queue.push(v1::NumberedTransaction { number, request: Some(request), traceparent });
         let waker = state.sender.take();
         drop(state);
         if let Some(waker) = waker {

@@ -1,12 +1,13 @@
 //! The middleware that every call passes through, from the outermost layer to the innermost.
 //!
-//! 1. [`count`] records metrics. It is outside every layer that can reject a call.
-//! 2. [`authorize`] rejects unauthorized calls before any work is done, including decoding.
-//! 3. [`deadline`] tracks calls for draining, rejects new ones while draining, and enforces deadlines.
-//! 4. [`statuses`] converts panics and tonic's statuses into Annals errors, next to where they arise.
-//! 5. The router dispatches to the services.
+//! 1. [`trace`] assigns the request id and the span, so that every error and log line has the id.
+//! 2. [`count`] records metrics. It is outside every layer that can reject a call.
+//! 3. [`authorize`] rejects unauthorized calls before any work is done, including decoding.
+//! 4. [`deadline`] tracks calls for draining, rejects new ones while draining, and enforces deadlines.
+//! 5. [`statuses`] converts panics and tonic's statuses into Annals errors, next to where they arise.
+//! 6. The router dispatches to the services.
 //!
-//! Layer 3 is inside 2 so that rejected calls need no timer, and outside 4 because its statuses need no conversion.
+//! Layer 4 is inside 3 so that rejected calls need no timer, and outside 5 because its statuses need no conversion.
 //! Separately, [`stalled_streams`] terminates streams whose client has stopped reading.
 //!
 //! No layer spawns a task or moves a call to another thread.
@@ -17,6 +18,7 @@ pub(crate) mod count;
 pub(crate) mod deadline;
 pub(crate) mod stalled_streams;
 pub(crate) mod statuses;
+pub(crate) mod trace;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,9 +30,10 @@ use authorize::Authorize;
 use count::{CallMetrics, Count};
 use deadline::Deadlines;
 use statuses::Statuses;
+use trace::Trace;
 
 /// All layers. Cloned for each call, which is cheap.
-pub(crate) type Middleware = Count<Authorize<Deadlines<Statuses<Router>>>>;
+pub(crate) type Middleware = Trace<Count<Authorize<Deadlines<Statuses<Router>>>>>;
 
 /// Wraps `router` in the layers.
 pub(crate) fn build(
@@ -39,8 +42,8 @@ pub(crate) fn build(
     call_timeout_max: Duration,
     call_metrics: Arc<CallMetrics>,
 ) -> Middleware {
-    Count::new(
+    Trace::new(Count::new(
         Authorize::new(Deadlines::new(Statuses::new(router), readiness, call_timeout_max)),
         call_metrics,
-    )
+    ))
 }

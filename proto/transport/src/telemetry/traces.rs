@@ -6,6 +6,7 @@
 mod config;
 mod export;
 mod sampler;
+mod server_span;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -16,7 +17,7 @@ use opentelemetry::trace::{
     SpanBuilder, SpanContext, SpanId, TraceContextExt, TraceFlags, TraceId, TraceState, Tracer,
     TracerProvider,
 };
-use opentelemetry::{Context, KeyValue};
+use opentelemetry::{Context, KeyValue, Value};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::resource::{EnvResourceDetector, TelemetryResourceDetector};
 use opentelemetry_sdk::trace::{IdGenerator, SdkTracer, SdkTracerProvider};
@@ -33,9 +34,12 @@ use export::Exporter;
 use sampler::Sampler;
 
 pub use config::TracingConfig;
+pub use server_span::{ForwardedStream, ServerSpan, SharedCall};
 
 /// How long an exiting process waits for the collector to accept its last spans.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(250);
+/// The maximum length of a span's name and of each attribute. Some come from clients, and wait in the export queue.
+const MAX_TEXT_BYTES: usize = 4 << 10;
 
 static ACTIVE: OnceLock<Active> = OnceLock::new();
 
@@ -117,24 +121,30 @@ fn resource(service: &'static str, variables: &Variables<'_>) -> Resource {
 
 /// The context of a request that arrives with `parent`. If the request is sampled, `span` creates its span, or returns
 /// `None` for a kind of request that is never traced. `is_from_node` is only called while tracing is on.
-pub(crate) fn receive(
+fn receive(
     parent: Option<TraceParent>,
     is_from_node: impl FnOnce() -> bool,
     span: impl FnOnce() -> Option<Span>,
 ) -> RequestContext {
     let is_sampled = ACTIVE.get().is_some_and(|active| active.sampler.samples(parent, is_from_node()));
-    let span = is_sampled.then(span).flatten();
-    let trace = TraceParent { is_sampled: span.is_some(), ..parent.unwrap_or_else(TraceParent::random) };
-    let context = RequestContext { trace: Some(trace), span: span.unwrap_or_else(Span::none) };
-    if trace.is_sampled {
+    let mut context = unsampled(parent);
+    if let Some(span) = is_sampled.then(span).flatten() {
         if let Some(parent) = parent {
             // This fails only if the span is disabled.
-            let _ = context.span.set_parent(Context::new().with_remote_span_context(span_context(parent)));
+            let _ = span.set_parent(Context::new().with_remote_span_context(span_context(parent)));
         }
         // Starts the span now, while `RequestIds` can see the request.
-        context.in_scope(|| context.span.context());
+        context.in_scope(|| span.context());
+        context.trace = context.trace.map(|trace| TraceParent { is_sampled: true, ..trace });
+        context.span = span;
     }
     context
+}
+
+/// The context of a request that is not traced. It keeps the trace id of `parent`.
+fn unsampled(parent: Option<TraceParent>) -> RequestContext {
+    let trace = TraceParent { is_sampled: false, ..parent.unwrap_or_else(TraceParent::random) };
+    RequestContext { trace: Some(trace), span: Span::none() }
 }
 
 /// The span in which a peer applies a transaction that was committed under `parent`. It is part of the transaction's
@@ -181,10 +191,25 @@ struct ActiveTracer;
 impl Tracer for ActiveTracer {
     type Span = opentelemetry_sdk::trace::Span;
 
-    fn build_with_context(&self, builder: SpanBuilder, parent: &Context) -> Self::Span {
+    fn build_with_context(&self, mut builder: SpanBuilder, parent: &Context) -> Self::Span {
+        if let Some(name) = truncated(&builder.name) {
+            builder.name = name.into();
+        }
+        for attribute in builder.attributes.iter_mut().flatten() {
+            if let Value::String(text) = &attribute.value
+                && let Some(text) = truncated(text.as_str())
+            {
+                attribute.value = text.into();
+            }
+        }
         let active = ACTIVE.get().expect("the layer's filter admits no span before tracing has started");
         active.tracer.build_with_context(builder, parent)
     }
+}
+
+/// A prefix of `text`, if it is too long.
+fn truncated(text: &str) -> Option<String> {
+    (text.len() > MAX_TEXT_BYTES).then(|| text[..text.floor_char_boundary(MAX_TEXT_BYTES)].to_owned())
 }
 
 /// Gives a new trace the id of its request.

@@ -1,0 +1,213 @@
+//! The span of a request on the server, with the attributes of the RPC semantic conventions.
+//!
+//! A request is a call, or one transaction of a call that carries many. Each such transaction has its own id and trace.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex};
+
+use annals_wire::error::with_request_id;
+use annals_wire::v1::transact_stream_request::Request as Message;
+use annals_wire::{from_status, v1};
+use tonic::{Code, Request, Status};
+use tracing::Span;
+use tracing::field::Empty;
+
+use crate::auth::identity::{Principal, Role};
+use crate::auth::routes::{self, Access, Protocol};
+use crate::context::{RequestContext, SPAN_TARGET, TraceParent};
+
+const TRANSACT_MANY: &str = "/annals.v1.TransactService/TransactMany";
+const TRANSACT_STREAM: &str = "/annals.v1.TransactService/TransactStream";
+
+/// A request in progress. If it is dropped without an outcome, its client has cancelled it.
+pub struct ServerSpan {
+    context: RequestContext,
+    has_outcome: bool,
+}
+
+/// A call that carries many transactions.
+pub struct SharedCall {
+    path: &'static str,
+    /// The call's own `traceparent` header, which applies to the transactions that have none.
+    parent: Option<TraceParent>,
+    principal: Option<Arc<Principal>>,
+}
+
+/// The spans of the unanswered transactions of a stream that is forwarded, oldest first. Clones share them.
+#[derive(Clone)]
+pub struct ForwardedStream(Arc<(SharedCall, Mutex<VecDeque<ServerSpan>>)>);
+
+impl ServerSpan {
+    /// Begins a request for `path`. It is never sampled without a `principal`.
+    pub(crate) fn begin(path: &str, parent: Option<TraceParent>, principal: Option<&Principal>) -> Self {
+        let context = match principal {
+            Some(principal) => {
+                super::receive(parent, || principal.has_everywhere(Role::Node), || span(path, principal))
+            }
+            None => super::unsampled(parent),
+        };
+        Self { context, has_outcome: false }
+    }
+
+    /// The context in which to work on the request.
+    #[must_use]
+    pub fn context(&self) -> &RequestContext {
+        &self.context
+    }
+
+    /// Ends the request with `outcome`, and adds the request id to an error.
+    ///
+    /// # Errors
+    /// The error in `outcome`.
+    pub fn finish<T>(mut self, outcome: Result<T, Status>) -> Result<T, Status> {
+        self.record(outcome.as_ref().err());
+        outcome.map_err(|status| self.identified(status))
+    }
+
+    /// Adds the request id to an error.
+    pub(crate) fn identified(&self, status: Status) -> Status {
+        match self.context.request_id() {
+            Some(id) => with_request_id(status, id),
+            None => status,
+        }
+    }
+
+    /// Records the outcome. Only codes are recorded, because messages can quote data.
+    pub(crate) fn record(&mut self, error: Option<&Status>) {
+        self.has_outcome = true;
+        let span = self.context.span();
+        if span.is_none() {
+            return;
+        }
+        let (name, is_server_error) = describe(error.map_or(Code::Ok, Status::code));
+        span.record("rpc.status_code", name);
+        span.record("error.type", error.map(|status| from_status(status).code().as_str()));
+        span.record("otel.status_code", is_server_error.then_some("error"));
+    }
+}
+
+impl Drop for ServerSpan {
+    fn drop(&mut self) {
+        let span = self.context.span();
+        if !self.has_outcome {
+            span.record("rpc.status_code", "CANCELLED");
+        }
+        // An exported span ends when it was last exited.
+        span.in_scope(|| ());
+    }
+}
+
+impl SharedCall {
+    /// Whether the calls of `path` carry many transactions.
+    pub(crate) fn is_path(path: &str) -> bool {
+        path == TRANSACT_MANY || path == TRANSACT_STREAM
+    }
+
+    /// A `TransactMany` call.
+    #[must_use]
+    pub fn many<T>(request: &Request<T>) -> Self {
+        Self::of(request, TRANSACT_MANY)
+    }
+
+    /// A `TransactStream` call.
+    #[must_use]
+    pub fn stream<T>(request: &Request<T>) -> Self {
+        Self::of(request, TRANSACT_STREAM)
+    }
+
+    fn of<T>(request: &Request<T>, path: &'static str) -> Self {
+        Self {
+            path,
+            parent: TraceParent::of(request.metadata()),
+            principal: request.extensions().get().cloned(),
+        }
+    }
+
+    /// Begins the request of one transaction, whose `traceparent` field may be empty.
+    #[must_use]
+    pub fn begin(&self, traceparent: &str) -> ServerSpan {
+        ServerSpan::begin(
+            self.path,
+            TraceParent::parse(traceparent).or(self.parent),
+            self.principal.as_deref(),
+        )
+    }
+}
+
+impl ForwardedStream {
+    /// Starts tracing a `TransactStream` call.
+    #[must_use]
+    pub fn of<T>(request: &Request<T>) -> Self {
+        Self(Arc::new((SharedCall::stream(request), Mutex::default())))
+    }
+
+    /// Begins the request of a transaction, and returns the message to forward.
+    #[must_use]
+    pub fn begin(&self, mut message: v1::TransactStreamRequest) -> v1::TransactStreamRequest {
+        let (call, unanswered) = &*self.0;
+        if let Some(Message::Transaction(transaction)) = &mut message.request {
+            let span = call.begin(&transaction.traceparent);
+            transaction.traceparent =
+                span.context.trace_parent().map(TraceParent::encode).unwrap_or_default();
+            unanswered.lock().expect("no holder panics").push_back(span);
+        }
+        message
+    }
+
+    /// Ends the oldest transaction with `response`.
+    ///
+    /// # Errors
+    /// The error in `response`.
+    pub fn finish<T>(&self, response: Result<T, Status>) -> Result<T, Status> {
+        let oldest = self.0.1.lock().expect("no holder panics").pop_front();
+        match oldest {
+            Some(span) => span.finish(response),
+            None => response,
+        }
+    }
+}
+
+/// The span of a request. Health checks, metrics and the calls that only nodes make are not traced.
+fn span(path: &str, principal: &Principal) -> Option<Span> {
+    let route = routes::find(path).filter(|route| route.protocol == Protocol::Grpc)?;
+    if matches!(route.access, Access::Open | Access::Needs(Role::Node)) {
+        return None;
+    }
+    let method = route.path.trim_start_matches('/');
+    Some(tracing::info_span!(
+        target: SPAN_TARGET,
+        parent: None,
+        "rpc",
+        otel.name = method,
+        otel.kind = "server",
+        otel.status_code = Empty,
+        rpc.system.name = "grpc",
+        rpc.method = method,
+        rpc.status_code = Empty,
+        "error.type" = Empty,
+        enduser.id = principal.name.as_str(),
+    ))
+}
+
+/// The name of a status, and whether the conventions count it as an error of the server rather than of the client.
+fn describe(code: Code) -> (&'static str, bool) {
+    match code {
+        Code::Ok => ("OK", false),
+        Code::Cancelled => ("CANCELLED", false),
+        Code::Unknown => ("UNKNOWN", true),
+        Code::InvalidArgument => ("INVALID_ARGUMENT", false),
+        Code::DeadlineExceeded => ("DEADLINE_EXCEEDED", true),
+        Code::NotFound => ("NOT_FOUND", false),
+        Code::AlreadyExists => ("ALREADY_EXISTS", false),
+        Code::PermissionDenied => ("PERMISSION_DENIED", false),
+        Code::ResourceExhausted => ("RESOURCE_EXHAUSTED", false),
+        Code::FailedPrecondition => ("FAILED_PRECONDITION", false),
+        Code::Aborted => ("ABORTED", false),
+        Code::OutOfRange => ("OUT_OF_RANGE", false),
+        Code::Unimplemented => ("UNIMPLEMENTED", true),
+        Code::Internal => ("INTERNAL", true),
+        Code::Unavailable => ("UNAVAILABLE", true),
+        Code::DataLoss => ("DATA_LOSS", true),
+        Code::Unauthenticated => ("UNAUTHENTICATED", false),
+    }
+}
