@@ -70,6 +70,13 @@ tests:
       - {alertname: AnnalsPeerAlone, eval_time: 10m, exp_alerts: [{exp_labels: {namespace: db, annals: annals, pod: a, severity: warning}}]}
   - interval: 1m
     input_series:
+      - {series: 'annals_query_seconds_bucket{namespace="db", annals="annals", pod="a", le="1"}', values: 0+95x20}
+      - {series: 'annals_query_seconds_bucket{namespace="db", annals="annals", pod="a", le="5"}', values: 0+100x20}
+      - {series: 'annals_query_seconds_bucket{namespace="db", annals="annals", pod="a", le="+Inf"}', values: 0+100x20}
+    alert_rule_test:
+      - {alertname: AnnalsSlowQueries, eval_time: 15m, exp_alerts: [{exp_labels: {namespace: db, annals: annals, severity: warning}}]}
+  - interval: 1m
+    input_series:
       - {series: 'annals_index_jobs_failed_total{namespace="db", annals="annals", pod="a"}', values: 0+1x20}
     alert_rule_test:
       - {alertname: AnnalsIndexFails, eval_time: 10m, exp_alerts: [{exp_labels: {namespace: db, annals: annals, pod: a, severity: warning}}]}
@@ -153,6 +160,8 @@ tests:
       - {series: 'annals_novelty_max_bytes{namespace="db", annals="annals", pod="a"}', values: 100x400}
       - {series: 'annals_disk_free_bytes{namespace="db", annals="annals", pod="a"}', values: 60x400}
       - {series: 'annals_disk_size_bytes{namespace="db", annals="annals", pod="a"}', values: 100x400}
+      - {series: 'annals_query_seconds_bucket{namespace="db", annals="annals", pod="a", le="1"}', values: 0+999x400}
+      - {series: 'annals_query_seconds_bucket{namespace="db", annals="annals", pod="a", le="+Inf"}', values: 0+1000x400}
       - {series: 'annals_open_files{namespace="db", annals="annals", pod="a"}', values: 10x400}
       - {series: 'annals_open_files_max{namespace="db", annals="annals", pod="a"}', values: 100x400}
       - {series: 'annals_certificate_end_seconds{namespace="db", annals="annals", pod="a"}', values: 8640000x400}
@@ -170,6 +179,7 @@ tests:
       - {alertname: AnnalsFollowerBehind, eval_time: 6h, exp_alerts: []}
       - {alertname: AnnalsPeerBehind, eval_time: 6h, exp_alerts: []}
       - {alertname: AnnalsPeerAlone, eval_time: 6h, exp_alerts: []}
+      - {alertname: AnnalsSlowQueries, eval_time: 6h, exp_alerts: []}
       - {alertname: AnnalsIndexFails, eval_time: 6h, exp_alerts: []}
       - {alertname: AnnalsNoveltyFull, eval_time: 6h, exp_alerts: []}
       - {alertname: AnnalsDiskFilling, eval_time: 6h, exp_alerts: []}

@@ -378,7 +378,7 @@ metadata:
 apiVersion: v1
 data: {peer.toml: '
 
-    advertise = "{host}:7071"
+    advertise = "annals-peer-headless.db.svc.cluster.local:7071"
 
     cluster_id = "annals"
 
@@ -469,7 +469,7 @@ spec:
     type: RollingUpdate
   template:
     metadata:
-      annotations: {annals.internal/configuration: 66e82d7e1ec16bc343485986711cb6a29d2ff8ffaaca570d8731f9460fc1357f}
+      annotations: {annals.internal/configuration: 48a51957165b27e910e04a2e3a1d398e6e2ae1b72d5cc39b2bc5114310cfa570}
       labels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
         app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.0.1, helm.sh/chart: annals-0.3.0}
     spec:

@@ -78,6 +78,7 @@ CASES: dict[str, Object] = {
             "cache": {"size": "5Gi"},
         },
         "backup": {"enabled": True, "keep": 30},
+        "tracing": {"endpoint": "http://collector.monitoring:4318", "sampleRatio": 0.5},
         "networkPolicy": {"clients": [{"podSelector": {}}], "egress": [{"ports": [{"port": 443}]}]},
         "commonLabels": {"team": "data"},
         "commonAnnotations": {"team": "data"},

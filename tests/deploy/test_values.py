@@ -165,6 +165,26 @@ def test_pods_reach_beyond_the_release_only_for_a_bucket() -> None:
     assert beyond({"store": {"url": "s3://a/b"}, "networkPolicy": {"egress": https}}) == https
 
 
+@pytest.mark.parametrize(
+    ("endpoint", "port"), [("http://otel.ops:4317", 4317), ("https://otel.example/otlp", 443), ("http://[::1]", 80)]
+)
+def test_tracing_configures_both_servers_and_opens_the_port_of_the_collector(endpoint: str, port: int) -> None:
+    collector = [{"podSelector": {"matchLabels": {"app": "otel"}}}]
+    tracing = {"endpoint": endpoint, "protocol": "grpc", "sampleRatio": 0}
+    objects = render({"tracing": tracing, "networkPolicy": {"collector": collector}})
+    for part in WORKLOADS:
+        (text,) = objects.one("ConfigMap", f"annals-{part}")["data"].values()
+        expected = {"endpoint": endpoint, "protocol": "grpc", "sample_ratio": 0, "forced_per_second": 100}
+        assert tomllib.loads(text)["tracing"] == expected
+    rules = objects.one("NetworkPolicy", "annals-egress")["spec"]["egress"]
+    assert rules[2:] == [{"ports": [{"port": port}], "to": collector}]
+
+
+def test_tracing_does_not_close_the_way_to_a_bucket() -> None:
+    objects = render({"tracing": {"endpoint": "http://otel:4318"}, "store": {"url": "s3://a/b"}})
+    assert objects.one("NetworkPolicy", "annals-egress")["spec"]["egress"][2:] == [{"ports": [{"port": 4318}]}, {}]
+
+
 def test_pods_are_replaced_for_their_configuration_and_not_for_certificates() -> None:
     first, second, changed = render(), render(), render({"store": {"url": "s3://a/b"}})
     assert first.one("Secret", "annals-peer-tls")["data"] != second.one("Secret", "annals-peer-tls")["data"]

@@ -258,6 +258,21 @@ monitoring:
     # -- Labels for the dashboard ConfigMap
     labels: {grafana_dashboard: "1"}
 
+tracing:
+  # -- Base URL of an OTLP collector, such as `http://collector.monitoring:4318`. If empty, tracing is off. Pass
+  # credentials in `OTEL_EXPORTER_OTLP_HEADERS` with `extraEnv` (docs/tracing.md)
+  # @schema {"pattern": "^(https?://[^/@]+(/.*)?)?$"}
+  endpoint: ""
+  # -- OTLP protocol. Collectors usually serve `http/protobuf` on port 4318 and `grpc` on port 4317
+  # @schema {"enum": ["http/protobuf", "grpc"]}
+  protocol: http/protobuf
+  # -- Fraction of the requests without trace context that are traced
+  # @schema {"minimum": 0, "maximum": 1}
+  sampleRatio: 0.01
+  # -- Maximum number of requests per second and server that are traced because their client asked for it
+  # @schema {"minimum": 0}
+  forcedPerSecond: 100
+
 networkPolicy:
   # -- Create NetworkPolicies that allow only the required connections
   enabled: true
@@ -269,8 +284,11 @@ networkPolicy:
   # -- Sources that can connect to the metrics and probe port. If empty, the policy allows none
   monitoring:
     - namespaceSelector: {}
-  # -- Egress rules in addition to DNS and traffic within the release. If empty while `backup.destination` or any
-  # `store` value is set, all egress is allowed
+  # -- Destinations that the pods can reach on the port of `tracing.endpoint`, in the `to` format of a NetworkPolicy. If
+  # empty, any destination is allowed on that port
+  collector: []
+  # -- Egress rules in addition to DNS, the collector and traffic within the release. If empty while
+  # `backup.destination` or any `store` value is set, all egress is allowed
   egress: []
 
 serviceAccount:

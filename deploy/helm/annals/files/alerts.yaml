@@ -51,6 +51,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Peer server {{ or $labels.pod $labels.instance }} cannot reach any transactor
+      - alert: AnnalsSlowQueries
+        expr: >-
+          histogram_quantile(0.99, sum by (namespace, annals, le) (rate(annals_query_seconds_bucket[5m]))) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Over 1% of the queries in cluster {{ $labels.annals }} take more than a second; run `annals top`
       - alert: AnnalsIndexFails
         expr: increase(annals_index_jobs_failed_total[30m]) > 2
         labels: {severity: warning}

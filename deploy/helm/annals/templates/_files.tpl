@@ -24,6 +24,14 @@
   "health_listen" (printf "%s:7080" .Values.listenHost)
   "tls" (dict "ca" "ca.crt" "cert" "tls.crt" "key" "tls.key") }}
 {{- with .Values.store.url }}{{ $_ := set $server "store" . }}{{ end }}
+{{- if (.Values.tracing).endpoint }}
+{{- $tracing := dict }}
+{{- range $value, $key := dict "endpoint" "endpoint" "protocol" "protocol" "sampleRatio" "sample_ratio" "forcedPerSecond" "forced_per_second" }}
+{{- /* Values are missing after `--reuse-values` from an earlier chart. */}}
+{{- if hasKey $.Values.tracing $value }}{{ $_ := set $tracing $key (get $.Values.tracing $value) }}{{ end }}
+{{- end }}
+{{- $_ := set $server "tracing" $tracing }}
+{{- end }}
 {{- toJson $server }}
 {{- end }}
 
@@ -42,7 +50,7 @@
 {{- define "annals.peer.toml" -}}
 {{- $own := dict
   "listen" (printf "%s:7071" .Values.listenHost)
-  "advertise" "{host}:7071"
+  "advertise" (printf "%s:7071" (include "annals.domain" (dict "root" . "name" "peer-headless")))
   "queries" (pick (include "annals.peer.storage" . | fromJson) "spill")
   "transactors" (include "annals.addresses" . | fromJsonArray) }}
 {{- with (.Values.peer.cache).size }}

@@ -69,6 +69,15 @@ spec:
     - ports: [{port: 7101}, {port: 7071}]
       to:
         - {{- toYaml $own | nindent 10 }}
+    {{- with ($.Values.tracing).endpoint }}
+    {{- $url := urlParse . }}
+    {{- $port := regexFind ":[0-9]+$" $url.host | trimPrefix ":" | default (eq $url.scheme "https" | ternary "443" "80") }}
+    - ports: [{port: {{ atoi $port }}}]
+      {{- with $.Values.networkPolicy.collector }}
+      to:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+    {{- end }}
     {{- if .egress }}
     {{- toYaml .egress | nindent 4 }}
     {{- else if or (compact (values $.Values.store)) $.Values.backup.destination }}

@@ -18,7 +18,7 @@ spec:
     # Not `https`: an Azure load balancer would send HTTPS health probes, and Annals accepts only TLS 1.3.
     - {name: grpc, port: 7071, targetPort: grpc, appProtocol: tcp}
 ---
-# For client-side load balancing and metrics scraping.
+# For client-side load balancing and metrics scraping, and for peer servers to reach each other (`annals top`).
 apiVersion: v1
 kind: Service
 metadata:
