@@ -2,7 +2,7 @@
 //!
 //! A [`Pool`] prefers the endpoint that responded last, which has warm caches and the open cursors, and fails over to
 //! the next one. A balanced pool uses its endpoints in round-robin order. Each endpoint has one connection, which is
-//! opened on first use and shared by all calls.
+//! opened on first use and shared by all calls. A server's retry delay is observed once every endpoint has failed.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error, Kind};
 use annals_transport::{Backoff, ConnectOptions, Connections, TlsIdentity};
+use annals_wire::error::{asks_to_reconnect, retry_delay};
 use annals_wire::{from_status, is_broken};
 use tonic::transport::Channel;
 use tonic::{Response, Status};
@@ -43,6 +44,10 @@ pub struct Attempts<'a> {
     failed: usize,
     /// The last error that a server returned in this round. It explains more than an endpoint that is down.
     response: Option<Status>,
+    /// The shortest retry delay that a server requested in this round.
+    retry_delay: Option<Duration>,
+    /// Set once a server has reported that the call may have taken effect. No later failure disproves that.
+    unknown_outcome: Option<Error>,
     backoff: Backoff,
 }
 
@@ -71,7 +76,24 @@ impl Pool {
     /// Like [`Pool::attempts`], starting at an endpoint that [`Attempts::at`] returned.
     pub(crate) fn attempts_from(&self, at: usize, deadline: Instant) -> Attempts<'_> {
         let notify_at = Some(Instant::now() + NOTIFY_DELAY);
-        Attempts { pool: self, deadline, notify_at, at, failed: 0, response: None, backoff: BACKOFF }
+        Attempts {
+            pool: self,
+            deadline,
+            notify_at,
+            at,
+            failed: 0,
+            response: None,
+            retry_delay: None,
+            unknown_outcome: None,
+            backoff: BACKOFF,
+        }
+    }
+
+    /// How long to wait before reopening a call that ended with `status`: its retry delay, unless there is another
+    /// endpoint to try.
+    pub(crate) fn delay_after(&self, status: &Status) -> Duration {
+        let delay = retry_delay(&from_status(status)).filter(|_| self.endpoints.len() == 1);
+        delay.map_or(Duration::ZERO, with_jitter)
     }
 
     /// Switches to round-robin selection of the first endpoint of each call.
@@ -212,14 +234,22 @@ impl Attempts<'_> {
     /// # Errors
     /// `status` as an error, if waiting cannot help or the deadline has expired.
     pub(crate) async fn elsewhere(&mut self, status: &Status) -> Result<()> {
+        let error = from_status(status);
+        if asks_to_reconnect(&error) {
+            self.pool.connections.reconnect(self.pool.endpoint(self.at)?);
+        }
         // Even if this call gives up, the next one must not start at an unresponsive endpoint.
         self.pool.move_on(self.at);
         self.at += 1;
         self.failed += 1;
         let all_failed = self.failed.is_multiple_of(self.pool.endpoints.len().max(1));
-        let pause = if all_failed { self.backoff.pause() } else { Duration::ZERO };
+        self.retry_delay = self.retry_delay.into_iter().chain(retry_delay(&error)).min();
+        let pause = if all_failed { self.pause() } else { Duration::ZERO };
+        let code = error.code();
+        if code == Code::UnknownOutcome {
+            self.unknown_outcome = Some(error);
+        }
         // Retrying does not fix an untrusted certificate, and the endpoints have already waited for the basis.
-        let code = from_status(status).code();
         let hopeless = all_failed && matches!(code, Code::Unauthenticated | Code::BasisNotReached);
         if hopeless {
             return Err(self.pool.final_error(status));
@@ -228,7 +258,8 @@ impl Attempts<'_> {
             self.response = Some(status.clone());
         }
         if self.left() <= pause {
-            return Err(self.pool.final_error(self.response.as_ref().unwrap_or(status)));
+            let last = self.response.as_ref().unwrap_or(status);
+            return Err(self.unknown_outcome.take().unwrap_or_else(|| self.pool.final_error(last)));
         }
         if all_failed {
             let response = self.response.take();
@@ -236,6 +267,11 @@ impl Attempts<'_> {
             tokio::time::sleep(pause).await;
         }
         Ok(())
+    }
+
+    /// The pause after a round: the backoff, or the servers' retry delay if that is longer.
+    fn pause(&mut self) -> Duration {
+        self.backoff.pause().max(self.retry_delay.take().map_or(Duration::ZERO, with_jitter))
     }
 
     /// Reports the reason for waiting, once per call, after [`NOTIFY_DELAY`].
@@ -246,6 +282,11 @@ impl Attempts<'_> {
             on_wait(&self.pool.final_error(status));
         }
     }
+}
+
+/// Between one and two times `delay`, so that clients that were rejected together do not return together.
+fn with_jitter(delay: Duration) -> Duration {
+    Backoff::new(delay * 2, delay * 2).with_jitter().pause()
 }
 
 /// Whether an Annals server returned this status, rather than the network or a proxy.

@@ -6,6 +6,7 @@
 //! status's headers as details.
 
 use annals_edn::Error;
+use annals_wire::error::PUSHBACK_TRAILER;
 use annals_wire::{from_status, to_status};
 use tonic::Status;
 use tonic::codegen::http::{HeaderMap, HeaderName, HeaderValue};
@@ -19,8 +20,12 @@ const STANDARD_HEADERS: [&str; 3] = ["content-type", "content-length", "date"];
 pub(crate) fn error_of(status: Status) -> Error {
     let error = from_status(&status);
     let converted = to_status(&error);
+    let is_restored = |name: &str| {
+        STANDARD_HEADERS.contains(&name)
+            || (name == PUSHBACK_TRAILER && converted.metadata().contains_key(name))
+    };
     let is_lossless = (converted.code(), converted.details()) == (status.code(), status.details())
-        && status.metadata().as_ref().keys().all(|name| STANDARD_HEADERS.contains(&name.as_str()));
+        && status.metadata().as_ref().keys().all(|name| is_restored(name.as_str()));
     let mut headers = HeaderMap::new();
     if is_lossless || status.add_header(&mut headers).is_err() {
         return error;
@@ -55,8 +60,10 @@ mod tests {
     #[test]
     fn our_own_errors_need_no_extra_details() {
         for &code in Code::ALL {
-            let error =
-                Error::new(code, "a message").at(Span { start: 3, end: 9 }).hint("a hint").with("limit", 7);
+            let error = Error::new(code, "a message")
+                .at(Span { start: 3, end: 9 })
+                .hint("a hint")
+                .with("retry_after_ms", 7);
             let received = error_of(to_status(&error));
             assert_eq!(received.details(), error.details());
             assert_eq!(headers(&status_of(received)), headers(&to_status(&error)));

@@ -3,11 +3,12 @@
 //! The `grpc-status-details-bin` trailer contains a `google.rpc.Status` with two details. In the
 //! `google.rpc.ErrorInfo`, the reason is the error code, the domain is `annals`, and the metadata contains `anomaly`
 //! (the kind), `span` (`start..end`), `hint` and the error's own details. The `annals.v1.ErrorDetail` contains the
-//! numeric code and the error location. Fields are truncated so that all trailers fit in the 8 KiB that gRPC libraries
-//! accept.
+//! numeric code and the error location. An error with a retry delay also has a `google.rpc.RetryInfo`. Fields are
+//! truncated so that all trailers fit in the 8 KiB that gRPC libraries accept.
 
 use std::collections::BTreeMap;
 use std::error::Error as _;
+use std::time::Duration;
 
 use annals_edn::{Code, Error, Kind};
 use bytes::Bytes;
@@ -20,6 +21,17 @@ use crate::v1;
 /// The `domain` of the `google.rpc.ErrorInfo` in Annals errors.
 pub const ERROR_DOMAIN: &str = "annals";
 
+/// The detail of an error that specifies how many milliseconds to wait before a retry.
+pub const RETRY_AFTER_MS: &str = "retry_after_ms";
+/// The trailer from which the retry policies of gRPC libraries read that delay.
+pub const PUSHBACK_TRAILER: &str = "grpc-retry-pushback-ms";
+/// The detail of an error that is specific to the server, so that a new connection to the same endpoint may reach a
+/// better one through DNS or a load balancer.
+pub const RECONNECT: &str = "reconnect";
+
+/// The name of [`RETRY_AFTER_MS`] in errors that predate it.
+const RETRY_AFTER_MS_ALIAS: &str = "retry-after-ms";
+const RETRY_INFO_URL: &str = "type.googleapis.com/google.rpc.RetryInfo";
 const ERROR_INFO_URL: &str = "type.googleapis.com/google.rpc.ErrorInfo";
 const ERROR_DETAIL_URL: &str = "type.googleapis.com/annals.v1.ErrorDetail";
 /// The maximum length of a detail name or a field path.
@@ -59,6 +71,13 @@ struct ErrorInfo {
     domain: String,
     #[prost(btree_map = "string, string", tag = "3")]
     metadata: BTreeMap<String, String>,
+}
+
+/// `google.rpc.RetryInfo`.
+#[derive(Clone, PartialEq, Message)]
+struct RetryInfo {
+    #[prost(message, optional, tag = "1")]
+    retry_delay: Option<prost_types::Duration>,
 }
 
 /// The gRPC code for an error code. It follows from the kind, except for a few codes that have their own status.
@@ -104,8 +123,56 @@ pub fn to_status(error: &Error) -> Status {
     };
     let info = Any { type_url: ERROR_INFO_URL.to_owned(), value: info.encode_to_vec().into() };
     let detail = Any { type_url: ERROR_DETAIL_URL.to_owned(), value: detail(error).encode_to_vec().into() };
-    let details = RpcStatus { code: code as i32, message: message.to_owned(), details: vec![info, detail] };
-    Status::with_details(code, cut_for_header(message), details.encode_to_vec().into())
+    let delay_ms = retry_after_ms(error);
+    let details = [info, detail].into_iter().chain(delay_ms.map(retry_info)).collect();
+    let details = RpcStatus { code: code as i32, message: message.to_owned(), details };
+    let mut status = Status::with_details(code, cut_for_header(message), details.encode_to_vec().into());
+    if let Some(delay_ms) = delay_ms {
+        status.metadata_mut().insert(PUSHBACK_TRAILER, delay_ms.into());
+    }
+    status
+}
+
+/// How long the server asks the client to wait before it retries, if the error specifies that.
+#[must_use]
+pub fn retry_delay(error: &Error) -> Option<Duration> {
+    retry_after_ms(error).map(|delay_ms| Duration::from_millis(delay_ms.into()))
+}
+
+/// Whether the error has the detail [`RECONNECT`].
+#[must_use]
+pub fn asks_to_reconnect(error: &Error) -> bool {
+    error.details().iter().any(|(name, _)| name == RECONNECT)
+}
+
+fn retry_after_ms(error: &Error) -> Option<u32> {
+    let mut details = error.details().iter();
+    details.find(|(name, _)| name == RETRY_AFTER_MS || name == RETRY_AFTER_MS_ALIAS)?.1.parse().ok()
+}
+
+fn retry_info(delay_ms: u32) -> Any {
+    let info = RetryInfo { retry_delay: Duration::from_millis(delay_ms.into()).try_into().ok() };
+    Any { type_url: RETRY_INFO_URL.to_owned(), value: info.encode_to_vec().into() }
+}
+
+/// The detail that identifies the request in the server's log and traces.
+pub const REQUEST_ID: &str = "request_id";
+
+/// Sets the [`REQUEST_ID`] of an Annals status, and preserves everything else, including details of a newer release. Any
+/// other status is returned unchanged.
+#[must_use]
+pub fn with_request_id(status: Status, id: impl std::fmt::Display) -> Status {
+    let details = || {
+        let mut details = RpcStatus::decode(status.details()).ok()?;
+        let any = details.details.iter_mut().find(|any| any.type_url == ERROR_INFO_URL)?;
+        let mut info =
+            ErrorInfo::decode(any.value.clone()).ok().filter(|info| info.domain == ERROR_DOMAIN)?;
+        info.metadata.insert(REQUEST_ID.to_owned(), id.to_string());
+        any.value = info.encode_to_vec().into();
+        Some(Bytes::from(details.encode_to_vec()))
+    };
+    let Some(details) = details() else { return status };
+    Status::with_details_and_metadata(status.code(), status.message(), details, status.metadata().clone())
 }
 
 /// Encodes a status as the `google.rpc.Status` in its details, for embedding in a response message.
@@ -335,6 +402,23 @@ mod tests {
         }
         let foreign = decode_status(encode_status(&Status::deadline_exceeded("late")));
         assert_eq!((foreign.code(), foreign.message()), (tonic::Code::DeadlineExceeded, "late"));
+    }
+
+    #[test]
+    fn a_retry_delay_arrives_as_retry_info_and_as_pushback() {
+        let overloaded = Error::new(Code::Overloaded, "busy");
+        for name in [RETRY_AFTER_MS, RETRY_AFTER_MS_ALIAS] {
+            let status = to_status(&overloaded.clone().with(name, 1250));
+            let details = RpcStatus::decode(status.details()).unwrap().details;
+            assert_eq!(details[2].type_url, RETRY_INFO_URL);
+            // 1 s and 250,000,000 ns.
+            assert_eq!(details[2].value[..], [0x0a, 7, 0x08, 1, 0x10, 0x80, 0xe5, 0x9a, 0x77]);
+            assert_eq!(status.metadata().get(PUSHBACK_TRAILER).unwrap(), "1250");
+            assert_eq!(retry_delay(&from_status(&status)), Some(Duration::from_millis(1250)));
+        }
+        let status = to_status(&overloaded.with(RETRY_AFTER_MS, "soon"));
+        assert_eq!(RpcStatus::decode(status.details()).unwrap().details.len(), 2);
+        assert!(status.metadata().is_empty());
     }
 
     #[test]

@@ -2,13 +2,17 @@
 
 use std::collections::HashMap;
 use std::sync::Mutex;
+use std::time::{Duration, Instant};
 
 use annals_edn::Error;
 use tonic::transport::Channel;
 
-use crate::client::connect::{ConnectOptions, Traffic, connect_for};
+use crate::client::connect::{ConnectOptions, Traffic, connect_for, connect_to_each_address};
 use crate::client::transactions::Transactions;
 use crate::tls::TlsIdentity;
+
+/// A younger channel is not replaced, so that calls that fail together open one new connection.
+const MIN_AGE: Duration = Duration::from_millis(250);
 
 /// Channels by endpoint.
 pub struct Connections {
@@ -22,6 +26,7 @@ pub struct Connections {
 struct Connection {
     channel: Channel,
     transactions: Transactions,
+    created: Instant,
 }
 
 impl Connections {
@@ -44,6 +49,14 @@ impl Connections {
         self.connection(endpoint).map(|connection| connection.channel)
     }
 
+    /// A new channel to each IP address of `endpoint`, for a name that stands for several servers. They are not cached.
+    ///
+    /// # Errors
+    /// As [`Connections::to`]; [`Code::Unreachable`](annals_edn::Code::Unreachable) if the name does not resolve.
+    pub async fn to_each_address(&self, endpoint: &str) -> Result<Vec<Channel>, Error> {
+        connect_to_each_address(endpoint, &self.identity, &self.options).await
+    }
+
     /// The transaction multiplexer for `endpoint`. Must be called inside a tokio runtime.
     ///
     /// # Errors
@@ -52,13 +65,20 @@ impl Connections {
         self.connection(endpoint).map(|connection| connection.transactions)
     }
 
+    /// Makes the next call to `endpoint` open a new connection, which may reach another server. Calls in flight continue.
+    pub fn reconnect(&self, endpoint: &str) {
+        let mut open = self.open.lock().expect("no holder of the channels panics");
+        open.retain(|known, connection| known != endpoint || connection.created.elapsed() < MIN_AGE);
+    }
+
     fn connection(&self, endpoint: &str) -> Result<Connection, Error> {
         let mut open = self.open.lock().expect("no holder of the channels panics");
         if let Some(connection) = open.get(endpoint) {
             return Ok(connection.clone());
         }
         let channel = connect_for(self.traffic, endpoint, &self.identity, &self.options)?;
-        let connection = Connection { transactions: Transactions::over(channel.clone()), channel };
+        let transactions = Transactions::over(channel.clone());
+        let connection = Connection { channel, transactions, created: Instant::now() };
         open.insert(endpoint.to_owned(), connection.clone());
         Ok(connection)
     }
