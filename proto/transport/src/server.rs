@@ -8,12 +8,15 @@ mod accept;
 mod buffered_requests;
 mod connection;
 mod contract;
+mod cutoffs;
 pub mod health;
 mod limits;
+pub mod log_level;
 mod metrics;
 mod middleware;
 mod outcomes;
 mod plain;
+mod registry;
 
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
@@ -22,20 +25,20 @@ use std::time::Duration;
 use annals_edn::{Code, Error};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime::Builder;
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
 
 use crate::process::runtime::{self, SideRuntime};
 use crate::process::tasks::Tasks;
-use crate::telemetry::metrics::definitions::{CONNECTIONS, READY};
+use crate::telemetry::metrics::definitions::{CONNECTION_BUFFERS, CONNECTIONS, READY};
 use crate::telemetry::metrics::{Metrics, process};
 use crate::tls::TlsIdentity;
 use health::{Readiness, State};
 use middleware::Middleware;
 use middleware::count::CallMetrics;
 use plain::Plain;
+use registry::{Capacity, Registry};
 
 pub use buffered_requests::{Backlog, BufferedRequests};
 pub use connection::RemoteAddr;
@@ -56,14 +59,14 @@ pub struct Server {
     metrics: Metrics,
     plain: Option<Plain>,
     bulk: Option<SideRuntime>,
+    buffer_bytes: usize,
 }
 
 /// State shared by the accept loop and all connections.
 struct Shared {
     identity: TlsIdentity,
     limits: Limits,
-    connections: Arc<Semaphore>,
-    handshakes: Semaphore,
+    registry: Arc<Registry>,
     middleware: Middleware,
     /// The runtime that serves segment transfers.
     bulk: Option<SideRuntime>,
@@ -92,6 +95,11 @@ fn raise_open_file_limit() {
     }
 }
 
+/// The number of file descriptors that the process may open.
+fn open_file_limit() -> usize {
+    getrlimit(Resource::Nofile).current.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX)
+}
+
 impl Server {
     /// Binds `listen`, a host and port. Port 0 selects any free port. Processes bind all sockets before they start
     /// work.
@@ -103,7 +111,14 @@ impl Server {
         raise_open_file_limit();
         let (listener, local_addr) = bind(listen)?;
         let (readiness, metrics) = (Readiness::new(), Metrics::default());
-        Ok(Self { listener, local_addr, identity, limits, readiness, metrics, plain: None, bulk: None })
+        let (plain, bulk, buffer_bytes) = (None, None, limits::BUFFER_BYTES);
+        Ok(Self { listener, local_addr, identity, limits, readiness, metrics, plain, bulk, buffer_bytes })
+    }
+
+    /// Sets the maximum size of the request and response buffers of all clients together. The default is 256 MiB.
+    #[must_use]
+    pub fn with_buffer_bytes(self, buffer_bytes: usize) -> Self {
+        Self { buffer_bytes, ..self }
     }
 
     /// Binds a second port that serves `/health`, `/livez`, `/readyz` and `/metrics` over plain HTTP, for probes that
@@ -188,12 +203,11 @@ impl Server {
             .merge(health::probes::routes(self.readiness.clone()))
             .merge(metrics::routes(self.metrics.clone()));
         let (running, tasks, stop) = (TaskTracker::new(), Tasks::default(), CancellationToken::new());
-        let connections = Arc::new(Semaphore::new(self.limits.connections));
+        let registry = Registry::new(self.capacity(), Arc::default());
         let call_metrics = CallMetrics::new();
-        self.record(&connections, &call_metrics);
+        self.record(&registry, &call_metrics);
         let shared = Shared {
-            connections,
-            handshakes: Semaphore::new(self.limits.handshakes),
+            registry,
             middleware: middleware::build(
                 router,
                 self.readiness.clone(),
@@ -213,15 +227,30 @@ impl Server {
         (Arc::new(shared), handle)
     }
 
+    /// The limits that fit the open file limit of the process.
+    fn capacity(&self) -> Capacity {
+        let open_files = open_file_limit();
+        let capacity = Capacity::new(&self.limits, self.buffer_bytes, open_files);
+        if capacity.connections < self.limits.connections {
+            tracing::info!(
+                open_files,
+                "the open file limit allows only {} connections",
+                capacity.connections
+            );
+        }
+        capacity
+    }
+
     /// Registers the listener's metrics.
-    fn record(&self, connections: &Arc<Semaphore>, call_metrics: &Arc<CallMetrics>) {
+    fn record(&self, registry: &Arc<Registry>, call_metrics: &Arc<CallMetrics>) {
         process::add(&self.metrics);
-        let (connections, call_metrics, most) =
-            (connections.clone(), call_metrics.clone(), self.limits.connections);
+        let (registry, call_metrics) = (registry.clone(), call_metrics.clone());
         let (identity, serving) = (self.identity.clone(), self.readiness.serving());
         self.metrics.add(move |report| {
             report.record(&READY, &[], u8::from(*serving.borrow()));
-            report.record(&CONNECTIONS, &[], most - connections.available_permits().min(most));
+            report.record(&CONNECTIONS, &[], registry.connections());
+            report.record(&CONNECTION_BUFFERS, &[], registry.buffered());
+            registry.cutoffs.record(report);
             identity.record(report);
             call_metrics.record(report);
         });
@@ -235,18 +264,15 @@ impl Shared {
         listener: tokio::net::TcpListener,
     ) -> impl Future<Output = ()> + Send + use<> {
         let shared = self.clone();
-        let each = move |stream, peer, permit| {
-            shared.running.track_future(connection::run(stream, peer, permit, shared.clone()))
+        let each = move |stream, peer, slot| {
+            shared.running.track_future(connection::run(stream, peer, slot, shared.clone()))
         };
-        accept::run(listener, self.connections.clone(), self.stop.clone(), each)
+        accept::run(listener, self.registry.clone(), self.stop.clone(), each)
     }
 
     fn serve_plain(&self, plain: Option<Plain>) -> Result<(), Error> {
         match plain {
-            Some(plain) => {
-                let (readiness, metrics) = (self.readiness.clone(), self.metrics.clone());
-                plain.serve(readiness, metrics, &self.limits, &self.tasks, self.stop.clone())
-            }
+            Some(plain) => plain.serve(self),
             None => Ok(()),
         }
     }

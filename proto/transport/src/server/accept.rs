@@ -1,4 +1,4 @@
-//! The accept loop, which backs off when the host runs out of file descriptors or memory.
+//! The accept loop, which makes room and backs off when the host runs out of file descriptors or memory.
 
 use std::io;
 use std::net::SocketAddr;
@@ -6,46 +6,48 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
+use super::registry::{Registry, Slot};
 use crate::client::Backoff;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Accepts connections until `stop`, with one task per connection and at most `permits` at a time.
+/// Accepts connections until `stop`, with one task per connection. `registry` limits their number.
 pub(super) async fn run<F>(
     listener: TcpListener,
-    permits: Arc<Semaphore>,
+    registry: Arc<Registry>,
     stop: CancellationToken,
-    each: impl Fn(TcpStream, SocketAddr, OwnedSemaphorePermit) -> F,
+    each: impl Fn(TcpStream, SocketAddr, Slot) -> F,
 ) where
     F: Future<Output = ()> + Send + 'static,
 {
     tokio::select! {
-        () = accept(listener, permits, each) => {}
+        () = accept(listener, registry, each) => {}
         () = stop.cancelled() => {}
     }
 }
 
 async fn accept<F>(
     listener: TcpListener,
-    permits: Arc<Semaphore>,
-    each: impl Fn(TcpStream, SocketAddr, OwnedSemaphorePermit) -> F,
+    registry: Arc<Registry>,
+    each: impl Fn(TcpStream, SocketAddr, Slot) -> F,
 ) where
     F: Future<Output = ()> + Send + 'static,
 {
     let mut failures = AcceptFailures::default();
     loop {
-        let Ok(permit) = permits.clone().acquire_owned().await else { return };
+        // This waits only until connections that the registry has closed have released their sockets.
+        let Ok(descriptor) = registry.descriptors.clone().acquire_owned().await else { return };
         match listener.accept().await {
             Ok((stream, peer)) => {
                 failures.backoff.reset();
-                tokio::spawn(each(stream, peer, permit));
+                tokio::spawn(each(stream, peer, registry.admit(peer.ip(), descriptor)));
             }
             Err(error) => {
                 if let Some(pause) = failures.after(&error, Instant::now()) {
+                    registry.free_descriptor();
                     tokio::time::sleep(pause).await;
                 }
             }

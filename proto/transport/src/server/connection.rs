@@ -1,6 +1,14 @@
 //! One connection: handshake, HTTP, age, end.
+//!
+//! [`socket`] limits how long a write may block. [`request`] and [`response`] charge the buffers of each call to the
+//! connection, and detect requests that stall and streams that are reset in a loop.
+
+mod request;
+mod response;
+mod socket;
 
 use std::convert::Infallible;
+use std::error::Error as _;
 use std::hash::{BuildHasher, RandomState};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,8 +18,8 @@ use http::{Request, Response};
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
@@ -19,26 +27,34 @@ use tokio_util::task::AbortOnDropHandle;
 use tower::Service as _;
 
 use super::Shared;
+use super::cutoffs::Reason;
+use super::registry::{Slot, Usage};
 use crate::auth::identity::Principal;
 use crate::server::middleware::Middleware;
 use crate::server::middleware::stalled_streams::StreamMonitor;
 use crate::tls::BULK_PROTOCOL;
 use crate::tls::certificate::Facts;
+use request::{Call, RequestBody};
+use response::{Progress, Responding, ResponseBody};
+use socket::Socket;
+
+/// The first bytes that an HTTP/2 client sends.
+const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// Where a call comes from; in the extensions of every request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RemoteAddr(pub SocketAddr);
 
-/// Drives a connection: asks it to end at its age or when the server drains, cuts it a grace later or when the server
-/// stops. A macro because hyper's two connection types share these methods but no trait.
+/// Drives a connection: asks it to end at its age, on request or when the server drains, and cuts it a grace later or
+/// when the server stops. A macro because hyper's two connection types share these methods but no trait.
 macro_rules! until_end {
-    ($connection:expr, $shared:expr) => {{
+    ($connection:expr, $shared:expr, $usage:expr) => {{
         let mut connection = std::pin::pin!($connection);
         let drain = drain_begins($shared.readiness.draining());
         tokio::select! {
             result = connection.as_mut() => result,
             () = $shared.stop.cancelled() => Ok(()),
-            () = old_age($shared.limits.connection_age) => {
+            () = reconnect_due($shared.limits.connection_age, &$usage) => {
                 connection.as_mut().graceful_shutdown();
                 tokio::select! {
                     result = connection.as_mut() => result,
@@ -56,41 +72,52 @@ macro_rules! until_end {
         }
     }};
 }
-/// Serves one connection until it ends by itself, by age or with the server. The permit counts it.
-pub(super) async fn run(
-    stream: TcpStream,
-    peer: SocketAddr,
-    permit: OwnedSemaphorePermit,
-    shared: Arc<Shared>,
-) {
-    let handshake = tokio::time::timeout(shared.limits.handshake_timeout, handshake(stream, &shared));
-    match handshake.await {
-        Ok(Ok((tls, cluster))) => {
-            let is_bulk = tls.get_ref().1.alpn_protocol() == Some(BULK_PROTOCOL);
-            let served = serve(tls, cluster, peer, shared.clone());
-            match shared.bulk.as_ref().filter(|_| is_bulk) {
-                Some(runtime) => drop(AbortOnDropHandle::new(runtime.spawn(served)).await),
-                None => served.await,
-            }
-        }
-        Ok(Err(error)) => tracing::debug!(%peer, %error, "handshake failed"),
-        Err(_) => tracing::debug!(%peer, "handshake timed out"),
-    }
-    drop(permit);
+
+/// A connection whose handshake has finished.
+struct Established {
+    /// Boxed, because every future that passes it on would otherwise reserve its size again.
+    tls: Box<TlsStream<TcpStream>>,
+    principal: Option<Arc<Principal>>,
+    is_http2: bool,
 }
 
-/// The handshake, with the settings and the cluster of this moment.
+/// Serves one connection until the client ends it, it reaches its age or a limit, or the server stops.
+pub(super) async fn run(stream: TcpStream, peer: SocketAddr, slot: Slot, shared: Arc<Shared>) {
+    tokio::select! {
+        () = establish_and_serve(stream, peer, &slot, shared) => {}
+        () = slot.closed() => {}
+    }
+}
+
+async fn establish_and_serve(stream: TcpStream, peer: SocketAddr, slot: &Slot, shared: Arc<Shared>) {
+    // Each phase is boxed, so that a connection holds the memory of only one.
+    let handshake = Box::pin(handshake(stream, slot, &shared));
+    let established = match tokio::time::timeout(shared.limits.handshake_timeout, handshake).await {
+        Ok(Ok(established)) => established,
+        Ok(Err(error)) => return tracing::debug!(%peer, %error, "handshake failed"),
+        Err(_) => {
+            tracing::debug!(%peer, "handshake timed out");
+            return slot.close(Reason::HandshakeTimeout);
+        }
+    };
+    let Some(usage) = slot.establish(established.principal.as_deref()) else { return };
+    let is_bulk = established.tls.get_ref().1.alpn_protocol() == Some(BULK_PROTOCOL);
+    let served = Box::pin(serve(established, usage, peer, shared.clone()));
+    match shared.bulk.as_ref().filter(|_| is_bulk) {
+        Some(runtime) => drop(AbortOnDropHandle::new(runtime.spawn(served)).await),
+        None => served.await,
+    }
+}
+
+/// The TLS handshake with the current certificates, and the HTTP/2 preface, for which hyper has no timeout.
 async fn handshake(
     stream: TcpStream,
+    slot: &Slot,
     shared: &Shared,
-) -> Result<(TlsStream<TcpStream>, String), Box<dyn std::error::Error + Send + Sync>> {
+) -> Result<Established, Box<dyn std::error::Error + Send + Sync>> {
     stream.set_nodelay(true)?;
-    let _permit = shared.handshakes.acquire().await?;
     let (config, cluster) = shared.identity.server_config()?;
-    Ok((TlsAcceptor::from(config).accept(stream).await?, cluster))
-}
-
-async fn serve(tls: TlsStream<TcpStream>, cluster: String, peer: SocketAddr, shared: Arc<Shared>) {
+    let mut tls = Box::new(TlsAcceptor::from(config).accept(stream).await?);
     let (_, session) = tls.get_ref();
     let is_http2 = matches!(session.alpn_protocol(), Some(b"h2" | BULK_PROTOCOL));
     let principal = session
@@ -98,23 +125,57 @@ async fn serve(tls: TlsStream<TcpStream>, cluster: String, peer: SocketAddr, sha
         .and_then(|chain| chain.first())
         .and_then(|certificate| Facts::read(certificate).ok())
         .map(|facts| Arc::new(Principal::new(&cluster, &facts.uris, &facts.hosts)));
-    let monitor = Arc::new(StreamMonitor::new(shared.limits.stream_stall_timeout));
-    let middleware = shared.middleware.clone();
-    let calls = Calls { middleware, principal, peer: RemoteAddr(peer), monitor: monitor.clone() };
-    let io = TokioIo::new(tls);
+    if is_http2 {
+        let mut preface = [0; PREFACE.len()];
+        tls.read_exact(&mut preface).await?;
+        if preface != *PREFACE {
+            slot.close(Reason::ProtocolError);
+            return Err("invalid HTTP/2 preface".into());
+        }
+    }
+    Ok(Established { tls, principal, is_http2 })
+}
+
+async fn serve(established: Established, usage: Arc<Usage>, peer: SocketAddr, shared: Arc<Shared>) {
+    let Established { tls, principal, is_http2 } = established;
+    let stall_timeout = shared.limits.stream_stall_timeout;
+    let monitor = Arc::new(StreamMonitor::new(stall_timeout, shared.registry.cutoffs.clone()));
+    let calls = Calls {
+        shared: shared.clone(),
+        principal,
+        peer: RemoteAddr(peer),
+        monitor: monitor.clone(),
+        usage: usage.clone(),
+    };
+    let replay: &[u8] = if is_http2 { PREFACE } else { &[] };
+    let io = TokioIo::new(Socket::new(tls, replay, usage.clone(), stall_timeout));
     let connection = async {
         match is_http2 {
-            true => until_end!(http2(&shared).serve_connection(io, calls), shared),
-            false => until_end!(http1(&shared).serve_connection(io, calls), shared),
+            true => until_end!(http2(&shared).serve_connection(io, calls), shared, usage),
+            false => until_end!(http1(&shared).serve_connection(io, calls), shared, usage),
         }
     };
     let result = tokio::select! {
         result = connection => result,
         () = monitor.run() => Ok(()),
+        () = usage.not_reading(stall_timeout) => return usage.close(Reason::NotReading),
     };
     if let Err(error) = result {
         tracing::debug!(%peer, %error, "connection ended");
+        if let Some(reason) = fault_of_client(&error, is_http2) {
+            usage.close(reason);
+        }
     }
+}
+
+/// Why HTTP/2 closed a connection, if it did so because of the client. An HTTP/1 timeout only ends an idle connection.
+fn fault_of_client(error: &hyper::Error, is_http2: bool) -> Option<Reason> {
+    if error.is_timeout() {
+        return is_http2.then_some(Reason::PingTimeout);
+    }
+    let error = error.source()?.downcast_ref::<h2::Error>().filter(|error| error.is_library())?;
+    let is_excessive = error.reason() == Some(h2::Reason::ENHANCE_YOUR_CALM);
+    Some(if is_excessive { Reason::StreamResets } else { Reason::ProtocolError })
 }
 
 /// Ends when draining begins; never for a connection made since, which is there to ask about health.
@@ -122,6 +183,14 @@ async fn drain_begins(draining: CancellationToken) {
     match draining.is_cancelled() {
         true => std::future::pending().await,
         false => draining.cancelled().await,
+    }
+}
+
+/// Ends at the connection's age, or after an error that asks the client to reconnect.
+async fn reconnect_due(age: Option<Duration>, usage: &Usage) {
+    tokio::select! {
+        () = old_age(age) => {}
+        () = usage.reconnect.notified() => {}
     }
 }
 
@@ -165,16 +234,17 @@ fn http1(shared: &Shared) -> http1::Builder {
 
 /// The calls of one connection, which all have one caller.
 struct Calls {
-    middleware: Middleware,
+    shared: Arc<Shared>,
     principal: Option<Arc<Principal>>,
     peer: RemoteAddr,
     monitor: Arc<StreamMonitor>,
+    usage: Arc<Usage>,
 }
 
 impl hyper::service::Service<Request<Incoming>> for Calls {
-    type Response = Response<crate::server::middleware::body::CallBody>;
+    type Response = Response<ResponseBody>;
     type Error = Infallible;
-    type Future = <Middleware as tower::Service<Request<Incoming>>>::Future;
+    type Future = Responding<<Middleware as tower::Service<Request<RequestBody>>>::Future>;
 
     fn call(&self, mut request: Request<Incoming>) -> Self::Future {
         request.extensions_mut().insert(self.peer);
@@ -182,6 +252,10 @@ impl hyper::service::Service<Request<Incoming>> for Calls {
         if let Some(principal) = &self.principal {
             request.extensions_mut().insert(principal.clone());
         }
-        self.middleware.clone().call(request)
+        let Shared { limits, middleware, .. } = &*self.shared;
+        let call = Call::begin(self.usage.clone(), &request);
+        let progress = Progress::begin(call.clone(), limits.local_error_resets);
+        let request = request.map(|body| RequestBody::new(body, call, limits.stream_stall_timeout));
+        progress.track(middleware.clone().call(request))
     }
 }

@@ -4,23 +4,25 @@ use std::time::Duration;
 
 /// The maximum number of client connections.
 const CONNECTIONS: usize = 10_000;
+/// The default maximum size of the request and response buffers of all clients together.
+pub(super) const BUFFER_BYTES: usize = 256 << 20;
 /// The maximum number of concurrent calls on one connection.
 const CALLS_PER_CONNECTION: u32 = 128;
 
 /// The limits of a listener. Each has its unit in its name or type.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// The maximum number of connections. Additional ones wait in the kernel's accept queue.
+    /// The maximum number of established connections. Beyond it, the principal that holds the most loses one.
     pub connections: usize,
-    /// The maximum number of concurrent TLS handshakes.
+    /// The number of unfinished handshakes that always fit. Beyond it, slow ones are closed early.
     pub handshakes: usize,
-    /// The time allowed from accept to the end of the handshake.
+    /// The time allowed from accept to the end of the TLS handshake and the HTTP/2 preface.
     pub handshake_timeout: Duration,
     /// The time allowed for reading the headers of an HTTP/1 request.
     pub header_read_timeout: Duration,
     /// The maximum number of concurrent calls on one connection.
     pub streams_per_connection: u32,
-    /// How many streams the server resets because of client errors before it closes the connection.
+    /// How many streams may end in a client error, or in an immediate reset, before the connection is closed.
     pub local_error_resets: usize,
     /// The maximum number of streams that the client has reset before the server accepted them.
     pub pending_accept_resets: usize,
@@ -40,7 +42,7 @@ pub struct Limits {
     pub connection_age: Option<Duration>,
     /// The time from that request until the connection is closed.
     pub connection_age_grace: Duration,
-    /// A stream is terminated when its client has not read from it for this long.
+    /// A stream is terminated when its client has not read from it, or continued its request, for this long.
     pub stream_stall_timeout: Duration,
     /// The maximum timeout of a call, and the default for calls that set none.
     pub call_timeout_max: Duration,

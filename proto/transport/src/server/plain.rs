@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::net::{SocketAddr, TcpListener};
-use std::sync::Arc;
 
 use annals_edn::Error;
 use axum::Router;
@@ -12,17 +11,16 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::TcpStream;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio_util::sync::CancellationToken;
 use tower::Service;
 
-use super::{Limits, accept, metrics};
-use crate::process::tasks::Tasks;
-use crate::server::health::{self, Readiness};
-use crate::telemetry::metrics::Metrics;
+use super::cutoffs::Reason;
+use super::registry::{Capacity, Registry, Slot};
+use super::{Shared, accept, health, metrics};
 
-/// The maximum number of concurrent connections.
-const CONNECTIONS: usize = 64;
+/// A connection serves one request, so it counts as unfinished until it ends.
+const CAPACITY: Capacity = Capacity { connections: 0, handshakes: 64, buffer_bytes: 0 };
+/// The maximum size of a request's headers, and of the buffered part of a response.
+const HTTP_BUFFER_BYTES: usize = 64 << 10;
 
 /// A bound plain port.
 pub(super) struct Plain {
@@ -36,31 +34,34 @@ impl Plain {
         Ok(Self { listener, local_addr })
     }
 
-    /// Serves on the current runtime until `stop`.
-    pub(super) fn serve(
-        self,
-        readiness: Readiness,
-        metrics: Metrics,
-        limits: &Limits,
-        tasks: &Tasks,
-        stop: CancellationToken,
-    ) -> Result<(), Error> {
+    /// Serves on the current runtime until the server stops.
+    pub(super) fn serve(self, shared: &Shared) -> Result<(), Error> {
         let listener = tokio::net::TcpListener::from_std(self.listener).map_err(super::internal)?;
-        let router = health::probes::routes(readiness).merge(metrics::routes(metrics));
-        let header_read_timeout = limits.header_read_timeout;
-        let each = move |stream: TcpStream, _: SocketAddr, permit: OwnedSemaphorePermit| {
+        let probes = health::probes::routes(shared.readiness.clone());
+        let router = probes.merge(metrics::routes(shared.metrics.clone()));
+        let (header_timeout, timeout) =
+            (shared.limits.header_read_timeout, shared.limits.stream_stall_timeout);
+        let each = move |stream: TcpStream, _: SocketAddr, slot: Slot| {
             let mut http = http1::Builder::new();
-            http.timer(TokioTimer::new()).header_read_timeout(header_read_timeout).keep_alive(false);
+            http.timer(TokioTimer::new()).header_read_timeout(header_timeout);
+            http.keep_alive(false).max_buf_size(HTTP_BUFFER_BYTES);
             let router = router.clone();
             async move {
                 let service = service_fn(move |request| answer(router.clone(), request));
-                // A probe that disconnects early is not worth logging.
-                let _ = http.serve_connection(TokioIo::new(stream), service).await;
-                drop(permit);
+                tokio::select! {
+                    // A probe that disconnects early is not worth logging.
+                    served = http.serve_connection(TokioIo::new(stream), service) => {
+                        if served.is_err_and(|error| error.is_timeout()) {
+                            slot.close(Reason::HandshakeTimeout);
+                        }
+                    }
+                    () = tokio::time::sleep(timeout) => slot.close(Reason::NotReading),
+                    () = slot.closed() => {}
+                }
             }
         };
-        let permits = Arc::new(Semaphore::new(CONNECTIONS));
-        tasks.spawn("health port", accept::run(listener, permits, stop, each));
+        let registry = Registry::new(CAPACITY, shared.registry.cutoffs.clone());
+        shared.tasks.spawn("health port", accept::run(listener, registry, shared.stop.clone(), each));
         Ok(())
     }
 }

@@ -7,6 +7,8 @@ mod calls;
 mod connecting;
 mod drain;
 mod health;
+mod misbehaving;
+mod raw;
 mod roles;
 mod segments;
 mod stand;

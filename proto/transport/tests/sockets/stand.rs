@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use annals_transport::{
-    Authority, Channel, ConnectOptions, Deadline, Handle, Identity, Limits, Principal, Role, Routes, Server,
-    State, TlsFiles, TlsIdentity, connect,
+    Authority, Channel, ConnectOptions, Deadline, Handle, Identity, Limits, Metrics, Principal, Role, Routes,
+    Server, State, TlsFiles, TlsIdentity, connect,
 };
 use annals_wire::v1;
 use annals_wire::v1::query_service_client::QueryServiceClient;
@@ -46,6 +46,7 @@ pub(crate) struct Stand {
     pub(crate) authority: Authority,
     pub(crate) handle: Handle,
     pub(crate) identity: TlsIdentity,
+    pub(crate) metrics: Metrics,
     pub(crate) dropped_work: Arc<AtomicUsize>,
 }
 
@@ -55,17 +56,43 @@ impl Stand {
     }
 
     pub(crate) async fn with_limits(limits: Limits) -> Self {
+        Self::configured(limits, 4096, |server| server).await
+    }
+
+    pub(crate) async fn configured(
+        limits: Limits,
+        message_bytes: usize,
+        configure: impl FnOnce(Server) -> Server,
+    ) -> Self {
         let folder = Folder::new();
         let authority = Authority::open_or_create(&folder.0.join("ca"), CLUSTER).unwrap();
         let files = authority.ensure(&Identity::node(CLUSTER, "1").unwrap(), &[], &folder.0, "node").unwrap();
         let identity = TlsIdentity::load(files).unwrap();
-        let server = Server::bind("127.0.0.1:0", identity.clone(), limits).unwrap();
+        let server = configure(Server::bind("127.0.0.1:0", identity.clone(), limits).unwrap());
+        let metrics = server.metrics();
         let dropped_work = Arc::new(AtomicUsize::new(0));
         let service = Echo { dropped_work: dropped_work.clone() };
-        let service = QueryServiceServer::new(service).max_decoding_message_size(4096);
+        let service = QueryServiceServer::new(service).max_decoding_message_size(message_bytes);
         let handle = server.serve_on_threads(Routes::new(service), 1).unwrap();
         handle.readiness().set(State::Ready).await;
-        Self { folder, authority, handle, identity, dropped_work }
+        Self { folder, authority, handle, identity, metrics, dropped_work }
+    }
+
+    /// The value of a metric, given with its labels.
+    pub(crate) fn metric(&self, sample: &str) -> usize {
+        let text = self.metrics.text();
+        text.lines()
+            .find_map(|line| line.strip_prefix(sample)?.strip_prefix(' ')?.parse().ok())
+            .expect(sample)
+    }
+
+    /// Waits until a metric is `expected`.
+    pub(crate) async fn metric_when(&self, sample: &str, expected: impl Fn(usize) -> bool) {
+        let deadline = std::time::Instant::now() + TIMEOUT;
+        while !expected(self.metric(sample)) {
+            assert!(std::time::Instant::now() < deadline, "{sample}:\n{}", self.metrics.text());
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
     }
 
     pub(crate) fn endpoint(&self) -> String {

@@ -15,6 +15,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::body::deadline_exceeded;
+use crate::server::cutoffs::{Cutoffs, Reason};
 
 /// The maximum interval between checks.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -22,6 +23,7 @@ const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The streams of one connection. In the extensions of its requests as `Arc<StreamMonitor>`.
 pub(crate) struct StreamMonitor {
     stall_timeout: Duration,
+    cutoffs: Arc<Cutoffs>,
     streams: Mutex<Vec<Weak<Stream>>>,
     first: Notify,
 }
@@ -43,8 +45,8 @@ pub(crate) struct State {
 }
 
 impl StreamMonitor {
-    pub(crate) fn new(stall_timeout: Duration) -> Self {
-        Self { stall_timeout, streams: Mutex::default(), first: Notify::new() }
+    pub(crate) fn new(stall_timeout: Duration, cutoffs: Arc<Cutoffs>) -> Self {
+        Self { stall_timeout, cutoffs, streams: Mutex::default(), first: Notify::new() }
     }
 
     /// Starts monitoring a body.
@@ -76,7 +78,7 @@ impl StreamMonitor {
             streams.iter().filter_map(Weak::upgrade).collect()
         };
         for stream in streams {
-            stream.check(now, self.stall_timeout);
+            stream.check(now, self.stall_timeout, &self.cutoffs);
         }
     }
 }
@@ -95,13 +97,16 @@ impl Stream {
         }
     }
 
-    fn check(&self, now: Instant, stall_timeout: Duration) {
+    fn check(&self, now: Instant, stall_timeout: Duration, cutoffs: &Cutoffs) {
         let mut state = self.state();
         let late = self.deadline.is_some_and(|deadline| deadline <= now);
         let stalled = self.handed_over.load(Ordering::Relaxed)
             && now.saturating_duration_since(state.last_frame) >= stall_timeout;
         if state.body.is_some() && (late || stalled) {
             state.reason = Some(if late { deadline_exceeded() } else { stream_stalled(stall_timeout) });
+            if !late {
+                cutoffs.count(Reason::StreamStalled);
+            }
             let body = state.body.take();
             drop(state);
             drop(body);
