@@ -79,6 +79,7 @@ impl Sender {
         while !self.sent.is_empty() {
             self.outcome().await?;
         }
+        self.stream.close().await;
         Ok(())
     }
 
