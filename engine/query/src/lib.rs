@@ -3,7 +3,7 @@
 //! The crate does not use sockets, clocks or random sources. Callers pass deadlines as a cancellation flag and seeds as
 //! parameters. It is used by the peer library, and by the transactor for stored functions.
 //!
-//! A file can use its own layer and the layers before it: [`values`] (single values), [`batches`] (bulk operations),
+//! A file can use its own layer and the layers before it: `governor` (sharing a process), [`values`] (single values), [`batches`] (bulk operations),
 //! [`functions`] (query functions), [`syntax`] (parsing and validation), [`sources`] (data sources), [`mod@pull`]
 //! (entity trees), [`plan`] (planning), [`run`] (execution), [`explain`] (plan output), [`result`] (result
 //! construction), [`prepared`] (prepared queries) and [`database_hooks`] (callbacks from the database).
@@ -12,6 +12,7 @@ mod batches;
 mod database_hooks;
 mod explain;
 pub mod functions;
+mod governor;
 mod plan;
 mod prepared;
 pub mod pull;
@@ -24,6 +25,7 @@ mod values;
 pub use database_hooks::filter::filter;
 pub use database_hooks::functions::Datalog;
 pub use explain::{Actual, Explanation, Inner, Operator, Planned, Ran};
+pub use governor::Governor;
 pub use prepared::Prepared;
 pub use prepared::answer::{self, Shaper, answer};
 pub use prepared::prepared_cell::{PreparedCell, PreparedWithNote};

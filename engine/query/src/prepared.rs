@@ -202,7 +202,8 @@ impl Prepared {
         let (plan, cached) = self.planned(&bound, None)?;
         let planned = Planned { cached, nanos: timer.elapsed().saturating_sub(started) };
         let mut rows = self.rows(plan, bound, &args, ctx, Some(position));
-        let mut shaper = Shaper::new(&self.checked, &args)?.cancelled_by(ctx.cancel);
+        let mut shaper =
+            Shaper::new(&self.checked, &args)?.cancelled_by(ctx.cancel).governed_by(ctx.governor());
         let (meter, mut left, mut pulled) = (Meter::new(timer, &reads), limit, 0);
         while left > 0
             && let Some(batch) = rows.next()?

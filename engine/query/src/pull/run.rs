@@ -7,6 +7,7 @@
 mod assemble;
 mod read;
 
+use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use annals_db::{Column, Db, EntityId, Value};
@@ -14,6 +15,7 @@ use annals_edn::{Code, Edn, Error};
 use smallvec::SmallVec;
 
 use super::layout::Layout;
+use crate::governor::{Governor, Ungoverned};
 use crate::syntax::pull_pattern::Pattern;
 use crate::values::datum::Datum;
 use crate::values::identify;
@@ -29,12 +31,16 @@ pub struct Pull<'a> {
     db: &'a Db,
     layout: Layout,
     cancel: &'a AtomicBool,
+    governor: &'a dyn Governor,
 }
 
 static NEVER: AtomicBool = AtomicBool::new(false);
 
 /// The number of identifiers resolved between two cancellation checks.
 const IDENTIFIED: usize = 1024;
+
+/// A pull reports to its governor each time that it has grown by this many bytes.
+const REPORTED_BYTES: usize = 64 << 10;
 
 /// An entity to output at some level.
 #[derive(Clone, Copy)]
@@ -107,6 +113,23 @@ struct PullRun<'p, 'a> {
     /// each is shared by the steps that leave one entity
     lefts: Vec<RemainingRecursion>,
     nodes: usize,
+    /// the approximate size of all that has been read and assembled
+    bytes: Cell<usize>,
+}
+
+impl PullRun<'_, '_> {
+    /// Accounts for `bytes` that are about to be allocated.
+    fn grow(&self, bytes: usize) -> Result<(), Error> {
+        let before = self.bytes.get();
+        let after = before.saturating_add(bytes);
+        self.bytes.set(after);
+        if before / REPORTED_BYTES == after / REPORTED_BYTES {
+            return Ok(());
+        }
+        self.pull.governor.reserve(after);
+        self.pull.governor.pace(0);
+        self.pull.check()
+    }
 }
 
 impl<'a> Pull<'a> {
@@ -119,13 +142,19 @@ impl<'a> Pull<'a> {
             return Err(Error::new(Code::InvalidView, "cannot pull from a history view")
                 .hint("use the current database or an as-of view"));
         }
-        Ok(Pull { db, layout: Layout::new(pattern, db.schema()), cancel: &NEVER })
+        Ok(Pull { db, layout: Layout::new(pattern, db.schema()), cancel: &NEVER, governor: &Ungoverned })
     }
 
     /// Makes the pull fail with `CANCELLED` soon after `cancel` is set.
     #[must_use]
     pub fn cancelled_by(self, cancel: &'a AtomicBool) -> Pull<'a> {
         Pull { cancel, ..self }
+    }
+
+    /// Makes the pull ask `governor` for memory and for its turn.
+    #[must_use]
+    pub fn governed_by(self, governor: &'a dyn Governor) -> Pull<'a> {
+        Pull { governor, ..self }
     }
 
     /// Checks the cancel flag.
@@ -142,31 +171,40 @@ impl<'a> Pull<'a> {
     /// `PULL_TOO_DEEP`, `INVALID_ATTR_SPEC` for a subpattern on an attribute that is not a reference, `CANCELLED`, or
     /// an error from the store.
     pub fn run(&mut self, entities: &[u64]) -> Result<Vec<Edn>, Error> {
-        let mut unique = entities.to_vec();
-        let ascending = unique.is_sorted_by(|x, y| x < y);
-        if !ascending {
+        let mut layout = std::mem::replace(&mut self.layout, Layout { levels: Vec::new() });
+        let (visits, steps, lefts, bytes) = Default::default();
+        let mut run = PullRun { pull: self, layout: &mut layout, visits, steps, lefts, nodes: 0, bytes };
+        let shown = if entities.is_sorted_by(|x, y| x < y) {
+            run.read(entities).and_then(|()| run.assemble(None))
+        } else {
+            let mut unique = entities.to_vec();
             unique.sort_unstable();
             unique.dedup();
-        }
-        let mut layout = std::mem::replace(&mut self.layout, Layout { levels: Vec::new() });
-        let (visits, steps, lefts) = Default::default();
-        let mut run = PullRun { pull: self, layout: &mut layout, visits, steps, lefts, nodes: 0 };
-        let shown = run.read(&unique).and_then(|()| run.assemble());
-        self.layout = layout;
-        let mut shown = shown?;
-        if ascending {
-            return Ok(shown.into_iter().map(|form| form.unwrap_or_else(Edn::nil)).collect());
-        }
-        let at = |e: &u64| unique.binary_search(e).expect("every entity was visited");
-        let mut times = vec![0u32; unique.len()];
-        entities.iter().for_each(|e| times[at(e)] += 1);
-        let take = |e: &u64| {
-            let at = at(e);
-            times[at] -= 1;
-            let form = if times[at] == 0 { shown[at].take() } else { shown[at].clone() };
-            form.unwrap_or_else(Edn::nil)
+            let at = |e: &u64| unique.binary_search(e).expect("every entity is listed") as u32;
+            let order: Vec<u32> = entities.iter().map(at).collect();
+            run.read(&unique).and_then(|()| run.assemble(Some(&order)))
         };
-        Ok(entities.iter().map(take).collect())
+        self.layout = layout;
+        shown
+    }
+
+    /// Like [`Pull::run`], for entities given by id, ident or lookup ref. An identifier that does not resolve yields
+    /// nil.
+    ///
+    /// # Errors
+    /// An error for an invalid identifier, and the errors of [`Pull::run`].
+    pub fn run_identified(&mut self, entities: &[Edn]) -> Result<Vec<Edn>, Error> {
+        let mut ids: Vec<Option<EntityId>> = Vec::with_capacity(entities.len());
+        for form in entities {
+            if ids.len().is_multiple_of(IDENTIFIED) {
+                self.check()?;
+            }
+            ids.push(identify(self.db, form).map_err(|error| error.at(form.span))?);
+        }
+        let known: Vec<u64> = ids.iter().flatten().map(|e| e.0).collect();
+        let mut forms = self.run(&known)?.into_iter();
+        let form = |id: &Option<EntityId>| id.and_then(|_| forms.next()).unwrap_or_else(Edn::nil);
+        Ok(ids.iter().map(form).collect())
     }
 }
 
@@ -197,21 +235,7 @@ pub fn pull_many_until(
     entities: &[Edn],
     cancel: &AtomicBool,
 ) -> Result<Vec<Edn>, Error> {
-    let mut pull = Pull::new(db, pattern)?.cancelled_by(cancel);
-    let mut ids: Vec<Option<EntityId>> = Vec::with_capacity(entities.len());
-    for form in entities {
-        if ids.len().is_multiple_of(IDENTIFIED) {
-            pull.check()?;
-        }
-        ids.push(identify(db, form).map_err(|error| error.at(form.span))?);
-    }
-    let known: Vec<u64> = ids.iter().flatten().map(|e| e.0).collect();
-    let mut forms = pull.run(&known)?.into_iter();
-    let form = |id: &Option<EntityId>| match id {
-        Some(_) => forms.next().unwrap_or_else(Edn::nil),
-        None => Edn::nil(),
-    };
-    Ok(ids.iter().map(form).collect())
+    Pull::new(db, pattern)?.cancelled_by(cancel).run_identified(entities)
 }
 
 /// The entity that a form identifies. Nil and numbers that are not ids identify none.

@@ -111,6 +111,10 @@ impl Sink for Collector<'_> {
     fn add(&mut self, budget: &Budget<'_>, frame: DataFrame) -> Result<(), Error> {
         self.mark = frame.marks.iter().copied().fold(self.mark, u32::min);
         let basis = self.shape.basis_of(self.repeats.leave_out(budget, &self.shape.basis, frame)?);
+        if self.has_disk {
+            // Spill to disk instead of waiting for memory.
+            budget.check_bytes_now((self.bytes() + basis.bytes()).min(budget.ctx.limits.bytes))?;
+        }
         match &mut self.groups {
             _ if basis.rows == 0 => {}
             Some(_) if self.mark != SOUND || self.refusal.is_some() => {}
@@ -124,7 +128,7 @@ impl Sink for Collector<'_> {
         if is_many && !self.shape.aggregates {
             self.prune(budget)?;
         }
-        budget.check_bytes(self.bytes())
+        if self.has_disk { budget.check_bytes_now(self.bytes()) } else { budget.check_bytes(self.bytes()) }
     }
 
     fn bytes(&self) -> usize {

@@ -66,7 +66,7 @@ impl EarlyDistinct {
         }
         let DistinctState::Among(seen) = &mut self.look else { return Ok(frame) };
         let rows = paced::unseen(budget, seen, basis, &frame)?;
-        if seen.len() * 2 > self.taken || seen.bytes() > budget.ctx.limits.bytes {
+        if seen.len() * 2 > self.taken || !budget.is_available(seen.bytes()) {
             self.look = DistinctState::NoMore;
         }
         Ok(frame.select(&rows, &basis.iter().copied().collect()))

@@ -266,6 +266,12 @@ impl<'a> Rows<'a> {
         counters
     }
 
+    /// [`Counters::datoms`] of the work done so far.
+    #[must_use]
+    pub fn rows_scanned(&self) -> u64 {
+        self.budget.counters.borrow().datoms + self.context.nested.spent().0
+    }
+
     /// The plan with the row counts so far, and with time and segments if the run is measured.
     #[must_use]
     pub fn explanation(&self) -> Explanation {

@@ -10,6 +10,7 @@ use std::sync::atomic::AtomicBool;
 use annals_db::{Column, Db};
 use annals_edn::{Edn, Error, Node};
 
+use crate::governor::Governor;
 use crate::pull::Pull;
 use crate::result::rows::RowBatch;
 use crate::syntax::ast::{FindElem, FindShape, KeyKind, PullSpec, Query, ReturnMap};
@@ -43,6 +44,15 @@ impl<'a> Shaper<'a> {
     pub fn cancelled_by(mut self, cancel: &'a AtomicBool) -> Shaper<'a> {
         for slot in &mut self.pulls {
             *slot = slot.take().map(|(db, pull)| (db, pull.cancelled_by(cancel)));
+        }
+        self
+    }
+
+    /// Makes pulls ask `governor` for memory and for their turn.
+    #[must_use]
+    pub fn governed_by(mut self, governor: &'a dyn Governor) -> Shaper<'a> {
+        for slot in &mut self.pulls {
+            *slot = slot.take().map(|(db, pull)| (db, pull.governed_by(governor)));
         }
         self
     }

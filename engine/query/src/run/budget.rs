@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use annals_db::segment::Reads;
 use annals_edn::{Code, Error};
 
+use crate::governor::{Governor, Ungoverned};
 use crate::run::meter::{Meter, Timer};
 
 /// The limits and the cancellation flag of a query.
@@ -47,12 +48,21 @@ pub(crate) const STEP: &str = "step";
 const NARROW: &str = "make the reported step more selective, or raise the limit ([limits] on a peer server)";
 /// A query that has produced more rows than this yields to other queries.
 const SMALL_ROWS: u64 = 1_000;
+/// A query that has run for less than this many nanoseconds does not call its governor between batches.
+const SHORT_NANOS: u64 = 1_000_000;
 
 static NEVER: AtomicBool = AtomicBool::new(false);
 
 impl Default for QueryCtx<'_> {
     fn default() -> Self {
         QueryCtx { cancel: &NEVER, limits: QueryLimits::default(), timer: None, reads: None }
+    }
+}
+
+impl<'a> QueryCtx<'a> {
+    /// The governor of the timer.
+    pub(crate) fn governor(&self) -> &'a dyn Governor {
+        self.timer.map_or(&Ungoverned, |timer| timer.governor)
     }
 }
 
@@ -111,25 +121,32 @@ impl Budget<'_> {
     /// # Errors
     /// `CANCELLED`, `DEADLINE_EXCEEDED`, `ROWS_BUDGET_EXCEEDED`.
     pub(crate) fn check(&self) -> Result<(), Error> {
-        if self.ctx.cancel.load(Ordering::Relaxed) {
-            return Err(Error::new(Code::Cancelled, "the query was cancelled"));
+        if let Some(timer) = self.ctx.timer {
+            let elapsed = timer.elapsed();
+            if elapsed > self.ctx.limits.time && !self.ctx.cancel.load(Ordering::Relaxed) {
+                return Err(self.out_of_time());
+            }
+            if elapsed > SHORT_NANOS {
+                timer.governor.pace(self.counters.borrow().datoms);
+            }
+            if self.counters.borrow().produced > SMALL_ROWS {
+                (timer.give_way)();
+            }
         }
-        if let Some(timer) = self.ctx.timer.filter(|_| self.ctx.limits.time < u64::MAX)
-            && timer.elapsed() > self.ctx.limits.time
-        {
-            return Err(self.out_of_time());
-        }
-        if let Some(timer) = self.ctx.timer
-            && self.counters.borrow().produced > SMALL_ROWS
-        {
-            (timer.give_way)();
-        }
+        self.check_cancelled()?;
         let limit = self.ctx.limits.datoms;
         if self.counters.borrow().datoms > limit {
             let message = format!("the query exceeded the limit of {limit} rows read");
             return Err(Error::new(Code::RowsBudgetExceeded, message).with("limit", limit).hint(NARROW));
         }
         Ok(())
+    }
+
+    fn check_cancelled(&self) -> Result<(), Error> {
+        match self.ctx.cancel.load(Ordering::Relaxed) {
+            true => Err(Error::new(Code::Cancelled, "the query was cancelled")),
+            false => Ok(()),
+        }
     }
 
     fn out_of_time(&self) -> Error {
@@ -196,18 +213,40 @@ impl Budget<'_> {
         self.ctx.limits.bytes / 4
     }
 
-    /// Enforces the memory limit on `bytes` of retained rows.
+    /// Whether a step may hold `bytes` of optional state: it is within [`Budget::share`], and available now.
+    pub(crate) fn may_keep(&self, bytes: usize) -> bool {
+        bytes <= self.share() && self.is_available(bytes)
+    }
+
+    /// Whether the query can hold `bytes` without exceeding its limit or waiting for memory.
+    pub(crate) fn is_available(&self, bytes: usize) -> bool {
+        bytes <= self.ctx.limits.bytes && self.ctx.governor().try_reserve(bytes)
+    }
+
+    /// Enforces the memory limit on `bytes` of retained rows, and waits until that much memory is available.
+    ///
+    /// # Errors
+    /// `MEMORY_BUDGET_EXCEEDED`, `CANCELLED`.
+    pub(crate) fn check_bytes(&self, bytes: usize) -> Result<(), Error> {
+        if bytes > self.ctx.limits.bytes {
+            return Err(self.out_of_memory(bytes));
+        }
+        self.ctx.governor().reserve(bytes);
+        self.check_cancelled()
+    }
+
+    /// Like [`Budget::check_bytes`], but fails instead of waiting. For work that can be redone with less memory.
     ///
     /// # Errors
     /// `MEMORY_BUDGET_EXCEEDED`.
-    pub(crate) fn check_bytes(&self, bytes: usize) -> Result<(), Error> {
+    pub(crate) fn check_bytes_now(&self, bytes: usize) -> Result<(), Error> {
+        if self.is_available(bytes) { Ok(()) } else { Err(self.out_of_memory(bytes)) }
+    }
+
+    fn out_of_memory(&self, bytes: usize) -> Error {
         let limit = self.ctx.limits.bytes;
-        if bytes <= limit {
-            return Ok(());
-        }
         let message = format!("intermediate results exceeded the query's memory limit of {limit} bytes");
-        let error = Error::new(Code::MemoryBudgetExceeded, message).with("limit", limit);
-        Err(error.with("bytes", bytes).hint(NARROW))
+        Error::new(Code::MemoryBudgetExceeded, message).with("limit", limit).with("bytes", bytes).hint(NARROW)
     }
 
     /// Enforces the limits while a step expands rows. It has produced `rows` rows of `width` values so far.

@@ -68,7 +68,7 @@ impl RememberedSolutions {
         frame: &DataFrame,
     ) -> Result<Vec<SolutionFound>, Error> {
         let seldom_repeat = self.found.len() > KEPT && self.found.len() > self.met / 2;
-        if seldom_repeat || self.seeds.bytes() > run.budget.share() {
+        if seldom_repeat || !run.budget.may_keep(self.seeds.bytes()) {
             (self.met, self.found) = (0, Vec::new());
             self.seeds.forget();
         }

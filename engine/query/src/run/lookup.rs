@@ -76,7 +76,7 @@ impl LookupJoin {
         {
             self.astray += keys.len();
             let rows = db.count(&Range::attr(attribute.id))? as usize;
-            if self.astray * ROWS_A_KEY >= rows && rows * entity_table::ROW_BYTES <= run.budget.share() {
+            if self.astray * ROWS_A_KEY >= rows && run.budget.may_keep(rows * entity_table::ROW_BYTES) {
                 let build = || EntityTable::new(run.budget, &sources::Database(db), request);
                 self.table = Some(run.context.tables().entities.get(self.id, build)?);
             }

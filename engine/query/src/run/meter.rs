@@ -6,17 +6,19 @@ use std::cell::RefCell;
 
 use annals_db::segment::Reads;
 
+use crate::governor::{Governor, Ungoverned};
 use crate::run::budget::Counters;
 
 /// A monotonic clock that returns nanoseconds since an arbitrary origin.
 pub type Clock<'a> = &'a (dyn Fn() -> u64 + Sync);
 
-/// A clock and a start time.
+/// A clock, a start time, and the hooks through which a query yields to other work.
 #[derive(Clone, Copy)]
 pub struct Timer<'a> {
     clock: Clock<'a>,
     started: u64,
     pub(super) give_way: fn(),
+    pub(crate) governor: &'a dyn Governor,
 }
 
 impl<'a> Timer<'a> {
@@ -29,13 +31,19 @@ impl<'a> Timer<'a> {
     /// Creates a timer that started at the clock reading `started`.
     #[must_use]
     pub fn since(clock: Clock<'a>, started: u64) -> Timer<'a> {
-        Timer { clock, started, give_way: || {} }
+        Timer { clock, started, give_way: || {}, governor: &Ungoverned }
     }
 
     /// Makes a query call `give_way` between batches once it has produced a thousand rows.
     #[must_use]
     pub fn giving_way(self, give_way: fn()) -> Timer<'a> {
         Timer { give_way, ..self }
+    }
+
+    /// Makes a query ask `governor` for memory and for its turn.
+    #[must_use]
+    pub fn governed_by(self, governor: &'a dyn Governor) -> Timer<'a> {
+        Timer { governor, ..self }
     }
 
     /// Nanoseconds since the start.

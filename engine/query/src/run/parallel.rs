@@ -196,7 +196,7 @@ impl<S: Sink> Crew<'_, S> {
             if sink.bytes() != held {
                 let mut shared = self.shared();
                 shared.bytes = (shared.bytes + sink.bytes()).saturating_sub(held);
-                run.budget.check_bytes(shared.bytes)?;
+                run.budget.check_bytes_now(shared.bytes)?;
             }
         }
         if run.context.rescans.get() > 0 {

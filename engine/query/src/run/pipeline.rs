@@ -254,7 +254,7 @@ impl WaitingRows {
         if frame.rows > 0 {
             self.held.add(budget, frame)?;
         }
-        if self.held.rows() < self.enough && self.held.bytes() < budget.share() && !last {
+        if self.held.rows() < self.enough && !last && budget.may_keep(self.held.bytes()) {
             return Ok(DataFrame::empty(0));
         }
         self.enough = self.enough.max(self.held.rows()).saturating_mul(GROWTH).min(TOGETHER);

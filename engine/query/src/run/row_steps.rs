@@ -82,7 +82,7 @@ impl DistinctRows {
 impl BatchOperator for DistinctRows {
     fn apply(&mut self, run: Execution<'_, '_>, frame: DataFrame, keep: &VarSet) -> Result<DataFrame, Error> {
         let rows = paced::unseen(run.budget, &mut self.seen, &self.vars, &frame)?;
-        if run.context.tolerates_repeats && self.seen.bytes() > run.budget.share() {
+        if run.context.tolerates_repeats && !run.budget.may_keep(self.seen.bytes()) {
             self.seen = KeyTable::new(self.vars.len());
         }
         run.budget.check_bytes(self.seen.bytes())?;

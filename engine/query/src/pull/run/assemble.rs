@@ -1,31 +1,28 @@
 //! The upward pass of a pull: builds maps from the data that was read.
 
-use annals_edn::{Edn, Error};
+use annals_edn::{Edn, Error, Node};
 
 use super::super::layout::{AttributeSlot, id_key};
 use super::{AttributeRead, ID, PullRun, SKIP, SlotRef, ValueDisplay};
 use crate::values::datum::value_to_edn;
 
+/// The size of a map entry without the contents of its value.
+const ENTRY_BYTES: usize = size_of::<(Edn, Edn)>();
+
+/// A form with its approximate size in bytes.
+type SizedForm = (Edn, usize);
+
 /// The output of each node of a visit; `None` for a node without any match.
 #[derive(Default)]
 struct NodeForms {
-    shown: Vec<Option<Edn>>,
+    shown: Vec<Option<SizedForm>>,
     /// the remaining number of uses of each
     wanted: Vec<u32>,
 }
 
-impl NodeForms {
-    /// The output of `node`: a clone, or the original on its last use.
-    fn take(&mut self, node: u32) -> Option<Edn> {
-        let (node, left) = (node as usize, &mut self.wanted[node as usize]);
-        *left -= 1;
-        if *left == 0 { self.shown[node].take() } else { self.shown[node].clone() }
-    }
-}
-
 impl PullRun<'_, '_> {
-    /// The forms of the first visit, which holds the requested entities.
-    pub(super) fn assemble(&mut self) -> Result<Vec<Option<Edn>>, Error> {
+    /// The forms of the requested entities, which the first visit holds: those at `order`, or each of them.
+    pub(super) fn assemble(&mut self, order: Option<&[u32]>) -> Result<Vec<Edn>, Error> {
         let mut forms: Vec<NodeForms> = self.visits.iter().map(|_| NodeForms::default()).collect();
         for read in self.visits.iter().flat_map(|visit| &visit.read) {
             if let ValueDisplay::Visit { visit, nodes, .. } = &read.shown {
@@ -38,10 +35,27 @@ impl PullRun<'_, '_> {
             let shown = self.visit_forms(at, &mut forms)?;
             forms[at].shown = shown;
         }
-        Ok(forms.swap_remove(0).shown)
+        let mut roots = forms.swap_remove(0);
+        let or_nil = |form: Option<SizedForm>| form.map_or_else(Edn::nil, |(form, _)| form);
+        let Some(order) = order else { return Ok(roots.shown.into_iter().map(or_nil).collect()) };
+        roots.wanted = vec![0; roots.shown.len()];
+        order.iter().for_each(|node| roots.wanted[*node as usize] += 1);
+        order.iter().map(|node| self.take(&mut roots, *node).map(or_nil)).collect()
     }
 
-    fn visit_forms(&self, at: usize, forms: &mut [NodeForms]) -> Result<Vec<Option<Edn>>, Error> {
+    /// The output of `node`: a clone, or the original on its last use. Clones can make a result exponentially larger
+    /// than the data that was read.
+    fn take(&self, forms: &mut NodeForms, node: u32) -> Result<Option<SizedForm>, Error> {
+        let (form, left) = (&mut forms.shown[node as usize], &mut forms.wanted[node as usize]);
+        *left -= 1;
+        if *left == 0 {
+            return Ok(form.take());
+        }
+        self.grow(form.as_ref().map_or(0, |(_, bytes)| *bytes))?;
+        Ok(form.clone())
+    }
+
+    fn visit_forms(&self, at: usize, forms: &mut [NodeForms]) -> Result<Vec<Option<SizedForm>>, Error> {
         let visit = &self.visits[at];
         let level = &self.layout.levels[visit.level];
         let width = visit.read.len() + usize::from(level.id.is_some());
@@ -51,6 +65,8 @@ impl PullRun<'_, '_> {
                 self.pull.check()?;
             }
             let mut entries: Vec<(Edn, Edn)> = Vec::with_capacity(width.min(16));
+            let mut bytes = entries.capacity() * ENTRY_BYTES;
+            self.grow(bytes)?;
             if let Some(key) = &level.id {
                 entries.push((key.clone(), Edn::long(node.entity as i64)));
             }
@@ -59,13 +75,15 @@ impl PullRun<'_, '_> {
                     SlotRef::Slot(slot) => &level.slots[*slot],
                     SlotRef::Found(slot) => slot,
                 };
-                if let Some(value) = self.slot_form(slot, read, number, level.wildcard, forms)?
+                if let Some((value, value_bytes)) =
+                    self.slot_form(slot, read, number, level.wildcard, forms)?
                     && !entries.iter().any(|(key, _)| *key == slot.key)
                 {
                     entries.push((slot.key.clone(), value));
+                    bytes += value_bytes;
                 }
             }
-            shown.push((!entries.is_empty()).then(|| Edn::map(entries)));
+            shown.push((!entries.is_empty()).then(|| (Edn::map(entries), bytes)));
         }
         Ok(shown)
     }
@@ -77,26 +95,47 @@ impl PullRun<'_, '_> {
         node: usize,
         wildcard: Option<crate::syntax::pull_pattern::Wildcard>,
         forms: &mut [NodeForms],
-    ) -> Result<Option<Edn>, Error> {
+    ) -> Result<Option<SizedForm>, Error> {
         let (first, count) = read.spans[node];
-        let one = |at: u32, position: u32, forms: &mut [NodeForms]| match &read.shown {
-            ValueDisplay::Value => Some(value_to_edn(&read.values.get(at as usize))),
-            ValueDisplay::Id => Some(id_form(read, at, wildcard)),
-            ValueDisplay::Visit { visit, nodes, starts } => match nodes[(starts[node] + position) as usize] {
-                SKIP => None,
-                ID => Some(id_form(read, at, wildcard)),
-                child => forms[*visit].take(child),
-            },
+        // Nested entities have been accounted for already.
+        let (mut own_bytes, mut nested_bytes) = (0, 0);
+        let mut one = |position: u32| {
+            let at = first + position;
+            let form = match &read.shown {
+                ValueDisplay::Value => value_to_edn(&read.values.get(at as usize)),
+                ValueDisplay::Id => id_form(read, at, wildcard),
+                ValueDisplay::Visit { visit, nodes, starts } => {
+                    match nodes[(starts[node] + position) as usize] {
+                        SKIP => return Ok(None),
+                        ID => id_form(read, at, wildcard),
+                        child => {
+                            let (form, bytes) = self.take(&mut forms[*visit], child)?.unzip();
+                            nested_bytes += bytes.unwrap_or_default();
+                            return Ok::<_, Error>(form);
+                        }
+                    }
+                }
+            };
+            own_bytes += match &form.node {
+                Node::Str(text) => text.len(),
+                Node::Map(_) => ENTRY_BYTES,
+                _ => 0,
+            };
+            Ok(Some(form))
         };
         let found = match slot.is_many() {
-            false if count > 0 => one(first, 0, forms),
+            false if count > 0 => one(0)?,
             false => None,
             true => {
                 let mut items: Vec<Edn> = Vec::with_capacity(count as usize);
-                items.extend((0..count).filter_map(|at| one(first + at, at, forms)));
+                for position in 0..count {
+                    items.extend(one(position)?);
+                }
+                own_bytes += items.capacity() * size_of::<Edn>();
                 (!items.is_empty()).then(|| Edn::vector(items))
             }
         };
+        self.grow(own_bytes)?;
         let found = match slot.xform {
             Some(xform) => {
                 let form = xform.apply(found.as_ref().unwrap_or(&Edn::nil()))?;
@@ -104,7 +143,7 @@ impl PullRun<'_, '_> {
             }
             None => found,
         };
-        Ok(found.or_else(|| slot.default.clone()))
+        Ok(found.or_else(|| slot.default.clone()).map(|form| (form, own_bytes + nested_bytes)))
     }
 }
 

@@ -141,6 +141,7 @@ impl PullRun<'_, '_> {
             return Err(Error::new(Code::InvalidAttrSpec, message).with("attribute", &attribute.ident));
         }
         let spans = spans(&input, keys, limit);
+        self.grow(read_bytes(&values, &spans))?;
         let shown = match child {
             ReferencedEntities::Value => ValueDisplay::Value,
             ReferencedEntities::Id => ValueDisplay::Id,
@@ -305,6 +306,7 @@ impl PullRun<'_, '_> {
             let slot =
                 AttributeSlot { attribute, reverse: false, key, limit, default: None, xform: None, child };
             let spans = spans(&input, keys, slot.limit());
+            self.grow(read_bytes(&values, &spans))?;
             let shown = match child {
                 ReferencedEntities::Part(child) => {
                     self.children(Descent { level, child, parts: true }, &values, &spans, nodes)?
@@ -381,4 +383,10 @@ fn reference(values: &Column, at: u32) -> Result<u64, Error> {
         ValueRef::Ref(e) => Ok(e.0),
         _ => Err(Error::new(Code::Internal, "a reference value is not an entity id")),
     }
+}
+
+/// The approximate size of the values of one attribute, and of the nodes that they lead to.
+fn read_bytes(values: &Column, spans: &[(u32, u32)]) -> usize {
+    let shown: usize = spans.iter().map(|(_, count)| *count as usize).sum();
+    values.len() * size_of::<u64>() + size_of_val(spans) + shown * size_of::<(PulledNode, PathStep)>()
 }

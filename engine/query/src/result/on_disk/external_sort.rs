@@ -57,7 +57,7 @@ impl ExternalSort {
     pub(crate) fn add(&mut self, budget: &Budget<'_>, frame: DataFrame) -> Result<(), Error> {
         self.bytes += weight(&frame) + frame.rows * SORT_BYTES;
         self.runs.held.append(frame);
-        if self.bytes > budget.share() { self.write_run(budget) } else { Ok(()) }
+        if budget.may_keep(self.bytes) { Ok(()) } else { self.write_run(budget) }
     }
 
     pub(crate) fn finish(mut self, budget: &Budget<'_>) -> Result<MergedRuns, Error> {
