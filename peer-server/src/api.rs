@@ -6,8 +6,9 @@
 //! checks the databases that the request names against the caller's scope.
 //!
 //! Layout: [`read`] queries, pulls, indexes and the log; `write` transactions; `catalog` the list of databases;
-//! `admin` the server's status.
+//! `admin` the server's status; `activity` running queries, their statistics and log levels.
 
+mod activity;
 mod admin;
 mod catalog;
 pub mod read;
@@ -22,7 +23,7 @@ use annals_transport::CancellationToken;
 
 use self::read::cursor::parked::Parked;
 use self::read::plans::Plans;
-use self::read::stream::Workers;
+use self::read::workers::Workers;
 use crate::forward::Forward;
 
 /// The operations of a peer server, and the state that they share.

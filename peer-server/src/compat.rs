@@ -31,6 +31,8 @@ pub mod services {
 /// Now [`crate::api::read::stream`].
 pub mod stream {
     pub use crate::api::read::stream::*;
+    pub use crate::api::read::workers::{Tally, Workers};
+    pub use crate::scheduler::Job as Cancel;
 
     /// The events of a result, with errors as gRPC statuses.
     pub type Events = futures_util::stream::BoxStream<'static, Result<Event, tonic::Status>>;

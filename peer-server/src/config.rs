@@ -1,15 +1,18 @@
 //! The configuration of a peer server: one TOML file.
 
+mod quotas;
+
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
 use annals_edn::{Code, Error};
 use annals_peer::query::{QueryLimits, Resources, SpillSpace};
 use annals_peer::spill::SpillFolder;
-use annals_peer::store::{CacheConfig, Caches};
-use annals_transport::{Settings, TlsFiles};
+use annals_peer::store::{CacheConfig, Caches, MemoryConfig};
+use annals_transport::{Settings, TlsFiles, TracingConfig};
 use serde::Deserialize;
 
+pub use self::quotas::{PrincipalQuota, Quota, Quotas};
 use crate::Result;
 
 /// The configuration of a peer server. Relative paths are resolved against the file's directory.
@@ -43,11 +46,26 @@ pub struct Config {
     /// Resources that all queries share.
     #[serde(default)]
     pub queries: Queries,
+    /// The memory limit of the process.
+    #[serde(default)]
+    pub memory: MemoryConfig,
+    /// Limits for each principal.
+    #[serde(default)]
+    pub quotas: Quota,
+    /// The principals that have other limits.
+    #[serde(default)]
+    pub principals: Vec<PrincipalQuota>,
+    /// The slow-query log.
+    #[serde(default)]
+    pub slow_queries: SlowQueries,
     /// The sizes of the segment caches.
     #[serde(default)]
     pub cache: CacheConfig,
     /// The server's certificate.
     pub tls: Tls,
+    /// Trace export, which the program's `main` starts.
+    #[serde(default)]
+    pub tracing: TracingConfig,
     /// The directory of the configuration file.
     #[serde(skip)]
     pub base: PathBuf,
@@ -77,6 +95,22 @@ impl From<Limits> for QueryLimits {
     }
 }
 
+/// Which reads are logged as slow.
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct SlowQueries {
+    /// A read that takes this long is logged. 0 disables the log.
+    pub threshold_ms: u64,
+    /// Whether the log shows the literals of queries.
+    pub literals: bool,
+}
+
+impl Default for SlowQueries {
+    fn default() -> SlowQueries {
+        SlowQueries { threshold_ms: 1000, literals: false }
+    }
+}
+
 /// Cores and disk for large queries.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -99,12 +133,18 @@ impl Default for Queries {
 }
 
 impl Queries {
+    /// The configured number of cores, or else the available ones.
+    #[must_use]
+    pub fn cores(&self) -> usize {
+        self.cores.or_else(|| std::thread::available_parallelism().ok()).map_or(1, usize::from)
+    }
+
     /// Converts these settings for the query engine.
     ///
     /// # Errors
     /// `CONFIG` if the configured spill directory is not writable.
     pub fn resources(&self) -> Result<Resources> {
-        let cores = self.cores.or_else(|| std::thread::available_parallelism().ok()).map_or(1, usize::from);
+        let cores = self.cores();
         let resources = Resources::new(cores).with_threads_per_query(self.threads.map_or(cores, usize::from));
         if self.spill == 0 {
             return Ok(resources);
@@ -153,6 +193,8 @@ impl Config {
             return Err(Error::new(Code::Config, "'transactors' must list at least one address")
                 .with("field", "transactors"));
         }
+        Quotas::new(config.quotas, &config.principals)?;
+        config.tracing.check()?;
         let file = settings.path().and_then(Path::parent);
         config.base = file.unwrap_or(Path::new("")).to_path_buf();
         let tls = &mut config.tls;
@@ -168,7 +210,7 @@ impl Config {
     /// Converts the cache settings for the store.
     #[must_use]
     pub fn caches(&self) -> Caches {
-        self.cache.caches(&self.base)
+        self.cache.caches_within(&self.base, self.memory.limit_bytes())
     }
 
     /// Fills in the settings that derive from the host name, so that many servers can share one file.

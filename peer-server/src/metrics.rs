@@ -8,6 +8,7 @@ use annals_transport::telemetry::metrics::definitions as metric;
 use annals_transport::telemetry::metrics::{DATABASES, Report, record_caches, record_storage};
 
 use crate::api::Api;
+use crate::scheduler::Rejection;
 
 /// Registers the peer server's metrics.
 pub(crate) fn add(metrics: &Metrics, api: Arc<Api>) {
@@ -17,6 +18,9 @@ pub(crate) fn add(metrics: &Metrics, api: Arc<Api>) {
         record_results(report, &api);
         record_storage(report, &traffic::segments(), &traffic::requests());
         record_caches(report, &traffic::events(), &cache::sizes(), traffic::seconds(), traffic::retries());
+        for (tier, count) in traffic::evictions() {
+            report.record(&metric::CACHE_EVICTIONS, &[tier], count);
+        }
     });
 }
 
@@ -36,9 +40,18 @@ fn record_results(report: &mut Report, api: &Api) {
     let done = workers.tally();
     report.record_durations(&metric::QUERY_SECONDS, &[], &done.results);
     report.record(&metric::QUERY_ROWS, &[], done.rows.get());
-    let (running, most) = workers.running();
+    report.record(&metric::QUERY_ROWS_SCANNED, &[], done.rows_scanned.get());
+    let scheduler = workers.scheduler();
+    let (running, queued, most) = scheduler.load();
     report.record(&metric::QUERIES_RUNNING, &[], running);
+    report.record(&metric::QUERIES_QUEUED, &[], queued);
     report.record(&metric::QUERIES_MAX, &[], most);
+    for (reason, label) in Rejection::ALL {
+        report.record(&metric::QUERIES_REJECTED, &[label], scheduler.rejected(reason));
+    }
+    let (granted, budget) = scheduler.memory();
+    report.record(&metric::QUERY_MEMORY, &[], granted);
+    report.record(&metric::QUERY_MEMORY_MAX, &[], budget);
     report.record(&metric::CURSORS, &[], parked.count());
     report.record(&metric::RESUMED, &["kept"], parked.taken.get());
     report.record(&metric::RESUMED, &["anew"], done.resumed.get());

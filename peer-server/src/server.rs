@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use annals_edn::{Code, Error};
 use annals_peer::query::{QueryLimits, Resources};
+use annals_peer::store::{CacheConfig, MemoryConfig};
 use annals_peer::{Peer, Selection};
 use annals_transport::{
     CancellationToken, Handle, Limits, Readiness, Server, State, Tasks, TlsFiles, TlsIdentity, machine_name,
@@ -14,19 +15,24 @@ use annals_transport::{
 use annals_wire::v1;
 
 use crate::Result;
+use crate::activity::Activity;
 use crate::api::Api;
 use crate::api::read::cursor::parked::Parked;
 use crate::api::read::plans::Plans;
-use crate::api::read::stream::Workers;
-use crate::config::{Config, Queries};
+use crate::api::read::workers::Workers;
+use crate::config::{Config, Queries, Quotas};
 use crate::forward::Forward;
 use crate::grpc::routes;
 use crate::metrics;
+use crate::scheduler::{Capacity, MemoryBudget, Scheduler};
 
 /// How long running requests may take to finish once the server starts draining.
 const DRAIN_LIMIT: Duration = Duration::from_secs(10);
 /// The maximum number of concurrent results.
 const WORKERS: usize = 256;
+/// The buffers of clients get the memory limit divided by this, within the range of `BUFFER_BYTES`.
+const BUFFER_SHARE: u64 = 8;
+const BUFFER_BYTES: (u64, u64) = (64 << 20, 1 << 30);
 /// How often the certificate files are checked for changes.
 const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -35,6 +41,41 @@ struct Names {
     id: String,
     cluster_id: String,
     endpoint: String,
+}
+
+/// The limits and resources of reads.
+struct Reads {
+    limits: QueryLimits,
+    resources: Resources,
+    workers: Workers,
+}
+
+impl Reads {
+    fn of(config: &Config) -> Result<Reads> {
+        let memory = MemoryBudget {
+            limit_bytes: config.memory.limit_bytes(),
+            cache_bytes: config.caches().memory_bytes,
+            query_bytes: config.limits.bytes,
+        };
+        let capacity = Capacity { workers: WORKERS, cores: config.queries.cores(), memory };
+        let scheduler = Scheduler::new(&capacity, Quotas::new(config.quotas, &config.principals)?);
+        let workers = Workers::scheduled_by(scheduler, Activity::new(config.slow_queries));
+        Ok(Reads { limits: config.limits.into(), resources: config.queries.resources()?, workers })
+    }
+
+    /// Those of a server without a configuration file.
+    fn by_default() -> Result<Reads> {
+        let (limits, queries) = (QueryLimits::default(), Queries::default());
+        let memory = MemoryBudget {
+            limit_bytes: MemoryConfig::default().limit_bytes(),
+            cache_bytes: CacheConfig::default().caches(Path::new("")).memory_bytes,
+            query_bytes: limits.bytes,
+        };
+        let capacity = Capacity { workers: WORKERS, cores: queries.cores(), memory };
+        let workers =
+            Workers::scheduled_by(Scheduler::new(&capacity, Quotas::default()), Activity::default());
+        Ok(Reads { limits, resources: queries.resources()?, workers })
+    }
 }
 
 /// A running peer server.
@@ -52,8 +93,11 @@ impl PeerServer {
     /// `CONFIG` when the address, a certificate or the store cannot be used.
     pub async fn start(config: Config) -> Result<PeerServer> {
         let identity = TlsIdentity::load(config.tls_files())?;
-        let resources = config.queries.resources()?;
-        let mut server = Server::bind(&config.listen, identity.clone(), Limits::clients())?;
+        let reads = Reads::of(&config)?;
+        config.memory.limit_column_caches();
+        let buffer_bytes = (config.memory.limit_bytes() / BUFFER_SHARE).clamp(BUFFER_BYTES.0, BUFFER_BYTES.1);
+        let server = Server::bind(&config.listen, identity.clone(), Limits::clients())?;
+        let mut server = server.with_buffer_bytes(buffer_bytes as usize);
         if let Some(listen) = &config.health_listen {
             server = server.with_plain_health(listen)?.0;
         }
@@ -76,7 +120,7 @@ impl PeerServer {
             roots.clone(),
         )?;
         let names = Names { id: config.id, cluster_id: config.cluster_id, endpoint };
-        let server = Self::serve(server, peer, identity, names, config.limits.into(), resources)?;
+        let server = Self::serve(server, peer, identity, names, reads)?;
         if store.is_some() {
             let (readiness, interval) = (server.handle.readiness(), annals_peer::roots::CHECK_INTERVAL);
             server
@@ -104,7 +148,7 @@ impl PeerServer {
         let peer = Peer::of_stores(urls, identity.clone())?;
         let endpoint = server.local_addr().to_string();
         let names = Names { id: "store".to_owned(), cluster_id: "store".to_owned(), endpoint };
-        Self::serve(server, peer, identity, names, QueryLimits::default(), Queries::default().resources()?)
+        Self::serve(server, peer, identity, names, Reads::by_default()?)
     }
 
     fn serve(
@@ -112,8 +156,7 @@ impl PeerServer {
         peer: Peer,
         identity: TlsIdentity,
         names: Names,
-        limits: QueryLimits,
-        resources: Resources,
+        Reads { limits, resources, workers }: Reads,
     ) -> Result<PeerServer> {
         let api = Arc::new(Api {
             id: names.id,
@@ -124,7 +167,7 @@ impl PeerServer {
             functions: Arc::default(),
             plans: Arc::new(Plans::using(resources)),
             limits,
-            workers: Workers::new(WORKERS),
+            workers,
             parked: Parked::default(),
             draining: server.readiness().draining(),
         });

@@ -2,7 +2,7 @@
 //!
 //! This file has the operations that stream their results, and `unary` has those that return one message. [`request`]
 //! resolves the database values that a request names, `context` validates its resume token, [`cursor`] produces the
-//! chunks, and [`stream`] runs the producer on a worker thread.
+//! chunks, [`stream`] delivers them, and [`workers`] runs each read as a job on a worker thread.
 
 mod clock;
 mod context;
@@ -12,6 +12,7 @@ pub mod request;
 mod speculate;
 pub mod stream;
 mod unary;
+pub mod workers;
 
 use annals_edn::{Code, Error};
 use annals_peer::db::components::NamedIndex;
@@ -24,9 +25,10 @@ use tokio_stream::StreamExt;
 use self::context::ReadContext;
 use self::cursor::{Page, Producer, components, datoms, index_pull, log, query};
 use self::request::point_of;
-use self::stream::{Cancel, Event, Events};
+use self::stream::{Event, Events};
 use super::Api;
 use crate::Result;
+use crate::scheduler::Job;
 
 /// The maximum size of a read request.
 pub const QUERY_BYTES: usize = 1 << 20;
@@ -39,11 +41,11 @@ impl Api {
     pub async fn query(&self, caller: &Caller, request: v1::QueryRequest) -> Result<Events> {
         let context = ReadContext::new(&request, caller)?;
         let mut resolver = context.resolver(self);
-        let planning = (&self.plans, self.limits);
+        let planning = (&self.plans, self.workers.scheduler().limits(caller, self.limits));
         let query = query::ask(&request, &context.options, context.window(), &mut resolver, planning).await?;
         let delivery = context.delivery(self, resolver.into_read());
-        let cancel = Cancel::default();
-        self.workers.stream(cancel.clone(), delivery, move || query.start(cancel)).await
+        let job = Job::of(caller, "query", request.database, request.query, context.options.deadline);
+        self.workers.stream(job.clone(), delivery, move || query.start(job)).await
     }
 
     /// Streams the datoms of an index.
@@ -58,9 +60,9 @@ impl Api {
         let (components, texts) = components::of_index(&db, &request, index)?;
         let scan = datoms::Ask { index, mode: request.mode(), components, texts, window: context.window() };
         let delivery = context.delivery(self, resolver.into_read());
-        let cancel = Cancel::default();
+        let job = Job::of(caller, "datoms", request.database, String::new(), context.options.deadline);
         self.workers
-            .stream(cancel.clone(), delivery, move || datoms::Datoms::new(db, &scan, cancel).map(boxed))
+            .stream(job.clone(), delivery, move || datoms::Datoms::new(db, &scan, job).map(boxed))
             .await
     }
 
@@ -68,16 +70,16 @@ impl Api {
     ///
     /// # Errors
     /// As for [`Api::query`].
-    pub async fn index_pull(&self, caller: &Caller, request: v1::IndexPullRequest) -> Result<Events> {
+    pub async fn index_pull(&self, caller: &Caller, mut request: v1::IndexPullRequest) -> Result<Events> {
         let context = ReadContext::new(&request, caller)?;
         let mut resolver = context.resolver(self);
         let db = resolver.database(request.database.as_ref()).await?;
         let Page { skip, limit, .. } = context.window();
         let delivery = context.delivery(self, resolver.into_read());
-        let cancel = Cancel::default();
-        let flag = cancel.clone();
-        let start = move || index_pull::Walked::new(db, &request, (skip, limit), flag).map(boxed);
-        self.workers.stream(cancel, delivery, start).await
+        let (database, selector) = (request.database.take(), request.selector.clone());
+        let job = Job::of(caller, "index-pull", database, selector, context.options.deadline);
+        let walk = move |job| index_pull::Walked::new(db, &request, (skip, limit), job).map(boxed);
+        self.workers.stream(job.clone(), delivery, move || walk(job)).await
     }
 
     /// Streams a range of the transaction log.
@@ -95,7 +97,8 @@ impl Api {
         let (start, end) = (start.unwrap_or_default(), end.unwrap_or(T(u64::MAX)));
         let log = log::Log::new(db, start, end, &context.window())?;
         let delivery = context.delivery(self, resolver.into_read());
-        self.workers.stream(Cancel::default(), delivery, move || Ok(boxed(log))).await
+        let job = Job::of(caller, "log", request.database, String::new(), context.options.deadline);
+        self.workers.stream(job, delivery, move || Ok(boxed(log))).await
     }
 
     /// Streams the result of any of the four resumable reads.
@@ -136,13 +139,13 @@ impl Api {
         let (request, analyze) = (request.query.unwrap_or_default(), request.analyze);
         let context = ReadContext::new(&request, caller)?;
         let mut resolver = context.resolver(self);
-        let planning = (&self.plans, self.limits);
+        let planning = (&self.plans, self.workers.scheduler().limits(caller, self.limits));
         let query = query::ask(&request, &context.options, context.window(), &mut resolver, planning).await?;
         let (incarnation, basis_t) = query.basis();
-        let cancel = Cancel::default();
-        let flag = cancel.clone();
-        let explain = move || query.explain(&flag, analyze);
-        let explanation = self.workers.call(cancel, context.options.deadline, explain).await?;
+        let deadline = context.options.deadline;
+        let job = Job::of(caller, "explain", request.database, request.query, deadline);
+        let explanation =
+            self.workers.call(job.clone(), deadline, move || query.explain(&job, analyze)).await?;
         let (text, data) = (explanation.to_string(), explanation.to_edn().to_string());
         Ok(v1::ExplainResponse { incarnation: incarnation.into(), basis_t, text, data })
     }

@@ -7,7 +7,7 @@ use annals_edn::{Code, Edn, Error, Keyword, Node, read_one};
 use annals_peer::Database;
 use annals_peer::databases::incarnation_of;
 use annals_peer::db::{Db, EntityId, Incarnation, Partition, Point, T};
-use annals_transport::{Caller, Scope};
+use annals_transport::{Caller, child_span};
 use annals_wire::error::AS_OF;
 use annals_wire::error_location::in_field;
 use annals_wire::v1;
@@ -21,6 +21,7 @@ use crate::Result;
 use crate::api::Api;
 use crate::api::read::speculate::{Speculation, speculate};
 use crate::api::read::stream::{CHUNK_BYTES, CHUNK_BYTES_MAX};
+use crate::scheduler::{Job, Work};
 
 /// The default and the maximum timeout of a read.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -112,8 +113,7 @@ fn timeout(timeout_ms: u32) -> Duration {
 /// scope. With a resume token, each value has the basis at which the result started.
 pub struct Resolver<'a> {
     api: &'a Api,
-    /// The databases that the caller can access.
-    scope: Scope,
+    caller: Caller,
     deadline: Instant,
     fixed: Option<std::vec::IntoIter<(Incarnation, T)>>,
     read: Vec<(Incarnation, T)>,
@@ -133,7 +133,7 @@ impl<'a> Resolver<'a> {
     ) -> Resolver<'a> {
         Resolver {
             api,
-            scope: caller.scope().clone(),
+            caller: caller.clone(),
             deadline,
             fixed: fixed.map(IntoIterator::into_iter),
             read: Vec::new(),
@@ -198,14 +198,10 @@ impl<'a> Resolver<'a> {
         let name = if wanted.speculated.is_empty() { "with" } else { "speculated" };
         let field = format!("{}.{name}", self.within);
         let (functions, limits) = (self.api.functions.clone(), self.api.peer.limits());
-        let run = tokio::task::spawn_blocking(move || {
-            speculate(&db, &transactions, now, limits, &functions, &field)
-        });
-        let left = self.deadline.saturating_duration_since(Instant::now());
-        tokio::time::timeout(left, run)
-            .await
-            .map_err(|_| Error::new(Code::DeadlineExceeded, "the speculative transaction timed out"))?
-            .map_err(|_| Error::new(Code::Internal, "the speculative transaction ended unexpectedly"))?
+        let run = move || speculate(&db, &transactions, now, limits, &functions, &field);
+        let (caller, database, deadline) = (self.caller.clone(), wanted.name.clone(), self.deadline);
+        let job = Job::new(Work { caller, operation: "speculate", database, text: String::new(), deadline });
+        self.api.workers.call(job, deadline, run).await
     }
 
     /// The database and the committed value that `wanted` names.
@@ -214,7 +210,8 @@ impl<'a> Resolver<'a> {
             let error = Error::new(Code::DbNotFound, "the request does not specify a database");
             return Err(in_field(error.hint("set the name of the database value"), &self.within, None));
         }
-        self.scope.check(&wanted.name)?;
+        self.caller.scope().check(&wanted.name)?;
+        let _span = child_span!("wait for basis", db.namespace = wanted.name);
         let database = self.named(wanted).await?;
         if is_another(&wanted.incarnation, &database) {
             return Err(Error::new(

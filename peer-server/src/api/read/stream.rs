@@ -1,25 +1,28 @@
-//! Runs a producer on a worker thread and streams its chunks at the client's pace.
+//! Streams the chunks of a producer from its worker thread, at the client's pace.
 //!
 //! The worker blocks until the client has received the queued chunk. HTTP/2 flow control and a queue of one chunk bound
 //! the memory that a slow client can occupy. A result that fits in the first chunk is returned whole, without a queue.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
-use annals_transport::telemetry::metrics::{Counter, Durations};
+use annals_peer::query::Governor;
+use annals_transport::child_span;
 use annals_wire::sizes::checked;
-use annals_wire::v1;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use annals_wire::{Message, v1};
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt};
+use tracing::Span;
 
 use crate::Result;
 use crate::api::read::cursor::token::Lead;
 use crate::api::read::cursor::{Producer, Sink};
+use crate::scheduler::{CancelOnDrop, Job, Slot, State};
 
 /// The default target size of a chunk.
 pub const CHUNK_BYTES: usize = 256 << 10;
@@ -31,8 +34,6 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 const LEAD_BYTES: usize = 128;
 /// The minimum distance between marks, in rows. A resumed read recomputes about this many.
 const MARK_ROWS: u64 = 256;
-/// The extra time that a worker has to report its own timeout.
-const GRACE: Duration = Duration::from_millis(100);
 /// The overhead of the message that contains a chunk.
 const ENVELOPE_BYTES: usize = 16;
 /// The hint for a row that exceeds the client's message size limit.
@@ -54,38 +55,6 @@ pub enum Event {
 
 /// A result's stream.
 pub type Events = Pin<Box<dyn Stream<Item = Result<Event>> + Send>>;
-
-/// A flag that is set when the client drops a result or its deadline passes.
-#[derive(Clone, Default)]
-pub struct Cancel(Arc<AtomicBool>);
-
-impl Cancel {
-    /// The flag that the query engine polls.
-    #[must_use]
-    pub fn flag(&self) -> &AtomicBool {
-        &self.0
-    }
-
-    /// True when it is set.
-    #[must_use]
-    pub fn is_set(&self) -> bool {
-        self.0.load(Ordering::Relaxed)
-    }
-
-    /// Sets the flag.
-    pub fn cancel(&self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
-
-/// Sets the flag when dropped, which happens when the client goes away.
-pub(super) struct CancelOnDrop(pub(super) Cancel);
-
-impl Drop for CancelOnDrop {
-    fn drop(&mut self) {
-        self.0.cancel();
-    }
-}
 
 /// Creates the token for the position after a number of rows, given the lead to resume from.
 pub type Tokens = Box<dyn Fn(u64, Option<Lead>) -> Vec<u8> + Send>;
@@ -112,166 +81,39 @@ pub struct Delivery {
     pub token: Tokens,
 }
 
-/// A bounded pool of worker threads.
-#[derive(Clone)]
-pub struct Workers {
-    permits: Arc<Semaphore>,
-    limit: usize,
-    tally: Arc<Tally>,
-}
-
-/// The workers' metrics.
-#[derive(Default)]
-pub struct Tally {
-    /// The execution time of results.
-    pub results: Durations,
-    /// The number of rows sent.
-    pub rows: Counter,
-    /// The number of results that were resumed by running the read again.
-    pub resumed: Counter,
-}
-
-impl Workers {
-    /// At most `limit` results at once.
-    #[must_use]
-    pub fn new(limit: usize) -> Workers {
-        Workers { permits: Arc::new(Semaphore::new(limit)), limit, tally: Arc::default() }
-    }
-
-    /// The metrics so far.
-    #[must_use]
-    pub fn tally(&self) -> &Tally {
-        &self.tally
-    }
-
-    /// The current and the maximum number of running results.
-    #[must_use]
-    pub fn running(&self) -> (usize, usize) {
-        (self.limit.saturating_sub(self.permits.available_permits()), self.limit)
-    }
-
-    /// Runs `start` on a worker and streams what it produces. Returns once the first chunk or the whole result is
-    /// ready.
-    ///
-    /// # Errors
-    /// Any error of the producer before its first chunk; `OVERLOADED` when no worker is free in time.
-    pub async fn stream<S>(&self, cancel: Cancel, delivery: Delivery, start: S) -> Result<Events>
-    where
-        S: FnOnce() -> Result<Box<dyn Producer>> + Send + 'static,
-    {
-        let guard = CancelOnDrop(cancel.clone());
-        let permit = self.permit(delivery.deadline).await?;
-        let (first, ready) = oneshot::channel();
-        let deadline = delivery.deadline;
-        let tally = self.tally.clone();
-        tokio::task::spawn_blocking(move || {
-            let _held = permit;
-            work(start, delivery, &cancel, first, &tally);
-        });
-        let left = worker_timeout(deadline);
-        let first = tokio::time::timeout(left, ready).await.map_err(|_| out_of_time())?;
-        let first = first.map_err(|_| Error::new(Code::Internal, "the query worker ended unexpectedly"))?;
-        let First { events, rest } = first?;
-        let head = tokio_stream::iter(events.into_iter().map(Ok));
-        Ok(match rest {
-            None => Box::pin(head),
-            Some(rest) => Box::pin(head.chain(ReceiverStream::new(rest)).map(move |event| {
-                let _held = &guard;
-                event
-            })),
-        })
-    }
-
-    /// Runs `work` on a worker and returns its result. `cancel` is set when the caller stops waiting.
-    ///
-    /// # Errors
-    /// Those of `work`; `OVERLOADED` when no worker is free in time, `DEADLINE_EXCEEDED`.
-    pub async fn call<R, W>(&self, cancel: Cancel, deadline: Instant, work: W) -> Result<R>
-    where
-        R: Send + 'static,
-        W: FnOnce() -> Result<R> + Send + 'static,
-    {
-        let _guard = CancelOnDrop(cancel);
-        let permit = self.permit(deadline).await?;
-        let run = tokio::task::spawn_blocking(move || {
-            let _held = permit;
-            work()
-        });
-        tokio::time::timeout(worker_timeout(deadline), run)
-            .await
-            .map_err(|_| out_of_time())?
-            .map_err(|_| Error::new(Code::Internal, "the query worker ended unexpectedly"))?
-    }
-
-    async fn permit(&self, deadline: Instant) -> Result<OwnedSemaphorePermit> {
-        let left = deadline.saturating_duration_since(Instant::now());
-        match tokio::time::timeout(left, self.permits.clone().acquire_owned()).await {
-            Ok(Ok(permit)) => Ok(permit),
-            _ => Err(Error::new(Code::Overloaded, "all query workers are busy").hint("retry after a delay")),
-        }
-    }
-}
-
-/// A worker's first message: the events so far, and the queue of further events.
-struct First {
+/// A worker's first message: the events so far, and where further ones arrive.
+pub(super) struct First {
     events: Vec<Event>,
-    rest: Option<mpsc::Receiver<Result<Event>>>,
+    /// The queue of chunks, and the trailer or error, which does not have to wait for room in the queue.
+    rest: Option<(mpsc::Receiver<Event>, oneshot::Receiver<Result<Event>>)>,
 }
 
-/// How long to wait for a worker: slightly past its deadline, so that it can report where it timed out.
-fn worker_timeout(deadline: Instant) -> Duration {
-    deadline.saturating_duration_since(Instant::now()) + GRACE
+impl First {
+    /// All events. Dropping them drops `guard`.
+    pub(super) fn into_events(self, guard: CancelOnDrop) -> Events {
+        let head = tokio_stream::iter(self.events);
+        let Some((chunks, last)) = self.rest else { return Box::pin(head.map(Ok)) };
+        let last = futures_util::stream::once(async move {
+            let _held = guard;
+            last.await.unwrap_or_else(|_| Err(worker_lost()))
+        });
+        Box::pin(head.chain(ReceiverStream::new(chunks)).map(Ok).chain(last))
+    }
 }
 
-fn out_of_time() -> Error {
+pub(super) fn out_of_time() -> Error {
     Error::new(Code::DeadlineExceeded, "the read timed out")
 }
 
-/// The worker: produces until the result ends, the client leaves or the deadline passes. It updates the metrics before
-/// the last event, so that a client that has the whole result sees it counted.
-fn work<S>(
-    start: S,
-    delivery: Delivery,
-    cancel: &Cancel,
-    first: oneshot::Sender<Result<First>>,
-    tally: &Tally,
-) where
-    S: FnOnce() -> Result<Box<dyn Producer>>,
-{
-    tally.resumed.add(u64::from(delivery.rows_before > 0));
-    let begun = Instant::now();
-    let mut producer = match start() {
-        Ok(producer) => producer,
-        Err(error) => {
-            tally.results.add(begun.elapsed());
-            let _ = first.send(Err(error));
-            return;
-        }
-    };
-    let header = v1::ResultHeader {
-        served_by: delivery.served_by.clone(),
-        cursor_id: delivery.cursor_id.to_vec().into(),
-        ..producer.header()
-    };
-    let basis_t = header.basis_t;
-    let channel = EventChannel::Opening(first, vec![Event::Header(header)]);
-    let passed = delivery.lead.clone().map(|lead| Mark { rows: delivery.rows_before, lead });
-    let mut sender = ChunkSender { delivery, cancel, rows: 0, passed, ahead: VecDeque::new(), channel };
-    let ended = producer.run(&mut sender).map(|stats| v1::ResultTrailer {
-        row_count: sender.delivery.rows_before + sender.rows,
-        elapsed_us: begun.elapsed().as_micros() as u64,
-        basis_t,
-        stats,
-    });
-    tally.rows.add(sender.rows);
-    tally.results.add(begun.elapsed());
-    sender.end(ended);
+pub(super) fn worker_lost() -> Error {
+    Error::new(Code::Internal, "the query worker ended unexpectedly")
 }
 
 /// The sink through which a worker sends chunks to the client.
-struct ChunkSender<'a> {
+pub(super) struct ChunkSender<'a> {
     delivery: Delivery,
-    cancel: &'a Cancel,
+    job: &'a Job,
+    slot: &'a mut Slot,
     rows: u64,
     /// The last mark within the rows that were sent.
     passed: Option<Mark>,
@@ -295,7 +137,7 @@ impl Mark {
 /// How events reach the client: collected for the first message, or queued after it.
 enum EventChannel {
     Opening(oneshot::Sender<Result<First>>, Vec<Event>),
-    Queue(mpsc::Sender<Result<Event>>),
+    Queue { chunks: mpsc::Sender<Event>, last: oneshot::Sender<Result<Event>>, span: Span },
     Gone,
 }
 
@@ -312,7 +154,13 @@ impl Sink for ChunkSender<'_> {
         if Instant::now() >= self.delivery.deadline {
             return Err(out_of_time());
         }
+        self.job.usage.bytes_sent.fetch_add(chunk.encoded_len() as u64, Relaxed);
+        if more {
+            self.job.pace(0);
+        }
+        self.job.check_quota()?;
         self.rows += u64::from(chunk.row_count);
+        self.job.usage.rows_sent.store(self.rows, Relaxed);
         chunk.rows_sent = self.delivery.rows_before + self.rows;
         while let Some(mark) = self.ahead.pop_front_if(|mark| mark.rows <= chunk.rows_sent) {
             self.passed = Some(mark);
@@ -330,10 +178,10 @@ impl Sink for ChunkSender<'_> {
                     self.open_queue();
                 }
             }
-            EventChannel::Queue(sender) => send(sender, Ok(Event::Chunk(chunk)))?,
+            EventChannel::Queue { chunks, .. } => send(chunks, Event::Chunk(chunk), self.job)?,
             EventChannel::Gone => {}
         }
-        Ok(!matches!(self.channel, EventChannel::Gone) && !self.cancel.is_set())
+        Ok(!matches!(self.channel, EventChannel::Gone) && !self.job.is_set())
     }
 
     fn mark(&mut self, ahead: u64, lead: Lead) {
@@ -345,49 +193,86 @@ impl Sink for ChunkSender<'_> {
     }
 }
 
-impl ChunkSender<'_> {
+impl<'a> ChunkSender<'a> {
+    pub(super) fn new(
+        delivery: Delivery,
+        job: &'a Job,
+        slot: &'a mut Slot,
+        first: oneshot::Sender<Result<First>>,
+    ) -> ChunkSender<'a> {
+        let passed = delivery.lead.clone().map(|lead| Mark { rows: delivery.rows_before, lead });
+        let channel = EventChannel::Opening(first, Vec::with_capacity(3));
+        ChunkSender { delivery, job, slot, rows: 0, passed, ahead: VecDeque::new(), channel }
+    }
+
+    /// Sends the header and the chunks of `producer`, until the result ends, the client leaves or the deadline passes.
+    pub(super) fn send_all(
+        &mut self,
+        producer: &mut dyn Producer,
+        begun: Instant,
+    ) -> Result<v1::ResultTrailer> {
+        let header = v1::ResultHeader {
+            served_by: std::mem::take(&mut self.delivery.served_by),
+            cursor_id: self.delivery.cursor_id.to_vec().into(),
+            ..producer.header()
+        };
+        let basis_t = header.basis_t;
+        if let EventChannel::Opening(_, events) = &mut self.channel {
+            events.push(Event::Header(header));
+        }
+        let stats = producer.run(self)?;
+        let (row_count, elapsed_us) =
+            (self.delivery.rows_before + self.rows, begun.elapsed().as_micros() as u64);
+        Ok(v1::ResultTrailer { row_count, elapsed_us, basis_t, stats })
+    }
+
     /// Sends the events so far, and switches to the queue for the rest.
     fn open_queue(&mut self) {
         if let EventChannel::Opening(first, events) = std::mem::replace(&mut self.channel, EventChannel::Gone)
         {
-            let (sender, rest) = mpsc::channel(QUEUED);
-            if first.send(Ok(First { events, rest: Some(rest) })).is_ok() {
-                self.channel = EventChannel::Queue(sender);
+            let ((chunks, queue), (last, end)) = (mpsc::channel(QUEUED), oneshot::channel());
+            if first.send(Ok(First { events, rest: Some((queue, end)) })).is_ok() {
+                let span = child_span!("stream", annals.client_wait_ms = tracing::field::Empty);
+                self.channel = EventChannel::Queue { chunks, last, span };
             }
+            self.slot.responded();
         }
     }
 
-    fn end(self, ended: Result<v1::ResultTrailer>) {
-        match (self.channel, ended) {
-            (EventChannel::Opening(first, mut events), Ok(trailer)) => {
-                events.push(Event::Trailer(trailer));
-                let _ = first.send(Ok(First { events, rest: None }));
+    /// Sends the trailer or the error.
+    pub(super) fn end(self, ended: Result<v1::ResultTrailer>) {
+        match self.channel {
+            EventChannel::Opening(first, mut events) => {
+                let _ = first.send(ended.map(|trailer| {
+                    events.push(Event::Trailer(trailer));
+                    First { events, rest: None }
+                }));
             }
-            (EventChannel::Opening(first, _), Err(error)) => {
-                let _ = first.send(Err(error));
+            EventChannel::Queue { last, span, .. } => {
+                span.record("annals.client_wait_ms", self.job.usage.client_us.load(Relaxed) as f64 / 1000.0);
+                let _ = last.send(ended.map(Event::Trailer));
             }
-            (EventChannel::Queue(sender), ended) => {
-                let event = ended.map(Event::Trailer);
-                let _ = send(&sender, event);
-            }
-            (EventChannel::Gone, _) => {}
+            EventChannel::Gone => {}
         }
     }
 }
 
 /// Queues an event at the client's pace.
-fn send(sender: &mpsc::Sender<Result<Event>>, event: Result<Event>) -> Result<()> {
-    let waited = tokio::runtime::Handle::current()
-        .block_on(async { tokio::time::timeout(STALL_TIMEOUT, sender.reserve()).await });
-    match waited {
-        Ok(Ok(slot)) => {
-            slot.send(event);
-            Ok(())
+fn send(queue: &mpsc::Sender<Event>, event: Event, job: &Job) -> Result<()> {
+    let disconnected = || Error::new(Code::Cancelled, "the client disconnected");
+    let event = match queue.try_send(event) {
+        Err(TrySendError::Full(event)) => event,
+        sent => return sent.map_err(|_| disconnected()),
+    };
+    let sent = async {
+        tokio::select! {
+            sent = queue.send(event) => sent.map_err(|_| disconnected()),
+            reason = job.stopped() => Err(reason),
+            () = tokio::time::sleep(STALL_TIMEOUT) => Err(Error::new(
+                Code::StreamStalled,
+                format!("the client did not read from the stream for {STALL_TIMEOUT:?}"),
+            )),
         }
-        Ok(Err(_)) => Err(Error::new(Code::Cancelled, "the client disconnected")),
-        Err(_) => Err(Error::new(
-            Code::StreamStalled,
-            format!("the client did not read from the stream for {STALL_TIMEOUT:?}"),
-        )),
-    }
+    };
+    job.waiting(State::WaitingForClient, || tokio::runtime::Handle::current().block_on(sent))
 }

@@ -1,11 +1,9 @@
 //! Reads that return a single message: pulls, entities, statistics and speculative transactions.
 
-use std::time::Instant;
-
 use annals_edn::{Code, Error, Node, read_one};
 use annals_peer::db::database::AttributeTally;
 use annals_peer::db::{Db, Keyword};
-use annals_peer::query;
+use annals_peer::query::{self, Governor};
 use annals_transport::Caller;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::sizes::{checked, fitted, limit};
@@ -16,9 +14,12 @@ use bytes::Bytes;
 use super::cursor::places::Texts;
 use super::cursor::{self, datoms};
 use super::request::{Resolver, deadline};
-use super::stream::{Cancel, CancelOnDrop};
 use crate::Result;
 use crate::api::Api;
+use crate::scheduler::Job;
+
+/// The approximate memory of a value for each byte of its encoding.
+const DECODED_BYTES: usize = 8;
 
 /// The database value that a response was computed from.
 struct Basis {
@@ -34,9 +35,10 @@ impl Api {
     pub async fn pull(&self, caller: &Caller, mut request: v1::PullRequest) -> Result<v1::PullResponse> {
         let (database, timeout_ms) = (request.database.take(), request.timeout_ms);
         let max_bytes = limit(request.answer_bytes);
-        let run = move |db: &Db, cancel: &Cancel| cursor::query::pull(db, &request, cancel);
+        let pattern = request.pattern.clone();
+        let run = move |db: &Db, job: &Job| cursor::query::pull(db, &request, job);
         let (Basis { incarnation, basis_t }, values) =
-            self.run_blocking(caller, "pull", database, timeout_ms, run).await?;
+            self.run_blocking(caller, ("pull", pattern), database, timeout_ms, run).await?;
         let response = v1::PullResponse { incarnation, basis_t, values };
         checked(
             response,
@@ -56,15 +58,20 @@ impl Api {
     ) -> Result<v1::EntityResponse> {
         let (database, timeout_ms) = (request.database.take(), request.timeout_ms);
         let max_bytes = limit(request.answer_bytes);
-        let run = move |db: &Db, _: &Cancel| {
+        let run = move |db: &Db, job: &Job| {
             let (identifiers, texts) =
                 cursor::query::entities(db, Texts::default(), &request.entities, &request.entity_refs)?;
             let keys = request.keys.iter().map(|text| key(text)).collect::<Result<Vec<Keyword>>>()?;
-            let found = query::entities(db, &identifiers, &keys).map_err(|error| texts.told(error))?;
-            Ok(found.iter().map(from_edn).collect())
+            let (mut values, mut bytes) = (Vec::with_capacity(identifiers.len()), 0);
+            for one in identifiers.chunks(1).take_while(|_| !job.is_set()) {
+                let found = query::entities(db, one, &keys).map_err(|error| texts.told(error))?;
+                values.extend(found.iter().map(from_edn).inspect(|value| bytes += value.encoded_len()));
+                job.reserve(bytes * DECODED_BYTES);
+            }
+            Ok(values)
         };
         let (Basis { incarnation, basis_t }, values) =
-            self.run_blocking(caller, "entity lookup", database, timeout_ms, run).await?;
+            self.run_blocking(caller, ("entity", String::new()), database, timeout_ms, run).await?;
         let response = v1::EntityResponse { incarnation, basis_t, values };
         checked(response, max_bytes, "request fewer entities at once, or list the keys that you need")
     }
@@ -78,14 +85,18 @@ impl Api {
         caller: &Caller,
         request: v1::DbStatsRequest,
     ) -> Result<v1::DbStatsResponse> {
-        let run = |db: &Db, cancel: &Cancel| {
-            let tally = db.tally(&|| !cancel.is_set())?;
+        let run = |db: &Db, job: &Job| {
+            let tally = db.tally(&|| {
+                job.pace(0);
+                !job.is_set()
+            })?;
             tally
                 .map(|tally| (db.clone(), tally))
                 .ok_or_else(|| Error::new(Code::Cancelled, "the request was cancelled"))
         };
-        let counted =
-            self.run_blocking(caller, "datom count", request.database, request.timeout_ms, run).await?;
+        let counted = self
+            .run_blocking(caller, ("db-stats", String::new()), request.database, request.timeout_ms, run)
+            .await?;
         let (Basis { incarnation, basis_t }, (db, tally)) = counted;
         let attribute = |counts: &AttributeTally| v1::AttributeStats {
             ident: datoms::ident(&db, counts.a),
@@ -124,30 +135,24 @@ impl Api {
         })
     }
 
-    /// Runs `work` on a database value, on a thread that may block. It is cancelled on timeout or when the client
-    /// leaves.
+    /// Runs `work` on a database value, as a job. It is cancelled on timeout or when the client leaves.
     async fn run_blocking<X, W>(
         &self,
         caller: &Caller,
-        operation: &str,
+        (operation, text): (&'static str, String),
         database: Option<v1::DatabaseValue>,
         timeout_ms: u32,
         work: W,
     ) -> Result<(Basis, X)>
     where
         X: Send + 'static,
-        W: FnOnce(&Db, &Cancel) -> Result<X> + Send + 'static,
+        W: FnOnce(&Db, &Job) -> Result<X> + Send + 'static,
     {
         let deadline = deadline(timeout_ms);
         let db = Resolver::for_caller(self, caller, deadline, None).database(database.as_ref()).await?;
         let basis = Basis { incarnation: incarnation_to_wire(db.incarnation()), basis_t: db.basis().0 };
-        let cancel = Cancel::default();
-        let _guard = CancelOnDrop(cancel.clone());
-        let run = tokio::task::spawn_blocking(move || work(&db, &cancel));
-        let found = tokio::time::timeout(deadline.saturating_duration_since(Instant::now()), run)
-            .await
-            .map_err(|_| Error::new(Code::DeadlineExceeded, format!("the {operation} timed out")))?
-            .map_err(|_| Error::new(Code::Internal, format!("the {operation} ended unexpectedly")))??;
+        let job = Job::of(caller, operation, database, text, deadline);
+        let found = self.workers.call(job.clone(), deadline, move || work(&db, &job)).await?;
         Ok((basis, found))
     }
 }

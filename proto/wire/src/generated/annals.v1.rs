@@ -929,6 +929,167 @@ pub struct CollectedGarbage {
     #[prost(string, tag = "6")]
     pub refusal: ::prost::alloc::string::String,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LogLevelRequest {
+    /// If true, a peer server also sends the request to all other peer servers and transactors. A transactor ignores it.
+    #[prost(bool, tag = "1")]
+    pub whole_cluster: bool,
+    /// The new level, such as `debug` or `info,openraft=debug`. If empty, the level does not change.
+    #[prost(string, tag = "2")]
+    pub level: ::prost::alloc::string::String,
+    /// If set, only the server with this id changes its level.
+    #[prost(string, tag = "3")]
+    pub server: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LogLevelResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub servers: ::prost::alloc::vec::Vec<ServerReport>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListQueriesRequest {
+    /// If true, the server also sends the request to all other peer servers.
+    #[prost(bool, tag = "1")]
+    pub whole_cluster: bool,
+    /// A query id or a request id. If set, only matching queries are listed, with their plans.
+    #[prost(string, optional, tag = "2")]
+    pub id: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListQueriesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub servers: ::prost::alloc::vec::Vec<ServerReport>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelQueryRequest {
+    /// If true, the server also sends the request to all other peer servers.
+    #[prost(bool, tag = "1")]
+    pub whole_cluster: bool,
+    /// A query id, or a request id, which can match several queries.
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CancelQueryResponse {
+    /// The reports list the queries that were cancelled.
+    #[prost(message, repeated, tag = "1")]
+    pub servers: ::prost::alloc::vec::Vec<ServerReport>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueryStatsRequest {
+    /// If true, the server also sends the request to all other peer servers.
+    #[prost(bool, tag = "1")]
+    pub whole_cluster: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueryStatsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub servers: ::prost::alloc::vec::Vec<ServerReport>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResetQueryStatsRequest {
+    /// If true, the server also sends the request to all other peer servers.
+    #[prost(bool, tag = "1")]
+    pub whole_cluster: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ResetQueryStatsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub servers: ::prost::alloc::vec::Vec<ServerReport>,
+}
+/// The response of one server. Only the fields that the request concerns are set.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ServerReport {
+    /// The id of the server. Empty if the error belongs to no known server, as when the servers could not be listed.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// True for a transactor, false for a peer server.
+    #[prost(bool, tag = "2")]
+    pub transactor: bool,
+    /// The address that the server advertises.
+    #[prost(string, tag = "3")]
+    pub endpoint: ::prost::alloc::string::String,
+    /// Why the server failed or could not be reached. Empty on success.
+    #[prost(string, tag = "4")]
+    pub error: ::prost::alloc::string::String,
+    /// Queued and running queries, the oldest first.
+    #[prost(message, repeated, tag = "5")]
+    pub queries: ::prost::alloc::vec::Vec<RunningQuery>,
+    /// The number of newer queries that did not fit in the list.
+    #[prost(uint64, tag = "6")]
+    pub omitted_queries: u64,
+    #[prost(message, repeated, tag = "7")]
+    pub stats: ::prost::alloc::vec::Vec<ShapeStats>,
+    #[prost(string, tag = "8")]
+    pub log_level: ::prost::alloc::string::String,
+}
+/// A query, or another read, in progress.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunningQuery {
+    /// The query id: 16 hexadecimal digits.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// The request id, which is also the trace id: 32 hexadecimal digits.
+    #[prost(string, tag = "2")]
+    pub request_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub principal: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub database: ::prost::alloc::string::String,
+    /// The kind of read, such as `query`, `pull` or `datoms`.
+    #[prost(string, tag = "5")]
+    pub operation: ::prost::alloc::string::String,
+    #[prost(enumeration = "QueryState", tag = "6")]
+    pub state: i32,
+    /// The time since the request arrived, in microseconds.
+    #[prost(uint64, tag = "7")]
+    pub elapsed_us: u64,
+    #[prost(uint64, tag = "8")]
+    pub rows_scanned: u64,
+    #[prost(uint64, tag = "9")]
+    pub rows_sent: u64,
+    /// The most memory that it has reserved. 0 if it needed less than a megabyte.
+    #[prost(uint64, tag = "10")]
+    pub memory_bytes: u64,
+    /// The query or pull pattern, with its literals and without its arguments. Long text is truncated.
+    #[prost(string, tag = "11")]
+    pub text: ::prost::alloc::string::String,
+    /// The plan as text. Set only if the query was requested by id.
+    #[prost(string, tag = "12")]
+    pub plan: ::prost::alloc::string::String,
+}
+/// The finished reads of one principal on one database that differ only in their literals and arguments.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShapeStats {
+    #[prost(string, tag = "1")]
+    pub principal: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub database: ::prost::alloc::string::String,
+    /// The kind of read, such as `query`, `pull` or `datoms`.
+    #[prost(string, tag = "3")]
+    pub operation: ::prost::alloc::string::String,
+    /// The query or pull pattern, with `?` in place of each literal.
+    #[prost(string, tag = "4")]
+    pub text: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "5")]
+    pub calls: u64,
+    /// The calls that failed, were rejected or were cancelled.
+    #[prost(uint64, tag = "6")]
+    pub errors: u64,
+    /// The total time in microseconds, without the time spent waiting for clients.
+    #[prost(uint64, tag = "7")]
+    pub total_us: u64,
+    /// The time of the slowest call, in microseconds.
+    #[prost(uint64, tag = "8")]
+    pub max_us: u64,
+    #[prost(uint64, tag = "9")]
+    pub rows_scanned: u64,
+    #[prost(uint64, tag = "10")]
+    pub rows_sent: u64,
+    /// The most memory that one call reserved.
+    #[prost(uint64, tag = "11")]
+    pub max_memory_bytes: u64,
+}
 /// The role of a process in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -961,6 +1122,50 @@ impl ProcessRole {
             "PROCESS_ROLE_FOLLOWER" => Some(Self::Follower),
             "PROCESS_ROLE_LEARNER" => Some(Self::Learner),
             "PROCESS_ROLE_PEER" => Some(Self::Peer),
+            _ => None,
+        }
+    }
+}
+/// What a query is doing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum QueryState {
+    Unspecified = 0,
+    /// It waits to be admitted.
+    Queued = 1,
+    /// It computes, or waits for a core or for segments.
+    Running = 2,
+    /// It waits for other queries to release memory.
+    WaitingForMemory = 3,
+    /// It waits for its client to read the result.
+    WaitingForClient = 4,
+    /// It was cancelled, and has not ended yet.
+    Stopping = 5,
+}
+impl QueryState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "QUERY_STATE_UNSPECIFIED",
+            Self::Queued => "QUERY_STATE_QUEUED",
+            Self::Running => "QUERY_STATE_RUNNING",
+            Self::WaitingForMemory => "QUERY_STATE_WAITING_FOR_MEMORY",
+            Self::WaitingForClient => "QUERY_STATE_WAITING_FOR_CLIENT",
+            Self::Stopping => "QUERY_STATE_STOPPING",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "QUERY_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "QUERY_STATE_QUEUED" => Some(Self::Queued),
+            "QUERY_STATE_RUNNING" => Some(Self::Running),
+            "QUERY_STATE_WAITING_FOR_MEMORY" => Some(Self::WaitingForMemory),
+            "QUERY_STATE_WAITING_FOR_CLIENT" => Some(Self::WaitingForClient),
+            "QUERY_STATE_STOPPING" => Some(Self::Stopping),
             _ => None,
         }
     }
@@ -1270,6 +1475,31 @@ pub mod admin_service_client {
                 .insert(GrpcMethod::new("annals.v1.AdminService", "CollectGarbage"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the log level, after changing it if requested. A change lasts until the process restarts.
+        pub async fn log_level(
+            &mut self,
+            request: impl tonic::IntoRequest<super::LogLevelRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::LogLevelResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/annals.v1.AdminService/LogLevel",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("annals.v1.AdminService", "LogLevel"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1354,6 +1584,14 @@ pub mod admin_service_server {
             request: tonic::Request<super::CollectGarbageRequest>,
         ) -> std::result::Result<
             tonic::Response<super::CollectGarbageResponse>,
+            tonic::Status,
+        >;
+        /// Returns the log level, after changing it if requested. A change lasts until the process restarts.
+        async fn log_level(
+            &self,
+            request: tonic::Request<super::LogLevelRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::LogLevelResponse>,
             tonic::Status,
         >;
     }
@@ -1839,6 +2077,51 @@ pub mod admin_service_server {
                     };
                     Box::pin(fut)
                 }
+                "/annals.v1.AdminService/LogLevel" => {
+                    #[allow(non_camel_case_types)]
+                    struct LogLevelSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::LogLevelRequest>
+                    for LogLevelSvc<T> {
+                        type Response = super::LogLevelResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LogLevelRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::log_level(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = LogLevelSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 _ => {
                     Box::pin(async move {
                         let mut response = http::Response::new(
@@ -1876,6 +2159,535 @@ pub mod admin_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "annals.v1.AdminService";
     impl<T> tonic::server::NamedService for AdminServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Generated client implementations.
+pub mod activity_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Shows and cancels the queries of peer servers. A caller sees its own queries, and all queries of the databases that it
+    /// administers. These calls do not wait in the query queue.
+    #[derive(Debug, Clone)]
+    pub struct ActivityServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> ActivityServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> ActivityServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            ActivityServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Lists queued and running queries.
+        pub async fn list_queries(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListQueriesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListQueriesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/annals.v1.ActivityService/ListQueries",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("annals.v1.ActivityService", "ListQueries"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Stops a query. Its client gets CANCELLED with the detail `cancelled-by`, and must not retry it.
+        pub async fn cancel_query(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CancelQueryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelQueryResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/annals.v1.ActivityService/CancelQuery",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("annals.v1.ActivityService", "CancelQuery"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns statistics of finished queries, by shape.
+        pub async fn query_stats(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueryStatsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueryStatsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/annals.v1.ActivityService/QueryStats",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("annals.v1.ActivityService", "QueryStats"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Discards the statistics of the databases that the caller administers.
+        pub async fn reset_query_stats(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ResetQueryStatsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResetQueryStatsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/annals.v1.ActivityService/ResetQueryStats",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("annals.v1.ActivityService", "ResetQueryStats"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod activity_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with ActivityServiceServer.
+    #[async_trait]
+    pub trait ActivityService: std::marker::Send + std::marker::Sync + 'static {
+        /// Lists queued and running queries.
+        async fn list_queries(
+            &self,
+            request: tonic::Request<super::ListQueriesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListQueriesResponse>,
+            tonic::Status,
+        >;
+        /// Stops a query. Its client gets CANCELLED with the detail `cancelled-by`, and must not retry it.
+        async fn cancel_query(
+            &self,
+            request: tonic::Request<super::CancelQueryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelQueryResponse>,
+            tonic::Status,
+        >;
+        /// Returns statistics of finished queries, by shape.
+        async fn query_stats(
+            &self,
+            request: tonic::Request<super::QueryStatsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueryStatsResponse>,
+            tonic::Status,
+        >;
+        /// Discards the statistics of the databases that the caller administers.
+        async fn reset_query_stats(
+            &self,
+            request: tonic::Request<super::ResetQueryStatsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResetQueryStatsResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Shows and cancels the queries of peer servers. A caller sees its own queries, and all queries of the databases that it
+    /// administers. These calls do not wait in the query queue.
+    #[derive(Debug)]
+    pub struct ActivityServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> ActivityServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for ActivityServiceServer<T>
+    where
+        T: ActivityService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/annals.v1.ActivityService/ListQueries" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListQueriesSvc<T: ActivityService>(pub Arc<T>);
+                    impl<
+                        T: ActivityService,
+                    > tonic::server::UnaryService<super::ListQueriesRequest>
+                    for ListQueriesSvc<T> {
+                        type Response = super::ListQueriesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListQueriesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ActivityService>::list_queries(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListQueriesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/annals.v1.ActivityService/CancelQuery" => {
+                    #[allow(non_camel_case_types)]
+                    struct CancelQuerySvc<T: ActivityService>(pub Arc<T>);
+                    impl<
+                        T: ActivityService,
+                    > tonic::server::UnaryService<super::CancelQueryRequest>
+                    for CancelQuerySvc<T> {
+                        type Response = super::CancelQueryResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CancelQueryRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ActivityService>::cancel_query(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CancelQuerySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/annals.v1.ActivityService/QueryStats" => {
+                    #[allow(non_camel_case_types)]
+                    struct QueryStatsSvc<T: ActivityService>(pub Arc<T>);
+                    impl<
+                        T: ActivityService,
+                    > tonic::server::UnaryService<super::QueryStatsRequest>
+                    for QueryStatsSvc<T> {
+                        type Response = super::QueryStatsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueryStatsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ActivityService>::query_stats(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = QueryStatsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/annals.v1.ActivityService/ResetQueryStats" => {
+                    #[allow(non_camel_case_types)]
+                    struct ResetQueryStatsSvc<T: ActivityService>(pub Arc<T>);
+                    impl<
+                        T: ActivityService,
+                    > tonic::server::UnaryService<super::ResetQueryStatsRequest>
+                    for ResetQueryStatsSvc<T> {
+                        type Response = super::ResetQueryStatsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ResetQueryStatsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ActivityService>::reset_query_stats(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ResetQueryStatsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for ActivityServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "annals.v1.ActivityService";
+    impl<T> tonic::server::NamedService for ActivityServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
@@ -3235,6 +4047,9 @@ pub struct Frame {
     /// The transaction, as it was encoded once at evaluation.
     #[prost(bytes = "bytes", tag = "6")]
     pub tx_body: ::prost::bytes::Bytes,
+    /// The W3C trace context of a sampled transaction, if the sender knows it. It is not part of the transaction.
+    #[prost(string, tag = "7")]
+    pub traceparent: ::prost::alloc::string::String,
 }
 /// Indicates that the transactions after the subscriber's position are no longer in memory. The subscriber must load
 /// this root, and the stream continues after it.
@@ -5440,6 +6255,19 @@ pub struct AppendEntriesRequest {
     pub entries: ::prost::alloc::vec::Vec<RaftEntry>,
     #[prost(message, optional, tag = "5")]
     pub leader_commit: ::core::option::Option<RaftLogId>,
+    /// The trace contexts of sampled transactions in these or later entries. They are not part of the log.
+    #[prost(message, repeated, tag = "6")]
+    pub traced: ::prost::alloc::vec::Vec<TracedTransaction>,
+}
+/// The trace context of one transaction.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TracedTransaction {
+    /// The hash chain up to and including the transaction (16 bytes).
+    #[prost(bytes = "bytes", tag = "1")]
+    pub lineage: ::prost::bytes::Bytes,
+    /// A W3C trace context.
+    #[prost(string, tag = "2")]
+    pub traceparent: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendEntriesResponse {
@@ -7274,6 +8102,9 @@ pub struct StreamedTransaction {
     /// The transaction data. Mutually exclusive with `tx_data`.
     #[prost(message, optional, tag = "3")]
     pub data: ::core::option::Option<TransactionData>,
+    /// The W3C trace context of this transaction. Defaults to the `traceparent` header of the call.
+    #[prost(string, tag = "4")]
+    pub traceparent: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TransactStreamResponse {
@@ -7294,6 +8125,9 @@ pub struct NumberedTransaction {
     pub number: u64,
     #[prost(message, optional, tag = "2")]
     pub request: ::core::option::Option<TransactRequest>,
+    /// The W3C trace context of this transaction. Defaults to the `traceparent` header of the call.
+    #[prost(string, tag = "3")]
+    pub traceparent: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TransactManyResponse {

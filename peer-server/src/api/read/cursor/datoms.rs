@@ -1,5 +1,7 @@
 //! Datoms of an index, streamed from the scan.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use annals_wire::db::incarnation_to_wire;
 use std::ops::Bound;
 
@@ -15,7 +17,7 @@ use super::places::Texts;
 use super::token::{self, Lead};
 use super::{Page, Producer, Sink};
 use crate::Result;
-use crate::api::read::stream::Cancel;
+use crate::scheduler::Job;
 
 /// The parameters of an index scan.
 pub struct Ask {
@@ -41,7 +43,7 @@ pub struct Datoms {
     passed: usize,
     skip: u64,
     left: u64,
-    cancel: Cancel,
+    job: Job,
 }
 
 impl Datoms {
@@ -49,7 +51,7 @@ impl Datoms {
     ///
     /// # Errors
     /// An invalid component: `ATTRIBUTE_NOT_INDEXED`, `INVALID_ARGUMENT`, `INVALID_LOOKUP_REF`.
-    pub fn new(db: Db, ask: &Ask, cancel: Cancel) -> Result<Datoms> {
+    pub fn new(db: Db, ask: &Ask, job: Job) -> Result<Datoms> {
         let selection = match (ask.mode, ask.components.as_slice()) {
             (v1::DatomsMode::Seek, components) => select(&db, ask.index, components, true),
             (v1::DatomsMode::Range, [attribute, start, end]) => select_values(&db, attribute, start, end),
@@ -62,7 +64,7 @@ impl Datoms {
         let selection = selection.map_err(|error| ask.texts.told(error))?;
         let value_type = value_type(&db, ask);
         let left = ask.window.limit.unwrap_or(u64::MAX);
-        let mut datoms = Datoms { db, selection, value_type, passed: 0, skip: ask.window.skip, left, cancel };
+        let mut datoms = Datoms { db, selection, value_type, passed: 0, skip: ask.window.skip, left, job };
         if let Some(lead) = &ask.window.lead {
             datoms.start_at(lead)?;
         }
@@ -129,8 +131,9 @@ impl Producer for Datoms {
         for (number, range) in self.selection.ranges.iter().enumerate() {
             let mut scan = self.db.scan(range, Columns::ALL);
             while self.left > 0 && scan.next(&mut batch)? {
+                self.job.usage.rows_scanned.fetch_add(batch.e.len() as u64, Relaxed);
                 // A filter may hide batch after batch.
-                if self.cancel.is_set() {
+                if self.job.is_set() {
                     return Ok(String::new());
                 }
                 for row in (0..batch.rows).filter(|row| self.selection.t.is_none_or(|t| t.0 == batch.t[*row]))

@@ -11,7 +11,7 @@ use super::places::Texts;
 use super::{Producer, Sink, components};
 use crate::Result;
 use crate::api::read::request::one_of;
-use crate::api::read::stream::Cancel;
+use crate::scheduler::Job;
 
 /// The number of entities that are pulled in one batch.
 const PULLED: usize = 256;
@@ -20,7 +20,7 @@ const PULLED: usize = 256;
 pub struct Walked {
     db: Db,
     asked: IndexPull,
-    cancel: Cancel,
+    job: Job,
 }
 
 impl Walked {
@@ -32,7 +32,7 @@ impl Walked {
         db: Db,
         request: &v1::IndexPullRequest,
         (skip, limit): (u64, Option<u64>),
-        cancel: Cancel,
+        job: Job,
     ) -> Result<Walked> {
         let index = match request.index() {
             v1::IndexKind::Avet => Index::Avet,
@@ -53,7 +53,7 @@ impl Walked {
         let count = |n: u64| usize::try_from(n).unwrap_or(usize::MAX);
         let asked =
             IndexPull { reverse: request.reverse, offset: count(skip), limit: limit.map(count), ..asked };
-        Ok(Walked { db, asked, cancel })
+        Ok(Walked { db, asked, job })
     }
 }
 
@@ -63,7 +63,8 @@ impl Producer for Walked {
     }
 
     fn run(&mut self, out: &mut dyn Sink) -> Result<String> {
-        let mut pull = Pull::new(&self.db, &self.asked.selector)?.cancelled_by(self.cancel.flag());
+        let mut pull =
+            Pull::new(&self.db, &self.asked.selector)?.cancelled_by(self.job.flag()).governed_by(&self.job);
         let mut walk = self.asked.walk(&self.db)?;
         let mut chunks = Chunks::new(u64::MAX);
         loop {
@@ -72,7 +73,7 @@ impl Producer for Walked {
                 break;
             }
             let columns = vec![Cells::Forms(pull.run(&entities)?)];
-            if !chunks.take(Batch { rows: entities.len(), columns }, out)? || self.cancel.is_set() {
+            if !chunks.take(Batch { rows: entities.len(), columns }, out)? || self.job.is_set() {
                 return Ok(String::new());
             }
         }

@@ -2,15 +2,17 @@
 
 use std::borrow::Cow;
 use std::sync::Arc;
-use std::time::Instant;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Edn, Error, read_one};
 use annals_peer::db::Db;
 use annals_peer::query::ast::{Binding, FindElem, FindShape, Input, KeyKind, Query};
 use annals_peer::query::{
-    self, Argument, Datum, Explanation, Pattern, Position, Prepared, PreparedCell, QueryCtx, QueryLimits,
-    Resources, RowBatch, Rows, Shaper,
+    self, Argument, Datum, Explanation, Pattern, Position, Prepared, PreparedCell, Pull, QueryCtx,
+    QueryLimits, Resources, RowBatch, Rows, Shaper, Timer,
 };
+use annals_transport::child_span;
 use annals_wire::db::{incarnation_to_wire, value_from_wire, value_to_wire};
 use annals_wire::v1;
 use annals_wire::v1::entity_ref::Ref;
@@ -26,10 +28,12 @@ use super::{Page, Producer, Sink};
 use crate::Result;
 use crate::api::read::plans::Plans;
 use crate::api::read::request::{Argument as Resolved, Options, Resolver, one_of};
-use crate::api::read::stream::Cancel;
+use crate::scheduler::Job;
 
 /// The number of rows whose entities are pulled in one batch.
 const PULLED_ROWS: usize = 256;
+/// A query that takes this long keeps its plan with row counts, for the slow-query log.
+const PLAN_KEPT_AFTER: Duration = Duration::from_millis(10);
 
 /// A query with its resolved inputs.
 pub struct Ask {
@@ -50,9 +54,12 @@ struct Budget {
 }
 
 impl Budget {
-    fn context<'a>(&self, cancel: &'a Cancel) -> QueryCtx<'a> {
-        let timer = Some(crate::api::read::clock::timer(self.since));
-        QueryCtx { cancel: cancel.flag(), limits: self.limits, timer, reads: None }
+    fn timer<'a>(&self, job: &'a Job) -> Timer<'a> {
+        crate::api::read::clock::timer(self.since).governed_by(job)
+    }
+
+    fn context<'a>(&self, job: &'a Job) -> QueryCtx<'a> {
+        QueryCtx { cancel: job.flag(), limits: self.limits, timer: Some(self.timer(job)), reads: None }
     }
 }
 
@@ -143,27 +150,29 @@ impl Ask {
     ///
     /// # Errors
     /// An error in the query, with its span.
-    pub fn start(mut self, cancel: Cancel) -> Result<Box<dyn Producer>> {
-        let (prepared, _) = self.prepare()?;
+    pub fn start(mut self, job: Job) -> Result<Box<dyn Producer>> {
+        let (prepared, _) = child_span!("prepare").in_scope(|| self.prepare())?;
         let position = position(&self.window)?;
-        let (texts, arguments, budget) = (self.texts, self.arguments, self.budget);
+        let (texts, arguments, budget) = (self.texts, Arc::<[_]>::from(self.arguments), self.budget);
+        let planned = (prepared.clone(), arguments.clone());
+        job.set_planner(move || planned.0.explain(&planned.1, None).ok());
         let (limit, want_stats) = (self.window.limit, self.want_stats);
-        Ok(Box::new(Run { texts, prepared, arguments, cancel, position, limit, want_stats, budget }))
+        Ok(Box::new(Run { texts, prepared, arguments, job, position, limit, want_stats, budget }))
     }
 
     /// Explains the query; with `analyze` runs it to the end and measures that.
     ///
     /// # Errors
     /// An error in the query, with its span; an execution error.
-    pub fn explain(mut self, cancel: &Cancel, analyze: bool) -> Result<Explanation> {
+    pub fn explain(mut self, job: &Job, analyze: bool) -> Result<Explanation> {
         let begun = Instant::now();
         let (prepared, known) = self.prepare()?;
         let preparing = if known { 0 } else { begun.elapsed().as_nanos() as u64 };
-        let timer = crate::api::read::clock::timer(self.budget.since);
+        let timer = self.budget.timer(job);
         let part = (&position(&self.window)?, self.window.limit.unwrap_or(u64::MAX));
         let explained = match analyze {
             false => prepared.explain(&self.arguments, Some(timer)),
-            true => prepared.analyze(&self.arguments, self.budget.context(cancel), timer, part),
+            true => prepared.analyze(&self.arguments, self.budget.context(job), timer, part),
         };
         let mut explanation = explained.map_err(|error| self.texts.told(error))?;
         if let Some(planned) = &mut explanation.planned {
@@ -211,8 +220,8 @@ fn database(arguments: &[Argument]) -> Option<&Db> {
 struct Run {
     texts: Texts,
     prepared: Arc<Prepared>,
-    arguments: Vec<Argument>,
-    cancel: Cancel,
+    arguments: Arc<[Argument]>,
+    job: Job,
     position: Position,
     limit: Option<u64>,
     want_stats: bool,
@@ -264,11 +273,18 @@ impl Producer for Run {
 
 impl Run {
     fn rows(&mut self, out: &mut dyn Sink) -> Result<String> {
-        let ctx = self.budget.context(&self.cancel);
-        let mut shaper =
-            Shaper::new(self.prepared.checked(), &self.arguments)?.cancelled_by(self.cancel.flag());
-        let mut rows = self.prepared.run_from(&self.arguments, ctx, &self.position)?;
-        deliver(&mut rows, &mut shaper, self.limit.unwrap_or(u64::MAX), out)?;
+        let ctx = self.budget.context(&self.job);
+        let shaper = Shaper::new(self.prepared.checked(), &self.arguments)?;
+        let mut shaper = shaper.cancelled_by(self.job.flag()).governed_by(&self.job);
+        let mut rows =
+            child_span!("plan").in_scope(|| self.prepared.run_from(&self.arguments, ctx, &self.position))?;
+        let limit = self.limit.unwrap_or(u64::MAX);
+        let delivered = child_span!("execute").in_scope(|| deliver(&mut rows, &mut shaper, limit, out));
+        self.job.usage.rows_scanned.store(rows.rows_scanned(), Relaxed);
+        if self.job.started.elapsed() >= PLAN_KEPT_AFTER {
+            self.job.set_final_plan(rows.explanation());
+        }
+        delivered?;
         Ok(if self.want_stats { rows.explanation().to_edn().to_string() } else { String::new() })
     }
 
@@ -378,11 +394,12 @@ pub fn entities(db: &Db, main: Texts, texts: &[String], refs: &[v1::EntityRef]) 
 ///
 /// # Errors
 /// An invalid pattern or entity identifier; `CANCELLED`.
-pub fn pull(db: &Db, request: &v1::PullRequest, cancel: &Cancel) -> Result<Vec<v1::Value>> {
+pub fn pull(db: &Db, request: &v1::PullRequest, job: &Job) -> Result<Vec<v1::Value>> {
     let main = Texts::new("pattern", &request.pattern);
     let pattern = read_one(&request.pattern).and_then(|form| Pattern::parse(&form));
     let pattern = pattern.map_err(|error| main.told(error))?;
     let (entities, texts) = entities(db, main, &request.entities, &request.entity_refs)?;
-    let pulled = query::pull_many_until(db, &pattern, &entities, cancel.flag());
+    let pull = Pull::new(db, &pattern).map(|pull| pull.cancelled_by(job.flag()).governed_by(job));
+    let pulled = pull.and_then(|mut pull| pull.run_identified(&entities));
     Ok(pulled.map_err(|error| texts.told(error))?.iter().map(from_edn).collect())
 }

@@ -94,11 +94,33 @@ const KEY: Definition = required("key", "The PEM file of the private key");
 const TLS: Table =
     table("tls", "", &[CA, required("cert", "The PEM file of this server's certificate"), KEY]);
 
+const TRACING: Table = table(
+    "tracing",
+    "The export of [traces](tracing.md). A key that is not set falls back to the standard `OTEL_*` variables. Use the \
+     same values on every server.",
+    &[
+        optional(
+            "endpoint",
+            "The base URL of an OTLP collector, such as `http://collector:4318`. Without one, tracing is off",
+        ),
+        optional("protocol", "`grpc` or `http/protobuf`. Defaults to `http/protobuf`"),
+        optional(
+            "sample_ratio",
+            "The fraction of the requests without trace context that are traced. Defaults to 0.01",
+        )
+        .unit("0 to 1"),
+        optional(
+            "forced_per_second",
+            "The maximum rate of requests that are traced because their client asked for it. Defaults to 100",
+        )
+        .unit("requests per second"),
+    ],
+);
+
 const CACHE: &[Definition] = &[
     optional(
         "memory",
-        "The size of the in-memory cache of decoded segments. Defaults to a quarter of the memory of the host or \
-         container",
+        "The size of the in-memory cache of decoded segments. Defaults to a quarter of `memory.limit`",
     )
     .unit("bytes"),
     optional(
@@ -134,6 +156,7 @@ pub(super) const TRANSACTOR: &[Table] = &[
         RAFT,
     ),
     table("index", "", INDEX),
+    table("memory", "See [Memory](operating.md#memory).", TRANSACTOR_MEMORY),
     table(
         "cache",
         "The cache of segments that the process reads. `folder` is relative to `data_dir`.",
@@ -146,6 +169,7 @@ pub(super) const TRANSACTOR: &[Table] = &[
          to speculative transactions on peer servers.",
         TRANSACTION_LIMITS,
     ),
+    TRACING,
 ];
 
 const TRANSACTOR_KEYS: &[Definition] = &[
@@ -217,17 +241,25 @@ const RAFT: &[Definition] = &[
     .unit("ms, up to 600,000"),
 ];
 
+const TRANSACTOR_MEMORY: &[Definition] = &[optional(
+    "limit",
+    "The memory that the process may use, from which the sizes of its caches and buffers derive. Defaults to the limit \
+     of its cgroup, or the memory of the host",
+)
+.unit("bytes, at least 128 MiB")];
+
 const INDEX: &[Definition] = &[
-    optional("threshold_bytes", "The amount of novelty that starts an index job")
-        .default("33554432")
-        .noted("32 MiB")
-        .unit("bytes"),
+    optional(
+        "threshold_bytes",
+        "The amount of novelty that starts an index job. Defaults to 1/128 of the [memory limit](operating.md#memory), \
+         and at most 32 MiB",
+    )
+    .unit("bytes"),
     optional(
         "max_bytes",
-        "The amount of novelty at which transactions are rejected. Throttling starts at a quarter of this amount",
+        "The amount of novelty at which transactions are rejected. Throttling starts at a quarter of this amount. \
+         Defaults to 1/32 of the memory limit, and at most 256 MiB",
     )
-    .default("268435456")
-    .noted("256 MiB")
     .unit("bytes")
     .exceeded("[OVERLOADED](errors/OVERLOADED.md)"),
     optional("retain_seconds", "How long the segments of an index are retained after a newer index replaces it")
@@ -279,7 +311,24 @@ pub(super) const PEER_SERVER: &[Table] = &[
         QUERY_LIMITS,
     ),
     table("queries", "Resources that all [large queries](large-queries.md) share.", QUERIES),
+    table("memory", "See [Overload](overload.md#memory).", PEER_MEMORY),
+    table("quotas", "The [limits of each principal](overload.md#quotas) at this peer server.", QUOTAS),
+    Table {
+        name: "principals",
+        is_array: true,
+        description: "Principals whose limits differ from `[quotas]`.",
+        keys: &[
+            required("name", "The client name in the principal's certificate"),
+            optional("concurrency", "Overrides `quotas.concurrency`"),
+            optional("queue", "Overrides `quotas.queue`"),
+            optional("memory", "Overrides `quotas.memory`"),
+            optional("timeout_ms", "Overrides `quotas.timeout_ms`"),
+            optional("result_bytes", "Overrides `quotas.result_bytes`"),
+        ],
+    },
+    table("slow_queries", "The [slow-query log](slow-queries.md).", SLOW_QUERIES),
     TLS,
+    TRACING,
 ];
 
 const PEER_SERVER_KEYS: &[Definition] = &[
@@ -289,8 +338,8 @@ const PEER_SERVER_KEYS: &[Definition] = &[
     HEALTH_LISTEN,
     optional(
         "advertise",
-        "The address at which clients reach this server, if it differs from `listen`. `{host}` is replaced with the \
-         host name",
+        "The address at which clients and other peer servers reach this server, if it differs from `listen`. `{host}` \
+         is replaced with the host name",
     ),
     required("transactors", "The addresses of one or more transactors"),
     optional(
@@ -301,12 +350,55 @@ const PEER_SERVER_KEYS: &[Definition] = &[
     optional("databases", "The names of the databases to serve. Defaults to all databases"),
 ];
 
+const OVERLOADED: &str = "[OVERLOADED](errors/OVERLOADED.md)";
+
+const PEER_MEMORY: &[Definition] = &[optional(
+    "limit",
+    "The memory that the process may use for its cache, novelty, queries and buffers together. Defaults to the limit of \
+     its cgroup, or the memory of the host",
+)
+.unit("bytes")];
+
+const QUOTAS: &[Definition] = &[
+    optional("concurrency", "The maximum number of reads that run at once")
+        .default("256")
+        .unit("reads")
+        .exceeded("Further reads are queued"),
+    optional("queue", "The maximum number of queued reads")
+        .default("4096")
+        .unit("reads")
+        .exceeded(OVERLOADED),
+    optional("memory", "The maximum memory that all reads hold together. Unlimited by default")
+        .unit("bytes")
+        .exceeded(
+            "The query spills to disk, or fails with [OVERLOADED](errors/OVERLOADED.md) or \
+             [MEMORY_BUDGET_EXCEEDED](errors/MEMORY_BUDGET_EXCEEDED.md)",
+        ),
+    optional("timeout_ms", "The maximum duration of a read, whatever timeout it requests")
+        .default("3600000")
+        .noted("1 hour")
+        .unit("milliseconds")
+        .exceeded("[DEADLINE_EXCEEDED](errors/DEADLINE_EXCEEDED.md)"),
+    optional("result_bytes", "The maximum size of a streamed result. Unlimited by default")
+        .unit("bytes")
+        .exceeded("[ROWS_BUDGET_EXCEEDED](errors/ROWS_BUDGET_EXCEEDED.md)"),
+];
+
+const SLOW_QUERIES: &[Definition] = &[
+    optional("threshold_ms", "A read that takes at least this long is logged. 0 disables the log")
+        .default("1000")
+        .unit("milliseconds"),
+    optional("literals", "Whether the log shows the literals in queries. It never shows arguments")
+        .default("false"),
+];
+
 const QUERY_LIMITS: &[Definition] = &[
     optional("rows", "The maximum number of rows that all steps of a query produce in total")
         .default("1000000000")
         .unit("rows")
         .exceeded("[ROWS_BUDGET_EXCEEDED](errors/ROWS_BUDGET_EXCEEDED.md)"),
-    optional("bytes", "The approximate maximum amount of memory that a query holds at one time")
+    optional("bytes", "The approximate maximum amount of memory that a query or pull holds at one time. A small `memory.limit` \
+         [reduces it](overload.md#memory)")
         .default("1073741824")
         .noted("1 GiB")
         .unit("bytes")

@@ -141,7 +141,7 @@ fn keys_have_defaults_and_descriptions() {
     let key = |path: &str| all.iter().find(|key| key.path == path).unwrap_or_else(|| panic!("no {path}"));
     assert_eq!(key("tls.cert").variable(), "ANNALS_TLS__CERT");
     assert!(key("listen").is_required());
-    assert_eq!(key("index.max_bytes").default, "268435456");
+    assert_eq!(key("index.retain_seconds").default, "900");
     assert!(key("members").meaning.contains("the other members reach it"), "{:?}", key("members"));
     let documented = |kind| keys(kind).iter().all(|key| !key.meaning.is_empty());
     assert!(Kind::ALL.into_iter().all(documented));

@@ -67,7 +67,7 @@ fn run(db: &Db, index: NamedIndex, components: &str, window: Page) -> Taken {
     let components = read_one(components).unwrap().as_vector().unwrap().to_vec();
     let ask = Ask { index, mode: v1::DatomsMode::Datoms, components, texts: Texts::default(), window };
     let mut taken = Taken::default();
-    Datoms::new(db.clone(), &ask, Cancel::default()).unwrap().run(&mut taken).unwrap();
+    Datoms::new(db.clone(), &ask, Job::default()).unwrap().run(&mut taken).unwrap();
     taken
 }
 

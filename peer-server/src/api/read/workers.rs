@@ -1,0 +1,186 @@
+//! Runs jobs on worker threads once the scheduler admits them, and records how they end.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use annals_peer::store::trace_reads;
+use annals_transport::child_span;
+use annals_transport::context::RequestContext;
+use annals_transport::telemetry::metrics::{Counter, Durations};
+use tokio::sync::oneshot;
+use tracing::field::Empty;
+
+use super::cursor::Producer;
+use super::stream::{ChunkSender, Delivery, Events, out_of_time, worker_lost};
+use crate::Result;
+use crate::activity::{Activity, redacted};
+use crate::config::Quotas;
+use crate::scheduler::{CancelOnDrop, Capacity, Job, MemoryBudget, Scheduler, Slot};
+
+/// The extra time that a worker has to report its own timeout.
+const GRACE: Duration = Duration::from_millis(100);
+
+/// A bounded pool of worker threads.
+#[derive(Clone)]
+pub struct Workers(Arc<Shared>);
+
+struct Shared {
+    scheduler: Arc<Scheduler>,
+    activity: Activity,
+    tally: Tally,
+}
+
+/// The workers' metrics.
+#[derive(Default)]
+pub struct Tally {
+    /// The execution time of results.
+    pub results: Durations,
+    /// The number of rows sent.
+    pub rows: Counter,
+    /// The number of rows that queries read from indexes.
+    pub rows_scanned: Counter,
+    /// The number of results that were resumed by running the read again.
+    pub resumed: Counter,
+}
+
+impl Workers {
+    /// At most `limit` results at once, without a memory budget or quotas.
+    #[must_use]
+    pub fn new(limit: usize) -> Workers {
+        let memory = MemoryBudget { limit_bytes: u64::MAX, cache_bytes: 0, query_bytes: usize::MAX };
+        let capacity = Capacity { workers: limit, cores: limit.max(1), memory };
+        Workers::scheduled_by(Scheduler::new(&capacity, Quotas::default()), Activity::default())
+    }
+
+    /// Workers for the jobs that `scheduler` admits.
+    #[must_use]
+    pub fn scheduled_by(scheduler: Scheduler, activity: Activity) -> Workers {
+        Workers(Arc::new(Shared { scheduler: Arc::new(scheduler), activity, tally: Tally::default() }))
+    }
+
+    /// The queued and running jobs.
+    #[must_use]
+    pub fn scheduler(&self) -> &Scheduler {
+        &self.0.scheduler
+    }
+
+    /// The record of the jobs that have ended.
+    #[must_use]
+    pub fn activity(&self) -> &Activity {
+        &self.0.activity
+    }
+
+    /// The metrics so far.
+    #[must_use]
+    pub fn tally(&self) -> &Tally {
+        &self.0.tally
+    }
+
+    /// The current and the maximum number of running results.
+    #[must_use]
+    pub fn running(&self) -> (usize, usize) {
+        let (running, _, workers) = self.scheduler().load();
+        (running, workers)
+    }
+
+    /// Runs `start` on a worker and streams what it produces. Returns once the first chunk or the whole result is
+    /// ready.
+    ///
+    /// # Errors
+    /// Any error of the producer before its first chunk; `OVERLOADED` if the job is not admitted.
+    pub async fn stream<S>(&self, job: Job, delivery: Delivery, start: S) -> Result<Events>
+    where
+        S: FnOnce() -> Result<Box<dyn Producer>> + Send + 'static,
+    {
+        let (guard, deadline) = (CancelOnDrop(job.clone()), delivery.deadline);
+        let work = move |workers: &Workers, job: &Job, slot: &mut Slot, first| {
+            let (tally, begun) = (workers.tally(), Instant::now());
+            tally.resumed.add(u64::from(delivery.rows_before > 0));
+            let mut sender = ChunkSender::new(delivery, job, slot, first);
+            // Dropped after the response is sent.
+            let mut producer = None;
+            let ended = start().and_then(|started| sender.send_all(producer.insert(started).as_mut(), begun));
+            // The metrics come first, so that a client that has the whole result sees it counted.
+            tally.results.add(begun.elapsed());
+            sender.end(workers.record(job, ended));
+        };
+        Ok(self.spawn(job, deadline, work).await?.into_events(guard))
+    }
+
+    /// Runs `work` on a worker and returns its result. `job` is cancelled when the caller stops waiting.
+    ///
+    /// # Errors
+    /// Those of `work`; `OVERLOADED` if the job is not admitted; `DEADLINE_EXCEEDED`.
+    pub async fn call<R, W>(&self, job: Job, deadline: Instant, work: W) -> Result<R>
+    where
+        R: Send + 'static,
+        W: FnOnce() -> Result<R> + Send + 'static,
+    {
+        let _guard = CancelOnDrop(job.clone());
+        let work = move |workers: &Workers, job: &Job, _: &mut Slot, done: oneshot::Sender<_>| {
+            let _ = done.send(workers.record(job, work()));
+        };
+        self.spawn(job, deadline, work).await
+    }
+
+    /// Runs `work` on a worker once `job` is admitted, and waits for what it sends.
+    async fn spawn<R, W>(&self, job: Job, deadline: Instant, work: W) -> Result<R>
+    where
+        R: Send + 'static,
+        W: FnOnce(&Workers, &Job, &mut Slot, oneshot::Sender<Result<R>>) + Send + 'static,
+    {
+        let admitted = self.0.scheduler.admit(&job).await;
+        let mut slot = admitted.inspect_err(|error| self.activity().record(&job, Some(error)))?;
+        let (workers, context, (sender, receiver)) =
+            (self.clone(), RequestContext::current(), oneshot::channel());
+        tokio::task::spawn_blocking(move || {
+            context.in_scope(|| trace_reads(&read_span(&job), || work(&workers, &job, &mut slot, sender)));
+        });
+        let left = deadline.saturating_duration_since(Instant::now()) + GRACE;
+        let sent = tokio::time::timeout(left, receiver).await.map_err(|_| out_of_time())?;
+        sent.map_err(|_| worker_lost())?
+    }
+
+    /// Records the end of a job, and returns its outcome for the client.
+    fn record<R>(&self, job: &Job, ended: Result<R>) -> Result<R> {
+        // Work that is told to stop may end early without an error.
+        let ended = ended.and_then(|value| job.reason().cloned().map_or(Ok(value), Err));
+        let ended = ended.map_err(|error| job.failure(error));
+        let (sent, scanned) = (job.usage.rows_sent.load(Relaxed), job.usage.rows_scanned.load(Relaxed));
+        self.tally().rows.add(sent);
+        self.tally().rows_scanned.add(scanned);
+        if let Some(span) = annals_transport::context::sampled_span() {
+            span.record("db.response.returned_rows", sent as i64)
+                .record("annals.rows_scanned", scanned as i64);
+            if let Err(error) = &ended {
+                span.record("error.type", error.code().as_str()).record("otel.status_code", "error");
+            }
+        }
+        self.activity().record(job, ended.as_ref().err());
+        ended
+    }
+}
+
+/// The span of a job's work, with the attributes of the OpenTelemetry conventions for databases.
+fn read_span(job: &Job) -> tracing::Span {
+    let work = &job.work;
+    child_span!(
+        "read",
+        otel.name = format!("{} {}", work.operation, work.database),
+        db.system.name = "annals",
+        db.namespace = work.database,
+        db.operation.name = work.operation,
+        db.query.text = (!work.text.is_empty()).then(|| redacted(&work.text)),
+        annals.query.id = %job.id,
+        annals.principal = job.principal(),
+        db.response.returned_rows = Empty,
+        annals.rows_scanned = Empty,
+        annals.segments.memory = Empty,
+        annals.segments.disk = Empty,
+        annals.segments.store = Empty,
+        annals.segments.remote = Empty,
+        error.type = Empty,
+        otel.status_code = Empty,
+    )
+}

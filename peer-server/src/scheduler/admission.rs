@@ -1,0 +1,222 @@
+//! Decides which jobs run, with one queue per principal.
+//!
+//! A free worker goes to the principal with the fewest running jobs. A principal with less than an equal share of the
+//! workers can also use a reserve, so it does not wait for the jobs of others to end. Each principal has a *window*, the
+//! number of its jobs that may be computing their first response. It shrinks when responses take much of their timeout,
+//! so that under overload some requests succeed and the others are rejected, instead of all timing out.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use super::memory::Pressure;
+use super::{Job, Rejection, State, cpu};
+use crate::config::Quota;
+
+/// A full window still admits one job per interval, so that short reads do not wait behind long ones indefinitely.
+pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(100);
+/// A principal counts as active for this long after its latest request.
+const ACTIVE: Duration = Duration::from_millis(250);
+/// The smallest window, per core.
+const MIN_WINDOW: usize = 2;
+
+/// The queues and the running jobs.
+pub(super) struct Admission {
+    workers: usize,
+    cores: usize,
+    table: Mutex<Table>,
+}
+
+#[derive(Default)]
+struct Table {
+    principals: HashMap<String, Principal>,
+    running: usize,
+    queued: usize,
+}
+
+struct Principal {
+    concurrency: usize,
+    window: usize,
+    running: Vec<Job>,
+    /// The number of running jobs that have not responded yet.
+    starting: usize,
+    queue: VecDeque<Job>,
+    last_start: Instant,
+    /// When its next turn on a core can begin.
+    next_turn: Instant,
+}
+
+impl Admission {
+    pub(super) fn new(workers: usize, cores: usize) -> Admission {
+        Admission { workers, cores, table: Mutex::default() }
+    }
+
+    /// Starts or queues `job`. Its state tells which. Unless this fails, [`Admission::leave`] must follow.
+    pub(super) fn enter(&self, job: &Job, quota: &Quota, pressure: Pressure) -> Result<(), Rejection> {
+        let (mut table, now) = (self.table(), job.started);
+        if !table.principals.contains_key(job.principal()) {
+            table.principals.retain(|_, principal| principal.is_active(now));
+            table.principals.insert(job.principal().to_owned(), Principal::new(quota, now));
+        }
+        let most = self.most_running(&table, now, pressure);
+        let principal = table.of(job);
+        if principal.queue.is_empty() && principal.can_start(most, now) {
+            principal.start(job.clone(), now);
+            table.running += 1;
+            return Ok(());
+        }
+        if pressure == Pressure::Critical {
+            return Err(Rejection::Memory);
+        } else if principal.queue.len() >= quota.queue {
+            return Err(Rejection::QueueFull);
+        }
+        principal.queue.push_back(job.clone());
+        table.queued += 1;
+        Ok(())
+    }
+
+    /// Starts the queued jobs that can run now.
+    pub(super) fn dispatch(&self, pressure: Pressure) {
+        self.start_queued(&mut self.table(), pressure);
+    }
+
+    /// Takes a running job out of its principal's window.
+    pub(super) fn responded(&self, job: &Job, pressure: Pressure) {
+        let mut table = self.table();
+        table.of(job).responded(job, MIN_WINDOW * self.cores);
+        self.start_queued(&mut table, pressure);
+    }
+
+    /// Removes a queued or running job.
+    pub(super) fn leave(&self, job: &Job, has_responded: bool, pressure: Pressure) {
+        let mut table = self.table();
+        let principal = table.of(job);
+        if let Some(at) = principal.running.iter().position(|other| other.id == job.id) {
+            principal.running.swap_remove(at);
+            if !has_responded {
+                principal.responded(job, MIN_WINDOW * self.cores);
+            }
+            table.running -= 1;
+            self.start_queued(&mut table, pressure);
+        } else if let Some(at) = principal.queue.iter().position(|other| other.id == job.id) {
+            principal.queue.remove(at);
+            table.queued -= 1;
+        }
+    }
+
+    /// Reserves the next turn on a core for `job`, and returns when it begins. A principal's turns are spaced so that
+    /// it uses an equal share of the cores, or all those that the other principals leave idle.
+    pub(super) fn next_turn(&self, job: &Job) -> Instant {
+        let (mut table, now) = (self.table(), Instant::now());
+        let (mut principals, mut threads, mut any_active) = (0, 0, false);
+        for (_, other) in table.principals.iter().filter(|(name, _)| *name != job.principal()) {
+            let computing = other.running.iter().filter(|job| job.state() == State::Running).count();
+            principals += usize::from(computing > 0);
+            threads += computing;
+            any_active |= computing > 0 || now - other.last_start < ACTIVE;
+        }
+        if !any_active {
+            return now;
+        }
+        // Short reads are rarely seen running, but they need a core too.
+        let equal_share = self.cores as f64 / (1 + principals.max(1)) as f64;
+        let cores = equal_share.max(self.cores.saturating_sub(threads.max(1)) as f64);
+        let principal = table.of(job);
+        let turn = principal.next_turn.max(now);
+        principal.next_turn = turn + cpu::TURN.div_f64(cores);
+        turn
+    }
+
+    pub(super) fn jobs(&self) -> Vec<Job> {
+        let table = self.table();
+        table.principals.values().flat_map(|one| one.running.iter().chain(&one.queue)).cloned().collect()
+    }
+
+    pub(super) fn load(&self) -> (usize, usize, usize) {
+        let table = self.table();
+        (table.running, table.queued, self.workers)
+    }
+
+    fn start_queued(&self, table: &mut Table, pressure: Pressure) {
+        while table.queued > 0 {
+            let now = Instant::now();
+            let most = self.most_running(table, now, pressure);
+            let ready =
+                table.principals.values_mut().filter(|one| !one.queue.is_empty() && one.can_start(most, now));
+            let Some(principal) = ready.min_by_key(|one| (one.running.len(), one.last_start)) else { return };
+            let job = principal.queue.pop_front().expect("the queue is not empty");
+            principal.start(job.clone(), now);
+            job.wake();
+            table.queued -= 1;
+            table.running += 1;
+        }
+    }
+
+    /// A principal can start a job while it has fewer than this many running.
+    fn most_running(&self, table: &Table, now: Instant, pressure: Pressure) -> usize {
+        let share = if table.running < self.workers {
+            usize::MAX
+        } else if table.running < self.workers + self.workers / 2 {
+            let active = table.principals.values().filter(|principal| principal.is_active(now)).count();
+            self.workers.div_ceil(active.max(1))
+        } else {
+            0
+        };
+        if pressure == Pressure::Normal { share } else { share.min(1) }
+    }
+
+    fn table(&self) -> MutexGuard<'_, Table> {
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Table {
+    fn of(&mut self, job: &Job) -> &mut Principal {
+        self.principals.get_mut(job.principal()).expect("a principal with a job is active")
+    }
+}
+
+impl Principal {
+    fn new(quota: &Quota, now: Instant) -> Principal {
+        let concurrency = quota.concurrency.get();
+        let (running, queue) = Default::default();
+        Principal {
+            concurrency,
+            window: concurrency,
+            running,
+            starting: 0,
+            queue,
+            last_start: now,
+            next_turn: now,
+        }
+    }
+
+    fn is_active(&self, now: Instant) -> bool {
+        !self.running.is_empty() || !self.queue.is_empty() || now - self.last_start < ACTIVE
+    }
+
+    fn can_start(&self, most_running: usize, now: Instant) -> bool {
+        self.running.len() < self.concurrency.min(most_running)
+            && (self.starting < self.window || now - self.last_start >= PROBE_INTERVAL)
+    }
+
+    fn start(&mut self, job: Job, now: Instant) {
+        job.set_state(State::Running);
+        self.running.push(job);
+        self.starting += 1;
+        self.last_start = now;
+    }
+
+    /// Adapts the window to the time that `job` took for its first response.
+    fn responded(&mut self, job: &Job, min_window: usize) {
+        let queued = Duration::from_micros(job.usage.queued_us.load(Relaxed));
+        let (taken, timeout) = (job.started.elapsed().saturating_sub(queued), job.timeout());
+        if taken < timeout / 10 {
+            self.window = (self.window.max(self.starting) + 1).min(self.concurrency);
+        } else if taken > timeout / 4 && self.starting > min_window {
+            self.window = (self.window.min(self.starting) * 9 / 10).max(min_window);
+        }
+        self.starting -= 1;
+    }
+}

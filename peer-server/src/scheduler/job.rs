@@ -1,0 +1,271 @@
+//! One read in progress: who requested it, what it has used so far, and why it was stopped.
+
+use std::fmt;
+use std::hash::{BuildHasher, RandomState};
+use std::ops::Deref;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize};
+use std::sync::{Arc, LazyLock, OnceLock};
+use std::time::{Duration, Instant};
+
+use annals_edn::{Code, Error};
+use annals_peer::query::Explanation;
+use annals_transport::{Caller, Scope};
+use annals_wire::v1;
+use tokio::sync::Notify;
+
+use super::Scheduler;
+use crate::config::Quota;
+
+/// A read in progress. Clones refer to the same read.
+#[derive(Clone)]
+pub struct Job(Arc<JobData>);
+
+/// Identifies a job among those of all peer servers. It is displayed as 16 hexadecimal digits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct JobId(u64);
+
+/// What a job was asked to do.
+pub struct Work {
+    /// Who asked.
+    pub caller: Caller,
+    /// `query`, `explain`, `pull`, `entity`, `datoms`, `index-pull`, `log`, `db-stats` or `speculate`.
+    pub operation: &'static str,
+    /// The name of the request's main database.
+    pub database: String,
+    /// The query or pull pattern, including its literals. Empty for other operations.
+    pub text: String,
+    /// When the request times out.
+    pub deadline: Instant,
+}
+
+/// What a job is doing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum State {
+    /// It waits to be admitted.
+    Queued,
+    /// It computes, or waits for a core or for segments.
+    Running,
+    /// It waits for other jobs to release memory.
+    WaitingForMemory,
+    /// It waits for its client to read the result.
+    WaitingForClient,
+}
+
+/// The resources that a job has used so far.
+#[derive(Default)]
+pub struct Usage {
+    /// The rows read from indexes.
+    pub rows_scanned: AtomicU64,
+    /// The rows sent to the client.
+    pub rows_sent: AtomicU64,
+    /// The encoded size of those rows.
+    pub bytes_sent: AtomicU64,
+    /// The most bytes that it has been allowed to hold. 0 for a job that needed less than a megabyte.
+    pub memory_bytes: AtomicUsize,
+    /// The time spent queued and waiting for memory, in microseconds.
+    pub queued_us: AtomicU64,
+    /// The time spent waiting for the client, in microseconds.
+    pub client_us: AtomicU64,
+}
+
+/// Plans a job's query again.
+type Planner = Box<dyn Fn() -> Option<Explanation> + Send + Sync>;
+
+/// The fields of a [`Job`].
+pub struct JobData {
+    /// The job's id.
+    pub id: JobId,
+    /// The request.
+    pub work: Work,
+    /// When the job was created.
+    pub started: Instant,
+    /// What it has used.
+    pub usage: Usage,
+    state: AtomicU8,
+    is_stopped: AtomicBool,
+    reason: OnceLock<Error>,
+    /// Notified when the job is admitted or stopped.
+    changed: Notify,
+    planner: OnceLock<Planner>,
+    final_plan: OnceLock<Explanation>,
+    /// The scheduler and the principal's quota, from the time that the job is queued.
+    pub(super) scheduled: OnceLock<(Arc<Scheduler>, Quota)>,
+}
+
+impl Job {
+    /// Creates a job that is not yet queued.
+    #[must_use]
+    pub fn new(work: Work) -> Job {
+        static NEXT_ID: LazyLock<AtomicU64> = LazyLock::new(|| RandomState::new().hash_one(0).into());
+        Job(Arc::new(JobData {
+            id: JobId(NEXT_ID.fetch_add(1, Relaxed)),
+            work,
+            started: Instant::now(),
+            usage: Usage::default(),
+            state: AtomicU8::new(State::Queued as u8),
+            is_stopped: AtomicBool::new(false),
+            reason: OnceLock::new(),
+            changed: Notify::new(),
+            planner: OnceLock::new(),
+            final_plan: OnceLock::new(),
+            scheduled: OnceLock::new(),
+        }))
+    }
+
+    /// Creates the job of a request that names `database`.
+    pub(crate) fn of(
+        caller: &Caller,
+        operation: &'static str,
+        database: Option<v1::DatabaseValue>,
+        text: String,
+        deadline: Instant,
+    ) -> Job {
+        let database = database.map(|value| value.name).unwrap_or_default();
+        Job::new(Work { caller: caller.clone(), operation, database, text, deadline })
+    }
+
+    /// The principal that the job counts against: see [`principal_of`].
+    #[must_use]
+    pub fn principal(&self) -> &str {
+        principal_of(&self.work.caller)
+    }
+
+    /// What the job is doing.
+    #[must_use]
+    pub fn state(&self) -> State {
+        use State::{Queued, Running, WaitingForClient, WaitingForMemory};
+        [Queued, Running, WaitingForMemory, WaitingForClient][usize::from(self.state.load(Relaxed))]
+    }
+
+    pub(super) fn set_state(&self, state: State) {
+        self.state.store(state as u8, Relaxed);
+    }
+
+    /// Runs `wait` in `state`, and adds its duration to the usage.
+    pub(crate) fn waiting<R>(&self, state: State, wait: impl FnOnce() -> R) -> R {
+        let since = Instant::now();
+        self.set_state(state);
+        let result = wait();
+        self.set_state(State::Running);
+        let Usage { client_us, queued_us, .. } = &self.usage;
+        let total = if state == State::WaitingForClient { client_us } else { queued_us };
+        total.fetch_add(since.elapsed().as_micros() as u64, Relaxed);
+        result
+    }
+
+    /// The time since the job was created, except the time that it waited for its client.
+    #[must_use]
+    pub fn server_time(&self) -> Duration {
+        self.started.elapsed().saturating_sub(Duration::from_micros(self.usage.client_us.load(Relaxed)))
+    }
+
+    /// The flag that the query engine polls.
+    #[must_use]
+    pub fn flag(&self) -> &AtomicBool {
+        &self.is_stopped
+    }
+
+    /// Whether the job has been told to stop.
+    #[must_use]
+    pub fn is_set(&self) -> bool {
+        self.is_stopped.load(Relaxed)
+    }
+
+    /// Stops the job because nobody waits for its result any longer.
+    pub fn cancel(&self) {
+        self.is_stopped.store(true, Relaxed);
+        self.wake();
+    }
+
+    /// Stops the job, whose client receives `reason`. The first reason counts.
+    pub fn stop(&self, reason: Error) {
+        let _ = self.reason.set(reason);
+        self.cancel();
+    }
+
+    /// The reason that was given to [`Job::stop`].
+    #[must_use]
+    pub fn reason(&self) -> Option<&Error> {
+        self.reason.get()
+    }
+
+    /// Waits until the job is told to stop, and returns the error for its client.
+    pub(crate) async fn stopped(&self) -> Error {
+        while !self.is_set() {
+            self.changed().await;
+        }
+        self.reason().cloned().unwrap_or_else(|| Error::new(Code::Cancelled, "the request was cancelled"))
+    }
+
+    pub(super) fn wake(&self) {
+        self.changed.notify_one();
+    }
+
+    /// Waits until the job is admitted or told to stop. Only one task can wait at a time.
+    pub(super) async fn changed(&self) {
+        self.changed.notified().await;
+    }
+
+    /// The time from the creation of the job to its deadline.
+    pub(super) fn timeout(&self) -> Duration {
+        self.work.deadline.saturating_duration_since(self.started)
+    }
+
+    /// The plan of the job's query, including its literals. For a job that took 10 ms or more and has ended, it has the row counts
+    /// of each step. Otherwise the query is planned again, which can block.
+    #[must_use]
+    pub fn plan(&self) -> Option<Explanation> {
+        self.final_plan.get().cloned().or_else(|| self.planner.get()?())
+    }
+
+    pub(crate) fn set_planner(&self, planner: impl Fn() -> Option<Explanation> + Send + Sync + 'static) {
+        let _ = self.planner.set(Box::new(planner));
+    }
+
+    pub(crate) fn set_final_plan(&self, plan: Explanation) {
+        let _ = self.final_plan.set(plan);
+    }
+}
+
+/// The name under which quotas and statistics are kept: `NAME` for a client and `node/ID` for a node, whatever its roles.
+#[must_use]
+pub fn principal_of(caller: &Caller) -> &str {
+    let uri = caller.principal().name.as_str();
+    let path =
+        uri.strip_prefix("annals://").and_then(|rest| rest.split_once('/')).map_or(uri, |(_, path)| path);
+    let name = path.strip_prefix("client/").unwrap_or(path);
+    name.split_once('?').map_or(name, |(name, _)| name)
+}
+
+/// A job of the program that embeds the server, without a practical deadline.
+impl Default for Job {
+    fn default() -> Job {
+        let (caller, deadline) =
+            (Caller::in_process(Scope::all()), Instant::now() + Duration::from_hours(24));
+        Job::new(Work { caller, operation: "query", database: String::new(), text: String::new(), deadline })
+    }
+}
+
+impl Deref for Job {
+    type Target = JobData;
+
+    fn deref(&self) -> &JobData {
+        &self.0
+    }
+}
+
+impl fmt::Display for JobId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+/// Cancels a job when dropped, which happens when the client goes away.
+pub(crate) struct CancelOnDrop(pub(crate) Job);
+
+impl Drop for CancelOnDrop {
+    fn drop(&mut self) {
+        self.0.cancel();
+    }
+}
