@@ -6,8 +6,10 @@ use crate::{Error, Span};
 
 /// The maximum number of characters shown from a source line. Longer lines are cut to a window around the span.
 const WIDTH: usize = 100;
-/// Characters shown before the span in a window.
-const LEAD: usize = 40;
+/// The smallest window, however narrow the display is.
+const MIN_WIDTH: usize = 10;
+/// The columns of an excerpt besides the line number and the window: the separator and two ellipses.
+const FRAME: usize = 6;
 
 /// Formats the code, message and hint of an error. If the error has a span in `source`, the output includes the line
 /// and column, and the source line with carets under the span. There is no trailing newline. Takes time linear in the
@@ -41,8 +43,15 @@ impl Origin {
 /// Like [`render`], for a `source` that starts at `origin` in a longer text.
 #[must_use]
 pub fn render_from(origin: Origin, error: &Error, source: &str) -> String {
+    render_within(usize::MAX, origin, error, source)
+}
+
+/// Like [`render_from`], for a display of `columns` columns. The source line is cut to fit, because the carets would not
+/// line up with a wrapped line.
+#[must_use]
+pub fn render_within(columns: usize, origin: Origin, error: &Error, source: &str) -> String {
     let mut out = format!("error {}: {}", error.code().as_str(), error.message());
-    if let Some(excerpt) = error.span().and_then(|span| Excerpt::of(span, source, origin)) {
+    if let Some(excerpt) = error.span().and_then(|span| Excerpt::of(span, source, origin, columns)) {
         excerpt.write(&mut out);
     }
     if let Some(hint) = error.hint_text() {
@@ -64,7 +73,7 @@ struct Excerpt {
 }
 
 impl Excerpt {
-    fn of(span: Span, source: &str, origin: Origin) -> Option<Self> {
+    fn of(span: Span, source: &str, origin: Origin, columns: usize) -> Option<Self> {
         let start = floor_boundary(source, span.start as usize);
         let end = floor_boundary(source, span.end as usize).max(start);
         if span.start as usize > source.len() {
@@ -76,13 +85,15 @@ impl Excerpt {
         let under = source[start..end.min(line_end).max(start)].trim_end_matches('\r').chars().count();
         let shown: Vec<char> =
             source[line_start..line_end].trim_end_matches('\r').chars().map(visible).collect();
-        let from = if shown.len() <= WIDTH { 0 } else { before.saturating_sub(LEAD) };
-        let to = shown.len().min(from + WIDTH);
+        let position = origin.after(&source[..start]);
+        let line = position.lines + 1;
+        let width = columns.saturating_sub(line.to_string().len() + FRAME).clamp(MIN_WIDTH, WIDTH);
+        let from = if shown.len() <= width { 0 } else { before.saturating_sub(width * 2 / 5) };
+        let to = shown.len().min(from + width);
         let (left, right) = (if from > 0 { "…" } else { "" }, if to < shown.len() { "…" } else { "" });
         let window: String = shown[from..to].iter().collect();
-        let position = origin.after(&source[..start]);
         Some(Self {
-            line: position.lines + 1,
+            line,
             column: position.columns + 1,
             text: format!("{left}{window}{right}"),
             pad: before - from + usize::from(from > 0),
@@ -118,7 +129,7 @@ fn floor_boundary(text: &str, at: usize) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::render;
+    use super::{Origin, render, render_within};
     use crate::{Code, Error, Span, read_all};
 
     #[test]
@@ -138,6 +149,13 @@ mod tests {
         let caret = lines[2].chars().position(|c| c == '^').expect("a caret");
         assert_eq!(lines[1].chars().skip(caret).take(5).collect::<String>(), "::bad");
         assert!(lines.iter().all(|line| line.chars().count() < 140), "{shown}");
+    }
+
+    #[test]
+    fn the_excerpt_fits_a_narrow_display() {
+        let source = "[:find ?title :where [?r ::titel ?title] [?r :release/year 2001]]";
+        let shown = render_within(27, Origin::default(), &read_all(source).expect_err("a keyword"), source);
+        assert!(shown.contains("\n 1 | …ere [?r ::titel ?tit…\n   |          ^^^^^^^\n"), "{shown}");
     }
 
     #[test]
