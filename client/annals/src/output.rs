@@ -1,11 +1,14 @@
 //! Prints results. EDN, JSON, NDJSON and CSV are streamed as rows arrive; a table is buffered to compute column widths.
 //!
-//! Commands write to standard output through [`print()`], [`line()`] or a [`Printer`]. Unlike the standard macros,
-//! which panic, these return write errors, and a closed pipe ends the command successfully.
+//! Commands write to standard output through [`stdout()`], [`print()`], [`line()`] or a [`Printer`]. These [`escape`]
+//! control characters. Unlike the standard macros, which panic, they return write errors, and a closed pipe ends the
+//! command successfully.
 
 pub mod csv;
 pub mod edn;
+pub mod escape;
 pub mod json;
+pub mod layout;
 pub mod progress;
 pub mod shell;
 pub mod steps;
@@ -19,11 +22,22 @@ use annals_client::answer::Shape;
 use annals_wire::v1;
 
 use crate::args::Format;
+use escape::Escaping;
 
-/// Writes `text` to standard output as it is.
+/// Buffered standard output.
+pub type Out = BufWriter<Escaping<std::io::Stdout>>;
+
+const BUFFER_BYTES: usize = 1 << 16;
+
+/// Opens standard output. The caller must flush it to see write errors.
+pub fn stdout() -> Out {
+    BufWriter::with_capacity(BUFFER_BYTES, Escaping::always(std::io::stdout()))
+}
+
+/// Writes `text` to standard output without adding a newline.
 pub fn print(text: impl Display) -> std::io::Result<()> {
-    let mut out = BufWriter::new(std::io::stdout().lock());
-    write!(out, "{text}")?;
+    let mut out = Escaping::always(std::io::stdout().lock());
+    out.write_all(text.to_string().as_bytes())?;
     out.flush()
 }
 
@@ -35,7 +49,7 @@ pub fn line(text: impl Display) -> std::io::Result<()> {
 /// Writes a line to standard error, and ignores write errors.
 pub fn note(text: impl Display) {
     progress::around(|| {
-        let _ = writeln!(std::io::stderr().lock(), "{text}");
+        let _ = writeln!(Escaping::always(std::io::stderr().lock()), "{text}");
     });
 }
 
@@ -47,12 +61,13 @@ pub trait Printer {
     fn end(&mut self) -> std::io::Result<()>;
 }
 
-/// Where printers write.
-type Out = BufWriter<std::io::Stdout>;
-
 /// The printer of a format for a result with that header.
 pub fn printer(format: Format, header: &v1::ResultHeader) -> Box<dyn Printer> {
-    let out = BufWriter::with_capacity(1 << 16, std::io::stdout());
+    let out = match format {
+        // CSV has no escape sequences, so escaping would change the data for a program that reads it.
+        Format::Csv => BufWriter::with_capacity(BUFFER_BYTES, Escaping::on_terminal(std::io::stdout())),
+        _ => stdout(),
+    };
     match format {
         Format::Edn => Box::new(edn::EdnPrinter::new(out, header.shape())),
         Format::Json => Box::new(json::JsonPrinter::new(out, header.shape())),

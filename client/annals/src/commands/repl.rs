@@ -26,7 +26,7 @@ use crate::args::ReplArguments;
 use crate::commands::Outcome;
 use crate::failure::Failure;
 use crate::output::note;
-use display::{Display, escape_controls};
+use display::Display;
 use editor::Editor;
 use session::Session;
 use statements::Statements;
@@ -50,7 +50,7 @@ async fn interact(client: &Client, session: &mut Session) -> Outcome {
     // The handler stays installed, so Ctrl-C between two statements does not end the process either.
     drop(signal(SignalKind::interrupt()).map_err(terminal_error)?);
     let mut editor = Editor::new(client.clone()).map_err(terminal_error)?;
-    note(concat!("Annals ", env!("CARGO_PKG_VERSION"), r". Type \help for help, \q to quit."));
+    note(concat!("Annals ", env!("CARGO_PKG_VERSION"), "\nType \\help for help, \\q to quit."));
     while let Some(input) = editor.read(&session.prompt(), session.database()).map_err(terminal_error)? {
         // Dropping the future drops its gRPC call, which cancels the work on the server.
         let finished = tokio::select! {
@@ -84,11 +84,11 @@ async fn execute(session: &mut Session, input: impl BufRead) -> Result<ControlFl
     Ok(ControlFlow::Continue(()))
 }
 
-/// Prints an error, whose message may quote data, and returns its exit code. `None` if standard output was closed.
+/// Prints an error and returns its exit code. `None` if standard output was closed.
 fn report(failure: Failure) -> Option<ExitCode> {
     let text = failure.rendered();
     let error = failure.into_error()?;
-    note(escape_controls(&text));
+    note(text);
     Some(ExitCode::from(error.kind().exit_code()))
 }
 

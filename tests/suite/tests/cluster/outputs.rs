@@ -1,4 +1,5 @@
-//! No server or command panics when standard output or standard error is closed, full or never read.
+//! No server or command panics when standard output or standard error is closed, full or never read, and data
+//! cannot send control characters through them.
 
 use std::fs::File;
 use std::io::{PipeReader, PipeWriter, Write, pipe};
@@ -81,6 +82,24 @@ fn a_reader_that_has_seen_enough_ends_a_command_well() {
         let silent = folder.command(command).stderr(closed_pipe()).output().expect("annals starts");
         assert_eq!(silent.status.code(), Some(0), "{command:?}");
     }
+}
+
+#[test]
+fn control_characters_are_escaped_except_in_redirected_csv() {
+    let folder = Folder::new("controls");
+    let _dev = folder.dev(&["--memory"]);
+    assert!(folder.run(&["db", "create", "notes"], "").status.success());
+    assert!(
+        folder.run(&["transact", "notes"], r#"[{:db/ident :a :db/doc "a\u001bb\u009b"}]"#).status.success()
+    );
+    let query = "[:find ?k :where [:a :db/doc ?s] [(keyword ?s) ?k]]";
+    let printed = |command: &[&str]| String::from_utf8(folder.run(command, "").stdout).expect("UTF-8");
+    for format in ["edn", "json", "ndjson", "table"] {
+        let text = printed(&["query", "notes", query, "--format", format]);
+        assert!(text.contains(r"a\u001bb\u009b"), "{format}: {text:?}");
+    }
+    assert!(printed(&["pull", "notes", "[*]", ":a", "--format", "json"]).contains(r"a\u001bb\u009b"));
+    assert_eq!(printed(&["query", "notes", query, "--format", "csv"]), "?k\r\na\x1bb\u{9b}\r\n");
 }
 
 #[test]

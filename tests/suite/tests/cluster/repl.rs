@@ -78,6 +78,7 @@ fn a_script_stops_at_its_first_error_and_marks_it() {
         ("[{:pet/name \"Rex}]", 12, "(line 2, column 13)"),
         ("\\c cats", 15, "(line 2, column 1)"),
         ("\\d pet/nmae", 12, "did you mean :pet/name?"),
+        ("\\as-of 99", 10, "is in the future: pets is at t 1 (line 2, column 1)"),
         ("\\as-of 1", 12, "while reading a past state of the database (line 3, column 1)"),
     ];
     for (statement, code, message) in cases {
@@ -99,7 +100,7 @@ fn ctrl_c_stops_the_query_on_the_server_and_keeps_the_shell() {
     let (listen, health) = (format!("listen={endpoint}"), format!("health_listen={metrics}"));
     let _peer = Process::start(&["peer-server", "--config", &config, "--set", &listen, "--set", &health]);
 
-    let mut terminal = Terminal::open(&folder, &endpoint);
+    let mut terminal = Terminal::open(&folder, &endpoint, 200);
     terminal.run("\\timeout 10m");
     terminal.send("[:find (count ?c) . :where [(range 100000) [?a ...]] [(range 100000) [?b ...]]\r");
     terminal.send("[(* ?a ?b) ?c] [(neg? ?c)]]\r");
@@ -115,7 +116,7 @@ fn ctrl_c_stops_the_query_on_the_server_and_keeps_the_shell() {
 fn a_terminal_has_completion_history_and_no_control_characters_from_data() {
     let (folder, _server) = start("repl-terminal");
     let endpoint = &folder.profile().endpoints[0];
-    let mut terminal = Terminal::open(&folder, endpoint);
+    let mut terminal = Terminal::open(&folder, endpoint, 200);
     terminal.send("[{:pet/n\t");
     assert!(terminal.run(r#" "\u001b]0;title\u009b\u202e"}]"#).contains("committed at t 2"));
     for format in ["table", "edn", "json", "ndjson", "csv"] {
@@ -129,8 +130,42 @@ fn a_terminal_has_completion_history_and_no_control_characters_from_data() {
 
     let history = std::fs::metadata(folder.path().join("annals/history")).expect("the history is saved");
     assert_eq!(history.permissions().mode() & 0o777, 0o600);
-    let recalled = Terminal::open(&folder, endpoint).run("\x1b[A");
+    let recalled = Terminal::open(&folder, endpoint, 200).run("\x1b[A");
     assert!(recalled.contains("│ (count-distinct ?e) │") && recalled.contains("1 row"), "{recalled}");
+}
+
+#[test]
+fn a_narrow_terminal_is_not_overrun_and_a_stopped_peer_server_is_named() {
+    let (folder, server) = start("repl-narrow");
+    let mut terminal = Terminal::open(&folder, &folder.profile().endpoints[0], 40);
+    let query = "[:find ?e :where [?e :pet/name ?name] [?e :pet/name \"Rex\"]]";
+    let cases = [
+        (r"\help".to_owned(), "\n    list databases\r"),
+        (r"\d".to_owned(), "\nattribute  :pet/name\r"),
+        (format!("\\explain {query}"), ":pet/name"),
+        (query.replace("name \"", "nmae \""), " ^^^^^^^^^\r"),
+    ];
+    for (statement, expected) in cases {
+        let printed = terminal.run(&statement).replace(PROMPT, "");
+        // The terminal wraps the message and the request id itself, which keeps them intact for copying.
+        let fits =
+            |line: &str| line.contains("error ") || line.contains("id: ") || line.chars().count() <= 40;
+        assert!(printed.contains(expected) && printed.lines().all(fits), "{printed}");
+    }
+    terminal.send("\\d \t");
+    assert!(terminal.run("").contains(":db/valueType"), "the only ident of the user is completed");
+    terminal.send("[:find (count\r");
+    terminal.expect("close with )]");
+    terminal.send("\x03");
+    terminal.expect(PROMPT);
+
+    server.kill();
+    terminal.run("\\timeout 1ms");
+    let printed = terminal.run("\\d");
+    assert!(
+        printed.contains("stale: no peer server answered") && !printed.contains("transactor"),
+        "{printed}"
+    );
 }
 
 /// The line editor enables bracketed paste when it starts to read, and disables it when the input is submitted.
@@ -146,9 +181,10 @@ struct Terminal {
 }
 
 impl Terminal {
-    fn open(folder: &Folder, endpoint: &str) -> Terminal {
+    fn open(folder: &Folder, endpoint: &str, columns: u16) -> Terminal {
+        let command = format!("stty cols {columns} rows 50; exec \"$REPL\" repl pets");
         let mut child = Command::new("script")
-            .args(["-qfc", "stty cols 200 rows 50; exec \"$REPL\" repl pets", "/dev/null"])
+            .args(["-qfc", &command, "/dev/null"])
             .envs([("SHELL", "/bin/sh"), ("TERM", "xterm"), ("ANNALS_ENDPOINTS", endpoint)])
             .env("REPL", annals())
             .env("ANNALS_PROFILE", folder.profile_file())

@@ -9,6 +9,7 @@ use clap::ValueEnum;
 
 use super::tokens::{Class, tokens};
 use crate::args::Format;
+use crate::output::layout::{width_of, wrapped};
 use crate::point::{duration, time_point};
 
 /// The name, arguments and description of each backslash command.
@@ -223,23 +224,24 @@ fn backslash<'a>(name: Source<'a>, arguments: Source<'a>) -> Result<Command<'a>,
     })
 }
 
-/// The text that `\help` prints.
-pub fn help() -> String {
-    let statements = [
-        ("[:find …] [INPUT…]".to_owned(), "run a query"),
-        ("[{…} [:db/add …]]".to_owned(), "commit a transaction"),
-    ];
-    let commands = COMMANDS.iter().map(|(name, syntax, purpose)| (format!("{name} {syntax}"), *purpose));
-    let lines: String = statements
-        .into_iter()
-        .chain(commands)
-        .map(|(usage, purpose)| format!("{usage:34} {purpose}\n"))
-        .collect();
-    format!(
+/// The text that `\help` prints. If `width` is too small for two columns, each description follows on its own line.
+pub fn help(width: Option<u16>) -> String {
+    let statements =
+        [("[:find …]", "[INPUT…]", "run a query"), ("[{…} [:db/add …]]", "", "commit a transaction")];
+    let list = |layout: fn(String, &str) -> String| -> String {
+        let entries = statements.iter().chain(&COMMANDS);
+        entries.map(|(name, syntax, purpose)| layout(format!("{name} {syntax}"), purpose)).collect()
+    };
+    let mut lines = list(|usage, purpose| format!("{usage:34} {purpose}\n"));
+    if width.is_some_and(|width| width < width_of(&lines)) {
+        lines = list(|usage, purpose| format!("{}\n    {purpose}\n", usage.trim_end()));
+    }
+    let text = format!(
         "{lines}\nT is a t, a transaction id or an instant, such as 2026-01-31T12:00:00Z.\n\
-         Enter runs a statement once its brackets are closed. Tab completes names,\n\
-         Ctrl-R searches the history, Ctrl-C cancels and Ctrl-D quits.\n"
-    )
+         Enter runs a statement once its brackets are closed.\n\
+         Tab completes, Ctrl-R searches the history, Ctrl-C cancels, Ctrl-D quits.\n"
+    );
+    wrapped(&text, width, 0)
 }
 
 #[cfg(test)]
@@ -275,6 +277,15 @@ mod tests {
         assert_eq!(marked("\\timing maybe"), "maybe");
         assert_eq!(marked(" \\nope 1"), "\\nope");
         assert_eq!(marked("; CR line endings\r[{:a 1}]\r"), ";");
+    }
+
+    #[test]
+    fn help_fits_the_terminal() {
+        assert_eq!(help(Some(80)), help(None));
+        assert!(help(Some(40)).contains("\n\\l\n    list databases\n"));
+        for width in [20, 40, 60] {
+            assert!(width_of(&help(Some(width))) <= width, "{}", help(Some(width)));
+        }
     }
 
     #[test]

@@ -89,6 +89,7 @@ async fn fetch(
             let (colon, prefix) = word.strip_prefix(':').map_or(("", word), |prefix| (":", prefix));
             let schema = Schema { client, database, read: Read::default() };
             let idents = schema.idents(prefix, *lookup == Lookup::Functions).await?;
+            // The line editor prints candidates unescaped. Any other name could not be typed anyway.
             Ok(idents.iter().filter(|name| is_name(name)).map(|name| format!("{colon}{name}")).collect())
         }
         _ => Ok(Vec::new()),

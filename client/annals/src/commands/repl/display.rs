@@ -1,10 +1,9 @@
-//! Prints results with the printers of `annals query`, in bounded memory and without sending control characters from
-//! the data to a terminal.
+//! Prints results with the printers of `annals query`, in bounded memory.
 
 use std::io::{IsTerminal, Result};
 
 use annals_client::answer::Shape;
-use annals_client::{Edn, Node, Report, Row};
+use annals_client::{Edn, Report, Row};
 use annals_wire::v1;
 
 use crate::args::Format;
@@ -15,11 +14,10 @@ const TABLE_ROWS: usize = 1_000;
 /// The amount of text after which a table is printed with fewer rows.
 const TABLE_BYTES: usize = 1 << 20;
 
-/// The output format and its destination.
+/// The output format.
 #[derive(Clone, Copy)]
 pub struct Display {
     format: Format,
-    is_terminal: bool,
 }
 
 /// One result that is being printed.
@@ -36,11 +34,8 @@ pub struct Rows {
 impl Display {
     /// The default format is a table on a terminal and EDN elsewhere.
     pub fn new(format: Option<Format>) -> Display {
-        let is_terminal = std::io::stdout().is_terminal();
-        Display {
-            format: format.unwrap_or(if is_terminal { Format::Table } else { Format::Edn }),
-            is_terminal,
-        }
+        let default = if std::io::stdout().is_terminal() { Format::Table } else { Format::Edn };
+        Display { format: format.unwrap_or(default) }
     }
 
     /// Starts printing a result.
@@ -94,8 +89,8 @@ impl Display {
 }
 
 impl Rows {
-    pub fn push(&mut self, mut row: Row) -> Result<()> {
-        let Display { format, is_terminal } = self.display;
+    pub fn push(&mut self, row: Row) -> Result<()> {
+        let format = self.display.format;
         if format == Format::Table {
             if self.held.0 >= TABLE_ROWS || self.held.1 >= TABLE_BYTES {
                 self.printer.end()?;
@@ -103,8 +98,6 @@ impl Rows {
             }
             self.held.0 += 1;
             self.held.1 += row.iter().map(|value| value.to_string().len()).sum::<usize>();
-        } else if is_terminal {
-            row.iter_mut().for_each(|value| escape_value(value, format));
         }
         self.total += 1;
         self.printer.row(&self.shape, row)
@@ -116,40 +109,5 @@ impl Rows {
             line(format_args!("{} rows in total", self.total))?;
         }
         Ok(())
-    }
-}
-
-/// Escapes the characters that could drive a terminal or reorder its text. Newlines and tabs are kept.
-pub fn escape_controls(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for c in text.chars() {
-        let reorders = matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-        if reorders || (c.is_control() && !matches!(c, '\n' | '\t')) {
-            escaped.extend(c.escape_default());
-        } else {
-            escaped.push(c);
-        }
-    }
-    escaped
-}
-
-/// Applies [`escape_controls`] to all text in a value. The EDN writer escapes strings and characters, but not names.
-fn escape_value(value: &mut Edn, format: Format) {
-    match &mut value.node {
-        Node::Str(text) if format != Format::Edn => *text = escape_controls(text).into(),
-        Node::Char(c) if format != Format::Edn => *value = Edn::string(escape_controls(&c.to_string())),
-        Node::Keyword(name) => *value = Edn::keyword(escape_controls(name.as_str())),
-        Node::Symbol(name) => *value = Edn::symbol(escape_controls(name.as_str())),
-        Node::List(items) | Node::Vector(items) | Node::Set(items) => {
-            items.iter_mut().for_each(|item| escape_value(item, format));
-        }
-        Node::Map(entries) => {
-            entries
-                .iter_mut()
-                .flat_map(|(key, value)| [key, value])
-                .for_each(|part| escape_value(part, format));
-        }
-        Node::Tagged(_, inner) => escape_value(inner, format),
-        _ => {}
     }
 }

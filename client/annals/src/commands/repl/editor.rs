@@ -9,18 +9,20 @@ use annals_client::Client;
 use rustyline::completion::Completer;
 use rustyline::error::ReadlineError;
 use rustyline::highlight::{CmdKind, Highlighter};
-use rustyline::hint::Hinter;
+use rustyline::hint::{Hint, Hinter};
 use rustyline::history::FileHistory;
 use rustyline::validate::{ValidationContext, ValidationResult, Validator};
 use rustyline::{Behavior, CompletionType, Config, Context, Result};
 use tokio::runtime::Handle;
 
 use super::completion::complete;
-use super::statements::is_complete;
+use super::statements::{is_complete, missing};
 use super::tokens::{Class, tokens};
 use crate::output::note;
 
 const HISTORY_ENTRIES: usize = 1_000;
+/// The ANSI style of comments and reminders.
+const DIM: &str = "2";
 
 /// Reads statements from the terminal.
 pub struct Editor {
@@ -34,6 +36,9 @@ struct Helper {
     client: Client,
     database: Option<String>,
 }
+
+/// A reminder on an empty continuation line, which has no prompt. Unlike other hints, it cannot be inserted.
+struct Reminder(String);
 
 impl Editor {
     pub fn new(client: Client) -> Result<Editor> {
@@ -92,7 +97,22 @@ fn history_file() -> Option<PathBuf> {
 impl rustyline::Helper for Helper {}
 
 impl Hinter for Helper {
-    type Hint = String;
+    type Hint = Reminder;
+
+    fn hint(&self, line: &str, cursor: usize, _: &Context<'_>) -> Option<Reminder> {
+        let missing = (cursor == line.len() && line.ends_with('\n')).then(|| missing(line))?;
+        (!missing.is_empty()).then(|| Reminder(format!("  … close with {missing}")))
+    }
+}
+
+impl Hint for Reminder {
+    fn display(&self) -> &str {
+        &self.0
+    }
+
+    fn completion(&self) -> Option<&str> {
+        None
+    }
 }
 
 impl Validator for Helper {
@@ -127,6 +147,10 @@ impl Highlighter for Helper {
         Cow::Owned(styled + &line[end..])
     }
 
+    fn highlight_hint<'h>(&self, hint: &'h str) -> Cow<'h, str> {
+        Cow::Owned(format!("\x1b[{DIM}m{hint}\x1b[0m"))
+    }
+
     fn highlight_char(&self, _line: &str, _cursor: usize, kind: CmdKind) -> bool {
         kind == CmdKind::Other
     }
@@ -135,7 +159,6 @@ impl Highlighter for Helper {
 /// The ANSI style of a token. Only basic colors are used, which follow the terminal's theme.
 fn style(class: Class, text: &str) -> Option<&'static str> {
     const BOLD: &str = "1";
-    const DIM: &str = "2";
     const GREEN: &str = "32";
     const YELLOW: &str = "33";
     const MAGENTA: &str = "35";

@@ -50,14 +50,19 @@ impl Schema<'_> {
         Ok(display.table(&["function", "doc"], functions.iter().map(row))?)
     }
 
-    /// The idents that start with `prefix`, or only those of stored functions. Both are without the colon.
+    /// The idents that start with `prefix`, or only those of stored functions. Both are without the colon. The
+    /// system's idents are omitted for an empty prefix, because they would bury the user's.
     pub async fn idents(&self, prefix: &str, functions_only: bool) -> Result<Vec<String>, Error> {
         let restriction = if functions_only { "[?e :db/fn]" } else { "" };
         let query = format!(
             "[:find [?name ...] :in $ ?arg :where {restriction} [?e :db/ident ?ident]
               [(str ?ident) ?text] [(subs ?text 1) ?name] [(clojure.string/starts-with? ?name ?arg)]]"
         );
-        Ok(self.values(&query, prefix).await?.iter().filter_map(Edn::as_str).map(str::to_owned).collect())
+        let is_offered = |name: &&str| {
+            !prefix.is_empty() || !name.split_once('/').is_some_and(|(space, _)| is_system(space))
+        };
+        let names = self.values(&query, prefix).await?;
+        Ok(names.iter().filter_map(Edn::as_str).filter(is_offered).map(str::to_owned).collect())
     }
 
     /// The definitions of the entities `?e` that match `clauses`, sorted by ident.

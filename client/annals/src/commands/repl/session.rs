@@ -9,11 +9,12 @@ use annals_wire::v1;
 use annals_wire::v1::time_point::Point;
 
 use super::command::{Call, Command, Setting, Source, help, parse};
-use super::display::{Display, escape_controls};
+use super::display::Display;
 use super::schema::Schema;
 use super::statements::{Statement, Stop};
 use crate::commands::{catch_up, from_group_or_peers};
 use crate::failure::Failure;
+use crate::output::layout::{stdout_width, wrapped};
 use crate::output::{note, print};
 
 /// The current database and settings. The client makes later reads see the session's own transactions.
@@ -54,9 +55,7 @@ impl Session {
 
     /// Switches to the current state of `database`. On failure the session is unchanged.
     pub async fn connect(&mut self, database: &str) -> Result<(), Error> {
-        catch_up(&self.client, database).await;
-        let read = self.read(v1::View::default());
-        self.client.pull(database, "[:db/id]", &[":db/ident".to_owned()], &read).await?;
+        self.check(database, None).await?;
         (self.database, self.view) = (Some(database.to_owned()), v1::View::default());
         Ok(())
     }
@@ -90,6 +89,13 @@ impl Session {
         }
     }
 
+    /// Fails unless `database` exists and can be read as of `as_of`.
+    async fn check(&self, database: &str, as_of: Option<v1::TimePoint>) -> Result<(), Error> {
+        catch_up(&self.client, database).await;
+        let read = self.read(v1::View { as_of, ..v1::View::default() });
+        self.client.pull(database, "[:db/id]", &[":db/ident".to_owned()], &read).await.map(drop)
+    }
+
     async fn dispatch(&mut self, command: Command<'_>) -> Result<ControlFlow<()>, Stop> {
         match command {
             Command::Query(call) => self.query(&call).await?,
@@ -100,8 +106,8 @@ impl Session {
             Command::Connect(database) => self.connect(database).await?,
             Command::Describe(name) => self.schema().await?.describe(name, &self.display).await?,
             Command::Functions => self.schema().await?.list_functions(&self.display).await?,
-            Command::Set(setting) => self.set(&setting),
-            Command::Help => print(help())?,
+            Command::Set(setting) => self.set(&setting).await?,
+            Command::Help => print(help(stdout_width()))?,
             Command::Quit => return Ok(ControlFlow::Break(())),
         }
         Ok(ControlFlow::Continue(()))
@@ -124,7 +130,7 @@ impl Session {
     async fn explain(&self, call: &Call<'_>, analyze: bool) -> Result<(), Stop> {
         let (database, read) = (self.latest().await?, self.read(self.view));
         let plan = self.client.explain(database, call.query.text, &call.inputs(), &read, analyze).await;
-        Ok(print(escape_controls(&plan.map_err(|error| call.locate(error))?.text))?)
+        Ok(print(wrapped(&plan.map_err(|error| call.locate(error))?.text, stdout_width(), 2))?)
     }
 
     async fn pull(&self, pattern: Source<'_>, entity: Source<'_>) -> Result<(), Stop> {
@@ -169,7 +175,10 @@ impl Session {
         Ok(Schema { client: &self.client, database: self.latest().await?, read })
     }
 
-    fn set(&mut self, setting: &Setting) {
+    async fn set(&mut self, setting: &Setting) -> Result<(), Error> {
+        if let (Setting::AsOf(Some(point)), Some(database)) = (setting, self.database()) {
+            self.check(database, Some(*point)).await?;
+        }
         match *setting {
             Setting::AsOf(point) => self.view.as_of = point,
             Setting::Since(point) => self.view.since = point,
@@ -182,6 +191,7 @@ impl Session {
             Setting::Format(format) => self.display = Display::new(Some(format)),
             Setting::Timeout(timeout) => self.timeout = timeout,
         }
+        Ok(())
     }
 
     /// The selected database, after catching up with what other clients have committed to it.

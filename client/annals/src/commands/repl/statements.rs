@@ -106,6 +106,13 @@ pub fn is_complete(text: &str) -> bool {
     balance.is_complete()
 }
 
+/// The quote and brackets that would close `text`, in the order in which to type them.
+pub fn missing(text: &str) -> String {
+    let mut balance = Balance::default();
+    balance.scan(text);
+    balance.in_string.then_some('"').into_iter().chain(balance.brackets.into_iter().rev()).collect()
+}
+
 /// What is still open after the lines scanned so far.
 #[derive(Default)]
 struct Balance {
@@ -185,6 +192,11 @@ mod tests {
     #[test]
     fn a_mismatched_bracket_ends_the_statement() {
         assert!(is_complete("[:find (count ?e] :where") && is_complete("]"));
+    }
+
+    #[test]
+    fn missing_delimiters_are_listed_innermost_first() {
+        assert_eq!(missing("[{:a [1] :b \"(\n"), "\"}]");
     }
 
     #[test]
