@@ -3,6 +3,7 @@
 //! Each method takes the caller from the request, copies the call's deadline and the client's message size limit into
 //! the message, calls one method of [`Api`], and converts the result. No other logic belongs here.
 
+mod activity;
 mod admin;
 mod databases;
 mod query;
@@ -11,6 +12,7 @@ pub(crate) mod transact;
 use std::sync::Arc;
 
 use annals_transport::{Backlog, Caller, Routes};
+use annals_wire::v1::activity_service_server::ActivityServiceServer;
 use annals_wire::v1::admin_service_server::AdminServiceServer;
 use annals_wire::v1::database_service_server::DatabaseServiceServer;
 use annals_wire::v1::query_service_server::QueryServiceServer;
@@ -49,6 +51,7 @@ pub fn routes(api: Arc<Api>) -> Routes {
     Routes::new(query)
         .add_service(transact)
         .add_service(databases)
+        .add_service(ActivityServiceServer::new(service.clone()))
         .add_service(AdminServiceServer::new(service))
 }
 

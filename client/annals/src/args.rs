@@ -3,6 +3,7 @@
 //! The first paragraph of a comment is a summary that stands alone. An example with spaces goes into a paragraph of its
 //! own, short enough not to be wrapped.
 
+mod activity;
 #[cfg(feature = "dev")]
 mod backup;
 mod certs;
@@ -19,6 +20,7 @@ use annals_wire::v1;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use crate::point::{duration, time_point};
+pub use activity::{Grouping, LogLevelArguments, StatsOrder, TopArguments};
 #[cfg(feature = "dev")]
 pub use backup::{
     BackupArguments, BackupCommand, CloneArguments, FollowArguments, ForkArguments, RestoreArguments,
@@ -184,6 +186,19 @@ pub enum Command {
         #[arg(long, value_enum, default_value = "text")]
         format: StatusFormat,
     },
+    /// List the running queries of all peer servers, or show query statistics
+    ///
+    /// An admin sees all queries of its databases. Any other principal sees only its own.
+    Top(TopArguments),
+    /// Cancel a running query
+    Cancel {
+        /// A query id or a request id, as listed by 'annals top'
+        id: String,
+    },
+    /// Show or change the log level of running peer servers and transactors
+    ///
+    /// A change lasts until the process restarts.
+    LogLevel(LogLevelArguments),
     /// Print a shell completion script
     Completions {
         /// The shell to generate the script for
@@ -228,6 +243,10 @@ pub struct DevArguments {
     /// The number of peer servers; with more than one, each server runs in its own process
     #[arg(long, default_value = "1", value_parser = clap::value_parser!(u16).range(1..=16))]
     pub peers: u16,
+    /// Set a configuration key on the servers that have it; may be repeated. The prefix 'transactor.' or
+    /// 'peer-server.' selects one kind. 'memory.limit' is the budget of all servers [default: half of the memory]
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub set: Vec<String>,
 }
 
 #[derive(Subcommand)]

@@ -1,5 +1,6 @@
 //! Dispatches subcommands. Each has a module that interprets its arguments and prints its result.
 
+mod activity;
 #[cfg(feature = "dev")]
 mod backup;
 mod cert;
@@ -64,6 +65,7 @@ pub fn run(arguments: Arguments) -> Outcome {
     let serves = serves(&arguments.command);
     let _last_lines = LastLines;
     start_logging(&arguments, serves)?;
+    annals_client::propagate_traces(|| std::env::var("TRACEPARENT").ok());
     if serves {
         need_threads()?;
     }
@@ -138,6 +140,9 @@ async fn dispatch(arguments: Arguments) -> Outcome {
         Command::IndexPull(command) => index::pull(&connect(profile)?, &command).await,
         Command::Log(command) => log::run(&connect(profile)?, &command).await,
         Command::Status { format } => status::run(&connect(profile)?, format).await,
+        Command::Top(command) => activity::top(&connect(profile)?, command).await,
+        Command::Cancel { id } => activity::cancel(&connect(profile)?, id).await,
+        Command::LogLevel(command) => activity::log_level(&connect(profile)?, command).await,
         Command::Completions { shell } => manual::completions(shell),
         Command::Man { directory } => manual::pages(&directory),
     }
@@ -190,13 +195,13 @@ fn connect(profile: Option<&Path>) -> Result<Client, Error> {
 }
 
 /// Fetches the latest t of `database` from the transactors, so that this process sees the writes of earlier commands on
-/// any peer server. If the transactors are unavailable, the read proceeds with a warning.
+/// any peer server. If that fails, the read proceeds with a warning that gives the cause.
 async fn catch_up(client: &Client, database: &str) {
     // The read itself reports any other error.
     if let Err(error) = client.sync(database, None, CATCH_UP_TIMEOUT).await
         && matches!(error.kind(), Kind::Unavailable | Kind::Interrupted)
     {
-        note("could not get the latest transaction from the transactors; the result may be stale");
+        note(format_args!("the result may be stale: {}", error.message()));
     }
 }
 

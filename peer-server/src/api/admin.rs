@@ -1,4 +1,4 @@
-//! The status of this peer server. All other administration is served by the transactors.
+//! The status of this peer server. The transactors administer the cluster.
 
 use annals_transport::Caller;
 use annals_wire::db::incarnation_to_wire;

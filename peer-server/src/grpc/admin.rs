@@ -1,16 +1,24 @@
-//! `annals.v1.AdminService`. A peer server implements only `Status`.
+//! `annals.v1.AdminService`. A peer server implements only `Status` and `LogLevel`.
 
 use annals_edn::{Code, Error};
+use annals_transport::client::ServerCall;
 use annals_wire::v1::admin_service_server::AdminService;
 use annals_wire::{to_status, v1};
 use tonic::{Request, Response, Status};
 
-use super::{Reply, Service, caller};
+use super::{Reply, Service, caller, reply};
 
 #[tonic::async_trait]
 impl AdminService for Service {
     async fn status(&self, request: Request<v1::StatusRequest>) -> Reply<v1::StatusResponse> {
         Ok(Response::new(self.api.status(&caller(&request)?)))
+    }
+
+    async fn log_level(&self, request: Request<v1::LogLevelRequest>) -> Reply<v1::LogLevelResponse> {
+        let caller = caller(&request)?;
+        let v1::LogLevelRequest { whole_cluster, level, server } = request.into_inner();
+        let servers = self.api.inspect(&caller, &ServerCall::LogLevel { level, server }, whole_cluster).await;
+        reply(servers.map(|servers| v1::LogLevelResponse { servers }))
     }
 
     async fn transfer_leader(

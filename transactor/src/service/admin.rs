@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
+use annals_transport::server::log_level;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::v1::admin_service_server::AdminService;
@@ -168,6 +169,17 @@ impl<E: Engine> AdminService for Service<E> {
             process.databases.retain(|database| caller.scope().includes(&database.name));
         }
         Ok(Response::new(status))
+    }
+
+    async fn log_level(
+        &self,
+        request: Request<v1::LogLevelRequest>,
+    ) -> Result<Response<v1::LogLevelResponse>, Status> {
+        let (parts, call) = (self.group.parts(), request.get_ref());
+        let (id, endpoint) = (parts.raft.number().to_string(), parts.process.endpoint.clone());
+        let own = v1::ServerReport { id, transactor: true, endpoint, ..Default::default() };
+        let own = log_level::serve(&caller(&request)?, &call.level, &call.server, own);
+        Ok(Response::new(v1::LogLevelResponse { servers: vec![own.map_err(|error| to_status(&error))?] }))
     }
 
     async fn transfer_leader(

@@ -100,6 +100,12 @@ pub const ROUTES: &[Route] = &[
     grpc("/annals.v1.AdminService/ReplaceMember", Needs(Admin), Cluster, Bounded),
     grpc("/annals.v1.AdminService/RestoreDatabase", Needs(Admin), Cluster, Bounded),
     grpc("/annals.v1.AdminService/CollectGarbage", Needs(Admin), Cluster, Bounded),
+    grpc("/annals.v1.AdminService/LogLevel", Needs(Admin), Cluster, Bounded),
+    // Running queries.
+    grpc("/annals.v1.ActivityService/ListQueries", Needs(Reader), Databases, Bounded),
+    grpc("/annals.v1.ActivityService/CancelQuery", Needs(Reader), Databases, Bounded),
+    grpc("/annals.v1.ActivityService/QueryStats", Needs(Reader), Databases, Bounded),
+    grpc("/annals.v1.ActivityService/ResetQueryStats", Needs(Admin), Databases, Bounded),
     // Backups read segments and restores upload them. Segments are named by hash, not by database.
     grpc("/annals.v1.SegmentService/Fetch", Needs(Admin), Cluster, Bounded),
     grpc("/annals.v1.SegmentService/ReadTail", Needs(Admin), Cluster, Bounded),

@@ -1,0 +1,249 @@
+//! Removes the literals from queries, pull patterns and plans, so that they can be logged, traced and grouped.
+//!
+//! A form is kept only in a position where it names something: a variable, a function, a rule or an attribute.
+//! Everything else becomes `?`, including a keyword in the position of a value and a constant collection as a whole.
+
+use annals_edn::{Edn, Node, read_one};
+use annals_peer::query::{Explanation, Operator};
+
+use super::truncated;
+
+/// Longer text is not parsed.
+const MAX_INPUT_BYTES: usize = 256 << 10;
+/// A longer result is truncated.
+const MAX_OUTPUT_BYTES: usize = 2 << 10;
+/// The functions whose keyword arguments are attributes, and the most attributes that each takes.
+const ATTRIBUTE_FUNCTIONS: [(&str, usize); 4] =
+    [("get-else", 1), ("missing?", 1), ("fulltext", 1), ("get-some", usize::MAX)];
+
+/// A query or pull pattern on one line, with every literal replaced by `?`, and truncated to 2 KiB. Text that is invalid
+/// or longer than 256 KiB yields a placeholder.
+#[must_use]
+pub fn redacted(text: &str) -> String {
+    if text.is_empty() {
+        return String::new();
+    }
+    if text.len() > MAX_INPUT_BYTES {
+        return "<too long>".to_owned();
+    }
+    let Ok(mut form) = read_one(text) else { return "<invalid>".to_owned() };
+    query_or_pattern(&mut form);
+    truncated(&form.to_string(), MAX_OUTPUT_BYTES)
+}
+
+/// A plan without literals. Its descriptions mix constants with prose, so each is rebuilt from the step's clause.
+pub(super) fn redacted_plan(mut plan: Explanation) -> Explanation {
+    plan.streams = plan.streams.map(|lead| if lead.starts_with('?') { lead } else { "?".to_owned() });
+    plan.operators.iter_mut().chain(&mut plan.result).for_each(operator);
+    plan
+}
+
+fn operator(step: &mut Operator) {
+    // A clause that was truncated does not parse, and is omitted.
+    let source = step.clause.take().and_then(|text| read_one(&text).ok()).map(|mut form| {
+        clause(&mut form);
+        form.to_string()
+    });
+    step.keys.retain(|name| name.starts_with('?'));
+    let keys = (step.kind == "hash-join").then(|| format!("on [{}]", step.keys.join(" ")));
+    let words = [Some(step.kind), step.index, keys.as_deref(), source.as_deref()];
+    step.text = words.into_iter().flatten().collect::<Vec<_>>().join(" ");
+    step.range = None;
+    step.binds.retain(|name| name.starts_with('?'));
+    step.inner.iter_mut().flat_map(|inner| &mut inner.operators).for_each(operator);
+}
+
+fn query_or_pattern(form: &mut Edn) {
+    match &mut form.node {
+        Node::List(items) if items.len() == 2 && symbol(&items[0]) == "quote" => {
+            query_or_pattern(&mut items[1])
+        }
+        Node::Vector(items) | Node::List(items) if items.iter().any(|item| keyword(item) == "where") => {
+            let mut is_where = false;
+            for item in items {
+                match keyword(item) {
+                    "" if is_where => clause(item),
+                    "" => names(item),
+                    section => is_where = section == "where",
+                }
+            }
+        }
+        Node::Map(sections) => {
+            for (key, value) in sections {
+                names(key);
+                match &mut value.node {
+                    Node::Vector(items) | Node::List(items) if keyword(key) == "where" => {
+                        items.iter_mut().for_each(clause);
+                    }
+                    _ if keyword(key) == "query" => query_or_pattern(value),
+                    _ => names(value),
+                }
+            }
+        }
+        _ => names(form),
+    }
+}
+
+/// A pull pattern, a binding or a section other than `:where`: symbols and keywords are names, except default values.
+fn names(form: &mut Edn) {
+    match &mut form.node {
+        Node::Symbol(_) | Node::Keyword(_) => {}
+        Node::Vector(items) | Node::List(items) => {
+            for at in 0..items.len() {
+                let is_default = (at > 0 && keyword(&items[at - 1]) == "default")
+                    || (at == 2 && (symbol(&items[0]) == "default" || items[0].as_str() == Some("default")));
+                if is_default { hide(&mut items[at]) } else { names(&mut items[at]) }
+            }
+        }
+        Node::Map(entries) => entries.iter_mut().flat_map(|(key, value)| [key, value]).for_each(names),
+        _ => hide(form),
+    }
+}
+
+fn clause(form: &mut Edn) {
+    let is_list = matches!(form.node, Node::List(_));
+    let (Node::Vector(items) | Node::List(items)) = &mut form.node else { return hide(form) };
+    let sources = usize::from(items.first().is_some_and(|first| symbol(first).starts_with('$')));
+    let [head, rest @ ..] = &mut items[sources..] else { return };
+    match symbol(head) {
+        "not" | "or" | "and" => rest.iter_mut().for_each(clause),
+        "not-join" | "or-join" if !rest.is_empty() => {
+            names(&mut rest[0]);
+            rest[1..].iter_mut().for_each(clause);
+        }
+        rule if is_list && !rule.is_empty() => rest.iter_mut().for_each(term),
+        _ if matches!(head.node, Node::List(_)) => {
+            call(head);
+            rest.iter_mut().for_each(names);
+        }
+        _ => {
+            term(head);
+            let attributes = usize::from(rest.first().is_some_and(|first| !keyword(first).is_empty()));
+            rest[attributes..].iter_mut().for_each(term);
+        }
+    }
+}
+
+fn call(form: &mut Edn) {
+    let Node::List(items) = &mut form.node else { return hide(form) };
+    let [head, arguments @ ..] = &mut items[..] else { return };
+    names(head);
+    let function = symbol(head).rsplit('/').next().unwrap_or_default();
+    let known = ATTRIBUTE_FUNCTIONS.iter().find(|(name, _)| *name == function);
+    let mut attributes = known.map_or(0, |(_, most)| *most);
+    for (at, argument) in arguments.iter_mut().enumerate() {
+        match (function, at) {
+            ("q", 0) | ("pull", 1) => query_or_pattern(argument),
+            ("get-else", 3..) => term(argument),
+            _ if attributes > 0 && !keyword(argument).is_empty() => attributes -= 1,
+            _ => term(argument),
+        }
+    }
+}
+
+/// A position that holds a variable or a value.
+fn term(form: &mut Edn) {
+    let name = symbol(form);
+    if !name.starts_with(['?', '$', '%']) && name != "_" {
+        hide(form);
+    }
+}
+
+fn hide(form: &mut Edn) {
+    *form = Edn::symbol("?");
+}
+
+/// The name of a symbol. Empty for any other form.
+fn symbol(form: &Edn) -> &str {
+    form.as_symbol().map_or("", |symbol| symbol.as_str())
+}
+
+/// The name of a keyword. Empty for any other form.
+fn keyword(form: &Edn) -> &str {
+    form.as_keyword().map_or("", |keyword| keyword.as_str())
+}
+
+#[cfg(test)]
+mod tests {
+    use annals_peer::query::Inner;
+
+    use super::*;
+
+    #[test]
+    fn names_stay_and_literals_go() {
+        for (text, expected) in [
+            (
+                "[:find ?e ; of ana\n :where [?e :a/name \"ana\"] :limit 5]",
+                "[:find ?e :where [?e :a/name ?] :limit ?]",
+            ),
+            (
+                "{:find [?e] :where [[$ ?e :a/state :state/ill 7]]}",
+                "{:find [?e] :where [[$ ?e :a/state ? ?]]}",
+            ),
+            (
+                "[* (:a/b :default :x :limit 3) (default :a/c y)]",
+                "[* (:a/b :default ? :limit ?) (default :a/c ?)]",
+            ),
+            ("[{:a/friend [:a/name]} {:a/boss 3}]", "[{:a/friend [:a/name]} {:a/boss ?}]"),
+            ("[:find \"ana", "<invalid>"),
+            ("\"ana\"", "?"),
+            ("", ""),
+        ] {
+            assert_eq!(redacted(text), expected);
+        }
+    }
+
+    #[test]
+    fn every_kind_of_clause_loses_its_literals() {
+        for (text, expected) in [
+            ("[[:a/mail \"a@b\"] :a/age ?age]", "[? :a/age ?age]"),
+            ("[:user/ana ?a ana]", "[? ?a ?]"),
+            ("[(ground [1 2 3]) [?x ...]]", "[(ground ?) [?x ...]]"),
+            ("[(#{:x :y} ?x)]", "[(? ?x)]"),
+            ("[(< ?t #inst \"2020-01-01\")]", "[(< ?t ?)]"),
+            ("[(get-else $ ?e :a/b :none) ?v]", "[(get-else $ ?e :a/b ?) ?v]"),
+            ("[(get-else $ ?e ?a :none) ?v]", "[(get-else $ ?e ?a ?) ?v]"),
+            ("[(q [:find ?x :where [?x :a/b :c]] $) ?r]", "[(q [:find ?x :where [?x :a/b ?]] $) ?r]"),
+            (
+                "(or-join [?e] (and [?e :a/b :c]) (not [?e _ 1]))",
+                "(or-join [?e] (and [?e :a/b ?]) (not [?e _ ?]))",
+            ),
+            ("($ friend ?e :user/ana)", "($ friend ?e ?)"),
+        ] {
+            assert_eq!(
+                redacted(&format!("[:find ?e :where {text}]")),
+                format!("[:find ?e :where {expected}]")
+            );
+        }
+    }
+
+    #[test]
+    fn the_result_is_bounded() {
+        assert_eq!(
+            redacted(&format!("[{}]", ":a/é ".repeat(9_000))).len(),
+            MAX_OUTPUT_BYTES + '…'.len_utf8()
+        );
+        assert_eq!(redacted(&" ".repeat(MAX_INPUT_BYTES + 1)), "<too long>");
+    }
+
+    #[test]
+    fn a_plan_loses_its_literals() {
+        let step = |clause: &str, inner| Operator {
+            kind: "scan",
+            index: Some("avet"),
+            text: "scan avet [?e :a/name \"secret\"]".to_owned(),
+            clause: Some(clause.to_owned()),
+            range: Some(":a/name = \"secret\"".to_owned()),
+            binds: vec!["?e".to_owned(), ":secret".to_owned()],
+            inner,
+            ..Operator::default()
+        };
+        let inner =
+            Inner { label: "with".to_owned(), operators: vec![step("[?e :a/name \"secret…", Vec::new())] };
+        let operators = vec![step("[?e :a/name \"secret\"]", vec![inner])];
+        let plan =
+            Explanation { operators, streams: Some("\"secret\"".to_owned()), ..Explanation::default() };
+        let text = redacted_plan(plan).to_string();
+        assert!(text.contains("scan avet [?e :a/name ?]") && !text.contains("secret"), "{text}");
+    }
+}

@@ -1,0 +1,182 @@
+//! `annals top`, `cancel` and `log-level`, and the slow-query log, on a cluster with two peer servers.
+
+use std::process::{Command, Output};
+use std::time::{Duration, Instant};
+
+use annals_client::activity::ServerCall;
+use annals_client::{Client, Code, Profile, Read};
+use annals_transport::{Authority, Identity, Role};
+use serde_json::Value;
+
+use crate::server::{Folder, PATIENCE, Process, annals, errors};
+
+/// Runs until it is cancelled, in little memory.
+const ENDLESS: &str = "[:find ?a :where [?a :db/ident] [?b :db/ident] [?c :db/ident] [?d :db/ident] [?e :db/ident]\n\
+                       [?f :db/ident] [?g :db/ident] [(str ?a ?b ?c ?d ?e ?f ?g) ?s] [(= ?s \"secret\x1b[2J\")]]";
+const THRESHOLD_MS: f64 = 200.0;
+
+/// A principal whose profile lists one peer server and no transactor, like that of a load balancer.
+struct User(Profile);
+
+impl User {
+    fn new(folder: &Folder, name: &str, role: Role, databases: &[&str], peer: usize) -> User {
+        let authority = Authority::open(&folder.path().join("pki")).expect("the cluster's CA");
+        let mut identity = Identity::client("annals-dev", name, &[role]).expect("a valid name");
+        if !databases.is_empty() {
+            let names: Vec<String> = databases.iter().map(|name| (*name).to_owned()).collect();
+            identity = identity.limited_to(&names).expect("valid names");
+        }
+        let files = authority.issue(&identity, &[], folder.path(), name).expect("a certificate");
+        let endpoints = vec![folder.profile().endpoints[peer].clone()];
+        User(Profile { endpoints, transactors: Vec::new(), ca: files.ca, cert: files.cert, key: files.key })
+    }
+
+    fn client(&self) -> Client {
+        Client::new(&self.0).expect("valid certificates")
+    }
+
+    fn run(&self, arguments: &[&str]) -> Output {
+        let file = self.0.cert.with_extension("toml");
+        self.0.save(&file).expect("a writable directory");
+        Command::new(annals()).arg("--profile").arg(file).args(arguments).output().expect("annals runs")
+    }
+
+    fn text(&self, arguments: &[&str]) -> String {
+        let output = self.run(arguments);
+        assert!(output.status.success(), "{arguments:?}: {}", errors(&output));
+        String::from_utf8(output.stdout).expect("text")
+    }
+
+    /// The values of `keys` in each row, separated by spaces.
+    fn rows(&self, arguments: &[&str], keys: &[&str]) -> Vec<String> {
+        let rows: Vec<Value> =
+            serde_json::from_str(&self.text(&[arguments, &["--format", "json"]].concat())).expect("JSON");
+        let value = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        rows.iter().map(|row| keys.iter().map(|key| value(&row[key])).collect::<Vec<_>>().join(" ")).collect()
+    }
+}
+
+async fn eventually<T>(mut probe: impl AsyncFnMut() -> Option<T>) -> T {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        if let Some(found) = probe().await {
+            return found;
+        }
+        assert!(Instant::now() < deadline, "timed out");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+async fn log_line(folder: &Folder, server: &str, part: &str) -> String {
+    eventually(async || {
+        let log = std::fs::read_to_string(folder.path().join(format!("{server}.log"))).expect("a log");
+        log.lines().find(|line| line.contains(part)).map(str::to_owned)
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_operator_finds_and_cancels_a_query_on_another_server() {
+    let folder = Folder::new("activity");
+    let threshold = format!("slow_queries.threshold_ms={THRESHOLD_MS}");
+    let sets = [threshold.as_str(), "queries.threads=1", "limits.rows=1000000000000"];
+    let _cluster = folder.dev(&[&["--peers", "2"][..], &sets.map(|set| ["--set", set]).concat()].concat());
+    for name in ["shop", "wages"] {
+        folder.client().create_database(name, Default::default(), false).await.expect("a database");
+    }
+    let root = User::new(&folder, "root", Role::Admin, &[], 0);
+    let ann = User::new(&folder, "ann", Role::Reader, &[], 1);
+    let others = [
+        User::new(&folder, "bob", Role::Writer, &[], 0),
+        User::new(&folder, "payroll", Role::Admin, &["wages"], 0),
+    ];
+    ann.client().sync("shop", None, PATIENCE).await.expect("the database arrives");
+
+    running_queries(&folder, &root, &ann, &others).await;
+    statistics(&folder, &root, &ann, &others).await;
+    log_levels(&folder, &root, &others).await;
+    a_server_that_cannot_be_reached(&folder, &root);
+}
+
+async fn running_queries(folder: &Folder, root: &User, ann: &User, others: &[User]) {
+    let client = ann.client();
+    let query =
+        tokio::spawn(async move { client.query("shop", ENDLESS, &[], &Read::default()).await?.next().await });
+    let admin = root.client();
+    let running = eventually(async || {
+        let reports = admin.inspect(&ServerCall::ListQueries { id: None }).await.expect("reports");
+        let mut queries = reports.into_iter().flat_map(|report| report.queries);
+        queries.find(|query| query.elapsed_us as f64 > THRESHOLD_MS * 1e3)
+    })
+    .await;
+    let (id, request_id) = (running.id.as_str(), running.request_id.as_str());
+
+    let keys = ["id", "principal", "database", "server", "state", "text"];
+    assert_eq!(root.rows(&["top"], &keys), [format!("{id} ann shop peer-2 running {ENDLESS}")]);
+    assert_eq!(ann.rows(&["top"], &["id"]), [id]);
+    let shown = root.text(&["top", request_id, "--format", "table"]);
+    assert!(shown.contains("principal   ann\n") && shown.contains("every row with every other"), "{shown}");
+    assert!(shown.contains("secret\\u001b[2J") && !shown.contains('\x1b'), "{shown}");
+    for other in others {
+        assert!(other.rows(&["top"], &["id"]).is_empty());
+        assert_eq!(other.run(&["top", id]).status.code(), Some(15));
+        assert_eq!(other.run(&["cancel", id]).status.code(), Some(15));
+    }
+    assert!(errors(&root.run(&["cancel", ""])).contains("INVALID_ARGUMENT"));
+
+    let owner = User::new(folder, "owner", Role::Admin, &["shop"], 0);
+    assert_eq!(owner.text(&["cancel", request_id]), format!("cancelled query {id} of ann on peer-2\n"));
+    let error = query.await.expect("no panic").expect_err("it was cancelled");
+    assert_eq!((error.code(), error.message()), (Code::Cancelled, "the query was cancelled by owner"));
+    assert!(error.details().contains(&("cancelled-by".into(), "owner".to_owned())), "{error:?}");
+
+    let line = log_line(folder, "peer-2", &format!("slow query query_id={id}")).await;
+    for part in [request_id, "principal=\"ann\"", "outcome=\"CANCELLED\"", "[(= ?s ?)]]", "hash-join on []"] {
+        assert!(line.contains(part), "{part}: {line}");
+    }
+    assert!(!line.contains("secret"), "{line}");
+}
+
+async fn statistics(folder: &Folder, root: &User, ann: &User, others: &[User]) {
+    let same = User::new(folder, "ann", Role::Reader, &[], 0);
+    for (user, ident) in [(ann, ":db/doc"), (&same, ":db/ident")] {
+        user.text(&["query", "shop", &format!("[:find ?e :where [?e :db/ident {ident}]]")]);
+    }
+    let keys = ["principal", "database", "calls", "errors", "rows-sent", "text"];
+    let shapes = root.rows(&["top", "--stats", "--sort", "calls"], &keys);
+    assert_eq!(shapes[0], "ann shop 2 0 2 [:find ?e :where [?e :db/ident ?]]");
+    assert!(shapes.len() == 2 && shapes[1].starts_with("ann shop 1 1 0 [:find ?a"), "{shapes:?}");
+    for other in others {
+        assert!(other.rows(&["top", "--stats"], &keys).is_empty());
+    }
+    assert!(errors(&ann.run(&["top", "--reset"])).contains("ROLE_MISSING"));
+    others[1].text(&["top", "--reset"]);
+    assert_eq!(ann.rows(&["top", "--stats", "--by", "database"], &["database", "calls"]), ["shop 3"]);
+    root.text(&["top", "--reset"]);
+    assert!(root.rows(&["top", "--stats"], &keys).is_empty());
+}
+
+async fn log_levels(folder: &Folder, root: &User, others: &[User]) {
+    let keys = ["server", "level"];
+    for other in others {
+        assert!(errors(&other.run(&["log-level", "error"])).contains("ROLE_MISSING"));
+    }
+    assert!(errors(&root.run(&["log-level", "loud"])).contains("invalid log level"));
+    assert_eq!(root.rows(&["log-level"], &keys), ["1 info", "peer-1 info", "peer-2 info"]);
+    assert_eq!(root.rows(&["log-level", "warn"], &keys), ["1 warn", "peer-1 warn", "peer-2 warn"]);
+    assert_eq!(root.rows(&["log-level", "info", "--server", "1"], &keys), ["1 info"]);
+    assert_eq!(root.rows(&["log-level"], &keys), ["1 info", "peer-1 warn", "peer-2 warn"]);
+    assert!(log_line(folder, "node-1", "log level changed").await.contains("client/root"));
+}
+
+fn a_server_that_cannot_be_reached(folder: &Folder, root: &User) {
+    let config = folder.path().join("peer-2.toml");
+    let sets = ["id=lost", "listen=127.0.0.1:0", "advertise=0.0.0.0:1"].map(|set| ["--set", set]).concat();
+    let _lost =
+        Process::start(&[&["peer-server", "--config", config.to_str().expect("UTF-8")], &sets[..]].concat());
+    let output = root.run(&["top", "--reset"]);
+    assert!(errors(&output).starts_with("warning: peer server lost at 0.0.0.0:1 is missing: "), "{output:?}");
+    assert_eq!(output.stdout, b"reset the statistics of peer-1\nreset the statistics of peer-2\n");
+    assert!(output.status.success());
+    assert_eq!(root.run(&["cancel", "0123456789abcdef"]).status.code(), Some(10));
+}
