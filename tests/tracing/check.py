@@ -68,11 +68,13 @@ def cluster(data: Path, arguments: list[str], variables: dict[str, str]) -> Iter
         yield
 
 
-def annals(data: Path, *arguments: str, text: str = "", trace: int = 0) -> None:
+def annals(data: Path, *arguments: str, text: str = "", trace: int = 0, fails: bool = False) -> str:
+    """Runs a command, and returns its standard error."""
     variables = {"TRACEPARENT": f"00-{trace:032x}-{CLIENT_SPAN}-01" if trace else ""}
     command = [ANNALS, "--profile", str(data / "profile.toml"), *arguments]
     done = subprocess.run(command, input=text, text=True, capture_output=True, env=os.environ | variables)
-    assert done.returncode == 0, done.stderr
+    assert bool(done.returncode) == fails, done.stderr
+    return done.stderr
 
 
 def attributes(item: dict[str, Any]) -> dict[str, str]:
@@ -93,7 +95,7 @@ def spans_of(folder: Path, trace: int) -> list[Span]:
     ]
 
 
-def tree(spans: list[Span], parent: str = CLIENT_SPAN, depth: int = 0) -> Iterator[tuple[int, Span]]:
+def tree(spans: list[Span], parent: str | None = CLIENT_SPAN, depth: int = 0) -> Iterator[tuple[int, Span]]:
     """The spans that descend from `parent`, each with its depth."""
     children = [span for span in spans if span.get("parentSpanId") == parent]
     for span in sorted(children, key=lambda span: int(span["startTimeUnixNano"])):
@@ -141,9 +143,14 @@ def check(name: str, protocol: str, pki: Path | None) -> None:
             # A backup begins with an index job.
             annals(data, "backup", "shop", str(folder / "backup"))
         # After a restart the caches are empty.
-        with cluster(data, ["--nodes=3", "--peers=3"], variables):
+        with cluster(data, ["--nodes=3", "--peers=3", "--set=tracing.sample_ratio=1"], variables):
+            annals(data, "log-level", "error")
             annals(data, "query", "shop", QUERY, trace=2)
             expect(folder, 2, ["wait for basis", "plan", "execute", "segment fetch", "stream"])
+            # Without trace context, the request id in an error finds the trace.
+            error = annals(data, "query", "shop", QUERY.replace("name", "age"), fails=True)
+            request_id = int(error.split("request id: ")[1], 16)
+            wait_for("a trace without a parent", lambda: any(tree(spans_of(folder, request_id), None)))
 
 
 def main() -> None:

@@ -15,6 +15,7 @@ use std::task::{Context, Poll};
 use pin_project_lite::pin_project;
 use tracing::Span;
 
+#[cfg(feature = "server")]
 pub(crate) use trace_parent::random;
 pub use trace_parent::{RequestId, TRACEPARENT_HEADER, TraceParent};
 #[doc(hidden)]
