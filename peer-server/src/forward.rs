@@ -3,22 +3,27 @@
 //! A request goes to the leader if it is known, and otherwise to any transactor, which forwards it or names the leader.
 //! It is retried unchanged for as long as that is safe: a transaction carries the client's id, so it is applied once
 //! however often it arrives. [`crate::api`] calls the methods in `unary` and `stream`, whose signatures have no gRPC
-//! types; `status` preserves the errors that they receive.
+//! types; `status` preserves the errors that they receive. Once this server is cut off from the transactors
+//! (`contact`), a request fails early, so that its client can move to another peer server.
 
+mod contact;
+mod fan_out;
 pub(crate) mod status;
 mod stream;
 mod unary;
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
 use annals_peer::Peer;
 use annals_transport::{Backoff, Channel, ConnectOptions, Connections, TlsIdentity, Transactions};
-use annals_wire::{from_status, is_broken, to_status, v1};
+use annals_wire::{from_status, is_broken, may_have_acted, to_status, v1};
 use futures_util::stream::BoxStream;
 use tonic::{Request, Response, Status};
 
 use crate::Result;
+use contact::Contact;
 
 /// The pause after a round in which no transactor accepted the request.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500)).with_jitter();
@@ -37,19 +42,30 @@ pub type Responses = BoxStream<'static, Result<v1::TransactStreamResponse, Statu
 pub struct Forward {
     peer: Peer,
     transactors: Connections,
+    contact: Arc<Contact>,
 }
 
 impl Forward {
     /// Creates a client of the transactors that `peer` knows.
     #[must_use]
     pub fn new(peer: Peer, identity: TlsIdentity) -> Forward {
-        Forward { peer, transactors: Connections::new(identity, ConnectOptions::node()) }
+        let contact = Arc::new(Contact::new(peer.group()));
+        Forward { peer, transactors: Connections::new(identity, ConnectOptions::node()), contact }
     }
 
-    /// Sends an idempotent call to the transactors, the leader first, until one responds or `deadline` passes.
+    /// Waits for `read`, which depends on the transactors, unless this server is cut off from them.
+    pub(crate) async fn unless_cut_off<A>(&self, read: impl Future<Output = Result<A>>) -> Result<A> {
+        if !self.peer.is_written() {
+            return read.await;
+        }
+        self.contact.wait(read, None).await.unwrap_or_else(|| Err(contact::cut_off(false)))
+    }
+
+    /// Sends an idempotent call to the transactors, the leader first, until one responds, `deadline` passes, or
+    /// this server is cut off from them.
     ///
     /// # Errors
-    /// The writer's error unchanged, or the error of the last attempt.
+    /// The writer's error unchanged, the error of the last attempt, or `UNREACHABLE` or `UNKNOWN_OUTCOME` if cut off.
     pub async fn call<Q, A, F, C>(&self, message: &Q, deadline: Instant, call: C) -> Result<A, Status>
     where
         Q: Clone,
@@ -98,22 +114,37 @@ impl Forward {
         }
         let (mut backoff, mut attempt_timeout) = (BACKOFF, ATTEMPT_TIMEOUT);
         let mut last = to_status(&Error::new(Code::Unreachable, "no transactor answered"));
+        let mut maybe_applied = false;
         loop {
             let timeout = attempt_timeout.pause();
             for endpoint in self.peer.with_leader() {
-                let left = deadline.saturating_duration_since(Instant::now());
+                let now = Instant::now();
+                let left = deadline.saturating_duration_since(now);
                 if left.is_zero() {
                     return Err(last);
                 }
                 let mut request = Request::new(message.clone());
                 request.set_timeout(left);
                 let connection = connect(&endpoint).map_err(|error| to_status(&error))?;
-                match tokio::time::timeout(timeout.min(left), call(connection, request)).await {
-                    Ok(Ok(answer)) => return Ok(answer.into_inner()),
-                    Ok(Err(status)) if self.is_retryable(&status) => last = status,
-                    Ok(Err(status)) => return Err(status),
-                    Err(_) => last = to_status(&unanswered(&endpoint)),
+                let response =
+                    self.contact.wait(call(connection, request), Some(now + timeout.min(left))).await;
+                last = match response {
+                    Some(Ok(answer)) => {
+                        self.contact.responded();
+                        return Ok(answer.into_inner());
+                    }
+                    Some(Err(status)) if self.is_retryable(&status) => status,
+                    Some(Err(status)) => return Err(status),
+                    None => to_status(&unanswered(&endpoint)),
+                };
+                // Only a connection that was refused proves that the request did not arrive.
+                maybe_applied |= !is_broken(&last) || may_have_acted(&last);
+                if maybe_applied && self.contact.is_cut_off() {
+                    break;
                 }
+            }
+            if self.contact.is_cut_off() {
+                return Err(to_status(&contact::cut_off(maybe_applied)));
             }
             let left = deadline.saturating_duration_since(Instant::now());
             tokio::time::sleep(backoff.pause().min(left)).await;

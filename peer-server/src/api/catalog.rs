@@ -65,14 +65,17 @@ impl Api {
     /// Waits until this peer has reached the requested t, or the latest committed t if the request has none.
     ///
     /// # Errors
-    /// `ROLE_MISSING`, `DB_NOT_FOUND`, `BASIS_NOT_REACHED`.
+    /// `ROLE_MISSING`, `DB_NOT_FOUND`, `BASIS_NOT_REACHED`; `UNREACHABLE` if cut off from the transactors.
     pub async fn sync(&self, caller: &Caller, request: v1::SyncRequest) -> Result<v1::SyncResponse> {
         caller.scope().check(&request.database)?;
         let timeout = timeout_or(request.timeout_ms, DEFAULT_TIMEOUT);
-        let db = match request.t {
-            Some(t) => self.peer.database(&request.database)?.reached(t, timeout).await?,
-            None => self.peer.sync(&request.database, timeout).await?,
+        let synced = async {
+            match request.t {
+                Some(t) => self.peer.database(&request.database)?.reached(t, timeout).await,
+                None => self.peer.sync(&request.database, timeout).await,
+            }
         };
+        let db = self.forward.unless_cut_off(synced).await?;
         Ok(v1::SyncResponse { incarnation: incarnation_to_wire(db.incarnation()), t: db.basis().0 })
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! A transactor accepts the stream by sending response headers after it has read the first message. Until then no
 //! further message is taken from the client, so another transactor can be tried. An accepted stream is never moved: if
-//! it breaks, the client opens a new one and resends its unacknowledged transactions.
+//! it breaks, the client opens a new one and resends its unacknowledged transactions. The same happens when
+//! this server is cut off from the transactors.
 
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
@@ -17,6 +18,7 @@ use futures_util::{FutureExt, Stream, StreamExt, future, stream};
 use tokio::sync::oneshot;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::contact::{Contact, cut_off};
 use super::status::error_of;
 use super::{Forward, MESSAGE_BYTES};
 use crate::Result;
@@ -54,12 +56,31 @@ impl Forward {
         if hand_over.send(rest).is_err() {
             return Err(Error::new(Code::Unreachable, "the writer closed the stream immediately"));
         }
-        // A broken connection becomes an Annals error, so that the client can tell it from the writer's rejection.
-        let responses = responses.map(|response| response.map_err(|status| from_status(&status)));
+        let responses = until_cut_off(responses, Arc::clone(&self.contact));
         // An unreadable message was never forwarded, so its error follows all responses.
         let unread = future::lazy(move |_| read_error.get().cloned().map(Err));
         Ok(Box::pin(responses.chain(unread.into_stream().filter_map(future::ready))))
     }
+}
+
+/// The writer's responses, ending in an error if this server is cut off from the transactors.
+fn until_cut_off(
+    responses: Streaming<v1::TransactStreamResponse>,
+    contact: Arc<Contact>,
+) -> impl Stream<Item = Result<v1::TransactStreamResponse>> {
+    stream::unfold(Some((responses, contact)), |open| async move {
+        let (mut responses, contact) = open?;
+        match contact.wait(responses.next(), None).await {
+            Some(Some(Ok(response))) => {
+                contact.responded();
+                Some((Ok(response), Some((responses, contact))))
+            }
+            // A broken connection becomes an Annals error, so that the client can tell it from the writer's rejection.
+            Some(Some(Err(status))) => Some((Err(from_status(&status)), None)),
+            Some(None) => None,
+            None => Some((Err(cut_off(true)), None)),
+        }
+    })
 }
 
 /// Offers the stream to one transactor.

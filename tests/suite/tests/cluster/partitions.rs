@@ -1,0 +1,277 @@
+//! Peer servers that are cut off from the transactors, overloaded, or short of file descriptors.
+
+use std::net::SocketAddr;
+use std::process::{Command, Stdio};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use annals_client::{Client, Code, Outcome, Profile, StreamOptions, TxId};
+use annals_edn::Error;
+use annals_peer_server::{Config, PeerServer};
+use annals_transport::server::Outcomes;
+use annals_transport::{
+    Authority, Channel, ConnectOptions, Identity, Limits, Routes, Server, TlsFiles, TlsIdentity, connect,
+};
+use annals_wire::error::RETRY_AFTER_MS;
+use annals_wire::v1::database_service_client::DatabaseServiceClient;
+use annals_wire::v1::transact_service_client::TransactServiceClient;
+use annals_wire::v1::transact_service_server::{TransactService, TransactServiceServer};
+use annals_wire::{from_status, to_status, v1};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tonic::codegen::BoxStream;
+use tonic::{Request, Response, Status, Streaming};
+
+use crate::load::{self, DATABASE};
+use crate::server::{Folder, PATIENCE, Process, annals, errors, signal};
+
+/// Longer than any test waits, so a request that is held until its timeout fails the test.
+const FOREVER: Duration = Duration::from_secs(600);
+
+/// Relays the nth connection to `targets[n]`, or to the last one. Once `dropping` is set, all data is discarded.
+async fn relay(targets: Vec<String>, dropping: watch::Receiver<bool>) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let address = listener.local_addr().expect("it is bound");
+    tokio::spawn(async move {
+        for n in 0.. {
+            let (mut client, _) = listener.accept().await.expect("a connection");
+            let (target, mut dropping) = (targets[n.min(targets.len() - 1)].clone(), dropping.clone());
+            tokio::spawn(async move {
+                let Ok(mut server) = TcpStream::connect(target).await else { return };
+                tokio::select! {
+                    biased;
+                    Ok(()) = async { dropping.wait_for(|dropping| *dropping).await.map(drop) } => {}
+                    _ = tokio::io::copy_bidirectional(&mut client, &mut server) => return,
+                }
+                std::future::pending().await
+            });
+        }
+    });
+    address
+}
+
+fn channel(profile: &Profile, endpoint: &str) -> Channel {
+    let files = TlsFiles { ca: profile.ca.clone(), cert: profile.cert.clone(), key: profile.key.clone() };
+    connect(endpoint, &TlsIdentity::load(files).expect("valid files"), &ConnectOptions::client())
+        .expect("valid")
+}
+
+fn transaction(n: i64) -> v1::TransactRequest {
+    v1::TransactRequest {
+        database: DATABASE.into(),
+        tx_id: TxId::random().0.to_vec().into(),
+        tx_data: format!("[{{:item/n {n}}}]"),
+        timeout_ms: FOREVER.as_millis() as u32,
+        ..Default::default()
+    }
+}
+
+fn client_of(folder: &Folder, endpoints: &[String]) -> Client {
+    Client::new(&Profile { endpoints: endpoints.to_vec(), ..folder.profile() }).expect("a valid profile")
+}
+
+/// The value of a metric at a plain health port, or 0.
+fn metric(health: &str, sample: &str) -> u64 {
+    use std::io::{Read, Write};
+    let (mut stream, mut text) = (std::net::TcpStream::connect(health).expect("the port"), String::new());
+    stream.write_all(b"GET /metrics HTTP/1.1\r\nhost: x\r\n\r\n").expect("sent");
+    stream.read_to_string(&mut text).expect("a response");
+    text.lines().find_map(|line| line.strip_prefix(sample)?.trim().parse().ok()).unwrap_or(0)
+}
+
+/// Starts a peer server in this process, with the settings of the first one of `annals dev`.
+async fn peer_server(folder: &Folder, id: &str, transactor: &str) -> PeerServer {
+    let mut config = Config::load(&folder.path().join("peer-1.toml")).expect("a valid file");
+    (config.id, config.listen, config.transactors) =
+        (id.into(), "127.0.0.1:0".into(), vec![transactor.into()]);
+    let server = PeerServer::start(config).await.expect("a peer server");
+    server.ready().await.expect("it catches up");
+    server
+}
+
+/// Starts a transactor that announces the address of a relay. Returns it, with its own and the relay's address.
+async fn relayed_transactor(folder: &Folder, dropping: watch::Receiver<bool>) -> (Process, [String; 2]) {
+    let dev = folder.dev(&["--nodes", "1", "--peers", "1"]);
+    // `annals dev` removes its profile when it stops.
+    let profile = std::fs::read(folder.profile_file()).expect("the profile");
+    dev.terminate();
+    std::fs::write(folder.profile_file(), profile).expect("a writable directory");
+    let (direct, file) = (folder.profile().transactors.remove(0), folder.path().join("node-1.toml"));
+    let relayed = relay(vec![direct.clone()], dropping).await.to_string();
+    let text = std::fs::read_to_string(&file).expect("its configuration");
+    let text = text.replace(&format!("addr = \"{direct}\""), &format!("addr = \"{relayed}\""));
+    std::fs::write(&file, text).expect("a writable directory");
+    (Process::start(&["transactor".as_ref(), "--config".as_ref(), file.as_os_str()]), [direct, relayed])
+}
+
+/// Checks the errors that a client without retries gets from a peer server that is cut off.
+async fn assert_rejects_early(channel: Channel) {
+    let (mut writes, mut catalog) =
+        (TransactServiceClient::new(channel.clone()), DatabaseServiceClient::new(channel.clone()));
+    let (mut reads, timeout_ms) = (DatabaseServiceClient::new(channel), FOREVER.as_millis() as u32);
+    let (written, created, synced) = tokio::join!(
+        writes.transact(v1::TransactRequest { tx_data: "[]".into(), ..transaction(0) }),
+        catalog.create_database(v1::CreateDatabaseRequest {
+            name: "new".into(),
+            timeout_ms,
+            ..Default::default()
+        }),
+        reads.sync(v1::SyncRequest { database: DATABASE.into(), t: None, timeout_ms }),
+    );
+    let statuses = [written.err(), created.err(), synced.err()].map(|status| status.expect("an error"));
+    assert!(statuses.iter().all(|status| status.code() == tonic::Code::Unavailable), "{statuses:?}");
+    let codes = statuses.map(|status| from_status(&status).code());
+    assert_eq!(codes, [Code::UnknownOutcome, Code::UnknownOutcome, Code::Unreachable]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_leave_a_peer_server_whose_packets_are_dropped() {
+    let (folder, (partition, dropping)) = (Folder::new("cut-off"), watch::channel(false));
+    let (_transactor, [direct, relayed]) = relayed_transactor(&folder, dropping).await;
+    let servers =
+        [peer_server(&folder, "isolated", &relayed).await, peer_server(&folder, "good", &direct).await];
+    let both = servers.each_ref().map(|server| server.local_addr().to_string());
+    let (profile, good) = (folder.profile(), client_of(&folder, &both[1..]));
+    load::create(&good).await;
+    client_of(&folder, &both).sync(DATABASE, None, PATIENCE).await.expect("it follows");
+    let options = StreamOptions { timeout: FOREVER, ..StreamOptions::default() };
+    let mut stream = client_of(&folder, &both).transact_stream(DATABASE, options);
+    stream.send(TxId::random(), "[{:item/n 0}]").await.expect("sent");
+    stream.next().await.expect("committed");
+
+    partition.send_replace(true);
+    // A load balancer that gives the isolated server to the first connection only.
+    let balancer = async || relay(both.to_vec(), watch::channel(false).1).await.to_string();
+    let transact = async |endpoints: &[String], n: i64| {
+        let (client, data) = (client_of(&folder, endpoints), format!("[{{:item/n {n}}}]"));
+        client.transact_as(DATABASE, &data, TxId::random(), FOREVER).await.expect("it fails over");
+    };
+    let streamed = async {
+        stream.send(TxId::random(), "[{:item/n 1}]").await.expect("sent");
+        assert!(matches!(stream.next().await, Ok(Some((_, Outcome::Committed(_))))));
+    };
+    let retried_by_hand = async {
+        let (mut client, request) =
+            (TransactServiceClient::new(channel(&profile, &balancer().await)), transaction(4));
+        while client.transact(request.clone()).await.is_err() {}
+    };
+    let (balanced, raw) = ([balancer().await], assert_rejects_early(channel(&profile, &both[0])));
+    let all =
+        async { tokio::join!(streamed, transact(&both, 2), transact(&balanced, 3), retried_by_hand, raw) };
+    tokio::time::timeout(PATIENCE, all).await.expect("no request is held until its timeout");
+    good.sync(DATABASE, None, PATIENCE).await.expect("it follows");
+    load::assert_exactly_once(&[0, 1, 2, 3, 4], &load::counts(&good).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_without_retries_does_not_notice_that_the_leader_freezes() {
+    let folder = Folder::new("frozen-leader");
+    let _dev = folder.dev(&["--nodes", "3", "--peers", "1"]);
+    let (client, profile) = (folder.client(), folder.profile());
+    load::create(&client).await;
+    let status = client.status().await.expect("the status");
+    let leader = status.members.iter().find(|member| member.id == status.leader_id.to_string());
+    let leader = leader.expect("a leader").pid;
+    signal("STOP", leader);
+    let committed =
+        TransactServiceClient::new(channel(&profile, &profile.endpoints[0])).transact(transaction(1)).await;
+    signal("KILL", leader);
+    committed.expect("the election is invisible");
+}
+
+/// Rejects every transaction with this retry delay, and records when.
+#[derive(Clone)]
+struct Overloaded(Duration, Arc<Mutex<Vec<Instant>>>);
+
+type Reply<T> = Result<Response<T>, Status>;
+
+#[tonic::async_trait]
+impl TransactService for Overloaded {
+    type TransactStreamStream = BoxStream<v1::TransactStreamResponse>;
+    type TransactManyStream = Outcomes;
+
+    async fn transact(&self, _: Request<v1::TransactRequest>) -> Reply<v1::TransactResponse> {
+        let mut attempts = self.1.lock().expect("no holder panics");
+        attempts.push(Instant::now());
+        let code = if attempts.len() < 3 { Code::Overloaded } else { Code::CasFailed };
+        Err(to_status(&Error::new(code, "busy").with(RETRY_AFTER_MS, self.0.as_millis())))
+    }
+
+    async fn transact_many(&self, _: Request<Streaming<v1::TransactManyRequest>>) -> Reply<Outcomes> {
+        Err(Status::unimplemented(""))
+    }
+
+    async fn tx_status(&self, _: Request<v1::TxStatusRequest>) -> Reply<v1::TxStatusResponse> {
+        Err(Status::unimplemented(""))
+    }
+
+    async fn transact_stream(
+        &self,
+        _: Request<Streaming<v1::TransactStreamRequest>>,
+    ) -> Reply<Self::TransactStreamStream> {
+        Err(Status::unimplemented(""))
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_client_waits_for_the_retry_delay_unless_it_has_another_endpoint() {
+    let folder = Folder::new("retry-delay");
+    let authority = Authority::create(folder.path(), "test").expect("a new CA");
+    let node = Identity::node("test", "1").expect("a valid name");
+    let tls = authority.issue(&node, &[], folder.path(), "node").expect("a certificate");
+    for (delay, endpoints) in [(Duration::from_millis(200), 1), (FOREVER, 3)] {
+        let (service, identity) = (Overloaded(delay, Arc::default()), TlsIdentity::load(tls.clone()));
+        let server = Server::bind("127.0.0.1:0", identity.expect("valid files"), Limits::clients());
+        let routes = Routes::new(TransactServiceServer::new(service.clone()));
+        let server = server.expect("a free port").serve(routes).expect("a listener");
+        let (endpoints, TlsFiles { ca, cert, key }) =
+            (vec![server.local_addr().to_string(); endpoints], tls.clone());
+        let client =
+            Client::new(&Profile { endpoints, transactors: Vec::new(), ca, cert, key }).expect("valid");
+        assert_eq!(client.transact(DATABASE, "[]").await.expect_err("a rejection").code(), Code::CasFailed);
+        let attempts = service.1.lock().expect("no holder panics");
+        assert!(
+            delay == FOREVER || attempts.windows(2).all(|pair| pair[1] - pair[0] >= delay),
+            "{attempts:?}"
+        );
+    }
+}
+
+/// Starts a second peer server that may open 256 files. Returns it, with its endpoint and its health port.
+fn limited_peer_server(folder: &Folder) -> (Process, [String; 2]) {
+    let free = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").expect("a free port"));
+    let [listen, health] = free.map(|port| port.local_addr().expect("it is bound").to_string());
+    let mut command = Command::new("sh");
+    command.args(["-c", "ulimit -n 256 && exec \"$@\"", "sh"]).arg(annals());
+    command.args(["peer-server", "--config"]).arg(folder.path().join("peer-1.toml"));
+    command.envs([("ANNALS_ID", "limited"), ("ANNALS_LISTEN", &listen), ("ANNALS_HEALTH_LISTEN", &health)]);
+    let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+    (Process::of(child.expect("annals starts")), [listen, health])
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_transaction_succeeds_and_is_counted_as_ok_while_descriptors_are_exhausted() {
+    let folder = Folder::new("descriptors");
+    let _dev = folder.dev(&["--nodes", "1", "--peers", "1"]);
+    load::create(&folder.client()).await;
+    let (_server, [listen, health]) = limited_peer_server(&folder);
+    client_of(&folder, std::slice::from_ref(&listen))
+        .sync(DATABASE, None, PATIENCE)
+        .await
+        .expect("it starts");
+    let _held: Vec<_> =
+        (0..300).map(|_| std::net::TcpStream::connect(&listen).expect("a connection")).collect();
+
+    let profile = std::fs::read_to_string(folder.profile_file()).expect("the profile");
+    let profile = profile.replace(&folder.profile().endpoints[0], &listen);
+    std::fs::write(folder.profile_file(), profile).expect("a writable directory");
+    let output = folder.run(&["transact", DATABASE, "-"], "[{:item/n 1}]");
+    assert!(output.status.success(), "{}", errors(&output));
+    let calls = |status| {
+        let method = "annals.v1.TransactService/TransactStream";
+        metric(&health, &format!("annals_calls_total{{method=\"{method}\",status=\"{status}\"}}"))
+    };
+    assert_eq!((calls("OK"), calls("CANCELLED")), (1, 0));
+    assert!(metric(&health, "annals_clients_cut_off_total{reason=\"handshake_limit\"}") > 0);
+    assert!((1..200).contains(&metric(&health, "annals_open_files")));
+}
