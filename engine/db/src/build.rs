@@ -6,7 +6,7 @@
 //! the segments written until then are unreferenced garbage.
 //!
 //! The same value, previous root and [`Build`] produce the same bytes on any node. O(novelty log novelty + rows of the
-//! leaves touched + leaves).
+//! leaves touched + leaves). It holds about 100 bytes per datom of novelty, and streams the leaves that it merges.
 //!
 //! Layout: [`changes`] computes the net change of each fact, [`excise`] finds excised data, [`levels`] chooses the
 //! target level, [`change_stream`] orders the changes for one tree, and [`merge`] applies them. [`writer`] writes
@@ -39,7 +39,6 @@ use crate::schema::bootstrap;
 use crate::segment::{
     Base, Build, Hash, Kind, Level, LevelRef, Root, SchemaSegment, SegmentPort, Stats, TreeRef, symbols,
 };
-use crate::transaction::TxBody;
 use crate::{Result, Schema};
 use change_stream::{ChangeStream, endings_of, reordered, rows_of, sorted};
 use changes::{FactChange, TreeChanges};
@@ -93,35 +92,22 @@ pub(crate) fn build_within(
         return Err(Error::new(Code::InvalidView, "cannot index a view or a filtered database value"));
     }
     let (base, pace) = (db.base(), sink.pace());
-    let bodies = unindexed(db, &pace)?;
     let removal = ExcisedRows::of(db, base)?;
     let writer = Writer::new(build, limits, sink);
     let mut job = Job { db, base, writer, removal: removal.as_ref(), gone: FxHashMap::default() };
-    let mut changes = TreeChanges::of(db, base, &bodies, &pace)?;
+    let mut changes = TreeChanges::of(db, base, &pace)?;
     if let Some(removal) = &removal {
         removal.settle(&mut changes);
     }
     let avet = Arc::new(kept_in_avet(db.schema()));
     let levels = job.levels(policy, &changes, &avet)?;
-    let root = job.root(lineage, &changes, levels, &avet, &bodies)?;
+    let root = job.root(lineage, &changes, levels, &avet)?;
     job.writer.flush()?;
     let root = job.writer.seal_root(&root)?.hash;
     job.writer.flush()?;
     // Dropping this many values is also expensive.
     pace.each(changes.current.into_iter().chain(changes.ended)).for_each(drop);
-    bodies.into_iter().for_each(|_| pace.pause());
     Ok(root)
-}
-
-/// The transactions after the root of `db`, including excised data: the hash chain and the counts use them as
-/// committed.
-fn unindexed(db: &Db, pace: &Pace) -> Result<Vec<Arc<TxBody>>> {
-    let (whole, mut bodies) = (db.with_excised(), Vec::new());
-    for t in db.base_t().0 + 1..=db.basis().0 {
-        bodies.extend(whole.log(T(t), T(t + 1), usize::MAX)?);
-        pace.pause();
-    }
-    Ok(bodies)
 }
 
 /// The attributes that will be complete in AVET. Client ids have their own tree.
@@ -183,12 +169,15 @@ impl<'j> Job<'j> {
         let (mut level, pace) = (LevelRef::default(), self.writer.pace.clone());
         let younger = self.base.map_or(&[][..], |base| &base.levels[..into.unwrap_or(0)]);
         for index in Index::ALL {
-            let (mut current, mut history) = (pace.copy(&changes.current), pace.copy(&changes.ended));
-            let attributes = if index == Index::Avet {
-                self.settle_avet(avet, &mut current, &mut history)?
-            } else {
-                FxHashSet::default()
-            };
+            let (mut entering, mut attributes) = (TreeChanges::default(), FxHashSet::default());
+            // References, because a copy would double the memory of the job.
+            let mut current: Vec<&FactChange> = changes.current.iter().collect();
+            let mut history: Vec<&FactChange> = changes.ended.iter().collect();
+            if index == Index::Avet {
+                attributes = self.settle_avet(avet, &mut current, &mut history, &mut entering)?;
+                current.extend(&entering.current);
+                history.extend(&entering.ended);
+            }
             let mut dropped = DroppedRows { attributes, excised: None };
             let at = index as usize;
             dropped.excised = self.removal.map(|removal| (removal, removal.marks(index, false)));
@@ -230,7 +219,7 @@ impl<'j> Job<'j> {
             let gone: Vec<FactChange> = changes.forgotten.iter().filter(held).map(gone).collect();
             if !gone.is_empty() {
                 let trees = (old.current(index), named.current[index as usize].as_ref());
-                let stream = ChangeStream::of(index, false, gone, &self.writer.pace)?;
+                let stream = ChangeStream::of(index, false, &gone, &self.writer.pace)?;
                 level.current[index as usize] =
                     merge::merge(&mut self.writer, Some(trees), stream, &DroppedRows::default())?;
             }
@@ -250,16 +239,18 @@ impl<'j> Job<'j> {
         trees.map(|tree| tree.span.added_max.0).max().unwrap_or(0)
     }
 
-    /// Adapts the changes to AVET: drops the attributes that leave it, and adds all rows of those that enter it.
+    /// Adapts the changes to AVET: drops the attributes that leave it, and collects all rows of those that are
+    /// `entering` it.
     fn settle_avet(
         &self,
         avet: &FxHashSet<AttrId>,
-        current: &mut Vec<FactChange>,
-        history: &mut Vec<FactChange>,
+        current: &mut Vec<&FactChange>,
+        history: &mut Vec<&FactChange>,
+        entering: &mut TreeChanges,
     ) -> Result<FxHashSet<AttrId>> {
         let empty = FxHashSet::default();
         let before = self.base.map_or(&empty, |base| &*base.avet);
-        let continued = |change: &FactChange| {
+        let continued = |change: &&FactChange| {
             self.writer.pace.step();
             avet.contains(&change.a) && (before.contains(&change.a) || self.base.is_none())
         };
@@ -271,7 +262,7 @@ impl<'j> Job<'j> {
             let mut entered: Vec<AttrId> = avet.difference(before).copied().collect();
             entered.sort_unstable();
             for a in entered {
-                self.whole(base, a, current, history)?;
+                self.whole(base, a, &mut entering.current, &mut entering.ended)?;
             }
         }
         Ok(before.difference(avet).copied().collect())
@@ -313,11 +304,10 @@ impl<'j> Job<'j> {
         changes: &TreeChanges,
         levels: Vec<LevelRef>,
         avet: &FxHashSet<AttrId>,
-        bodies: &[Arc<TxBody>],
     ) -> Result<Root> {
         let schema = SchemaSegment::encode(self.db.schema(), avet);
         let stats = self.stats(changes)?;
-        let ids = self.ids(bodies)?;
+        let ids = self.ids()?;
         Ok(Root {
             t: self.db.basis(),
             lineage: lineage.0,
@@ -332,7 +322,7 @@ impl<'j> Job<'j> {
             log: log::append(
                 &mut self.writer,
                 self.base.map(|base| (&base.log, base.root.log.as_ref())),
-                bodies,
+                self.db,
                 self.removal,
             )?,
             ids,
@@ -356,22 +346,16 @@ impl<'j> Job<'j> {
     }
 
     /// The tree of client ids.
-    fn ids(&mut self, bodies: &[Arc<TxBody>]) -> Result<Option<TreeRef>> {
-        let change = |body: &Arc<TxBody>| {
-            let v = Value::Uuid(body.client_id?.into());
-            let e = crate::EntityId::of_tx(body.t).0;
-            Some(FactChange {
-                e,
-                a: crate::segment::base::CLIENT_ID,
-                v,
-                live: Some(body.t.0),
-                ended: 0,
-                known: false,
-            })
-        };
-        let changes = bodies.iter().filter_map(change).collect();
+    fn ids(&mut self) -> Result<Option<TreeRef>> {
+        let mut changes = Vec::new();
+        for t in self.writer.pace.each(self.db.base_t().0 + 1..=self.db.basis().0) {
+            let Some(id) = self.db.transaction(T(t))?.and_then(|row| row.client_id) else { continue };
+            let (e, a) = (crate::EntityId::of_tx(T(t)).0, crate::segment::base::CLIENT_ID);
+            let v = Value::Uuid(id.into());
+            changes.push(FactChange { e, a, v, live: Some(t), ended: 0, known: false });
+        }
         let old = self.base.map(|base| (base.ids(), base.root.ids.as_ref()));
-        let stream = ChangeStream::of(Index::Avet, false, changes, &self.writer.pace)?;
+        let stream = ChangeStream::of(Index::Avet, false, &changes, &self.writer.pace)?;
         merge::merge(&mut self.writer, old, stream, &DroppedRows::default())
     }
 }

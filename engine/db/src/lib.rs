@@ -47,6 +47,7 @@ pub use datoms::identity::{Incarnation, Options, Point, View};
 pub use datoms::packed_column::PackedColumn;
 pub use id::{AttrId, EntityId, Partition, T};
 pub use lineage::Lineage;
+pub use novelty::fold_cache::limit_column_caches;
 pub use order::Index;
 pub use range::{Batch, Columns, Key, PackedBatch, PackedProbe, Probe, Range};
 pub use schema::{Attribute, Cardinality, Schema, Unique};

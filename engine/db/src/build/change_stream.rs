@@ -52,10 +52,10 @@ impl<'a> ChangeStream<'a> {
     pub(super) fn of(
         index: Index,
         history: bool,
-        changes: Vec<FactChange>,
+        changes: &'a [FactChange],
         pace: &Pace,
     ) -> Result<ChangeStream<'a>> {
-        ChangeStream::new(index, history, vec![sorted(index, changes, pace)])
+        ChangeStream::new(index, history, vec![sorted(index, changes.iter().collect(), pace)])
     }
 
     /// The next change.
@@ -101,7 +101,7 @@ impl<'a> ChangeStream<'a> {
 
 /// Sorts changes, one per fact, into the order of a current tree. Each attribute's changes arrive sorted by entity, and
 /// keep that order among equal values.
-pub(super) fn reordered<'a>(index: Index, mut changes: Vec<FactChange>, pace: &Pace) -> Origin<'a> {
+pub(super) fn reordered<'a>(index: Index, mut changes: Vec<&'a FactChange>, pace: &Pace) -> Origin<'a> {
     if index != Index::Eavt {
         pace.sort(&mut changes, |x, y| x.a.cmp(&y.a));
     }
@@ -111,13 +111,13 @@ pub(super) fn reordered<'a>(index: Index, mut changes: Vec<FactChange>, pace: &P
         }
     }
     debug_assert!(changes.is_sorted_by(|x, y| index.cmp_eav(&x.fact(), &y.fact()).is_lt()));
-    Box::new(changes.into_iter().map(Ok))
+    Box::new(changes.into_iter().cloned().map(Ok))
 }
 
 /// Sorts changes into the order of a tree.
-pub(super) fn sorted<'a>(index: Index, mut changes: Vec<FactChange>, pace: &Pace) -> Origin<'a> {
+pub(super) fn sorted<'a>(index: Index, mut changes: Vec<&'a FactChange>, pace: &Pace) -> Origin<'a> {
     pace.sort(&mut changes, |x, y| x.cmp(y, index));
-    Box::new(changes.into_iter().map(Ok))
+    Box::new(changes.into_iter().cloned().map(Ok))
 }
 
 /// The rows of a tree, as changes to an older tree.

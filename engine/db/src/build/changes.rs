@@ -1,17 +1,16 @@
 //! The net effect of novelty on each fact: whether the fact is now current, and which validity intervals were closed.
 
 use std::cmp::Ordering;
-use std::sync::Arc;
 
 use super::pace::Pace;
 use crate::Result;
 use crate::database::Db;
-use crate::datoms::datom::{Datom, DatomRef};
+use crate::datoms::datom::DatomRef;
 use crate::datoms::id::{AttrId, EntityId, Partition, T};
 use crate::datoms::order::Index;
 use crate::datoms::value::Value;
+use crate::novelty::Event;
 use crate::segment::{Base, Leaf};
-use crate::transaction::TxBody;
 
 /// The new state of one fact in a tree.
 #[derive(Clone, Debug)]
@@ -78,28 +77,22 @@ fn is_new(e: EntityId, old: &Db) -> bool {
 }
 
 impl TreeChanges {
-    /// Computes the net effect of `bodies`, the transactions between the root `base` and `db`.
-    pub(crate) fn of(
-        db: &Db,
-        base: Option<&Base>,
-        bodies: &[Arc<TxBody>],
-        pace: &Pace,
-    ) -> Result<TreeChanges> {
-        let index = Index::Eavt;
-        let mut events: Vec<&Datom> = pace.each(bodies.iter().flat_map(|body| &body.datoms)).collect();
+    /// Computes the net effect of the transactions between the root `base` and `db`.
+    pub(crate) fn of(db: &Db, base: Option<&Base>, pace: &Pace) -> Result<TreeChanges> {
+        let mut events: Vec<(&Event, T)> = Vec::with_capacity(db.novelty_datoms() as usize);
+        events.extend(pace.each(db.novel_events()));
         // Oldest first within a fact, a retraction before an assertion of the same transaction.
-        pace.sort(&mut events, |x, y| {
-            let (x, y) = (x.as_ref(), y.as_ref());
-            index.cmp_eav(&x, &y).then(x.t.cmp(&y.t)).then(x.added.cmp(&y.added))
+        pace.sort(&mut events, |(x, x_t), (y, y_t)| {
+            x.cmp_eav(y, Index::Eavt).then(x_t.cmp(y_t)).then(x.added().cmp(&y.added()))
         });
         let mut changes = TreeChanges { current: Vec::with_capacity(events.len()), ..TreeChanges::default() };
         let old = base.map(|base| Db::open(base.clone()));
-        for fact in events.chunk_by(|x, y| index.cmp_eav(&x.as_ref(), &y.as_ref()).is_eq()) {
+        for fact in events.chunk_by(|(x, _), (y, _)| x.same_fact(y)) {
             pace.step();
-            let first = fact[0];
+            let (first, _) = fact[0];
             let before = match &old {
-                Some(old) if !is_new(first.e, old) => {
-                    old.indexed_as_written(first.e, first.a, &first.v.as_ref())?.map(|t| t.0)
+                Some(old) if !is_new(EntityId(first.e), old) => {
+                    old.indexed_as_written(EntityId(first.e), AttrId(first.a()), &first.v())?.map(|t| t.0)
                 }
                 _ => None,
             };
@@ -108,29 +101,27 @@ impl TreeChanges {
         Ok(changes)
     }
 
-    fn settle(&mut self, db: &Db, before: Option<u64>, events: &[&Datom]) {
-        let mut live = before;
-        for event in events {
-            if event.added {
-                live = live.or(Some(event.t.0));
+    fn settle(&mut self, db: &Db, before: Option<u64>, events: &[(&Event, T)]) {
+        let (first, _) = events[0];
+        let (e, a, mut live) = (first.e, AttrId(first.a()), before);
+        for &(event, t) in events {
+            if event.added() {
+                live = live.or(Some(t.0));
                 continue;
             }
             let Some(added) = live.take() else { continue };
-            let (e, a, v) = (event.e.0, event.a, event.v.clone());
-            let interval = FactChange { e, a, v, live: Some(added), ended: event.t.0, known: false };
-            if db.keeps(event) {
+            let interval = FactChange { e, a, v: event.value(), live: Some(added), ended: t.0, known: false };
+            if db.keeps(a, t) {
                 self.ended.push(interval);
                 continue;
             }
-            self.exact_from = self.exact_from.max(event.t);
+            self.exact_from = self.exact_from.max(t);
             if before == Some(added) {
                 self.forgotten.push(interval);
             }
         }
         if live != before {
-            let Datom { e, a, v, .. } = events[0];
-            let known = before.is_some();
-            self.current.push(FactChange { e: e.0, a: *a, v: v.clone(), live, ended: 0, known });
+            self.current.push(FactChange { e, a, v: first.value(), live, ended: 0, known: before.is_some() });
         }
     }
 }

@@ -1,12 +1,12 @@
 //! Appends transactions to the log tree.
 
 use std::borrow::Cow;
-use std::sync::Arc;
 
 use super::directory::{DirectoryChild, OldTree, directories};
 use super::excise::ExcisedRows;
 use super::writer::Writer;
 use crate::Result;
+use crate::database::Db;
 use crate::datoms::id::T;
 use crate::segment::log_leaf::LogRow;
 use crate::segment::{Entry, Kind, LogLeaf, LogTree, TreeRef, log_tree};
@@ -17,11 +17,12 @@ const LEAF_WEIGHT: usize = 256 << 10;
 /// A last leaf with a smaller stored size is rewritten together with the new transactions.
 const SMALL_LEAF_BYTES: u64 = 64 << 10;
 
-/// Appends `bodies` to the old log (its tree and the root's reference to it), and drops the data in `removal`.
+/// Appends the unindexed transactions of `db` to the old log (its tree and the root's reference to it), and drops the
+/// data in `removal`.
 pub(super) fn append(
     writer: &mut Writer<'_>,
     old: Option<(&LogTree, Option<&TreeRef>)>,
-    bodies: &[Arc<TxBody>],
+    db: &Db,
     removal: Option<&ExcisedRows<'_>>,
 ) -> Result<Option<TreeRef>> {
     let inner = match old {
@@ -32,13 +33,14 @@ pub(super) fn append(
     let kept = old.map_or(&[][..], LogTree::entries).iter().cloned().enumerate();
     let mut entries: Vec<DirectoryChild> =
         kept.map(|(at, entry)| DirectoryChild { entry, origin: Some(at) }).collect();
-    let small = !bodies.is_empty() && entries.last().is_some_and(|last| last.entry.stored < SMALL_LEAF_BYTES);
+    let small =
+        db.basis() > db.base_t() && entries.last().is_some_and(|last| last.entry.stored < SMALL_LEAF_BYTES);
     let last = match old.filter(|_| small) {
         Some(log) => Some(log.leaf(entries.len() - 1)?),
         None => None,
     };
     let mut rows: Vec<LogRow<'_>> = Vec::new();
-    let mut first = bodies.first().map_or(T(1), |body| body.t);
+    let mut first = T(db.base_t().0 + 1);
     if let Some(leaf) = &last {
         entries.pop();
         first = leaf.first();
@@ -51,9 +53,13 @@ pub(super) fn append(
             entries[at] = DirectoryChild { entry, origin: None };
         }
     }
-    for body in bodies {
+    // The hash chain uses the transactions as committed, including excised data.
+    let whole = db.with_excised();
+    for t in db.base_t().0 + 1..=db.basis().0 {
         writer.pace.pause();
-        rows.push(without_excised(new_row(body), body, removal)?);
+        for body in whole.log(T(t), T(t + 1), 1)? {
+            rows.push(without_excised(new_row(&body), &body, removal)?);
+        }
     }
     let mut rows = rows.as_slice();
     while !rows.is_empty() {

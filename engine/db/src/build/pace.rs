@@ -1,4 +1,4 @@
-//! Pause points in the sorts, merges and copies of an index job, at which the caller can throttle it.
+//! Pause points in the sorts and merges of an index job, at which the caller can throttle it.
 
 use std::cell::Cell;
 use std::cmp::Ordering;
@@ -47,9 +47,5 @@ impl Pace {
             self.step();
             order(x, y)
         });
-    }
-
-    pub(super) fn copy<T: Clone>(&self, items: &[T]) -> Vec<T> {
-        self.each(items).cloned().collect()
     }
 }

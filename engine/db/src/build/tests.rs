@@ -13,7 +13,7 @@ use proptest::prelude::*;
 use super::writer::NodeLimits;
 use super::*;
 use crate::segment::{Entry, MemoryPort, Segment, Tree};
-use crate::{Context, Datom, EntityId, Incarnation, NoFunctions, Options, Partition, transact};
+use crate::{Context, Datom, EntityId, Incarnation, NoFunctions, Options, Partition, TxBody, transact};
 
 const INCARNATION: Incarnation = Incarnation(9);
 const SMALL: NodeLimits = NodeLimits { rows: 8, weight: 256, children: 4 };

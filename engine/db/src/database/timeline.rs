@@ -12,7 +12,7 @@ use crate::datoms::datom::Datom;
 use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::range::{Batch, Columns, Range};
 use crate::datoms::value::Value;
-use crate::novelty::{Layer, LayerView};
+use crate::novelty::{Event, Layer, LayerView};
 use crate::schema::bootstrap::attr;
 use crate::sources::Sources;
 use crate::transaction::TxBody;
@@ -295,12 +295,26 @@ impl Db {
         }))
     }
 
-    /// True if the interval that `retraction` closes is kept: the database keeps history, and so did the attribute at
-    /// that t.
-    pub(crate) fn keeps(&self, retraction: &Datom) -> bool {
-        let schema =
-            self.sources.schemas.version_at(retraction.t).map_or(&**self.schema(), |(schema, _)| schema);
-        let attribute = schema.attribute(retraction.a);
+    /// The number of datoms after the root, which this value holds in memory. O(1).
+    #[must_use]
+    pub fn novelty_datoms(&self) -> u64 {
+        let novel = self.sources.layers.iter().filter(|held| held.upto > held.layer.t_offset);
+        novel.map(|held| u64::from(held.end)).sum()
+    }
+
+    /// The events of the transactions after the root, in log order and including excised data.
+    pub(crate) fn novel_events(&self) -> impl Iterator<Item = (&Event, T)> {
+        (self.base_t().0 + 1..=self.sources.basis.0).flat_map(|t| {
+            let layer = &self.holder(t).expect("novelty has every transaction since the root").layer;
+            (layer.end_at(t - 1)..layer.end_at(t)).map(move |at| (&layer.events()[at as usize], T(t)))
+        })
+    }
+
+    /// True if the interval that a retraction of `a` closes at `t` is kept: the database keeps history, and so did the
+    /// attribute at that t.
+    pub(crate) fn keeps(&self, a: AttrId, t: T) -> bool {
+        let schema = self.sources.schemas.version_at(t).map_or(&**self.schema(), |(schema, _)| schema);
+        let attribute = schema.attribute(a);
         self.options().keep_history && !attribute.is_some_and(|attribute| attribute.no_history)
     }
 

@@ -19,6 +19,27 @@ const MOST_BYTES: usize = 128 << 20;
 /// Maximum number of cache entries, with the same eviction.
 const MOST_FOLDS: usize = 1024;
 
+/// The total size of the folds of all databases in this process, in bytes.
+static HELD_BYTES: AtomicUsize = AtomicUsize::new(0);
+/// The maximum of that total.
+static LIMIT_BYTES: AtomicUsize = AtomicUsize::new(usize::MAX);
+
+/// Limits the memory that all databases of this process use to cache the columns of frequently read attributes. Beyond
+/// it, further attributes are read from their indexes.
+pub fn limit_column_caches(bytes: u64) {
+    LIMIT_BYTES.store(usize::try_from(bytes).unwrap_or(usize::MAX), Ordering::Relaxed);
+}
+
+/// The part of the process's limit that one fold holds, until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Reservation(usize);
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        HELD_BYTES.fetch_sub(self.0, Ordering::Relaxed);
+    }
+}
+
 /// Identifies a fold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct FoldKey {
@@ -53,6 +74,7 @@ pub(crate) struct Fold {
     pub(crate) hi: u64,
     /// the number of the attribute's events in the layer, if no source had a later event for it
     pub(crate) events: Option<usize>,
+    pub(crate) _reservation: Reservation,
 }
 
 impl FoldCache {
@@ -75,12 +97,21 @@ impl FoldCache {
         fold
     }
 
-    /// Evicts folds if `bytes` more would exceed the limit.
-    pub(crate) fn make_room(&self, bytes: usize) {
+    /// Reserves `bytes` for a new fold, after evicting this layer's folds if they are in the way. `None` if the folds
+    /// of other layers leave no room.
+    pub(crate) fn reserve(&self, bytes: usize) -> Option<Reservation> {
         let held = |known: &CachedFolds| known.values().map(|fold| fold.bytes()).sum::<usize>();
-        if held(&self.0.load()) + bytes > MOST_BYTES {
-            self.0.rcu(|known| within(known, |known| held(known) + bytes <= MOST_BYTES));
+        let own = held(&self.0.load());
+        let others = HELD_BYTES.load(Ordering::Relaxed).saturating_sub(own);
+        let room = LIMIT_BYTES.load(Ordering::Relaxed).saturating_sub(others).min(MOST_BYTES);
+        if bytes > room {
+            return None;
         }
+        if own + bytes > room {
+            self.0.rcu(|known| within(known, |known| held(known) + bytes <= room));
+        }
+        HELD_BYTES.fetch_add(bytes, Ordering::Relaxed);
+        Some(Reservation(bytes))
     }
 }
 

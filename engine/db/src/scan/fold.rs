@@ -149,8 +149,9 @@ impl Sources {
         let last = last.max(self.committed().layer.t_offset);
         let attribute = [AttributeValues::new(a.0, 0..e.len(), values.into())];
         let lines = AttributeColumns::of_columns(e.into(), t, None, attribute.into(), index);
-        self.committed().layer.folds.make_room(lines.weight());
-        Ok(Some(Fold { lines, base, hi: window.hi, events: (last <= window.hi).then_some(events) }))
+        let (hi, events) = (window.hi, (last <= window.hi).then_some(events));
+        let reserved = self.committed().layer.folds.reserve(lines.weight());
+        Ok(reserved.map(|reserved| Fold { lines, base, hi, events, _reservation: reserved }))
     }
 }
 
