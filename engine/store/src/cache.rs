@@ -1,6 +1,6 @@
 //! The port of a store: a cache of decoded segments, bounded in bytes. Concurrent reads of a segment share one fetch.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -18,7 +18,8 @@ use crate::backend::remote::is_outage;
 pub use crate::disk::DiskCache;
 use crate::disk::{CachedFiles, weights};
 use crate::remote_segments::{self, RemoteSegments};
-use crate::traffic::{Event, Origin, Wait, came, happened};
+use crate::spans::FetchSpan;
+use crate::traffic::{Event, Origin, Tier, Wait, came, happened, removed};
 
 /// The default size of the memory cache, in bytes.
 pub const DEFAULT_CACHE_BYTES: u64 = 512 << 20;
@@ -54,9 +55,35 @@ struct CacheTiers {
     /// the disk cache of remote segments
     disk: Option<CachedFiles>,
     others: Option<Arc<RemoteSegments>>,
-    cache: Cache<Hash, Arc<Segment>>,
+    cache: Arc<MemoryCache>,
     /// a segment that should be in the backend is missing or corrupt
     lacking: AtomicBool,
+}
+
+type MemoryCache = Cache<Hash, Arc<Segment>>;
+
+/// One memory cache for several servers in a process. Every port that is opened while it, or a port that uses it,
+/// exists uses it instead of a cache of its own.
+pub struct SharedCache {
+    _cache: Arc<MemoryCache>,
+}
+
+static SHARED: Mutex<Weak<MemoryCache>> = Mutex::new(Weak::new());
+
+impl SharedCache {
+    /// Creates the shared cache, with a capacity of `bytes`.
+    #[must_use]
+    pub fn new(bytes: u64) -> SharedCache {
+        let cache = memory_cache(bytes);
+        *SHARED.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(&cache);
+        SharedCache { _cache: cache }
+    }
+}
+
+fn memory_cache(bytes: u64) -> Arc<MemoryCache> {
+    let weigh = |_: &Hash, segment: &Arc<Segment>| u32::try_from(segment.weight()).unwrap_or(u32::MAX);
+    let cache = Cache::builder().max_capacity(bytes).weigher(weigh);
+    Arc::new(cache.eviction_listener(|_, _, cause| removed(Tier::Memory, cause)).build())
 }
 
 /// The caches of this process, for its metrics.
@@ -68,7 +95,9 @@ pub fn sizes() -> [(&'static str, [u64; 2]); 2] {
     let all: Vec<_> =
         ALL.lock().unwrap_or_else(PoisonError::into_inner).iter().filter_map(Weak::upgrade).collect();
     let add = |[x, y]: [u64; 2], [held, most]: [u64; 2]| [x + held, y.saturating_add(most)];
-    let memory = all.iter().map(|shelf| weights(&shelf.cache));
+    let mut seen = HashSet::new();
+    let distinct = all.iter().filter(|shelf| seen.insert(Arc::as_ptr(&shelf.cache)));
+    let memory = distinct.map(|shelf| weights(&shelf.cache));
     let disk = all.iter().filter_map(|shelf| shelf.disk.as_ref().map(CachedFiles::bytes));
     [("memory", memory.fold([0; 2], add)), ("disk", disk.fold([0; 2], add))]
 }
@@ -88,8 +117,8 @@ impl CachedPort {
         others: Option<Arc<RemoteSegments>>,
         caches: &Caches,
     ) -> Result<CachedPort> {
-        let weigh = |_: &Hash, segment: &Arc<Segment>| u32::try_from(segment.weight()).unwrap_or(u32::MAX);
-        let cache = Cache::builder().max_capacity(caches.memory_bytes).weigher(weigh).build();
+        let shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
+        let cache = shared.unwrap_or_else(|| memory_cache(caches.memory_bytes));
         let is_near = backend.as_ref().is_some_and(|backend| !backend.is_afar());
         let disk = caches.disk.as_ref().filter(|_| !is_near).map(CachedFiles::open).transpose()?;
         let shelf = Arc::new(CacheTiers { backend, disk, others, cache, lacking: AtomicBool::new(false) });
@@ -149,6 +178,7 @@ impl CacheTiers {
             came(Origin::Memory, 0);
             return Ok(known);
         }
+        let _span = FetchSpan::begin();
         self.cache.try_get_with(*hash, || self.fetch(hash)).map_err(|error: Arc<Error>| (*error).clone())
     }
 
@@ -191,6 +221,7 @@ impl CacheTiers {
             self.cache.contains_key(hash) || self.disk.as_ref().is_some_and(|disk| disk.has(hash))
         };
         let mut wanted: Vec<Hash> = hashes.iter().filter(|hash| !is_at_hand(hash)).copied().collect();
+        let _span = (wanted.len() > 1).then(FetchSpan::begin);
         let (mut stored, _waiting) = (Vec::new(), (wanted.len() > 1).then(|| Wait::Fetch.begin()));
         if wanted.len() > 1
             && let Some(backend) = &self.backend

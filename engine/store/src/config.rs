@@ -1,4 +1,4 @@
-//! Cache sizes: the `[cache]` section of a configuration file.
+//! The memory limit and the cache sizes: the `[memory]` and `[cache]` sections of a configuration file.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,16 +8,38 @@ use serde::{Deserialize, Deserializer};
 
 use crate::cache::{Caches, DiskCache};
 
-/// The default cache size is the process's available memory divided by this.
+/// The default cache size is the process's memory limit divided by this.
 const SHARE: u64 = 4;
 /// A smaller cache would repeatedly reread the inner nodes of a large database.
 const LEAST_BYTES: u64 = 64 << 20;
+
+/// The `[memory]` section.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct MemoryConfig {
+    /// the memory that the process may use; by default the memory of the host or container
+    pub limit: Option<ByteSize>,
+}
+
+impl MemoryConfig {
+    /// The configured limit, or else the lower of the cgroup's limit and the host's memory.
+    #[must_use]
+    pub fn limit_bytes(&self) -> u64 {
+        self.limit.map_or_else(memory, |limit| limit.as_u64())
+    }
+
+    /// Limits the process's caches of attribute columns, which are not part of the segment cache, to a sixteenth of
+    /// the memory limit.
+    pub fn limit_column_caches(&self) {
+        annals_db::limit_column_caches(self.limit_bytes() / 16);
+    }
+}
 
 /// The `[cache]` section. A size is a number of bytes, or a string such as `512MiB`.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct CacheConfig {
-    /// the size of the memory cache of decoded segments; by default a quarter of the memory of the host or container
+    /// the size of the memory cache of decoded segments; by default a quarter of the memory limit
     pub memory: Option<ByteSize>,
     /// the size of the disk cache of remote segments; by default there is none
     pub disk: Option<ByteSize>,
@@ -29,8 +51,14 @@ impl CacheConfig {
     /// The configured caches. A relative directory is resolved against `base`.
     #[must_use]
     pub fn caches(&self, base: &Path) -> Caches {
+        self.caches_within(base, memory())
+    }
+
+    /// The configured caches of a process with a memory limit of `limit_bytes`.
+    #[must_use]
+    pub fn caches_within(&self, base: &Path, limit_bytes: u64) -> Caches {
         let memory_bytes =
-            self.memory.map_or_else(|| (memory() / SHARE).max(LEAST_BYTES), |memory| memory.as_u64());
+            self.memory.map_or((limit_bytes / SHARE).max(LEAST_BYTES), |memory| memory.as_u64());
         let folder = self.folder.as_deref().unwrap_or(Path::new("cache"));
         let disk = self.disk.filter(|disk| disk.as_u64() > 0);
         let disk = disk.map(|disk| DiskCache { folder: base.join(folder), bytes: disk.as_u64() });

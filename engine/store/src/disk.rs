@@ -17,7 +17,7 @@ use moka::sync::Cache;
 
 use crate::Result;
 use crate::backend::files::trouble;
-use crate::traffic::{Origin, came};
+use crate::traffic::{Origin, Tier, came, removed};
 
 /// The prefix of temporary files, followed by a number.
 const DRAFT: &str = "draft-";
@@ -53,6 +53,7 @@ impl CachedFiles {
             .max_capacity(config.bytes >> 10)
             .weigher(|_: &Hash, size: &u32| *size)
             .eviction_listener(move |hash, _, cause| {
+                removed(Tier::Disk, cause);
                 // Two readers that fetch a segment concurrently both insert it; the file then belongs to the second
                 // entry.
                 if cause != RemovalCause::Replaced {

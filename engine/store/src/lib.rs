@@ -27,7 +27,8 @@
 //! servers, and `owned` recognises the store's own files. [`cache`], `disk` and [`config`] serve reads, and [`sink`]
 //! writes. `fill` fetches a root's segments from [`remote_segments`], [`walk`] traverses them, and `collect` removes
 //! garbage. [`listing`] lists databases, `inventory` verifies the metadata files, `probe` checks readiness, and
-//! [`traffic`] counts requests. `backup` has the parts that only backups use.
+//! [`traffic`] counts requests, which `spans` adds to traces.
+//! `backup` has the parts that only backups use.
 
 mod backend;
 mod backup;
@@ -43,6 +44,7 @@ mod owned;
 mod probe;
 pub mod remote_segments;
 pub mod sink;
+mod spans;
 pub mod store;
 pub mod traffic;
 pub mod walk;
@@ -56,12 +58,13 @@ pub use backend::files::{make_folder, trouble};
 pub use backup::tail::{End, Position};
 pub use cache::{CachedPort, Caches, DiskCache, open_root};
 pub use collect::Collected;
-pub use config::CacheConfig;
+pub use config::{CacheConfig, MemoryConfig};
 pub use listing::{Kept, Point, Unreadable};
 pub use location::{Location, directory, url_of};
 pub use probe::Probe;
 pub use remote_segments::RemoteSegments;
 pub use sink::Sink;
+pub use spans::trace_reads;
 pub use store::Store;
 pub use walk::Walk;
 

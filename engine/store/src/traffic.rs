@@ -3,6 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
+use moka::notification::RemovalCause;
+
 /// Where a segment that was read came from.
 #[derive(Clone, Copy)]
 pub(crate) enum Origin {
@@ -27,6 +29,13 @@ pub(crate) enum Event {
     Written,
     Collected,
     Damaged,
+}
+
+/// A tier of the segment cache.
+#[derive(Clone, Copy)]
+pub(crate) enum Tier {
+    Memory,
+    Disk,
 }
 
 /// What a thread is waiting for.
@@ -67,10 +76,18 @@ static SEGMENTS: [Count; 4] = [const { Count::new() }; 4];
 static REQUESTS: [Count; 4] = [const { Count::new() }; 4];
 static EVENTS: [AtomicU64; 3] = [const { AtomicU64::new(0) }; 3];
 static WAITED_NS: [AtomicU64; 2] = [const { AtomicU64::new(0) }; 2];
+static EVICTIONS: [AtomicU64; 2] = [const { AtomicU64::new(0) }; 2];
 static RETRIES: AtomicU64 = AtomicU64::new(0);
 
 pub(crate) fn happened(event: Event, segments: usize) {
     EVENTS[event as usize].fetch_add(segments as u64, Ordering::Relaxed);
+}
+
+/// Counts a segment that left a cache, if it left for lack of space.
+pub(crate) fn removed(tier: Tier, cause: RemovalCause) {
+    if cause == RemovalCause::Size {
+        EVICTIONS[tier as usize].fetch_add(1, Ordering::Relaxed);
+    }
 }
 
 pub(crate) fn retried() {
@@ -79,6 +96,7 @@ pub(crate) fn retried() {
 
 /// Counts a segment of `bytes` bytes that was read from `origin`.
 pub(crate) fn came(origin: Origin, bytes: usize) {
+    crate::spans::count(origin, bytes);
     let count = &SEGMENTS[origin as usize];
     count.times.fetch_add(1, Ordering::Relaxed);
     count.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -131,6 +149,13 @@ pub fn requests() -> [(&'static str, [u64; 3]); 4] {
 pub fn events() -> [(&'static str, u64); 3] {
     [("written", Event::Written), ("collected", Event::Collected), ("damaged", Event::Damaged)]
         .map(|(name, event)| (name, EVENTS[event as usize].load(Ordering::Relaxed)))
+}
+
+/// The number of segments that the caches have evicted for lack of space, by tier.
+#[must_use]
+pub fn evictions() -> [(&'static str, u64); 2] {
+    [("memory", Tier::Memory), ("disk", Tier::Disk)]
+        .map(|(name, tier)| (name, EVICTIONS[tier as usize].load(Ordering::Relaxed)))
 }
 
 /// The seconds that readers have waited for segments that were not in memory, and that buckets took to respond.
