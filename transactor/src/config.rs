@@ -24,6 +24,9 @@
 //! election_min_ms = 225         # minimum election timeout; default: 3 heartbeats
 //! election_max_ms = 450         # maximum election timeout and the leader's lease; default: 6 heartbeats
 //!
+//! [memory]
+//! limit = "2GiB"                # default: the limit of the cgroup, or the memory of the host
+//!
 //! [tls]
 //! ca = "ca.pem"
 //! cert = "node-1.pem"
@@ -41,17 +44,22 @@
 //! Give all members the same limits, because the current leader's limits apply. Relative paths are resolved against the
 //! directory of the file.
 
+mod budget;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use annals_db::Limits;
 use annals_edn::{Code, Error};
-use annals_store::CacheConfig;
 use annals_store::config::bytes;
-use annals_transport::{Settings, TlsFiles};
+use annals_store::{CacheConfig, Caches, MemoryConfig};
+use annals_transport::{Settings, TlsFiles, TracingConfig};
 use serde::Deserialize;
 
 use crate::raft::{Member, NodeId};
+
+pub use budget::MIN_MEMORY_BYTES;
+pub(crate) use budget::MemoryBudget;
 
 /// The maximum size of a transaction in the log, including the values that it supersedes. With its framing, it must fit
 /// in a Raft message, a feed frame and a log leaf, each limited to 64 MiB; a larger entry would block the cluster.
@@ -81,6 +89,9 @@ pub struct Config {
     /// The rate limit for serving segments to other nodes; 0 means unlimited.
     #[serde(default, deserialize_with = "bytes")]
     pub serve_bytes_per_second: u64,
+    /// The memory limit, from which the sizes of caches and buffers derive.
+    #[serde(default)]
+    pub memory: MemoryConfig,
     /// The sizes of the segment caches.
     #[serde(default)]
     pub cache: CacheConfig,
@@ -108,12 +119,18 @@ pub struct Config {
     pub raft: RaftTimes,
     /// Certificate files.
     pub tls: TlsConfig,
+    /// Trace export, which the program's `main` starts.
+    #[serde(default)]
+    pub tracing: TracingConfig,
     /// Indexing thresholds.
     #[serde(default)]
     pub index: IndexConfig,
     /// Transaction limits.
     #[serde(default)]
     pub limits: LimitsConfig,
+    /// The sizes that [`Config::of`] derived from the memory limit.
+    #[serde(skip)]
+    pub(crate) budget: MemoryBudget,
 }
 
 /// The limits on a transaction and its values.
@@ -238,7 +255,8 @@ pub struct TlsConfig {
     pub key: PathBuf,
 }
 
-/// The thresholds for indexing and write backpressure.
+/// The thresholds for indexing and write backpressure. The defaults suit ample memory; [`Config::of`] lowers them to fit
+/// the memory limit.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct IndexConfig {
@@ -279,7 +297,22 @@ impl Config {
         }
         config.data_dir.iter_mut().for_each(|dir| settings.resolve_path("data_dir", dir));
         config.check()?;
+        config.tracing.check()?;
+        let configured = |key, value| Ok::<_, Error>(settings.lookup(key)?.map(|_| value));
+        let threshold = configured("index.threshold_bytes", config.index.threshold_bytes)?;
+        let max = configured("index.max_bytes", config.index.max_bytes)?;
+        let cache_bytes = config.caches().memory_bytes;
+        config.budget = MemoryBudget::new(config.memory.limit_bytes(), cache_bytes, threshold, max);
+        config.index.threshold_bytes = config.budget.threshold_bytes;
+        config.index.max_bytes = config.budget.novelty_bytes;
         Ok(config)
+    }
+
+    /// The segment caches.
+    #[must_use]
+    pub fn caches(&self) -> Caches {
+        let base = self.data_dir.as_deref().unwrap_or(Path::new("."));
+        self.cache.caches_within(base, self.memory.limit_bytes())
     }
 
     /// Validates the configuration.
@@ -306,6 +339,12 @@ impl Config {
                  followers accept"
             );
             return Err(Error::new(Code::Config, message).with("field", "limits.transaction_bytes"));
+        }
+        if let Some(limit) = self.memory.limit.filter(|limit| limit.as_u64() < MIN_MEMORY_BYTES) {
+            let least = MIN_MEMORY_BYTES >> 20;
+            let message = format!("the memory limit is {limit}, but must be at least {least} MiB");
+            let error = Error::new(Code::Config, message).hint("specify a unit, as in \"2GiB\"");
+            return Err(error.with("field", "memory.limit"));
         }
         if self.of_several() && self.data_dir.is_none() {
             let message =
@@ -400,7 +439,21 @@ mod tests {
         let config = read(TEXT).unwrap();
         assert_eq!(config.tls.cert, Path::new("/etc/n.pem"));
         assert!(config.tls.ca.is_absolute() && config.data_dir.unwrap().ends_with("data"));
-        assert_eq!(config.index.threshold_bytes, 32 << 20);
+    }
+
+    #[test]
+    fn defaults_derive_from_the_memory_limit() {
+        let sizes = |more: &str| {
+            let config = read(&format!("{TEXT}{more}")).unwrap();
+            let sizes = [config.caches().memory_bytes, config.index.threshold_bytes, config.index.max_bytes];
+            sizes.map(|bytes| bytes >> 20)
+        };
+        assert_eq!(sizes("memory.limit = '1GiB'"), [256, 5, 21]);
+        assert_eq!(sizes("memory.limit = '16GiB'"), [4096, 32, 256]);
+        assert_eq!(sizes("memory.limit = '1GiB'\nindex.max_bytes = '256MiB'"), [256, 5, 256]);
+        assert_eq!(sizes("memory.limit = '1GiB'\ncache.memory = '640MiB'"), [640, 2, 10]);
+        let error = read(&format!("{TEXT}memory.limit = 512")).unwrap_err();
+        assert_eq!(error.message(), "the memory limit is 512 B, but must be at least 128 MiB");
     }
 
     #[test]

@@ -206,6 +206,12 @@ pub trait Engine: Send + Sync + 'static {
         false
     }
 
+    /// The number of datoms that `value` holds in memory because its root does not cover them. O(1).
+    fn novelty_datoms(&self, value: &Self::Value) -> u64 {
+        let _ = value;
+        0
+    }
+
     /// Whether `value` has excised data that the next index will omit.
     fn has_excised(&self, value: &Self::Value) -> bool {
         let _ = value;

@@ -215,7 +215,7 @@ async fn build<E: Engine>(
     tls: &TlsIdentity,
     endpoint: &str,
 ) -> Result<GroupMember<E>, Error> {
-    let committed = Arc::new(Committed::default());
+    let committed = Arc::new(Committed::within(config.budget));
     let replica = Replica::new(Arc::clone(&engine), Arc::clone(&committed));
     let channels = channels(tls.clone());
     let (heartbeat_ms, election_min_ms, election_max_ms) = config.raft.resolved();
@@ -228,7 +228,8 @@ async fn build<E: Engine>(
         founds_alone: !config.of_several() && !config.enroll,
         ..RaftConfig::new(&config.cluster_id, config.node_id, config.data_dir.clone())
     };
-    let raft = RaftHandle::start(raft_config, Box::new(replica.clone()), channels.clone()).await?;
+    let (machine, log_bytes) = (Box::new(replica.clone()), config.budget.log_bytes);
+    let raft = RaftHandle::start_within(raft_config, log_bytes, machine, channels.clone()).await?;
     let admission = engine.indexes().then_some(config.index.max_bytes);
     let intake = Intake::start(Arc::clone(&engine), committed, raft.clone(), evaluators(), admission);
     let process = ProcessInfo { endpoint: endpoint.to_owned(), version: env!("CARGO_PKG_VERSION") };
@@ -256,7 +257,7 @@ fn channels(tls: TlsIdentity) -> Channels {
 /// Transfers leadership to the best successor, and waits until this member has stepped down.
 async fn hand_over<E: Engine>(group: &GroupMember<E>) {
     let raft = &group.parts().raft;
-    let Some(next) = raft.successor() else { return };
+    let Ok(Some(next)) = tokio::time::timeout(HAND_OVER_LIMIT, raft.await_successor()).await else { return };
     let mut leadership = raft.leadership();
     match raft.transfer_leader(next).await {
         Ok(()) => {

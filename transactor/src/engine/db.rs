@@ -6,7 +6,6 @@ mod segment_store;
 mod store_marker;
 
 use std::collections::HashMap;
-use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use annals_db::schema::built_in::attr;
@@ -84,7 +83,8 @@ impl DbEngine {
         if let Some(dir) = &config.data_dir {
             engine.marker = StoreMarker::of(dir, config.store.as_deref());
         }
-        let caches = config.cache.caches(config.data_dir.as_deref().unwrap_or(Path::new(".")));
+        let caches = config.caches();
+        config.memory.limit_column_caches();
         engine.store = match (&config.store, &config.data_dir) {
             (Some(url), dir) => {
                 let store = Store::shared_with(url, engine.remote_segments(), &caches)?;
@@ -215,6 +215,10 @@ impl Engine for DbEngine {
         self.has_excised(value) || value.schema().attributes().any(waits)
     }
 
+    fn novelty_datoms(&self, value: &Db) -> u64 {
+        value.novelty_datoms()
+    }
+
     fn has_excised(&self, value: &Db) -> bool {
         value.has_excised()
     }
@@ -233,6 +237,8 @@ impl Engine for DbEngine {
         let mut sink = store.sink();
         let mut followed = ProgressSink { sink: &mut sink, progress: &job.progress };
         let built = annals_db::build::build(value, build, job.lineage, &mut followed);
+        // This thread may now be idle, and the allocator would keep the buffers of the job.
+        annals_transport::process::memory::release_free();
         let hash = built.map_err(|error| self.write_failed(error))?;
         store.claim(hash);
         Ok(RootRef { number: job.number, hash: hash.0, covers_t: value.basis().0, lineage: job.lineage })

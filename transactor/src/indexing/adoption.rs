@@ -1,8 +1,14 @@
 //! Root adoption: each member independently switches to the latest published roots, and discards the novelty and the
 //! log that they cover.
 
+use std::convert::Infallible;
+use std::time::Duration;
+
 use crate::engine::Engine;
 use crate::group::{GroupMember, blocking};
+
+/// How often the amount of novelty is checked during an adoption.
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Adopts every newer root, then truncates the log as far as the roots allow. Returns false if a root could not be
 /// adopted yet.
@@ -20,7 +26,12 @@ pub(crate) async fn adopt_published<E: Engine>(group: &GroupMember<E>) -> bool {
         }
         let (replica, incarnation) = (group.parts().replica.clone(), slot.incarnation);
         let excises = group.parts().engine.has_excised(&slot.tip().value);
-        match blocking(group, move || replica.adopt(incarnation, root)).await {
+        let adopted = tokio::select! {
+            biased;
+            adopted = blocking(group, move || replica.adopt(incarnation, root)) => adopted,
+            never = bound_novelty(group) => match never {},
+        };
+        match adopted {
             Ok(()) => (any, excised) = (true, excised | excises),
             Err(error) => {
                 all = false;
@@ -42,5 +53,18 @@ pub(crate) async fn adopt_published<E: Engine>(group: &GroupMember<E>) -> bool {
     if any {
         group.parts().raft.snapshot().await;
     }
+    group.parts().raft.trim_log().await;
     all
+}
+
+/// Stops applying the log once novelty is far above its maximum, until dropped. The leader's backpressure does not
+/// protect a follower that catches up, or that fetches the segments of a root slowly.
+async fn bound_novelty<E: Engine>(group: &GroupMember<E>) -> Infallible {
+    let committed = group.committed();
+    let most = committed.usage().budget.novelty_bytes.saturating_mul(2);
+    while committed.novelty_load() <= most {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+    let _paused = group.parts().raft.pause_applying().await;
+    std::future::pending().await
 }

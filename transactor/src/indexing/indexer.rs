@@ -111,7 +111,7 @@ fn next<E: Engine>(
     if let Some(slot) = slots.into_iter().find(|slot| awaits_index(group, slot, demand)) {
         return Some(slot);
     }
-    if group.committed().novelty_bytes() >= config.threshold_bytes {
+    if group.committed().novelty_load() >= config.threshold_bytes {
         return replica.novelty().into_iter().next().map(|(slot, _)| slot);
     }
     replica.pinning(if sweeps { 0 } else { config.threshold_bytes.saturating_mul(LOG_FACTOR) })

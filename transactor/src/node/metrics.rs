@@ -42,6 +42,9 @@ pub(crate) fn add<E: Engine>(
         }
         record_storage(report, &traffic::segments(), &traffic::requests());
         record_caches(report, &traffic::events(), &cache::sizes(), traffic::seconds(), traffic::retries());
+        for (tier, count) in traffic::evictions() {
+            report.record(&metric::CACHE_EVICTIONS, &[tier], count);
+        }
         record_disk(report, data_dir.as_deref().unwrap_or(Path::new("")));
     });
     leaders
@@ -97,7 +100,7 @@ fn record_writer<E: Engine>(report: &mut Report, group: &GroupMember<E>) {
     report.record(&metric::TRANSACTIONS_REFUSED, &[], done.refused.get());
     report.record(&metric::SLOWED_SECONDS, &[], done.slowed_us.get() as f64 / 1e6);
     report.record(&metric::QUEUED_BYTES, &[], intake.queued_bytes());
-    report.record(&metric::NOVELTY, &[], group.committed().novelty_bytes());
+    report.record(&metric::NOVELTY, &[], group.committed().novelty_load());
     report.record_durations(&metric::INDEX_JOB_SECONDS, &[], &jobs.published);
     report.record(&metric::INDEX_JOBS_FAILED, &[], jobs.failed.get());
     report.record(&metric::INDEX_WRITTEN, &[], jobs.written_bytes.get());

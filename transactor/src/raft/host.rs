@@ -15,7 +15,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
 use openraft::impls::ProgressResponder;
 use tokio::runtime::{Handle, Runtime};
-use tokio::sync::watch;
+use tokio::sync::{RwLock, RwLockWriteGuard, watch};
 
 use super::grpc::{Channels, Purpose};
 use super::identity::{DataDir, number_of};
@@ -71,6 +71,8 @@ struct Inner {
     participation: Participation,
     /// Allows one membership change at a time.
     changing: tokio::sync::Mutex<()>,
+    /// The state machine waits while this is locked for writing.
+    pause: Arc<RwLock<()>>,
 }
 
 /// The runtime of Raft and its related tasks.
@@ -127,6 +129,7 @@ impl RaftHandle {
         channels: Option<Channels>,
         threads: Threads,
         data_dir: Option<DataDir>,
+        pause: Arc<RwLock<()>>,
     ) -> Self {
         let id = *raft.node_id();
         let (leadership, status) = status::watch(threads.handle(), &raft, id);
@@ -143,6 +146,7 @@ impl RaftHandle {
             data_dir,
             participation,
             changing,
+            pause,
         };
         Self { inner: Arc::new(inner) }
     }
@@ -326,6 +330,22 @@ impl RaftHandle {
         if tokio::time::timeout(SNAPSHOT_WAIT, taken).await.is_err() {
             tracing::debug!("no snapshot taken: no newer log index is covered by published roots");
         }
+    }
+
+    /// Purges the log files that the snapshot covers, except for the newest ones, from which a lagging member can catch
+    /// up.
+    pub(crate) async fn trim_log(&self) {
+        let covered = self.inner.raft.data_metrics().borrow_watched().snapshot;
+        let surplus = covered.zip(self.disk_log()).and_then(|(covered, log)| log.surplus(covered.index()));
+        if let Some(index) = surplus {
+            // This fails only if Raft has stopped.
+            let _ = self.inner.raft.trigger().purge_log(index).await;
+        }
+    }
+
+    /// Stops applying committed entries until the guard is dropped. Replication continues.
+    pub(crate) async fn pause_applying(&self) -> RwLockWriteGuard<'_, ()> {
+        self.inner.pause.write().await
     }
 
     /// Starts a sweep after an excision: the current log is removed from disk as soon as roots cover it.

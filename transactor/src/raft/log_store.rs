@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::{Duration, Instant};
 
+use futures_util::{Stream, TryStreamExt, stream};
 use openraft::storage::RaftLogStorage;
 use openraft::{LogState, RaftLogReader};
 use raft_log::api::raft_log_writer::RaftLogWriter;
@@ -35,10 +36,10 @@ mod sweep;
 /// A flush does not wait for more writes. With timer slack, waiting would add over 100 microseconds to every single
 /// commit. Batching happens in the intake, which accumulates sections while two entries are in flight.
 const FLUSH_BATCH_WAIT: Duration = Duration::ZERO;
-const CHUNK_MAX_BYTES: usize = 64 << 20;
+/// The newest part of the log that a member with ample memory caches and retains.
+pub(super) const DEFAULT_RETAINED_BYTES: u64 = 128 << 20;
 const CHUNK_MAX_RECORDS: usize = 1 << 17;
 const CACHE_MAX_ITEMS: usize = 2_000_000;
-const CACHE_MAX_BYTES: usize = 256 << 20;
 const READ_BUFFER_BYTES: usize = 4 << 20;
 /// One read for replication takes at most this much, so that no single request grows without bound.
 pub(super) const READ_MAX_BYTES: usize = 1 << 20;
@@ -51,6 +52,8 @@ pub(crate) struct DiskLog {
     log: Arc<RwLock<RaftLog<LogTypes>>>,
     /// The offset up to which the log is known to be durable.
     settled: Arc<AtomicU64>,
+    /// The size of the newest part of the log, which is cached, and retained even if a snapshot covers it.
+    retained_bytes: u64,
 }
 
 impl DiskLog {
@@ -59,15 +62,17 @@ impl DiskLog {
     ///
     /// # Errors
     /// `InvalidData` if the log is corrupt or missing; `WouldBlock` while it is locked; I/O errors.
-    pub(crate) fn open(dir: &Path, has_begun: bool) -> io::Result<Self> {
+    pub(crate) fn open(dir: &Path, has_begun: bool, retained_bytes: u64) -> io::Result<Self> {
+        let cached_bytes = usize::try_from(retained_bytes).unwrap_or(usize::MAX);
         let mut config = raft_log::Config::new(dir.display());
         config.wal.flush_batch_wait = Some(FLUSH_BATCH_WAIT);
-        config.wal.chunk_max_size = Some(CHUNK_MAX_BYTES);
+        // Only whole files are deleted, and the cache cannot evict the entries of the current file.
+        config.wal.chunk_max_size = Some(cached_bytes / 2);
         config.wal.chunk_max_records = Some(CHUNK_MAX_RECORDS);
         config.wal.read_buffer_size = Some(READ_BUFFER_BYTES);
         config.wal.truncate_incomplete_record = Some(false);
         config.log_cache_max_items = Some(CACHE_MAX_ITEMS);
-        config.log_cache_capacity = Some(CACHE_MAX_BYTES);
+        config.log_cache_capacity = Some(cached_bytes);
         let lock = ChunkedWal::<RaftWalTypes<LogTypes>>::acquire_lock(&config.wal)?;
         let end = recovery::settle(dir)?;
         if end == 0 && has_begun {
@@ -81,7 +86,16 @@ impl DiskLog {
             log.wait_worker_idle()?;
         }
         let settled = Arc::new(AtomicU64::new(end));
-        Ok(Self { log: Arc::new(RwLock::new(log)), settled })
+        Ok(Self { log: Arc::new(RwLock::new(log)), settled, retained_bytes })
+    }
+
+    /// The index up to which the log should be purged, given a snapshot at index `covered`: the end of the newest file
+    /// that the snapshot covers and that is older than the retained part.
+    pub(crate) fn surplus(&self, covered: u64) -> Option<u64> {
+        let files = self.read().stat();
+        let retained_from = files.open_chunk.global_end.checked_sub(self.retained_bytes)?;
+        let old = files.closed_chunks.iter().filter(|file| file.global_end <= retained_from);
+        old.filter_map(|file| Some(file.log_state.last()?.1)).rfind(|last| *last <= covered)
     }
 
     /// Returns a callback that notifies `caller` when everything up to `upto` is durable.
@@ -129,6 +143,21 @@ impl RaftLogReader<Types> for DiskLog {
     {
         let (start, end) = half_open(&range);
         self.entries(start, end, usize::MAX)
+    }
+
+    /// Reads in pieces, because a member that catches up may have much of its log left to apply.
+    async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = io::Result<Entry>> + Send
+    where
+        RB: RangeBounds<u64> + Clone + Debug + Send,
+    {
+        let (start, end) = half_open(&range);
+        let log = &*self;
+        let pieces = stream::try_unfold(start, move |start| async move {
+            let piece = if start < end { log.entries(start, end, READ_MAX_BYTES)? } else { Vec::new() };
+            let next = piece.last().map(|last| last.log_id.index() + 1);
+            io::Result::Ok(next.map(|next| (stream::iter(piece.into_iter().map(Ok)), next)))
+        });
+        pieces.try_flatten()
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {

@@ -16,7 +16,7 @@ use tokio::task::JoinError;
 use super::grpc::{Channels, GrpcNetwork};
 use super::host::{RaftHandle, Threads, stopped};
 use super::identity::{DataDir, replace_hint, storage};
-use super::log_store::DiskLog;
+use super::log_store::{DEFAULT_RETAINED_BYTES, DiskLog};
 use super::memory_log::MemoryLog;
 use super::state_machine::{Adapter, Replicated, SnapshotLocation};
 use super::storage_retry::StorageRetry;
@@ -25,7 +25,8 @@ use super::types::{NodeId, Raft, Types};
 /// The number of worker threads of the Raft runtime. Its tasks take short, alternating steps, for which a thread switch
 /// only adds latency. Slow work uses `run_blocking`.
 const RAFT_THREADS: usize = 1;
-/// The number of entries kept before a snapshot, so that a slightly lagging member does not need the snapshot.
+/// The maximum number of entries kept before a snapshot, so that a slightly lagging member does not need the snapshot.
+/// [`RaftHandle::trim_log`] limits their size.
 const KEEP_BEHIND_SNAPSHOT: u64 = 20_000;
 const MAX_PAYLOAD_ENTRIES: u64 = 256;
 const BACKOFF: &str = "100ms 200ms 400ms ...2s";
@@ -127,7 +128,17 @@ impl RaftHandle {
         machine: Box<dyn Replicated>,
         channels: Channels,
     ) -> Result<Self, Error> {
-        let opened = open_store(&config).await?;
+        Self::start_within(config, DEFAULT_RETAINED_BYTES, machine, channels).await
+    }
+
+    /// Like [`RaftHandle::start`], for a member that caches and retains the newest `log_bytes` of its log.
+    pub(crate) async fn start_within(
+        config: RaftConfig,
+        log_bytes: u64,
+        machine: Box<dyn Replicated>,
+        channels: Channels,
+    ) -> Result<Self, Error> {
+        let opened = open_store(&config, log_bytes).await?;
         let (cluster_id, node_id) = (config.cluster_id.clone(), opened.id);
         let network = GrpcNetwork { cluster_id, node_id, channels: channels.clone() };
         Self::start_opened(opened, config, machine, network, Some(channels)).await
@@ -143,7 +154,8 @@ impl RaftHandle {
     where
         N: RaftNetworkFactory<Types, Network: NetSnapshot<Types, SnapshotData = Bytes>>,
     {
-        Self::start_opened(open_store(&config).await?, config, machine, network, channels).await
+        let opened = open_store(&config, DEFAULT_RETAINED_BYTES).await?;
+        Self::start_opened(opened, config, machine, network, channels).await
     }
 
     async fn start_opened<N>(
@@ -189,6 +201,7 @@ impl RaftHandle {
         let retry = StorageRetry::default();
         let adapter = Adapter::new(machine, snapshots, retry.clone());
         let adapter = adapter.map_err(|error| unreadable(&config, "snapshot", &error))?;
+        let pause = Arc::clone(&adapter.pause);
         let started =
             threads.handle().spawn(async move { Raft::new(id, options, network, log, adapter).await });
         let raft = match started.await {
@@ -200,7 +213,7 @@ impl RaftHandle {
             }
         };
         retry.mark_started();
-        let this = Self::of(raft, config, channels, threads, data_dir);
+        let this = Self::of(raft, config, channels, threads, data_dir, pause);
         this.stand_if_alone().await?;
         Ok(this)
     }
@@ -228,12 +241,12 @@ struct OpenedStore {
 }
 
 /// Opens the data directory, with retries because an exiting process may still hold its lock.
-async fn open_store(config: &RaftConfig) -> Result<OpenedStore, Error> {
+async fn open_store(config: &RaftConfig, log_bytes: u64) -> Result<OpenedStore, Error> {
     let held = |error: &Error| error.code() == Code::DataDirLocked;
-    StorageRetry::default().run("opening the data directory", held, || try_open(config)).await
+    StorageRetry::default().run("opening the data directory", held, || try_open(config, log_bytes)).await
 }
 
-fn try_open(config: &RaftConfig) -> Result<OpenedStore, Error> {
+fn try_open(config: &RaftConfig, log_bytes: u64) -> Result<OpenedStore, Error> {
     let Some(dir) = &config.data_dir else {
         let store = Store::Memory(MemoryLog::default());
         return Ok(OpenedStore {
@@ -246,7 +259,7 @@ fn try_open(config: &RaftConfig) -> Result<OpenedStore, Error> {
     let mut data_dir = DataDir::open(dir, &config.cluster_id, config.node_id)?;
     let log_dir = data_dir.log_dir();
     annals_store::make_folder(&log_dir).map_err(|error| storage(&log_dir, &error))?;
-    let log = DiskLog::open(&log_dir, data_dir.has_begun());
+    let log = DiskLog::open(&log_dir, data_dir.has_begun(), log_bytes);
     let log = log.map_err(|error| unreadable(config, "raft log", &error))?;
     data_dir.log = Some(log.clone());
     let snapshots = SnapshotLocation::File(data_dir.snapshot_path());

@@ -14,6 +14,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use futures_util::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, RaftSnapshotBuilder};
+use tokio::sync::RwLock;
 
 use super::codec;
 use super::identity::{storage, write_durably};
@@ -70,6 +71,8 @@ pub(crate) struct Adapter {
     retry: StorageRetry,
     /// Bytes of commands applied since other tasks had a turn.
     turn: usize,
+    /// No further turn begins while this is locked for writing.
+    pub(super) pause: Arc<RwLock<()>>,
 }
 
 impl Adapter {
@@ -81,7 +84,8 @@ impl Adapter {
         retry: StorageRetry,
     ) -> io::Result<Self> {
         let snapshots = Arc::new(SnapshotStore::open(location)?);
-        Ok(Self { machine, last_applied: None, memberships: Vec::new(), snapshots, retry, turn: 0 })
+        let (memberships, pause) = (Vec::new(), Arc::default());
+        Ok(Self { machine, last_applied: None, memberships, snapshots, retry, turn: 0, pause })
     }
 
     fn apply_one(&mut self, id: LogId, payload: Payload) -> io::Result<CommandResult> {
@@ -150,6 +154,7 @@ impl RaftStateMachine<Types> for Adapter {
             if self.turn >= TURN_BYTES {
                 self.turn = 0;
                 tokio::task::yield_now().await;
+                drop(self.pause.read().await);
             }
             self.turn += size_of(&entry.payload);
             let result = self.apply_one(entry.log_id, entry.payload)?;

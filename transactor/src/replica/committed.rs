@@ -17,6 +17,8 @@ use tokio::sync::watch;
 
 use super::changes::{ChangeReader, Changes};
 use super::ring::Ring;
+use super::usage::MemoryUsage;
+use crate::config::MemoryBudget;
 use crate::engine::Engine;
 use crate::machine::{Lineage, RootRef};
 
@@ -188,6 +190,7 @@ pub struct Committed<E: Engine> {
     changes: Changes,
     /// Bytes of committed bodies that no adopted root covers yet, over all databases.
     novelty_bytes: AtomicU64,
+    usage: MemoryUsage,
 }
 
 struct Catalog<E: Engine> {
@@ -215,11 +218,26 @@ impl<E: Engine> Default for Committed<E> {
             epoch: AtomicU64::new(0),
             changes: Changes::default(),
             novelty_bytes: AtomicU64::new(0),
+            usage: MemoryUsage::default(),
         }
     }
 }
 
 impl<E: Engine> Committed<E> {
+    /// An empty catalog, whose databases will share `budget`.
+    pub(crate) fn within(budget: MemoryBudget) -> Self {
+        Self { usage: MemoryUsage::new(budget), ..Self::default() }
+    }
+
+    pub(crate) fn usage(&self) -> &MemoryUsage {
+        &self.usage
+    }
+
+    /// The amount of novelty that the thresholds for indexing and backpressure apply to, in bytes.
+    pub(crate) fn novelty_load(&self) -> u64 {
+        self.novelty_bytes().max(self.usage.least_novelty_bytes())
+    }
+
     /// The database of that incarnation.
     pub fn get(&self, incarnation: Incarnation) -> Option<Arc<DatabaseSlot<E>>> {
         self.read().slots.get(&incarnation).cloned()

@@ -1,6 +1,7 @@
 //! The feed buffer: the latest committed transactions of one database, encoded once for all subscribers.
 //!
-//! A ring keeps every transaction after the adopted root, and older ones while it is smaller than [`KEEP_BYTES`].
+//! A ring keeps every transaction after the adopted root, and older ones while it is smaller than [`KEEP_BYTES`] and
+//! the member's memory budget allows.
 //! Subscribers read with cursors from any t that it still holds, so there is no queue per subscriber.
 
 use std::collections::VecDeque;
@@ -68,6 +69,21 @@ impl Ring {
     pub fn forget_covered(&mut self) {
         let count = self.frames.partition_point(|frame| frame.t <= self.covered_t);
         self.bytes -= self.frames.drain(..count).map(|frame| frame.encoded.len()).sum::<usize>();
+    }
+
+    /// The size of the frames that the adopted root covers. O(uncovered frames).
+    pub(super) fn covered_bytes(&self) -> u64 {
+        let uncovered = self.frames.iter().rev().take_while(|frame| frame.t > self.covered_t);
+        (self.bytes - uncovered.map(|frame| frame.encoded.len()).sum::<usize>()) as u64
+    }
+
+    /// Evicts the oldest covered frames, until at most `bytes` of them remain.
+    pub(super) fn keep_covered(&mut self, bytes: u64) {
+        let mut covered = self.covered_bytes();
+        while let Some(frame) = self.frames.pop_front_if(|_| covered > bytes) {
+            covered -= frame.encoded.len() as u64;
+            self.bytes -= frame.encoded.len();
+        }
     }
 
     /// The bytes held.
@@ -171,9 +187,13 @@ mod tests {
         assert_eq!(ring.bytes(), 70 << 20, "nothing is covered yet");
         ring.cover(3);
         assert_eq!(ring.bytes(), 67 << 20);
+        ring.keep_covered(0);
+        assert_eq!(ring.bytes(), 67 << 20, "the budget evicts no uncovered frame");
         ring.cover(70);
         assert_eq!(ring.bytes(), KEEP_BYTES);
         assert!(matches!(ring.read(0, lineages[0], (70, lineages[70]), 9), Read::Behind));
+        ring.keep_covered(5 << 19);
+        assert_eq!(ring.bytes(), 2 << 20);
         ring.forget_covered();
         assert_eq!(ring.bytes(), 0);
         assert!(matches!(ring.read(69, lineages[69], (70, lineages[70]), 9), Read::Behind));

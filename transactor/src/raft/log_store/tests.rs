@@ -49,7 +49,7 @@ impl StoreBuilder<Types, DiskLog, Adapter, TempDir> for OnDisk {
         let place = SnapshotLocation::File(dir.path().join("snapshot"));
         let adapter = Adapter::new(Box::new(Plain::default()), place, StorageRetry::default()).unwrap();
         fs::create_dir(dir.path().join("log")).unwrap();
-        let log = DiskLog::open(&dir.path().join("log"), false).unwrap();
+        let log = open(&dir.path().join("log"), false).unwrap();
         Ok((dir, log, adapter))
     }
 }
@@ -102,12 +102,46 @@ async fn append(log: &mut DiskLog, entries: Vec<Entry>) {
 #[tokio::test]
 async fn reads_for_replication_are_bounded_in_entries_and_bytes() {
     let dir = tempfile::tempdir().unwrap();
-    let mut log = DiskLog::open(dir.path(), false).unwrap();
+    let mut log = open(dir.path(), false).unwrap();
     append(&mut log, (0..1_000).map(|index| entry(index, 10)).collect()).await;
     append(&mut log, (1_000..1_010).map(|index| entry(index, READ_MAX_BYTES / 2)).collect()).await;
     assert_eq!(log.limited_get_log_entries(0, 1_000).await.unwrap().len(), 256);
     assert_eq!(log.limited_get_log_entries(1_000, 1_010).await.unwrap().len(), 1);
     assert_eq!(log.limited_get_log_entries(999, 1_010).await.unwrap().len(), 2);
+}
+
+fn open(dir: &Path, has_begun: bool) -> io::Result<DiskLog> {
+    DiskLog::open(dir, has_begun, DEFAULT_RETAINED_BYTES)
+}
+
+#[tokio::test]
+async fn the_log_is_retained_by_bytes() {
+    const RETAINED: u64 = 100_000;
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = DiskLog::open(dir.path(), false, RETAINED).unwrap();
+    append(&mut log, (0..8).map(|index| entry(index, 10_000)).collect()).await;
+    assert_eq!(log.surplus(7), None, "everything is within the retained part");
+    for index in 8..50 {
+        append(&mut log, vec![entry(index, 10_000)]).await;
+    }
+    let surplus = log.surplus(49).unwrap();
+    assert!((34..40).contains(&surplus), "{surplus}");
+    assert!(log.surplus(20).is_some_and(|index| (15..=20).contains(&index)), "only what is covered");
+    log.purge(entry(surplus, 0).log_id).await.unwrap();
+    log.read().wait_worker_idle().unwrap();
+    let size: u64 =
+        fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().metadata().unwrap().len()).sum();
+    assert!((RETAINED..RETAINED * 8 / 5).contains(&size), "{size}");
+    assert_eq!(log.surplus(49), None);
+}
+
+#[tokio::test]
+async fn entries_to_apply_arrive_complete_across_pieces() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = open(dir.path(), false).unwrap();
+    append(&mut log, (0..6).map(|index| entry(index, READ_MAX_BYTES / 3)).collect()).await;
+    let indexes = log.entries_stream(1..6).await.map_ok(|entry| entry.log_id.index());
+    assert_eq!(indexes.try_collect::<Vec<_>>().await.unwrap(), [1, 2, 3, 4, 5]);
 }
 
 /// The newest file of the log and its length.
@@ -120,7 +154,7 @@ fn newest_file(dir: &Path) -> (std::path::PathBuf, u64) {
 }
 
 async fn written(dir: &Path) {
-    let mut log = DiskLog::open(dir, false).unwrap();
+    let mut log = open(dir, false).unwrap();
     log.save_vote(&Vote::new_committed(1, 1)).await.unwrap();
     append(&mut log, (0..20).map(|index| entry(index, 100)).collect()).await;
 }
@@ -131,7 +165,7 @@ async fn a_record_cut_short_is_dropped_and_what_is_before_it_stays() {
     written(dir.path()).await;
     let (newest, length) = newest_file(dir.path());
     File::options().write(true).open(newest).unwrap().set_len(length - 7).unwrap();
-    let mut log = DiskLog::open(dir.path(), false).unwrap();
+    let mut log = open(dir.path(), false).unwrap();
     assert_eq!(log.get_log_state().await.unwrap().last_log_id, Some(log_id(1, 18)));
     assert_eq!(log.read_vote().await.unwrap(), Some(Vote::new_committed(1, 1)));
 }
@@ -144,7 +178,7 @@ async fn a_flipped_bit_is_damage_and_not_a_shorter_log() {
     let mut bytes = fs::read(&newest).unwrap();
     bytes[usize::try_from(length).unwrap() / 2] ^= 1;
     fs::write(&newest, bytes).unwrap();
-    assert_eq!(DiskLog::open(dir.path(), false).err().unwrap().kind(), io::ErrorKind::InvalidData);
+    assert_eq!(open(dir.path(), false).err().unwrap().kind(), io::ErrorKind::InvalidData);
 }
 
 #[tokio::test]
@@ -154,7 +188,7 @@ async fn what_may_not_be_on_disk_is_written_again_before_it_counts() {
     let (newest, length) = newest_file(dir.path());
     File::options().write(true).open(&newest).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
     let before = fs::read(&newest).unwrap();
-    drop(DiskLog::open(dir.path(), false).unwrap());
+    drop(open(dir.path(), false).unwrap());
     assert!(fs::metadata(&newest).unwrap().modified().unwrap() > SystemTime::UNIX_EPOCH);
     assert_eq!(fs::read(&newest).unwrap()[..usize::try_from(length).unwrap()], before);
 }
@@ -164,14 +198,14 @@ async fn a_log_goes_on_while_no_new_file_can_be_begun() {
     let dir = tempfile::tempdir().unwrap();
     let (place, away) = (dir.path().join("raft"), dir.path().join("away"));
     fs::create_dir(&place).unwrap();
-    let mut log = DiskLog::open(&place, false).unwrap();
+    let mut log = open(&place, false).unwrap();
     fs::rename(&place, &away).unwrap();
-    log.append([entry(1, CHUNK_MAX_BYTES)], IoFlushed::noop()).await.unwrap();
+    log.append([entry(1, DEFAULT_RETAINED_BYTES as usize / 2)], IoFlushed::noop()).await.unwrap();
     log.save_vote(&Vote::new(1, 1)).await.unwrap();
     fs::rename(&away, &place).unwrap();
     log.append([entry(2, 10)], IoFlushed::noop()).await.unwrap();
     drop(log);
-    let mut log = DiskLog::open(&place, false).unwrap();
+    let mut log = open(&place, false).unwrap();
     assert_eq!(log.try_get_log_entries(1..3).await.unwrap().len(), 2);
     assert_eq!(log.read_vote().await.unwrap(), Some(Vote::new(1, 1)));
     let files = fs::read_dir(&place).unwrap().count();
@@ -181,13 +215,13 @@ async fn a_log_goes_on_while_no_new_file_can_be_begun() {
 #[tokio::test]
 async fn a_log_that_is_gone_is_refused_again_and_again() {
     let dir = tempfile::tempdir().unwrap();
-    drop(DiskLog::open(dir.path(), false).unwrap());
-    drop(DiskLog::open(dir.path(), true).expect("nothing was written to it, and it is there"));
+    drop(open(dir.path(), false).unwrap());
+    drop(open(dir.path(), true).expect("nothing was written to it, and it is there"));
     let (newest, _) = newest_file(dir.path());
     for left in [5, 0] {
         File::options().write(true).open(&newest).unwrap().set_len(left).unwrap();
         for _ in 0..2 {
-            assert_eq!(DiskLog::open(dir.path(), true).err().unwrap().kind(), io::ErrorKind::InvalidData);
+            assert_eq!(open(dir.path(), true).err().unwrap().kind(), io::ErrorKind::InvalidData);
         }
         fs::write(&newest, []).unwrap();
     }
@@ -227,7 +261,7 @@ fn has(dir: &std::path::Path, word: &[u8]) -> bool {
 async fn a_sweep_leaves_no_byte_of_what_is_purged() {
     let dir = tempfile::tempdir().unwrap();
     let has = |word: &[u8]| has(dir.path(), word);
-    let mut log = DiskLog::open(dir.path(), false).unwrap();
+    let mut log = open(dir.path(), false).unwrap();
     log.append([saying(0, b"a secret"), saying(1, b"and another")], IoFlushed::noop()).await.unwrap();
     log.save_committed(Some(log_id(1, 1))).await.unwrap();
     log.begin_sweep().unwrap();
@@ -235,7 +269,7 @@ async fn a_sweep_leaves_no_byte_of_what_is_purged() {
     log.purge(log_id(1, 0)).await.unwrap();
     assert!(!log.end_sweep().unwrap());
     drop(log);
-    let mut log = DiskLog::open(dir.path(), true).unwrap();
+    let mut log = open(dir.path(), true).unwrap();
     assert_eq!(log.unswept(), Some(1), "a restart goes on with it");
     assert!(has(b"a secret"));
     log.purge(log_id(1, 1)).await.unwrap();
@@ -248,7 +282,7 @@ async fn a_sweep_leaves_no_byte_of_what_is_purged() {
 #[tokio::test]
 async fn what_a_snapshot_has_replaced_leaves_the_disk() {
     let dir = tempfile::tempdir().unwrap();
-    let mut log = DiskLog::open(dir.path(), false).unwrap();
+    let mut log = open(dir.path(), false).unwrap();
     log.append([saying(0, b"a secret"), saying(1, b"and another")], IoFlushed::noop()).await.unwrap();
     log.save_committed(Some(log_id(1, 1))).await.unwrap();
     log.purge(log_id(1, 1)).await.unwrap();
