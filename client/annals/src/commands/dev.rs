@@ -4,6 +4,7 @@
 pub mod children;
 mod config;
 mod layout;
+mod overrides;
 mod parts;
 mod sample;
 
@@ -20,12 +21,14 @@ use crate::commands::{Outcome, internal};
 use crate::failure::Failure;
 use crate::output::shell;
 use layout::Layout;
+use overrides::Overrides;
 
 /// How long to wait for the cluster to report its leader during shutdown.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub async fn run(arguments: DevArguments) -> Outcome {
     let started = Instant::now();
+    let overrides = Overrides::parse(&arguments.set)?;
     let layout = Layout::open(&arguments.data)?;
     let many = arguments.nodes > 1 || arguments.peers > 1;
     if many && arguments.memory {
@@ -38,9 +41,9 @@ pub async fn run(arguments: DevArguments) -> Outcome {
     }
     let mut signals = Signals::listen().map_err(internal)?;
     let mut running = if many {
-        Running::Children(children::start(&layout, &arguments)?)
+        Running::Children(children::start(&layout, &arguments, &overrides)?)
     } else {
-        Running::Here(parts::start(&layout, &arguments).await?)
+        Running::Here(parts::start(&layout, &arguments, &overrides).await?)
     };
     let outcome = tokio::select! {
         outcome = serve(&layout, &arguments, &mut running, started) => outcome,

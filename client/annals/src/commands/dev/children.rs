@@ -9,6 +9,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
+use annals_transport::process::settings::Kind;
 use annals_transport::{CancellationToken, NonBlockingWriter};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
@@ -16,6 +17,7 @@ use tokio::sync::watch;
 
 use super::config::{self, Member};
 use super::layout::Layout;
+use super::overrides::Overrides;
 use crate::args::DevArguments;
 
 /// How long a child may take to become ready.
@@ -33,18 +35,29 @@ pub struct Children {
     peers: Vec<Process>,
 }
 
-/// Starts the transactors, then the peer servers, without waiting for readiness.
-pub fn start(layout: &Layout, arguments: &DevArguments) -> Result<Children, Error> {
+/// Starts the transactors, then the peer servers, without waiting for readiness. Each kind gets half of the memory
+/// budget.
+pub fn start(layout: &Layout, arguments: &DevArguments, overrides: &Overrides) -> Result<Children, Error> {
     let members = config::transactors(layout, arguments.nodes)?;
     let addresses: Vec<String> = members.iter().map(|member| member.address.clone()).collect();
     let peers = config::peers(layout, arguments.peers, &arguments.listen, &addresses)?;
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let spawn = |members: Vec<Member>, command, threads: usize| -> Result<Vec<Process>, Error> {
-        members.into_iter().map(|member| Process::spawn(layout, member, command, threads)).collect()
+    let spawn = |members: Vec<Member>, kind, threads: usize| -> Result<Vec<Process>, Error> {
+        let share_bytes = overrides.budget_bytes / 2 / members.len() as u64;
+        let spawn = |member: Member| {
+            let (settings, flags) = overrides.apply(kind, &member.config, share_bytes)?;
+            // Validating here reports a mistake to the user instead of the child's log.
+            let command = match kind {
+                Kind::Transactor => annals_transactor::config::Config::of(&settings).map(|_| "transactor")?,
+                _ => annals_peer_server::Config::of(&settings).map(|_| "peer-server")?,
+            };
+            Process::spawn(layout, member, command, &flags, threads)
+        };
+        members.into_iter().map(spawn).collect()
     };
     // All transactors are busy at the same time, so they share the cores.
-    let transactors = spawn(members, "transactor", (cores / addresses.len().max(1)).max(1))?;
-    Ok(Children { transactors, peers: spawn(peers, "peer-server", cores)? })
+    let transactors = spawn(members, Kind::Transactor, (cores / addresses.len().max(1)).max(1))?;
+    Ok(Children { transactors, peers: spawn(peers, Kind::PeerServer, cores)? })
 }
 
 impl Children {
@@ -118,7 +131,13 @@ struct Process {
 }
 
 impl Process {
-    fn spawn(layout: &Layout, member: Member, command: &str, threads: usize) -> Result<Process, Error> {
+    fn spawn(
+        layout: &Layout,
+        member: Member,
+        command: &str,
+        flags: &[String],
+        threads: usize,
+    ) -> Result<Process, Error> {
         let cannot = |error: std::io::Error| {
             Error::new(Code::Internal, format!("cannot start {}: {error}", member.name))
         };
@@ -137,6 +156,7 @@ impl Process {
             .arg(command)
             .arg("--config")
             .arg(&member.config)
+            .args(flags.iter().flat_map(|flag| ["--set", flag]))
             .arg("--stop-with-input")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

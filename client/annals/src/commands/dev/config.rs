@@ -1,12 +1,12 @@
-//! Generates the configuration files of a development cluster. A transactor's file is written once; a peer server's
-//! file is rewritten at every start.
+//! Generates the configuration files of a development cluster. Each is written once and may then be edited. Only the
+//! addresses in a peer server's file are updated, and each such change is reported.
 
 use std::fmt::Write;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
 use annals_edn::{Code, Error};
-use annals_transport::TlsFiles;
+use annals_transport::{NonBlockingWriter, TlsFiles};
 
 use super::layout::{CLUSTER, Layout};
 
@@ -57,10 +57,30 @@ pub fn peers(
         };
         let tls = layout.node(&name)?;
         let member = Member { name, config, address };
-        write(&member.config, &peer(layout, &member, transactors, &tls)?)?;
+        if member.config.exists() {
+            update(&member.config, "listen", &member.address.as_str().into())?;
+            update(&member.config, "transactors", &transactors.to_vec().into())?;
+        } else {
+            write(&member.config, &peer(layout, &member, transactors, &tls)?)?;
+        }
         members.push(member);
     }
     Ok(members)
+}
+
+/// Sets the value of a top-level key, and leaves the rest of the file unchanged. An invalid file is left for its server
+/// to report.
+fn update(file: &Path, key: &str, value: &toml::Value) -> Result<(), Error> {
+    let Ok(mut text) = std::fs::read_to_string(file) else { return Ok(()) };
+    let span = toml::de::DeTable::parse(&text).ok().and_then(|table| {
+        table.get_ref().iter().find(|(name, _)| name.get_ref() == key).map(|(_, value)| value.span())
+    });
+    let differs = |span: &std::ops::Range<usize>| text[span.clone()].parse().ok().as_ref() != Some(value);
+    let Some(span) = span.filter(differs) else { return Ok(()) };
+    let notice = format!("{}: changed {key} from {} to {value}\n", file.display(), &text[span.clone()]);
+    NonBlockingWriter::stderr().send(notice.as_bytes());
+    text.replace_range(span, &value.to_string());
+    write(file, &text)
 }
 
 /// The `listen` of an existing configuration.
@@ -111,11 +131,7 @@ fn peer(layout: &Layout, member: &Member, transactors: &[String], tls: &TlsFiles
     Ok(text)
 }
 
-/// A small cache, because a development host also runs other applications.
-const CACHE: &str = "\n[cache]\nmemory = \"512MiB\"\n";
-
 fn tls_section(text: &mut String, tls: &TlsFiles) -> Result<(), Error> {
-    text.push_str(CACHE);
     text.push_str("\n[tls]\n");
     for (key, path) in [("ca", &tls.ca), ("cert", &tls.cert), ("key", &tls.key)] {
         let _ = writeln!(text, "{key} = {}", quoted(&absolute(path)?));

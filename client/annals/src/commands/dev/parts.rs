@@ -2,34 +2,48 @@
 
 use annals_edn::{Code, Error};
 use annals_peer_server::PeerServer;
+use annals_store::cache::SharedCache;
 use annals_transactor::config::Config;
 use annals_transactor::engine::db::DbEngine;
 use annals_transactor::node::{Node, process};
+use annals_transport::process::settings::Kind;
+use annals_transport::telemetry::traces::{self, LastSpans};
 
 use super::config;
 use super::layout::Layout;
+use super::overrides::Overrides;
 use crate::args::DevArguments;
 
 /// The two servers.
 pub struct Parts {
     transactor: Node<DbEngine>,
     server: PeerServer,
+    _last_spans: LastSpans,
 }
 
 /// Starts both servers without waiting for readiness.
-pub async fn start(layout: &Layout, arguments: &DevArguments) -> Result<Parts, Error> {
+///
+/// They share one segment cache. The transactor sizes its buffers for half of the budget, because the peer server holds
+/// the same novelty. The peer server compares its limit with the memory of the whole process, so it gets all of it.
+pub async fn start(layout: &Layout, arguments: &DevArguments, overrides: &Overrides) -> Result<Parts, Error> {
     check_free(&arguments.listen)?;
-    let members = config::transactors(layout, 1)?;
-    let mut transactor = Config::read(&members[0].config)?;
+    let (member, budget) = (config::transactors(layout, 1)?.remove(0), overrides.budget_bytes);
+    let mut transactor = Config::of(&overrides.apply(Kind::Transactor, &member.config, budget / 2)?.0)?;
     if arguments.memory {
         transactor.data_dir = None;
         transactor.store = None;
     }
+    let peer = config::peers(layout, 1, &arguments.listen, &[member.address])?.remove(0);
+    let mut peer =
+        annals_peer_server::Config::of(&overrides.apply(Kind::PeerServer, &peer.config, budget)?.0)?;
+    peer.cache.memory = peer.cache.memory.or(transactor.cache.memory);
+    let _shared = SharedCache::new(peer.caches().memory_bytes);
+    let _last_spans = traces::start(&peer.tracing, "annals-dev")?;
     let transactor = process::start(&transactor).await?;
-    let addresses = [transactor.local_addr().to_string()];
-    let peers = config::peers(layout, 1, &arguments.listen, &addresses)?;
-    let server = PeerServer::start(annals_peer_server::Config::load(&peers[0].config)?).await?;
-    Ok(Parts { transactor, server })
+    // The configured port may be 0.
+    peer.transactors = vec![transactor.local_addr().to_string()];
+    let server = PeerServer::start(peer).await?;
+    Ok(Parts { transactor, server, _last_spans })
 }
 
 /// Rejects an address that is in use before anything is started or written.
