@@ -134,7 +134,8 @@ fn on_a_group(measure: impl AsyncFnOnce(&Node, &Client) -> Result<()>) -> Result
     on_a_cluster(&Node::start(&["--nodes", "3"])?, measure)
 }
 
-fn on_a_cluster(node: &Node, measure: impl AsyncFnOnce(&Node, &Client) -> Result<()>) -> Result<()> {
+/// Runs `measure` with a client of `node`. An error includes the end of the node's log.
+pub fn on_a_cluster(node: &Node, measure: impl AsyncFnOnce(&Node, &Client) -> Result<()>) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     runtime.block_on(async {
         let client = node.client()?;

@@ -32,8 +32,10 @@ pub struct Node {
 pub struct Server {
     /// the command that runs it
     role: &'static str,
-    name: String,
-    process: u32,
+    /// its name in the data directory
+    pub name: String,
+    /// its process id
+    pub process: u32,
     /// whether it is the writer
     pub leads: bool,
 }
@@ -209,8 +211,19 @@ impl Drop for Node {
     }
 }
 
-/// The command beside this one, of the same profile; built now, so that it is of the same sources too.
+/// A size in `/proc/PID/status`, in MiB: `VmRSS` is the resident size, and `VmHWM` its peak.
+pub fn memory_mib(process: u32, field: &str) -> Result<f64> {
+    let status = std::fs::read_to_string(format!("/proc/{process}/status"))?;
+    let kib =
+        status.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':')?.strip_suffix(" kB"));
+    Ok(kib.with_context(|| format!("the process has no {field}"))?.trim().parse::<f64>()? / 1024.0)
+}
+
+/// `$ANNALS` if that is set. Otherwise the command beside this one, built now with the same profile and sources.
 fn annals() -> Result<PathBuf> {
+    if let Some(program) = std::env::var_os("ANNALS") {
+        return Ok(std::path::absolute(program)?);
+    }
     let this = std::env::current_exe()?;
     let beside = this.parent().context("an executable is in a folder")?;
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
