@@ -18,6 +18,8 @@ mod exists;
 mod explain;
 #[path = "engine/few.rs"]
 mod few;
+#[path = "engine/governed.rs"]
+mod governed;
 #[path = "engine/higher_order.rs"]
 mod higher_order;
 #[path = "engine/large.rs"]

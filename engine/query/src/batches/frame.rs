@@ -7,7 +7,7 @@
 use annals_db::{Column, DecimalColumn, PackedColumn, Value, ValueRef};
 use annals_edn::{Code, Error};
 
-use crate::values::datum::{Datum, DatumColumn};
+use crate::values::datum::{Datum, DatumColumn, Sharing};
 use crate::values::variable::{VarId, VarSet};
 
 /// One variable of a frame.
@@ -195,6 +195,11 @@ impl DataFrame {
     pub(crate) fn bytes(&self) -> usize {
         self.cols.iter().map(FrameColumn::bytes).sum()
     }
+
+    /// The approximate bytes that the values of its data columns allocate outside the columns.
+    pub(crate) fn heap_bytes(&self, sharing: Sharing) -> usize {
+        self.cols.iter().map(|col| col.heap_bytes(sharing)).sum()
+    }
 }
 
 /// Appends the `right` rows of `theirs` to the `left` rows of `mine`.
@@ -221,7 +226,7 @@ pub(crate) fn materialize(col: &FrameColumn, rows: usize) -> DatumColumn {
     match col {
         FrameColumn::Data(data) => data.clone(),
         FrameColumn::Decimals(decimals) => decimals.to_column().into(),
-        FrameColumn::Const(Datum::Value(value)) => {
+        FrameColumn::Const(datum @ Datum::Value(value)) if !datum.is_large() => {
             let mut column = Column::of(value.value_type());
             (0..rows).for_each(|_| column.push(value.as_ref()));
             DatumColumn::Stored(column)
@@ -250,6 +255,10 @@ pub(crate) fn append(to: &mut DatumColumn, from: &DatumColumn) {
             }
         }
         (DatumColumn::Any(to), DatumColumn::Any(from)) => to.extend_from_slice(from),
+        (DatumColumn::Stored(_), DatumColumn::Any(from)) if from.iter().any(Datum::is_large) => {
+            let items = (0..to.len()).map(|i| to.get(i)).chain(from.iter().cloned()).collect();
+            *to = DatumColumn::Any(items);
+        }
         (to, from) => (0..from.len()).for_each(|i| to.push(from.get(i))),
     }
 }
@@ -326,12 +335,19 @@ impl FrameColumn {
         const ROW: usize = 16;
         match self {
             FrameColumn::Absent | FrameColumn::Const(_) => 0,
-            FrameColumn::Data(DatumColumn::Stored(Column::String(texts) | Column::Keyword(texts))) => {
-                texts.len() * ROW + texts.own_bytes()
-            }
-            FrameColumn::Data(data) => data.len() * ROW,
+            FrameColumn::Data(data) => data.len() * ROW + data.heap_bytes(Sharing::Divided),
             FrameColumn::Decimals(decimals) => decimals.rows().len() * ROW,
         }
+    }
+
+    /// As [`DatumColumn::pinned_bytes`]; 0 for other kinds of columns.
+    pub(crate) fn pinned_bytes(&self) -> usize {
+        if let FrameColumn::Data(data) = self { data.pinned_bytes() } else { 0 }
+    }
+
+    /// As [`DatumColumn::heap_bytes`]; 0 for other kinds of columns.
+    pub(crate) fn heap_bytes(&self, sharing: Sharing) -> usize {
+        if let FrameColumn::Data(data) = self { data.heap_bytes(sharing) } else { 0 }
     }
 }
 

@@ -16,7 +16,7 @@ use crate::batches::int_map::IntMap;
 use crate::batches::pace::{BULK, Check, every_bulk};
 use crate::batches::sharded_table::ShardedTable;
 use crate::batches::text_places::{TextPlaces, texts};
-use crate::values::datum::{Datum, DatumColumn};
+use crate::values::datum::{Datum, DatumColumn, Sharing};
 
 /// No such key.
 pub(crate) const NONE: u32 = u32::MAX;
@@ -112,7 +112,13 @@ impl KeyTable {
 
     /// The approximate size in bytes.
     pub(crate) fn bytes(&self) -> usize {
-        self.len() * 16 * self.arity.max(1)
+        self.len() * 16 * self.arity.max(1) + self.heap_bytes()
+    }
+
+    /// The approximate size of the strings and collections in the keys.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        let KeyForm::Any(_, keys) = &self.form else { return 0 };
+        keys.iter().map(|key| key.heap_bytes(Sharing::Divided) + key.pinned_bytes()).sum()
     }
 
     /// Inserts the keys of `rows`, and calls `each` with every row, the id of its key and whether the key is new.

@@ -6,7 +6,7 @@ use annals_edn::{Code, Edn, Error};
 
 use super::kernels::TypedOperand;
 use super::scalar::{Eval, TABLE};
-use super::size::{AnswerMemory, bounded};
+use super::size::{AnswerMemory, bounded, reserve};
 use super::{Evaluated, Function, Nested, Operand, Scalar, database, math, stops};
 use crate::batches::frame::selected;
 use crate::batches::text_places::TextPlaces;
@@ -80,6 +80,7 @@ impl Function {
             Function::Untuple => untuple(&args[0]),
             Function::Scalar(Scalar(at)) => match TABLE[at as usize].eval {
                 Eval::OfValues(eval) => eval(args),
+                Eval::Expanding(eval, bytes) => reserve(nested, bytes(args)).and_then(|()| eval(args)),
                 Eval::OfFunctions(eval, _) => eval(args, nested),
             },
             _ => Err(Error::new(Code::Internal, format!("{} is not a pure function", self.name()))),
@@ -149,6 +150,9 @@ fn by_row(function: Function, operands: &[Operand<'_>], rows: usize, nested: &dy
     if !varies && rows > 0 {
         // One result, shared by all rows.
         return match function.call_within(&args, nested).and_then(bounded) {
+            Ok(datum) if datum.is_large() => {
+                Evaluated { column: DatumColumn::Any(vec![datum; rows]), errors }
+            }
             // A typed column would copy a tuple for every row.
             Ok(datum @ Datum::Value(Value::Tuple(_))) => {
                 Evaluated { column: DatumColumn::Any(vec![datum; rows]), errors }
@@ -175,7 +179,7 @@ fn by_row(function: Function, operands: &[Operand<'_>], rows: usize, nested: &dy
             Datum::Nil
         }));
     }
-    Evaluated { column: DatumColumn::from_data(data), errors }
+    Evaluated { column: DatumColumn::from_computed(data), errors }
 }
 
 fn filter_by_row(

@@ -186,6 +186,16 @@ pub(super) fn drop(args: &[Datum]) -> CallResult {
 }
 
 pub(super) fn range(args: &[Datum]) -> CallResult {
+    let (start, step, count) = progression(args)?;
+    Ok(Datum::vector((0..count).map(|at| Datum::long(start + at * step)).collect()))
+}
+
+pub(super) fn range_bytes(args: &[Datum]) -> usize {
+    progression(args).map_or(0, |(_, _, count)| count as usize * size_of::<Datum>())
+}
+
+/// The start, the step and the number of elements of a call of `range`.
+fn progression(args: &[Datum]) -> Result<(i64, i64, i64), Error> {
     let long = |datum: &Datum| match datum {
         Datum::Value(Value::Long(n)) => Ok(*n),
         _ => Err(wrong("range", "longs", datum)),
@@ -205,7 +215,7 @@ pub(super) fn range(args: &[Datum]) -> CallResult {
             format!("range can return at most {MAX_RANGE} elements"),
         ));
     }
-    Ok(Datum::vector((0..count.max(0) as i64).map(|at| Datum::long(start + at * step)).collect()))
+    Ok((start, step, count.max(0) as i64))
 }
 
 pub(super) fn is_vector(args: &[Datum]) -> CallResult {

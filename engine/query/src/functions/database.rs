@@ -68,7 +68,7 @@ pub(super) fn eval(function: Function, args: &[Operand<'_>], rows: usize, nested
             }
         }
     }
-    Evaluated { column: DatumColumn::from_data(answers.data), errors }
+    Evaluated { column: DatumColumn::from_computed(answers.data), errors }
 }
 
 /// The result of each row, and a cache by arguments, so that a nested query runs once for rows with equal arguments.

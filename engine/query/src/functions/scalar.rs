@@ -17,6 +17,8 @@ use crate::values::number::{Arithmetic, IntegerDivision};
 pub(super) enum Eval {
     /// a pure function of values
     OfValues(fn(&[Datum]) -> Result<Datum, Error>),
+    /// a pure function whose result can be far larger than its arguments, and the result's approximate size in bytes
+    Expanding(fn(&[Datum]) -> Result<Datum, Error>, fn(&[Datum]) -> usize),
     /// a higher-order function, with the positions of its function arguments
     OfFunctions(fn(&[Datum], &dyn Nested) -> Result<Datum, Error>, FunctionArguments),
 }
@@ -37,6 +39,15 @@ const fn entry(
     eval: fn(&[Datum]) -> Result<Datum, Error>,
 ) -> Entry {
     Entry { name, arity: (least, most), eval: Eval::OfValues(eval) }
+}
+
+const fn expands(
+    name: &'static str,
+    arity: (usize, usize),
+    eval: fn(&[Datum]) -> Result<Datum, Error>,
+    bytes: fn(&[Datum]) -> usize,
+) -> Entry {
+    Entry { name, arity, eval: Eval::Expanding(eval, bytes) }
 }
 
 const fn takes(
@@ -265,7 +276,7 @@ pub(super) static TABLE: &[Entry] = &[
     entry("clojure.string/trimr", 1, 1, text::trimr),
     entry("clojure.string/blank?", 1, 1, text::is_blank),
     entry("clojure.string/reverse", 1, 1, text::reverse),
-    entry("clojure.string/join", 1, 2, text::join),
+    expands("clojure.string/join", (1, 2), text::join, text::join_bytes),
     entry("clojure.string/split", 2, 3, regexes::split),
     entry("clojure.string/split-lines", 1, 1, text::split_lines),
     entry("clojure.string/trim-newline", 1, 1, text::trim_newline),
@@ -325,7 +336,7 @@ pub(super) static TABLE: &[Entry] = &[
     entry("reverse", 1, 1, coll::reverse),
     entry("take", 2, 2, coll::take),
     entry("drop", 2, 2, coll::drop),
-    entry("range", 1, 3, coll::range),
+    expands("range", (1, 3), coll::range, coll::range_bytes),
     entry("vector?", 1, 1, coll::is_vector),
     entry("map?", 1, 1, coll::is_map),
     entry("set?", 1, 1, coll::is_set),
@@ -353,7 +364,7 @@ pub(super) static TABLE: &[Entry] = &[
     entry("take-last", 2, 2, seqs::take_last),
     entry("drop-last", 1, 2, seqs::drop_last),
     entry("take-nth", 2, 2, seqs::take_nth),
-    entry("repeat", 2, 2, seqs::repeat),
+    expands("repeat", (2, 2), seqs::repeat, seqs::repeat_bytes),
     entry("interleave", 1, ANY, seqs::interleave),
     entry("interpose", 2, 2, seqs::interpose),
     entry("partition", 2, 2, seqs::partition),

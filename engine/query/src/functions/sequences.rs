@@ -109,6 +109,10 @@ pub(super) fn repeat(args: &[Datum]) -> CallResult {
     Ok(Datum::vector(vec![args[1].clone(); count]))
 }
 
+pub(super) fn repeat_bytes(args: &[Datum]) -> usize {
+    how_many(&args[0]).filter(|count| *count <= MAX_RANGE as usize).unwrap_or(0) * size_of::<Datum>()
+}
+
 pub(super) fn interleave(args: &[Datum]) -> CallResult {
     let all: Vec<Vec<Datum>> = args.iter().map(|part| items("interleave", part)).collect::<Result<_, _>>()?;
     let least = all.iter().map(Vec::len).min().unwrap_or(0);

@@ -83,6 +83,11 @@ fn bytes_of(value: &Value) -> usize {
 /// The number of bytes between two checks of the memory limit.
 const STRETCH: usize = 1 << 16;
 
+/// Checks the memory limit before a result of `bytes` is built.
+pub(super) fn reserve(nested: &dyn Nested, bytes: usize) -> Result<(), Error> {
+    if bytes > STRETCH { nested.called(0, bytes) } else { Ok(()) }
+}
+
 /// Tracks the memory of call results while they are held.
 pub(super) struct AnswerMemory<'n> {
     nested: &'n dyn Nested,

@@ -279,6 +279,10 @@ pub(super) fn join(args: &[Datum]) -> CallResult {
     Ok(made.into_datum())
 }
 
+pub(super) fn join_bytes(args: &[Datum]) -> usize {
+    args.last().map_or(0, Datum::heap_bytes).min(super::refusal::MAX_TEXT)
+}
+
 /// Replaces the first `most` occurrences of a substring.
 fn replaced(function: &str, args: &[Datum], most: usize) -> CallResult {
     let ((whole, part), by) = (two(function, args)?, text(function, &args[2])?);

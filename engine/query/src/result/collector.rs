@@ -19,6 +19,8 @@ use crate::values::datum::Datum;
 
 /// The minimum number of buffered rows before pruning to the top rows.
 const PRUNED_ROWS: usize = 8192;
+/// Fewer rows are pruned if they have this size.
+const PRUNED_BYTES: usize = 4 << 20;
 /// Pruning also waits for this multiple of the wanted row count.
 const PRUNED_SHARE: usize = 4;
 /// The sort overhead in bytes per row: two copies of its sort code and row number, plus its final position.
@@ -124,7 +126,8 @@ impl Sink for Collector<'_> {
             },
             None => self.rows.add(budget, self.up_to_last(&basis).unwrap_or(basis))?,
         }
-        let is_many = self.rows.rows() >= PRUNED_ROWS.max(self.wanted.saturating_mul(PRUNED_SHARE));
+        let is_enough = self.rows.rows() >= PRUNED_ROWS || self.rows.most_bytes() >= PRUNED_BYTES;
+        let is_many = is_enough && self.rows.rows() >= self.wanted.saturating_mul(PRUNED_SHARE);
         if is_many && !self.shape.aggregates {
             self.prune(budget)?;
         }
@@ -134,7 +137,9 @@ impl Sink for Collector<'_> {
     fn bytes(&self) -> usize {
         let groups = self.groups.as_ref();
         match self.has_disk {
-            true => self.rows.bytes() + self.rows.rows() * SORT_BYTES + groups.map_or(0, GroupTable::bytes),
+            true => {
+                self.rows.most_bytes() + self.rows.rows() * SORT_BYTES + groups.map_or(0, GroupTable::bytes)
+            }
             false => self.rows.bytes() + groups.map_or(0, GroupTable::least_bytes),
         }
     }

@@ -23,6 +23,8 @@ pub(crate) struct ClosureJoin {
     closure: Arc<ClosureStep>,
     graph: Option<Graph>,
     reached: FxHashMap<u32, Arc<Vec<u32>>>,
+    /// the size of `reached`
+    reached_bytes: usize,
     /// the whole closure
     pairs: Option<DataFrame>,
 }
@@ -30,7 +32,7 @@ pub(crate) struct ClosureJoin {
 impl ClosureJoin {
     /// Creates the operator for step `id`.
     pub(crate) fn new(id: usize, closure: Arc<ClosureStep>) -> ClosureJoin {
-        ClosureJoin { id, closure, graph: None, reached: FxHashMap::default(), pairs: None }
+        ClosureJoin { id, closure, graph: None, reached: FxHashMap::default(), reached_bytes: 0, pairs: None }
     }
 
     /// Both ends free: the cross product of the rows and all pairs.
@@ -86,9 +88,14 @@ impl ClosureJoin {
         let graph = self.graph.get_or_insert_with(|| Graph::new(direction));
         let starts =
             graph.nodes.intern(frame.bound(start)?, if is_const(&frame, start) { 1 } else { frame.rows });
+        if !run.budget.may_keep(self.reached_bytes) {
+            (self.reached, self.reached_bytes) = Default::default();
+        }
         for node in &starts {
             if !self.reached.contains_key(node) {
                 let found = graph.reach(run, closure, *node)?;
+                self.reached_bytes += size_of_val(&found[..]);
+                run.budget.check_bytes(self.reached_bytes)?;
                 self.reached.insert(*node, Arc::new(found));
             }
         }
@@ -113,15 +120,16 @@ impl ClosureJoin {
         let rows_of = |var| if is_const(&frame, var) { 1 } else { frame.rows };
         let from = graph.nodes.intern(frame.bound(closure.from)?, rows_of(closure.from));
         let to = graph.nodes.intern(frame.bound(closure.to)?, rows_of(closure.to));
-        let mut sets: FxHashMap<u32, FxHashSet<u32>> = FxHashMap::default();
-        for node in &from {
-            if !sets.contains_key(node) {
-                sets.insert(*node, graph.reach(run, closure, *node)?.into_iter().collect());
-            }
+        let at = |nodes: &[u32], row: u32| if nodes.len() == 1 { nodes[0] } else { nodes[row as usize] };
+        // The rows are grouped by their first end, so that only one set of reachable nodes is held at a time.
+        let (mut by_start, mut rows) = (Vec::from_iter(0..frame.rows as u32), Vec::new());
+        by_start.sort_by_key(|row| at(&from, *row));
+        for group in by_start.chunk_by(|x, y| at(&from, *x) == at(&from, *y)) {
+            let reached: FxHashSet<u32> =
+                graph.reach(run, closure, at(&from, group[0]))?.into_iter().collect();
+            rows.extend(group.iter().copied().filter(|row| reached.contains(&at(&to, *row))));
         }
-        let at = |nodes: &[u32], row: usize| if nodes.len() == 1 { nodes[0] } else { nodes[row] };
-        let reaches = |row: &u32| sets[&at(&from, *row as usize)].contains(&at(&to, *row as usize));
-        let rows: Vec<u32> = (0..frame.rows as u32).filter(reaches).collect();
+        rows.sort_unstable();
         Ok(frame.select(&rows, keep))
     }
 }

@@ -19,7 +19,7 @@ use crate::run::context::Execution;
 use crate::run::join::argument_positions;
 use crate::run::paced::{self, RowPairs};
 use crate::run::pipeline::{BatchOperator, collect};
-use crate::values::datum::DatumColumn;
+use crate::values::datum::{DatumColumn, Sharing};
 use crate::values::variable::{VarId, VarSet};
 
 /// The rows of one table, numbered in insertion order.
@@ -105,8 +105,8 @@ impl RuleTables {
         positions: &[usize],
         cols: &[&FrameColumn],
         rows: usize,
-        mut each: impl FnMut(u32, &[u32]),
-    ) {
+        mut each: impl FnMut(u32, &[u32]) -> Result<(), Error>,
+    ) -> Result<(), Error> {
         let mut indexes = self.indexes.borrow_mut();
         let index = indexes.entry((table, positions.to_vec())).or_insert_with(|| TableIndex {
             keys: KeyTable::new(positions.len()),
@@ -116,8 +116,21 @@ impl RuleTables {
         index.extend(&self.tables[table], positions);
         let ids = index.keys.find(cols, rows);
         for (row, id) in ids.iter().enumerate().filter(|(_, id)| **id != NONE) {
-            each(row as u32, &index.rows[*id as usize]);
+            each(row as u32, &index.rows[*id as usize])?;
         }
+        Ok(())
+    }
+
+    /// The approximate size of the tables and their indexes, in bytes.
+    fn bytes(&self) -> usize {
+        let of_table = |table: &RuleTable| {
+            let values: usize = table.cols.iter().map(|col| col.heap_bytes(Sharing::Divided)).sum();
+            table.len() * table.cols.len() * 24 + table.keys.heap_bytes() + values
+        };
+        let of_index =
+            |index: &TableIndex| index.keys.bytes() + size_of_val(&index.rows[..]) + index.upto * 4;
+        let indexes: usize = self.indexes.borrow().values().map(of_index).sum();
+        self.tables.iter().map(of_table).sum::<usize>() + indexes
     }
 }
 
@@ -195,9 +208,7 @@ fn answer(
         }
     } else {
         let cols = frame.all_bound(bound)?;
-        tables.probe(0, &positions, &cols, frame.rows, |row, matches| {
-            pairs.extend(row, matches);
-        });
+        tables.probe(0, &positions, &cols, frame.rows, |row, matches| pairs.add(run.budget, row, matches))?;
     }
     let mut joined = pairs.rows(run.budget, frame, keep)?;
     for (i, var) in fix.args.iter().enumerate() {
@@ -235,8 +246,7 @@ fn saturate(
                 fire(run, rule, tables)?;
             }
         }
-        let held: usize = tables.tables.iter().map(|table| table.len() * table.cols.len() * 24).sum();
-        run.budget.check_bytes(held)?;
+        run.budget.check_bytes(tables.bytes())?;
     }
 }
 

@@ -124,9 +124,11 @@ impl HashJoin {
         let mut all = GatheredRows::default();
         let mut scan = RunningPipeline::new(&self.hash.build, run.context.constants.clone(), None);
         while let Some(frame) = scan.next(run)? {
-            if has_choice && all.bytes() + frame.bytes() > run.budget.ctx.limits.bytes {
+            let bytes = if has_choice { all.most_bytes() + frame.bytes() } else { 0 };
+            if bytes > run.budget.ctx.limits.bytes {
                 return Ok(None);
             }
+            run.budget.check_bytes(bytes)?;
             all.add(run.budget, frame)?;
         }
         self.indexed(run, all).map(Some)
@@ -267,8 +269,8 @@ impl BatchOperator for TableJoin {
             tables.probe(read.table, &positions, &cols, frame.rows, |row, matches| {
                 let start = matches.partition_point(|&id| (id as usize) < from);
                 let end = matches.partition_point(|&id| (id as usize) < to);
-                pairs.extend(row, &matches[start..end]);
-            });
+                pairs.add(run.budget, row, &matches[start..end])
+            })?;
         }
         run.budget.check_bytes(pairs.left.len() * 16)?;
         let mut joined = pairs.rows(run.budget, frame, keep)?;

@@ -228,7 +228,7 @@ impl LookupRequest {
                 frame.set(
                     *var,
                     match &keys.of_row {
-                        Some(of_row) => col.gather(of_row),
+                        Some(of_row) => paced::frame_column(run.budget, &col, of_row)?,
                         None => col,
                     },
                 );

@@ -1,6 +1,7 @@
 //! Splits operations on many rows into pieces, and checks the cancellation flag and the limits between pieces. Small
 //! inputs are processed in one piece.
 
+use annals_db::Column;
 use annals_edn::Error;
 use smallvec::SmallVec;
 
@@ -21,6 +22,10 @@ pub(crate) fn gather(
     rows: &[u32],
     keep: &VarSet,
 ) -> Result<DataFrame, Error> {
+    if rows.len() > from.rows {
+        let kept = from.cols.iter().zip(0..).filter(|(_, var)| keep.has(VarId(*var)));
+        check_texts(budget, kept.map(|(col, _)| col), rows.len())?;
+    }
     if rows.len() <= BULK {
         return Ok(from.gather(rows, keep));
     }
@@ -34,6 +39,27 @@ pub(crate) fn gather(
     Ok(all)
 }
 
+/// Checks the memory limit before the rows of `frame` are repeated to make `rows` rows.
+pub(crate) fn check_copies(budget: &Budget<'_>, frame: &DataFrame, rows: usize) -> Result<(), Error> {
+    check_texts(budget, frame.cols.iter(), rows)
+}
+
+fn check_texts<'c>(
+    budget: &Budget<'_>,
+    cols: impl Iterator<Item = &'c FrameColumn>,
+    rows: usize,
+) -> Result<(), Error> {
+    let copied =
+        |col: &FrameColumn| if let FrameColumn::Data(data) = col { copied_bytes(data, rows) } else { 0 };
+    budget.check_bytes(cols.map(copied).sum())
+}
+
+/// The approximate size of the strings that gathering `rows` rows copies.
+fn copied_bytes(from: &DatumColumn, rows: usize) -> usize {
+    let DatumColumn::Stored(Column::String(texts) | Column::Keyword(texts)) = from else { return 0 };
+    texts.own_bytes().saturating_mul(rows) / texts.len().max(1)
+}
+
 /// Frames that will be concatenated. They are kept in pieces until then, because growing one long column would copy it
 /// repeatedly.
 #[derive(Default)]
@@ -41,6 +67,7 @@ pub(crate) struct GatheredRows {
     pieces: SmallVec<[DataFrame; 1]>,
     rows: usize,
     bytes: usize,
+    pinned_bytes: usize,
 }
 
 impl GatheredRows {
@@ -48,6 +75,7 @@ impl GatheredRows {
     pub(crate) fn add(&mut self, budget: &Budget<'_>, frame: DataFrame) -> Result<(), Error> {
         self.rows += frame.rows;
         self.bytes += frame.bytes();
+        self.pinned_bytes += frame.cols.iter().map(FrameColumn::pinned_bytes).sum::<usize>();
         match self.pieces.last_mut().filter(|last| last.rows + frame.rows <= BULK) {
             Some(last) => last.append(frame),
             None => self.pieces.push(frame),
@@ -63,6 +91,11 @@ impl GatheredRows {
     /// The approximate size in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// The size including strings in segments. Rows may share these, so it only decides whether to use less memory.
+    pub(crate) fn most_bytes(&self) -> usize {
+        self.bytes + self.pinned_bytes
     }
 
     /// All rows, in their stored pieces.
@@ -102,6 +135,9 @@ pub(crate) fn frame_column(
 
 /// Gathers `rows` from one column.
 pub(crate) fn column(budget: &Budget<'_>, from: &DatumColumn, rows: &[u32]) -> Result<DatumColumn, Error> {
+    if rows.len() > from.len() {
+        budget.check_bytes(copied_bytes(from, rows.len()))?;
+    }
     if rows.len() <= BULK {
         return Ok(frame::gather(from, rows));
     }
@@ -198,8 +234,8 @@ impl RowPairs {
         Ok(())
     }
 
-    /// As [`RowPairs::add`], without a budget check. For small numbers of matches.
-    pub(crate) fn extend(&mut self, row: u32, matches: &[u32]) {
+    /// As [`RowPairs::add`], without a budget check.
+    fn extend(&mut self, row: u32, matches: &[u32]) {
         let matches = self.wanted(matches);
         self.left.extend(std::iter::repeat_n(row, matches.len()));
         self.right.extend_from_slice(matches);

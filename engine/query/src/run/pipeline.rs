@@ -24,7 +24,7 @@ use crate::run::fixpoint::FixpointJoin;
 use crate::run::join::{HashJoin, InputJoin, TableJoin};
 use crate::run::lookup::LookupJoin;
 use crate::run::lookup::few_keys::FewKeysLookup;
-use crate::run::paced::GatheredRows;
+use crate::run::paced::{self, GatheredRows};
 use crate::run::row_steps::{BindResults, DistinctRows, FilterRows, UnifyVariables};
 use crate::run::union::UnionJoin;
 use crate::sources::{self, Cursor, Fields, ScanRequest, Source};
@@ -254,7 +254,7 @@ impl WaitingRows {
         if frame.rows > 0 {
             self.held.add(budget, frame)?;
         }
-        if self.held.rows() < self.enough && !last && budget.may_keep(self.held.bytes()) {
+        if self.held.rows() < self.enough && !last && budget.may_keep(self.held.most_bytes()) {
             return Ok(DataFrame::empty(0));
         }
         self.enough = self.enough.max(self.held.rows()).saturating_mul(GROWTH).min(TOGETHER);
@@ -318,6 +318,11 @@ impl OpenScan<'_> {
         let Some(fields) = self.cursor.next()? else { return Ok(None) };
         budget.read(fields.rows);
         budget.count(step.id, 0, fields.rows)?;
+        let rows = self.left.rows * fields.rows;
+        paced::check_copies(budget, &self.left, rows)?;
+        if self.left.rows > 1 {
+            budget.check_size(rows, 0)?;
+        }
         self.frame(fields).map(Some)
     }
 

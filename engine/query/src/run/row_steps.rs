@@ -275,7 +275,7 @@ impl BindResults {
                     let some = |row: &u32| !matches!(items[*row as usize], Datum::Nil);
                     let rows: Vec<u32> = (0..frame.rows as u32).filter(some).collect();
                     let kept = rows.iter().map(|row| items[*row as usize].clone()).collect();
-                    (rows, vec![(*var, DatumColumn::from_data(kept))])
+                    (rows, vec![(*var, DatumColumn::from_computed(kept))])
                 }
             },
             _ => {
@@ -292,6 +292,9 @@ impl BindResults {
                 spread.finish()
             }
         };
+        if rows.len() > frame.rows {
+            paced::check_copies(run.budget, &frame, rows.len())?;
+        }
         Ok(unify(frame, &rows, columns, keep))
     }
 }
@@ -411,7 +414,7 @@ impl<'b> UnnestedResults<'b> {
     }
 
     fn finish(self) -> (Vec<u32>, Vec<(VarId, DatumColumn)>) {
-        let columns = self.columns.into_iter().map(DatumColumn::from_data);
+        let columns = self.columns.into_iter().map(DatumColumn::from_computed);
         (self.rows, self.binding.vars().zip(columns).collect())
     }
 }

@@ -6,6 +6,7 @@
 //! either. Equality and hashing use *identity*. [`Datum::cmp_index`] uses *index order*, with nil first.
 
 mod edn;
+mod size;
 
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
@@ -14,6 +15,7 @@ use std::sync::Arc;
 use annals_db::{Column, Value, ValueRef, ValueType};
 
 pub use edn::{show, value_to_edn};
+pub(crate) use size::Sharing;
 
 use crate::values::entity::Entity;
 

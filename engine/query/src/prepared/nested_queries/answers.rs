@@ -148,7 +148,7 @@ impl NumberedAnswers {
                 Datum::Nil
             }));
         }
-        Evaluated { column: DatumColumn::from_data(data), errors }
+        Evaluated { column: DatumColumn::from_computed(data), errors }
     }
 }
 

@@ -178,6 +178,7 @@ impl PullRun<'_, '_> {
                     (probe.input, probe.v)
                 }
             };
+            self.grow(values.text_bytes())?;
             if chunk == 0 {
                 (input, found) = (numbers, values);
             } else {
@@ -337,6 +338,8 @@ impl PullRun<'_, '_> {
             }
             let mut scan = db.scan(&Range::entity(EntityId(*key)), Columns::A.with(Columns::V));
             while scan.next(&mut batch)? {
+                let copied = |row| if let ValueRef::String(text) = batch.v.get(row) { text.len() } else { 0 };
+                self.grow(batch.rows * size_of::<u32>() + (0..batch.rows).map(copied).sum::<usize>())?;
                 for row in 0..batch.rows {
                     let a = annals_db::AttrId(batch.a[row]);
                     let Some(attribute) = db.schema().attribute(a).filter(|_| !named.contains(&a)) else {

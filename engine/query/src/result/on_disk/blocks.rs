@@ -13,7 +13,7 @@ use annals_edn::{Code, Error};
 
 use crate::batches::frame::{DataFrame, FrameColumn};
 use crate::run::resources::{SpillFile, SpillSpace};
-use crate::values::datum::{Datum, DatumColumn};
+use crate::values::datum::{Datum, DatumColumn, Sharing};
 
 const VALUE: u8 = 0;
 const NIL: u8 = 1;
@@ -118,8 +118,10 @@ impl BlockFile {
             let decimals: Option<DecimalColumn> =
                 data.iter().map(|datum| Decimal::of(&datum.value()?.as_ref())).collect();
             cols.push(
-                decimals
-                    .map_or_else(|| FrameColumn::Data(DatumColumn::from_data(data)), FrameColumn::Decimals),
+                decimals.map_or_else(
+                    || FrameColumn::Data(DatumColumn::from_computed(data)),
+                    FrameColumn::Decimals,
+                ),
             );
         }
         Ok(DataFrame { rows, cols, marks: Vec::new() })
@@ -150,12 +152,13 @@ impl BlockFile {
 /// The approximate size of the rows when read back, with their own copies of strings.
 pub(super) fn weight(frame: &DataFrame) -> usize {
     let beside = |col: &FrameColumn| match col {
-        FrameColumn::Data(DatumColumn::Any(_) | DatumColumn::Stored(Column::Mixed(_)))
-        | FrameColumn::Const(_) => frame.rows * BOXED_BYTES,
-        FrameColumn::Data(DatumColumn::Stored(column)) => column.text_bytes(),
-        FrameColumn::Decimals(_) | FrameColumn::Absent => 0,
+        FrameColumn::Data(DatumColumn::Any(_) | DatumColumn::Stored(Column::Mixed(_))) => {
+            frame.rows * BOXED_BYTES
+        }
+        FrameColumn::Const(datum) => frame.rows * (BOXED_BYTES + datum.heap_bytes()),
+        _ => 0,
     };
-    frame.bytes() + frame.cols.iter().map(beside).sum::<usize>()
+    frame.bytes() + frame.heap_bytes(Sharing::Copied) + frame.cols.iter().map(beside).sum::<usize>()
 }
 
 fn refused(error: io::Error) -> Error {
@@ -163,6 +166,7 @@ fn refused(error: io::Error) -> Error {
         Code::MemoryBudgetExceeded,
         format!("the query exceeded its memory limit and could not spill to disk: {error}"),
     )
+    .with("setting", "queries.spill")
     .hint(
         "make the query more selective, or give the peer server more memory or disk space \
          (limits.bytes, queries.spill_dir, queries.spill)",

@@ -19,6 +19,8 @@ use crate::run::resources::SpillSpace;
 const BLOCKS: usize = 256;
 /// The minimum number of rows per block.
 const BLOCK_ROWS: usize = 32;
+/// The approximate maximum size of a block with more than one row.
+const BLOCK_BYTES: usize = 1 << 20;
 
 /// The input phase: buffers rows and spills them as sorted runs.
 pub(crate) struct ExternalSort {
@@ -69,13 +71,14 @@ impl ExternalSort {
 
     fn write_run(&mut self, budget: &Budget<'_>) -> Result<(), Error> {
         let (all, order) = self.runs.take_sorted(budget)?;
-        self.bytes = 0;
-        for rows in order.chunks(BLOCK_ROWS.max(all.rows / BLOCKS)) {
+        let fitting = BLOCK_BYTES * all.rows / std::mem::take(&mut self.bytes).max(1);
+        for rows in order.chunks(BLOCK_ROWS.max(all.rows / BLOCKS).min(fitting).max(1)) {
             budget.moved(rows.len())?;
             self.runs.blocks.push(self.runs.file.write(&all.gather_all(rows))?);
             self.runs.firsts.append(self.runs.file.detached(&all.gather_all(&rows[..1]))?);
+            budget.check_bytes(self.runs.firsts.bytes() + self.runs.file.bytes())?;
         }
-        budget.check_bytes(self.runs.firsts.bytes() + self.runs.file.bytes())
+        Ok(())
     }
 }
 

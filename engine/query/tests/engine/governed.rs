@@ -1,0 +1,123 @@
+//! A governor changes how much memory a query uses, and never its result.
+
+use std::sync::Mutex;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+
+use annals_edn::{Code, Error};
+use annals_query::{Argument, Datum, Governor, Prepared, QueryCtx, QueryLimits, Resources, Timer};
+
+use crate::disk::Disk;
+use crate::random::Random;
+use crate::support::{all, answer, arguments, index, people, prepared};
+
+/// Between them, these reach every step that asks whether memory is available.
+const QUERIES: [&str; 9] = [
+    "[:find ?a ?m :where [?e :p/age ?a] [?e :p/email ?m] :order-by ?a :desc ?m]",
+    "[:find ?a ?b :where [?e :p/age ?a] [?e :p/name ?n] [?f :p/name ?n] [?f :p/size ?b]]",
+    "[:find ?a ?m :where [?e :p/age ?a] [?e :p/email ?m] :order-by ?m :desc :limit 7 :offset 3]",
+    "[:find ?s (count ?e) (sum ?a) (median ?a) :where [?e :p/size ?s] [?e :p/age ?a]]",
+    "[:find ?n (count-distinct ?a) :where [?e :p/name ?n] [?e :p/friend ?f] [?f :p/age ?a]]",
+    "[:find ?a :where [?e :p/friend ?f] [?f :p/friend ?g] [?g :p/boss ?h] [?h :p/age ?a]]",
+    "[:find ?e :where [?e :p/size ?s] (not-join [?s] [?f :p/age ?s] [?f :p/name \"Ann\"])]",
+    "[:find ?e ?c :where [?e :p/size ?s] [(q [:find (count ?f) . :in $ ?s :where [?f :p/size ?s]] $ ?s) ?c]]",
+    "[:find ?x (count ?y) :in $ % :where (above ?x ?y)]",
+];
+const RULES: &str = "[[(above ?x ?y) [?x :p/boss ?y]] [(above ?x ?z) (above ?x ?y) (above ?y ?z)]]";
+const SEEDS: u64 = 4;
+
+/// Refuses a share of the requests that can be refused.
+struct Stingy {
+    random: Mutex<Random>,
+    percent: usize,
+    refused: AtomicUsize,
+}
+
+impl Governor for Stingy {
+    fn pace(&self, _: u64) {}
+
+    fn try_reserve(&self, _: usize) -> bool {
+        let is_refused = self.random.lock().expect("no holder panics").chance(self.percent);
+        self.refused.fetch_add(usize::from(is_refused), Relaxed);
+        !is_refused
+    }
+
+    fn reserve(&self, _: usize) {}
+}
+
+fn governed(prepared: &Prepared, args: &[Argument], governor: &Stingy) -> Result<Vec<Vec<Datum>>, Error> {
+    let timer = Timer::since(&|| 0, 0).governed_by(governor);
+    all(prepared.run(args, QueryCtx { timer: Some(timer), ..QueryCtx::default() })?)
+}
+
+#[test]
+fn refusing_memory_at_random_never_changes_a_result() {
+    let (db, disk, mut refused) = (index(&people(200)), Disk::default(), 0);
+    for query in QUERIES {
+        let rules = if query.contains('%') { RULES } else { "" };
+        let (expected, args) = (answer(&db, query, rules).expect("it runs"), arguments(&db, rules));
+        assert!(!expected.is_empty(), "{query}");
+        let threads = || Resources::new(2).with_part_rows(1);
+        for resources in
+            [threads(), threads().with_spill(disk.clone()), Resources::new(1).with_spill(disk.clone())]
+        {
+            let prepared = prepared(query, &args).using(resources.into());
+            for seed in 0..SEEDS {
+                let percent = [5, 30, 70, 100][seed as usize % 4];
+                let governor = Stingy { random: Random(seed).into(), percent, refused: 0.into() };
+                assert_eq!(
+                    governed(&prepared, &args, &governor).expect(query),
+                    expected,
+                    "seed {seed}: {query}"
+                );
+                refused += governor.refused.into_inner();
+            }
+        }
+    }
+    assert!(refused > 100 && disk.0.load(Relaxed) > QUERIES.len(), "{refused} refusals");
+}
+
+/// Binds `?long` to a string of 2,000 bytes.
+const LONG: &str = "[(repeat 200 \"ten bytes \") ?parts] [(clojure.string/join ?parts) ?long]";
+
+#[test]
+fn large_values_count_toward_the_memory_limit() {
+    let db = people(1);
+    let numbers = "[(range 2000) [?k ...]]";
+    let cases = [
+        (
+            format!("[:find (count ?n) :in $ % :where {LONG} (grown ?long ?n _)]"),
+            "[[(grown ?p ?n ?s) [(ground 0) ?n] [(identity ?p) ?s]]
+           [(grown ?p ?n ?s) (grown ?p ?m _) [(< ?m 2000)] [(inc ?m) ?n] [(str ?n ?p) ?s]]]",
+        ),
+        (
+            "[:find (count ?n) :in $ % :where (grown 0 ?n _)]".to_owned(),
+            "[[(grown ?z ?n ?v) [(identity ?z) ?n] [(range 1) ?v]]
+           [(grown ?z ?n ?v) (grown ?z ?m ?w) [(< ?m 2000)] [(inc ?m) ?n] [(conj ?w ?n) ?v]]]",
+        ),
+        (format!("[:find (count ?v) :where {numbers} [(range ?k) ?v]]"), ""),
+        ("[:find ?n :where [(range 1000000) ?v] [(count ?v) ?n]]".to_owned(), ""),
+    ];
+    for (query, rules) in cases {
+        let (args, limits) =
+            (arguments(&db, rules), QueryLimits { bytes: 1 << 20, ..QueryLimits::default() });
+        let ended =
+            prepared(&query, &args).run(&args, QueryCtx { limits, ..QueryCtx::default() }).and_then(all);
+        assert_eq!(ended.map_err(|error| error.code()), Err(Code::MemoryBudgetExceeded), "{query}");
+    }
+}
+
+#[test]
+fn a_long_string_is_not_copied_for_each_row() {
+    let args = arguments(&people(1), "");
+    let query = format!(
+        "[:find ?s (count ?k) :where {LONG} [(range 3) [?n ...]] [(* ?n 999) ?end] [(subs ?long 0 ?end) ?s]
+                                     [(range ?n 2000) [?k ...]] :order-by (count ?k) :desc]"
+    );
+    let (disk, limits) = (Disk::default(), QueryLimits { bytes: 2 << 20, ..QueryLimits::default() });
+    let prepared = prepared(&query, &args).using(Resources::new(1).with_spill(disk).into());
+    let row =
+        |n: usize| vec![Datum::text(&"ten bytes ".repeat(200)[..n * 999]), Datum::long(2000 - n as i64)];
+    let found = prepared.run(&args, QueryCtx { limits, ..QueryCtx::default() }).and_then(all);
+    assert_eq!(found.expect("it fits"), [row(0), row(1), row(2)]);
+}
