@@ -174,6 +174,19 @@ impl Scheduler {
         )
     }
 
+    /// While the process is about to exceed its memory limit, stops the largest job, and makes `job` wait until that
+    /// has freed its memory. If no job has a grant, the estimates have missed something, and `job` is stopped.
+    fn relieve(&self, job: &Job) {
+        while self.memory.is_critical() && !job.is_set() && Instant::now() < job.work.deadline {
+            let victim = self.memory.largest().unwrap_or_else(|| job.clone());
+            if victim.is_set() {
+                job.waiting(State::WaitingForMemory, || std::thread::sleep(memory::FRESH));
+            } else {
+                victim.stop(self.out_of_memory(&victim));
+            }
+        }
+    }
+
     /// The error for a job that is stopped because the process is about to exceed its memory limit.
     fn out_of_memory(&self, victim: &Job) -> Error {
         if self.memory.granted().0 > victim.usage.memory_bytes.load(Relaxed) {
@@ -261,8 +274,8 @@ impl Governor for Job {
         let Some((scheduler, _)) = self.scheduled.get() else { return };
         let Some(has_used_turn) = cpu::look(self.id) else { return };
         self.usage.rows_scanned.fetch_max(rows_scanned, Relaxed);
-        if let Some(victim) = scheduler.memory.victim() {
-            victim.stop(scheduler.out_of_memory(&victim));
+        if has_used_turn || self.usage.memory_bytes.load(Relaxed) > 0 {
+            scheduler.relieve(self);
         }
         if self.check_quota().is_ok() && has_used_turn {
             cpu::wait(self, scheduler.admission.next_turn(self));

@@ -20,6 +20,9 @@ pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 const ACTIVE: Duration = Duration::from_millis(250);
 /// The smallest window, per core.
 const MIN_WINDOW: usize = 2;
+/// A job shares each core with at most one job per this much of its timeout. The window only shrinks after slow
+/// responses, so without this, all jobs of a sudden burst would start and time out together.
+const TIMEOUT_PER_JOB: Duration = Duration::from_millis(50);
 
 /// The queues and the running jobs.
 pub(super) struct Admission {
@@ -37,6 +40,7 @@ struct Table {
 
 struct Principal {
     concurrency: usize,
+    cores: usize,
     window: usize,
     running: Vec<Job>,
     /// The number of running jobs that have not responded yet.
@@ -57,16 +61,17 @@ impl Admission {
         let (mut table, now) = (self.table(), job.started);
         if !table.principals.contains_key(job.principal()) {
             table.principals.retain(|_, principal| principal.is_active(now));
-            table.principals.insert(job.principal().to_owned(), Principal::new(quota, now));
+            table.principals.insert(job.principal().to_owned(), Principal::new(quota, self.cores, now));
         }
         let most = self.most_running(&table, now, pressure);
         let principal = table.of(job);
-        if principal.queue.is_empty() && principal.can_start(most, now) {
+        if principal.queue.is_empty() && principal.can_start(job, most, now) {
             principal.start(job.clone(), now);
             table.running += 1;
             return Ok(());
         }
-        if pressure == Pressure::Critical {
+        let holds_memory = |job: &Job| job.usage.memory_bytes.load(Relaxed) > 0;
+        if pressure == Pressure::Critical && principal.running.iter().any(holds_memory) {
             return Err(Rejection::Memory);
         } else if principal.queue.len() >= quota.queue {
             return Err(Rejection::QueueFull);
@@ -142,8 +147,10 @@ impl Admission {
         while table.queued > 0 {
             let now = Instant::now();
             let most = self.most_running(table, now, pressure);
-            let ready =
-                table.principals.values_mut().filter(|one| !one.queue.is_empty() && one.can_start(most, now));
+            let ready = table
+                .principals
+                .values_mut()
+                .filter(|one| one.queue.front().is_some_and(|job| one.can_start(job, most, now)));
             let Some(principal) = ready.min_by_key(|one| (one.running.len(), one.last_start)) else { return };
             let job = principal.queue.pop_front().expect("the queue is not empty");
             principal.start(job.clone(), now);
@@ -178,11 +185,12 @@ impl Table {
 }
 
 impl Principal {
-    fn new(quota: &Quota, now: Instant) -> Principal {
+    fn new(quota: &Quota, cores: usize, now: Instant) -> Principal {
         let concurrency = quota.concurrency.get();
         let (running, queue) = Default::default();
         Principal {
             concurrency,
+            cores,
             window: concurrency,
             running,
             starting: 0,
@@ -196,9 +204,11 @@ impl Principal {
         !self.running.is_empty() || !self.queue.is_empty() || now - self.last_start < ACTIVE
     }
 
-    fn can_start(&self, most_running: usize, now: Instant) -> bool {
+    fn can_start(&self, job: &Job, most_running: usize, now: Instant) -> bool {
+        let per_core = (job.timeout().div_duration_f64(TIMEOUT_PER_JOB) as usize).max(MIN_WINDOW);
+        let window = self.window.min(per_core.saturating_mul(self.cores));
         self.running.len() < self.concurrency.min(most_running)
-            && (self.starting < self.window || now - self.last_start >= PROBE_INTERVAL)
+            && (self.starting < window || now - self.last_start >= PROBE_INTERVAL)
     }
 
     fn start(&mut self, job: Job, now: Instant) {

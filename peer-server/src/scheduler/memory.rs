@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use annals_transport::process::memory::{release_free, resident};
+use annals_transport::process::memory::{avoid_huge_pages, release_free, resident};
 
 use super::{Job, JobId, POLL_INTERVAL, Rejection};
 use crate::config::Quota;
@@ -28,7 +28,7 @@ const MIN_BYTES: u64 = 32 << 20;
 const HIGH_PERCENT: u64 = 80;
 const CRITICAL_PERCENT: u64 = 90;
 /// The maximum age of a measurement of the resident size, while jobs grow and while memory is plentiful.
-const FRESH: Duration = Duration::from_millis(5);
+pub(super) const FRESH: Duration = Duration::from_millis(5);
 const FRESH_IF_PLENTIFUL: Duration = Duration::from_millis(100);
 
 /// The memory of a peer server.
@@ -48,7 +48,7 @@ pub(super) enum Pressure {
     Normal,
     /// Each principal can start only one job, and only the large job can grow.
     High,
-    /// Jobs are rejected instead of queued, and the largest is stopped.
+    /// The jobs of principals with a grant are rejected instead of queued, and the largest job is stopped.
     Critical,
 }
 
@@ -181,13 +181,13 @@ impl MemoryPool {
 
     /// Takes back the grant of a job that has freed its memory.
     pub(super) fn release(&self, job: &Job) {
-        if grant(job) == 0 {
-            return;
-        }
         // After a small job, the allocator's free pages are worth keeping for the next one.
-        if grant(job) as u64 >= self.budget.limit_bytes / 64 {
+        if grant(job) as u64 >= self.budget.limit_bytes / 64 || job.reason().is_some() {
             release_free();
             self.resident.store(resident(), Relaxed);
+        }
+        if grant(job) == 0 {
+            return;
         }
         let mut grants = self.grants();
         grants.holders.retain(|other| other.id != job.id);
@@ -195,14 +195,14 @@ impl MemoryPool {
         self.released.notify_all();
     }
 
-    /// The job to stop if the pressure is critical: the largest, unless it is already stopping.
-    pub(super) fn victim(&self) -> Option<Job> {
-        if self.measure(Instant::now(), FRESH) != Pressure::Critical {
-            return None;
-        }
-        let grants = self.grants();
-        let largest = grants.holders.iter().max_by_key(|job| grant(job))?;
-        (!largest.is_set()).then(|| largest.clone())
+    /// Whether the pressure is critical now.
+    pub(super) fn is_critical(&self) -> bool {
+        self.measure(Instant::now(), FRESH) == Pressure::Critical
+    }
+
+    /// The job with the largest grant.
+    pub(super) fn largest(&self) -> Option<Job> {
+        self.grants().holders.iter().max_by_key(|job| grant(job)).cloned()
     }
 
     /// The pressure for a job that arrives at `now`.
@@ -227,6 +227,9 @@ impl MemoryPool {
             && self.measured_us.compare_exchange(before_us, now_us, Relaxed, Relaxed).is_ok()
         {
             let mut bytes = resident();
+            if bytes >= self.budget.limit_bytes / 2 {
+                avoid_huge_pages();
+            }
             if bytes >= self.budget.limit_bytes / 100 * HIGH_PERCENT {
                 release_free();
                 bytes = resident();

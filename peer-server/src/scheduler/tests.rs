@@ -1,3 +1,5 @@
+//! Tests of admission, turns and memory grants.
+
 use std::num::NonZeroUsize;
 use std::pin::pin;
 
@@ -143,11 +145,14 @@ fn each_memory_limit_names_its_setting() {
 #[tokio::test]
 async fn a_process_above_its_limit_stops_its_largest_job_and_still_serves_each_principal() {
     let scheduler = scheduler(8, MemoryBudget { limit_bytes: 100, ..PLENTY }, Quota::default());
-    let ((ann, _ann_slot), (bob, _bob_slot)) = (running(&scheduler, "ann"), running(&scheduler, "bob"));
+    let ((ann, _ann_slot), (bob, bob_slot)) = (running(&scheduler, "ann"), running(&scheduler, "bob"));
+    assert!(ann.try_reserve(2 * MIB) && !bob.try_reserve(2 * MIB));
     let rejected = scheduler.admit(&job("ann")).await.err().unwrap();
     assert_eq!(code_and_setting(&rejected), (Code::Overloaded, "memory.limit"));
-    assert!(ann.try_reserve(2 * MIB) && !bob.try_reserve(2 * MIB));
-    bob.pace(0);
+    let next = job("bob");
+    let (admitted, ()) = tokio::join!(biased; scheduler.admit(&next), async { drop(bob_slot) });
+    assert!(admitted.is_ok());
+    ann.pace(0);
     assert_eq!(code_and_setting(ann.reason().unwrap()), (Code::MemoryBudgetExceeded, "memory.limit"));
     assert!(!bob.is_set());
 }

@@ -55,6 +55,14 @@ pub trait Sink {
     /// `DEADLINE_EXCEEDED`, `STREAM_STALLED`.
     fn take(&mut self, chunk: v1::Chunk, more: bool) -> Result<bool>;
 
+    /// Waits until `bytes` of memory are available for encoding the next chunk.
+    ///
+    /// # Errors
+    /// `MEMORY_BUDGET_EXCEEDED`, `OVERLOADED`.
+    fn reserve(&mut self, _bytes: usize) -> Result<()> {
+        Ok(())
+    }
+
     /// Records that a read can resume at `lead` to continue after the next `ahead` rows.
     fn mark(&mut self, ahead: u64, lead: Lead);
 }

@@ -184,6 +184,11 @@ impl Sink for ChunkSender<'_> {
         Ok(!matches!(self.channel, EventChannel::Gone) && !self.job.is_set())
     }
 
+    fn reserve(&mut self, bytes: usize) -> Result<()> {
+        self.job.reserve(bytes);
+        self.job.reason().cloned().map_or(Ok(()), Err)
+    }
+
     fn mark(&mut self, ahead: u64, lead: Lead) {
         let rows = self.delivery.rows_before + self.rows + ahead;
         let is_far = self.ahead.back().is_none_or(|last| last.rows + MARK_ROWS <= rows);

@@ -15,6 +15,10 @@ use crate::Result;
 const GATHERED_ROWS: usize = 512;
 /// The maximum size of a chunk with more than one row. Every client accepts this size.
 const CHUNK_BYTES_HARD: usize = 1 << 20;
+/// Rows of this estimated size are not merged with further rows, and several rows that exceed it are not encoded at once.
+const LARGE_BYTES: usize = 2 << 20;
+/// The memory that encoding needs for each estimated byte.
+const ENCODING_BYTES: usize = 3;
 
 /// Rows to send, with one column per find element.
 pub struct Batch {
@@ -32,6 +36,13 @@ pub enum Cells {
     Forms(Vec<Edn>),
 }
 
+impl Batch {
+    /// The estimated size of some rows, in bytes.
+    fn weight(&self, rows: Range<usize>) -> usize {
+        self.columns.iter().map(|column| weight(column, rows.clone())).sum()
+    }
+}
+
 impl From<RowBatch> for Batch {
     fn from(batch: RowBatch) -> Batch {
         Batch { rows: batch.rows, columns: batch.columns.into_iter().map(Cells::Data).collect() }
@@ -42,13 +53,15 @@ impl From<RowBatch> for Batch {
 pub struct Chunks {
     left: u64,
     gathered: Option<Batch>,
+    /// The estimated size of `gathered`.
+    bytes: usize,
 }
 
 impl Chunks {
     /// At most `limit` rows.
     #[must_use]
     pub fn new(limit: u64) -> Chunks {
-        Chunks { left: limit, gathered: None }
+        Chunks { left: limit, gathered: None, bytes: 0 }
     }
 
     /// True when no more rows may follow.
@@ -71,25 +84,34 @@ impl Chunks {
         let mut batch = batch.into();
         batch.rows = batch.rows.min(usize::try_from(self.left).unwrap_or(usize::MAX));
         self.left -= batch.rows as u64;
+        let bytes = batch.weight(0..batch.rows);
+        // Merging copies the values.
+        if bytes > LARGE_BYTES && !self.flush(true, out)? {
+            return Ok(false);
+        }
+        self.bytes += bytes;
         match &mut self.gathered {
             Some(gathered) => append(gathered, batch),
             None => self.gathered = Some(batch),
         }
-        match self.gathered.take_if(|gathered| gathered.rows >= GATHERED_ROWS) {
-            Some(full) => emit(&full, true, out),
-            None => Ok(true),
-        }
+        let is_full = self.waiting() >= GATHERED_ROWS as u64 || self.bytes > LARGE_BYTES;
+        if is_full { self.flush(true, out) } else { Ok(true) }
     }
 
     /// Sends the remaining rows.
     ///
     /// # Errors
     /// Any error of `out`.
-    pub fn end(self, out: &mut dyn Sink) -> Result<()> {
-        if let Some(rest) = self.gathered.filter(|rest| rest.rows > 0) {
-            emit(&rest, false, out)?;
-        }
-        Ok(())
+    pub fn end(mut self, out: &mut dyn Sink) -> Result<()> {
+        self.flush(false, out).map(drop)
+    }
+
+    fn flush(&mut self, more: bool, out: &mut dyn Sink) -> Result<bool> {
+        let bytes = std::mem::take(&mut self.bytes);
+        self.gathered
+            .take()
+            .filter(|rest| rest.rows > 0)
+            .map_or(Ok(true), |rest| emit(&rest, bytes, more, out))
     }
 }
 
@@ -107,14 +129,13 @@ fn append(to: &mut Batch, from: Batch) {
     to.rows += from.rows;
 }
 
-/// Splits a batch into chunks of about the requested size.
-fn emit(batch: &Batch, more: bool, out: &mut dyn Sink) -> Result<bool> {
-    let bytes: usize = batch.columns.iter().map(|column| weight(column, batch.rows)).sum();
+/// Splits a batch of about `bytes` into chunks of about the requested size.
+fn emit(batch: &Batch, bytes: usize, more: bool, out: &mut dyn Sink) -> Result<bool> {
     let rows = (batch.rows * out.chunk_bytes() / bytes.max(1)).clamp(1, batch.rows);
     let mut at = 0;
     while at < batch.rows {
         let end = (at + rows).min(batch.rows);
-        if !emit_range(batch, at..end, more || end < batch.rows, out)? {
+        if !emit_range(batch, at..end, bytes > LARGE_BYTES, more || end < batch.rows, out)? {
             return Ok(false);
         }
         at = end;
@@ -122,44 +143,62 @@ fn emit(batch: &Batch, more: bool, out: &mut dyn Sink) -> Result<bool> {
     Ok(true)
 }
 
-/// One chunk, halved while it is larger than clients accept.
-fn emit_range(batch: &Batch, rows: Range<usize>, more: bool, out: &mut dyn Sink) -> Result<bool> {
-    let format = out.row_format();
-    let columns = batch.columns.iter().map(|column| to_wire(column, rows.clone(), format)).collect();
-    let chunk = v1::Chunk { row_count: rows.len() as u32, columns, ..v1::Chunk::default() };
-    if rows.len() == 1 || chunk.encoded_len() <= CHUNK_BYTES_HARD {
-        return out.take(chunk, more);
+/// One chunk, halved while it is larger than clients accept. The rows of a large batch are weighed before they are
+/// encoded, because most of its size can be in a few of them.
+fn emit_range(
+    batch: &Batch,
+    rows: Range<usize>,
+    is_large: bool,
+    more: bool,
+    out: &mut dyn Sink,
+) -> Result<bool> {
+    let bytes = if is_large { batch.weight(rows.clone()) } else { 0 };
+    if rows.len() == 1 || bytes <= LARGE_BYTES {
+        out.reserve(bytes.saturating_mul(ENCODING_BYTES))?;
+        let format = out.row_format();
+        let columns = batch.columns.iter().map(|column| to_wire(column, rows.clone(), format)).collect();
+        let chunk = v1::Chunk { row_count: rows.len() as u32, columns, ..v1::Chunk::default() };
+        if rows.len() == 1 || chunk.encoded_len() <= CHUNK_BYTES_HARD {
+            return out.take(chunk, more);
+        }
     }
     let middle = rows.start + rows.len() / 2;
-    Ok(emit_range(batch, rows.start..middle, true, out)? && emit_range(batch, middle..rows.end, more, out)?)
+    Ok(emit_range(batch, rows.start..middle, is_large, true, out)?
+        && emit_range(batch, middle..rows.end, is_large, more, out)?)
 }
 
 fn to_wire(column: &Cells, rows: Range<usize>, format: u32) -> v1::Column {
     match column {
         Cells::Forms(forms) => records::column(&forms[rows].iter().collect::<Vec<_>>(), format),
         Cells::Data(DatumColumn::Stored(column)) => column_in_format(column, rows, format),
-        Cells::Data(DatumColumn::Any(data)) => {
-            let forms: Vec<Edn> = data[rows].iter().map(Datum::to_edn).collect();
-            records::column(&forms.iter().collect::<Vec<_>>(), format)
-        }
+        // The engine leaves a column of large values untyped.
+        Cells::Data(DatumColumn::Any(data)) => match DatumColumn::from_data(data[rows].to_vec()) {
+            DatumColumn::Stored(column) => column_in_format(&column, 0..column.len(), format),
+            DatumColumn::Any(data) => {
+                let forms: Vec<Edn> = data.iter().map(Datum::to_edn).collect();
+                records::column(&forms.iter().collect::<Vec<_>>(), format)
+            }
+        },
     }
 }
 
-/// The estimated size of a column in bytes.
-fn weight(cells: &Cells, rows: usize) -> usize {
+/// The estimated size of some rows of a column, in bytes.
+fn weight(cells: &Cells, rows: Range<usize>) -> usize {
     let column = match cells {
-        Cells::Forms(forms) => return forms.iter().map(weight_of_form).sum(),
+        Cells::Forms(forms) => return forms[rows].iter().map(weight_of_form).sum(),
         Cells::Data(column) => column,
     };
     match column {
-        DatumColumn::Stored(Column::Boolean(_)) => rows,
-        DatumColumn::Stored(Column::Uuid(_)) => rows * 16,
+        DatumColumn::Stored(Column::Boolean(_)) => rows.len(),
+        DatumColumn::Stored(Column::Uuid(_)) => rows.len() * 16,
         DatumColumn::Stored(Column::Keyword(text) | Column::String(text)) => {
-            (0..rows).map(|row| text.bytes(row).len() + 2).sum()
+            rows.map(|row| text.bytes(row).len() + 2).sum()
         }
-        DatumColumn::Stored(Column::Mixed(_)) => rows * 24,
-        DatumColumn::Stored(_) => rows * 8,
-        DatumColumn::Any(data) => data.iter().map(weight_of).sum(),
+        DatumColumn::Stored(Column::Mixed(values)) => {
+            values[rows].iter().map(|value| 16 + Datum::Value(value.clone()).heap_bytes()).sum()
+        }
+        DatumColumn::Stored(_) => rows.len() * 8,
+        DatumColumn::Any(data) => data[rows].iter().map(|datum| 16 + datum.heap_bytes()).sum(),
     }
 }
 
@@ -171,16 +210,6 @@ fn weight_of_form(form: &Edn) -> usize {
         }
         Node::Map(entries) => {
             4 + entries.iter().map(|(key, value)| weight_of_form(key) + weight_of_form(value)).sum::<usize>()
-        }
-        _ => 16,
-    }
-}
-
-fn weight_of(datum: &Datum) -> usize {
-    match datum {
-        Datum::Vector(items) | Datum::Set(items) => 4 + items.iter().map(weight_of).sum::<usize>(),
-        Datum::Map(entries) => {
-            4 + entries.iter().map(|(key, value)| weight_of(key) + weight_of(value)).sum::<usize>()
         }
         _ => 16,
     }
