@@ -6,13 +6,16 @@
 #![allow(clippy::print_stdout)]
 
 mod cases;
+mod connections;
 mod data;
 mod generate;
 mod group;
+mod import_memory;
 mod measure;
 mod node;
 mod opponents;
 mod orders;
+mod overload;
 mod places;
 mod random;
 mod report;
@@ -75,6 +78,8 @@ enum Command {
         #[arg(required = true)]
         files: Vec<PathBuf>,
     },
+    /// Measure the peak memory of three transactors and a peer server during an import
+    ImportMemory(import_memory::Arguments),
     /// Run the empty gRPC server that the wire suite uses as a lower bound
     #[command(hide = true)]
     Floor {
@@ -100,7 +105,8 @@ struct Run {
     /// Maximum database size of the analytics, growth and operation suites, in datoms; 10,000,000 takes about 4 GiB
     #[arg(long, value_name = "N", default_value = "1000000")]
     largest: u64,
-    /// An older `annals` binary; turns the rolling restart of the operation suite into an upgrade
+    /// An older `annals` binary; turns the rolling restart of the operation suite into an upgrade, and is the baseline
+    /// for tracing in the overload suite
     #[arg(long, value_name = "PROGRAM")]
     before: Option<PathBuf>,
     /// Also run the queries with these storage layouts; comma-separated
@@ -144,6 +150,10 @@ enum Suite {
     Storage,
     /// one durable node, over gRPC and TLS
     Wire,
+    /// memory and latency of a peer server with 10,000 idle connections, and with 200 stalled readers
+    Connections,
+    /// a peer server under runaway queries and ten times its sustainable load, and the cost of tracing
+    Overload,
     /// replicated writes to three transactors, compared with three etcd members
     Group,
     /// failover time, catch-up time of a new member, and the cost of 10,000 databases
@@ -166,6 +176,7 @@ fn main() -> Result<()> {
             print!("{}", report::comparison(&report::read(&texts.concat())?));
             Ok(())
         }
+        Some(Command::ImportMemory(arguments)) => import_memory::run(&arguments),
         Some(Command::Floor { pki }) => wire::floor::serve(&pki),
     }
 }
@@ -193,6 +204,8 @@ fn run(run: &Run) -> Result<()> {
             Suite::Growth => suites::growth(&mut report, run.largest)?,
             Suite::Storage => storage::storage(&mut report)?,
             Suite::Wire => wire::wire(&mut report)?,
+            Suite::Connections => connections::connections(&mut report)?,
+            Suite::Overload => overload::overload(&mut report, run.before.as_deref())?,
             Suite::Group => {
                 group::group(&mut report, opponents.as_ref().and_then(Opponents::etcd).as_deref())?;
             }
