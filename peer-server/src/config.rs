@@ -207,10 +207,13 @@ impl Config {
         Ok(config)
     }
 
-    /// Converts the cache settings for the store.
+    /// Converts the cache settings for the store. The memory cache gets at most three fifths of the memory limit, or it
+    /// would leave no room for queries.
     #[must_use]
     pub fn caches(&self) -> Caches {
-        self.cache.caches_within(&self.base, self.memory.limit_bytes())
+        let limit_bytes = self.memory.limit_bytes();
+        let caches = self.cache.caches_within(&self.base, limit_bytes);
+        Caches { memory_bytes: caches.memory_bytes.min(limit_bytes / 5 * 3), ..caches }
     }
 
     /// Fills in the settings that derive from the host name, so that many servers can share one file.

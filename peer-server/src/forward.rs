@@ -114,14 +114,14 @@ impl Forward {
         }
         let (mut backoff, mut attempt_timeout) = (BACKOFF, ATTEMPT_TIMEOUT);
         let mut last = to_status(&Error::new(Code::Unreachable, "no transactor answered"));
-        let mut maybe_applied = false;
+        let (mut maybe_applied, mut unknown) = (false, None);
         loop {
             let timeout = attempt_timeout.pause();
             for endpoint in self.peer.with_leader() {
                 let now = Instant::now();
                 let left = deadline.saturating_duration_since(now);
                 if left.is_zero() {
-                    return Err(last);
+                    return Err(unknown.unwrap_or(last));
                 }
                 let mut request = Request::new(message.clone());
                 request.set_timeout(left);
@@ -139,8 +139,12 @@ impl Forward {
                 };
                 // Only a connection that was refused proves that the request did not arrive.
                 maybe_applied |= !is_broken(&last) || may_have_acted(&last);
-                if maybe_applied && self.contact.is_cut_off() {
-                    break;
+                if may_have_acted(&last) {
+                    unknown =
+                        Some(if is_broken(&last) { to_status(&unanswered(&endpoint)) } else { last.clone() });
+                    if self.contact.is_cut_off() {
+                        break;
+                    }
                 }
             }
             if self.contact.is_cut_off() {

@@ -26,14 +26,18 @@ use self::admission::Admission;
 pub(crate) use self::job::CancelOnDrop;
 pub use self::job::{Job, JobData, JobId, State, Usage, Work, principal_of};
 pub use self::memory::MemoryBudget;
-use self::memory::MemoryPool;
+use self::memory::{MemoryPool, Pressure};
 use crate::Result;
-use crate::config::Quotas;
+use crate::config::{Quota, Quotas};
 
 /// How often a waiting job checks whether it may continue or must stop.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The error detail that names the configuration key of an exceeded limit.
 const SETTING: &str = "setting";
+/// The key of the limit on result size.
+pub(crate) const RESULT_BYTES_SETTING: &str = "quotas.result_bytes";
+/// The error detail that names who cancelled a job.
+pub(crate) const CANCELLED_BY: &str = "cancelled-by";
 
 /// What a scheduler shares out.
 pub struct Capacity {
@@ -115,7 +119,7 @@ impl Scheduler {
             if job.is_set() {
                 return Err(job.stopped().await);
             } else if left.is_zero() {
-                return Err(self.reject(Rejection::QueueTimeout));
+                return Err(self.queue_timeout());
             }
             if tokio::time::timeout(left.min(admission::PROBE_INTERVAL), job.changed()).await.is_err() {
                 self.admission.dispatch(self.memory.pressure(Instant::now()));
@@ -125,10 +129,16 @@ impl Scheduler {
         Ok(slot)
     }
 
+    /// The quota of `caller`.
+    #[must_use]
+    pub fn quota(&self, caller: &Caller) -> Quota {
+        self.quotas.of(principal_of(caller))
+    }
+
     /// The limits of a query by `caller`: `limits`, reduced to the memory that one query can get.
     #[must_use]
     pub fn limits(&self, caller: &Caller, limits: QueryLimits) -> QueryLimits {
-        let (bytes, _) = self.memory.job_limit(&self.quotas.of(principal_of(caller)));
+        let (bytes, _) = self.memory.job_limit(&self.quota(caller));
         QueryLimits { bytes: bytes.min(limits.bytes), ..limits }
     }
 
@@ -154,6 +164,12 @@ impl Scheduler {
     #[must_use]
     pub fn rejected(&self, reason: Rejection) -> u64 {
         self.rejected[reason as usize].get()
+    }
+
+    /// The error for a job that has been queued for too long.
+    pub(crate) fn queue_timeout(&self) -> Error {
+        let is_short_of_memory = self.memory.last_pressure() != Pressure::Normal;
+        self.reject(if is_short_of_memory { Rejection::Memory } else { Rejection::QueueTimeout })
     }
 
     /// The error for a job that may succeed later or on another server.
@@ -189,10 +205,10 @@ impl Scheduler {
 
     /// The error for a job that is stopped because the process is about to exceed its memory limit.
     fn out_of_memory(&self, victim: &Job) -> Error {
-        if self.memory.granted().0 > victim.usage.memory_bytes.load(Relaxed) {
+        if !self.memory.is_used_up_by(victim) {
             return self.reject(Rejection::Memory);
         }
-        // No other read competes for memory, so a retry would fail again.
+        // A retry would fail again.
         Error::new(Code::MemoryBudgetExceeded, "the read needs more memory than the peer server has")
             .with(SETTING, "memory.limit")
             .hint("make the query more selective, or raise memory.limit on the peer server")
@@ -230,7 +246,7 @@ impl Job {
             };
             if self.usage.bytes_sent.load(Relaxed) > quota.result_bytes {
                 let limit = format!("{} bytes", quota.result_bytes);
-                exceeded(Code::RowsBudgetExceeded, "result size", limit, "quotas.result_bytes");
+                exceeded(Code::RowsBudgetExceeded, "result size", limit, RESULT_BYTES_SETTING);
             } else if self.started.elapsed() > Duration::from_millis(quota.timeout_ms) {
                 exceeded(
                     Code::DeadlineExceeded,

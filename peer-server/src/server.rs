@@ -32,6 +32,8 @@ const DRAIN_LIMIT: Duration = Duration::from_secs(10);
 const WORKERS: usize = 256;
 /// The buffers of clients get the memory limit divided by this, within the range of `BUFFER_BYTES`.
 const BUFFER_SHARE: u64 = 8;
+/// One connection is allowed per this much of the memory limit. An idle one takes about a quarter of it.
+const MEMORY_PER_CONNECTION: u64 = 200 << 10;
 const BUFFER_BYTES: (u64, u64) = (64 << 20, 1 << 30);
 /// How often the certificate files are checked for changes.
 const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(10);
@@ -57,6 +59,12 @@ impl Reads {
             cache_bytes: config.caches().memory_bytes,
             query_bytes: config.limits.bytes,
         };
+        if config.cache.memory.is_some_and(|configured| configured.as_u64() > memory.cache_bytes) {
+            tracing::warn!(
+                bytes = memory.cache_bytes,
+                "cache.memory is reduced to three fifths of memory.limit"
+            );
+        }
         let capacity = Capacity { workers: WORKERS, cores: config.queries.cores(), memory };
         let scheduler = Scheduler::new(&capacity, Quotas::new(config.quotas, &config.principals)?);
         let workers = Workers::scheduled_by(scheduler, Activity::new(config.slow_queries));
@@ -96,7 +104,10 @@ impl PeerServer {
         let reads = Reads::of(&config)?;
         config.memory.limit_column_caches();
         let buffer_bytes = (config.memory.limit_bytes() / BUFFER_SHARE).clamp(BUFFER_BYTES.0, BUFFER_BYTES.1);
-        let server = Server::bind(&config.listen, identity.clone(), Limits::clients())?;
+        let mut limits = Limits::clients();
+        limits.connections =
+            limits.connections.min((config.memory.limit_bytes() / MEMORY_PER_CONNECTION) as usize);
+        let server = Server::bind(&config.listen, identity.clone(), limits)?;
         let mut server = server.with_buffer_bytes(buffer_bytes as usize);
         if let Some(listen) = &config.health_listen {
             server = server.with_plain_health(listen)?.0;

@@ -119,6 +119,9 @@ impl Feed {
                     if acknowledged.elapsed() >= ACKNOWLEDGE_EVERY {
                         acknowledged = Instant::now();
                         reception.outgoing.acknowledge = true;
+                        if matches!(message, Message::Frames(_)) {
+                            self.forget_old_heartbeat();
+                        }
                     }
                 }
                 // The queue is closed once the call has ended, which the response stream reports.
@@ -147,6 +150,14 @@ impl Feed {
             Selection::Names(names) => (false, names.clone()),
         };
         v1::SubscribeStart { subscriber: Some(self.config.subscriber.clone()), all, names, positions }
+    }
+
+    /// A transactor sends no heartbeats while this peer catches up, so their age then says nothing about the cluster.
+    fn forget_old_heartbeat(&self) {
+        self.group.send_if_modified(|group| {
+            group.heard.take_if(|heard| heard.elapsed() > SILENCE);
+            false
+        });
     }
 
     /// Publishes the cluster status from a message.

@@ -237,6 +237,10 @@ impl Peer {
                     }
                     // A majority has confirmed that the database does not exist.
                     Ok(Err(error)) if error.code() == Code::DbNotFound => return Err(error),
+                    Ok(Err(error)) if error.code() == Code::Unreachable => {
+                        let message = format!("the transactors are unavailable: {}", error.message());
+                        last = Error::new(Code::Unreachable, message);
+                    }
                     Ok(Err(error)) => last = error,
                     Err(_) => {
                         let message = format!("the transactor at {endpoint} did not respond in time");

@@ -212,8 +212,12 @@ impl<E: Engine> Intake<E> {
     /// Returns the backpressure delay, if any, that slows writers down before they are rejected. Call once per request.
     #[must_use]
     pub fn pause(&self) -> Option<Duration> {
-        let pause =
-            self.shared.throttle.take(self.shared.committed.novelty_load(), self.shared.max_novelty_bytes?);
+        let (committed, max) = (&self.shared.committed, self.shared.max_novelty_bytes?);
+        let pause = self.shared.throttle.take(
+            committed.novelty_load(),
+            committed.usage().budget.threshold_bytes,
+            max,
+        );
         pause.inspect(|pause| self.tally().slowed_us.add(pause.as_micros() as u64))
     }
 

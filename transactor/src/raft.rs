@@ -21,6 +21,7 @@ mod start;
 mod state_machine;
 mod status;
 mod storage_retry;
+pub(crate) mod trace_contexts;
 pub(crate) mod types;
 mod wire;
 

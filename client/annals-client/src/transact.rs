@@ -3,10 +3,11 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use annals_edn::{Code, Edn, Error, Keyword, Node};
+use annals_edn::{Code, Edn, Error, Keyword, Kind, Node};
 use annals_transport::{Connections, Transactions};
-use annals_wire::v1;
+use annals_wire::error::REQUEST_ID;
 use annals_wire::v1::transact_service_client::TransactServiceClient;
+use annals_wire::{MaybeApplied, v1};
 use tonic::Request;
 use uuid::Uuid;
 
@@ -132,6 +133,7 @@ impl Client {
             ..v1::TransactRequest::default()
         };
         let deadline = Instant::now() + timeout;
+        let maybe_applied = &MaybeApplied::default();
         let answer = retry_over(
             &self.shared.peers,
             timeout,
@@ -141,11 +143,11 @@ impl Client {
             |transactions: Transactions, mut request: Request<v1::TransactRequest>| {
                 let left = deadline.saturating_duration_since(Instant::now()).as_millis();
                 request.get_mut().timeout_ms = u32::try_from(left).unwrap_or(u32::MAX).max(1);
-                async move { transactions.transact(request).await }
+                async move { maybe_applied.over(transactions.transact(request)).await }
             },
         )
         .await;
-        self.committed(database, answer.map_err(|error| outcome(error, id))?)
+        self.committed(database, answer.map_err(|error| outcome(error, id, maybe_applied.remains()))?)
     }
 
     /// Returns the report in a response and records its basis, so that later reads see the transaction.
@@ -175,12 +177,35 @@ impl Client {
     }
 }
 
-/// Converts a timeout to `UNKNOWN_OUTCOME`, because the request may have reached the leader.
-fn outcome(error: Error, id: TxId) -> Error {
-    match error.code() {
-        Code::DeadlineExceeded | Code::UnknownOutcome => Error::new(Code::UnknownOutcome, error.message())
-            .hint(format!("check the status of transaction {id}, or retry the same transaction with that id"))
-            .with("tx-id", id),
-        _ => error,
+/// Converts the error of the last attempt to `UNKNOWN_OUTCOME` if it is a timeout, or if it decides nothing and an earlier
+/// attempt may have been applied.
+fn outcome(error: Error, id: TxId, maybe_applied: bool) -> Error {
+    let is_undecided = error.kind() == Kind::Unavailable || error.code() == Code::Overloaded;
+    if !(matches!(error.code(), Code::DeadlineExceeded | Code::UnknownOutcome)
+        || is_undecided && maybe_applied)
+    {
+        return error;
+    }
+    let unknown = Error::new(Code::UnknownOutcome, error.message())
+        .hint(format!("check the status of transaction {id}, or retry the same transaction with that id"))
+        .with("tx-id", id);
+    let request_id = error.details().iter().filter(|(name, _)| name == REQUEST_ID);
+    request_id.fold(unknown, |unknown, (_, request_id)| unknown.with(REQUEST_ID, request_id))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_attempt_that_may_have_been_applied_outweighs_a_later_unreachable_server() {
+        let of = |code, maybe_applied| {
+            outcome(Error::new(code, "").with(REQUEST_ID, 7), TxId::random(), maybe_applied)
+        };
+        assert_eq!(of(Code::Unreachable, false).code(), Code::Unreachable);
+        assert_eq!(of(Code::CasFailed, true).code(), Code::CasFailed);
+        let unknown = of(Code::Unreachable, true);
+        assert_eq!(unknown.code(), Code::UnknownOutcome);
+        assert_eq!(unknown.details().last(), Some(&(REQUEST_ID.into(), "7".to_owned())));
     }
 }

@@ -2,9 +2,10 @@
 
 use std::process::ExitCode;
 
-use annals_edn::render::{Origin, render_from};
+use annals_edn::render::{Origin, render_within};
 use annals_edn::{Code, Error};
 
+use crate::output::layout::stderr_width;
 use crate::output::note;
 
 /// An error and the source text it points into.
@@ -52,7 +53,12 @@ impl Failure {
 
     /// The error as it is printed.
     pub fn rendered(&self) -> String {
-        render_from(self.origin, &self.error, &self.source)
+        let columns = stderr_width().map_or(usize::MAX, usize::from);
+        let text = render_within(columns, self.origin, &self.error, &self.source);
+        match self.error.details().iter().find(|(name, _)| name == annals_wire::error::REQUEST_ID) {
+            Some((_, id)) => format!("{text}\n  request id: {id}"),
+            None => text,
+        }
     }
 
     /// Prints the error and returns the exit code of its kind.

@@ -211,7 +211,8 @@ function backoff(rounds: number): number {
   return (0.5 + Math.random() / 2) * Math.min(BACKOFF_FIRST_MS * 2 ** (rounds - 1), BACKOFF_MAX_MS);
 }
 
-export function isTransient({ kind, code }: AnnalsError): boolean {
+export function isTransient({ kind, code, details }: AnnalsError): boolean {
+  if ("cancelled-by" in details) return false; // Stopped with `annals cancel`.
   return kind === "unavailable" || ["OVERLOADED", "CANCELLED", "UNAUTHENTICATED"].includes(code);
 }
 

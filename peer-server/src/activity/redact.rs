@@ -12,9 +12,8 @@ use super::truncated;
 const MAX_INPUT_BYTES: usize = 256 << 10;
 /// A longer result is truncated.
 const MAX_OUTPUT_BYTES: usize = 2 << 10;
-/// The functions whose keyword arguments are attributes, and the most attributes that each takes.
-const ATTRIBUTE_FUNCTIONS: [(&str, usize); 4] =
-    [("get-else", 1), ("missing?", 1), ("fulltext", 1), ("get-some", usize::MAX)];
+/// The sections of a query in map form that consist of names.
+const NAME_SECTIONS: [&str; 7] = ["find", "in", "with", "keys", "strs", "syms", "order-by"];
 
 /// A query or pull pattern on one line, with every literal replaced by `?`, and truncated to 2 KiB. Text that is invalid
 /// or longer than 256 KiB yields a placeholder.
@@ -76,7 +75,8 @@ fn query_or_pattern(form: &mut Edn) {
                         items.iter_mut().for_each(clause);
                     }
                     _ if keyword(key) == "query" => query_or_pattern(value),
-                    _ => names(value),
+                    _ if NAME_SECTIONS.contains(&keyword(key)) => names(value),
+                    _ => hide(value),
                 }
             }
         }
@@ -104,6 +104,8 @@ fn clause(form: &mut Edn) {
     let is_list = matches!(form.node, Node::List(_));
     let (Node::Vector(items) | Node::List(items)) = &mut form.node else { return hide(form) };
     let sources = usize::from(items.first().is_some_and(|first| symbol(first).starts_with('$')));
+    // Another source may be a relation, whose second column holds values.
+    let is_database = sources == 0 || symbol(&items[0]) == "$";
     let [head, rest @ ..] = &mut items[sources..] else { return };
     match symbol(head) {
         "not" | "or" | "and" => rest.iter_mut().for_each(clause),
@@ -111,14 +113,15 @@ fn clause(form: &mut Edn) {
             names(&mut rest[0]);
             rest[1..].iter_mut().for_each(clause);
         }
-        rule if is_list && !rule.is_empty() => rest.iter_mut().for_each(term),
+        rule if !rule.is_empty() && (is_list || !is_variable(rule)) => rest.iter_mut().for_each(term),
         _ if matches!(head.node, Node::List(_)) => {
             call(head);
             rest.iter_mut().for_each(names);
         }
         _ => {
             term(head);
-            let attributes = usize::from(rest.first().is_some_and(|first| !keyword(first).is_empty()));
+            let attributes =
+                usize::from(is_database && rest.first().is_some_and(|first| !keyword(first).is_empty()));
             rest[attributes..].iter_mut().for_each(term);
         }
     }
@@ -129,13 +132,11 @@ fn call(form: &mut Edn) {
     let [head, arguments @ ..] = &mut items[..] else { return };
     names(head);
     let function = symbol(head).rsplit('/').next().unwrap_or_default();
-    let known = ATTRIBUTE_FUNCTIONS.iter().find(|(name, _)| *name == function);
-    let mut attributes = known.map_or(0, |(_, most)| *most);
     for (at, argument) in arguments.iter_mut().enumerate() {
         match (function, at) {
             ("q", 0) | ("pull", 1) => query_or_pattern(argument),
-            ("get-else", 3..) => term(argument),
-            _ if attributes > 0 && !keyword(argument).is_empty() => attributes -= 1,
+            ("get-else" | "missing?", 2) | ("get-some", 2..) | ("fulltext", 1)
+                if !keyword(argument).is_empty() => {}
             _ => term(argument),
         }
     }
@@ -143,10 +144,13 @@ fn call(form: &mut Edn) {
 
 /// A position that holds a variable or a value.
 fn term(form: &mut Edn) {
-    let name = symbol(form);
-    if !name.starts_with(['?', '$', '%']) && name != "_" {
+    if !is_variable(symbol(form)) {
         hide(form);
     }
+}
+
+fn is_variable(name: &str) -> bool {
+    name.starts_with(['?', '$', '%']) || name == "_"
 }
 
 fn hide(form: &mut Edn) {
@@ -168,6 +172,23 @@ mod tests {
     use annals_peer::query::Inner;
 
     use super::*;
+
+    #[test]
+    fn a_keyword_that_is_a_value_never_remains() {
+        for clause in [
+            "[has-state :secret/a ?e]",
+            "[$rel ?name :secret/a]",
+            "[(get-else $ :secret/a :a/b :secret/b) ?x]",
+            "[(missing? $ :secret/a :a/b)]",
+            "[(q {:query [:find ?y :where [?y :a/b]] :args [:secret/a]}) ?x]",
+        ] {
+            let shape = redacted(&format!("[:find ?e :where {clause}]"));
+            assert!(
+                !shape.contains("secret") && shape.contains(":a/b") == clause.contains(":a/b"),
+                "{shape}"
+            );
+        }
+    }
 
     #[test]
     fn names_stay_and_literals_go() {

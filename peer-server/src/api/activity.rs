@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 use super::Api;
 use crate::Result;
 use crate::activity::{MAX_NAME_BYTES, Shape, truncated};
-use crate::scheduler::{Job, State, principal_of};
+use crate::scheduler::{CANCELLED_BY, Job, State, principal_of};
 
 /// The maximum number of queries that one server reports.
 const MAX_QUERIES: usize = 1000;
@@ -94,7 +94,7 @@ impl Api {
             tracing::info!(query_id = %job.id, principal = job.principal(), by, "query cancelled");
             // Client libraries do not retry an error with this detail.
             let error = Error::new(Code::Cancelled, format!("the query was cancelled by {by}"));
-            job.stop(error.with("cancelled-by", by).hint(format!("ask {by} before you run it again")));
+            job.stop(error.with(CANCELLED_BY, by).hint(format!("ask {by} before you run it again")));
         }
         Ok(cancelled)
     }
@@ -129,8 +129,10 @@ impl Api {
 }
 
 fn may_see(caller: &Caller, principal: &str, database: &str) -> bool {
-    caller.scope().includes(database)
-        && (principal == principal_of(caller) || caller.principal().has_for(Role::Admin, database))
+    // A query may read no database at all.
+    let is_own =
+        principal == principal_of(caller) && (database.is_empty() || caller.scope().includes(database));
+    is_own || (caller.scope().includes(database) && caller.principal().has_for(Role::Admin, database))
 }
 
 async fn plan_of(job: Job) -> Option<String> {

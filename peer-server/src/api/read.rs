@@ -28,7 +28,7 @@ use self::request::point_of;
 use self::stream::{Event, Events};
 use super::Api;
 use crate::Result;
-use crate::scheduler::Job;
+use crate::scheduler::{CANCELLED_BY, RESULT_BYTES_SETTING};
 
 /// The maximum size of a read request.
 pub const QUERY_BYTES: usize = 1 << 20;
@@ -43,8 +43,8 @@ impl Api {
         let mut resolver = context.resolver(self);
         let planning = (&self.plans, self.workers.scheduler().limits(caller, self.limits));
         let query = query::ask(&request, &context.options, context.window(), &mut resolver, planning).await?;
+        let job = resolver.job("query", request.query);
         let delivery = context.delivery(self, resolver.into_read());
-        let job = Job::of(caller, "query", request.database, request.query, context.options.deadline);
         self.workers.stream(job.clone(), delivery, move || query.start(job)).await
     }
 
@@ -59,8 +59,8 @@ impl Api {
         let index = index_of(request.index())?;
         let (components, texts) = components::of_index(&db, &request, index)?;
         let scan = datoms::Ask { index, mode: request.mode(), components, texts, window: context.window() };
+        let job = resolver.job("datoms", String::new());
         let delivery = context.delivery(self, resolver.into_read());
-        let job = Job::of(caller, "datoms", request.database, String::new(), context.options.deadline);
         self.workers
             .stream(job.clone(), delivery, move || datoms::Datoms::new(db, &scan, job).map(boxed))
             .await
@@ -70,14 +70,13 @@ impl Api {
     ///
     /// # Errors
     /// As for [`Api::query`].
-    pub async fn index_pull(&self, caller: &Caller, mut request: v1::IndexPullRequest) -> Result<Events> {
+    pub async fn index_pull(&self, caller: &Caller, request: v1::IndexPullRequest) -> Result<Events> {
         let context = ReadContext::new(&request, caller)?;
         let mut resolver = context.resolver(self);
         let db = resolver.database(request.database.as_ref()).await?;
         let Page { skip, limit, .. } = context.window();
+        let job = resolver.job("index-pull", request.selector.clone());
         let delivery = context.delivery(self, resolver.into_read());
-        let (database, selector) = (request.database.take(), request.selector.clone());
-        let job = Job::of(caller, "index-pull", database, selector, context.options.deadline);
         let walk = move |job| index_pull::Walked::new(db, &request, (skip, limit), job).map(boxed);
         self.workers.stream(job.clone(), delivery, move || walk(job)).await
     }
@@ -96,8 +95,8 @@ impl Api {
         let end = end.map(|point| log_point(&db, point)).transpose()?;
         let (start, end) = (start.unwrap_or_default(), end.unwrap_or(T(u64::MAX)));
         let log = log::Log::new(db, start, end, &context.window())?;
+        let job = resolver.job("log", String::new());
         let delivery = context.delivery(self, resolver.into_read());
-        let job = Job::of(caller, "log", request.database, String::new(), context.options.deadline);
         self.workers.stream(job, delivery, move || Ok(boxed(log))).await
     }
 
@@ -121,11 +120,12 @@ impl Api {
     /// As for [`Api::query`].
     pub async fn read_chunk(&self, caller: &Caller, request: AnyRead) -> Result<v1::ReadChunkResponse> {
         let token = validated_token(&request, caller)?;
-        // A cursor that failed while it was parked does not fail this request.
-        if let Some(events) = self.parked.resume(caller, &token)
-            && let Ok(response) = self.next_chunk(caller, events).await
-        {
-            return Ok(response);
+        if let Some(events) = self.parked.resume(caller, &token) {
+            match self.next_chunk(caller, events).await {
+                // For example, its timeout expired while it was parked.
+                Err(error) if !is_final(&error) => {}
+                outcome => return outcome,
+            }
         }
         let events = self.read(caller, request).await?;
         self.next_chunk(caller, events).await
@@ -143,7 +143,7 @@ impl Api {
         let query = query::ask(&request, &context.options, context.window(), &mut resolver, planning).await?;
         let (incarnation, basis_t) = query.basis();
         let deadline = context.options.deadline;
-        let job = Job::of(caller, "explain", request.database, request.query, deadline);
+        let job = resolver.job("explain", request.query);
         let explanation =
             self.workers.call(job.clone(), deadline, move || query.explain(&job, analyze)).await?;
         let (text, data) = (explanation.to_string(), explanation.to_edn().to_string());
@@ -158,18 +158,26 @@ impl Api {
                 (Ok(Event::Header(header)), _) => response.header = Some(header),
                 (Ok(Event::Trailer(trailer)), _) => response.trailer = Some(trailer),
                 (Ok(Event::Chunk(chunk)), None) => response.chunk = Some(chunk),
-                (Ok(second), Some(first)) => {
-                    let rest = tokio_stream::once(Ok(second)).chain(events);
-                    self.parked.park(caller, first.resume_token.clone(), Box::pin(rest));
-                    break;
-                }
                 (Err(error), None) => return Err(error),
                 // The request for the next chunk runs into the same error.
-                (Err(_), Some(_)) => break,
+                (Err(error), Some(_)) if !is_final(&error) => break,
+                (second, Some(first)) => {
+                    let rest = tokio_stream::once(second).chain(events);
+                    self.parked.park(caller, first.resume_token.clone(), Box::pin(rest));
+                    // A parked cursor occupies a worker.
+                    self.parked
+                        .keep_newest(caller, self.workers.scheduler().quota(caller).concurrency.get() / 2);
+                    break;
+                }
             }
         }
         Ok(response)
     }
+}
+
+/// Whether a read was stopped on purpose, so that it must not be run again from its token.
+fn is_final(error: &Error) -> bool {
+    error.details().iter().any(|(name, value)| name == CANCELLED_BY || value == RESULT_BYTES_SETTING)
 }
 
 fn boxed(producer: impl Producer + 'static) -> Box<dyn Producer> {

@@ -65,6 +65,12 @@ pub struct Quotas {
     named: HashMap<String, Quota>,
 }
 
+impl From<Quota> for Quotas {
+    fn from(default: Quota) -> Quotas {
+        Quotas { default, named: HashMap::new() }
+    }
+}
+
 impl Quotas {
     /// Applies each of `principals` to `default`.
     ///

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 
 /// The time without contact after which a server that has no feed is cut off.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The same for a server that still has a feed. Its source is in a minority, or the feed is merely busy.
+/// The same for a server that still has a feed. Its source is in a minority.
 const SUBSCRIBED_CONTACT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a waiting request checks, which is also how long an attempt may take while the server is cut off.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -64,7 +64,7 @@ impl Contact {
         let timeout = match (group.source.is_empty(), group.heard) {
             (true, _) => CONTACT_TIMEOUT,
             (false, Some(_)) => SUBSCRIBED_CONTACT_TIMEOUT,
-            // The source does not report when it was last confirmed.
+            // The feed is catching up, or its source does not report when it was last confirmed.
             (false, None) => return false,
         };
         let responded = self.started + Duration::from_millis(self.responded_ms.load(Ordering::Relaxed));

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use annals_edn::{Code, Error};
 use annals_transport::server::{Outcomes, outcomes};
+use annals_transport::telemetry::traces::ForwardedStream;
 use annals_transport::{Backlog, BufferedRequests, timed};
 use annals_wire::sizes::settled;
 use annals_wire::v1::transact_service_server::TransactService;
@@ -46,10 +47,14 @@ impl TransactService for Service {
         &self,
         request: Request<Streaming<v1::TransactStreamRequest>>,
     ) -> Reply<Responses> {
-        let caller = caller(&request)?;
+        let (caller, spans) = (caller(&request)?, ForwardedStream::of(&request));
         let (first, rest) = split_first(request.into_inner(), &self.backlog).await?;
+        let begun = spans.clone();
+        let rest = rest.map_ok(move |message| begun.begin(message));
         let commits = self.api.transact_stream(&caller, first, rest).await;
-        reply(commits.map(|commits| commits.map_err(status_of).boxed()))
+        reply(
+            commits.map(|commits| commits.map(move |commit| spans.finish(commit.map_err(status_of))).boxed()),
+        )
     }
 }
 

@@ -63,7 +63,7 @@ impl Admission {
             table.principals.retain(|_, principal| principal.is_active(now));
             table.principals.insert(job.principal().to_owned(), Principal::new(quota, self.cores, now));
         }
-        let most = self.most_running(&table, now, pressure);
+        let most = self.most_running(&table, now);
         let principal = table.of(job);
         if principal.queue.is_empty() && principal.can_start(job, most, now) {
             principal.start(job.clone(), now);
@@ -146,7 +146,7 @@ impl Admission {
     fn start_queued(&self, table: &mut Table, pressure: Pressure) {
         while table.queued > 0 {
             let now = Instant::now();
-            let most = self.most_running(table, now, pressure);
+            let most = self.most_running(table, now);
             let ready = table
                 .principals
                 .values_mut()
@@ -161,16 +161,15 @@ impl Admission {
     }
 
     /// A principal can start a job while it has fewer than this many running.
-    fn most_running(&self, table: &Table, now: Instant, pressure: Pressure) -> usize {
-        let share = if table.running < self.workers {
+    fn most_running(&self, table: &Table, now: Instant) -> usize {
+        if table.running < self.workers {
             usize::MAX
         } else if table.running < self.workers + self.workers / 2 {
             let active = table.principals.values().filter(|principal| principal.is_active(now)).count();
             self.workers.div_ceil(active.max(1))
         } else {
             0
-        };
-        if pressure == Pressure::Normal { share } else { share.min(1) }
+        }
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {

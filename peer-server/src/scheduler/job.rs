@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 use annals_edn::{Code, Error};
 use annals_peer::query::Explanation;
 use annals_transport::{Caller, Scope};
-use annals_wire::v1;
 use tokio::sync::Notify;
 
 use super::Scheduler;
@@ -111,18 +110,6 @@ impl Job {
             final_plan: OnceLock::new(),
             scheduled: OnceLock::new(),
         }))
-    }
-
-    /// Creates the job of a request that names `database`.
-    pub(crate) fn of(
-        caller: &Caller,
-        operation: &'static str,
-        database: Option<v1::DatabaseValue>,
-        text: String,
-        deadline: Instant,
-    ) -> Job {
-        let database = database.map(|value| value.name).unwrap_or_default();
-        Job::new(Work { caller: caller.clone(), operation, database, text, deadline })
     }
 
     /// The principal that the job counts against: see [`principal_of`].

@@ -46,7 +46,7 @@ pub struct MemoryBudget {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pressure {
     Normal,
-    /// Each principal can start only one job, and only the large job can grow.
+    /// A principal cannot start a job while another of its jobs computes, and only the large job can grow.
     High,
     /// The jobs of principals with a grant are rejected instead of queued, and the largest job is stopped.
     Critical,
@@ -167,7 +167,12 @@ impl MemoryPool {
         // A principal takes at most twice what it leaves free, so something is always left for the next one.
         let fits = shared <= self.shared_bytes && own_shared / 2 <= self.shared_bytes - shared;
         if !(fits && pressure == Pressure::Normal) && grants.large != Some(job.id) {
-            if grants.large.is_some() || grants.next_large().is_some_and(|next| next != job.id) {
+            // A job that became the large job during a short shortage can return to the shared memory.
+            let large = grants.holders.iter().find(|other| grants.large == Some(other.id)).map(grant);
+            let is_free = large.is_none_or(|large| {
+                pressure == Pressure::Normal && shared - wanted + large <= self.shared_bytes / 3 * 2
+            });
+            if !is_free || grants.next_large().is_some_and(|next| next != job.id) {
                 return None;
             }
             grants.large = Some(job.id);
@@ -177,6 +182,11 @@ impl MemoryPool {
             grants.holders.push(job.clone());
         }
         Some(true)
+    }
+
+    /// Whether `job` has the only grant, and one large enough to be the cause of the pressure.
+    pub(super) fn is_used_up_by(&self, job: &Job) -> bool {
+        self.granted().0 == grant(job) && grant(job) as u64 >= self.budget.limit_bytes / 16
     }
 
     /// Takes back the grant of a job that has freed its memory.

@@ -24,7 +24,8 @@ fn job_with(name: &str, timeout: Duration) -> Job {
     let principal = Principal::new("dev", &[format!("annals://dev/client/{name}?roles=reader")], &[]);
     let route = routes::find("/annals.v1.QueryService/Query").unwrap();
     let caller = Caller::authorize(Arc::new(principal), route).unwrap();
-    Job::of(&caller, "query", None, String::new(), Instant::now() + timeout)
+    let (database, text) = Default::default();
+    Job::new(Work { caller, operation: "query", database, text, deadline: Instant::now() + timeout })
 }
 
 fn job(name: &str) -> Job {
@@ -117,6 +118,17 @@ fn memory_is_refused_then_awaited_and_another_principal_goes_first() {
     assert!(!ann.is_set() && !bob.is_set());
     drop(ann_slot);
     assert_eq!(scheduler.memory(), (0, 400 * MIB));
+}
+
+#[test]
+fn a_small_job_does_not_remain_the_large_job() {
+    let scheduler = scheduler(8, SCARCE, Quota::default());
+    let [(first, first_slot), (small, _small_slot), (large, _large_slot)] =
+        ["ann"; 3].map(|name| running(&scheduler, name));
+    assert!(first.try_reserve(52 * MIB) && small.try_reserve(4 * MIB));
+    assert!(!large.try_reserve(200 * MIB));
+    drop(first_slot);
+    assert!(large.try_reserve(200 * MIB));
 }
 
 #[test]

@@ -2,14 +2,16 @@
 //!
 //! [`mod@connect`] opens a channel to one endpoint, and [`Connections`] caches channels by endpoint. [`Transactions`]
 //! multiplexes transactions over one call, [`segments`] fetches segments from other nodes, and [`Backoff`] computes
-//! retry delays.
+//! retry delays. A [`ServerCall`] is a call that goes to every server.
 
 mod backoff;
 pub mod connect;
 mod connections;
 pub mod segments;
+mod server_call;
 pub(crate) mod transactions;
 
 pub use backoff::Backoff;
 pub use connections::Connections;
+pub use server_call::{ServerCall, is_same_server};
 pub use transactions::Transactions;

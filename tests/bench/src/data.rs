@@ -64,7 +64,9 @@ impl Scratch {
 
     /// Makes an empty folder in `parent`.
     pub fn new_in(parent: &Path, name: &str) -> Result<Scratch> {
-        let path = parent.join(format!("annals-bench-{name}-{}", std::process::id()));
+        static COUNT: std::sync::atomic::AtomicUsize = std::sync::atomic::AtomicUsize::new(0);
+        let number = COUNT.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+        let path = parent.join(format!("annals-bench-{name}-{}-{number}", std::process::id()));
         std::fs::create_dir_all(&path).with_context(|| format!("cannot make {}", path.display()))?;
         Ok(Scratch(path))
     }

@@ -2,6 +2,8 @@
 //!
 //! Every test starts its own servers on free ports in a temporary directory, and kills them when it ends.
 
+#[path = "cluster/activity.rs"]
+mod activity;
 #[path = "cluster/backups.rs"]
 mod backups;
 #[path = "cluster/bad_input.rs"]
@@ -18,6 +20,8 @@ mod conformance;
 mod contract;
 #[path = "cluster/copies.rs"]
 mod copies;
+#[path = "cluster/dev_settings.rs"]
+mod dev_settings;
 #[path = "cluster/durability.rs"]
 mod durability;
 #[path = "cluster/excisions.rs"]
@@ -44,6 +48,10 @@ mod old_programs;
 mod outages;
 #[path = "cluster/outputs.rs"]
 mod outputs;
+#[path = "cluster/overload.rs"]
+mod overload;
+#[path = "cluster/partitions.rs"]
+mod partitions;
 #[path = "cluster/repl.rs"]
 mod repl;
 #[path = "cluster/round_trips.rs"]

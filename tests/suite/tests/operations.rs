@@ -12,6 +12,8 @@ mod recovery;
 mod rights;
 #[path = "operations/stores.rs"]
 mod stores;
+#[path = "operations/tracing.rs"]
+mod tracing;
 // Of it only the executable is used here.
 #[allow(dead_code)]
 #[path = "cluster/server.rs"]

@@ -13,7 +13,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// Adopts every newer root, then truncates the log as far as the roots allow. Returns false if a root could not be
 /// adopted yet.
 pub(crate) async fn adopt_published<E: Engine>(group: &GroupMember<E>) -> bool {
-    let (mut any, mut all, mut excised) = (false, true, false);
+    let (mut renewed, mut all, mut excised) = (Vec::new(), true, false);
     for slot in group.committed().all() {
         let Some(root) = slot.tip().root else { continue };
         let adopted = group.parts().replica.adopted(slot.incarnation);
@@ -32,7 +32,10 @@ pub(crate) async fn adopt_published<E: Engine>(group: &GroupMember<E>) -> bool {
             never = bound_novelty(group) => match never {},
         };
         match adopted {
-            Ok(()) => (any, excised) = (true, excised | excises),
+            Ok(()) => {
+                renewed.push(incarnation);
+                excised |= excises;
+            }
             Err(error) => {
                 all = false;
                 tracing::warn!(database = slot.name, %error, "could not adopt root; will retry");
@@ -50,8 +53,12 @@ pub(crate) async fn adopt_published<E: Engine>(group: &GroupMember<E>) -> bool {
     if excised {
         group.parts().raft.begin_sweep().await;
     }
-    if any {
-        group.parts().raft.snapshot().await;
+    if !renewed.is_empty() {
+        // If another database pins the log, there may be no new snapshot to wait for.
+        match group.parts().replica.pinning(0).is_none_or(|slot| renewed.contains(&slot.incarnation)) {
+            true => group.parts().raft.snapshot().await,
+            false => drop(group.parts().raft.request_snapshot().await),
+        }
     }
     group.parts().raft.trim_log().await;
     all

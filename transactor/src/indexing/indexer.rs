@@ -46,6 +46,8 @@ pub async fn run<E: Engine>(group: GroupMember<E>, config: IndexConfig) {
     // Whether each database needs an index.
     let mut demand = HashMap::new();
     let (mut idle, mut whole, mut complete) = (false, CompleteRoots::new(), true);
+    // Under load, every other job serves the log, so that neither novelty nor the log can starve.
+    let mut is_logs_turn = false;
     // Since when the log has contained data that must be removed from disk.
     let mut unswept: Option<Instant> = None;
     // Since when data of a deleted database has been retained.
@@ -84,7 +86,7 @@ pub async fn run<E: Engine>(group: GroupMember<E>, config: IndexConfig) {
             false => drop(unswept.get_or_insert_with(Instant::now)),
         }
         let sweeps = unswept.is_some_and(|since| since.elapsed() > SWEEP_PAUSE);
-        let next = if leads(&group) { next(&group, config, &mut demand, sweeps) } else { None };
+        let next = if leads(&group) { next(&group, config, &mut demand, sweeps, is_logs_turn) } else { None };
         let waits = leads(&group) && demand.values().any(|demand| demand.waits);
         idle = settled && unswept.is_none() && next.is_none() && !waits;
         if let Some(slot) = next {
@@ -92,17 +94,20 @@ pub async fn run<E: Engine>(group: GroupMember<E>, config: IndexConfig) {
             let turn = group.build_turn().await;
             report(&slot, build(&group, &slot).await);
             drop(turn);
+            is_logs_turn = !is_logs_turn;
         }
     }
 }
 
 /// Chooses the next database to index: first one that needs an index; then the one with the most novelty, if the total
-/// exceeds the threshold; then one that pins too much of the log, or any of it while the log `sweeps`.
+/// exceeds the threshold; then one that pins too much of the log, or any of it while the log `sweeps`. The last
+/// two change places if it `is_logs_turn`.
 fn next<E: Engine>(
     group: &GroupMember<E>,
     config: IndexConfig,
     demand: &mut HashMap<Incarnation, IndexDemand>,
     sweeps: bool,
+    is_logs_turn: bool,
 ) -> Option<Arc<DatabaseSlot<E>>> {
     let (replica, slots) = (&group.parts().replica, group.committed().all());
     if demand.len() > slots.len() {
@@ -111,10 +116,11 @@ fn next<E: Engine>(
     if let Some(slot) = slots.into_iter().find(|slot| awaits_index(group, slot, demand)) {
         return Some(slot);
     }
-    if group.committed().novelty_load() >= config.threshold_bytes {
-        return replica.novelty().into_iter().next().map(|(slot, _)| slot);
+    let pinning = replica.pinning(if sweeps { 0 } else { config.threshold_bytes.saturating_mul(LOG_FACTOR) });
+    if group.committed().novelty_load() < config.threshold_bytes || (is_logs_turn && pinning.is_some()) {
+        return pinning;
     }
-    replica.pinning(if sweeps { 0 } else { config.threshold_bytes.saturating_mul(LOG_FACTOR) })
+    replica.novelty().into_iter().next().map(|(slot, _)| slot)
 }
 
 /// Whether a database needed an index when it was last checked.

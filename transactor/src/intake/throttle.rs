@@ -16,9 +16,10 @@ const LEAST_SLEEP: Duration = Duration::from_millis(5);
 pub(super) struct Throttle(AtomicU64);
 
 impl Throttle {
-    /// Adds the delay of one request at `novelty` of at most `max` bytes, and returns how long to sleep now.
-    pub(super) fn take(&self, novelty: u64, max: u64) -> Option<Duration> {
-        let delay = delay(novelty, max);
+    /// Adds the delay of one request at `novelty` of at most `max` bytes, and returns how long to sleep now. An
+    /// index job starts at `threshold`.
+    pub(super) fn take(&self, novelty: u64, threshold: u64, max: u64) -> Option<Duration> {
+        let delay = delay(novelty, threshold, max);
         if delay >= LEAST_SLEEP {
             return Some(delay);
         }
@@ -32,10 +33,10 @@ impl Throttle {
     }
 }
 
-/// Zero up to a quarter of `max`, then quadratic in the excess.
-fn delay(novelty: u64, max: u64) -> Duration {
-    let over = novelty.saturating_sub(max / 4);
-    let share = over as f64 / (max - max / 4).max(1) as f64;
+/// Zero up to twice the threshold, which lies between a quarter and half of `max`. Then quadratic in the excess.
+fn delay(novelty: u64, threshold: u64, max: u64) -> Duration {
+    let free = threshold.saturating_mul(2).clamp(max / 4, max / 2);
+    let share = novelty.saturating_sub(free) as f64 / (max - free).max(1) as f64;
     MAX_PAUSE.mul_f64(share.min(1.0).powi(2))
 }
 
@@ -48,7 +49,13 @@ mod tests {
     /// What a thousand requests sleep together.
     fn of_a_thousand(novelty: u64) -> Duration {
         let throttle = Throttle::default();
-        (0..1000).filter_map(|_| throttle.take(novelty, MAX)).sum()
+        (0..1000).filter_map(|_| throttle.take(novelty, MAX / 8, MAX)).sum()
+    }
+
+    #[test]
+    fn an_ordinary_index_job_delays_nobody() {
+        assert_eq!(delay(MAX / 2, MAX / 4, MAX), Duration::ZERO);
+        assert!(delay(MAX / 2, MAX / 8, MAX) > Duration::ZERO);
     }
 
     #[test]
@@ -57,7 +64,7 @@ mod tests {
         let mut before = Duration::ZERO;
         for mib in 65..=256 {
             let slept = of_a_thousand(mib << 20);
-            let exact = delay(mib << 20, MAX) * 1000;
+            let exact = delay(mib << 20, MAX / 8, MAX) * 1000;
             assert!(slept <= exact && exact - slept < LEAST_SLEEP, "{mib} MiB: {slept:?}, not {exact:?}");
             assert!(
                 slept >= before && slept - before < Duration::from_secs(3),

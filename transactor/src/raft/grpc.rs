@@ -4,7 +4,7 @@
 //! stream, so a call that failed before reading from it would be retried thousands of times per second.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use openraft::raft::{
 use tonic::transport::Channel;
 
 use super::types::{Member, NodeId, Snapshot, Types, Vote};
-use super::wire;
+use super::{trace_contexts, wire};
 use crate::machine::LogPosition;
 
 /// Creates the channel to a member. It must connect lazily, so that it neither waits nor fails if the peer is down.
@@ -84,7 +84,8 @@ impl GrpcNetwork {
         let client = RaftServiceClient::new(self.channels.get(target, member, purpose))
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES);
-        GrpcLink { client, cluster_id: self.cluster_id.clone(), from: self.node_id, to: target }
+        let (cluster_id, traces_sent) = (self.cluster_id.clone(), Arc::default());
+        GrpcLink { client, cluster_id, from: self.node_id, to: target, traces_sent }
     }
 }
 
@@ -110,6 +111,8 @@ pub(crate) struct GrpcLink {
     cluster_id: String,
     from: NodeId,
     to: NodeId,
+    /// The position of this link in [`trace_contexts`].
+    traces_sent: Arc<AtomicUsize>,
 }
 
 type RpcResult<T> = Result<T, RPCError<Types>>;
@@ -152,9 +155,14 @@ impl RaftNetworkV2<Types> for GrpcLink {
             let sent = Arc::new(AtomicU64::new(0));
             let outgoing = {
                 let (sent, envelope) = (Arc::clone(&sent), self.envelope());
+                let traces_sent = Arc::clone(&self.traces_sent);
                 stream::iter([first]).chain(input).map(move |request| {
                     sent.fetch_add(1, Ordering::Relaxed);
-                    wire::put_append(request, envelope.clone())
+                    let mut message = wire::put_append(request, envelope.clone());
+                    if !message.entries.is_empty() {
+                        message.traced = trace_contexts::unsent(&traces_sent);
+                    }
+                    message
                 })
             };
             let answers = within(ANSWER_TIMEOUT, self.client.append_entries(outgoing)).await?.into_inner();

@@ -321,8 +321,7 @@ impl RaftHandle {
     pub async fn snapshot(&self) {
         let mut metrics = self.inner.raft.data_metrics();
         let before = metrics.borrow_watched().snapshot;
-        if let Err(error) = self.inner.raft.trigger().snapshot().await {
-            tracing::warn!(%error, "snapshot not taken: raft has stopped");
+        if !self.request_snapshot().await {
             return;
         }
         let taken =
@@ -330,6 +329,12 @@ impl RaftHandle {
         if tokio::time::timeout(SNAPSHOT_WAIT, taken).await.is_err() {
             tracing::debug!("no snapshot taken: no newer log index is covered by published roots");
         }
+    }
+
+    /// Like [`RaftHandle::snapshot`], but does not wait. Returns false if Raft has stopped.
+    pub(crate) async fn request_snapshot(&self) -> bool {
+        let requested = self.inner.raft.trigger().snapshot().await;
+        requested.inspect_err(|error| tracing::warn!(%error, "snapshot not taken: raft has stopped")).is_ok()
     }
 
     /// Purges the log files that the snapshot covers, except for the newest ones, from which a lagging member can catch

@@ -13,7 +13,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::host::RaftHandle;
 use super::identity::number_of;
 use super::types::NodeId;
-use super::wire;
+use super::{trace_contexts, wire};
 
 /// Serves `annals.v1.RaftService`. Cheap to clone.
 #[derive(Clone)]
@@ -95,6 +95,7 @@ impl RaftService for RaftServer {
         let requests = request.into_inner().map(move |message| {
             let message = message?;
             this.check(caller.as_deref(), message.envelope.as_ref())?;
+            trace_contexts::receive(&message.traced);
             wire::get_append(message).map_err(invalid)
         });
         let this = self.clone();

@@ -48,6 +48,7 @@ pub(super) fn put_append(
         prev_log_id: request.prev_log_id.as_ref().map(put_log_id),
         entries: request.entries.into_iter().map(put_entry).collect(),
         leader_commit: request.leader_commit.as_ref().map(put_log_id),
+        traced: Vec::new(),
     }
 }
 

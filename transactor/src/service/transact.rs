@@ -34,7 +34,8 @@ pub(super) struct Service<E: Engine> {
 
 impl<E: Engine> Service<E> {
     pub(super) fn new(group: GroupMember<E>, draining: CancellationToken) -> Self {
-        Self { group, draining, backlog: Backlog::default() }
+        let backlog = Backlog::with_capacity(group.committed().usage().budget.read_ahead_bytes as usize);
+        Self { group, draining, backlog }
     }
 }
 

@@ -1,6 +1,6 @@
 //! `annals datoms`: prints one `[e a v tx added]` per line.
 
-use std::io::{BufWriter, Write};
+use std::io::Write;
 use std::process::ExitCode;
 
 use annals_client::{Client, Edn, Results};
@@ -10,6 +10,7 @@ use annals_wire::v1::{DatomsMode, IndexKind};
 use crate::args::{DatomsArguments, IndexName};
 use crate::commands::{Outcome, read};
 use crate::failure::Failure;
+use crate::output::stdout;
 
 pub async fn run(client: &Client, arguments: &DatomsArguments) -> Outcome {
     let index = match arguments.index {
@@ -27,7 +28,7 @@ pub async fn run(client: &Client, arguments: &DatomsArguments) -> Outcome {
 
 /// Prints one row per line.
 pub async fn print(mut results: Results) -> Outcome {
-    let mut out = BufWriter::new(std::io::stdout().lock());
+    let mut out = stdout();
     while let Some(row) = results.next().await? {
         writeln!(out, "{}", Edn::new(Node::Vector(row)))?;
     }

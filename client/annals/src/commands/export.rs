@@ -18,6 +18,7 @@ use crate::export::references::{References, is_system};
 use crate::export::write::Writer;
 use crate::export::{format, schema};
 use crate::interrupt::on_interrupt;
+use crate::output::escape::Escaping;
 use crate::output::note;
 use crate::output::progress::Progress;
 
@@ -39,11 +40,11 @@ pub async fn run(client: &Client, arguments: &ExportArguments) -> Outcome {
     let is_output = arguments.file == Path::new("-");
     let mut draft = None;
     let out: Box<dyn Write> = if is_output {
-        Box::new(std::io::stdout())
+        Box::new(Escaping::on_terminal(std::io::stdout()))
     } else {
         let (file, begun) = Draft::create(&arguments.file, arguments.force)?;
         draft = begun;
-        Box::new(file)
+        Box::new(Escaping::on_terminal(file))
     };
     if let Some(draft) = &draft {
         let aside = draft.aside.clone();

@@ -213,6 +213,7 @@ async fn send(
         }
     }
     sender.finish().await?;
+    sender.close().await;
     tally.add(sender.tally());
     Ok(sender.into_names())
 }

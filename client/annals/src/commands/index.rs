@@ -1,6 +1,6 @@
 //! `annals index-range` and `annals index-pull`.
 
-use std::io::{BufWriter, Write};
+use std::io::Write;
 use std::process::ExitCode;
 
 use annals_client::{Client, Edn, Walk};
@@ -9,7 +9,7 @@ use annals_wire::v1::{DatomsMode, IndexKind};
 use crate::args::{IndexPullArguments, IndexRangeArguments, PullFormat, WalkedIndex};
 use crate::commands::{Outcome, datoms, read};
 use crate::failure::Failure;
-use crate::output::json;
+use crate::output::{json, stdout};
 
 pub async fn range(client: &Client, arguments: &IndexRangeArguments) -> Outcome {
     let read = read(client, &arguments.database, &arguments.view, Some(&arguments.page)).await?;
@@ -32,7 +32,7 @@ pub async fn pull(client: &Client, arguments: &IndexPullArguments) -> Outcome {
     };
     let in_pattern = |error| Failure::in_components(error, &arguments.pattern, &arguments.start);
     let mut results = client.index_pull(&arguments.database, &walk, &read).await.map_err(in_pattern)?;
-    let mut out = BufWriter::new(std::io::stdout().lock());
+    let mut out = stdout();
     while let Some(row) = results.next().await.map_err(in_pattern)? {
         let map = row.into_iter().next().unwrap_or(Edn::nil());
         match arguments.format {

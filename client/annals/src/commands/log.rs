@@ -1,6 +1,6 @@
 //! `annals log`: prints one `{:t 5 :data [[e a v tx added] …]}` per line.
 
-use std::io::{BufWriter, Write};
+use std::io::Write;
 use std::process::ExitCode;
 
 use annals_client::{Client, Edn, Row};
@@ -8,15 +8,13 @@ use annals_edn::Node;
 
 use crate::args::LogArguments;
 use crate::commands::{Outcome, read};
+use crate::output::stdout;
 
 pub async fn run(client: &Client, arguments: &LogArguments) -> Outcome {
     let read = read(client, &arguments.database, &arguments.view, None).await?;
     let mut results = client.log(&arguments.database, arguments.from, arguments.to, &read).await?;
-    let mut lines = Lines {
-        out: BufWriter::new(std::io::stdout().lock()),
-        skip: arguments.offset,
-        left: arguments.limit.unwrap_or(u64::MAX),
-    };
+    let mut lines =
+        Lines { out: stdout(), skip: arguments.offset, left: arguments.limit.unwrap_or(u64::MAX) };
     let mut open: Option<(Edn, Vec<Edn>)> = None;
     while lines.left > 0
         && let Some(mut row) = results.next().await?

@@ -143,6 +143,11 @@ impl<'a> Sender<'a> {
         Ok(())
     }
 
+    /// Ends the stream normally, after [`Sender::finish`].
+    pub async fn close(&mut self) {
+        self.stream.close().await;
+    }
+
     /// Sends the queued transactions.
     async fn send(&mut self) -> Result<(), Error> {
         while let Some(work) = self.todo.front() {

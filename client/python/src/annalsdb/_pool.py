@@ -135,6 +135,8 @@ def _backoff(rounds: int) -> float:
 
 
 def _is_transient(error: AnnalsError) -> bool:
+    if "cancelled-by" in error.details:  # Stopped with `annals cancel`.
+        return False
     return isinstance(error, Unavailable) or error.code in ("OVERLOADED", "CANCELLED", "UNAUTHENTICATED")
 
 

@@ -40,6 +40,17 @@ impl Drop for Reservation {
     }
 }
 
+/// The outcome of building a fold.
+pub(crate) enum Built {
+    Fold(Arc<Fold>),
+    /// Other layers use the memory. The build is retried, less and less often.
+    NoRoom {
+        rows: usize,
+    },
+    /// The attribute is too large, or has no columnar form.
+    Never,
+}
+
 /// Identifies a fold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct FoldKey {
@@ -146,21 +157,24 @@ impl FoldEntry {
         self.heat.load(Ordering::Relaxed) >= self.worth.load(Ordering::Relaxed)
     }
 
-    /// Builds the fold, unless another thread is doing so. A fold that cannot be built is not retried; otherwise it may
-    /// be rebuilt after twice its length has been read.
-    pub(crate) fn make<E>(&self, make: impl FnOnce() -> Result<Option<Fold>, E>) -> Result<(), E> {
+    /// Builds the fold, unless another thread is doing so. It may be rebuilt after twice its length has been read.
+    pub(crate) fn make<E>(&self, make: impl FnOnce() -> Result<Built, E>) -> Result<(), E> {
         if self.making.swap(true, Ordering::Acquire) {
             return Ok(());
         }
         let made = make();
         self.heat.store(0, Ordering::Relaxed);
         self.making.store(false, Ordering::Release);
-        let made = made?;
-        let worth = made.as_ref().map_or(usize::MAX, |folded| folded.lines.e.len() * 2);
+        let worth = match made? {
+            Built::Fold(fold) => {
+                let rows = fold.lines.e.len();
+                self.made.store(Some(fold));
+                rows * 2
+            }
+            Built::NoRoom { rows } => self.worth.load(Ordering::Relaxed).max(rows).saturating_mul(4),
+            Built::Never => usize::MAX,
+        };
         self.worth.fetch_max(worth, Ordering::Relaxed);
-        if made.is_some() {
-            self.made.store(made.map(Arc::new));
-        }
         Ok(())
     }
 }

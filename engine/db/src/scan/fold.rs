@@ -18,7 +18,7 @@ use crate::datoms::order::Index;
 use crate::datoms::packed_column::PackedColumn;
 use crate::datoms::range::{Columns, PackedBatch, Range};
 use crate::novelty::SortedRun;
-use crate::novelty::fold_cache::{Fold, FoldEntry, FoldKey};
+use crate::novelty::fold_cache::{Built, Fold, FoldEntry, FoldKey};
 use crate::sources::Sources;
 
 /// An attribute with more rows is not folded: the reader that builds the fold would wait too long.
@@ -120,7 +120,7 @@ impl Sources {
         (events, last)
     }
 
-    fn make_fold(&self, index: Index, a: AttrId, window: &Window) -> Result<Option<Fold>> {
+    fn make_fold(&self, index: Index, a: AttrId, window: &Window) -> Result<Built> {
         let range = of_attribute(index, a);
         let ty = self.value_type(a);
         let columns = Columns::E.with(Columns::V).with(Columns::T);
@@ -132,7 +132,7 @@ impl Sources {
             rows.fill(columns, &mut batch)?;
             bytes += batch.v.text_bytes();
             if bytes > MOST_BYTES || e.len() as u64 > MOST_ROWS {
-                return Ok(None);
+                return Ok(Built::Never);
             }
             e.extend_from_slice(&batch.e);
             t.extend_from_slice(&batch.t);
@@ -143,15 +143,17 @@ impl Sources {
         }
         let base = t.iter().copied().min().unwrap_or(window.hi);
         let relative: Option<Box<[u32]>> = t.iter().map(|t| u32::try_from(t - base).ok()).collect();
-        let (Some(t), Some(values)) = (relative, v.into_column().compact()) else { return Ok(None) };
+        let (Some(t), Some(values)) = (relative, v.into_column().compact()) else { return Ok(Built::Never) };
         let (events, last) = self.committed_events(index, a);
         // For a t before the index root, the trees may also have later events.
         let last = last.max(self.committed().layer.t_offset);
         let attribute = [AttributeValues::new(a.0, 0..e.len(), values.into())];
         let lines = AttributeColumns::of_columns(e.into(), t, None, attribute.into(), index);
         let (hi, events) = (window.hi, (last <= window.hi).then_some(events));
-        let reserved = self.committed().layer.folds.reserve(lines.weight());
-        Ok(reserved.map(|reserved| Fold { lines, base, hi, events, _reservation: reserved }))
+        Ok(match self.committed().layer.folds.reserve(lines.weight()) {
+            Some(_reservation) => Built::Fold(Arc::new(Fold { lines, base, hi, events, _reservation })),
+            None => Built::NoRoom { rows: lines.e.len() },
+        })
     }
 }
 

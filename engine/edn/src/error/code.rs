@@ -81,7 +81,7 @@ codes! {
     Interrupted {
         Cancelled => "CANCELLED",
             "The caller cancelled the request.",
-            "No action is needed if this was intended. A cancelled transaction may still be committed.";
+            "No action is needed if this was intended. If the error has the detail `cancelled-by`, that principal ran `annals cancel`; do not retry automatically. A cancelled transaction may still be committed.";
         DeadlineExceeded => "DEADLINE_EXCEEDED",
             "The request did not complete before its deadline.",
             "Increase the timeout, or reduce the size of the request. A transaction may still be committed, so check its status.";

@@ -117,6 +117,8 @@ pub struct Resolver<'a> {
     deadline: Instant,
     fixed: Option<std::vec::IntoIter<(Incarnation, T)>>,
     read: Vec<(Incarnation, T)>,
+    /// The name of the first database that was resolved.
+    first: String,
     speculates: bool,
     /// The request field that is being resolved.
     within: String,
@@ -137,6 +139,7 @@ impl<'a> Resolver<'a> {
             deadline,
             fixed: fixed.map(IntoIterator::into_iter),
             read: Vec::new(),
+            first: String::new(),
             speculates: false,
             within: "database".to_owned(),
         }
@@ -146,6 +149,12 @@ impl<'a> Resolver<'a> {
     #[must_use]
     pub fn into_read(self) -> Vec<(Incarnation, T)> {
         self.read
+    }
+
+    /// Creates a job of this request, which is attributed to the first database that the request reads.
+    pub(super) fn job(&self, operation: &'static str, text: String) -> Job {
+        let (caller, database) = (self.caller.clone(), self.first.clone());
+        Job::new(Work { caller, operation, database, text, deadline: self.deadline })
     }
 
     /// Whether any value resolved so far has speculative transactions.
@@ -199,9 +208,7 @@ impl<'a> Resolver<'a> {
         let field = format!("{}.{name}", self.within);
         let (functions, limits) = (self.api.functions.clone(), self.api.peer.limits());
         let run = move || speculate(&db, &transactions, now, limits, &functions, &field);
-        let (caller, database, deadline) = (self.caller.clone(), wanted.name.clone(), self.deadline);
-        let job = Job::new(Work { caller, operation: "speculate", database, text: String::new(), deadline });
-        self.api.workers.call(job, deadline, run).await
+        self.api.workers.call(self.job("speculate", String::new()), self.deadline, run).await
     }
 
     /// The database and the committed value that `wanted` names.
@@ -235,6 +242,9 @@ impl<'a> Resolver<'a> {
                 }
             },
         };
+        if self.read.is_empty() {
+            self.first.clone_from(&wanted.name);
+        }
         self.read.push((database.incarnation, db.basis()));
         Ok((database, db))
     }

@@ -149,9 +149,10 @@ impl Api {
         W: FnOnce(&Db, &Job) -> Result<X> + Send + 'static,
     {
         let deadline = deadline(timeout_ms);
-        let db = Resolver::for_caller(self, caller, deadline, None).database(database.as_ref()).await?;
+        let mut resolver = Resolver::for_caller(self, caller, deadline, None);
+        let db = resolver.database(database.as_ref()).await?;
         let basis = Basis { incarnation: incarnation_to_wire(db.incarnation()), basis_t: db.basis().0 };
-        let job = Job::of(caller, operation, database, text, deadline);
+        let job = resolver.job(operation, text);
         let found = self.workers.call(job.clone(), deadline, move || work(&db, &job)).await?;
         Ok((basis, found))
     }

@@ -1,5 +1,6 @@
 //! Runs jobs on worker threads once the scheduler admits them, and records how they end.
 
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -15,7 +16,7 @@ use super::cursor::Producer;
 use super::stream::{ChunkSender, Delivery, Events, out_of_time, worker_lost};
 use crate::Result;
 use crate::activity::{Activity, redacted};
-use crate::config::Quotas;
+use crate::config::Quota;
 use crate::scheduler::{CancelOnDrop, Capacity, Job, MemoryBudget, Scheduler, Slot};
 
 /// The extra time that a worker has to report its own timeout.
@@ -49,8 +50,9 @@ impl Workers {
     #[must_use]
     pub fn new(limit: usize) -> Workers {
         let memory = MemoryBudget { limit_bytes: u64::MAX, cache_bytes: 0, query_bytes: usize::MAX };
+        let quota = Quota { concurrency: NonZeroUsize::MAX, queue: usize::MAX, ..Quota::default() };
         let capacity = Capacity { workers: limit, cores: limit.max(1), memory };
-        Workers::scheduled_by(Scheduler::new(&capacity, Quotas::default()), Activity::default())
+        Workers::scheduled_by(Scheduler::new(&capacity, quota.into()), Activity::default())
     }
 
     /// Workers for the jobs that `scheduler` admits.
@@ -130,7 +132,8 @@ impl Workers {
         R: Send + 'static,
         W: FnOnce(&Workers, &Job, &mut Slot, oneshot::Sender<Result<R>>) + Send + 'static,
     {
-        let admitted = self.0.scheduler.admit(&job).await;
+        let admitted = tokio::time::timeout_at(deadline.into(), self.0.scheduler.admit(&job)).await;
+        let admitted = admitted.unwrap_or_else(|_| Err(self.0.scheduler.queue_timeout()));
         let mut slot = admitted.inspect_err(|error| self.activity().record(&job, Some(error)))?;
         let (workers, context, (sender, receiver)) =
             (self.clone(), RequestContext::current(), oneshot::channel());

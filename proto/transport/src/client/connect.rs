@@ -90,6 +90,33 @@ pub(crate) fn connect_for(
     options: &ConnectOptions,
 ) -> Result<Channel, Error> {
     let (uri, address) = parse(endpoint)?;
+    Ok(channel(traffic, uri, address, identity, options))
+}
+
+/// One channel to each IP address of `endpoint`. Each verifies the endpoint's host name.
+pub(crate) async fn connect_to_each_address(
+    endpoint: &str,
+    identity: &TlsIdentity,
+    options: &ConnectOptions,
+) -> Result<Vec<Channel>, Error> {
+    let (uri, Address { host, port, name }) = parse(endpoint)?;
+    if host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_unspecified()) {
+        let message = format!("{host} is not the address of a host; set `advertise` on that server");
+        return Err(Error::new(Code::Config, message));
+    }
+    let found = tokio::net::lookup_host((host.as_str(), port)).await;
+    let found = found.map_err(|error| Error::new(Code::Unreachable, format!("{host}: {error}")))?;
+    let addresses = found.map(|found| Address { host: found.ip().to_string(), port, name: name.clone() });
+    Ok(addresses.map(|address| channel(Traffic::Calls, uri.clone(), address, identity, options)).collect())
+}
+
+fn channel(
+    traffic: Traffic,
+    uri: Uri,
+    address: Address,
+    identity: &TlsIdentity,
+    options: &ConnectOptions,
+) -> Channel {
     let settings = Endpoint::from(uri)
         .http2_keep_alive_interval(options.keepalive_interval)
         .keep_alive_timeout(options.keepalive_timeout)
@@ -99,7 +126,7 @@ pub(crate) fn connect_for(
         .http2_max_header_list_size(64 << 10);
     let (identity, timeout) = (identity.clone(), options.connect_timeout);
     let address = Arc::new(address);
-    Ok(settings.connect_with_connector_lazy(service_fn(move |_: Uri| {
+    settings.connect_with_connector_lazy(service_fn(move |_: Uri| {
         let (identity, address) = (identity.clone(), address.clone());
         async move {
             tokio::time::timeout(timeout, open(&address, &identity, traffic))
@@ -107,7 +134,7 @@ pub(crate) fn connect_for(
                 .unwrap_or_else(|_| Err(named(&address, io::ErrorKind::TimedOut, "connection timed out")))
                 .map(TokioIo::new)
         }
-    })))
+    }))
 }
 
 /// Where to connect, and the name the certificate must carry.

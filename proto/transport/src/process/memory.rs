@@ -11,6 +11,23 @@ pub fn resident() -> u64 {
     resident.saturating_sub(mapped) * rustix::param::page_size() as u64
 }
 
+/// Stops the kernel from giving this process further huge pages. They are faster, but with them the resident size can be
+/// twice the memory in use, because touching one freed page makes 2 MiB resident again.
+#[allow(unsafe_code)]
+pub fn avoid_huge_pages() {
+    #[cfg(target_os = "linux")]
+    {
+        use std::ffi::{c_int, c_ulong};
+        const PR_SET_THP_DISABLE: c_int = 41;
+        unsafe extern "C" {
+            fn prctl(option: c_int, ...) -> c_int;
+        }
+        let (yes, unused): (c_ulong, c_ulong) = (1, 0);
+        // SAFETY: this option takes no pointers. If it fails, nothing changes.
+        unsafe { prctl(PR_SET_THP_DISABLE, yes, unused, unused, unused) };
+    }
+}
+
 /// Returns the allocator's free pages to the kernel. Otherwise an idle process keeps them indefinitely. Call it on the
 /// thread that freed the memory.
 #[allow(unsafe_code)]

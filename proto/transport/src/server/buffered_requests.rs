@@ -32,7 +32,15 @@ pub struct Backlog(Arc<Semaphore>);
 
 impl Default for Backlog {
     fn default() -> Self {
-        Self(Arc::new(Semaphore::new(BACKLOG_BYTES)))
+        Self::with_capacity(BACKLOG_BYTES)
+    }
+}
+
+impl Backlog {
+    /// A budget of `bytes`, but at least what one stream may queue.
+    #[must_use]
+    pub fn with_capacity(bytes: usize) -> Self {
+        Self(Arc::new(Semaphore::new(bytes.max(STREAM_BYTES))))
     }
 }
 

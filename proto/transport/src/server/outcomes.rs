@@ -15,6 +15,7 @@ use tonic::{Request, Status, Streaming};
 
 use crate::client::transactions::{ANSWER_BYTES, Answer, MAX_PENDING};
 use crate::server::buffered_requests::{Backlog, BufferedRequests};
+use crate::telemetry::traces::SharedCall;
 
 /// Outcomes are batched up to this size. A larger one is sent alone, so that it fits the client's message limit.
 const MESSAGE_BYTES: usize = 256 << 10;
@@ -33,11 +34,12 @@ pub fn outcomes<F>(
 where
     F: Future<Output = Answer> + Send + 'static,
 {
-    let answer_bytes = taken(&request);
+    let (answer_bytes, shared) = (taken(&request), SharedCall::many(&request));
     let requests = BufferedRequests::open(request.into_inner(), backlog);
     let call = Call {
         requests,
         answer_bytes,
+        shared,
         draining,
         transact,
         running: FuturesUnordered::new(),
@@ -56,6 +58,7 @@ struct Call<T> {
     requests: BufferedRequests<v1::TransactManyRequest>,
     /// The maximum response size for transactions that do not specify one.
     answer_bytes: u32,
+    shared: SharedCall,
     draining: CancellationToken,
     transact: T,
     running: FuturesUnordered<BoxFuture<'static, v1::NumberedOutcome>>,
@@ -111,22 +114,24 @@ where
     }
 
     fn begin(&mut self, message: v1::TransactManyRequest) {
-        for v1::NumberedTransaction { number, request } in message.transactions {
+        for v1::NumberedTransaction { number, request, traceparent } in message.transactions {
             let mut request = request.unwrap_or_default();
             if request.answer_bytes == 0 {
                 request.answer_bytes = self.answer_bytes;
             }
             request.answer_bytes = request.answer_bytes.min(ANSWER_BYTES as u32);
-            let decided = AssertUnwindSafe((self.transact)(request)).catch_unwind();
+            let span = self.shared.begin(&traceparent);
+            let context = span.context().clone();
+            let decided = AssertUnwindSafe(context.in_scope(|| (self.transact)(request))).catch_unwind();
             let outcome = decided.map(move |answer| {
-                let answer = answer.unwrap_or_else(|_| Err(internal_error()));
+                let answer = span.finish(answer.unwrap_or_else(|_| Err(internal_error())));
                 let outcome = match answer {
                     Ok(response) => Outcome::Committed(response),
                     Err(status) => Outcome::Refused(encode_status(&status)),
                 };
                 v1::NumberedOutcome { number, outcome: Some(outcome) }
             });
-            self.running.push(outcome.boxed());
+            self.running.push(context.scope(outcome).boxed());
         }
     }
 

@@ -19,8 +19,11 @@ async fn small_messages_far_ahead_of_their_answers_cut_no_connection() {
     let (send, requests) = mpsc::channel(1);
     let mut answers = client.transact_stream(ReceiverStream::new(requests)).await.unwrap().into_inner();
     for _ in 0..MESSAGES {
-        let transaction =
-            v1::StreamedTransaction { tx_id: vec![0; 16].into(), tx_data: "[]".to_owned(), data: None };
+        let transaction = v1::StreamedTransaction {
+            tx_id: vec![0; 16].into(),
+            tx_data: "[]".to_owned(),
+            ..Default::default()
+        };
         let request = Some(v1::transact_stream_request::Request::Transaction(transaction));
         let sent = send.send(v1::TransactStreamRequest { request }).await;
         sent.expect("the connection lives");

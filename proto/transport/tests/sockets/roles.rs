@@ -24,7 +24,8 @@ const LEAST: [(&str, &str); 4] = [
         "QueryService/Query QueryService/Read QueryService/ReadChunk QueryService/Next QueryService/Explain \
          QueryService/Pull QueryService/Speculate QueryService/With QueryService/Datoms QueryService/Log \
          QueryService/IndexPull QueryService/Entity QueryService/DbStats TransactService/TxStatus \
-         DatabaseService/ListDatabases DatabaseService/Basis DatabaseService/Sync AdminService/Status",
+         DatabaseService/ListDatabases DatabaseService/Basis DatabaseService/Sync AdminService/Status \
+         ActivityService/ListQueries ActivityService/CancelQuery ActivityService/QueryStats",
     ),
     ("writer", "TransactService/Transact TransactService/TransactMany TransactService/TransactStream"),
     (
@@ -32,7 +33,7 @@ const LEAST: [(&str, &str); 4] = [
         "DatabaseService/CreateDatabase DatabaseService/DeleteDatabase AdminService/TransferLeader \
          AdminService/AddMember AdminService/PromoteMember AdminService/RemoveMember AdminService/ReplaceMember \
          AdminService/Checkpoint AdminService/RestoreDatabase AdminService/CollectGarbage SegmentService/Fetch \
-         SegmentService/Keep SegmentService/ReadTail",
+         SegmentService/Keep SegmentService/ReadTail AdminService/LogLevel ActivityService/ResetQueryStats",
     ),
     (
         "node",
@@ -76,7 +77,8 @@ async fn each_role_may_make_its_calls_and_no_other() {
             assert_eq!(refused.is_some(), rank(role) < rank(least), "{short} by {role}: {refused:?}");
             if let Some(refusal) = refused {
                 let told = [("has".into(), (*role).to_owned()), ("role".into(), (*least).to_owned())];
-                assert_eq!(refusal.details(), told, "{short}");
+                let [has, id, role] = refusal.details() else { panic!("{short}: {refusal:?}") };
+                assert_eq!(([has.clone(), role.clone()], &*id.0), (told, "request_id"), "{short}");
                 assert!(refusal.message().contains(&format!("needs the role {least}")), "{refusal}");
             }
         }
@@ -186,7 +188,8 @@ async fn a_certificate_without_roles_is_not_enough() {
     let nobody = stand.channel(&TlsIdentity::load(files).unwrap());
     let error = from_status(&pull(nobody, "x").await.expect_err("a refusal"));
     assert_eq!(error.code(), Code::RoleMissing);
-    assert_eq!(error.details(), [("has".into(), "none".to_owned()), ("role".into(), "reader".to_owned())]);
+    let [has, _request_id, role] = error.details() else { panic!("{error:?}") };
+    assert_eq!([has, role], [&("has".into(), "none".to_owned()), &("role".into(), "reader".to_owned())]);
 }
 
 #[tokio::test]

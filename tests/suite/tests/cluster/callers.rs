@@ -135,7 +135,9 @@ async fn a_peer_server_forwards_each_caller_and_returns_the_exact_error() {
             client.transact(large).await.expect_err("an echo"),
             client.transact_stream(stream_start("shop")).await.expect_err("an echo"),
         ] {
-            assert_eq!(status.details(), to_status(&Error::new(Code::CasFailed, &uri)).details(), "{status}");
+            let id = annals_wire::from_status(&status).details()[0].1.clone();
+            let expected = Error::new(Code::CasFailed, &uri).with("request_id", id);
+            assert_eq!(status.details(), to_status(&expected).details(), "{status}");
         }
         let request = v1::TxStatusRequest { database: "shop".into(), ..Default::default() };
         let status = client.tx_status(request).await.expect_err("an echo");

@@ -102,7 +102,9 @@ fn printed(command: &str, folder: &Folder) -> String {
         .output()
         .expect("a shell is there");
     let text = String::from_utf8_lossy(&output.stdout);
-    text.lines().map(|line| format!("{}\n", line.trim_end())).collect()
+    let lines =
+        text.lines().map(|line| if line.starts_with("  request id: ") { "  request id: …" } else { line });
+    lines.map(|line| format!("{}\n", line.trim_end())).collect()
 }
 
 /// Whether `printed` is what is `shown`, in which `…` stands for anything.

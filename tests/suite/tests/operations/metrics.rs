@@ -16,12 +16,14 @@ use crate::plant::{Cluster, PATIENCE};
 
 const MEMBERS: usize = 3;
 /// What stays at 0 while nothing goes wrong, nobody waits, and the store is no bucket (tests/buckets asks for those).
-const QUIET: [&str; 10] = [
+const QUIET: &[&str] = &[
     "annals_bucket_bytes_total",
     "annals_bucket_requests_total",
     "annals_bucket_retries_total",
     "annals_bucket_seconds_total",
     "annals_certificate_reloads_failed_total",
+    "annals_clients_cut_off_total",
+    "annals_connection_buffer_bytes",
     "annals_index_jobs_failed_total",
     "annals_peer_lag_transactions",
     "annals_raft_follower_lag_entries",

@@ -17,7 +17,8 @@ use crate::plant::{CLUSTER, Cluster};
 /// Calls that a client of some databases may make without naming one.
 const NAMELESS: [&str; 2] = ["AdminService/Status", "DatabaseService/ListDatabases"];
 /// Those that are about the cluster.
-const WHOLE: [&str; 7] = [
+const WHOLE: [&str; 8] = [
+    "AdminService/LogLevel",
     "AdminService/TransferLeader",
     "AdminService/AddMember",
     "AdminService/PromoteMember",

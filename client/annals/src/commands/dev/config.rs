@@ -32,7 +32,9 @@ pub fn transactors(layout: &Layout, count: u16) -> Result<Vec<Member>, Error> {
     }
     for (at, member) in members.iter().enumerate() {
         let tls = layout.node(&member.name)?;
-        if !member.config.exists() {
+        if member.config.exists() {
+            remove_fixed_cache(&member.config)?;
+        } else {
             write(&member.config, &transactor(layout, at + 1, member, &members, &tls)?)?;
         }
     }
@@ -58,6 +60,7 @@ pub fn peers(
         let tls = layout.node(&name)?;
         let member = Member { name, config, address };
         if member.config.exists() {
+            remove_fixed_cache(&member.config)?;
             update(&member.config, "listen", &member.address.as_str().into())?;
             update(&member.config, "transactors", &transactors.to_vec().into())?;
         } else {
@@ -81,6 +84,18 @@ fn update(file: &Path, key: &str, value: &toml::Value) -> Result<(), Error> {
     NonBlockingWriter::stderr().send(notice.as_bytes());
     text.replace_range(span, &value.to_string());
     write(file, &text)
+}
+
+/// Removes the cache size that earlier releases wrote into every file, so that it follows the memory budget.
+fn remove_fixed_cache(file: &Path) -> Result<(), Error> {
+    const GENERATED: &str = "\n[cache]\nmemory = \"512MiB\"\n\n[tls]\n";
+    let text = std::fs::read_to_string(file).unwrap_or_default();
+    if !text.contains(GENERATED) {
+        return Ok(());
+    }
+    let notice = format!("{}: removed the cache size that an earlier release generated\n", file.display());
+    NonBlockingWriter::stderr().send(notice.as_bytes());
+    write(file, &text.replacen(GENERATED, "\n[tls]\n", 1))
 }
 
 /// The `listen` of an existing configuration.

@@ -26,8 +26,26 @@ impl<'a> Rows<'a> {
         };
         self.context.tolerates_repeats = true;
         self.count_anew();
-        self.on_disk = Some(Box::new(self.builder().on_disk(self.pipeline(None), space)?));
+        let on_disk = self.builder().on_disk(self.pipeline(None), space);
+        self.on_disk = Some(Box::new(on_disk.map_err(|error| self.spill_failure(error, &refusal))?));
         Ok(ResultState::Sorted(SortedRows::default(), 0))
+    }
+
+    /// A query that spilled only because others held the memory can be retried if the disk fails it too.
+    fn spill_failure(&self, error: Error, refusal: &Error) -> Error {
+        let bytes = |error: &Error| {
+            error
+                .details()
+                .iter()
+                .find(|(name, _)| name == "bytes")
+                .and_then(|(_, bytes)| bytes.parse::<usize>().ok())
+        };
+        let is_of_disk = error.code() == Code::MemoryBudgetExceeded && bytes(&error).is_none();
+        match is_of_disk && bytes(refusal).is_some_and(|bytes| bytes < self.budget.ctx.limits.bytes) {
+            true => Error::new(Code::Overloaded, error.message())
+                .hint("other queries use the memory; retry after a delay, or check queries.spill and queries.spill_dir"),
+            false => error,
+        }
     }
 
     /// The state after the current sorted rows are exhausted: the next spilled batch, or the end.

@@ -13,6 +13,7 @@ use annals_transport::telemetry::metrics::Counter;
 use bytes::Bytes;
 
 use crate::api::read::stream::Events;
+use crate::scheduler::principal_of;
 
 /// The maximum number of parked cursors. Each occupies a worker.
 const MAX_CURSORS: usize = 64;
@@ -43,6 +44,18 @@ impl Parked {
             cursors.pop_front();
         }
         cursors.push_back(Cursor { caller: caller.clone(), token, since: Instant::now(), events });
+    }
+
+    /// Drops the oldest cursors of `caller`'s principal until it has at most `most`.
+    pub(crate) fn keep_newest(&self, caller: &Caller, most: usize) {
+        let mut cursors = self.cursors.lock().expect("no holder panics");
+        let is_own = |cursor: &Cursor| principal_of(&cursor.caller) == principal_of(caller);
+        let mut own = cursors.iter().filter(|cursor| is_own(cursor)).count();
+        cursors.retain(|cursor| {
+            let is_dropped = own > most && is_own(cursor);
+            own -= usize::from(is_dropped);
+            !is_dropped
+        });
     }
 
     /// Removes and returns the events that `caller` parked under `token`, if they are still cached.
@@ -95,6 +108,19 @@ mod tests {
         assert!(parked.resume(&ann, &[1]).is_some());
         assert!(parked.resume(&ann, &[1]).is_none(), "already resumed");
         assert!(parked.resume(&ann, &[MAX_CURSORS as u8]).is_some());
+    }
+
+    #[test]
+    fn a_principal_keeps_only_its_newest_cursors() {
+        let parked = Parked::default();
+        for (token, name) in (0..).zip(["bob", "ann", "ann", "ann"]) {
+            parked.park(&reader(name), vec![token].into(), Box::pin(tokio_stream::empty()));
+        }
+        parked.keep_newest(&reader("ann"), 1);
+        assert_eq!(parked.count(), 2);
+        assert!(
+            parked.resume(&reader("ann"), &[3]).is_some() && parked.resume(&reader("bob"), &[0]).is_some()
+        );
     }
 
     #[test]

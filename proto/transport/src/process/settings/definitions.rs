@@ -251,14 +251,15 @@ const TRANSACTOR_MEMORY: &[Definition] = &[optional(
 const INDEX: &[Definition] = &[
     optional(
         "threshold_bytes",
-        "The amount of novelty that starts an index job. Defaults to 1/128 of the [memory limit](operating.md#memory), \
+        "The amount of novelty that starts an index job. Defaults to 1/192 of the [memory limit](operating.md#memory), \
          and at most 32 MiB",
     )
     .unit("bytes"),
     optional(
         "max_bytes",
-        "The amount of novelty at which transactions are rejected. Throttling starts at a quarter of this amount. \
-         Defaults to 1/32 of the memory limit, and at most 256 MiB",
+        "The amount of novelty at which transactions are rejected. Throttling starts at twice \
+         `threshold_bytes`, but between a quarter and half of this amount. \
+         Defaults to 1/48 of the memory limit, and at most 256 MiB",
     )
     .unit("bytes")
     .exceeded("[OVERLOADED](errors/OVERLOADED.md)"),

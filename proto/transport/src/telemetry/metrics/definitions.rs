@@ -70,6 +70,10 @@ metrics! {
         RELOADS_FAILED = Counter "annals_certificate_reloads_failed_total" []
             "Certificate reloads that failed because the changed files were invalid";
         CONNECTIONS = Gauge "annals_connections" [] "Open connections";
+        CONNECTION_BUFFERS = Gauge "annals_connection_buffer_bytes" []
+            "Size of the request and response buffers that the calls of clients hold";
+        CLIENTS_CUT_OFF = Counter "annals_clients_cut_off_total" ["reason"]
+            "Connections and calls that the server ended because a client misbehaved or exceeded a limit (see docs/connections.md)";
         TASKS = Gauge "annals_tasks" []
             "Live tasks, mostly connections and calls, in the runtime that served this scrape";
         CALLS = Counter "annals_calls_total" ["method", "status"] "Completed calls, by method and gRPC status";
@@ -108,7 +112,7 @@ metrics! {
             "Size of the in-memory facts that are not yet indexed, across all databases";
         NOVELTY_THRESHOLD = Gauge "annals_novelty_threshold_bytes" [] "Amount of novelty that starts an index job";
         NOVELTY_MAX = Gauge "annals_novelty_max_bytes" []
-            "Amount of novelty at which transactions are rejected. Throttling starts at a quarter of this amount";
+            "Amount of novelty at which transactions are rejected. Throttling starts between a quarter and half of this amount";
         INDEX_JOB_SECONDS = Durations "annals_index_job_seconds" []
             "Duration of the index jobs published by this leader";
         INDEX_JOBS_FAILED = Counter "annals_index_jobs_failed_total" [] "Failed index jobs of this leader";
@@ -132,6 +136,8 @@ metrics! {
             "Segments written by index jobs and restores, removed by garbage collection, or found to be corrupt";
         CACHE_BYTES = Gauge "annals_cache_bytes" ["tier"] "Size of the segment cache, by tier (memory or disk)";
         CACHE_MAX = Gauge "annals_cache_max_bytes" ["tier"] "Capacity of the segment cache, by tier";
+        CACHE_EVICTIONS = Counter "annals_cache_evictions_total" ["tier"]
+            "Segments evicted from the segment cache for lack of space, by tier";
         BUCKET_REQUESTS = Counter "annals_bucket_requests_total" ["request", "outcome"]
             "Object store requests, by type (get, put, list or delete) and outcome (done or failed)";
         BUCKET_BYTES = Counter "annals_bucket_bytes_total" ["request"] "Bytes transferred by object store requests";
@@ -148,8 +154,14 @@ metrics! {
         QUERY_SECONDS = Durations "annals_query_seconds" []
             "Execution time of requests with streamed results: queries, datoms, index pulls and log reads";
         QUERY_ROWS = Counter "annals_query_rows_total" [] "Result rows sent";
+        QUERY_ROWS_SCANNED = Counter "annals_query_rows_scanned_total" [] "Rows that queries and index scans read";
         QUERIES_RUNNING = Gauge "annals_queries_running" [] "Results currently being computed";
         QUERIES_MAX = Gauge "annals_queries_running_max" [] "Maximum number of results computed concurrently";
+        QUERIES_QUEUED = Gauge "annals_queries_queued" [] "Reads waiting for a worker";
+        QUERIES_REJECTED = Counter "annals_queries_rejected_total" ["reason"]
+            "Reads that failed with OVERLOADED, by reason: queue_full, queue_timeout, memory or memory_quota";
+        QUERY_MEMORY = Gauge "annals_query_memory_bytes" [] "Memory granted to running reads";
+        QUERY_MEMORY_MAX = Gauge "annals_query_memory_max_bytes" [] "Maximum memory granted to all reads together";
         CURSORS = Gauge "annals_cursors_kept" [] "Cached cursors waiting for their client to request the next page";
         RESUMED = Counter "annals_cursors_resumed_total" ["from"]
             "Requests resumed from a token, by whether the cursor was cached here (kept) or the query was run again (anew)";
