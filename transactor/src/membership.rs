@@ -122,14 +122,22 @@ impl<E: Engine> GroupMember<E> {
             return Err(no_member(number));
         }
         if leaving.contains(&self.raft().node_id()) {
-            let next = self.raft().successor().ok_or_else(|| {
-                Error::new(Code::QuorumAtRisk, "no other voter is available to become the leader")
-                    .hint("add a member and promote it first")
-            })?;
+            let next = self.raft().await_successor().await.ok_or_else(|| self.no_successor())?;
             self.raft().transfer_leader(next).await?;
             return Err(not_leader(Some(next)));
         }
         self.change(&Change { remove: leaving, ..Change::default() }).await
+    }
+
+    fn no_successor(&self) -> Error {
+        if self.raft().leadership().borrow().is_none() {
+            return not_leader(self.raft().status().borrow().leader);
+        }
+        let hint = match self.raft().voters().len() {
+            ..=1 => "add a member and promote it first",
+            _ => "restart or replace the other members first; 'annals cluster status' shows their state",
+        };
+        Error::new(Code::QuorumAtRisk, "no other voter is available to become the leader").hint(hint)
     }
 
     /// Replaces a lost member with the process at `addr`, which must have a new data directory. An empty `addr` means

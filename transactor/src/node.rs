@@ -256,7 +256,7 @@ fn channels(tls: TlsIdentity) -> Channels {
 /// Transfers leadership to the best successor, and waits until this member has stepped down.
 async fn hand_over<E: Engine>(group: &GroupMember<E>) {
     let raft = &group.parts().raft;
-    let Some(next) = raft.successor() else { return };
+    let Ok(Some(next)) = tokio::time::timeout(HAND_OVER_LIMIT, raft.await_successor()).await else { return };
     let mut leadership = raft.leadership();
     match raft.transfer_leader(next).await {
         Ok(()) => {

@@ -169,6 +169,20 @@ impl RaftHandle {
             .map(|(id, _)| id)
     }
 
+    /// Like [`RaftHandle::successor`], but waits for as long as the leader may need to hear from its followers after an
+    /// election or a membership change. Returns `None` at once if there is no other voter, or this is not the leader.
+    pub async fn await_successor(&self) -> Option<NodeId> {
+        let begun = Instant::now();
+        loop {
+            let successor = self.successor();
+            let may_appear = self.leadership().borrow().is_some() && self.voters().len() > 1;
+            if successor.is_some() || !may_appear || begun.elapsed() >= self.silence_timeout() {
+                return successor;
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    }
+
     /// Transfers leadership to another voter.
     ///
     /// # Errors
