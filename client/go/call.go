@@ -25,10 +25,11 @@ type call struct {
 	sources texts
 	timeout time.Duration
 
-	at           int       // the endpoint of the current attempt
-	deadline     time.Time // of the current wait
-	failures     int       // during the current wait
-	maybeApplied bool      // an attempt was sent and its outcome is unknown
+	at           int         // the endpoint of the current attempt
+	deadline     time.Time   // of the current wait
+	failures     int         // during the current wait
+	notBefore    []time.Time // by endpoint, as requested by its last error
+	maybeApplied bool        // an attempt was sent and its outcome is unknown
 
 	stream grpc.ClientStream // nil between attempts
 	cancel context.CancelFunc
@@ -141,14 +142,9 @@ func (c *call) retry(cause error, sent bool) error {
 		e = unreachable(e.Message)
 	}
 	endpoint.failedAt.Store(&now)
-	c.at, c.failures = (c.at+1)%len(c.pool.endpoints), c.failures+1
-	var pause time.Duration
-	if rounds := c.failures / len(c.pool.endpoints); c.failures%len(c.pool.endpoints) == 0 {
-		if oneRound {
-			return e
-		}
-		limit := min(minBackoff<<min(rounds-1, 10), maxBackoff)
-		pause = limit/2 + rand.N(limit/2)
+	pause := c.moveOn(e.requestedDelay())
+	if oneRound && c.failures%len(c.pool.endpoints) == 0 {
+		return e
 	}
 	select {
 	case <-time.After(min(pause, time.Until(c.deadline))):
@@ -164,6 +160,21 @@ func (c *call) retry(cause error, sent bool) error {
 	}
 	e.cause = context.DeadlineExceeded
 	return e
+}
+
+// moveOn selects the next endpoint and returns the pause before trying it. The failed endpoint has asked for a delay.
+func (c *call) moveOn(delay time.Duration) (pause time.Duration) {
+	count := len(c.pool.endpoints)
+	if c.notBefore == nil {
+		c.notBefore = make([]time.Time, count)
+	}
+	c.notBefore[c.at] = time.Now().Add(delay + rand.N(delay/2+1))
+	c.at, c.failures = (c.at+1)%count, c.failures+1
+	if c.failures%count == 0 {
+		limit := min(minBackoff<<min(c.failures/count-1, 10), maxBackoff)
+		pause = limit/2 + rand.N(limit/2)
+	}
+	return max(pause, time.Until(c.notBefore[c.at]))
 }
 
 func interrupted(cause error) *Error {

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"strconv"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -50,6 +52,8 @@ type Error struct {
 	Hint     string            // how to fix the error; may be empty
 	Details  map[string]string // named facts, such as "attribute" or "tx-id"
 	Position Position
+	// RequestID identifies the request in the server's logs. It is empty if no server responded.
+	RequestID string
 
 	source string     // the text that Position refers to
 	status codes.Code // as received
@@ -67,6 +71,9 @@ func (e *Error) Error() string {
 	text := fmt.Sprintf("annals: %s: %s", string(e.Code), e.Message)
 	if e.Position.Line > 0 {
 		text += fmt.Sprintf(" (line %d, column %d)", e.Position.Line, e.Position.Column)
+	}
+	if e.RequestID != "" {
+		text += " (request " + e.RequestID + ")"
 	}
 	if e.Hint != "" {
 		text += "; hint: " + e.Hint
@@ -113,6 +120,12 @@ func (e *Error) withHint(hint string) *Error {
 	return e
 }
 
+// requestedDelay returns how long the server wants to be left alone. Older servers spell the detail with hyphens.
+func (e *Error) requestedDelay() time.Duration {
+	millis, _ := strconv.ParseUint(cmp.Or(e.Details["retry_after_ms"], e.Details["retry-after-ms"]), 10, 32)
+	return time.Duration(millis) * time.Millisecond
+}
+
 // texts maps the fields of a request to the text that they hold.
 type texts map[string]string
 
@@ -128,7 +141,7 @@ func fromStatus(err error, sources texts) *Error {
 			if proto.Unmarshal(detail.Value, &info) == nil && info.Domain == "annals" {
 				facts := info.Metadata
 				e.Kind, e.Code = cmp.Or(Kind(facts["anomaly"]), e.Kind), Code(info.Reason)
-				e.Message, e.Hint, e.Details = received.Message(), facts["hint"], facts
+				e.Message, e.Hint, e.RequestID, e.Details = received.Message(), facts["hint"], facts["request_id"], facts
 				maps.DeleteFunc(facts, func(name, _ string) bool {
 					return name == "anomaly" || name == "hint" || name == "span"
 				})

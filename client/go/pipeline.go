@@ -14,55 +14,80 @@ import (
 const (
 	transactStream = "TransactService/TransactStream"
 
-	maxInFlight      = 1024
-	maxBytesInFlight = 8 << 20
+	// A transaction takes a slot for each slotBytes of its size, from the time it is read until its report.
+	maxInFlight = 1024
+	slotBytes   = 8 << 10
 )
 
-// Pipeline commits transactions in order, many in flight at once, and yields their reports in the same order. Each
-// element of transactions is the list of forms for one transaction. It reads up to 1,024 elements ahead of the
-// reports, so transactions must not wait for a report.
+// Pipeline commits transactions in order, as the source produces them, and yields their reports in the same order. Each
+// element of transactions is the list of forms for one transaction. Up to 1,024 or 8 MiB are in flight at once.
+//
+// The source runs on another goroutine, so it may be slow or endless, or wait for a report. After an error, or if the
+// loop is left early, that goroutine ends when the source produces its next element, which is not sent.
 //
 // An error is the last element, and refers to the first transaction without a report. If that one was rejected, no
 // later one is applied. After [UnknownOutcome], or if the loop is left early, those without a report may be committed.
 func (db *Database) Pipeline(ctx context.Context, transactions iter.Seq[[]any]) iter.Seq2[*Report, error] {
 	return func(yield func(*Report, error) bool) {
-		p := pipeline{db: db, call: db.call(ctx, transactStream, nil)}
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		p := pipeline{
+			db: db, call: db.call(ctx, transactStream, nil),
+			slots: make(chan struct{}, maxInFlight), queue: make(chan element, maxInFlight+1),
+		}
 		defer p.call.close()
-		deliver := func() bool {
-			report, err := p.receive()
-			return yield(report, err) && err == nil
-		}
-		var unsent error
-		for forms := range transactions {
-			if unsent = p.send(forms); unsent != nil {
-				break
-			}
-			for len(p.pending) >= maxInFlight || p.bytes >= maxBytesInFlight {
-				if !deliver() {
-					return
-				}
-			}
-		}
-		for len(p.pending) > 0 {
-			if !deliver() {
+		go p.read(ctx, transactions)
+		for p.send(ctx); len(p.pending) > 0; p.send(ctx) {
+			if report, err := p.receive(); !yield(report, err) || err != nil {
 				return
 			}
 		}
-		if unsent != nil {
-			yield(nil, unsent)
+		if p.last.panicked != nil {
+			panic(p.last.panicked)
+		}
+		if p.last.err != nil {
+			yield(nil, p.last.err)
 		}
 	}
 }
 
 type pipeline struct {
-	db      *Database
-	call    *call
-	pending []*pb.StreamedTransaction    // without a report, oldest first
-	bytes   int                          // of pending
+	db    *Database
+	call  *call
+	slots chan struct{} // those in use
+	queue chan element  // from the source; has room for every slot and the last element
+
+	last    *element                     // set once the source has ended
+	pending []element                    // without a report, oldest first
 	outbox  chan *pb.StreamedTransaction // of the current stream; has room for all of pending
 }
 
-func (p *pipeline) send(forms []any) error {
+// An element is a transaction from the source or, without one, the reason why the source ended.
+type element struct {
+	transaction *pb.StreamedTransaction
+	slots       int
+	err         error
+	panicked    any
+}
+
+// read queues the transactions of the source, and then a last element.
+func (p *pipeline) read(ctx context.Context, transactions iter.Seq[[]any]) {
+	var last element
+	defer func() {
+		last.panicked = recover()
+		p.queue <- last
+	}()
+	for forms := range transactions {
+		if last.err = p.enqueue(ctx, forms); last.err != nil {
+			return
+		}
+	}
+}
+
+func (p *pipeline) enqueue(ctx context.Context, forms []any) error {
+	if ctx.Err() != nil {
+		return interrupted(ctx.Err())
+	}
 	data, err := p.db.writable(forms)
 	if err != nil {
 		return err
@@ -77,22 +102,50 @@ func (p *pipeline) send(forms []any) error {
 	if err != nil {
 		return invalid("%w", err)
 	}
-	p.pending, p.bytes = append(p.pending, transaction), p.bytes+len(encoded)
-	if p.call.stream != nil {
-		p.outbox <- transaction
+	slots := min(1+len(encoded)/slotBytes, maxInFlight)
+	for range slots {
+		select {
+		case p.slots <- struct{}{}:
+		case <-ctx.Done():
+			return interrupted(ctx.Err())
+		}
 	}
+	p.queue <- element{transaction: transaction, slots: slots}
 	return nil
+}
+
+// send sends what is queued. If no report is outstanding, it first waits for the source.
+func (p *pipeline) send(ctx context.Context) {
+	for p.last == nil && (len(p.pending) == 0 || len(p.queue) > 0) {
+		select {
+		case next := <-p.queue:
+			if next.transaction == nil {
+				p.last = &next
+				return
+			}
+			p.pending = append(p.pending, next)
+			if p.call.stream != nil {
+				p.outbox <- next.transaction
+			}
+		case <-ctx.Done():
+			p.last = &element{err: interrupted(ctx.Err())}
+		}
+	}
 }
 
 func (p *pipeline) receive() (*Report, error) {
 	oldest := p.pending[0]
-	p.call.sources = transactionTexts(oldest.Data)
+	p.call.sources = transactionTexts(oldest.transaction.Data)
 	var response pb.TransactStreamResponse
 	if err := p.call.receive(p.start, &response, func() bool { return true }); err != nil {
-		return nil, p.call.outcome(err, uuid.UUID(oldest.TxId))
+		return nil, p.call.outcome(err, uuid.UUID(oldest.transaction.TxId))
 	}
-	p.pending[0] = nil
-	p.pending, p.bytes = p.pending[1:], p.bytes-proto.Size(oldest)
+	p.pending[0] = element{}
+	p.pending = p.pending[1:]
+	p.call.maybeApplied = p.call.maybeApplied && len(p.pending) > 0
+	for range oldest.slots {
+		<-p.slots
+	}
 	return p.db.committed(response.Committed.GetReport())
 }
 
@@ -100,8 +153,8 @@ func (p *pipeline) receive() (*Report, error) {
 // responses are unread.
 func (p *pipeline) start(stream grpc.ClientStream) error {
 	outbox := make(chan *pb.StreamedTransaction, maxInFlight)
-	for _, transaction := range p.pending {
-		outbox <- transaction
+	for _, unanswered := range p.pending {
+		outbox <- unanswered.transaction
 	}
 	p.outbox = outbox
 	start := &pb.TransactStreamStart{Database: p.db.name, AnswerBytes: maxMessageBytes}

@@ -108,7 +108,7 @@ func (c *call) outcome(err error, id uuid.UUID) error {
 		return err // the writer evaluated it, so its id was not committed
 	}
 	unknown := newError(KindUnavailable, UnknownOutcome, "transaction %s may have been committed: %s", id, e.Message)
-	unknown.cause, unknown.Details = e.cause, map[string]string{"tx-id": id.String()}
+	unknown.cause, unknown.RequestID, unknown.Details = e.cause, e.RequestID, map[string]string{"tx-id": id.String()}
 	return unknown.withHint("send it again under the same id with TransactWithID")
 }
 

@@ -6,10 +6,11 @@ export ANNALS
 conformance=$root/tests/clients/conformance/run
 passed=0 failed=0 skipped=0
 
-step() { # NAME COMMAND...: prints the output of the command only if it fails
+step() { # NAME COMMAND...: prints the output of the command only if it fails, except for what it skipped
     local name=$1 started=$SECONDS output
     shift
     if output=$("$@" 2>&1); then
+        grep '^SKIPPED ' <<<"$output"
         echo "$name: ok ($((SECONDS - started)) s)"
         passed=$((passed + 1))
     else

@@ -4,6 +4,7 @@ import asyncio
 import inspect
 import json
 import sys
+import threading
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 from uuid import UUID
@@ -75,6 +76,28 @@ def summary(report):
     return {"t": report.t, "tx": str(report.tx), **encoded(report.instant), "tempids": tempids}
 
 
+async def lockstep(db, transactions):
+    ts, is_async = [], isinstance(db, annalsdb.AsyncDatabase)
+    reported = (asyncio if is_async else threading).Semaphore(0)
+
+    def blocking():
+        for data in transactions:
+            yield data
+            reported.acquire()
+
+    async def waiting():
+        for data in transactions:
+            yield data
+            await reported.acquire()
+
+    def on_report(report):
+        ts.append(report.t)
+        reported.release()
+
+    await result(db.pipeline(waiting() if is_async else blocking(), on_report=on_report))
+    return ts
+
+
 class Runner:
     """Executes requests against the current client."""
 
@@ -86,7 +109,7 @@ class Runner:
             case "connect":
                 await self.close()
                 connect = annalsdb.connect_async if "--async" in sys.argv else annalsdb.connect
-                self.client = connect(request["profile"], timeout=request["timeout_ms"] / 1000)
+                self.client = connect(request.get("profile"), timeout=request["timeout_ms"] / 1000)
             case "create":
                 options = {name: request[name] for name in ("schema_on_read", "keep_history")}
                 await result(self.client.create_database(request["db"], exist_ok=request["if_not_exists"], **options))
@@ -118,6 +141,8 @@ class Runner:
         match request["op"]:
             case "transact":
                 return summary(await result(view.transact(request["data"])))
+            case "pipeline" if request.get("lockstep"):
+                return await lockstep(view, request["transactions"])
             case "pipeline":
                 return [report.t for report in await result(view.pipeline(request["transactions"]))]
             case "speculate":
@@ -149,8 +174,8 @@ async def main():
         try:
             response = {"ok": await runner.execute(json.loads(line, object_hook=decoded))}
         except annalsdb.AnnalsError as error:
-            shown = {"kind": error.kind, "code": error.code, "hint": error.hint, "message": error.message}
-            response = {"error": {**shown, "where": error.where()}}
+            shown = {"kind": error.kind, "code": error.code, "hint": error.hint, "text": str(error)}
+            response = {"error": {**shown, "where": error.where(), "request_id": error.request_id}}
         print(json.dumps(response), flush=True)
     await runner.close()
 

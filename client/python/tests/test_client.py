@@ -2,6 +2,7 @@
 
 import asyncio
 import pickle
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timezone
 from decimal import Decimal
@@ -36,8 +37,10 @@ def test_equal_sets_are_encoded_alike():
     assert first.SerializeToString() == second.SerializeToString()
 
 
-def test_an_infinite_timeout_does_not_expire(db):
-    assert db.query("[:find ?e . :where [?e :db/ident :db/doc]]", timeout=float("inf")).one()
+def test_an_infinite_timeout_does_not_expire(annals_server, db):
+    assert db.query(NUMBERS, timeout=float("inf")).all() == []
+    with annalsdb.connect(annals_server.profile, timeout=None) as client:
+        assert client.database(db.name).sync() == 1
 
 
 def test_pairs_are_lookup_refs_and_views_are_arguments(db):
@@ -63,6 +66,19 @@ def test_a_failed_pipeline_reports_what_was_committed(db):
         db.pipeline([{"p/n": n if n != 1030 else "text"}] for n in range(1040))
     assert raised.value.committed == len(db.query(NUMBERS).all()) == 1030
     assert pickle.loads(pickle.dumps(raised.value)).hint == raised.value.hint
+
+
+def test_a_pipeline_sends_while_its_source_waits_on_the_calling_thread(db):
+    def source():
+        assert threading.current_thread() is threading.main_thread()
+        yield [{"p/n": 1}]
+        assert db.sync(2) == 2
+        yield [{"p/n": 2}]
+        raise KeyError
+
+    with pytest.raises(KeyError):
+        db.pipeline(source())
+    assert db.query(NUMBERS).all() == [(1,), (2,)]
 
 
 @pytest.mark.parametrize("value", [datetime(2026, 1, 1), object()])

@@ -1,6 +1,5 @@
 /** Databases and views of them. */
-import { randomBytes } from "node:crypto";
-import { create, toBinary, type DescMethod, type MessageInitShape as Init } from "@bufbuild/protobuf";
+import { create, type DescMethod, type MessageInitShape as Init } from "@bufbuild/protobuf";
 import * as decode from "./decode.js";
 import * as encode from "./encode.js";
 import { AnnalsError } from "./errors.js";
@@ -10,6 +9,7 @@ import type { TransactionReport } from "./generated/annals/v1/common_pb.js";
 import { DatabaseService, type SyncResponse } from "./generated/annals/v1/database_pb.js";
 import * as q from "./generated/annals/v1/query_pb.js";
 import * as tx from "./generated/annals/v1/transact_pb.js";
+import { newTxId, windows } from "./pipeline.js";
 import { MESSAGE_BYTES, isTransient, run, type Call, type CallOptions, type Pool } from "./pool.js";
 import { Rows, type Batch } from "./rows.js";
 import { Edn, kw, type Entity, type EntityMap, type Keyword, type TxData, type Uuid, type Value } from "./values.js";
@@ -41,8 +41,6 @@ type DatabaseValue = Omit<Init<typeof DatabaseValueSchema>, "$typeName">;
 
 const READS = q.QueryService.method;
 const STREAM_OPTIONS = { rowFormat: 3, chunkBytes: 256 << 10, answerBytes: MESSAGE_BYTES };
-const WINDOW_TRANSACTIONS = 1024;
-const WINDOW_BYTES = 8 << 20;
 
 /** A read-only view of a database. It can also be an argument of a query, for a source such as `$old`. */
 export class View {
@@ -234,23 +232,24 @@ export class Database extends View {
   }
 
   /**
-   * Commits transactions in order, sending up to 1,024 at a time without waiting for each. It stops at the first
-   * failure. Earlier transactions stay committed; `AnnalsError.committed` is their number.
+   * Commits transactions in order, as the source produces them, without waiting for each. Returns the reports. For a
+   * slow or endless source, pass `onReport`: it receives each report as it arrives, and none is kept. A source that
+   * waits should be asynchronous, or else it blocks the event loop.
+   *
+   * It stops at the first failure. Earlier transactions stay committed; `AnnalsError.committed` is their number.
    */
-  async pipeline(transactions: Iterable<TxData> | AsyncIterable<TxData>): Promise<Report[]> {
+  async pipeline(
+    transactions: Iterable<TxData> | AsyncIterable<TxData>,
+    options: { onReport?: (report: Report) => unknown } = {},
+  ): Promise<Report[]> {
     const reports: Report[] = [];
-    const pending: tx.StreamedTransaction[] = [];
-    let bytes = 0;
-    try {
-      for await (const data of transactions) {
-        const transaction = create(tx.StreamedTransactionSchema, { txId: newTxId(), data: encode.transaction(data) });
-        bytes += toBinary(tx.StreamedTransactionSchema, transaction).length;
-        if (pending.push(transaction) < WINDOW_TRANSACTIONS && bytes < WINDOW_BYTES) continue;
-        await this.#flush(pending.splice(0), reports);
-        bytes = 0;
+    const { onReport = (report) => reports.push(report) } = options;
+    let committed = 0;
+    for await (const window of windows(transactions, this.options.signal)) {
+      for await (const report of this.#commit(window, committed)) {
+        committed++;
+        await onReport(report);
       }
-    } finally {
-      await this.#flush(pending, reports);
     }
     return reports;
   }
@@ -263,21 +262,22 @@ export class Database extends View {
     return Number(reached.t);
   }
 
-  async #flush(pending: tx.StreamedTransaction[], reports: Report[]): Promise<void> {
+  async *#commit(pending: tx.StreamedTransaction[], count: number): AsyncGenerator<Report> {
     const start = { request: { case: "start", value: { database: this.name, omitDatoms: true } } };
     const requests = () => [start, ...pending.map((value) => ({ request: { case: "transaction", value } }))];
     const method = tx.TransactService.method.transactStream;
-    const call: Call = { method, requests, source: () => pending[0], done: !pending.length };
+    const call: Call = { method, requests, source: () => pending[0] };
     try {
       for await (const { committed } of this.pool.drive<tx.TransactStreamResponse>(call, this.options)) {
-        reports.push(this.#committed(committed));
         pending.shift();
         call.done = !pending.length;
+        count++;
+        yield this.#committed(committed);
       }
     } catch (failure) {
-      const hint = `the first ${reports.length} transactions are committed; read the log to see which others are`;
+      const hint = `the first ${count} transactions are committed; read the log to see which others are`;
       const error = outcome(failure, call, hint, {});
-      if (error instanceof AnnalsError) error.committed = reports.length;
+      if (error instanceof AnnalsError) error.committed = count;
       throw error;
     }
   }
@@ -302,14 +302,8 @@ function report(message?: TransactionReport): Report {
 /** Returns the error for a failed write, which may have been committed if an attempt got no response. */
 function outcome(error: unknown, call: Call, hint: string, details: Record<string, string>): unknown {
   if (!(error instanceof AnnalsError && call.inDoubt && (isTransient(error) || error.kind === "interrupted"))) return error;
+  // The message of `error` already ends with its request id.
   const message = `the write may have been committed: ${error.message}`;
+  if (error.requestId) details = { ...details, request_id: error.requestId };
   return new AnnalsError("unavailable", "UNKNOWN_OUTCOME", message, { hint, details });
-}
-
-/** Returns a version 7 UUID. */
-function newTxId(): Uint8Array {
-  const id = randomBytes(16);
-  id.writeUIntBE(Date.now(), 0, 6);
-  [id[6], id[8]] = [(id[6] & 0x0f) | 0x70, (id[8] & 0x3f) | 0x80];
-  return id;
 }

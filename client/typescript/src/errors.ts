@@ -27,6 +27,8 @@ export class AnnalsError extends Error {
   /** The facts in the message, by name. */
   readonly details: Readonly<Record<string, string>>;
   readonly position?: Position;
+  /** The id of the request in the server's logs, if a server responded. */
+  readonly requestId?: string;
   /** For an error from `pipeline`: how many of its transactions are known to be committed. */
   declare committed?: number;
 
@@ -39,6 +41,7 @@ export class AnnalsError extends Error {
   ) {
     super(message);
     [this.hint, this.details, this.position] = [more.hint, more.details ?? {}, more.position];
+    this.requestId = this.details.request_id;
   }
 
   /** Returns the source line that caused the error with `^^^` under the position, if the cause is in a text. */
@@ -74,7 +77,8 @@ export function fromStatus(failure: ServiceError, request: unknown, endpoint: st
     const detail = details.get("type.googleapis.com/annals.v1.ErrorDetail");
     const place = detail && fromBinary(ErrorDetailSchema, detail).place;
     const more = { hint, details: rest, position: place && position(place, request) };
-    return new AnnalsError(anomaly as ErrorKind, text(info[1]?.[0]), text(rpcStatus[2]?.[0]), more);
+    const message = text(rpcStatus[2]?.[0]) + (rest.request_id ? ` (request ${rest.request_id})` : "");
+    return new AnnalsError(anomaly as ErrorKind, text(info[1]?.[0]), message, more);
   }
   if (/certificate|alert unknown ca|alert decrypt/i.test(failure.details)) {
     const hint = "check ca, cert and key in the profile, and that the server's certificate has this host name";

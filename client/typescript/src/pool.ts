@@ -76,6 +76,7 @@ export class Pool {
     const { endpoints } = this.profile;
     const fromNow = () => Date.now() + (options.timeoutMs ?? this.timeoutMs);
     let [at, deadline, failures] = [call.at ?? this.#nextEndpoint(), fromNow(), 0];
+    const notBefore: number[] = [];
     while (!call.done) {
       call.at = at;
       const { method } = call;
@@ -100,12 +101,14 @@ export class Pool {
       call.inDoubt ||= mayHaveApplied(error);
       if (!isTransient(error)) throw error;
       this.#restingUntil[at] = Date.now() + REST_MS;
+      notBefore[at] = Date.now() + requestedDelay(error) * (1 + Math.random() / 2);
       at = (at + 1) % endpoints.length;
       const rounds = ++failures / endpoints.length;
-      const pause = Number.isInteger(rounds) ? backoff(rounds) : 0;
+      const pause = Math.max(Number.isInteger(rounds) ? backoff(rounds) : 0, (notBefore[at] ?? 0) - Date.now());
       const hopeless = rounds >= 1 && ["UNAUTHENTICATED", "BASIS_NOT_REACHED"].includes(error.code);
       if (hopeless || Date.now() + pause + BACKOFF_FIRST_MS >= deadline) throw error;
-      await setTimeout(pause);
+      // An abort ends the pause, and the next attempt throws its reason.
+      await setTimeout(pause, undefined, { signal: options.signal }).catch(() => {});
     }
   }
 
@@ -209,6 +212,11 @@ async function* responses(stream: Readable): AsyncGenerator<Buffer> {
 
 function backoff(rounds: number): number {
   return (0.5 + Math.random() / 2) * Math.min(BACKOFF_FIRST_MS * 2 ** (rounds - 1), BACKOFF_MAX_MS);
+}
+
+/** Returns the milliseconds that the server wants to be left alone. Older servers spell the detail with hyphens. */
+function requestedDelay({ details }: AnnalsError): number {
+  return Number(details.retry_after_ms ?? details["retry-after-ms"]) || 0;
 }
 
 export function isTransient({ kind, code }: AnnalsError): boolean {

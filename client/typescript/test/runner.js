@@ -35,6 +35,20 @@ function summary({ t, tx, instant, tempids }) {
   return { t, tx: `${tx}`, ...encoded(instant), tempids: Object.fromEntries(ids) };
 }
 
+async function lockstep(db, transactions) {
+  const ts = [];
+  let reported;
+  async function* source() {
+    for (const data of transactions) {
+      const report = new Promise((resolve) => (reported = resolve));
+      yield data;
+      await report;
+    }
+  }
+  await db.pipeline(source(), { onReport: ({ t }) => reported(ts.push(t)) });
+  return ts;
+}
+
 let client, cursor;
 
 async function viewOf(request) {
@@ -57,7 +71,8 @@ const OPERATIONS = {
   delete: (r) => client.deleteDatabase(r.db),
   list: () => client.listDatabases(),
   transact: (r, db) => db.transact(r.data).then(summary),
-  pipeline: async (r, db) => (await db.pipeline(r.transactions)).map(({ t }) => t),
+  pipeline: async (r, db) =>
+    r.lockstep ? lockstep(db, r.transactions) : (await db.pipeline(r.transactions)).map(({ t }) => t),
   speculate: async (r, db) => summary((await db.speculate(r.data)).report),
   query: (r, db) => db.query(r.query, ...r.args).tuples().all().then(encoded),
   pull: (r, db) => db.pull(r.pattern, r.entity).then(encoded),
@@ -84,8 +99,8 @@ for await (const line of createInterface({ input: process.stdin })) {
     console.log(JSON.stringify({ ok: result ?? null }));
   } catch (error) {
     if (!(error instanceof AnnalsError)) throw error;
-    const { kind, code, hint, message } = error;
-    console.log(JSON.stringify({ error: { kind, code, hint, message, where: error.where() } }));
+    const { kind, code, hint, message: text, requestId } = error;
+    console.log(JSON.stringify({ error: { kind, code, hint, text, request_id: requestId, where: error.where() } }));
   }
 }
 client?.close();

@@ -49,7 +49,7 @@ async fn main() -> std::io::Result<()> {
 
 impl Runner {
     fn connect(request: &Value) -> Result<Runner> {
-        let client = Client::new(&Profile::load(Path::new(string(&request["profile"])))?)?.balanced();
+        let client = Client::new(&Profile::find(request["profile"].as_str().map(Path::new))?)?.balanced();
         Ok(Runner { client, timeout_ms: timeout_ms(request).expect("connect has a timeout"), open: None })
     }
 

@@ -8,7 +8,6 @@ import (
 	"io"
 	"log"
 	"os"
-	"slices"
 	"strconv"
 	"time"
 
@@ -26,7 +25,7 @@ type request struct {
 
 	Data, Entity, Since, Start, End      any
 	Transactions, With, Args, Components []any
-	History                              bool
+	History, Lockstep                    bool
 	Count                                int
 }
 
@@ -55,7 +54,9 @@ func main() {
 		result, err := r.execute(q)
 		response := object{"ok": result}
 		if e := (*annals.Error)(nil); errors.As(err, &e) {
-			response = object{"error": object{"kind": e.Kind, "code": e.Code, "hint": e.Hint, "where": e.Where()}}
+			response = object{"error": object{
+				"kind": e.Kind, "code": e.Code, "hint": e.Hint, "where": e.Where(), "request_id": e.RequestID, "text": e.Error(),
+			}}
 		} else if err != nil && !errors.Is(err, annals.ErrNoResult) {
 			log.Fatal(err)
 		}
@@ -71,8 +72,11 @@ func (r *runner) execute(q request) (result any, err error) {
 		if r.client != nil {
 			r.client.Close()
 		}
-		timeout := annals.WithTimeout(time.Duration(q.TimeoutMS) * time.Millisecond)
-		r.client, err = annals.Connect(ctx, annals.WithProfileFile(q.Profile), timeout)
+		options := []annals.Option{annals.WithTimeout(time.Duration(q.TimeoutMS) * time.Millisecond)}
+		if q.Profile != "" {
+			options = append(options, annals.WithProfileFile(q.Profile))
+		}
+		r.client, err = annals.Connect(ctx, options...)
 		return nil, err
 	case "create":
 		var options []annals.CreateOption
@@ -115,14 +119,7 @@ func (r *runner) executeOn(db *annals.Database, q request) (result any, err erro
 		_, speculated, err := db.Speculate(ctx, forms(q.Data)...)
 		return report(speculated, err)
 	case "pipeline":
-		ts := []int64{}
-		for committed, err := range db.Pipeline(ctx, slices.Values(each(q.Transactions, forms))) {
-			if err != nil {
-				return nil, err
-			}
-			ts = append(ts, committed.T)
-		}
-		return ts, nil
+		return pipeline(db, q)
 	case "query":
 		return rows(db.Query(ctx, q.Query, each(q.Args, native)...))
 	case "open":
@@ -144,6 +141,28 @@ func (r *runner) executeOn(db *annals.Database, q request) (result any, err erro
 		return rows(db.Log(ctx, point(q.Start), point(q.End)))
 	}
 	return nil, errors.New("unknown operation " + q.Op)
+}
+
+func pipeline(db *annals.Database, q request) (any, error) {
+	ts, reported := []int64{}, make(chan bool, len(q.Transactions))
+	source := func(yield func([]any) bool) {
+		for _, data := range q.Transactions {
+			if !yield(forms(data)) {
+				return
+			}
+			if q.Lockstep {
+				<-reported
+			}
+		}
+	}
+	for committed, err := range db.Pipeline(ctx, source) {
+		if err != nil {
+			return nil, err
+		}
+		ts = append(ts, committed.T)
+		reported <- true
+	}
+	return ts, nil
 }
 
 func (r *runner) view(q request) (db *annals.Database, err error) {

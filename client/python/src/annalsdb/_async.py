@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Callable, Iterable, Sequence
 from contextlib import aclosing
+from inspect import isawaitable
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from uuid import UUID
 
 import grpc
 
-from annalsdb import _encode, _profile, _results
+from annalsdb import _encode, _pipeline, _profile, _results
 from annalsdb._calls import Call, ListDatabases
 from annalsdb._pool import Attempts, Pool
 from annalsdb._profile import FilePath
@@ -36,7 +37,7 @@ def connect_async(
     ca: FilePath | None = None,
     cert: FilePath | None = None,
     key: FilePath | None = None,
-    timeout: float = 60,
+    timeout: float | None = 60,
 ) -> AsyncClient:
     """Returns a client for asyncio. The arguments are those of `connect`. Cancelling a task cancels its call."""
     found = _profile.find(profile, endpoints=endpoints, ca=ca, cert=cert, key=key)
@@ -171,21 +172,30 @@ class AsyncDatabase(AsyncView):
         return await _run(self._pool, self._source.transact(data, tx_id, timeout))
 
     async def pipeline(
-        self, transactions: Iterable[TxData] | AsyncIterable[TxData], *, timeout: float | None = None
+        self,
+        transactions: Iterable[TxData] | AsyncIterable[TxData],
+        *,
+        on_report: Callable[[Report], object] | None = None,
+        timeout: float | None = None,
     ) -> list[Report]:
-        """Commits transactions in order, sending up to 1,024 at a time without waiting for each.
+        """Commits transactions in order, as the source produces them, without waiting for each. Returns the reports.
+
+        For a slow or endless source, pass `on_report`, a function or a coroutine function. It receives each report as
+        it arrives, and none is kept. A source that waits should be asynchronous, or else it blocks the event loop.
 
         It stops at the first failure. Earlier transactions stay committed; `AnnalsError.committed` is their number.
         """
-        window, reports = self._source.pipeline(timeout), list[Report]()
-        try:
-            async for data in transactions if isinstance(transactions, AsyncIterable) else _lifted(transactions):
-                if window.add(data):
-                    reports += await _collect(self._pool, window)
-        except Exception:
-            await _collect(self._pool, window)
-            raise
-        return [*reports, *await _collect(self._pool, window)]
+        pipeline, reports = self._source.pipeline(timeout), list[Report]()
+        deliver: Callable[[Report], object] = on_report or reports.append
+
+        async def commit_window() -> None:
+            async with aclosing(_drive(self._pool, pipeline)) as window:
+                async for report in window:
+                    if isawaitable(delivered := deliver(report)):
+                        await delivered
+
+        await _pipeline.run_async(pipeline, transactions, commit_window)
+        return reports
 
     async def sync(self, t: int | None = None, *, timeout: float | None = None) -> int:
         """Makes later reads see `t`, or everything that any client has committed so far. Returns the `t` reached."""
@@ -254,11 +264,6 @@ class AsyncRows(Generic[T]):
                 if count and len(rows) >= count:
                     return rows[:count]
         return rows
-
-
-async def _lifted(items: Iterable[T]) -> AsyncIterator[T]:
-    for item in items:
-        yield item
 
 
 async def _run(pool: Pool, call: Call[T]) -> T:

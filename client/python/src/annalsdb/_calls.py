@@ -176,24 +176,32 @@ class Read(Call[Batch]):
 
 
 class Pipeline(Call[Report]):
-    """A window of transactions that are sent in order without waiting. Fill it, drive it until `done`, and repeat."""
+    """Transactions that are sent in order without waiting. `add` some, `advance`, drive it until `done`, and repeat."""
 
     method = TRANSACT_STREAM
 
     def __init__(self, database: str, timeout: float | None, note: Note) -> None:
-        self.timeout, self._note, self.done = timeout, note, True
+        self.timeout, self._note = timeout, note
         start = transact_pb2.TransactStreamStart(database=database, omit_datoms=True, answer_bytes=MESSAGE_BYTES)
         self._start = transact_pb2.TransactStreamRequest(start=start)
+        self.queued: deque[transact_pb2.TransactStreamRequest] = deque()
         self._pending: deque[transact_pb2.TransactStreamRequest] = deque()
-        self._bytes = self._committed = 0
+        self._queued_bytes = self._committed = 0
 
-    def add(self, data: TxData) -> bool:
-        """Queues a transaction. Returns true if the window is full."""
-        transaction = transact_pb2.StreamedTransaction(tx_id=new_tx_id(), data=_encode.transaction(data))
-        self._pending.append(transact_pb2.TransactStreamRequest(transaction=transaction))
-        self._bytes += transaction.ByteSize()
-        self.done = False
-        return len(self._pending) >= _WINDOW_TRANSACTIONS or self._bytes >= _WINDOW_BYTES
+    def add(self, message: transact_pb2.TransactStreamRequest) -> None:
+        """Queues a transaction for the next window. This does not touch the window in flight."""
+        self.queued.append(message)
+        self._queued_bytes += message.ByteSize()
+
+    def is_full(self) -> bool:
+        """Whether the next window has reached its limit."""
+        return len(self.queued) >= _WINDOW_TRANSACTIONS or self._queued_bytes >= _WINDOW_BYTES
+
+    def advance(self) -> bool:
+        """Makes what is queued the window to send. Returns false if it is empty."""
+        self._pending, self.queued, self._queued_bytes = self.queued, deque(), 0
+        self.done, self.in_doubt = not self._pending, False
+        return not self.done
 
     def request(self) -> Any:
         return iter([self._start, *self._pending])
@@ -206,15 +214,20 @@ class Pipeline(Call[Report]):
         self._note(report.incarnation, report.t)
         self._pending.popleft()
         self._committed += 1
-        if not self._pending:
-            self.done, self.in_doubt, self._bytes = True, False, 0
+        self.done = not self._pending
         return [_results.report(report)]
 
     def final(self, error: AnnalsError) -> AnnalsError:
         hint = f"the first {self._committed} transactions are committed; read the log to see which others are"
         error = _unknown_outcome(self, error, hint, {})
-        error.committed, self.done = self._committed, True
+        error.committed = self._committed
         return error
+
+
+def streamed(data: TxData) -> transact_pb2.TransactStreamRequest:
+    """Encodes a transaction of a pipeline, under a new id."""
+    transaction = transact_pb2.StreamedTransaction(tx_id=new_tx_id(), data=_encode.transaction(data))
+    return transact_pb2.TransactStreamRequest(transaction=transaction)
 
 
 def new_tx_id() -> bytes:
@@ -227,5 +240,7 @@ def new_tx_id() -> bytes:
 def _unknown_outcome(call: Call[Any], error: AnnalsError, hint: str, details: dict[str, str]) -> AnnalsError:
     undecided = isinstance(error, Unavailable | Interrupted) or error.code in ("OVERLOADED", "UNAUTHENTICATED")
     if call.in_doubt and undecided:
+        if error.request_id:
+            details = {**details, "request_id": error.request_id}
         return Unavailable("UNKNOWN_OUTCOME", f"the write may have been committed: {error.message}", hint, details)
     return error

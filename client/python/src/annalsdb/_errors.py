@@ -57,7 +57,12 @@ class AnnalsError(Exception):
         self.__notes__ = [note for note in (self.where(), hint and f"hint: {hint}") if note]
 
     def __str__(self) -> str:
-        return f"{self.code}: {self.message}"
+        return f"{self.code}: {self.message}" + (f" (request {self.request_id})" if self.request_id else "")
+
+    @property
+    def request_id(self) -> str | None:
+        """The id of the request in the server's logs, if a server responded."""
+        return self.details.get("request_id")
 
     def where(self) -> str | None:
         """Returns the source line that caused the error with `^^^` under the position, if the cause is in a text."""

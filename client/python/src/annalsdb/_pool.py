@@ -34,8 +34,8 @@ MAX_TIMEOUT_SECONDS = 1e6
 class Pool:
     """One channel per endpoint, opened on first use and replaced when the certificate files change."""
 
-    def __init__(self, profile: Profile, timeout: float, open_channel: Callable[..., Any]) -> None:
-        self.endpoints, self.timeout = profile.endpoints, timeout
+    def __init__(self, profile: Profile, timeout: float | None, open_channel: Callable[..., Any]) -> None:
+        self.endpoints, self.timeout = profile.endpoints, MAX_TIMEOUT_SECONDS if timeout is None else timeout
         self.resting_until = [0.0] * len(self.endpoints)
         self.metadata = _trace_context()
         self._profile, self._open_channel = profile, open_channel
@@ -97,6 +97,7 @@ class Attempts:
         self._at = pool.next_endpoint()
         self._deadline, self._failures = time.monotonic() + self._timeout, 0
         self._progressed = False
+        self._not_before: dict[int, float] = {}
 
     def send(self) -> Any:
         """Starts an attempt. Returns what the gRPC callable returns."""
@@ -120,18 +121,26 @@ class Attempts:
         self._call.in_doubt |= _may_have_applied(error)
         if not _is_transient(error):
             raise self._call.final(error) from None
-        self._pool.resting_until[self._at] = time.monotonic() + _REST_S
+        now = time.monotonic()
+        self._pool.resting_until[self._at] = now + _REST_S
+        self._not_before[self._at] = now + _requested_delay(error) * random.uniform(1, 1.5)
         self._at, self._failures = (self._at + 1) % count, self._failures + 1
         rounds, into_round = divmod(self._failures, count)
-        pause = 0 if into_round else _backoff(rounds)
+        pause = max(0 if into_round else _backoff(rounds), self._not_before.get(self._at, now) - now)
         hopeless = rounds > 0 and error.code in ("UNAUTHENTICATED", "BASIS_NOT_REACHED")
-        if hopeless or time.monotonic() + pause + _BACKOFF_FIRST_S >= self._deadline:
+        if hopeless or now + pause + _BACKOFF_FIRST_S >= self._deadline:
             raise self._call.final(error) from None
         return pause
 
 
 def _backoff(rounds: int) -> float:
     return random.uniform(0.5, 1) * min(_BACKOFF_FIRST_S * 2.0 ** min(rounds - 1, 8), _BACKOFF_MAX_S)
+
+
+def _requested_delay(error: AnnalsError) -> float:
+    """Returns the seconds that the server wants to be left alone. Older servers spell the detail with hyphens."""
+    millis = error.details.get("retry_after_ms") or error.details.get("retry-after-ms", "")
+    return float(millis) / 1000 if millis.isdecimal() else 0
 
 
 def _is_transient(error: AnnalsError) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from functools import partial
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from uuid import UUID
@@ -12,6 +13,7 @@ import grpc
 
 from annalsdb import _encode, _profile, _results
 from annalsdb._calls import Call, ListDatabases
+from annalsdb._pipeline import Feed, in_background
 from annalsdb._pool import Attempts, Pool
 from annalsdb._profile import FilePath
 from annalsdb._requests import Handle, Index, Point, Reader, Seen, Source
@@ -34,13 +36,14 @@ def connect(
     ca: FilePath | None = None,
     cert: FilePath | None = None,
     key: FilePath | None = None,
-    timeout: float = 60,
+    timeout: float | None = 60,
 ) -> Client:
     """Returns a client. It connects on first use.
 
     Settings come from the arguments, then from `$ANNALS_ENDPOINTS`, `$ANNALS_CA`, `$ANNALS_CERT` and `$ANNALS_KEY`,
     then from the file `profile`, `$ANNALS_PROFILE` or `./.annals/profile.toml`. `timeout` is the default for all calls,
-    in seconds. It includes retries, and limits the wait for the next rows rather than the whole result.
+    in seconds. It includes retries, and limits the wait for the next rows rather than the whole result. `None`
+    means no limit.
     """
     found = _profile.find(profile, endpoints=endpoints, ca=ca, cert=cert, key=key)
     return Client(Pool(found, timeout, grpc.secure_channel))
@@ -171,20 +174,44 @@ class Database(View):
         """
         return _run(self._pool, self._source.transact(data, tx_id, timeout))
 
-    def pipeline(self, transactions: Iterable[TxData], *, timeout: float | None = None) -> list[Report]:
-        """Commits transactions in order, sending up to 1,024 at a time without waiting for each.
+    def pipeline(
+        self,
+        transactions: Iterable[TxData],
+        *,
+        on_report: Callable[[Report], object] | None = None,
+        timeout: float | None = None,
+    ) -> list[Report]:
+        """Commits transactions in order, as the source produces them, without waiting for each. Returns the reports.
+
+        For a slow or endless source, pass `on_report`. It receives each report as it arrives, and none is kept. The
+        source is then iterated on another thread, so that a failure is raised even while the source is blocked.
 
         It stops at the first failure. Earlier transactions stay committed; `AnnalsError.committed` is their number.
         """
-        window, reports = self._source.pipeline(timeout), list[Report]()
+        pipeline, reports = self._source.pipeline(timeout), list[Report]()
+        feed, deliver = Feed(pipeline), on_report or reports.append
+
+        def commit_window() -> None:
+            for report in _drive(self._pool, pipeline):
+                deliver(report)
+
+        read, commit = partial(feed.read, transactions), partial(feed.commit, commit_window)
         try:
-            for data in transactions:
-                if window.add(data):
-                    reports += _drive(self._pool, window)
-        except Exception:
-            list(_drive(self._pool, window))
-            raise
-        return [*reports, *_drive(self._pool, window)]
+            if on_report:
+                reading = in_background(read)
+                commit()
+                reading.result()
+            else:
+                committing = in_background(commit)
+                try:
+                    read()
+                except Exception:
+                    committing.result()
+                    raise
+                committing.result()
+        finally:
+            feed.stop()
+        return reports
 
     def sync(self, t: int | None = None, *, timeout: float | None = None) -> int:
         """Makes later reads see `t`, or everything that any client has committed so far. Returns the `t` reached."""

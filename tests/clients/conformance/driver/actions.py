@@ -5,9 +5,9 @@ import re
 import shutil
 import time
 
-from . import edn, faulty
+from . import balancer, edn, faulty
 from .edn import Form
-from .servers import tls
+from .servers import PEERS, Servers, tls
 from .session import TIMEOUT_MS, Mismatch, Session, Step, plain
 
 WAIT_TIMEOUT_S = 120
@@ -26,19 +26,48 @@ def step_of(form: Form) -> Step:
     return {name.replace("-", "_"): value for name, value in edn.fields(form).items()}
 
 
-def connect(session: Session, role: Form = None, to: Form = None, timeout_ms: Form = TIMEOUT_MS) -> None:
-    """Connects with a certificate of another `:role`, or `:to :nobody`, or `:to :faulty-server`."""
+def connect(
+    session: Session, role: Form = None, to: Form = None, detail: Form = None, timeout_ms: Form = TIMEOUT_MS
+) -> None:
+    """Connects with a certificate of another `:role`, or `:to` something other than the peer servers.
+
+    That is `:nobody`, `:tcp-balancer`, `:http-balancer`, `:faulty-server`, or `:overloaded-server`, which first asks
+    for a delay in the error `:detail` of that name.
+    """
     servers = session.servers
     endpoints = re.findall(r"endpoints = \[[^]]*\]", servers.profile.read_text())[0]
-    if plain(to) == "nobody":
-        endpoints = f"endpoints = {json.dumps([servers.reserve_address()])}"
-    elif plain(to) == "faulty-server":
-        servers.cli("cert", "node", "faulty")
-        endpoints = f"endpoints = {json.dumps([faulty.start(servers.directory / 'pki/node-faulty.pem')])}"
+    if to:
+        endpoints = f"endpoints = {json.dumps([_address_of(servers, plain(to), detail)])}"
     renew(session, role or "admin")
     profile = servers.directory / "case.toml"
     profile.write_text(f"{endpoints}\n{tls('case')}")
     session.connect(profile, plain(timeout_ms))
+
+
+def _address_of(servers: Servers, name: str, detail: str | None) -> str:
+    if name == "nobody":
+        return servers.reserve_address()
+    if name.endswith("-balancer"):
+        return balancer.start(servers, name.removesuffix("-balancer"))
+    certificate = servers.directory / "pki/node-faulty.pem"
+    if not certificate.exists():
+        servers.cli("cert", "node", "faulty")
+    return faulty.start(certificate, detail)
+
+
+def environment(session: Session, variables: Form) -> None:
+    """Restarts the runner with these `ANNALS_` `:variables`, and connects without naming a profile."""
+    servers = session.servers
+    renew(session, "reader")
+    values = {
+        "PROFILE": servers.profile,
+        "ENDPOINTS": ",".join(servers.addresses[name] for name in PEERS),
+        "CA": servers.directory / "pki/ca.pem",
+        "CERT": servers.directory / "pki/case.pem",
+        "KEY": servers.directory / "pki/case.key",
+    }
+    session.runner.restart({f"ANNALS_{name}": str(values[name]) for name in variables})
+    session.call({"op": "connect", "timeout_ms": {"long": str(TIMEOUT_MS)}})
 
 
 def renew(session: Session, role: Form) -> None:
@@ -72,13 +101,13 @@ def repeat(session: Session, times: Form, steps: Form, kill: Form = None) -> Non
             session.servers.kill(plain(kill))
 
 
-def pipeline(session: Session, times: Form, data: Form, kill: Form, when: Form) -> None:
+def pipeline(session: Session, times: Form, data: Form, kill: Form, when: Form, lockstep: Form = False) -> None:
     """Pipelines `:data` so many `:times` after one earlier transaction. Kills once the query `:when` has a result."""
     numbers = [{"long": str(n)} for n in range(plain(times))]
     variable = {"tagged": ["var", {"symbol": "n"}]}
     transactions = [edn.walk(data, lambda form, n=n: n if form == variable else form) for n in numbers]  # type: ignore[misc]
     expected = [{"long": str(n + 2)} for n in range(len(numbers))]
-    session.send({"op": "pipeline", "transactions": transactions, "expect": expected})
+    session.send({"op": "pipeline", "transactions": transactions, "lockstep": lockstep, "expect": expected})
     deadline = time.monotonic() + WAIT_TIMEOUT_S
     while session.servers.cli("query", session.database, edn.write(when)).strip() == "#{}":
         if time.monotonic() > deadline:
@@ -107,5 +136,6 @@ def memory(session: Session, grown_mib_max: Form = None) -> None:
 
 
 ACTIONS = {
-    action.__name__: action for action in (connect, renew, kill, restart, repeat, pipeline, eventually, memory)
+    action.__name__: action
+    for action in (connect, environment, renew, kill, restart, repeat, pipeline, eventually, memory)
 }

@@ -7,7 +7,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from . import actions, cases
+from . import actions, balancer, cases
 from .runner import Runner, RunnerLost
 from .servers import Servers
 from .session import Mismatch, Session
@@ -18,6 +18,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description="Runs the client conformance suite against a runner.")
     parser.add_argument("--smoke", action="store_true", help="run only types and calls, against one process")
     parser.add_argument("--only", action="append", metavar="PREFIX", help="run the cases whose id starts with this")
+    parser.add_argument("--skip", action="append", default=[], metavar="ID", help="omit this case")
     parser.add_argument("--verbose", action="store_true", help="print the duration of every case")
     parser.add_argument("runner", nargs="+", help="the command that starts the runner")
     arguments = parser.parse_args()
@@ -25,7 +26,13 @@ def main() -> int:
 
     selected = [*cases.types(), *cases.scripted("calls")]
     if not arguments.smoke:
-        selected += [*cases.scripted("positions"), *cases.scripted("faults"), *cases.queries()]
+        selected += [*cases.scripted("positions"), *cases.scripted("faults")]
+        if balancer.HAPROXY:
+            selected += cases.scripted("balancers")
+        else:
+            print("SKIPPED clients behind a load balancer: haproxy is missing")
+        selected += cases.queries()
+    selected = [case for case in selected if case.id not in arguments.skip]
     selected = [case for case in selected if case.id.startswith(tuple(arguments.only or [""]))]
     with tempfile.TemporaryDirectory(prefix="annals-clients-") as directory:
         servers = Servers(Path(directory))
@@ -56,8 +63,10 @@ def _run(selected: list[cases.Case], servers: Servers, command: list[str], verbo
                     session = None
             except (Mismatch, RunnerLost) as failure:
                 print(f"FAILED {case.id}: {failure}", flush=True)
-                runner.stop()
-                failed, runner, session = failed + 1, Runner(command), None
+                runner.restart({})
+                failed, session = failed + 1, None
+            if runner.variables:
+                runner.restart({})
             servers.restart()
             if verbose:
                 print(f"{case.id}: {time.monotonic() - started:.1f} s", flush=True)

@@ -1,12 +1,13 @@
 """The process under test."""
 
 import json
+import os
 import queue
 import re
 import subprocess
 import threading
 from pathlib import Path
-from typing import Any
+from typing import IO, Any
 
 RESPONSE_TIMEOUT_S = 300
 
@@ -19,11 +20,13 @@ class Runner:
     """Sends requests to a runner. Responses are collected as they arrive, so any number may be outstanding."""
 
     def __init__(self, command: list[str]) -> None:
-        self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-        self._requests: queue.Queue[dict[str, Any]] = queue.Queue()
-        self._lines: queue.Queue[bytes] = queue.Queue()
-        threading.Thread(target=self._write, daemon=True).start()
-        threading.Thread(target=self._read, daemon=True).start()
+        self._command = command
+        self._start({})
+
+    def restart(self, variables: dict[str, str]) -> None:
+        """Replaces the process by one that has these `ANNALS_` variables and no others."""
+        self.stop()
+        self._start(variables)
 
     def send(self, request: dict[str, Any]) -> None:
         """Queues a request without waiting for its response."""
@@ -48,13 +51,23 @@ class Runner:
         self._process.kill()
         self._process.wait()
 
-    def _write(self) -> None:
-        assert self._process.stdin
-        while True:
-            self._process.stdin.write(json.dumps(self._requests.get()).encode() + b"\n")
-            self._process.stdin.flush()
+    def _start(self, variables: dict[str, str]) -> None:
+        self.variables = variables
+        environment = {name: value for name, value in os.environ.items() if not name.startswith("ANNALS_")} | variables
+        self._process = subprocess.Popen(self._command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        self._requests: queue.Queue[dict[str, Any]] = queue.Queue()
+        self._lines: queue.Queue[bytes] = queue.Queue()
+        threading.Thread(target=_write, args=(self._requests, self._process.stdin), daemon=True).start()
+        threading.Thread(target=_read, args=(self._process.stdout, self._lines), daemon=True).start()
 
-    def _read(self) -> None:
-        for line in self._process.stdout or ():
-            self._lines.put(line)
-        self._lines.put(b"")
+
+def _write(requests: queue.Queue[dict[str, Any]], stream: IO[bytes]) -> None:
+    while True:
+        stream.write(json.dumps(requests.get()).encode() + b"\n")
+        stream.flush()
+
+
+def _read(stream: IO[bytes], lines: queue.Queue[bytes]) -> None:
+    for line in stream:
+        lines.put(line)
+    lines.put(b"")

@@ -18,6 +18,7 @@ class Servers:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self.profile = directory / "profile.toml"
+        self.addresses: dict[str, str] = {}
         self._processes: dict[str, subprocess.Popen[str]] = {}
         self._reserved: list[socket.socket] = []
         self._environment = {name: value for name, value in os.environ.items() if not name.startswith("ANNALS_")}
@@ -35,12 +36,12 @@ class Servers:
 
     def start_dev(self) -> None:
         """Starts `annals dev --memory`."""
-        self._spawn("dev", "dev", "--memory", "--listen", "127.0.0.1:0", "--data", ".")
+        self.spawn("dev", [ANNALS, "dev", "--memory", "--listen", "127.0.0.1:0", "--data", "."])
         self._await_ready("dev")
 
     def start_cluster(self) -> None:
         """Starts three transactors and two peer servers."""
-        addresses = {name: self.reserve_address() for name in NODES + PEERS}
+        self.addresses = addresses = {name: self.reserve_address() for name in NODES + PEERS}
         transactors = json.dumps([addresses[name] for name in NODES])
         members = ", ".join(f'{{ id = {name[-1]}, addr = "{addresses[name]}" }}' for name in NODES)
         self.cli("cert", "ca", "--cluster", "clients")
@@ -61,7 +62,7 @@ class Servers:
         stopped = [name for name in NODES + PEERS if name not in self._processes and "dev" not in self._processes]
         for name in stopped:
             command = "transactor" if name in NODES else "peer-server"
-            self._spawn(name, command, "--config", f"{name}.toml", "--stop-with-input")
+            self.spawn(name, [ANNALS, command, "--config", f"{name}.toml", "--stop-with-input"])
         for name in stopped:
             self._await_ready(name)
 
@@ -85,10 +86,11 @@ class Servers:
             raise RuntimeError(f"annals {' '.join(arguments)} failed: {done.stderr}")
         return done.stdout
 
-    def _spawn(self, name: str, *arguments: str) -> None:
+    def spawn(self, name: str, command: list[str]) -> None:
+        """Starts a process, which runs until `kill` or `stop`."""
         with (self.directory / f"{name}.log").open("a") as log:
             self._processes[name] = subprocess.Popen(
-                [ANNALS, *arguments],
+                command,
                 cwd=self.directory,
                 env=self._environment,
                 stdin=subprocess.PIPE,

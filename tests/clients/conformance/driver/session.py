@@ -120,8 +120,9 @@ def _error_matches(step: Step, error: dict[str, Any]) -> bool:
     if "error" not in step:
         return bool(step.get("or_error")) and error["kind"] != "fault"
     expected = plain(step["error"])
-    exact = all(error.get(name) == expected[name] for name in ("kind", "code") if name in expected)
-    partial = all(error.get(name) and expected[name] in error[name] for name in ("hint", "where") if name in expected)
+    exact = all(error.get(name) == expected[name] for name in ("kind", "code", "request_id") if name in expected)
+    texts = expected.keys() & {"hint", "where", "text"}
+    partial = all(error.get(name) and expected[name] in error[name] for name in texts)
     return exact and partial and (error["kind"] != "fault" or expected.get("kind") == "fault")
 
 

@@ -12,7 +12,7 @@ public abstract sealed class AnnalsException extends RuntimeException
     private final Failure failure;
 
     AnnalsException(Failure failure) {
-        super(failure.code() + ": " + failure.message() + (failure.hint() == null ? "" : "; hint: " + failure.hint()));
+        super(failure.text());
         this.failure = failure;
     }
 
@@ -29,6 +29,11 @@ public abstract sealed class AnnalsException extends RuntimeException
     /** Returns how to fix the error. */
     public Optional<String> hint() {
         return Optional.ofNullable(failure.hint());
+    }
+
+    /** Returns the id of the request in the server's logs, if a server responded. */
+    public Optional<String> requestId() {
+        return Optional.ofNullable(failure.details().get("request_id"));
     }
 
     /** Returns named facts, such as {@code attribute} or {@code tx-id}. */

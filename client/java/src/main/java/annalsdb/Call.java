@@ -11,8 +11,10 @@ import io.grpc.Status;
 import io.grpc.protobuf.ProtoUtils;
 import io.opentelemetry.api.trace.propagation.W3CTraceContextPropagator;
 import java.time.Duration;
+import java.util.HashMap;
 import java.util.Map;
 import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
@@ -36,8 +38,10 @@ final class Call<R extends Message> {
     private final R prototype;
     private final Context context = Context.current();
     private final Metadata trace = traceHeaders();
+    /** By endpoint, as requested by its last error. */
+    private final Map<Integer, Long> notBefore = new HashMap<>();
+    private final CountDownLatch cancelled = new CountDownLatch(1);
     private volatile Attempt attempt;
-    private volatile boolean cancelled;
 
     private record End(Status status, Metadata trailers) {}
 
@@ -73,6 +77,12 @@ final class Call<R extends Message> {
         W3CTraceContextPropagator.getInstance().inject(io.opentelemetry.context.Context.current(), headers,
             (carrier, name, value) -> carrier.put(Metadata.Key.of(name, Metadata.ASCII_STRING_MARSHALLER), value));
         return headers;
+    }
+
+    /** Restores the interrupt of the current thread, and returns the error for it. */
+    static AnnalsException interrupted() {
+        Thread.currentThread().interrupt();
+        return new Failure("interrupted", "CANCELLED", "the thread was interrupted", null).exception();
     }
 
     /** Sends an idempotent request until it gets a response or a permanent error. */
@@ -112,11 +122,10 @@ final class Call<R extends Message> {
                 if (wanted.test(response)) return response;
             }
         } catch (InterruptedException e) {
-            Thread.currentThread().interrupt();
             maybeApplied = true;
-            throw new Failure("interrupted", "CANCELLED", "the thread was interrupted", null).exception();
+            throw interrupted();
         } finally {
-            if (Thread.currentThread().isInterrupted() || cancelled) abandon();
+            if (Thread.currentThread().isInterrupted() || cancelled.getCount() == 0) abandon();
         }
     }
 
@@ -151,20 +160,24 @@ final class Call<R extends Message> {
         }
         checkCancelled();
         pool.failed(at);
+        long now = System.nanoTime(), delay = failure.requestedDelayNanos();
+        notBefore.put(at, now + delay + ThreadLocalRandom.current().nextLong(delay / 2 + 1));
         at = (at + 1) % pool.size();
+        long pause = notBefore.getOrDefault(at, now) - now;
         if (failures % pool.size() == 0) {
             if (oneRound) throw failure.exception();
             long limit = Math.min(MIN_BACKOFF_NANOS << Math.min(failures / pool.size() - 1, 10), MAX_BACKOFF_NANOS);
-            long pause = ThreadLocalRandom.current().nextLong(limit / 2, limit);
-            TimeUnit.NANOSECONDS.sleep(Math.min(pause, deadline - System.nanoTime()));
+            pause = Math.max(pause, ThreadLocalRandom.current().nextLong(limit / 2, limit));
         }
-        // Sleeping rounds to milliseconds, and a shorter attempt could only hide this failure.
+        cancelled.await(Math.min(pause, deadline - now), TimeUnit.NANOSECONDS);
+        // A shorter attempt could only hide this failure.
         if (deadline - System.nanoTime() < MIN_BACKOFF_NANOS) throw failure.exception();
     }
 
-    private void checkCancelled() {
+    /** Throws if the call, its gRPC context or the client has ended. */
+    void checkCancelled() {
         if (context.getDeadline() != null && context.getDeadline().isExpired()) throw Failure.timedOut().exception();
-        if (cancelled || context.isCancelled() || pool.isClosed()) {
+        if (cancelled.getCount() == 0 || context.isCancelled() || pool.isClosed()) {
             String message = pool.isClosed() ? "the client is closed" : "the call was cancelled";
             throw new Failure("interrupted", "CANCELLED", message, null).exception();
         }
@@ -177,14 +190,14 @@ final class Call<R extends Message> {
 
     /** Ends the call, and wakes the thread that waits for it. */
     void cancel() {
-        cancelled = true;
+        cancelled.countDown();
         var current = attempt;
         if (current != null) current.events.add(new End(Status.CANCELLED, new Metadata()));
     }
 
     /** Cancels the call on the server. The thread that uses the call must not be waiting for it. */
     void close() {
-        cancelled = true;
+        cancelled.countDown();
         abandon();
     }
 }

@@ -122,8 +122,13 @@ public final class Database {
     }
 
     /**
-     * Commits transactions in order, up to 1,024 in flight at once, and passes their reports to a consumer in the same
-     * order. An exception refers to the first transaction without a report. If that one was rejected, no later one is
+     * Commits transactions in order, as the source produces them, and passes their reports to a consumer in the same
+     * order. Up to 1,024 or 8 MiB are in flight at once.
+     *
+     * <p>The source is iterated on another thread, so it may be slow or endless, or wait for a report. That thread is
+     * interrupted if the pipeline fails. The consumer runs on the calling thread.
+     *
+     * <p>An exception refers to the first transaction without a report. If that one was rejected, no later one is
      * applied. After {@code UNKNOWN_OUTCOME}, or if the consumer throws, those without a report may be committed.
      */
     public void pipeline(Iterable<? extends List<?>> transactions, Consumer<? super Report> reports) {

@@ -12,6 +12,7 @@ import java.io.Serializable;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.Objects;
+import java.util.concurrent.TimeUnit;
 import javax.net.ssl.SSLException;
 
 /** The content of an error. */
@@ -89,6 +90,18 @@ record Failure(String kind, String code, String message, String hint, Map<String
 
     private static String firstLine(ByteString text) {
         return text.toStringUtf8().lines().findFirst().orElse("");
+    }
+
+    /** Returns how long the server wants to be left alone. Older servers spell the detail with hyphens. */
+    long requestedDelayNanos() {
+        String millis = details.getOrDefault("retry_after_ms", details.getOrDefault("retry-after-ms", ""));
+        return millis.matches("\\d{1,9}") ? TimeUnit.MILLISECONDS.toNanos(Long.parseLong(millis)) : 0;
+    }
+
+    String text() {
+        String request = details.get("request_id");
+        return code + ": " + message + (request == null ? "" : " (request " + request + ")")
+            + (hint == null ? "" : "; hint: " + hint);
     }
 
     AnnalsException exception() {

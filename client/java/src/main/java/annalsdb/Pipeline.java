@@ -1,25 +1,45 @@
 package annalsdb;
 
+import annalsdb.internal.StreamedTransaction;
 import annalsdb.internal.TransactStreamRequest;
 import annalsdb.internal.TransactStreamResponse;
 import annalsdb.internal.TransactStreamStart;
 import io.grpc.MethodDescriptor;
+import io.opentelemetry.context.Context;
+import java.lang.reflect.UndeclaredThrowableException;
 import java.util.ArrayDeque;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.UUID;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.Semaphore;
+import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 
-/** Transactions on one stream. When the stream breaks, those without a report are sent again under their ids. */
+/**
+ * Transactions on one stream. When the stream breaks, those without a report are sent again under their ids. A thread
+ * reads the source, so that a source that blocks delays neither what it has produced nor the reports.
+ */
 final class Pipeline {
     private static final int MAX_IN_FLIGHT = 1024;
-    private static final int MAX_BYTES_IN_FLIGHT = 8 << 20;
+    private static final int SLOT_BYTES = 8 << 10;
+    private static final long CANCELLATION_CHECK_MILLIS = 200;
 
     private final Database database;
     private final Call<TransactStreamResponse> call;
     private final Consumer<? super Report> reports;
+    /** A transaction takes a slot for each {@code SLOT_BYTES}, from the time it is read until its report. */
+    private final Semaphore slots = new Semaphore(MAX_IN_FLIGHT);
+    private final BlockingQueue<Element> queue = new LinkedBlockingQueue<>();
     private final ArrayDeque<TransactStreamRequest> pending = new ArrayDeque<>();
-    private long bytes;
+    /** Set once the source has ended. */
+    private Element last;
+    private volatile boolean stopped;
+
+    /** A transaction from the source or, without one, the end of the source and what it threw. */
+    private record Element(TransactStreamRequest request, Throwable thrown) {}
 
     Pipeline(Database database, Call<TransactStreamResponse> call, Consumer<? super Report> reports) {
         this.database = database;
@@ -37,38 +57,69 @@ final class Pipeline {
     /** Turns the error of a transaction that may have been committed into UNKNOWN_OUTCOME. */
     static AnnalsException outcome(AnnalsException e, Call<?> call, UUID id) {
         if (!call.maybeApplied || e instanceof IncorrectException || e instanceof ConflictException) return e;
+        var details = new HashMap<>(Map.of("tx-id", id.toString()));
+        e.requestId().ifPresent(request -> details.put("request_id", request));
         return new Failure("unavailable", "UNKNOWN_OUTCOME",
             "transaction " + id + " may have been committed: " + e.code(),
-            "send it again under the same id", Map.of("tx-id", id.toString()), "").exception();
+            "send it again under the same id", Map.copyOf(details), "").exception();
     }
 
     void run(Iterable<? extends List<?>> transactions) {
+        var reader = new Thread(Context.current().wrap(() -> read(transactions)), "annals-pipeline");
+        reader.setDaemon(true);
+        reader.start();
         try {
-            for (var forms : transactions) {
-                send(forms);
-                while (pending.size() >= MAX_IN_FLIGHT || bytes >= MAX_BYTES_IN_FLIGHT) receive();
-            }
-            drain();
+            for (send(); !pending.isEmpty(); send()) receive();
         } finally {
+            stopped = true;
+            reader.interrupt();
             call.close();
         }
+        if (last.thrown() instanceof Error error) throw error;
+        if (last.thrown() instanceof RuntimeException exception) throw exception;
+        if (last.thrown() != null) throw new UndeclaredThrowableException(last.thrown());
     }
 
-    private void send(List<?> forms) {
-        var request = TransactStreamRequest.newBuilder();
+    private void read(Iterable<? extends List<?>> transactions) {
         try {
-            request.getTransactionBuilder().setTxId(Encoder.bytes(newId())).setData(Encoder.transaction(forms));
-        } catch (AnnalsException e) {
-            drain();
-            throw e;
+            for (var source = transactions.iterator(); !stopped && source.hasNext(); ) {
+                var transaction = StreamedTransaction.newBuilder()
+                    .setData(Encoder.transaction(source.next())).setTxId(Encoder.bytes(newId()));
+                var request = TransactStreamRequest.newBuilder().setTransaction(transaction).build();
+                slots.acquire(slotsOf(request));
+                queue.add(new Element(request, null));
+            }
+            queue.add(new Element(null, null));
+        } catch (Throwable thrown) {
+            queue.add(new Element(null, thrown));
         }
-        pending.add(request.build());
-        bytes += pending.getLast().getSerializedSize();
-        call.send(pending.getLast(), false);
     }
 
-    private void drain() {
-        while (!pending.isEmpty()) receive();
+    private static int slotsOf(TransactStreamRequest request) {
+        return Math.min(1 + request.getSerializedSize() / SLOT_BYTES, MAX_IN_FLIGHT);
+    }
+
+    /** Sends what is queued. If no report is outstanding, it first waits for the source. */
+    private void send() {
+        while (last == null && (pending.isEmpty() || !queue.isEmpty())) {
+            var next = pending.isEmpty() ? await() : queue.remove();
+            if (next.request() == null) {
+                last = next;
+            } else {
+                pending.add(next.request());
+                call.send(next.request(), false);
+            }
+        }
+    }
+
+    private Element await() {
+        try {
+            Element next;
+            while ((next = queue.poll(CANCELLATION_CHECK_MILLIS, TimeUnit.MILLISECONDS)) == null) call.checkCancelled();
+            return next;
+        } catch (InterruptedException e) {
+            throw Call.interrupted();
+        }
     }
 
     private void receive() {
@@ -80,7 +131,8 @@ final class Pipeline {
         } catch (AnnalsException e) {
             throw outcome(e, call, Decoder.uuid(oldest.getTxId()));
         }
-        bytes -= pending.removeFirst().getSerializedSize();
+        slots.release(slotsOf(pending.removeFirst()));
+        call.maybeApplied &= !pending.isEmpty();
         reports.accept(database.committed(response.getCommitted()));
     }
 

@@ -23,7 +23,9 @@ import java.util.Iterator;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.Objects;
 import java.util.UUID;
+import java.util.concurrent.Semaphore;
 import java.util.stream.Stream;
 
 /** Executes the requests of the conformance suite in tests/clients/conformance. */
@@ -43,8 +45,8 @@ final class Runner {
             try {
                 response = Collections.singletonMap("ok", runner.execute(json.fromJson(line, Map.class)));
             } catch (AnnalsException e) {
-                response = Map.of("error",
-                    Map.of("kind", e.kind(), "code", e.code(), "hint", e.hint().orElse(""), "where", e.where()));
+                response = Map.of("error", Map.of("kind", e.kind(), "code", e.code(), "hint", e.hint().orElse(""),
+                    "where", e.where(), "request_id", e.requestId().orElse(""), "text", e.getMessage()));
             }
             output.println(json.toJson(response));
         }
@@ -55,8 +57,8 @@ final class Runner {
         switch ((String) q.get("op")) {
             case "connect" -> {
                 if (client != null) client.close();
-                client = Annals.connect(Profile.load(Path.of((String) q.get("profile"))),
-                    Duration.ofMillis(number(q.get("timeout_ms"))));
+                var profile = q.get("profile") instanceof String file ? Profile.load(Path.of(file)) : Profile.find();
+                client = Annals.connect(profile, Duration.ofMillis(number(q.get("timeout_ms"))));
             }
             case "create" -> client.createDatabase(name, Stream.of(CreateOption.values()).filter(option ->
                 option == CreateOption.NO_HISTORY ? Boolean.FALSE.equals(q.get("keep_history"))
@@ -86,12 +88,7 @@ final class Runner {
         return switch ((String) q.get("op")) {
             case "transact" -> report(db.transact(list(q.get("data"))));
             case "speculate" -> report(db.speculate(list(q.get("data"))).report());
-            case "pipeline" -> {
-                var ts = new ArrayList<Long>();
-                db.pipeline(((List<?>) q.get("transactions")).stream().map(Runner::list).toList(),
-                    report -> ts.add(report.t()));
-                yield ts;
-            }
+            case "pipeline" -> pipeline(db, (List<?>) q.get("transactions"), Boolean.TRUE.equals(q.get("lockstep")));
             case "query" -> rows(db.query((String) q.get("query"), list(q.get("args")).toArray()));
             case "explain" -> db.explain((String) q.get("query"), list(q.get("args")).toArray());
             case "pull" -> entity(db.pull((String) q.get("pattern"), value(q.get("entity"))));
@@ -104,6 +101,22 @@ final class Runner {
                 : db.log(number(q.get("start")), number(q.get("end"))));
             default -> throw new IllegalArgumentException("unknown operation " + q.get("op"));
         };
+    }
+
+    private static List<Long> pipeline(Database db, List<?> transactions, boolean lockstep) {
+        var ts = new ArrayList<Long>();
+        var turn = new Semaphore(lockstep ? 1 : transactions.size() + 1);
+        var rest = transactions.iterator();
+        var source = Stream.<List<?>>generate(() -> {
+            turn.acquireUninterruptibly();
+            return rest.hasNext() ? list(rest.next()) : null;
+        }).takeWhile(Objects::nonNull);
+        Iterable<List<?>> once = source::iterator;
+        db.pipeline(once, report -> {
+            ts.add(report.t());
+            turn.release();
+        });
+        return ts;
     }
 
     private Database view(Map<?, ?> q) {
