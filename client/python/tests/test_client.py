@@ -4,7 +4,7 @@ import asyncio
 import pickle
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime, timezone
+from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 from uuid import uuid4
 
@@ -13,7 +13,9 @@ import pytest
 
 import annalsdb
 from annalsdb import attribute, lookup
+from annalsdb._decode import column
 from annalsdb._encode import Value, put
+from annalsdb._proto.value_pb2 import Column
 
 NUMBERS = "[:find ?n :where [_ :p/n ?n]]"
 
@@ -35,6 +37,13 @@ def test_equal_sets_are_encoded_alike():
     put(first, {0, 8})
     put(second, {8, 0})
     assert first.SerializeToString() == second.SerializeToString()
+
+
+@pytest.mark.parametrize("first", [-62135596800000, -1000, 1700000000123, 253402300799999 - 299 * 7654321])
+def test_long_columns_of_instants_are_exact(first):
+    millis = [first + n * 7654321 for n in range(300)]
+    epoch = datetime(1970, 1, 1, tzinfo=timezone.utc)
+    assert column(Column(instants={"millis": millis})) == [epoch + timedelta(milliseconds=m) for m in millis]
 
 
 def test_an_infinite_timeout_does_not_expire(annals_server, db):

@@ -11,6 +11,7 @@ import java.io.IOException;
 import java.sql.DriverManager;
 import java.time.Instant;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.Comparator;
 import java.util.concurrent.Callable;
 
@@ -19,6 +20,14 @@ final class Bench {
     private static final String DATABASE = "bench";
     private static final String SCAN = "[:find ?n ?s ?at :where [?e :row/n ?n] [?e :row/s ?s] [?e :row/at ?at]]";
     private static final String POINT = "[:find ?s :in $ ?n :where [?e :row/n ?n] [?e :row/s ?s]]";
+
+    /** The JIT compiler needs tens of thousands of calls. */
+    private static final int POINT_WARM_UPS = 15;
+    private static final int WARM_UPS = 2;
+    private static final int RUNS = 7;
+
+    /** {@code run} returns its number of results. */
+    record Work(String name, Callable<Integer> run) {}
 
     record Sample(long n, String s, Instant at) {}
 
@@ -33,26 +42,28 @@ final class Bench {
         String url = "jdbc:" + System.getenv("POSTGRES_URL");
         try (var client = Annals.connect(); var postgres = DriverManager.getConnection(url)) {
             var db = client.database(DATABASE);
-            measure("scan, annals", rows, () -> db.query(SCAN).as(Sample.class).toList().size());
             var scan = postgres.prepareStatement("select n, s, at from bench");
-            measure("scan, JDBC", rows, () -> {
-                var all = new ArrayList<Sample>();
-                try (var result = scan.executeQuery()) {
-                    while (result.next()) {
-                        all.add(new Sample(result.getLong(1), result.getString(2), result.getTimestamp(3).toInstant()));
+            compare(rows, WARM_UPS,
+                new Work("scan, annals", () -> db.query(SCAN).as(Sample.class).toList().size()),
+                new Work("scan, JDBC", () -> {
+                    var all = new ArrayList<Sample>();
+                    try (var row = scan.executeQuery()) {
+                        while (row.next()) {
+                            all.add(new Sample(row.getLong(1), row.getString(2), row.getTimestamp(3).toInstant()));
+                        }
                     }
-                }
-                return all.size();
-            });
-            points("point query, annals", rows, calls, n -> db.query(POINT, n).as(String.class).toList().get(0));
-            points("point query, bare gRPC", rows, calls, bare(Profile.find()));
+                    return all.size();
+                }));
             var select = postgres.prepareStatement("select s from bench where n = ?");
-            points("point query, JDBC", rows, calls, n -> {
-                select.setLong(1, n);
-                try (var result = select.executeQuery()) {
-                    return result.next() ? result.getString(1) : null;
-                }
-            });
+            compare(calls, POINT_WARM_UPS,
+                points("point query, annals", rows, calls, n -> db.query(POINT, n).as(String.class).toList().get(0)),
+                points("point query, bare gRPC", rows, calls, bare(Profile.find())),
+                points("point query, JDBC", rows, calls, n -> {
+                    select.setLong(1, n);
+                    try (var result = select.executeQuery()) {
+                        return result.next() ? result.getString(1) : null;
+                    }
+                }));
         }
     }
 
@@ -74,8 +85,8 @@ final class Bench {
         };
     }
 
-    private static void points(String name, int rows, int calls, Point point) throws Exception {
-        measure(name, calls, () -> {
+    private static Work points(String name, int rows, int calls, Point point) {
+        return new Work(name, () -> {
             int found = 0;
             for (int i = 0; i < calls; i++) {
                 if (("row-" + i % rows).equals(point.query(i % rows))) found++;
@@ -84,17 +95,22 @@ final class Bench {
         });
     }
 
-    /** Prints the median of five runs after a warm-up run. The work returns its number of results. */
-    private static void measure(String name, int count, Callable<Integer> work) throws Exception {
-        var runs = new ArrayList<Run>();
-        while (runs.size() < 6) {
-            long started = System.nanoTime(), cpu = cpuNanos();
-            if (work.call() != count) throw new IllegalStateException(name + ": wrong number of results");
-            runs.add(new Run(System.nanoTime() - started, cpuNanos() - cpu));
+    /** Runs the works in turn, and prints the median of each. */
+    private static void compare(int count, int warmUps, Work... works) throws Exception {
+        var runs = new Run[works.length][warmUps + RUNS];
+        for (int round = 0; round < warmUps + RUNS; round++) {
+            for (int i = 0; i < works.length; i++) {
+                long started = System.nanoTime(), cpu = cpuNanos();
+                if (works[i].run().call() != count) throw new IllegalStateException(works[i].name() + ": wrong count");
+                runs[i][round] = new Run(System.nanoTime() - started, cpuNanos() - cpu);
+            }
         }
-        var median = runs.stream().skip(1).sorted(Comparator.comparingLong(Run::nanos)).toList().get(2);
-        System.out.printf("  %-28s%10.0f per second%10.3f us CPU%n",
-            name, count * 1e9 / median.nanos(), median.cpuNanos() / 1e3 / count);
+        for (int i = 0; i < works.length; i++) {
+            Arrays.sort(runs[i], warmUps, warmUps + RUNS, Comparator.comparingLong(Run::nanos));
+            var median = runs[i][warmUps + RUNS / 2];
+            System.out.printf("  %-28s%10.0f per second%10.3f us CPU%n",
+                works[i].name(), count * 1e9 / median.nanos(), median.cpuNanos() / 1e3 / count);
+        }
     }
 
     private static long cpuNanos() {

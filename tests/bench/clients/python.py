@@ -12,24 +12,27 @@ from annalsdb import _profile
 from annalsdb._proto import query_pb2
 
 ROWS, CALLS = map(int, sys.argv[1:])
+WARM_UPS, RUNS = 2, 7
 SCAN = "[:find ?n ?s ?at :where [?e :row/n ?n] [?e :row/s ?s] [?e :row/at ?at]]"
 POINT = "[:find ?s :in $ ?n :where [?e :row/n ?n] [?e :row/s ?s]]"
 
 
-def measure(name, count, work):
-    """Prints the median of five runs after a warm-up run. `work` returns its number of results."""
-    runs = []
-    for _ in range(6):
-        started, cpu = time.perf_counter(), time.process_time()
-        assert work() == count, name
-        runs.append((time.perf_counter() - started, time.process_time() - cpu))
-    seconds, cpu = sorted(runs[1:])[2]
-    print(f"  {name:28}{count / seconds:10.0f} per second{cpu * 1e6 / count:10.3f} us CPU")
+def compare(count, works):
+    """Runs the works in turn, and prints the median of each. A work returns its number of results."""
+    runs = {name: [] for name in works}
+    for _ in range(WARM_UPS + RUNS):
+        for name, work in works.items():
+            started, cpu = time.perf_counter(), time.process_time()
+            assert work() == count, name
+            runs[name].append((time.perf_counter() - started, time.process_time() - cpu))
+    for name, own in runs.items():
+        seconds, cpu = sorted(own[WARM_UPS:])[RUNS // 2]
+        print(f"  {name:28}{count / seconds:10.0f} per second{cpu * 1e6 / count:10.3f} us CPU")
 
 
-def points(name, query):
+def points(query):
     keys = [n % ROWS for n in range(CALLS)]
-    measure(f"point query, {name}", CALLS, lambda: sum(query(n) == f"row-{n}" for n in keys))
+    return lambda: sum(query(n) == f"row-{n}" for n in keys)
 
 
 def bare():
@@ -50,9 +53,16 @@ def bare():
 
 with annalsdb.connect() as client, psycopg.connect(os.environ["POSTGRES_URL"], autocommit=True) as postgres:
     db = client.database("bench")
-    measure("scan, annals", ROWS, lambda: len(db.query(SCAN).all()))
-    measure("scan, psycopg", ROWS, lambda: len(postgres.execute("table bench", binary=True).fetchall()))
-    measure("scan into Arrow, annals", ROWS, lambda: db.query(SCAN).to_arrow().num_rows)
-    points("annals", lambda n: db.query(POINT, n).one()[0])
-    points("bare gRPC", bare())
-    points("psycopg", lambda n: postgres.execute("select s from bench where n = %s", [n]).fetchone()[0])
+    select = "select s from bench where n = %s"
+    scans = {
+        "scan, annals": lambda: len(db.query(SCAN).all()),
+        "scan, psycopg": lambda: len(postgres.execute("table bench", binary=True).fetchall()),
+        "scan into Arrow, annals": lambda: db.query(SCAN).to_arrow().num_rows,
+    }
+    compare(ROWS, scans)
+    queries = {
+        "point query, annals": points(lambda n: db.query(POINT, n).one()[0]),
+        "point query, bare gRPC": points(bare()),
+        "point query, psycopg": points(lambda n: postgres.execute(select, [n]).fetchone()[0]),
+    }
+    compare(CALLS, queries)

@@ -9,28 +9,33 @@ import * as pb from "./node_modules/annalsdb/dist/generated/annals/v1/query_pb.j
 import { findProfile } from "./node_modules/annalsdb/dist/profile.js";
 
 const [ROWS, CALLS] = process.argv.slice(2).map(Number);
+const [WARM_UPS, RUNS] = [2, 7];
 const SCAN = "[:find ?n ?s ?at :where [?e :row/n ?n] [?e :row/s ?s] [?e :row/at ?at]]";
 const POINT = "[:find ?s :in $ ?n :where [?e :row/n ?n] [?e :row/s ?s]]";
 
-/** Prints the median of five runs after a warm-up run. `work` returns its number of results. */
-async function measure(name, count, work) {
-  const runs = [];
-  while (runs.length < 6) {
-    const [started, cpu] = [performance.now(), process.cpuUsage()];
-    assert.equal(await work(), count, name);
-    runs.push({ ms: performance.now() - started, ...process.cpuUsage(cpu) });
+/** Runs the works in turn, and prints the median of each. A work returns its number of results. */
+async function compare(count, works) {
+  const runs = Object.fromEntries(Object.keys(works).map((name) => [name, []]));
+  for (let round = 0; round < WARM_UPS + RUNS; round++) {
+    for (const [name, work] of Object.entries(works)) {
+      const [started, cpu] = [performance.now(), process.cpuUsage()];
+      assert.equal(await work(), count, name);
+      runs[name].push({ ms: performance.now() - started, ...process.cpuUsage(cpu) });
+    }
   }
-  const { ms, user, system } = runs.slice(1).sort((a, b) => a.ms - b.ms)[2];
-  const [rate, cpu] = [((count * 1000) / ms).toFixed(0), ((user + system) / count).toFixed(3)];
-  console.log(`  ${name.padEnd(28)}${rate.padStart(10)} per second${cpu.padStart(10)} us CPU`);
+  for (const [name, own] of Object.entries(runs)) {
+    const { ms, user, system } = own.slice(WARM_UPS).sort((a, b) => a.ms - b.ms)[RUNS >> 1];
+    const [rate, cpu] = [((count * 1000) / ms).toFixed(0), ((user + system) / count).toFixed(3)];
+    console.log(`  ${name.padEnd(28)}${rate.padStart(10)} per second${cpu.padStart(10)} us CPU`);
+  }
 }
 
-function points(name, query) {
-  return measure(`point query, ${name}`, CALLS, async () => {
+function points(query) {
+  return async () => {
     let found = 0;
     for (let n = 0; n < CALLS; n++) found += (await query(n % ROWS)) === `row-${n % ROWS}`;
     return found;
-  });
+  };
 }
 
 /** Returns the point query on a plain channel. */
@@ -57,11 +62,15 @@ const postgres = new pg.Client(process.env.POSTGRES_URL);
 await postgres.connect();
 const select = async (query) => (await postgres.query({ ...query, rowMode: "array" })).rows;
 
-await measure("scan, annals", ROWS, async () => (await db.query(SCAN).all()).length);
-await measure("scan, node-postgres", ROWS, async () => (await select({ text: "table bench" })).length);
-await points("annals", async (n) => (await db.query(POINT, n).one())[0]);
-await points("bare gRPC", bare());
+await compare(ROWS, {
+  "scan, annals": async () => (await db.query(SCAN).all()).length,
+  "scan, node-postgres": async () => (await select({ text: "table bench" })).length,
+});
 const text = "select s from bench where n = $1";
-await points("node-postgres", async (n) => (await select({ name: "point", text, values: [n] }))[0][0]);
+await compare(CALLS, {
+  "point query, annals": points(async (n) => (await db.query(POINT, n).one())[0]),
+  "point query, bare gRPC": points(bare()),
+  "point query, node-postgres": points(async (n) => (await select({ name: "point", text, values: [n] }))[0][0]),
+});
 client.close();
 await postgres.end();

@@ -242,7 +242,7 @@ class AsyncRows(Generic[T]):
         """Returns the result as an Arrow table. Needs the extra `arrow`."""
         from annalsdb import _arrow
 
-        return _arrow.table(await _collect(self._pool, self._read()))
+        return _arrow.table(await _collect(self._pool, self._read().whole()))
 
     async def to_pandas(self) -> pandas.DataFrame:
         """Returns the result as a data frame with Arrow-backed columns. Needs the extra `pandas`."""
@@ -276,7 +276,7 @@ async def _collect(pool: Pool, call: Call[T]) -> list[T]:
 
 
 async def _drive(pool: Pool, call: Call[T]) -> AsyncGenerator[T, None]:
-    """Yields the results of a call, retrying as `Attempts` decides."""
+    """Yields the results of a call, retrying as `Attempts` decides. A stream is read to its status, not reset."""
     attempts = Attempts(pool, call)
     while not call.done:
         streams, sent = call.method.streams, attempts.send()
@@ -285,11 +285,11 @@ async def _drive(pool: Pool, call: Call[T]) -> AsyncGenerator[T, None]:
                 for result in call.accept(response):
                     yield result
                     attempts.progressed()
-                if call.done or not streams:
+                if not streams:
                     break
             pause = attempts.failed(None) if streams and not call.done else 0
         except grpc.RpcError as failure:
-            pause = attempts.failed(failure)
+            pause = 0 if call.done else attempts.failed(failure)
         finally:
             sent.cancel()
         if pause:

@@ -30,6 +30,8 @@ class Method(NamedTuple):
     parse: Callable[[bytes], Any]
     style: str
     streams: bool
+    inline: bool = False
+    """Whether the calling thread receives the stream. That is faster, but gRPC never frees one that is abandoned."""
 
 
 def _method(module: Any, service: str, name: str, style: str = "unary_unary") -> Method:
@@ -47,6 +49,7 @@ EXPLAIN = _method(query_pb2, "Query", "Explain")
 SPECULATE = _method(query_pb2, "Query", "Speculate")
 READ_CHUNK = _method(query_pb2, "Query", "ReadChunk")
 READ = _method(query_pb2, "Query", "Read", "unary_stream")
+READ_WHOLE = READ._replace(inline=True)
 TRANSACT = _method(transact_pb2, "Transact", "Transact")
 TRANSACT_STREAM = _method(transact_pb2, "Transact", "TransactStream", "stream_stream")
 
@@ -155,6 +158,11 @@ class Read(Call[Batch]):
         self._request, self._inner, self._note = request, inner, note
         self._header: ResultHeader | None = None
 
+    def whole(self) -> "Read":
+        """Streams from the start, which is the fastest way to get a large result. The caller must read it all."""
+        self.method = READ_WHOLE
+        return self
+
     def request(self) -> Any:
         return self._request
 
@@ -165,7 +173,7 @@ class Read(Call[Batch]):
         if self._header is None:
             self._header = response.header
             self._note(response.header.incarnation, response.header.basis_t)
-        elif response.HasField("header"):
+        elif response.HasField("header") and self.method is READ_CHUNK:
             self.method = READ
         self.done = response.HasField("trailer")
         if response.HasField("chunk"):

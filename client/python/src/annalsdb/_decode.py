@@ -2,11 +2,11 @@
 
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from datetime import datetime, timezone
+from datetime import datetime, timedelta
 from decimal import Decimal
+from functools import cache
 from io import BytesIO
-from itertools import compress, repeat
-from operator import truediv
+from itertools import compress
 from typing import Any
 from uuid import UUID
 
@@ -15,8 +15,9 @@ from annalsdb._errors import Incorrect
 from annalsdb._proto import value_pb2 as pb
 from annalsdb._values import BigInt, Char, Edn, Entries, Keyword, Symbol, Tagged, Uri
 
-# Up to here (the year 2096) seconds in a float are exact to the microsecond.
-_EXACT_MILLIS_MAX = 4 * 10**12
+# Shorter columns of instants do not repay building the tables.
+_TABULATED_ROWS = 256
+_STARTS_MAX = 1 << 16
 
 
 def value(message: pb.Value) -> Any:
@@ -68,10 +69,28 @@ def _map(message: pb.ValueMap) -> dict[Any, Any] | Entries:
 
 
 def _instants(message: pb.InstantColumn) -> list[datetime]:
+    """Adding tabulated durations is exact, and faster than any constructor of `datetime`."""
     millis = message.millis[:]
-    if millis and min(millis) >= 0 and max(millis) < _EXACT_MILLIS_MAX:
-        return list(map(datetime.fromtimestamp, map(truediv, millis, repeat(1000)), repeat(timezone.utc)))
+    if len(millis) >= _TABULATED_ROWS:
+        high, middle, low = _instant_tables()
+        if len(high) > _STARTS_MAX:
+            high.clear()
+        with suppress(OverflowError):
+            return [high[m >> 26] + middle[m >> 13 & 8191] + low[m & 8191] for m in millis]
     return list(map(instant, millis))
+
+
+class _Starts(dict[int, datetime]):
+    """The first instant of each period of 2**26 ms."""
+
+    def __missing__(self, period: int) -> datetime:
+        self[period] = start = instant(period << 26)
+        return start
+
+
+@cache
+def _instant_tables() -> tuple[_Starts, list[timedelta], list[timedelta]]:
+    return _Starts(), [MILLISECOND * (n << 13) for n in range(8192)], [MILLISECOND * n for n in range(8192)]
 
 
 def _texts(message: pb.TextColumn) -> list[Any]:

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
-from annalsdb._calls import MESSAGE_BYTES, Call
+from annalsdb._calls import MESSAGE_BYTES, Call, Method
 from annalsdb._errors import AnnalsError, Unavailable, from_rpc, unreachable
 from annalsdb._profile import Profile
 
@@ -27,12 +27,13 @@ _CHANNEL_OPTIONS = (
     # Despite its name, this is the connect timeout.
     ("grpc.min_reconnect_backoff_ms", 5000),
 )
+_INLINE_OPTIONS = (("SingleThreadedUnaryStream", 1),)
 # gRPC treats a deadline that overflows its clock as expired.
 MAX_TIMEOUT_SECONDS = 1e6
 
 
 class Pool:
-    """One channel per endpoint, opened on first use and replaced when the certificate files change."""
+    """The channels to the endpoints, opened on first use and replaced when the certificate files change."""
 
     def __init__(self, profile: Profile, timeout: float | None, open_channel: Callable[..., Any]) -> None:
         self.endpoints, self.timeout = profile.endpoints, MAX_TIMEOUT_SECONDS if timeout is None else timeout
@@ -43,8 +44,8 @@ class Pool:
         self._credentials = profile.credentials(self._contents)
         self._check_at = time.monotonic() + _CERTIFICATE_CHECK_S
         self._turns = itertools.count(random.randrange(len(self.endpoints)))
-        self._channels: dict[int, Any] = {}
-        self._stubs: dict[tuple[int, str], Any] = {}
+        self._channels: dict[tuple[int, bool], Any] = {}
+        self._stubs: dict[tuple[int, Method], Any] = {}
         self._lock = threading.Lock()
         self._closed = False
 
@@ -65,12 +66,14 @@ class Pool:
                 raise ValueError("the client is closed")
             if time.monotonic() >= self._check_at:
                 self._reload_certificates()
-            if at not in self._channels:
-                self._channels[at] = self._open_channel(self.endpoints[at], self._credentials, _CHANNEL_OPTIONS)
-            if (at, method.path) not in self._stubs:
-                bind = getattr(self._channels[at], method.style)
-                self._stubs[at, method.path] = bind(method.path, _serialize, method.parse)
-            return self._stubs[at, method.path]
+            if stub := self._stubs.get((at, method)):
+                return stub
+            if (key := (at, method.inline)) not in self._channels:
+                options = _CHANNEL_OPTIONS + _INLINE_OPTIONS if method.inline else _CHANNEL_OPTIONS
+                self._channels[key] = self._open_channel(self.endpoints[at], self._credentials, options)
+            bind = getattr(self._channels[key], method.style)
+            stub = self._stubs[at, method] = bind(method.path, _serialize, method.parse)
+            return stub
 
     def close(self) -> list[Any]:
         """Returns the channels for the caller to close."""

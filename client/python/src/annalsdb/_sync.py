@@ -255,7 +255,7 @@ class Rows(Generic[T]):
         """Returns the result as an Arrow table. Needs the extra `arrow`."""
         from annalsdb import _arrow
 
-        return _arrow.table(list(_drive(self._pool, self._read())))
+        return _arrow.table(list(_drive(self._pool, self._read().whole())))
 
     def to_pandas(self) -> pandas.DataFrame:
         """Returns the result as a data frame with Arrow-backed columns. Needs the extra `pandas`."""
@@ -276,7 +276,7 @@ def _run(pool: Pool, call: Call[T]) -> T:
 
 
 def _drive(pool: Pool, call: Call[T]) -> Generator[T, None, None]:
-    """Yields the results of a call, retrying as `Attempts` decides."""
+    """Yields the results of a call, retrying as `Attempts` decides. A stream is read to its status, not reset."""
     attempts = Attempts(pool, call)
     while not call.done:
         streams, sent = call.method.streams, None
@@ -286,11 +286,9 @@ def _drive(pool: Pool, call: Call[T]) -> Generator[T, None, None]:
                 for result in call.accept(response):
                     yield result
                     attempts.progressed()
-                if call.done:
-                    return
-            pause = attempts.failed(None) if streams else 0
+            pause = attempts.failed(None) if streams and not call.done else 0
         except grpc.RpcError as failure:
-            pause = attempts.failed(failure)
+            pause = 0 if call.done else attempts.failed(failure)
         finally:
             if streams and sent is not None:
                 sent.cancel()
