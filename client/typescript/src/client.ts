@@ -1,4 +1,5 @@
 /** Connecting, and the catalog of databases. */
+/// <reference lib="esnext.disposable" preserve="true" />
 import { Database, type Seen } from "./database.js";
 import { AnnalsError } from "./errors.js";
 import * as pb from "./generated/annals/v1/database_pb.js";
