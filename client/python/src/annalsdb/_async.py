@@ -275,11 +275,30 @@ async def _collect(pool: Pool, call: Call[T]) -> list[T]:
     return [result async for result in _drive(pool, call)]
 
 
+def _statuses(sent: Any) -> list[grpc.RpcError]:
+    """Records each status of a call, because grpc.aio overwrites the server's with INTERNAL if a write then fails."""
+
+    def now(ready: Any) -> Any:
+        try:
+            ready.send(None)
+        except StopIteration as returned:
+            return returned.value
+
+    def record(_: Any) -> None:
+        code, trailers, details = now(sent.code()), now(sent.trailing_metadata()), now(sent.details())
+        statuses.append(grpc.aio.AioRpcError(code, grpc.aio.Metadata(), trailers, details))
+
+    statuses: list[grpc.RpcError] = []
+    sent.add_done_callback(record)
+    return statuses
+
+
 async def _drive(pool: Pool, call: Call[T]) -> AsyncGenerator[T, None]:
     """Yields the results of a call, retrying as `Attempts` decides. A stream is read to its status, not reset."""
     attempts = Attempts(pool, call)
     while not call.done:
         streams, sent = call.method.streams, attempts.send()
+        statuses = _statuses(sent) if call.method.style == "stream_stream" else []
         try:
             while (response := await (sent.read() if streams else sent)) is not _END_OF_STREAM:
                 for result in call.accept(response):
@@ -289,7 +308,7 @@ async def _drive(pool: Pool, call: Call[T]) -> AsyncGenerator[T, None]:
                     break
             pause = attempts.failed(None) if streams and not call.done else 0
         except grpc.RpcError as failure:
-            pause = 0 if call.done else attempts.failed(failure)
+            pause = 0 if call.done else attempts.failed(statuses[0] if statuses else failure)
         finally:
             sent.cancel()
         if pause:
