@@ -2,8 +2,9 @@
 
 import asyncio
 import pickle
+import threading
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime, timezone
+from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 from uuid import uuid4
 
@@ -12,7 +13,9 @@ import pytest
 
 import annalsdb
 from annalsdb import attribute, lookup
+from annalsdb._decode import column
 from annalsdb._encode import Value, put
+from annalsdb._proto.value_pb2 import Column
 
 NUMBERS = "[:find ?n :where [_ :p/n ?n]]"
 
@@ -36,8 +39,17 @@ def test_equal_sets_are_encoded_alike():
     assert first.SerializeToString() == second.SerializeToString()
 
 
-def test_an_infinite_timeout_does_not_expire(db):
-    assert db.query("[:find ?e . :where [?e :db/ident :db/doc]]", timeout=float("inf")).one()
+@pytest.mark.parametrize("first", [-62135596800000, -1000, 1700000000123, 253402300799999 - 299 * 7654321])
+def test_long_columns_of_instants_are_exact(first):
+    millis = [first + n * 7654321 for n in range(300)]
+    epoch = datetime(1970, 1, 1, tzinfo=timezone.utc)
+    assert column(Column(instants={"millis": millis})) == [epoch + timedelta(milliseconds=m) for m in millis]
+
+
+def test_an_infinite_timeout_does_not_expire(annals_server, db):
+    assert db.query(NUMBERS, timeout=float("inf")).all() == []
+    with annalsdb.connect(annals_server.profile, timeout=None) as client:
+        assert client.database(db.name).sync() == 1
 
 
 def test_pairs_are_lookup_refs_and_views_are_arguments(db):
@@ -63,6 +75,19 @@ def test_a_failed_pipeline_reports_what_was_committed(db):
         db.pipeline([{"p/n": n if n != 1030 else "text"}] for n in range(1040))
     assert raised.value.committed == len(db.query(NUMBERS).all()) == 1030
     assert pickle.loads(pickle.dumps(raised.value)).hint == raised.value.hint
+
+
+def test_a_pipeline_sends_while_its_source_waits_on_the_calling_thread(db):
+    def source():
+        assert threading.current_thread() is threading.main_thread()
+        yield [{"p/n": 1}]
+        assert db.sync(2) == 2
+        yield [{"p/n": 2}]
+        raise KeyError
+
+    with pytest.raises(KeyError):
+        db.pipeline(source())
+    assert db.query(NUMBERS).all() == [(1,), (2,)]
 
 
 @pytest.mark.parametrize("value", [datetime(2026, 1, 1), object()])

@@ -65,7 +65,7 @@ impl Admission {
         }
         let most = self.most_running(&table, now);
         let principal = table.of(job);
-        if principal.queue.is_empty() && principal.can_start(job, most, now) {
+        if principal.queue.is_empty() && principal.can_start(job, most, now, pressure) {
             principal.start(job.clone(), now);
             table.running += 1;
             return Ok(());
@@ -150,7 +150,7 @@ impl Admission {
             let ready = table
                 .principals
                 .values_mut()
-                .filter(|one| one.queue.front().is_some_and(|job| one.can_start(job, most, now)));
+                .filter(|one| one.queue.front().is_some_and(|job| one.can_start(job, most, now, pressure)));
             let Some(principal) = ready.min_by_key(|one| (one.running.len(), one.last_start)) else { return };
             let job = principal.queue.pop_front().expect("the queue is not empty");
             principal.start(job.clone(), now);
@@ -203,10 +203,17 @@ impl Principal {
         !self.running.is_empty() || !self.queue.is_empty() || now - self.last_start < ACTIVE
     }
 
-    fn can_start(&self, job: &Job, most_running: usize, now: Instant) -> bool {
+    fn can_start(&self, job: &Job, most_running: usize, now: Instant, pressure: Pressure) -> bool {
+        let has_memory = match pressure {
+            Pressure::Normal => true,
+            // A client may look something up for each row of a stream.
+            Pressure::High => self.running.iter().all(|job| job.state() == State::WaitingForClient),
+            Pressure::Critical => self.running.is_empty(),
+        };
         let per_core = (job.timeout().div_duration_f64(TIMEOUT_PER_JOB) as usize).max(MIN_WINDOW);
         let window = self.window.min(per_core.saturating_mul(self.cores));
-        self.running.len() < self.concurrency.min(most_running)
+        has_memory
+            && self.running.len() < self.concurrency.min(most_running)
             && (self.starting < window || now - self.last_start >= PROBE_INTERVAL)
     }
 

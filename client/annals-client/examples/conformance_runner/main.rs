@@ -49,7 +49,7 @@ async fn main() -> std::io::Result<()> {
 
 impl Runner {
     fn connect(request: &Value) -> Result<Runner> {
-        let client = Client::new(&Profile::load(Path::new(string(&request["profile"])))?)?.balanced();
+        let client = Client::new(&Profile::find(request["profile"].as_str().map(Path::new))?)?.balanced();
         Ok(Runner { client, timeout_ms: timeout_ms(request).expect("connect has a timeout"), open: None })
     }
 
@@ -194,7 +194,15 @@ fn report(report: &Report) -> Value {
 
 fn describe(error: &Error, request: &Value) -> Value {
     let (kind, code) = (error.kind().name(), error.code().as_str());
-    json!({"kind": kind, "code": code, "hint": error.hint_text(), "where": marked_line(error, request)})
+    let request_id = error.details().iter().find(|(name, _)| name == "request_id").map(|(_, id)| id);
+    json!({
+        "kind": kind,
+        "code": code,
+        "hint": error.hint_text(),
+        "where": marked_line(error, request),
+        "request_id": request_id,
+        "text": format!("{error:?}"),
+    })
 }
 
 /// The line of the request that the span of an error refers to, with carets under the span.

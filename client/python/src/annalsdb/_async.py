@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Callable, Iterable, Sequence
 from contextlib import aclosing
+from inspect import isawaitable
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from uuid import UUID
 
 import grpc
 
-from annalsdb import _encode, _profile, _results
+from annalsdb import _encode, _pipeline, _profile, _results
 from annalsdb._calls import Call, ListDatabases
 from annalsdb._pool import Attempts, Pool
 from annalsdb._profile import FilePath
@@ -36,7 +37,7 @@ def connect_async(
     ca: FilePath | None = None,
     cert: FilePath | None = None,
     key: FilePath | None = None,
-    timeout: float = 60,
+    timeout: float | None = 60,
 ) -> AsyncClient:
     """Returns a client for asyncio. The arguments are those of `connect`. Cancelling a task cancels its call."""
     found = _profile.find(profile, endpoints=endpoints, ca=ca, cert=cert, key=key)
@@ -171,21 +172,30 @@ class AsyncDatabase(AsyncView):
         return await _run(self._pool, self._source.transact(data, tx_id, timeout))
 
     async def pipeline(
-        self, transactions: Iterable[TxData] | AsyncIterable[TxData], *, timeout: float | None = None
+        self,
+        transactions: Iterable[TxData] | AsyncIterable[TxData],
+        *,
+        on_report: Callable[[Report], object] | None = None,
+        timeout: float | None = None,
     ) -> list[Report]:
-        """Commits transactions in order, sending up to 1,024 at a time without waiting for each.
+        """Commits transactions in order, as the source produces them, without waiting for each. Returns the reports.
+
+        For a slow or endless source, pass `on_report`, a function or a coroutine function. It receives each report as
+        it arrives, and none is kept. A source that waits should be asynchronous, or else it blocks the event loop.
 
         It stops at the first failure. Earlier transactions stay committed; `AnnalsError.committed` is their number.
         """
-        window, reports = self._source.pipeline(timeout), list[Report]()
-        try:
-            async for data in transactions if isinstance(transactions, AsyncIterable) else _lifted(transactions):
-                if window.add(data):
-                    reports += await _collect(self._pool, window)
-        except Exception:
-            await _collect(self._pool, window)
-            raise
-        return [*reports, *await _collect(self._pool, window)]
+        pipeline, reports = self._source.pipeline(timeout), list[Report]()
+        deliver: Callable[[Report], object] = on_report or reports.append
+
+        async def commit_window() -> None:
+            async with aclosing(_drive(self._pool, pipeline)) as window:
+                async for report in window:
+                    if isawaitable(delivered := deliver(report)):
+                        await delivered
+
+        await _pipeline.run_async(pipeline, transactions, commit_window)
+        return reports
 
     async def sync(self, t: int | None = None, *, timeout: float | None = None) -> int:
         """Makes later reads see `t`, or everything that any client has committed so far. Returns the `t` reached."""
@@ -232,7 +242,7 @@ class AsyncRows(Generic[T]):
         """Returns the result as an Arrow table. Needs the extra `arrow`."""
         from annalsdb import _arrow
 
-        return _arrow.table(await _collect(self._pool, self._read()))
+        return _arrow.table(await _collect(self._pool, self._read().whole()))
 
     async def to_pandas(self) -> pandas.DataFrame:
         """Returns the result as a data frame with Arrow-backed columns. Needs the extra `pandas`."""
@@ -256,11 +266,6 @@ class AsyncRows(Generic[T]):
         return rows
 
 
-async def _lifted(items: Iterable[T]) -> AsyncIterator[T]:
-    for item in items:
-        yield item
-
-
 async def _run(pool: Pool, call: Call[T]) -> T:
     (result,) = await _collect(pool, call)
     return result
@@ -270,21 +275,40 @@ async def _collect(pool: Pool, call: Call[T]) -> list[T]:
     return [result async for result in _drive(pool, call)]
 
 
+def _statuses(sent: Any) -> list[grpc.RpcError]:
+    """Records each status of a call, because grpc.aio overwrites the server's with INTERNAL if a write then fails."""
+
+    def now(ready: Any) -> Any:
+        try:
+            ready.send(None)
+        except StopIteration as returned:
+            return returned.value
+
+    def record(_: Any) -> None:
+        code, trailers, details = now(sent.code()), now(sent.trailing_metadata()), now(sent.details())
+        statuses.append(grpc.aio.AioRpcError(code, grpc.aio.Metadata(), trailers, details))
+
+    statuses: list[grpc.RpcError] = []
+    sent.add_done_callback(record)
+    return statuses
+
+
 async def _drive(pool: Pool, call: Call[T]) -> AsyncGenerator[T, None]:
-    """Yields the results of a call, retrying as `Attempts` decides."""
+    """Yields the results of a call, retrying as `Attempts` decides. A stream is read to its status, not reset."""
     attempts = Attempts(pool, call)
     while not call.done:
         streams, sent = call.method.streams, attempts.send()
+        statuses = _statuses(sent) if call.method.style == "stream_stream" else []
         try:
             while (response := await (sent.read() if streams else sent)) is not _END_OF_STREAM:
                 for result in call.accept(response):
                     yield result
                     attempts.progressed()
-                if call.done or not streams:
+                if not streams:
                     break
             pause = attempts.failed(None) if streams and not call.done else 0
         except grpc.RpcError as failure:
-            pause = attempts.failed(failure)
+            pause = 0 if call.done else attempts.failed(statuses[0] if statuses else failure)
         finally:
             sent.cancel()
         if pause:

@@ -30,6 +30,8 @@ class Method(NamedTuple):
     parse: Callable[[bytes], Any]
     style: str
     streams: bool
+    inline: bool = False
+    """Whether the calling thread receives the stream. That is faster, but gRPC never frees one that is abandoned."""
 
 
 def _method(module: Any, service: str, name: str, style: str = "unary_unary") -> Method:
@@ -47,6 +49,7 @@ EXPLAIN = _method(query_pb2, "Query", "Explain")
 SPECULATE = _method(query_pb2, "Query", "Speculate")
 READ_CHUNK = _method(query_pb2, "Query", "ReadChunk")
 READ = _method(query_pb2, "Query", "Read", "unary_stream")
+READ_WHOLE = READ._replace(inline=True)
 TRANSACT = _method(transact_pb2, "Transact", "Transact")
 TRANSACT_STREAM = _method(transact_pb2, "Transact", "TransactStream", "stream_stream")
 
@@ -155,6 +158,11 @@ class Read(Call[Batch]):
         self._request, self._inner, self._note = request, inner, note
         self._header: ResultHeader | None = None
 
+    def whole(self) -> "Read":
+        """Streams from the start, which is the fastest way to get a large result. The caller must read it all."""
+        self.method = READ_WHOLE
+        return self
+
     def request(self) -> Any:
         return self._request
 
@@ -165,7 +173,7 @@ class Read(Call[Batch]):
         if self._header is None:
             self._header = response.header
             self._note(response.header.incarnation, response.header.basis_t)
-        elif response.HasField("header"):
+        elif response.HasField("header") and self.method is READ_CHUNK:
             self.method = READ
         self.done = response.HasField("trailer")
         if response.HasField("chunk"):
@@ -176,24 +184,32 @@ class Read(Call[Batch]):
 
 
 class Pipeline(Call[Report]):
-    """A window of transactions that are sent in order without waiting. Fill it, drive it until `done`, and repeat."""
+    """Transactions that are sent in order without waiting. `add` some, `advance`, drive it until `done`, and repeat."""
 
     method = TRANSACT_STREAM
 
     def __init__(self, database: str, timeout: float | None, note: Note) -> None:
-        self.timeout, self._note, self.done = timeout, note, True
+        self.timeout, self._note = timeout, note
         start = transact_pb2.TransactStreamStart(database=database, omit_datoms=True, answer_bytes=MESSAGE_BYTES)
         self._start = transact_pb2.TransactStreamRequest(start=start)
+        self.queued: deque[transact_pb2.TransactStreamRequest] = deque()
         self._pending: deque[transact_pb2.TransactStreamRequest] = deque()
-        self._bytes = self._committed = 0
+        self._queued_bytes = self._committed = 0
 
-    def add(self, data: TxData) -> bool:
-        """Queues a transaction. Returns true if the window is full."""
-        transaction = transact_pb2.StreamedTransaction(tx_id=new_tx_id(), data=_encode.transaction(data))
-        self._pending.append(transact_pb2.TransactStreamRequest(transaction=transaction))
-        self._bytes += transaction.ByteSize()
-        self.done = False
-        return len(self._pending) >= _WINDOW_TRANSACTIONS or self._bytes >= _WINDOW_BYTES
+    def add(self, message: transact_pb2.TransactStreamRequest) -> None:
+        """Queues a transaction for the next window. This does not touch the window in flight."""
+        self.queued.append(message)
+        self._queued_bytes += message.ByteSize()
+
+    def is_full(self) -> bool:
+        """Whether the next window has reached its limit."""
+        return len(self.queued) >= _WINDOW_TRANSACTIONS or self._queued_bytes >= _WINDOW_BYTES
+
+    def advance(self) -> bool:
+        """Makes what is queued the window to send. Returns false if it is empty."""
+        self._pending, self.queued, self._queued_bytes = self.queued, deque(), 0
+        self.done, self.in_doubt = not self._pending, False
+        return not self.done
 
     def request(self) -> Any:
         return iter([self._start, *self._pending])
@@ -206,15 +222,20 @@ class Pipeline(Call[Report]):
         self._note(report.incarnation, report.t)
         self._pending.popleft()
         self._committed += 1
-        if not self._pending:
-            self.done, self.in_doubt, self._bytes = True, False, 0
+        self.done = not self._pending
         return [_results.report(report)]
 
     def final(self, error: AnnalsError) -> AnnalsError:
         hint = f"the first {self._committed} transactions are committed; read the log to see which others are"
         error = _unknown_outcome(self, error, hint, {})
-        error.committed, self.done = self._committed, True
+        error.committed = self._committed
         return error
+
+
+def streamed(data: TxData) -> transact_pb2.TransactStreamRequest:
+    """Encodes a transaction of a pipeline, under a new id."""
+    transaction = transact_pb2.StreamedTransaction(tx_id=new_tx_id(), data=_encode.transaction(data))
+    return transact_pb2.TransactStreamRequest(transaction=transaction)
 
 
 def new_tx_id() -> bytes:
@@ -227,5 +248,7 @@ def new_tx_id() -> bytes:
 def _unknown_outcome(call: Call[Any], error: AnnalsError, hint: str, details: dict[str, str]) -> AnnalsError:
     undecided = isinstance(error, Unavailable | Interrupted) or error.code in ("OVERLOADED", "UNAUTHENTICATED")
     if call.in_doubt and undecided:
+        if error.request_id:
+            details = {**details, "request_id": error.request_id}
         return Unavailable("UNKNOWN_OUTCOME", f"the write may have been committed: {error.message}", hint, details)
     return error

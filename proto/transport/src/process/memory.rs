@@ -13,19 +13,10 @@ pub fn resident() -> u64 {
 
 /// Stops the kernel from giving this process further huge pages. They are faster, but with them the resident size can be
 /// twice the memory in use, because touching one freed page makes 2 MiB resident again.
-#[allow(unsafe_code)]
 pub fn avoid_huge_pages() {
+    // If the kernel refuses, nothing changes.
     #[cfg(target_os = "linux")]
-    {
-        use std::ffi::{c_int, c_ulong};
-        const PR_SET_THP_DISABLE: c_int = 41;
-        unsafe extern "C" {
-            fn prctl(option: c_int, ...) -> c_int;
-        }
-        let (yes, unused): (c_ulong, c_ulong) = (1, 0);
-        // SAFETY: this option takes no pointers. If it fails, nothing changes.
-        unsafe { prctl(PR_SET_THP_DISABLE, yes, unused, unused, unused) };
-    }
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
 }
 
 /// Returns the allocator's free pages to the kernel. Otherwise an idle process keeps them indefinitely. Call it on the
