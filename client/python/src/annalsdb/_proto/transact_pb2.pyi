@@ -76,14 +76,16 @@ class TransactStreamStart(_message.Message):
     def __init__(self, database: _Optional[str] = ..., incarnation: _Optional[bytes] = ..., omit_datoms: _Optional[bool] = ..., answer_bytes: _Optional[int] = ...) -> None: ...
 
 class StreamedTransaction(_message.Message):
-    __slots__ = ("tx_id", "tx_data", "data")
+    __slots__ = ("tx_id", "tx_data", "data", "traceparent")
     TX_ID_FIELD_NUMBER: _ClassVar[int]
     TX_DATA_FIELD_NUMBER: _ClassVar[int]
     DATA_FIELD_NUMBER: _ClassVar[int]
+    TRACEPARENT_FIELD_NUMBER: _ClassVar[int]
     tx_id: bytes
     tx_data: str
     data: _common_pb2.TransactionData
-    def __init__(self, tx_id: _Optional[bytes] = ..., tx_data: _Optional[str] = ..., data: _Optional[_Union[_common_pb2.TransactionData, _Mapping]] = ...) -> None: ...
+    traceparent: str
+    def __init__(self, tx_id: _Optional[bytes] = ..., tx_data: _Optional[str] = ..., data: _Optional[_Union[_common_pb2.TransactionData, _Mapping]] = ..., traceparent: _Optional[str] = ...) -> None: ...
 
 class TransactStreamResponse(_message.Message):
     __slots__ = ("committed",)
@@ -98,12 +100,14 @@ class TransactManyRequest(_message.Message):
     def __init__(self, transactions: _Optional[_Iterable[_Union[NumberedTransaction, _Mapping]]] = ...) -> None: ...
 
 class NumberedTransaction(_message.Message):
-    __slots__ = ("number", "request")
+    __slots__ = ("number", "request", "traceparent")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     REQUEST_FIELD_NUMBER: _ClassVar[int]
+    TRACEPARENT_FIELD_NUMBER: _ClassVar[int]
     number: int
     request: TransactRequest
-    def __init__(self, number: _Optional[int] = ..., request: _Optional[_Union[TransactRequest, _Mapping]] = ...) -> None: ...
+    traceparent: str
+    def __init__(self, number: _Optional[int] = ..., request: _Optional[_Union[TransactRequest, _Mapping]] = ..., traceparent: _Optional[str] = ...) -> None: ...
 
 class TransactManyResponse(_message.Message):
     __slots__ = ("outcomes",)
