@@ -117,7 +117,9 @@ pub fn keys(kind: Kind) -> Vec<Key> {
 pub fn sample(kind: Kind) -> String {
     let mut text = format!("# This is {}. Paths are relative to this file.\n", kind.title());
     let mut table = "";
-    let keys = keys(kind);
+    let mut keys = keys(kind);
+    // Top-level keys must precede all tables.
+    keys.sort_by_key(|key| key.path.contains('.'));
     for key in &keys {
         let (in_table, name) = key.path.rsplit_once('.').unwrap_or(("", &key.path));
         if in_table != table {
