@@ -114,18 +114,17 @@ impl Scheduler {
         let _span = annals_transport::child_span!("queue");
         while job.state() == State::Queued {
             let waited = job.started.elapsed();
-            job.usage.queued_us.store(waited.as_micros() as u64, Relaxed);
             let left = (job.timeout() / 3).saturating_sub(waited);
             if job.is_set() {
                 return Err(job.stopped().await);
             } else if left.is_zero() {
+                job.usage.queued_us.store(waited.as_micros() as u64, Relaxed);
                 return Err(self.queue_timeout());
             }
             if tokio::time::timeout(left.min(admission::PROBE_INTERVAL), job.changed()).await.is_err() {
                 self.admission.dispatch(self.memory.pressure(Instant::now()));
             }
         }
-        job.usage.queued_us.store(job.started.elapsed().as_micros() as u64, Relaxed);
         Ok(slot)
     }
 

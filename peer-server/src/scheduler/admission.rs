@@ -36,6 +36,7 @@ struct Table {
     principals: HashMap<String, Principal>,
     running: usize,
     queued: usize,
+    load: cpu::Load,
 }
 
 struct Principal {
@@ -147,12 +148,15 @@ impl Admission {
         while table.queued > 0 {
             let now = Instant::now();
             let most = self.most_running(table, now);
-            let ready = table
-                .principals
-                .values_mut()
-                .filter(|one| one.queue.front().is_some_and(|job| one.can_start(job, most, now, pressure)));
+            // More threads on busy cores complete no more jobs, and starve the threads that receive and reject requests.
+            let is_busy = table.load.busy_cores(now) >= self.cores as f64 / 2.0;
+            let ready = table.principals.values_mut().filter(|one| {
+                !(is_busy && one.fresh_jobs(now) >= MIN_WINDOW * self.cores)
+                    && one.queue.front().is_some_and(|job| one.can_start(job, most, now, pressure))
+            });
             let Some(principal) = ready.min_by_key(|one| (one.running.len(), one.last_start)) else { return };
             let job = principal.queue.pop_front().expect("the queue is not empty");
+            job.usage.queued_us.store((now - job.started).as_micros() as u64, Relaxed);
             principal.start(job.clone(), now);
             job.wake();
             table.queued -= 1;
@@ -215,6 +219,15 @@ impl Principal {
         has_memory
             && self.running.len() < self.concurrency.min(most_running)
             && (self.starting < window || now - self.last_start >= PROBE_INTERVAL)
+    }
+
+    /// The number of jobs that started recently and still compute. Long jobs do not hold up short ones.
+    fn fresh_jobs(&self, now: Instant) -> usize {
+        let is_fresh = |job: &&Job| {
+            let queued = Duration::from_micros(job.usage.queued_us.load(Relaxed));
+            job.state() == State::Running && now - job.started < queued + PROBE_INTERVAL
+        };
+        self.running.iter().filter(is_fresh).count()
     }
 
     fn start(&mut self, job: Job, now: Instant) {

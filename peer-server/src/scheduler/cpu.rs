@@ -5,7 +5,7 @@
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-use annals_transport::process::runtime::thread_cpu_time;
+use rustix::time::{ClockId, clock_gettime};
 
 use super::{Job, JobId, POLL_INTERVAL};
 
@@ -13,6 +13,33 @@ use super::{Job, JobId, POLL_INTERVAL};
 pub(super) const TURN: Duration = Duration::from_millis(10);
 /// Reading the CPU time is a system call, so it is done at most once per interval.
 const LOOK_INTERVAL: Duration = Duration::from_millis(1);
+/// The interval over which the load of the process is measured.
+const LOAD_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Measures how many cores this process keeps busy.
+#[derive(Default)]
+pub(super) struct Load {
+    /// The time of the latest measurement, and the CPU time then.
+    measured: Option<(Instant, Duration)>,
+    busy_cores: f64,
+}
+
+impl Load {
+    /// The mean number of busy cores between the two latest measurements.
+    pub(super) fn busy_cores(&mut self, now: Instant) -> f64 {
+        if self.measured.is_none_or(|(at, _)| now - at >= LOAD_INTERVAL) {
+            let used = cpu_time(ClockId::ProcessCPUTime);
+            if let Some((at, before)) = self.measured.replace((now, used)) {
+                self.busy_cores = used.saturating_sub(before).div_duration_f64(now - at);
+            }
+        }
+        self.busy_cores
+    }
+}
+
+fn cpu_time(clock: ClockId) -> Duration {
+    Duration::try_from(clock_gettime(clock)).unwrap_or_default()
+}
 
 #[derive(Clone, Copy)]
 struct Turn {
@@ -32,7 +59,7 @@ pub(super) fn look(job: JobId) -> Option<bool> {
     if current.is_some_and(|turn| now < turn.next_look) {
         return None;
     }
-    let used = thread_cpu_time();
+    let used = cpu_time(ClockId::ThreadCPUTime);
     let end = current.map_or(used + TURN, |turn| turn.end);
     let is_over = used >= end;
     // A batch that overran its turn is charged to the following turns.

@@ -42,14 +42,6 @@ pub fn give_way() {
     }
 }
 
-/// The CPU time that this thread has used.
-#[cfg(feature = "server")]
-#[must_use]
-pub fn thread_cpu_time() -> Duration {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
-    Duration::try_from(time).unwrap_or_default()
-}
-
 /// Checks that this process can start as many threads as a server needs. Some dependencies panic if it cannot.
 ///
 /// # Errors
