@@ -74,12 +74,20 @@ impl<E: Engine> Admission<E> {
             let _ = tokio::time::timeout(pause, outside.changed()).await;
         }
         self.waits.send_replace(None);
+        // The check at startup passes if no leader responds in time.
+        let mut is_log_checked = false;
         loop {
             tokio::time::sleep(LONG_PAUSE).await;
             if let Err(error) = raft.check_alone() {
                 return error;
             }
             let leads = raft.status().borrow().role == Role::Leader;
+            if !is_log_checked && !leads {
+                match raft.check_log().await {
+                    Ok(is_checked) => is_log_checked = is_checked,
+                    Err(error) => return error,
+                }
+            }
             if !leads
                 && raft.leader_silence().is_none_or(|silence| silence > SILENCE)
                 && let Err(error) = raft.check_standing().await

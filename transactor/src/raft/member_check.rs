@@ -19,7 +19,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use super::grpc::{Purpose, envelope};
 use super::host::{RaftHandle, stopped};
 use super::identity::{number_of, replace_hint};
-use super::types::{Member, NodeId};
+use super::types::{LogId, Member, NodeId};
 use super::wire;
 
 /// The timeout for one member's response to a greeting.
@@ -62,10 +62,13 @@ impl RaftHandle {
         Ok(RaftServiceClient::new(channels.get(id, member, Purpose::Forward)))
     }
 
+    /// Read from Raft's state, because its metrics may lag.
+    async fn last_log_id(&self) -> Result<Option<LogId>, Error> {
+        self.raft().with_raft_state(|state| state.log_ids.last().copied()).await.map_err(stopped)
+    }
+
     async fn greeting(&self) -> Result<v1::GreetRequest, Error> {
-        // Read from Raft's state, because its metrics may lag.
-        let last =
-            self.raft().with_raft_state(|state| state.log_ids.last().copied()).await.map_err(stopped)?;
+        let last = self.last_log_id().await?;
         let silent = self.leader_silence().unwrap_or_else(|| self.participation().uptime());
         Ok(v1::GreetRequest {
             envelope: Some(v1::RaftEnvelope {
@@ -145,6 +148,26 @@ impl RaftHandle {
             }
             accept(self.number(), answer)
         })
+    }
+
+    /// Asks whether this member's log has everything that it has acknowledged. Returns false if no leader could tell.
+    /// Unlike [`RaftHandle::check_standing`], this also works while the leader is in contact.
+    ///
+    /// # Errors
+    /// `DATA_DIR_INVALID` if the log is outdated.
+    pub(crate) async fn check_log(&self) -> Result<bool, Error> {
+        let members = self.status().borrow().members.clone();
+        let others = members.into_iter().filter(|(id, _)| *id != self.node_id());
+        let before = self.last_log_id().await?;
+        let answers = self.greet(others.map(|(id, (member, _))| (id, member)).collect()).await;
+        let of = |standing| answers.values().find(|answer| answer.caller() == standing);
+        match of(MemberStanding::Outdated) {
+            // A leader cannot append to an outdated log. If the log has grown, only the greeting was outdated.
+            Some(answer) if self.last_log_id().await? == before => {
+                accept(self.number(), answer).map(|()| true)
+            }
+            outdated => Ok(outdated.or_else(|| of(MemberStanding::Member)).is_some()),
+        }
     }
 }
 
