@@ -1,8 +1,8 @@
 //! What a peer server keeps of its finished reads: statistics by query shape, and the slow-query log.
 //!
-//! Running reads belong to [`crate::scheduler`], and [`crate::api`] decides who may see what. Each job is recorded once,
-//! when it ends. Memory and log volume are bounded whatever clients send, nothing can fail, and nothing is stored on
-//! disk.
+//! Running reads belong to [`crate::scheduler`], and [`crate::api`] decides who may see what. Each job is recorded
+//! once, when it ends. Memory and log volume are bounded whatever clients send, nothing can fail, and nothing is stored
+//! on disk.
 //!
 //! Modules: `redact` removes literals, `shapes` has the statistics, and `slow_log` the log.
 

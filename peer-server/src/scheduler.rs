@@ -102,7 +102,8 @@ impl Scheduler {
     /// Waits until `job` may run.
     ///
     /// # Errors
-    /// `OVERLOADED` if the queue is full, or the job has waited for a third of its timeout; the reason of a stopped job.
+    /// `OVERLOADED` if the queue is full, or the job has waited for a third of its timeout; the reason of a stopped
+    /// job.
     pub async fn admit(self: &Arc<Self>, job: &Job) -> Result<Slot> {
         let (_, quota) = job.scheduled.get_or_init(|| (self.clone(), self.quotas.of(job.principal())));
         let pressure = self.memory.pressure(job.started);

@@ -255,8 +255,8 @@ pub struct TlsConfig {
     pub key: PathBuf,
 }
 
-/// The thresholds for indexing and write backpressure. The defaults suit ample memory; [`Config::of`] lowers them to fit
-/// the memory limit.
+/// The thresholds for indexing and write backpressure. The defaults suit ample memory; [`Config::of`] lowers them to
+/// fit the memory limit.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct IndexConfig {

@@ -8,7 +8,8 @@
 //! Modules: [`profile`] has the connection settings and [`pool`] the connections with failover. [`client`] and
 //! [`entities`] have the basic calls, [`results`] and [`answer`] result streams and their shapes, [`mod@transact`] and
 //! [`stream`] single and pipelined transactions, [`with`] speculation, and [`mod@explain`] query plans. [`survey`],
-//! [`activity`], [`members`] and [`storage`] are for administration. [`propagate_traces`] adds W3C trace context to every request.
+//! [`activity`], [`members`] and [`storage`] are for administration. [`propagate_traces`] adds W3C trace context to
+//! every request.
 
 pub mod activity;
 pub mod answer;

@@ -177,8 +177,8 @@ impl Client {
     }
 }
 
-/// Converts the error of the last attempt to `UNKNOWN_OUTCOME` if it is a timeout, or if it decides nothing and an earlier
-/// attempt may have been applied.
+/// Converts the error of the last attempt to `UNKNOWN_OUTCOME` if it is a timeout, or if it decides nothing and an
+/// earlier attempt may have been applied.
 fn outcome(error: Error, id: TxId, maybe_applied: bool) -> Error {
     let is_undecided = error.kind() == Kind::Unavailable || error.code() == Code::Overloaded;
     if !(matches!(error.code(), Code::DeadlineExceeded | Code::UnknownOutcome)

@@ -46,8 +46,8 @@ pub fn render_from(origin: Origin, error: &Error, source: &str) -> String {
     render_within(usize::MAX, origin, error, source)
 }
 
-/// Like [`render_from`], for a display of `columns` columns. The source line is cut to fit, because the carets would not
-/// line up with a wrapped line.
+/// Like [`render_from`], for a display of `columns` columns. The source line is cut to fit, because the carets would
+/// not line up with a wrapped line.
 #[must_use]
 pub fn render_within(columns: usize, origin: Origin, error: &Error, source: &str) -> String {
     let mut out = format!("error {}: {}", error.code().as_str(), error.message());

@@ -3,10 +3,11 @@
 //! The crate does not use sockets, clocks or random sources. Callers pass deadlines as a cancellation flag and seeds as
 //! parameters. It is used by the peer library, and by the transactor for stored functions.
 //!
-//! A file can use its own layer and the layers before it: `governor` (sharing a process), [`values`] (single values), [`batches`] (bulk operations),
-//! [`functions`] (query functions), [`syntax`] (parsing and validation), [`sources`] (data sources), [`mod@pull`]
-//! (entity trees), [`plan`] (planning), [`run`] (execution), [`explain`] (plan output), [`result`] (result
-//! construction), [`prepared`] (prepared queries) and [`database_hooks`] (callbacks from the database).
+//! A file can use its own layer and the layers before it: `governor` (sharing a process), [`values`] (single values),
+//! [`batches`] (bulk operations), [`functions`] (query functions), [`syntax`] (parsing and validation), [`sources`]
+//! (data sources), [`mod@pull`] (entity trees), [`plan`] (planning), [`run`] (execution), [`explain`] (plan output),
+//! [`result`] (result construction), [`prepared`] (prepared queries) and [`database_hooks`] (callbacks from the
+//! database).
 
 mod batches;
 mod database_hooks;

@@ -15,8 +15,8 @@ const MAX_OUTPUT_BYTES: usize = 2 << 10;
 /// The sections of a query in map form that consist of names.
 const NAME_SECTIONS: [&str; 7] = ["find", "in", "with", "keys", "strs", "syms", "order-by"];
 
-/// A query or pull pattern on one line, with every literal replaced by `?`, and truncated to 2 KiB. Text that is invalid
-/// or longer than 256 KiB yields a placeholder.
+/// A query or pull pattern on one line, with every literal replaced by `?`, and truncated to 2 KiB. Text that is
+/// invalid or longer than 256 KiB yields a placeholder.
 #[must_use]
 pub fn redacted(text: &str) -> String {
     if text.is_empty() {

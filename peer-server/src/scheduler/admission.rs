@@ -1,9 +1,9 @@
 //! Decides which jobs run, with one queue per principal.
 //!
 //! A free worker goes to the principal with the fewest running jobs. A principal with less than an equal share of the
-//! workers can also use a reserve, so it does not wait for the jobs of others to end. Each principal has a *window*, the
-//! number of its jobs that may be computing their first response. It shrinks when responses take much of their timeout,
-//! so that under overload some requests succeed and the others are rejected, instead of all timing out.
+//! workers can also use a reserve, so it does not wait for the jobs of others to end. Each principal has a *window*,
+//! the number of its jobs that may be computing their first response. It shrinks when responses take much of their
+//! timeout, so that under overload some requests succeed and the others are rejected, instead of all timing out.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::Ordering::Relaxed;
@@ -148,7 +148,8 @@ impl Admission {
         while table.queued > 0 {
             let now = Instant::now();
             let most = self.most_running(table, now);
-            // More threads on busy cores complete no more jobs, and starve the threads that receive and reject requests.
+            // More threads on busy cores complete no more jobs, and starve the threads that receive and reject
+            // requests.
             let is_busy = table.load.busy_cores(now) >= self.cores as f64 / 2.0;
             let ready = table.principals.values_mut().filter(|one| {
                 !(is_busy && one.fresh_jobs(now) >= MIN_WINDOW * self.cores)

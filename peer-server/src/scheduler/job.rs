@@ -199,8 +199,8 @@ impl Job {
         self.work.deadline.saturating_duration_since(self.started)
     }
 
-    /// The plan of the job's query, including its literals. For a job that took 10 ms or more and has ended, it has the row counts
-    /// of each step. Otherwise the query is planned again, which can block.
+    /// The plan of the job's query, including its literals. For a job that took 10 ms or more and has ended, it has the
+    /// row counts of each step. Otherwise the query is planned again, which can block.
     #[must_use]
     pub fn plan(&self) -> Option<Explanation> {
         self.final_plan.get().cloned().or_else(|| self.planner.get()?())
@@ -215,7 +215,8 @@ impl Job {
     }
 }
 
-/// The name under which quotas and statistics are kept: `NAME` for a client and `node/ID` for a node, whatever its roles.
+/// The name under which quotas and statistics are kept: `NAME` for a client and `node/ID` for a node, whatever its
+/// roles.
 #[must_use]
 pub fn principal_of(caller: &Caller) -> &str {
     let uri = caller.principal().name.as_str();

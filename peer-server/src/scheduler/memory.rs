@@ -4,8 +4,9 @@
 //! the limit of a single query. All others share the rest, and wait to become the large job when that is used up. The
 //! large job never waits, so jobs cannot deadlock.
 //!
-//! Jobs report estimates, and novelty, cursors and buffers report nothing. The resident size of the process is therefore
-//! checked too: as it approaches the limit, jobs stop growing, new ones wait, and finally the largest is stopped.
+//! Jobs report estimates, and novelty, cursors and buffers report nothing. The resident size of the process is
+//! therefore checked too: as it approaches the limit, jobs stop growing, new ones wait, and finally the largest is
+//! stopped.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;

@@ -158,8 +158,8 @@ fn retry_info(delay_ms: u32) -> Any {
 /// The detail that identifies the request in the server's log and traces.
 pub const REQUEST_ID: &str = "request_id";
 
-/// Sets the [`REQUEST_ID`] of an Annals status, and preserves everything else, including details of a newer release. Any
-/// other status is returned unchanged.
+/// Sets the [`REQUEST_ID`] of an Annals status, and preserves everything else, including details of a newer release.
+/// Any other status is returned unchanged.
 #[must_use]
 pub fn with_request_id(status: Status, id: impl std::fmt::Display) -> Status {
     let details = || {

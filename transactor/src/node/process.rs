@@ -14,7 +14,8 @@ use crate::config::Config;
 use crate::engine::db::DbEngine;
 use crate::raft::{set_aside, was_removed};
 
-/// The lowest memory limit at which huge pages are used. They add 100 MiB or more to the resident size during an import.
+/// The lowest memory limit at which huge pages are used. They add 100 MiB or more to the resident size during an
+/// import.
 const HUGE_PAGES_FROM_BYTES: u64 = 4 << 30;
 
 /// Runs a transactor with the configuration file `config`; see [`run_as`].

@@ -18,7 +18,8 @@ pub fn width_of(text: &str) -> u16 {
     Table::new().add_row([text]).column_max_content_widths()[0]
 }
 
-/// Breaks the lines that exceed `width` between words. Continuations are indented `hanging` columns more than their line.
+/// Breaks the lines that exceed `width` between words. Continuations are indented `hanging` columns more than their
+/// line.
 pub fn wrapped(text: &str, width: Option<u16>, hanging: u16) -> String {
     let Some(width) = width else { return text.to_owned() };
     let mut result = String::new();

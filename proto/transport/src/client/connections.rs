@@ -65,7 +65,8 @@ impl Connections {
         self.connection(endpoint).map(|connection| connection.transactions)
     }
 
-    /// Makes the next call to `endpoint` open a new connection, which may reach another server. Calls in flight continue.
+    /// Makes the next call to `endpoint` open a new connection, which may reach another server. Calls in flight
+    /// continue.
     pub fn reconnect(&self, endpoint: &str) {
         let mut open = self.open.lock().expect("no holder of the channels panics");
         open.retain(|known, connection| known != endpoint || connection.created.elapsed() < MIN_AGE);

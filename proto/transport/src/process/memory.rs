@@ -11,8 +11,8 @@ pub fn resident() -> u64 {
     resident.saturating_sub(mapped) * rustix::param::page_size() as u64
 }
 
-/// Stops the kernel from giving this process further huge pages. They are faster, but with them the resident size can be
-/// twice the memory in use, because touching one freed page makes 2 MiB resident again.
+/// Stops the kernel from giving this process further huge pages. They are faster, but with them the resident size can
+/// be twice the memory in use, because touching one freed page makes 2 MiB resident again.
 pub fn avoid_huge_pages() {
     // If the kernel refuses, nothing changes.
     #[cfg(target_os = "linux")]

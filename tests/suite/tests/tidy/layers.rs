@@ -105,7 +105,8 @@ fn exports(lib: &str) -> BTreeMap<&str, &str> {
     exports
 }
 
-/// The first segment of every path from the crate root in a module `depth` levels below it, except in comments and tests.
+/// The first segment of every path from the crate root in a module `depth` levels below it, except in comments and
+/// tests.
 fn names_from_root(source: &str, depth: usize) -> BTreeSet<String> {
     let code = source.split("#[cfg(test)]\nmod tests {").next().unwrap_or(source);
     let code: String = code.lines().filter(|line| !line.trim_start().starts_with("//")).collect();

@@ -44,8 +44,8 @@ impl Overrides {
         Ok(overrides)
     }
 
-    /// The settings of a server and the flags that produce them. Its memory limit is `share_bytes`, unless a flag or its
-    /// file sets one.
+    /// The settings of a server and the flags that produce them. Its memory limit is `share_bytes`, unless a flag or
+    /// its file sets one.
     ///
     /// # Errors
     /// `FILE_NOT_FOUND`; `CONFIG` if the file is not valid TOML.

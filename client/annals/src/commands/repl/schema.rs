@@ -73,7 +73,8 @@ impl Schema<'_> {
         Ok(definitions)
     }
 
-    /// Runs a query with one column and the input `?arg`. Errors lose their span, because the user never sees the query.
+    /// Runs a query with one column and the input `?arg`. Errors lose their span, because the user never sees the
+    /// query.
     async fn values(&self, query: &str, argument: &str) -> Result<Vec<Edn>, Error> {
         let inputs = [Edn::string(argument).to_string()];
         let values =

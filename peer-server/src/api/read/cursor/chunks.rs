@@ -15,7 +15,8 @@ use crate::Result;
 const GATHERED_ROWS: usize = 512;
 /// The maximum size of a chunk with more than one row. Every client accepts this size.
 const CHUNK_BYTES_HARD: usize = 1 << 20;
-/// Rows of this estimated size are not merged with further rows, and several rows that exceed it are not encoded at once.
+/// Rows of this estimated size are not merged with further rows, and several rows that exceed it are not encoded at
+/// once.
 const LARGE_BYTES: usize = 2 << 20;
 /// The memory that encoding needs for each estimated byte.
 const ENCODING_BYTES: usize = 3;

@@ -1,8 +1,9 @@
 //! Every configuration key, with its default and its description.
 //!
 //! These tables determine which environment variables and `--set` keys a process accepts, and what `annals config`
-//! prints. The key reference in docs/configuration.md is generated from them. To add a key, add a field to the process's
-//! configuration type and a row here; a test compares the two. Descriptions are Markdown, with links relative to `docs/`.
+//! prints. The key reference in docs/configuration.md is generated from them. To add a key, add a field to the
+//! process's configuration type and a row here; a test compares the two. Descriptions are Markdown, with links relative
+//! to `docs/`.
 
 /// A TOML table of a configuration file.
 #[derive(Debug)]
