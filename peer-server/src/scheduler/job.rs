@@ -153,7 +153,7 @@ impl Job {
         &self.is_stopped
     }
 
-    /// Whether the job has been told to stop.
+    /// Whether the job has been stopped.
     #[must_use]
     pub fn is_set(&self) -> bool {
         self.is_stopped.load(Relaxed)
@@ -177,7 +177,7 @@ impl Job {
         self.reason.get()
     }
 
-    /// Waits until the job is told to stop, and returns the error for its client.
+    /// Waits until the job is stopped, and returns the error for its client.
     pub(crate) async fn stopped(&self) -> Error {
         while !self.is_set() {
             self.changed().await;
@@ -189,7 +189,7 @@ impl Job {
         self.changed.notify_one();
     }
 
-    /// Waits until the job is admitted or told to stop. Only one task can wait at a time.
+    /// Waits until the job is admitted or stopped. Only one task can wait at a time.
     pub(super) async fn changed(&self) {
         self.changed.notified().await;
     }

@@ -147,7 +147,7 @@ impl Workers {
 
     /// Records the end of a job, and returns its outcome for the client.
     fn record<R>(&self, job: &Job, ended: Result<R>) -> Result<R> {
-        // Work that is told to stop may end early without an error.
+        // Work that is cancelled may end early without an error.
         let ended = ended.and_then(|value| job.reason().cloned().map_or(Ok(value), Err));
         let ended = ended.map_err(|error| job.failure(error));
         let (sent, scanned) = (job.usage.rows_sent.load(Relaxed), job.usage.rows_scanned.load(Relaxed));

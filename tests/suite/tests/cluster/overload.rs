@@ -225,7 +225,7 @@ async fn a_sort_larger_than_the_memory_and_the_cache(client: &Client) {
     let mut keys: Vec<usize> = (0..ITEMS).collect();
     keys.sort_by_key(|key| std::cmp::Reverse(key * 7 % ITEMS));
     for key in keys {
-        let row = rows.next().await.expect("it goes on").expect("a row");
+        let row = rows.next().await.expect("no error").expect("a row");
         assert_eq!([row[0].to_string(), row[1].to_string()], [format!("{:?}", text(key)), key.to_string()]);
     }
     assert!(rows.next().await.expect("it ends").is_none());
