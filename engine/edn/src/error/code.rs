@@ -74,6 +74,9 @@ codes! {
         BasisNotReached => "BASIS_NOT_REACHED",
             "The server did not catch up to the requested basis in time.",
             "Increase the timeout, or read at an earlier t. Use `annals cluster status` to find lagging peers.";
+        AccessStale => "ACCESS_STALE",
+            "The server has had no contact with the cluster for too long to know whether the caller's rights are still valid.",
+            "Retry on another server. The client library does this automatically. Check that the transactors are running and reachable.";
         StreamStalled => "STREAM_STALLED",
             "The stream was closed because the receiver did not read from it for too long.",
             "Read the stream faster, or fetch the result in pages. Use the last resume token to continue reading.";
@@ -349,10 +352,13 @@ codes! {
     Forbidden {
         Unauthenticated => "UNAUTHENTICATED",
             "The caller could not be authenticated.",
-            "Connect with a client certificate issued by the cluster's CA. See docs/access.md.";
+            "Connect with a client certificate issued by the cluster's CA, an access key or a JWT that is neither expired nor revoked. See docs/access.md.";
         RoleMissing => "ROLE_MISSING",
             "The caller does not have the role that this operation requires.",
             "Ask an administrator for the role listed in the details.";
+        PolicyDenied => "POLICY_DENIED",
+            "The caller's row-level policy does not permit the transaction or the operation, or cannot be evaluated.",
+            "Ask an administrator to run `annals access check`, which shows the cause. See docs/policies.md.";
         XformNotAllowed => "XFORM_NOT_ALLOWED",
             "The function is not allowed in `:xform`.",
             "Use one of the functions listed in the hint.";
@@ -366,6 +372,9 @@ codes! {
         DbNotFound => "DB_NOT_FOUND",
             "The database does not exist.",
             "List the databases with `annals db list`, or create one with `annals db create`.";
+        AccessNotFound => "ACCESS_NOT_FOUND",
+            "No access key or grant has this name.",
+            "List the names with `annals access key list` or `annals access grant list`.";
         MemberNotFound => "MEMBER_NOT_FOUND",
             "The cluster has no member with this id, or it is not a voter or learner as the operation requires.",
             "List the members with `annals cluster status`.";
@@ -386,6 +395,12 @@ codes! {
         DbExists => "DB_EXISTS",
             "A database with this name already exists.",
             "Use the existing database (`--if-not-exists`), or choose another name.";
+        AccessExists => "ACCESS_EXISTS",
+            "A different access key or grant with this name already exists.",
+            "Choose another name, or revoke the existing key or remove the existing grant first.";
+        ClusterVersion => "CLUSTER_VERSION",
+            "The operation needs a later cluster version, or a process is too old for the cluster version.",
+            "Upgrade all transactors and peer servers, then run `annals cluster finalize`. `annals cluster status` shows the version that each process supports.";
         MembershipChanging => "MEMBERSHIP_CHANGING",
             "Another membership change is in progress. Only one can run at a time.",
             "Wait until `annals cluster status` shows no change in progress, then retry.";
