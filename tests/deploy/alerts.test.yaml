@@ -131,6 +131,18 @@ tests:
       - {alertname: AnnalsRestarts, eval_time: 10m, exp_alerts: [{exp_labels: {namespace: db, annals: annals, pod: a, severity: warning}}]}
   - interval: 1m
     input_series:
+      - {series: 'annals_errors_total{namespace="db", annals="annals", pod="a", code="UNAUTHENTICATED"}', values: 0+120x20}
+    alert_rule_test:
+      - {alertname: AnnalsAuthenticationFails, eval_time: 20m, exp_alerts: [{exp_labels: {namespace: db, annals: annals, severity: warning}}]}
+  - interval: 1m
+    input_series:
+      - {series: 'annals_audit_dropped_total{pod="a", reason="output"}', values: _x20 3x30 4x5}
+    alert_rule_test:
+      - {alertname: AnnalsAuditRecordsLost, eval_time: 25m, exp_alerts: [{exp_labels: {pod: a, reason: output, severity: warning}}]}
+      - {alertname: AnnalsAuditRecordsLost, eval_time: 45m, exp_alerts: []}
+      - {alertname: AnnalsAuditRecordsLost, eval_time: 55m, exp_alerts: [{exp_labels: {pod: a, reason: output, severity: warning}}]}
+  - interval: 1m
+    input_series:
       - {series: 'annals_build_info{namespace="db", annals="annals", pod="a", version="1"}', values: 1x400}
       - {series: 'annals_build_info{namespace="db", annals="annals", pod="b", version="2"}', values: 1x400}
     alert_rule_test:
@@ -169,6 +181,8 @@ tests:
       - {series: 'annals_start_time_seconds{namespace="db", annals="annals", pod="a"}', values: 5x400}
       - {series: 'annals_build_info{namespace="db", annals="annals", pod="a"}', values: 1x400}
       - {series: 'annals_errors_total{namespace="db", annals="annals", pod="a", code="CONFIG"}', values: 0+1x400}
+      - {series: 'annals_errors_total{namespace="db", annals="annals", pod="a", code="UNAUTHENTICATED"}', values: 0+10x400}
+      - {series: 'annals_audit_dropped_total{namespace="db", annals="annals", pod="a", reason="rate_limit"}', values: 0+1x400}
       - {series: 'kube_cronjob_status_last_successful_time{cronjob="annals-backup"}', values: 0+60x400}
       - {series: 'kube_cronjob_created{cronjob="annals-backup"}', values: -1000000x400}
     alert_rule_test:
@@ -188,6 +202,8 @@ tests:
       - {alertname: AnnalsCertificateEnds, eval_time: 6h, exp_alerts: []}
       - {alertname: AnnalsCertificateEndsSoon, eval_time: 6h, exp_alerts: []}
       - {alertname: AnnalsCertificateRefused, eval_time: 6h, exp_alerts: []}
+      - {alertname: AnnalsAuthenticationFails, eval_time: 6h, exp_alerts: []}
+      - {alertname: AnnalsAuditRecordsLost, eval_time: 6h, exp_alerts: []}
       - {alertname: AnnalsDataLoss, eval_time: 6h, exp_alerts: []}
       - {alertname: AnnalsRestarts, eval_time: 6h, exp_alerts: []}
       - {alertname: AnnalsVersionsDiffer, eval_time: 6h, exp_alerts: []}

@@ -180,6 +180,41 @@ tls:
 # @schema {"items": {"type": "object", "required": ["name"], "additionalProperties": false, "properties": {"name": {"type": "string", "pattern": "^[a-z0-9]([a-z0-9-]{0,40}[a-z0-9])?$"}, "role": {"enum": ["reader", "writer", "admin"]}, "databases": {"type": "array", "minItems": 1, "items": {"type": "string", "pattern": "^[A-Za-z0-9-]{1,128}$"}}}}}
 clients: []
 
+auth:
+  # -- Existing Secret whose key `pairs` has one `key,secret` per line. Each pair is a writer on the served databases.
+  # Peer servers reload it without a restart
+  pairsSecret: ""
+  # -- Seconds that a peer server can be cut off from the transactors before it rejects access keys, JWTs and callers
+  # with a policy
+  # @schema {"minimum": 1}
+  staleAfterSeconds: 30
+
+jwt:
+  # -- The exact `iss` claim of the tokens to accept, such as `https://login.example.com/`. If empty, JWTs are rejected
+  issuer: ""
+  # -- A value that the `aud` claim must include. Required with `jwt.issuer`
+  audience: ""
+  # -- Allowed signature algorithms, such as `[RS256]`. If empty, all supported algorithms are allowed
+  # @schema {"items": {"enum": ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "EdDSA"]}}
+  algorithms: []
+  # -- The claim that names the principal. Defaults to `sub`
+  subjectClaim: ""
+  # -- URL of the provider's key set. If no source of keys is set, the URL is discovered from `jwt.issuer`
+  # @schema {"pattern": "^(https://[^/@]+(/.*)?)?$"}
+  jwksUrl: ""
+  # -- ConfigMap with the key set in `jwks.json`, instead of `jwt.jwksUrl`
+  jwksConfigMap: ""
+  # -- Secret with the key set in `jwks.json`, instead of `jwt.jwksUrl`
+  jwksSecret: ""
+  # -- ConfigMap with the CA of the provider's TLS certificate in `ca.crt`. If empty, the public CAs are trusted
+  caConfigMap: ""
+
+audit:
+  # -- What the servers record in their logs (docs/audit.md). `admin`: denied requests and administrative operations.
+  # `writes`: transactions too. YAML reads an unquoted `off` as `false`, which means the same
+  # @schema {"type": ["string", "boolean"], "enum": ["off", "admin", "writes", "all", false]}
+  level: admin
+
 store:
   # -- URL of a segment store shared by all processes, such as `s3://bucket/prefix`. If empty, each member stores its
   # own copy
@@ -277,7 +312,7 @@ networkPolicy:
   # -- Create NetworkPolicies that allow only the required connections
   enabled: true
   # -- Sources that can connect to the peer servers, in the `from` format of a NetworkPolicy. If empty, any source can
-  # connect, but it still needs a certificate
+  # connect, but it still needs a credential
   clients: []
   # -- Sources outside this release that can connect to the transactors, for example to run `annals cluster`
   operators: []
@@ -287,8 +322,11 @@ networkPolicy:
   # -- Destinations that the pods can reach on the port of `tracing.endpoint`, in the `to` format of a NetworkPolicy. If
   # empty, any destination is allowed on that port
   collector: []
-  # -- Egress rules in addition to DNS, the collector and traffic within the release. If empty while
-  # `backup.destination` or any `store` value is set, all egress is allowed
+  # -- Destinations that the pods can reach on the port of `jwt.jwksUrl`, or else of `jwt.issuer`, in the same format.
+  # If empty, any destination is allowed on that port
+  identityProvider: []
+  # -- Egress rules in addition to DNS, the collector, the identity provider and traffic within the release. If empty
+  # while `backup.destination` or any `store` value is set, all egress is allowed
   egress: []
 
 serviceAccount:

@@ -104,6 +104,20 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ or $labels.pod $labels.instance }} rejected its new certificate files and is still using the previous ones'
+      - alert: AnnalsAuthenticationFails
+        expr: sum by (namespace, annals) (rate(annals_errors_total{code="UNAUTHENTICATED"}[5m])) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Cluster {{ $labels.annals }} is rejecting more than one credential per second; see the audit log
+      - alert: AnnalsAuditRecordsLost
+        # The second line covers a series that first appears with its first loss.
+        expr: >-
+          increase(annals_audit_dropped_total{reason="output"}[15m]) > 0
+          or (annals_audit_dropped_total{reason="output"} > 0 unless annals_audit_dropped_total offset 15m)
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ or $labels.pod $labels.instance }} could not write audit records'
       - alert: AnnalsDataLoss
         expr: annals_errors_total{code="DATA_LOSS"} > 0
         labels: {severity: critical}

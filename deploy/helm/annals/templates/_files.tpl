@@ -32,6 +32,8 @@
 {{- end }}
 {{- $_ := set $server "tracing" $tracing }}
 {{- end }}
+{{- $level := dig "level" "admin" (.Values.audit | default dict) | default "off" }}
+{{- if ne $level "admin" }}{{ $_ := set $server "audit" (dict "level" $level) }}{{ end }}
 {{- toJson $server }}
 {{- end }}
 
@@ -57,7 +59,7 @@
 {{- /* Reserve 20% for file system overhead, because a pod that exceeds its emptyDir limit is evicted. */}}
 {{- $_ := set $own "cache" (dict "folder" "/cache/segments" "disk" (div (mul (include "annals.bytes" .) 4) 5)) }}
 {{- end }}
-{{- include "annals.toml" (mergeOverwrite (include "annals.server" . | fromJson) $own (deepCopy .Values.peer.config)) }}
+{{- include "annals.toml" (mergeOverwrite (include "annals.server" . | fromJson) $own (include "annals.auth.settings" . | fromJson) (deepCopy .Values.peer.config)) }}
 {{- end }}
 
 {{/* The client profile. */}}

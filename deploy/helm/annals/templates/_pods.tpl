@@ -159,6 +159,9 @@ readinessProbe:
       - configMap:
           name: {{ include "annals.fullname" $.root }}-{{ . }}
       {{- end }}
+      {{- with and (eq .identity "peer") (include "annals.auth.sources" .root) }}
+      {{- trim . | nindent 6 }}
+      {{- end }}
       {{- with .root.Values.store.caConfigMap }}
       - configMap:
           name: {{ . }}

@@ -69,14 +69,16 @@ spec:
     - ports: [{port: 7101}, {port: 7071}]
       to:
         - {{- toYaml $own | nindent 10 }}
-    {{- with ($.Values.tracing).endpoint }}
-    {{- $url := urlParse . }}
+    {{- range list (list ($.Values.tracing).endpoint .collector) (list (include "annals.jwt.url" $) .identityProvider) }}
+    {{- if first . }}
+    {{- $url := urlParse (first .) }}
     {{- $port := regexFind ":[0-9]+$" $url.host | trimPrefix ":" | default (eq $url.scheme "https" | ternary "443" "80") }}
     - ports: [{port: {{ atoi $port }}}]
-      {{- with $.Values.networkPolicy.collector }}
+      {{- with last . }}
       to:
         {{- toYaml . | nindent 8 }}
       {{- end }}
+    {{- end }}
     {{- end }}
     {{- if .egress }}
     {{- toYaml .egress | nindent 4 }}
