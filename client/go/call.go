@@ -31,8 +31,9 @@ type call struct {
 	notBefore    []time.Time // by endpoint, as requested by its last error
 	maybeApplied bool        // an attempt was sent and its outcome is unknown
 
-	stream grpc.ClientStream // nil between attempts
-	cancel context.CancelFunc
+	stream    grpc.ClientStream // nil between attempts
+	cancel    context.CancelFunc
+	responded bool // the latest stream has delivered a message
 }
 
 func (p *pool) call(ctx context.Context, timeout time.Duration, method string, sources texts) *call {
@@ -50,8 +51,12 @@ func (c *call) unary(request, response proto.Message) error {
 	ctx, cancel := context.WithDeadline(c.ctx, c.deadline)
 	defer cancel()
 	for {
+		authorized, err := c.authorize(ctx)
+		if err != nil {
+			return err
+		}
 		var server peer.Peer
-		err := c.pool.endpoints[c.at].Invoke(ctx, c.method, request, response, grpc.Peer(&server))
+		err = c.pool.endpoints[c.at].Invoke(authorized, c.method, request, response, grpc.Peer(&server))
 		if err == nil {
 			return nil
 		}
@@ -66,7 +71,13 @@ func (c *call) unary(request, response proto.Message) error {
 func (c *call) receive(start func(grpc.ClientStream) error, response proto.Message, done func() bool) error {
 	c.startWait()
 	for {
-		err := c.attempt(start, response, done)
+		ctx, err := c.ctx, error(nil)
+		if c.stream == nil {
+			if ctx, err = c.authorize(ctx); err != nil {
+				return err
+			}
+		}
+		err = c.attempt(ctx, start, response, done)
 		if err == nil {
 			return nil
 		}
@@ -81,9 +92,29 @@ func (c *call) receive(start func(grpc.ClientStream) error, response proto.Messa
 	}
 }
 
-func (c *call) attempt(start func(grpc.ClientStream) error, response proto.Message, done func() bool) (err error) {
-	ctx := c.ctx
+// authorize adds the current access key, if the client has one, to the context of an attempt.
+func (c *call) authorize(ctx context.Context) (context.Context, error) {
+	if c.pool.accessKey == nil {
+		return ctx, nil
+	}
+	limited, cancel := context.WithDeadline(ctx, c.deadline)
+	defer cancel()
+	key, err := c.pool.accessKey(limited)
+	if err != nil && limited.Err() != nil {
+		return nil, interrupted(limited.Err())
+	} else if err != nil {
+		return nil, newError(KindForbidden, Unauthenticated, "the access key callback failed: %w", err)
+	}
+	// The caller's context may already carry this header for another service.
+	headers, _ := metadata.FromOutgoingContext(ctx)
+	headers = metadata.Join(headers)
+	headers.Set("authorization", "Bearer "+key)
+	return metadata.NewOutgoingContext(ctx, headers), nil
+}
+
+func (c *call) attempt(ctx context.Context, start func(grpc.ClientStream) error, response proto.Message, done func() bool) (err error) {
 	if c.stream == nil {
+		c.responded = false
 		ctx, c.cancel = context.WithCancel(ctx)
 	}
 	// The stream has no deadline of its own, because time in the caller's loop does not count.
@@ -99,8 +130,11 @@ func (c *call) attempt(start func(grpc.ClientStream) error, response proto.Messa
 		}
 	}
 	for {
-		if err := c.stream.RecvMsg(response); err != nil || done() {
+		if err := c.stream.RecvMsg(response); err != nil {
 			return err
+		}
+		if c.responded = true; done() {
+			return nil
 		}
 	}
 }
@@ -123,8 +157,16 @@ func (c *call) startWait() {
 // retry prepares the next attempt, or returns the error that ends the call. It pauses after each round of endpoints.
 func (c *call) retry(cause error, sent bool) error {
 	e, endpoint, now := fromStatus(cause, c.sources), c.pool.endpoints[c.at], time.Now()
+	if c.pool.accessKey != nil && e.status == codes.Unauthenticated {
+		if !c.responded {
+			return e
+		}
+		// The key expired or was revoked during a stream. The next attempt may have a new one.
+		c.maybeApplied = true
+		return nil
+	}
 	lost := e.Code == Unreachable || e.Code == UnknownOutcome || e.Kind == KindInterrupted
-	c.maybeApplied = c.maybeApplied || sent && lost
+	c.maybeApplied = c.maybeApplied || sent && lost || c.responded && e.Code == AccessStale
 	// The server's own limit on a stream also ends as "interrupted", while the caller still has time.
 	transient := lost || e.Kind == KindUnavailable || e.Code == Overloaded
 	// Another server may accept the certificate or have the requested t, but waiting does not help.

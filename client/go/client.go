@@ -34,11 +34,12 @@ type basis struct {
 type Option func(*settings)
 
 type settings struct {
-	profile func() (Profile, error)
-	timeout time.Duration
+	profile   func() (Profile, error)
+	accessKey func(Profile) (keySource, error)
+	timeout   time.Duration
 }
 
-// WithProfile connects to explicit endpoints with explicit certificates.
+// WithProfile connects to explicit endpoints with explicit files.
 func WithProfile(profile Profile) Option {
 	return func(s *settings) { s.profile = func() (Profile, error) { return profile, nil } }
 }
@@ -57,12 +58,13 @@ func WithTimeout(timeout time.Duration) Option {
 // Connect returns a client. Connections are opened on first use, and each reads the current certificate files.
 //
 // By default the profile is the file $ANNALS_PROFILE, or else .annals/profile.toml. The variables ANNALS_ENDPOINTS,
-// ANNALS_CA, ANNALS_CERT and ANNALS_KEY override that file or replace it.
+// ANNALS_CA, ANNALS_CERT and ANNALS_KEY override that file or replace it. An access key, from
+// ANNALS_ACCESS_KEY or access_key in the file, is used instead of a certificate.
 func Connect(ctx context.Context, options ...Option) (*Client, error) {
 	if ctx.Err() != nil {
 		return nil, interrupted(ctx.Err())
 	}
-	s := settings{profile: defaultProfile, timeout: defaultTimeout}
+	s := settings{profile: defaultProfile, accessKey: Profile.accessKey, timeout: defaultTimeout}
 	for _, option := range options {
 		option(&s)
 	}
@@ -70,7 +72,14 @@ func Connect(ctx context.Context, options ...Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	pool, err := newPool(profile)
+	accessKey, err := s.accessKey(profile)
+	if err != nil {
+		return nil, err
+	}
+	if accessKey != nil {
+		profile.Cert, profile.Key = "", ""
+	}
+	pool, err := newPool(profile, accessKey)
 	if err != nil {
 		return nil, newError(KindIncorrect, Config, "invalid profile: %w", err)
 	}

@@ -3,7 +3,10 @@ package annals_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/big"
+	"os"
+	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
@@ -133,4 +136,25 @@ func TestTheCertificateOfAnotherClusterIsRejected(t *testing.T) {
 	client := must(annals.Connect(ctx, annals.WithProfile(profile)))
 	defer client.Close()
 	fails(t, errorOf(client.ListDatabases(ctx)), annals.Unauthenticated)
+}
+
+func TestALoadedProfileSelectsItsAccessKeyWithoutContainingIt(t *testing.T) {
+	original := annalstest.Start(t)
+	path := filepath.Join(filepath.Dir(original), "keyed.toml")
+	equal(t, os.WriteFile(path, append([]byte("access_key = 'key:hidden'\n"), must(os.ReadFile(original))...), 0o600), nil)
+	profile := must(annals.LoadProfile(path))
+	client := must(annals.Connect(ctx, annals.WithProfile(profile)))
+	defer client.Close()
+	equal(t, strings.Contains(fmt.Sprintf("%+v %#v", profile, client), "hidden"), false)
+	fails(t, errorOf(client.WhoAmI(ctx)), annals.Unauthenticated)
+
+	failing := must(annals.Connect(ctx, annals.WithProfile(profile),
+		annals.WithAccessKeyFunc(func(context.Context) (string, error) { return "", os.ErrPermission })))
+	defer failing.Close()
+	fails(t, errorOf(failing.WhoAmI(ctx)), os.ErrPermission)
+}
+
+func TestATestServerIgnoresTheAccessKeyVariable(t *testing.T) {
+	t.Setenv("ANNALS_ACCESS_KEY", "key:secret")
+	equal(t, must(annalstest.Connect(t).WhoAmI(ctx)).Grants[0].Role, "admin")
 }

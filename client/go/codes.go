@@ -128,4 +128,9 @@ const (
 	PullTooDeep             Code = "PULL_TOO_DEEP"
 	DiskFull                Code = "DISK_FULL"
 	InvalidExcision         Code = "INVALID_EXCISION"
+	AccessStale             Code = "ACCESS_STALE"
+	PolicyDenied            Code = "POLICY_DENIED"
+	AccessNotFound          Code = "ACCESS_NOT_FOUND"
+	AccessExists            Code = "ACCESS_EXISTS"
+	ClusterVersion          Code = "CLUSTER_VERSION"
 )

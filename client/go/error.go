@@ -36,7 +36,7 @@ const (
 	KindUnavailable Kind = "unavailable" // no server could respond in time
 	KindInterrupted Kind = "interrupted" // the call was cancelled or timed out
 	KindIncorrect   Kind = "incorrect"   // the request is invalid
-	KindForbidden   Kind = "forbidden"   // the certificate does not permit the call
+	KindForbidden   Kind = "forbidden"   // the credential, role or policy does not permit the call
 	KindUnsupported Kind = "unsupported" // this version does not implement the request
 	KindNotFound    Kind = "not-found"   // a database or file does not exist
 	KindConflict    Kind = "conflict"    // the request conflicts with the stored data

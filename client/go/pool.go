@@ -25,6 +25,7 @@ const (
 // A pool hands out endpoints in round-robin order.
 type pool struct {
 	endpoints []*endpoint
+	accessKey keySource // nil for a certificate or no credential
 	turn      atomic.Uint32
 }
 
@@ -33,12 +34,12 @@ type endpoint struct {
 	failedAt atomic.Pointer[time.Time]
 }
 
-func newPool(profile Profile) (*pool, error) {
+func newPool(profile Profile, accessKey keySource) (*pool, error) {
 	credentials, err := profile.credentials()
 	if err != nil {
 		return nil, err
 	}
-	p := &pool{}
+	p := &pool{accessKey: accessKey}
 	p.turn.Store(rand.Uint32()) // short-lived programs must not all start with the same server
 	for _, address := range profile.Endpoints {
 		connection, err := grpc.NewClient("dns:///"+address,

@@ -18,35 +18,70 @@ import (
 	"google.golang.org/grpc/credentials"
 )
 
-// A Profile specifies where to connect and with which certificate.
+// A Profile specifies where to connect and with which credential. It never contains a secret.
+//
+// Without Cert, Key is the source of an access key: a profile file, or the text $ANNALS_ACCESS_KEY for the environment.
+// Without both, the client has no credential. [WithAccessKey] overrides all of these.
 type Profile struct {
 	Endpoints []string // peer servers or load balancers, as host:port
 	CA        string   // PEM file of the CA that signs the server certificates
 	Cert      string   // PEM file of the client certificate
-	Key       string   // PEM file of the client's private key
+	Key       string   // PEM file of the client's private key, or the source of an access key
 }
 
-// LoadProfile reads a TOML profile. Relative paths in it are resolved against its directory.
+const (
+	accessKeyVariable     = "ANNALS_ACCESS_KEY"
+	accessKeyFileVariable = accessKeyVariable + "_FILE"
+	keyInEnvironment      = "$" + accessKeyVariable
+)
+
+type profileFile struct {
+	Profile
+	AccessKey *string `toml:"access_key"`
+}
+
+// LoadProfile reads a TOML profile. Relative paths in it are resolved against its directory. An access key replaces
+// its certificate. Of the environment, only ANNALS_ACCESS_KEY and ANNALS_ACCESS_KEY_FILE apply.
 func LoadProfile(path string) (Profile, error) {
-	var profile Profile
-	if _, err := toml.DecodeFile(path, &profile); errors.Is(err, fs.ErrNotExist) {
-		return profile, newError(KindNotFound, FileNotFound, "cannot read the profile: %w", err).
-			withHint("start a server with 'annals dev', or set $ANNALS_PROFILE to a profile")
-	} else if err != nil {
-		return profile, newError(KindIncorrect, Config, "invalid profile %s: %w", path, err)
+	saved, err := readProfile(path)
+	if err != nil {
+		return Profile{}, err
 	}
+	profile := saved.Profile
 	for _, file := range []*string{&profile.CA, &profile.Cert, &profile.Key} {
 		if *file != "" && !filepath.IsAbs(*file) {
 			*file = filepath.Join(filepath.Dir(path), *file)
 		}
 	}
+	if hasKeyInEnvironment() {
+		profile.Cert, profile.Key = "", keyInEnvironment
+	} else if saved.AccessKey != nil {
+		profile.Cert, profile.Key = "", path
+	}
 	return profile, nil
+}
+
+func readProfile(path string) (saved profileFile, err error) {
+	_, err = toml.DecodeFile(path, &saved)
+	var syntax toml.ParseError
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return saved, newError(KindNotFound, FileNotFound, "cannot read the profile: %w", err).
+			withHint("start a server with 'annals dev', or set $ANNALS_PROFILE to a profile")
+	case errors.As(err, &syntax): // it quotes the file, which may contain an access key
+		return saved, newError(KindIncorrect, Config, "invalid profile %s: line %d is not valid TOML", path, syntax.Position.Line).
+			withHint("save the file as UTF-8, set each key once, and put strings in double quotes")
+	case err != nil:
+		return saved, newError(KindIncorrect, Config, "invalid profile %s: %w", path, err)
+	}
+	return saved, nil
 }
 
 // defaultProfile finds the profile as the command line does.
 func defaultProfile() (Profile, error) {
 	named, endpoints := os.Getenv("ANNALS_PROFILE"), os.Getenv("ANNALS_ENDPOINTS")
-	profile, err := LoadProfile(cmp.Or(named, ".annals/profile.toml"))
+	path := cmp.Or(named, ".annals/profile.toml")
+	profile, err := LoadProfile(path)
 	if optional := named == "" && endpoints != ""; err != nil && !(optional && errors.Is(err, FileNotFound)) {
 		return profile, err
 	}
@@ -57,15 +92,52 @@ func defaultProfile() (Profile, error) {
 		profile.Endpoints = strings.FieldsFunc(endpoints, func(r rune) bool { return strings.ContainsRune(`, "'`, r) })
 	}
 	profile.CA = cmp.Or(os.Getenv("ANNALS_CA"), profile.CA)
-	profile.Cert = cmp.Or(os.Getenv("ANNALS_CERT"), profile.Cert)
-	profile.Key = cmp.Or(os.Getenv("ANNALS_KEY"), profile.Key)
+	if hasKeyInEnvironment() {
+		profile.Cert, profile.Key = "", keyInEnvironment
+	} else if profile.Key != path {
+		profile.Cert = cmp.Or(os.Getenv("ANNALS_CERT"), profile.Cert)
+		profile.Key = cmp.Or(os.Getenv("ANNALS_KEY"), profile.Key)
+	}
 	return profile, nil
+}
+
+func hasKeyInEnvironment() bool {
+	_, direct := os.LookupEnv(accessKeyVariable)
+	_, inFile := os.LookupEnv(accessKeyFileVariable)
+	return direct || inFile
+}
+
+// accessKey returns the access key that the profile selects, or nil.
+func (p Profile) accessKey() (keySource, error) {
+	if p.Cert != "" || p.Key == "" {
+		return nil, nil
+	}
+	if p.Key != keyInEnvironment {
+		saved, err := readProfile(p.Key)
+		if err != nil || saved.AccessKey == nil {
+			return nil, newError(KindIncorrect, Config, "the profile has no cert, and %s has no access key", p.Key)
+		}
+		return fixedKey(*saved.AccessKey, "the profile "+p.Key)
+	}
+	key, direct := os.LookupEnv(accessKeyVariable)
+	file, inFile := os.LookupEnv(accessKeyFileVariable)
+	if direct || !inFile {
+		return fixedKey(key, keyInEnvironment)
+	}
+	text, err := os.ReadFile(file)
+	if err != nil { // the path is not shown, because it may be a misplaced key
+		return nil, newError(KindNotFound, FileNotFound, "cannot read $%s: %w", accessKeyFileVariable, errors.Unwrap(err))
+	}
+	return fixedKey(string(text), "$"+accessKeyFileVariable)
 }
 
 // credentials validates the profile and reads its certificates.
 func (p Profile) credentials() (credentials.TransportCredentials, error) {
-	if len(p.Endpoints) == 0 || p.CA == "" || p.Cert == "" || p.Key == "" {
-		return nil, errors.New("endpoints, ca, cert and key are required")
+	if len(p.Endpoints) == 0 || p.CA == "" {
+		return nil, errors.New("endpoints and ca are required")
+	}
+	if (p.Cert == "") != (p.Key == "") {
+		return nil, errors.New("cert and key must be set together")
 	}
 	for _, endpoint := range p.Endpoints {
 		if _, _, err := net.SplitHostPort(endpoint); err != nil || strings.Contains(endpoint, "/") {
@@ -74,6 +146,9 @@ func (p Profile) credentials() (credentials.TransportCredentials, error) {
 	}
 	// The files are read again later, possibly after the program has changed its directory.
 	for _, file := range []*string{&p.CA, &p.Cert, &p.Key} {
+		if *file == "" {
+			continue
+		}
 		absolute, err := filepath.Abs(*file)
 		if err != nil {
 			return nil, err
@@ -90,10 +165,6 @@ func (p Profile) credentials() (credentials.TransportCredentials, error) {
 }
 
 func (p Profile) tlsConfig() (*tls.Config, error) {
-	certificate, err := tls.LoadX509KeyPair(p.Cert, p.Key)
-	if err != nil {
-		return nil, fmt.Errorf("cert %s and key %s: %w", p.Cert, p.Key, err)
-	}
 	ca, err := os.ReadFile(p.CA)
 	if err != nil {
 		return nil, err
@@ -101,6 +172,13 @@ func (p Profile) tlsConfig() (*tls.Config, error) {
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(ca) {
 		return nil, fmt.Errorf("ca %s contains no PEM certificate", p.CA)
+	}
+	if p.Cert == "" {
+		return &tls.Config{RootCAs: roots}, nil
+	}
+	certificate, err := tls.LoadX509KeyPair(p.Cert, p.Key)
+	if err != nil {
+		return nil, fmt.Errorf("cert %s and key %s: %w", p.Cert, p.Key, err)
 	}
 	// Present the certificate even if the server asks for another CA, so that its rejection names the cause.
 	present := func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &certificate, nil }

@@ -104,7 +104,7 @@ func (c *call) outcome(err error, id uuid.UUID) error {
 	if !c.maybeApplied || !errors.As(err, &e) {
 		return err
 	}
-	if e.Kind == KindIncorrect || e.Kind == KindConflict || e.Code == TxTooLarge {
+	if e.Kind == KindIncorrect || e.Kind == KindConflict || e.Code == TxTooLarge || e.Code == PolicyDenied {
 		return err // the writer evaluated it, so its id was not committed
 	}
 	unknown := newError(KindUnavailable, UnknownOutcome, "transaction %s may have been committed: %s", id, e.Message)

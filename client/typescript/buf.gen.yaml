@@ -8,6 +8,7 @@ plugins:
 inputs:
   - directory: ../../proto
     paths:
+      - ../../proto/annals/v1/access.proto
       - ../../proto/annals/v1/common.proto
       - ../../proto/annals/v1/database.proto
       - ../../proto/annals/v1/error.proto

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/BurntSushi/toml"
+
 	"annals.example/annals"
 )
 
@@ -21,7 +23,17 @@ const startTimeout = time.Minute
 // Connect starts a server as [Start] does and returns a client, which is closed when the test ends.
 func Connect(t testing.TB, options ...annals.Option) *annals.Client {
 	t.Helper()
-	options = append([]annals.Option{annals.WithProfileFile(Start(t))}, options...)
+	// LoadProfile would prefer an access key in the environment, which is for another server.
+	path, profile := Start(t), annals.Profile{}
+	if _, err := toml.DecodeFile(path, &profile); err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range []*string{&profile.CA, &profile.Cert, &profile.Key} {
+		if !filepath.IsAbs(*file) {
+			*file = filepath.Join(filepath.Dir(path), *file)
+		}
+	}
+	options = append([]annals.Option{annals.WithProfile(profile)}, options...)
 	client, err := annals.Connect(context.Background(), options...)
 	if err != nil {
 		t.Fatal(err)

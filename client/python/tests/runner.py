@@ -7,6 +7,7 @@ import sys
 import threading
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
+from pathlib import Path
 from uuid import UUID
 
 import annalsdb
@@ -76,6 +77,11 @@ def summary(report):
     return {"t": report.t, "tx": str(report.tx), **encoded(report.instant), "tempids": tempids}
 
 
+def access_key(request):
+    file = request.get("access_key_file")
+    return Path(file).read_text if file else request.get("access_key")
+
+
 async def lockstep(db, transactions):
     ts, is_async = [], isinstance(db, annalsdb.AsyncDatabase)
     reported = (asyncio if is_async else threading).Semaphore(0)
@@ -109,7 +115,14 @@ class Runner:
             case "connect":
                 await self.close()
                 connect = annalsdb.connect_async if "--async" in sys.argv else annalsdb.connect
-                self.client = connect(request.get("profile"), timeout=request["timeout_ms"] / 1000)
+                timeout = request["timeout_ms"] / 1000
+                self.client = connect(request.get("profile"), access_key=access_key(request), timeout=timeout)
+            case "whoami":
+                identity = await result(self.client.whoami())
+                grants = [[grant.role, grant.databases, grant.has_policy] for grant in identity.grants]
+                claims = {name: value.text for name, value in identity.claims.items()}
+                expires = identity.expires is not None
+                return {"principal": identity.principal, "expires": expires, "claims": claims, "grants": grants}
             case "create":
                 options = {name: request[name] for name in ("schema_on_read", "keep_history")}
                 await result(self.client.create_database(request["db"], exist_ok=request["if_not_exists"], **options))

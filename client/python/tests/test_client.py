@@ -119,6 +119,29 @@ def test_profiles_as_editors_save_them(annals_server):
         annalsdb.connect(copy)
 
 
+def test_only_a_certificate_argument_overrides_the_access_key_variable(annals_server, monkeypatch):
+    monkeypatch.setenv("ANNALS_ACCESS_KEY", "key:hidden")
+    with annals_server.connect() as client:
+        assert client.whoami().principal.startswith("cert:")
+    with annalsdb.connect(annals_server.profile) as client, pytest.raises(annalsdb.Forbidden):
+        assert "hidden" not in repr(vars(client._pool))
+        client.whoami()
+
+
+def test_an_asynchronous_key_callback_is_awaited_within_the_timeout(annals_server):
+    async def fails():
+        raise KeyError
+
+    async def cause(callback):
+        async with annalsdb.connect_async(annals_server.profile, access_key=callback, timeout=0.2) as client:
+            with pytest.raises(annalsdb.Forbidden) as raised:
+                await client.whoami()
+        return type(raised.value.__cause__)
+
+    assert asyncio.run(cause(fails)) is KeyError
+    assert asyncio.run(cause(lambda: asyncio.Event().wait())) is asyncio.TimeoutError
+
+
 def test_an_untrusted_server_is_reported_as_such(annals_server):
     with (
         annalsdb.testing.DevServer() as other,

@@ -1,7 +1,9 @@
 /** Connecting, and the catalog of databases. */
 /// <reference lib="esnext.disposable" preserve="true" />
+import { identity, type Identity } from "./access.js";
 import { Database, type Seen } from "./database.js";
 import { AnnalsError } from "./errors.js";
+import { AccessService, type WhoAmIResponse } from "./generated/annals/v1/access_pb.js";
 import * as pb from "./generated/annals/v1/database_pb.js";
 import { Pool, run, type Call, type CallOptions } from "./pool.js";
 import { findProfile, type Profile } from "./profile.js";
@@ -94,6 +96,12 @@ export class Client implements AsyncDisposable {
       call.at = catchUp.at;
     }
     return (await run<pb.ListDatabasesResponse>(this.#pool, call, options)).databases.map(({ name }) => name);
+  }
+
+  /** Returns the principal that the servers take this client for, and its grants. */
+  async whoami(options: CallOptions = {}): Promise<Identity> {
+    const call: Call = { method: AccessService.method.whoAmI, requests: () => [{}] };
+    return identity(await run<WhoAmIResponse>(this.#pool, call, options));
   }
 
   /** Closes the connections. */

@@ -2,6 +2,7 @@
  * Client for Annals, an immutable, time-aware Datalog database. Start with {@link connect}.
  * @module
  */
+export type { AccessKey, Grant, Identity } from "./access.js";
 export { Client, connect, type ConnectOptions, type CreateOptions } from "./client.js";
 export { Database, View, type Datom, type Index, type LogEntry, type Point, type Report } from "./database.js";
 export { AnnalsError, type ErrorKind, type Position } from "./errors.js";

@@ -5,10 +5,10 @@ import type { Readable } from "node:stream";
 import { setTimeout } from "node:timers/promises";
 import { checkServerIdentity, createSecureContext, type SecureContext } from "node:tls";
 import { create, toBinary, type DescMethod } from "@bufbuild/protobuf";
-import { Client, Metadata, credentials, type ServiceError } from "@grpc/grpc-js";
+import { Client, Metadata, credentials, status, type ServiceError } from "@grpc/grpc-js";
 import * as decode from "./decode.js";
 import { AnnalsError, fromStatus, unreachable } from "./errors.js";
-import type { Profile } from "./profile.js";
+import type { Settings } from "./profile.js";
 
 /** Options that every call takes. */
 export interface CallOptions {
@@ -59,7 +59,7 @@ export class Pool {
   #closed = false;
 
   constructor(
-    private readonly profile: Profile,
+    private readonly profile: Settings,
     private readonly timeoutMs: number,
     private readonly headers: () => Record<string, string>,
   ) {
@@ -96,9 +96,15 @@ export class Pool {
         options.signal?.throwIfAborted();
         if (!(Object(failure).metadata instanceof Metadata)) throw failure;
         error = fromStatus(failure as ServiceError, call.source?.() ?? call.requests()[0], endpoints[at]);
+        if (this.profile.bearer && (failure as ServiceError).code === status.UNAUTHENTICATED) {
+          if (!progressed) throw error;
+          // The key expired or was revoked during a stream. The next attempt may have a new one.
+          call.inDoubt = true;
+          continue;
+        }
       }
       if (error.code === "DEADLINE_EXCEEDED" && progressed && Date.now() < deadline) continue;
-      call.inDoubt ||= mayHaveApplied(error);
+      call.inDoubt ||= mayHaveApplied(error) || (progressed && error.code === "ACCESS_STALE");
       if (!isTransient(error)) throw error;
       this.#restingUntil[at] = Date.now() + REST_MS;
       notBefore[at] = Date.now() + requestedDelay(error) * (1 + Math.random() / 2);
@@ -117,6 +123,10 @@ export class Pool {
     const { input, name, parent, methodKind } = call.method;
     const requests = call.requests().map((request) => Buffer.from(toBinary(input, create(input, request as never))));
     const metadata = new Metadata();
+    if (this.profile.bearer) {
+      metadata.set("authorization", `Bearer ${await this.profile.bearer(deadline, signal)}`);
+      signal?.throwIfAborted();
+    }
     for (const [key, value] of Object.entries(this.headers())) metadata.set(key, value);
     const [channel, path, same] = [this.#channel(at), `/${parent.typeName}/${name}`, (bytes: Buffer) => bytes];
     let cancel = () => {};
@@ -162,10 +172,10 @@ export class Pool {
   #context(): SecureContext {
     if (this.#tls && Date.now() < this.#checkAt) return this.#tls.context;
     this.#checkAt = Date.now() + CERTIFICATE_CHECK_MS;
-    const paths = [this.profile.ca, this.profile.key, this.profile.cert];
+    const paths = [this.profile.ca, this.profile.key, this.profile.cert].filter((path) => path !== undefined);
     try {
-      const [ca, key, cert] = paths.map((path) => readFileSync(path));
-      const files = Buffer.concat([ca, key, cert]);
+      const contents = paths.map((path) => readFileSync(path));
+      const [[ca, key, cert], files] = [contents, Buffer.concat(contents)];
       if (this.#tls?.files.equals(files)) return this.#tls.context;
       this.#tls = { files, context: createSecureContext({ ca, key, cert }) };
       this.#closeChannels();

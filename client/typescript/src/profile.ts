@@ -1,38 +1,74 @@
-/** Where the peer servers are, and which certificate to present to them. */
+/** Where the peer servers are, and which credential to present to them. */
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, resolve } from "node:path";
-import { parse } from "smol-toml";
+import { TomlError, parse } from "smol-toml";
+import { bearer, type AccessKey, type Bearer } from "./access.js";
 import { AnnalsError } from "./errors.js";
 
-/** Endpoints, and the paths of the PEM files. */
+/** Endpoints, the paths of the PEM files, and an access key. */
 export interface Profile {
   /** Peer servers as `HOST:PORT`. */
   endpoints: readonly string[];
   ca: string;
   cert: string;
   key: string;
+  /** Used instead of `cert` and `key`. Defaults to `$ANNALS_ACCESS_KEY`, or else `access_key` in the profile file. */
+  accessKey?: AccessKey;
+}
+
+/** Validated settings, with absolute paths and at most one credential. */
+export interface Settings {
+  endpoints: readonly string[];
+  ca: string;
+  cert?: string;
+  key?: string;
+  bearer?: Bearer;
 }
 
 const DEFAULT = ".annals/profile.toml";
-const NAMES = ["endpoints", "ca", "cert", "key"] as const;
+type Name = "endpoints" | "ca" | "cert" | "key";
 
-/** Merges settings: options override `ANNALS_ENDPOINTS` and the like, which override the profile file. */
-export function findProfile(options: Partial<Profile> & { profile?: string }): Profile {
-  const given = NAMES.map((name) => options[name] || process.env[`ANNALS_${name.toUpperCase()}`]);
+/**
+ * Merges settings: options override `ANNALS_ENDPOINTS` and the like, which override the profile file. An access key
+ * replaces the certificate, unless only the certificate is an option.
+ */
+export function findProfile(options: Partial<Profile> & { profile?: string }): Settings {
+  const given = (name: Name) => options[name] || process.env[`ANNALS_${name.toUpperCase()}`];
+  const { accessKey, cert } = options;
+  let token = accessKey !== undefined ? bearer(accessKey, "accessKey") : cert ? undefined : keyInEnvironment();
+  const names: Name[] = token ? ["endpoints", "ca"] : ["endpoints", "ca", "cert", "key"];
   const file = options.profile || process.env.ANNALS_PROFILE;
-  const needsFile = !given.every(Boolean) && (file || !given.some(Boolean) || existsSync(DEFAULT));
+  const needsFile = !names.every(given) && (file || !names.some(given) || existsSync(DEFAULT));
   const saved = needsFile ? readProfile(file || DEFAULT) : {};
-  const [listed, ca, cert, key] = NAMES.map((name, at) => {
-    const setting = given[at] || saved[name];
-    if (setting) return setting;
-    const hint = "set endpoints, ca, cert and key in the profile, or pass them to connect()";
+  if (!cert && saved.accessKey !== undefined) token ??= bearer(saved.accessKey, `the profile ${file || DEFAULT}`);
+  const setting = (name: Name) => given(name) || saved[name];
+  const required = (name: Name) => {
+    if (setting(name)) return `${setting(name)}`;
+    const hint = "set endpoints, ca, and either access_key or cert and key in the profile, or pass them to connect()";
     throw new AnnalsError("incorrect", "CONFIG", `the connection settings lack ${name}`, { hint });
-  });
-  const endpoints = `${listed}`.replace(/^\s*\[(.*)\]\s*$/, "$1").match(/[^\s,"']+/g);
+  };
+  const listed = required("endpoints");
+  const endpoints = listed.replace(/^\s*\[(.*)\]\s*$/, "$1").match(/[^\s,"']+/g);
   if (!endpoints?.every((endpoint) => /^[^/]+:\d+$/.test(endpoint))) {
     throw new AnnalsError("incorrect", "CONFIG", `the endpoints "${listed}" are not a list of HOST:PORT`);
   }
-  return { endpoints, ca: resolve(`${ca}`), cert: resolve(`${cert}`), key: resolve(`${key}`) };
+  const ca = resolve(required("ca"));
+  if (token || !(setting("cert") || setting("key"))) return { endpoints, ca, bearer: token };
+  return { endpoints, ca, cert: resolve(required("cert")), key: resolve(required("key")) };
+}
+
+function keyInEnvironment(): Bearer | undefined {
+  const { ANNALS_ACCESS_KEY: key, ANNALS_ACCESS_KEY_FILE: file } = process.env;
+  if (key !== undefined) return bearer(key, "$ANNALS_ACCESS_KEY");
+  if (file === undefined) return undefined;
+  let text;
+  try {
+    text = readFileSync(file, "utf8");
+  } catch (error) {
+    // The path is not shown, because it may be a misplaced key.
+    throw new AnnalsError("not-found", "FILE_NOT_FOUND", `cannot read $ANNALS_ACCESS_KEY_FILE: ${Object(error).code}`);
+  }
+  return bearer(text, "$ANNALS_ACCESS_KEY_FILE");
 }
 
 /** Returns the settings in a profile file, with paths resolved against its directory. */
@@ -42,10 +78,13 @@ export function readProfile(file: string): Partial<Profile> {
     throw new AnnalsError("not-found", "FILE_NOT_FOUND", `there is no profile ${file}`, { hint });
   }
   try {
-    const table: Partial<Profile> = parse(new TextDecoder("utf-8", { fatal: true }).decode(readFileSync(file)));
+    const text = new TextDecoder("utf-8", { fatal: true }).decode(readFileSync(file));
+    const table: Partial<Profile> & { access_key?: string } = parse(text);
     const [ca, cert, key] = [table.ca, table.cert, table.key].map((path) => path && resolve(dirname(file), path));
-    return { endpoints: table.endpoints, ca, cert, key };
+    return { endpoints: table.endpoints, ca, cert, key, accessKey: table.access_key };
   } catch (error) {
-    throw new AnnalsError("incorrect", "CONFIG", `cannot read the profile ${file}: ${error}`);
+    // The rest of the message quotes the file, which may contain an access key.
+    const reason = error instanceof TomlError ? `line ${error.line}: ${error.message.split("\n")[0]}` : error;
+    throw new AnnalsError("incorrect", "CONFIG", `cannot read the profile ${file}: ${reason}`);
   }
 }

@@ -6,8 +6,10 @@ import { readFileSync } from "node:fs";
 import { createSecureServer } from "node:http2";
 import { dirname, join } from "node:path";
 import { after, test } from "node:test";
+import { inspect } from "node:util";
 import { status } from "@grpc/grpc-js";
 import { Uuid, add, attribute, connect, lookup } from "../dist/index.js";
+import { readProfile } from "../dist/profile.js";
 import { startServer } from "../dist/testing.js";
 
 const server = await startServer();
@@ -80,4 +82,21 @@ test("an untrusted server is reported as such", async (t) => {
   const client = await connect({ profile: server.profile, ca: join(dirname(other.profile), "pki/ca.pem") });
   t.after(() => client.close());
   await assert.rejects(client.listDatabases(), { kind: "forbidden" });
+});
+
+test("only a certificate option overrides the access key variable", async (t) => {
+  process.env.ANNALS_ACCESS_KEY = "key:hidden";
+  t.after(() => delete process.env.ANNALS_ACCESS_KEY);
+  const [keyed, certified] = [await connect({ profile: server.profile }), await connect(readProfile(server.profile))];
+  t.after(() => [keyed, certified].forEach((client) => client.close()));
+  assert.doesNotMatch(inspect([keyed, keyed.database("a")], { depth: null, showHidden: true }), /hidden/);
+  await assert.rejects(keyed.whoami(), { code: "UNAUTHENTICATED" });
+  assert.match((await certified.whoami()).principal, /^cert:/);
+});
+
+test("a key callback that hangs is limited by the timeout and the signal", async (t) => {
+  const client = await connect({ profile: server.profile, accessKey: () => new Promise(() => {}) });
+  t.after(() => client.close());
+  await assert.rejects(client.whoami({ timeoutMs: 20 }), { code: "UNAUTHENTICATED", message: /timeout/ });
+  await assert.rejects(client.whoami({ signal: AbortSignal.timeout(20) }), { name: "TimeoutError" });
 });

@@ -1,4 +1,5 @@
 // The runner for tests/clients/conformance.
+import { readFile } from "node:fs/promises";
 import { createInterface } from "node:readline";
 import { AnnalsError, BigInteger, Decimal, Edn, Keyword, Sym, Tagged, Uri, Uuid, connect } from "../dist/index.js";
 
@@ -62,7 +63,17 @@ async function viewOf(request) {
 const OPERATIONS = {
   async connect(r) {
     client?.close();
-    client = await connect({ profile: r.profile, timeoutMs: r.timeout_ms });
+    const accessKey = r.access_key_file ? () => readFile(r.access_key_file, "utf8") : r.access_key;
+    client = await connect({ profile: r.profile, accessKey, timeoutMs: r.timeout_ms });
+  },
+  async whoami() {
+    const { principal, expires, claims, grants } = await client.whoami();
+    return {
+      principal,
+      expires: expires !== undefined,
+      claims: Object.fromEntries(Object.entries(claims).map(([name, { text }]) => [name, text])),
+      grants: grants.map(({ role, databases, hasPolicy }) => [role, databases, hasPolicy]),
+    };
   },
   async create(r) {
     const options = { ifNotExists: r.if_not_exists, schemaOnRead: r.schema_on_read, keepHistory: r.keep_history };

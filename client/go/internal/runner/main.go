@@ -17,6 +17,9 @@ import (
 type request struct {
 	Op, Profile, DB, Query, Pattern, Index, Attribute string
 
+	AccessKey     *string `json:"access_key"`
+	AccessKeyFile string  `json:"access_key_file"`
+
 	TimeoutMS    int   `json:"timeout_ms"`
 	IfNotExists  bool  `json:"if_not_exists"`
 	SchemaOnRead bool  `json:"schema_on_read"`
@@ -72,12 +75,10 @@ func (r *runner) execute(q request) (result any, err error) {
 		if r.client != nil {
 			r.client.Close()
 		}
-		options := []annals.Option{annals.WithTimeout(time.Duration(q.TimeoutMS) * time.Millisecond)}
-		if q.Profile != "" {
-			options = append(options, annals.WithProfileFile(q.Profile))
-		}
-		r.client, err = annals.Connect(ctx, options...)
+		r.client, err = connect(q)
 		return nil, err
+	case "whoami":
+		return identity(r.client.WhoAmI(ctx))
 	case "create":
 		var options []annals.CreateOption
 		noHistory := q.KeepHistory != nil && !*q.KeepHistory
@@ -109,6 +110,34 @@ func (r *runner) execute(q request) (result any, err error) {
 		return nil, err
 	}
 	return r.executeOn(db, q)
+}
+
+func connect(q request) (*annals.Client, error) {
+	options := []annals.Option{annals.WithTimeout(time.Duration(q.TimeoutMS) * time.Millisecond)}
+	if q.Profile != "" {
+		options = append(options, annals.WithProfileFile(q.Profile))
+	}
+	if q.AccessKey != nil {
+		options = append(options, annals.WithAccessKey(*q.AccessKey))
+	}
+	if q.AccessKeyFile != "" {
+		options = append(options, annals.WithAccessKeyFunc(func(context.Context) (string, error) {
+			key, err := os.ReadFile(q.AccessKeyFile)
+			return string(key), err
+		}))
+	}
+	return annals.Connect(ctx, options...)
+}
+
+func identity(me *annals.Identity, err error) (any, error) {
+	if err != nil {
+		return nil, err
+	}
+	grants := []any{}
+	for _, grant := range me.Grants {
+		grants = append(grants, []any{grant.Role, append([]string{}, grant.Databases...), grant.HasPolicy})
+	}
+	return object{"principal": me.Principal, "expires": !me.Expires.IsZero(), "claims": me.Claims, "grants": grants}, nil
 }
 
 func (r *runner) executeOn(db *annals.Database, q request) (result any, err error) {

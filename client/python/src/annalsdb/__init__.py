@@ -5,6 +5,7 @@ the present; `View.as_of`, `View.since` and `View.history` derive other views. R
 subclass of `AnnalsError`.
 """
 
+from annalsdb._access import Grant, Identity
 from annalsdb._async import AsyncClient, AsyncDatabase, AsyncRows, AsyncView, connect_async
 from annalsdb._errors import (
     AnnalsError,
@@ -26,8 +27,8 @@ from annalsdb._values import BigInt, Char, Edn, Entity, Entries, Keyword, Symbol
 
 __all__ = [
     "AnnalsError", "AsyncClient", "AsyncDatabase", "AsyncRows", "AsyncView", "BigInt", "Busy", "Char", "Client",
-    "Conflict", "Database", "Datom", "Edn", "Entity", "Entries", "Fault", "Forbidden", "Incorrect", "Interrupted",
-    "Keyword", "LogEntry", "NotFound", "Position", "Report", "Rows", "Symbol", "Tagged", "TxData", "Unavailable",
-    "Unsupported", "Uri", "View", "add", "attribute", "cas", "connect", "connect_async", "kw", "lookup", "retract",
-    "retract_entity",
+    "Conflict", "Database", "Datom", "Edn", "Entity", "Entries", "Fault", "Forbidden", "Grant", "Identity", "Incorrect",
+    "Interrupted", "Keyword", "LogEntry", "NotFound", "Position", "Report", "Rows", "Symbol", "Tagged", "TxData",
+    "Unavailable", "Unsupported", "Uri", "View", "add", "attribute", "cas", "connect", "connect_async", "kw", "lookup",
+    "retract", "retract_entity",
 ]  # fmt: skip

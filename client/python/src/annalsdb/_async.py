@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Callable, Iterable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import aclosing
 from inspect import isawaitable
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
@@ -12,7 +12,8 @@ from uuid import UUID
 import grpc
 
 from annalsdb import _encode, _pipeline, _profile, _results
-from annalsdb._calls import Call, ListDatabases
+from annalsdb._access import Identity
+from annalsdb._calls import Call, ListDatabases, whoami
 from annalsdb._pool import Attempts, Pool
 from annalsdb._profile import FilePath
 from annalsdb._requests import Handle, Index, Point, Reader, Seen, Source
@@ -37,10 +38,14 @@ def connect_async(
     ca: FilePath | None = None,
     cert: FilePath | None = None,
     key: FilePath | None = None,
+    access_key: str | Callable[[], str | Awaitable[str]] | None = None,
     timeout: float | None = 60,
 ) -> AsyncClient:
-    """Returns a client for asyncio. The arguments are those of `connect`. Cancelling a task cancels its call."""
-    found = _profile.find(profile, endpoints=endpoints, ca=ca, cert=cert, key=key)
+    """Returns a client for asyncio. The arguments are those of `connect`. Cancelling a task cancels its call.
+
+    A function that is passed as `access_key` may be asynchronous. If it is not, it must not block.
+    """
+    found = _profile.find(profile, access_key, endpoints=endpoints, ca=ca, cert=cert, key=key)
     return AsyncClient(Pool(found, timeout, grpc.aio.secure_channel))
 
 
@@ -83,6 +88,10 @@ class AsyncClient:
     async def list_databases(self) -> list[str]:
         """Returns the names of the databases, in order."""
         return await _run(self._pool, ListDatabases(self._seen.changed))
+
+    async def whoami(self) -> Identity:
+        """Returns the principal that the servers take this client for, and its grants."""
+        return await _run(self._pool, whoami())
 
 
 class AsyncView(Handle):
@@ -297,7 +306,7 @@ async def _drive(pool: Pool, call: Call[T]) -> AsyncGenerator[T, None]:
     """Yields the results of a call, retrying as `Attempts` decides. A stream is read to its status, not reset."""
     attempts = Attempts(pool, call)
     while not call.done:
-        streams, sent = call.method.streams, attempts.send()
+        streams, sent = call.method.streams, attempts.send(await attempts.access_key_async())
         statuses = _statuses(sent) if call.method.style == "stream_stream" else []
         try:
             while (response := await (sent.read() if streams else sent)) is not _END_OF_STREAM:

@@ -8,9 +8,9 @@ from collections.abc import Callable
 from typing import Any, Generic, NamedTuple, TypeVar
 from uuid import UUID
 
-from annalsdb import _encode, _results
+from annalsdb import _access, _encode, _results
 from annalsdb._errors import AnnalsError, Interrupted, Unavailable
-from annalsdb._proto import database_pb2, query_pb2, transact_pb2
+from annalsdb._proto import access_pb2, database_pb2, query_pb2, transact_pb2
 from annalsdb._proto.common_pb2 import ResultHeader
 from annalsdb._results import Batch, Report
 from annalsdb._values import TxData
@@ -39,6 +39,7 @@ def _method(module: Any, service: str, name: str, style: str = "unary_unary") ->
     return Method(f"/annals.v1.{service}Service/{name}", parse, style, style != "unary_unary")
 
 
+WHO_AM_I = _method(access_pb2, "Access", "WhoAmI")
 CREATE = _method(database_pb2, "Database", "CreateDatabase")
 DELETE = _method(database_pb2, "Database", "DeleteDatabase")
 LIST = _method(database_pb2, "Database", "ListDatabases")
@@ -230,6 +231,11 @@ class Pipeline(Call[Report]):
         error = _unknown_outcome(self, error, hint, {})
         error.committed = self._committed
         return error
+
+
+def whoami() -> Call[_access.Identity]:
+    """Returns the call that describes the caller."""
+    return Unary(WHO_AM_I, access_pb2.WhoAmIRequest(), None, _access.identity)
 
 
 def streamed(data: TxData) -> transact_pb2.TransactStreamRequest:

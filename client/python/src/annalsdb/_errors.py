@@ -92,7 +92,7 @@ class Incorrect(AnnalsError):
 
 
 class Forbidden(AnnalsError):
-    """A certificate is not trusted, or does not grant the required role."""
+    """The credential is not accepted, or its role or policy does not permit the call."""
 
     kind = "forbidden"
 

@@ -8,8 +8,10 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
+import grpc
+
 from annalsdb._calls import MESSAGE_BYTES, Call, Method
-from annalsdb._errors import AnnalsError, Unavailable, from_rpc, unreachable
+from annalsdb._errors import AnnalsError, Forbidden, Unavailable, from_rpc, unreachable
 from annalsdb._profile import Profile
 
 # An endpoint that failed is skipped for this long, unless all have failed.
@@ -38,7 +40,7 @@ class Pool:
     def __init__(self, profile: Profile, timeout: float | None, open_channel: Callable[..., Any]) -> None:
         self.endpoints, self.timeout = profile.endpoints, MAX_TIMEOUT_SECONDS if timeout is None else timeout
         self.resting_until = [0.0] * len(self.endpoints)
-        self.metadata = _trace_context()
+        self.metadata, self.access_key = _trace_context(), profile.access_key
         self._profile, self._open_channel = profile, open_channel
         self._contents = profile.read_files()
         self._credentials = profile.credentials(self._contents)
@@ -102,11 +104,29 @@ class Attempts:
         self._progressed = False
         self._not_before: dict[int, float] = {}
 
-    def send(self) -> Any:
+    def access_key(self) -> str | None:
+        """Returns the key for the next attempt, if the client has one."""
+        try:
+            return self._pool.access_key.current() if self._pool.access_key else None
+        except Forbidden as error:
+            raise self._call.final(error) from error.__cause__
+
+    async def access_key_async(self) -> str | None:
+        """As `access_key`, but it awaits an asynchronous callback."""
+        try:
+            source = self._pool.access_key
+            return await source.current_async(self._deadline - time.monotonic()) if source else None
+        except Forbidden as error:
+            raise self._call.final(error) from error.__cause__
+
+    def send(self, access_key: str | None) -> Any:
         """Starts an attempt. Returns what the gRPC callable returns."""
         self._progressed = False
         stub, remaining = self._pool.stub(self._at, self._call), self._deadline - time.monotonic()
-        return stub(self._call.request(), timeout=max(remaining, 0), metadata=self._pool.metadata())
+        metadata = self._pool.metadata()
+        if access_key:
+            metadata += (("authorization", f"Bearer {access_key}"),)
+        return stub(self._call.request(), timeout=max(remaining, 0), metadata=metadata or None)
 
     def progressed(self) -> None:
         """Records that the caller has consumed a result and waits for the next."""
@@ -119,9 +139,15 @@ class Attempts:
         error = from_rpc(failure, self._call.source(), endpoint) if failure else unreachable(endpoint, "stream ended")
         if error.code == "DEADLINE_EXCEEDED" and self._progressed:
             return 0
+        if self._pool.access_key and isinstance(failure, grpc.RpcError) and failure.code().name == "UNAUTHENTICATED":
+            if not self._progressed:
+                raise self._call.final(error) from None
+            # The key expired or was revoked during a stream. The next attempt may have a new one.
+            self._call.in_doubt = True
+            return 0
         if self._call.recover(error):
             return 0
-        self._call.in_doubt |= _may_have_applied(error)
+        self._call.in_doubt |= _may_have_applied(error) or (self._progressed and error.code == "ACCESS_STALE")
         if not _is_transient(error):
             raise self._call.final(error) from None
         now = time.monotonic()
@@ -167,11 +193,11 @@ def _trace_context() -> Callable[[], Any]:
     try:
         from opentelemetry.propagate import inject
     except ImportError:
-        return lambda: None
+        return lambda: ()
 
     def headers() -> Any:
         carrier: dict[str, str] = {}
         inject(carrier)
-        return tuple((name.lower(), value) for name, value in carrier.items()) or None
+        return tuple((name.lower(), value) for name, value in carrier.items())
 
     return headers

@@ -1,4 +1,4 @@
-"""Where the peer servers are, and which certificate to present to them."""
+"""Where the peer servers are, and which credential to present to them."""
 
 import os
 import re
@@ -11,6 +11,7 @@ from typing import Any, TypeAlias
 
 import grpc
 
+from annalsdb._access import AccessKey, KeySource
 from annalsdb._errors import Incorrect, NotFound
 
 if sys.version_info >= (3, 11):
@@ -26,17 +27,18 @@ _FILES = ("ca", "cert", "key")
 
 @dataclass(frozen=True)
 class Profile:
-    """Endpoints and the absolute paths of the PEM files."""
+    """Endpoints, the absolute paths of the PEM files, and at most one credential."""
 
     endpoints: Sequence[str]
     ca: Path
-    cert: Path
-    key: Path
+    cert: Path | None = None
+    key: Path | None = None
+    access_key: AccessKey | None = None
 
     def read_files(self) -> list[bytes]:
-        """Returns the contents of `ca`, `key` and `cert`."""
+        """Returns the contents of `ca`, and of `key` and `cert` if there is a certificate."""
         try:
-            return [path.read_bytes() for path in (self.ca, self.key, self.cert)]
+            return [path.read_bytes() for path in (self.ca, self.key, self.cert) if path]
         except OSError as error:
             raise Incorrect("CONFIG", f"cannot read {error.filename}: {error.strerror}") from None
 
@@ -45,25 +47,39 @@ class Profile:
         context, files = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), str(self.ca)
         try:
             context.load_verify_locations(self.ca)
-            files = f"{self.cert} with {self.key}"
-            context.load_cert_chain(self.cert, self.key, password="")
+            if self.cert:
+                files = f"{self.cert} with {self.key}"
+                context.load_cert_chain(self.cert, self.key, password="")
         except OSError as error:
             hint = "the files must be PEM, and the key must be unencrypted and match the certificate"
             raise Incorrect("CONFIG", f"cannot use {files}: {error}", hint) from None
         return grpc.ssl_channel_credentials(*contents)
 
 
-def find(file: FilePath | None, **explicit: Any) -> Profile:
-    """Merges settings: arguments override `ANNALS_ENDPOINTS` and the like, which override the profile file."""
+def find(file: FilePath | None, access_key: KeySource | None, **explicit: Any) -> Profile:
+    """Merges settings: arguments override `ANNALS_ENDPOINTS` and the like, which override the profile file.
+
+    An access key replaces the certificate, unless only the certificate is an argument.
+    """
     given = {name: value or os.environ.get(f"ANNALS_{name.upper()}") for name, value in explicit.items()}
     settings = {name: value for name, value in given.items() if value}
+    bearer = None
+    if access_key is not None:
+        bearer = AccessKey(access_key, "access_key")
+    elif not explicit["cert"]:
+        bearer = _key_in_environment()
     file = file or os.environ.get("ANNALS_PROFILE")
-    if len(settings) < len(explicit) and (file or not settings or _DEFAULT.exists()):
+    is_complete = settings.keys() >= {"endpoints", "ca", *(() if bearer else _FILES)}
+    if not is_complete and (file or not settings or _DEFAULT.exists()):
         settings = read(Path(file or _DEFAULT)) | settings
-    if missing := [name for name in explicit if not settings.get(name)]:
-        hint = "set endpoints, ca, cert and key in the profile, or pass them to connect()"
+    if not bearer and not explicit["cert"] and "access_key" in settings:
+        bearer = AccessKey(settings["access_key"], f"the profile {file or _DEFAULT}")
+    files = _FILES if not bearer and settings.keys() & {"cert", "key"} else ("ca",)
+    if missing := [name for name in ("endpoints", *files) if not settings.get(name)]:
+        hint = "set endpoints, ca, and either access_key or cert and key in the profile, or pass them to connect()"
         raise Incorrect("CONFIG", f"the connection settings lack {', '.join(missing)}", hint)
-    return Profile(_endpoints(settings["endpoints"]), *(Path(settings[name]).absolute() for name in _FILES))
+    paths = {name: Path(settings[name]).absolute() for name in files}
+    return Profile(_endpoints(settings["endpoints"]), **paths, access_key=bearer)
 
 
 def read(file: Path) -> dict[str, Any]:
@@ -76,7 +92,19 @@ def read(file: Path) -> dict[str, Any]:
         raise NotFound("FILE_NOT_FOUND", f"there is no profile {file}", hint) from None
     except (OSError, ValueError, TypeError) as error:
         raise Incorrect("CONFIG", f"cannot read the profile {file}: {error}") from None
-    return {"endpoints": table.get("endpoints"), **files}
+    return {name: table[name] for name in ("endpoints", "access_key") if name in table} | files
+
+
+def _key_in_environment() -> AccessKey | None:
+    if (key := os.environ.get("ANNALS_ACCESS_KEY")) is not None:
+        return AccessKey(key, "$ANNALS_ACCESS_KEY")
+    if (file := os.environ.get("ANNALS_ACCESS_KEY_FILE")) is None:
+        return None
+    try:
+        return AccessKey(Path(file).read_text("utf-8", errors="replace"), "$ANNALS_ACCESS_KEY_FILE")
+    except OSError as error:
+        # The path is not shown, because it may be a misplaced key.
+        raise NotFound("FILE_NOT_FOUND", f"cannot read $ANNALS_ACCESS_KEY_FILE: {error.strerror}") from None
 
 
 def _endpoints(given: Any) -> list[str]:

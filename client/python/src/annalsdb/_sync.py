@@ -12,7 +12,8 @@ from uuid import UUID
 import grpc
 
 from annalsdb import _encode, _profile, _results
-from annalsdb._calls import Call, ListDatabases
+from annalsdb._access import Identity
+from annalsdb._calls import Call, ListDatabases, whoami
 from annalsdb._pipeline import Feed, in_background
 from annalsdb._pool import Attempts, Pool
 from annalsdb._profile import FilePath
@@ -36,6 +37,7 @@ def connect(
     ca: FilePath | None = None,
     cert: FilePath | None = None,
     key: FilePath | None = None,
+    access_key: str | Callable[[], str] | None = None,
     timeout: float | None = 60,
 ) -> Client:
     """Returns a client. It connects on first use.
@@ -44,8 +46,11 @@ def connect(
     then from the file `profile`, `$ANNALS_PROFILE` or `./.annals/profile.toml`. `timeout` is the default for all calls,
     in seconds. It includes retries, and limits the wait for the next rows rather than the whole result. `None`
     means no limit.
+
+    `access_key` (or `$ANNALS_ACCESS_KEY`) is an access key or a JWT, which is used instead of a certificate. For a
+    token that expires, pass a function. It is called before every request, so it should cache its token.
     """
-    found = _profile.find(profile, endpoints=endpoints, ca=ca, cert=cert, key=key)
+    found = _profile.find(profile, access_key, endpoints=endpoints, ca=ca, cert=cert, key=key)
     return Client(Pool(found, timeout, grpc.secure_channel))
 
 
@@ -88,6 +93,10 @@ class Client:
     def list_databases(self) -> list[str]:
         """Returns the names of the databases, in order."""
         return _run(self._pool, ListDatabases(self._seen.changed))
+
+    def whoami(self) -> Identity:
+        """Returns the principal that the servers take this client for, and its grants."""
+        return _run(self._pool, whoami())
 
 
 class View(Handle):
@@ -281,7 +290,7 @@ def _drive(pool: Pool, call: Call[T]) -> Generator[T, None, None]:
     while not call.done:
         streams, sent = call.method.streams, None
         try:
-            sent = attempts.send()
+            sent = attempts.send(attempts.access_key())
             for response in sent if streams else [sent]:
                 for result in call.accept(response):
                     yield result

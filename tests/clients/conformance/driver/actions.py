@@ -1,11 +1,10 @@
 """What the driver does for a step with `:do`. Each function receives the other keys of the step as arguments."""
 
 import json
-import re
 import shutil
 import time
 
-from . import balancer, edn, faulty
+from . import balancer, edn, faulty, keys
 from .edn import Form
 from .servers import PEERS, Servers, tls
 from .session import TIMEOUT_MS, Mismatch, Session, Step, plain
@@ -35,12 +34,10 @@ def connect(
     for a delay in the error `:detail` of that name.
     """
     servers = session.servers
-    endpoints = re.findall(r"endpoints = \[[^]]*\]", servers.profile.read_text())[0]
-    if to:
-        endpoints = f"endpoints = {json.dumps([_address_of(servers, plain(to), detail)])}"
+    endpoints = [_address_of(servers, plain(to), detail)] if to else servers.endpoints()
     renew(session, role or "admin")
     profile = servers.directory / "case.toml"
-    profile.write_text(f"{endpoints}\n{tls('case')}")
+    profile.write_text(f"endpoints = {json.dumps(endpoints)}\n{tls('case')}")
     session.connect(profile, plain(timeout_ms))
 
 
@@ -49,10 +46,7 @@ def _address_of(servers: Servers, name: str, detail: str | None) -> str:
         return servers.reserve_address()
     if name.endswith("-balancer"):
         return balancer.start(servers, name.removesuffix("-balancer"))
-    certificate = servers.directory / "pki/node-faulty.pem"
-    if not certificate.exists():
-        servers.cli("cert", "node", "faulty")
-    return faulty.start(certificate, detail)
+    return faulty.start(servers.certificate_for_mock(), detail)
 
 
 def environment(session: Session, variables: Form) -> None:
@@ -136,6 +130,9 @@ def memory(session: Session, grown_mib_max: Form = None) -> None:
 
 
 ACTIONS = {
-    action.__name__: action
-    for action in (connect, environment, renew, kill, restart, repeat, pipeline, eventually, memory)
+    action.__name__.replace("_", "-"): action
+    for action in (
+        *(connect, environment, renew, kill, restart, repeat, pipeline, eventually, memory),
+        *(keys.create_key, keys.revoke_key, keys.use_key, keys.use_profile, keys.use_open_server),
+    )
 }

@@ -15,6 +15,8 @@ ACK, END_STREAM_AND_HEADERS = 1, 5
 PREFACE_BYTES = 24
 GRPC_CANCELLED = 1
 GRPC_RESOURCE_EXHAUSTED, GRPC_DATA_LOSS = 8, 15
+GRPC_UNAVAILABLE = 14
+GRPC_DENIALS = {"POLICY_DENIED": 7, "UNAUTHENTICATED": 16}
 # Far above the first backoff of any client.
 DELAY_MS = 600
 
@@ -23,7 +25,8 @@ def start(certificate: Path, detail: str | None) -> str:
     """Serves on a loopback port until the driver exits, and returns the address.
 
     With `detail`, the first call fails with OVERLOADED and a delay under that name, and a premature retry with TOO_EARLY.
-    With `cancelled-by`, it fails with CANCELLED instead.
+    With `cancelled-by`, it fails with CANCELLED instead, and with a code of `GRPC_DENIALS` with that code. With
+    ACCESS_STALE, every call fails with that code.
     """
     responses = _responses(detail)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -59,6 +62,10 @@ def _serve(context: ssl.SSLContext, plain: socket.socket, responses: Iterator[by
 def _responses(detail: str | None) -> Iterator[bytes]:
     if detail == "cancelled-by":
         yield _response(GRPC_CANCELLED, "CANCELLED", {"anomaly": "interrupted", detail: "an admin"})
+    elif detail == "ACCESS_STALE":
+        yield from repeat(_response(GRPC_UNAVAILABLE, detail, {"anomaly": "unavailable", "reconnect": "true"}))
+    elif detail in GRPC_DENIALS:
+        yield _response(GRPC_DENIALS[detail], detail, {"anomaly": "forbidden"})
     elif detail:
         refused = time.monotonic()
         yield _response(GRPC_RESOURCE_EXHAUSTED, "OVERLOADED", {"anomaly": "busy", detail: str(DELAY_MS)})

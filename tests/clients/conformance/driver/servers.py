@@ -4,6 +4,7 @@ import json
 import os
 import socket
 import subprocess
+import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[4]
@@ -38,6 +39,26 @@ class Servers:
         """Starts `annals dev --memory`."""
         self.spawn("dev", [ANNALS, "dev", "--memory", "--listen", "127.0.0.1:0", "--data", "."])
         self._await_ready("dev")
+
+    def start_open(self) -> Path:
+        """Starts another development server, without authentication. Returns a profile that has no credential."""
+        self.spawn("open", [ANNALS, "dev", "--memory", "--no-auth", "--listen", "127.0.0.1:0", "--data", "open"])
+        self._await_ready("open")
+        saved = tomllib.loads((self.directory / "open/profile.toml").read_text())
+        profile = self.directory / "open/anonymous.toml"
+        profile.write_text("".join(f"{name} = {json.dumps(saved[name])}\n" for name in ("endpoints", "ca")))
+        return profile
+
+    def endpoints(self) -> list[str]:
+        """Returns the addresses of the peer servers."""
+        return list(tomllib.loads(self.profile.read_text())["endpoints"])
+
+    def certificate_for_mock(self) -> Path:
+        """Returns a server certificate that clients trust. Its key is next to it."""
+        certificate = self.directory / "pki/node-faulty.pem"
+        if not certificate.exists():
+            self.cli("cert", "node", "faulty")
+        return certificate
 
     def start_cluster(self) -> None:
         """Starts three transactors and two peer servers."""
@@ -78,9 +99,9 @@ class Servers:
         for name in list(self._processes):
             self.kill(name)
 
-    def cli(self, *arguments: str) -> str:
+    def cli(self, *arguments: str, **variables: str) -> str:
         """Runs an `annals` command against these servers and returns its output."""
-        environment = {**self._environment, "ANNALS_PROFILE": str(self.profile)}
+        environment = {**self._environment, "ANNALS_PROFILE": str(self.profile), **variables}
         done = subprocess.run([ANNALS, *arguments], cwd=self.directory, env=environment, capture_output=True, text=True)
         if done.returncode:
             raise RuntimeError(f"annals {' '.join(arguments)} failed: {done.stderr}")

@@ -26,7 +26,8 @@ class Session:
 
     def __init__(self, runner: Runner, servers: Servers, database: str) -> None:
         self.runner, self.servers, self.database = runner, servers, database
-        self.variables: dict[str, Form] = {}
+        self.variables: dict[str, Form] = {"database": database}
+        self.keys: dict[str, str] = {}
         self.memory_mib = 0
         self.outstanding: deque[Step] = deque()
         self._tempids: dict[str, str] = {}
@@ -123,7 +124,8 @@ def _error_matches(step: Step, error: dict[str, Any]) -> bool:
     exact = all(error.get(name) == expected[name] for name in ("kind", "code", "request_id") if name in expected)
     texts = expected.keys() & {"hint", "where", "text"}
     partial = all(error.get(name) and expected[name] in error[name] for name in texts)
-    return exact and partial and (error["kind"] != "fault" or expected.get("kind") == "fault")
+    hidden = "without" not in expected or expected["without"] not in json.dumps(error)
+    return exact and partial and hidden and (error["kind"] != "fault" or expected.get("kind") == "fault")
 
 
 def _matches(step: Step, got: Any) -> bool:
@@ -138,4 +140,6 @@ def _matches(step: Step, got: Any) -> bool:
         return compare.matches(expected, got)
     if operation in ("list", "explain"):
         return expected in got
+    if operation == "whoami":
+        return bool(plain(expected).items() <= got.items())
     return bool(plain(expected) == got)

@@ -5,6 +5,7 @@ import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 
 /** Connects to a cluster, and builds the forms of transactions. */
 public final class Annals {
@@ -36,7 +37,12 @@ public final class Annals {
      * response or for its next rows, including retries. Time spent in the caller's loop does not count.
      */
     public static Client connect(Profile profile, Duration timeout) {
-        return new Client(new Pool(profile), timeout);
+        return new Client(new Pool(profile, profile.accessKey()), timeout);
+    }
+
+    /** As {@link #connect(Profile, Duration)}, with an access key instead of the credential of the profile. */
+    public static Client connect(Profile profile, Duration timeout, AccessKey accessKey) {
+        return new Client(new Pool(profile, Objects.requireNonNull(accessKey)), timeout);
     }
 
     /** Returns a keyword. */

@@ -24,6 +24,8 @@ import java.util.function.Predicate;
 final class Call<R extends Message> {
     private static final long MIN_BACKOFF_NANOS = TimeUnit.MILLISECONDS.toNanos(50);
     private static final long MAX_BACKOFF_NANOS = TimeUnit.SECONDS.toNanos(1);
+    private static final Metadata.Key<String> AUTHORIZATION =
+        Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER);
 
     /** The endpoint of the current attempt. */
     int at;
@@ -48,6 +50,7 @@ final class Call<R extends Message> {
     private final class Attempt extends ClientCall.Listener<R> {
         final BlockingQueue<Object> events = new LinkedBlockingQueue<>(); // bounded by request()
         final ClientCall<Message, R> call;
+        boolean responded;
 
         Attempt(ClientCall<Message, R> call) {
             this.call = call;
@@ -116,6 +119,7 @@ final class Call<R extends Message> {
                     retry(end, ++failures, deadline);
                     continue;
                 }
+                current.responded = true;
                 current.call.request(1);
                 @SuppressWarnings("unchecked")
                 R response = (R) event;
@@ -138,6 +142,7 @@ final class Call<R extends Message> {
             : CallOptions.DEFAULT.withDeadlineAfter(deadline - System.nanoTime(), TimeUnit.NANOSECONDS);
         var headers = new Metadata();
         headers.merge(trace);
+        if (pool.accessKey != null) headers.put(AUTHORIZATION, "Bearer " + pool.accessKey.current());
         context.run(() -> attempt = new Attempt(pool.channel(at).newCall(descriptor, options)));
         attempt.call.start(attempt, headers);
         attempt.call.request(3); // a header, a chunk and a trailer
@@ -146,12 +151,19 @@ final class Call<R extends Message> {
     /** Prepares the next attempt, or throws the error that ends the call. It pauses after each round of endpoints. */
     private void retry(End end, int failures, long deadline) throws InterruptedException {
         boolean sent = attempt.call.getAttributes().get(Grpc.TRANSPORT_ATTR_REMOTE_ADDR) != null;
+        boolean responded = attempt.responded;
         abandon();
         var failure = Failure.of(end.status(), end.trailers(), sources);
         if (failure.details().containsKey("cancelled-by")) throw failure.exception(); // stopped with `annals cancel`
+        if (pool.accessKey != null && end.status().getCode() == Status.Code.UNAUTHENTICATED) {
+            if (!responded) throw failure.exception();
+            // The key expired or was revoked during a stream. The next attempt may have a new one.
+            maybeApplied = true;
+            return;
+        }
         boolean interrupted = failure.kind().equals("interrupted");
         boolean lost = interrupted || failure.code().equals("UNREACHABLE") || failure.code().equals("UNKNOWN_OUTCOME");
-        maybeApplied |= sent && lost;
+        maybeApplied |= sent && lost || responded && failure.code().equals("ACCESS_STALE");
         if (interrupted && !sent) failure = Failure.unreachable("timed out while connecting");
         // Another server may accept the certificate or have the requested t, but waiting does not help.
         boolean oneRound = failure.code().equals("UNAUTHENTICATED")

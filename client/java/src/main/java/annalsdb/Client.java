@@ -11,6 +11,8 @@ import annalsdb.internal.ListDatabasesResponse;
 import annalsdb.internal.SchemaFlexibility;
 import annalsdb.internal.SyncRequest;
 import annalsdb.internal.SyncResponse;
+import annalsdb.internal.WhoAmIRequest;
+import annalsdb.internal.WhoAmIResponse;
 import com.google.protobuf.ByteString;
 import com.google.protobuf.Message;
 import java.time.Duration;
@@ -92,6 +94,12 @@ public final class Client implements AutoCloseable {
         }
         var response = call.unary(ListDatabasesRequest.getDefaultInstance());
         return response.getDatabasesList().stream().map(DatabaseInfo::getName).toList();
+    }
+
+    /** Returns the principal that the servers take this client for, and its grants. */
+    public Identity whoami() {
+        var call = new Call<>(pool, timeout, "AccessService/WhoAmI", WhoAmIResponse.getDefaultInstance());
+        return Identity.of(call.unary(WhoAmIRequest.getDefaultInstance()));
     }
 
     /** Closes the connections and cancels the calls in flight. */

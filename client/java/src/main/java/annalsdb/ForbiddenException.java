@@ -1,6 +1,6 @@
 package annalsdb;
 
-/** The certificate does not permit the call. */
+/** The credential is not accepted, or its role or policy does not permit the call. */
 public final class ForbiddenException extends AnnalsException {
     private static final long serialVersionUID = 1;
 

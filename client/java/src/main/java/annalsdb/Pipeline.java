@@ -57,6 +57,7 @@ final class Pipeline {
     /** Turns the error of a transaction that may have been committed into UNKNOWN_OUTCOME. */
     static AnnalsException outcome(AnnalsException e, Call<?> call, UUID id) {
         if (!call.maybeApplied || e instanceof IncorrectException || e instanceof ConflictException) return e;
+        if (e.code().equals("POLICY_DENIED")) return e; // the writer evaluated it, so its id was not committed
         var details = new HashMap<>(Map.of("tx-id", id.toString()));
         e.requestId().ifPresent(request -> details.put("request_id", request));
         return new Failure("unavailable", "UNKNOWN_OUTCOME",

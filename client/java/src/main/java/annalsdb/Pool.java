@@ -18,6 +18,9 @@ final class Pool {
     private static final long RENEWAL_CHECK_NANOS = TimeUnit.SECONDS.toNanos(1);
     private static final long FAILURE_PENALTY_NANOS = TimeUnit.SECONDS.toNanos(1);
 
+    /** Null for a certificate or no credential. */
+    final AccessKey accessKey;
+
     private final Profile profile;
     private final long[] avoidUntil;
     private final List<ManagedChannel> opened = new ArrayList<>();
@@ -27,8 +30,9 @@ final class Pool {
     private int turn;
     private volatile boolean closed;
 
-    Pool(Profile profile) {
-        this.profile = profile;
+    Pool(Profile profile, AccessKey accessKey) {
+        this.profile = accessKey == null ? profile : new Profile(profile.endpoints(), profile.ca(), null, null);
+        this.accessKey = accessKey;
         avoidUntil = new long[size()];
         Arrays.fill(avoidUntil, checkedAt);
         turn = ThreadLocalRandom.current().nextInt(size());
@@ -72,12 +76,13 @@ final class Pool {
 
     private void renew() throws IOException {
         var read = new ArrayList<ByteString>();
-        for (var file : List.of(profile.ca(), profile.cert(), profile.key())) {
-            read.add(ByteString.copyFrom(Files.readAllBytes(file)));
+        for (var file : Arrays.asList(profile.ca(), profile.cert(), profile.key())) {
+            if (file != null) read.add(ByteString.copyFrom(Files.readAllBytes(file)));
         }
         if (read.equals(files)) return;
-        var credentials = TlsChannelCredentials.newBuilder()
-            .trustManager(read.get(0).newInput()).keyManager(read.get(1).newInput(), read.get(2).newInput()).build();
+        var tls = TlsChannelCredentials.newBuilder().trustManager(read.get(0).newInput());
+        if (profile.cert() != null) tls.keyManager(read.get(1).newInput(), read.get(2).newInput());
+        var credentials = tls.build();
         var previous = channels;
         channels = profile.endpoints().stream().map(address -> Grpc.newChannelBuilder("dns:///" + address, credentials)
             .defaultLoadBalancingPolicy("round_robin").directExecutor().disableRetry()

@@ -9,49 +9,91 @@ import java.util.Optional;
 import java.util.function.Function;
 import org.tomlj.Toml;
 import org.tomlj.TomlInvalidTypeException;
+import org.tomlj.TomlTable;
 
 /**
- * Specifies where to connect and with which certificate. The client notices when the files are renewed.
+ * Specifies where to connect and with which credential. It never contains a secret. The client notices when the PEM
+ * files are renewed.
+ *
+ * <p>Without {@code cert}, {@code key} is the source of an access key: a profile file, or the text
+ * {@code $ANNALS_ACCESS_KEY} for the environment. Without both, the client has no credential.
  *
  * @param endpoints peer servers or load balancers, as {@code host:port}
  * @param ca PEM file of the CA that signs the server certificates
- * @param cert PEM file of the client certificate
- * @param key PEM file of the client's private key, in PKCS #8 format
+ * @param cert PEM file of the client certificate, or null
+ * @param key PEM file of the client's private key, in PKCS #8 format, the source of an access key, or null
  */
 public record Profile(List<String> endpoints, Path ca, Path cert, Path key) {
-    /** Checks that every part is present. */
+    private static final Path KEY_IN_ENVIRONMENT = Path.of("$" + AccessKey.VARIABLE);
+
+    /** Checks that the required parts are present. */
     public Profile {
-        if (endpoints == null || endpoints.isEmpty() || ca == null || cert == null || key == null) {
-            throw invalid("endpoints, ca, cert and key are required");
-        }
+        if (endpoints == null || endpoints.isEmpty() || ca == null) throw invalid("endpoints and ca are required");
+        if (cert != null && key == null) throw invalid("cert and key must be set together");
         endpoints = List.copyOf(endpoints);
     }
 
     /**
      * Reads the file {@code $ANNALS_PROFILE}, or else {@code .annals/profile.toml}. The variables
      * {@code ANNALS_ENDPOINTS}, {@code ANNALS_CA}, {@code ANNALS_CERT} and {@code ANNALS_KEY} override or replace it.
+     * An access key, from {@code ANNALS_ACCESS_KEY} or the file, is used instead of a certificate.
      */
     public static Profile find() {
         Optional<String> named = variable("PROFILE"), listed = variable("ENDPOINTS");
         var path = Path.of(named.orElse(".annals/profile.toml"));
         var file =
             Optional.of(path).filter(p -> named.isPresent() || listed.isEmpty() || Files.exists(p)).map(Profile::load);
-        return new Profile(
-            listed.map(Profile::split).or(() -> file.map(Profile::endpoints)).orElse(null),
-            variable("CA").map(Path::of).or(() -> file.map(Profile::ca)).orElse(null),
+        var endpoints = listed.map(Profile::split).or(() -> file.map(Profile::endpoints)).orElse(null);
+        var ca = variable("CA").map(Path::of).or(() -> file.map(Profile::ca)).orElse(null);
+        if (AccessKey.isInEnvironment()) return new Profile(endpoints, ca, null, KEY_IN_ENVIRONMENT);
+        if (file.map(Profile::key).equals(Optional.of(path))) return new Profile(endpoints, ca, null, path);
+        return new Profile(endpoints, ca,
             variable("CERT").map(Path::of).or(() -> file.map(Profile::cert)).orElse(null),
             variable("KEY").map(Path::of).or(() -> file.map(Profile::key)).orElse(null));
     }
 
-    /** Reads a TOML profile. Relative paths in it are resolved against its directory. */
+    /**
+     * Reads a TOML profile. Relative paths in it are resolved against its directory. An access key replaces its
+     * certificate. Of the environment, only {@code ANNALS_ACCESS_KEY} and {@code ANNALS_ACCESS_KEY_FILE} apply.
+     */
     public static Profile load(Path file) {
-        try {
-            var toml = Toml.parse(Files.readString(file).replaceFirst("^\uFEFF", ""));
-            if (toml.hasErrors()) throw invalid(file + ": " + toml.errors().get(0));
+        var saved = saved(file);
+        return AccessKey.isInEnvironment() ? new Profile(saved.endpoints, saved.ca, null, KEY_IN_ENVIRONMENT) : saved;
+    }
+
+    /** As {@link #load}, but it ignores the environment. */
+    static Profile saved(Path file) {
+        return read(file, toml -> {
             Function<String, Path> path = name -> toml.contains(name) ? file.resolveSibling(toml.getString(name))
                 : null;
             var endpoints = toml.getArrayOrEmpty("endpoints").toList().stream().map(Object::toString).toList();
-            return new Profile(endpoints, path.apply("ca"), path.apply("cert"), path.apply("key"));
+            return toml.getString("access_key") != null ? new Profile(endpoints, path.apply("ca"), null, file)
+                : new Profile(endpoints, path.apply("ca"), path.apply("cert"), path.apply("key"));
+        });
+    }
+
+    /** Returns the access key that the profile selects, or null. */
+    AccessKey accessKey() {
+        if (cert != null || key == null) return null;
+        if (key.equals(KEY_IN_ENVIRONMENT)) return AccessKey.fromEnvironment();
+        String saved;
+        try {
+            saved = read(key, toml -> toml.getString("access_key"));
+        } catch (AnnalsException notAProfile) {
+            saved = null;
+        }
+        if (saved == null) throw invalid("there is no cert, and " + key + " has no access key");
+        return AccessKey.fixed(saved, "the profile " + key);
+    }
+
+    private static <T> T read(Path file, Function<TomlTable, T> convert) {
+        try {
+            var toml = Toml.parse(Files.readString(file).replaceFirst("^\uFEFF", ""));
+            if (!toml.hasErrors()) return convert.apply(toml);
+            // The parser's message quotes the file, which may contain an access key.
+            throw new Failure("incorrect", "CONFIG",
+                "invalid profile: " + file + ": line " + toml.errors().get(0).position().line() + " is not valid TOML",
+                "save the file as UTF-8, set each key once, and put strings in double quotes").exception();
         } catch (NoSuchFileException e) {
             throw new Failure("not-found", "FILE_NOT_FOUND", "the profile " + file + " does not exist",
                 "start a server with 'annals dev', or set $ANNALS_PROFILE to a profile").exception();

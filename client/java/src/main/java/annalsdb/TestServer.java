@@ -45,7 +45,7 @@ public final class TestServer implements AutoCloseable {
 
     /** Returns the profile for {@link Annals#connect(Profile)}. */
     public Profile profile() {
-        return Profile.load(directory.resolve("profile.toml"));
+        return Profile.saved(directory.resolve("profile.toml"));
     }
 
     /** Stops the server and deletes its files. */

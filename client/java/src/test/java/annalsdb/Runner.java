@@ -6,10 +6,12 @@ import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
 import java.io.PrintStream;
+import java.io.UncheckedIOException;
 import java.math.BigDecimal;
 import java.math.BigInteger;
 import java.net.URI;
 import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
@@ -58,7 +60,13 @@ final class Runner {
             case "connect" -> {
                 if (client != null) client.close();
                 var profile = q.get("profile") instanceof String file ? Profile.load(Path.of(file)) : Profile.find();
-                client = Annals.connect(profile, Duration.ofMillis(number(q.get("timeout_ms"))));
+                var timeout = Duration.ofMillis(number(q.get("timeout_ms")));
+                var key = q.get("access_key_file") instanceof String file ? AccessKey.from(() -> read(file))
+                    : q.get("access_key") instanceof String text ? AccessKey.of(text) : null;
+                client = key == null ? Annals.connect(profile, timeout) : Annals.connect(profile, timeout, key);
+            }
+            case "whoami" -> {
+                return identity(client.whoami());
             }
             case "create" -> client.createDatabase(name, Stream.of(CreateOption.values()).filter(option ->
                 option == CreateOption.NO_HISTORY ? Boolean.FALSE.equals(q.get("keep_history"))
@@ -82,6 +90,22 @@ final class Runner {
             }
         }
         return null;
+    }
+
+    private static String read(String file) {
+        try {
+            return Files.readString(Path.of(file));
+        } catch (IOException e) {
+            throw new UncheckedIOException(e);
+        }
+    }
+
+    private static Object identity(Identity me) {
+        var claims = new HashMap<String, String>();
+        me.claims().forEach((name, value) -> claims.put(name, value.text()));
+        var grants = me.grants().stream().map(g -> List.<Object>of(g.role(), g.databases(), g.hasPolicy())).toList();
+        return Map.of("principal", me.principal(), "expires", me.expires().isPresent(), "claims", claims,
+            "grants", grants);
     }
 
     private static Object execute(Database db, Map<?, ?> q) {

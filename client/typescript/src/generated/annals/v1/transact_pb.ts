@@ -78,8 +78,8 @@ export type TransactRequest = Message<"annals.v1.TransactRequest"> & {
   answerBytes: number;
 
   /**
-   * Set only by nodes that forward a transaction: the identity URIs of the original client, separated by spaces. A
-   * request from any other client that sets it is rejected with ROLE_MISSING.
+   * Set only by nodes that forward a transaction, to describe the original client. A request from any other client that
+   * sets it is rejected with ROLE_MISSING.
    *
    * @generated from field: bytes caller = 9;
    */
