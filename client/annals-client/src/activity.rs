@@ -9,7 +9,6 @@ use annals_edn::Kind;
 pub use annals_transport::client::ServerCall;
 use annals_transport::client::is_same_server;
 use annals_wire::v1;
-use tonic::Request;
 
 use crate::Result;
 use crate::client::{Client, retry_each};
@@ -56,9 +55,9 @@ impl Client {
 
 /// Calls the endpoints of `pool` directly, and adds what `reports` is missing.
 async fn complete(reports: &mut Vec<v1::ServerReport>, pool: &Pool, call: &ServerCall) {
-    let send = |channel| {
+    let send = |channel, head| {
         let call = call.clone();
-        async move { call.send(channel, Request::new(()), false).await }
+        async move { call.send(channel, head, false).await }
     };
     for (endpoint, response) in pool.ask_all(DIRECT_TIMEOUT, send).await.unwrap_or_default() {
         match response.and_then(|mut response| response.pop()) {

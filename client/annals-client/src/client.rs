@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Edn, Error};
-use annals_transport::{Connections, TlsFiles, TlsIdentity};
+use annals_transport::client::Bearer;
+use annals_transport::{Connections, TlsIdentity};
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
 use annals_wire::v1::query_service_client::QueryServiceClient;
 use annals_wire::value::to_edn;
@@ -43,10 +44,11 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// The endpoints that create and delete databases. If the profile lists no transactor, peer servers forward these
-    /// requests.
+    /// The endpoints that change the catalog and the access rules. Peer servers forward these requests, and unlike
+    /// transactors they accept every kind of credential.
     pub(crate) fn catalog(&self) -> &Pool {
-        if self.transactors.endpoints().is_empty() { &self.peers } else { &self.transactors }
+        let prefers_peers = !self.peers.has_certificate() && !self.peers.endpoints().is_empty();
+        if prefers_peers || self.transactors.endpoints().is_empty() { &self.peers } else { &self.transactors }
     }
 }
 
@@ -65,19 +67,30 @@ pub struct Read {
 }
 
 impl Client {
-    /// Creates a client of the cluster in `profile`. Reads the certificates immediately and connects on first use.
+    /// Creates a client of the cluster in `profile`, with its certificate or its access key. Reads them immediately and
+    /// connects on first use.
     ///
     /// # Errors
-    /// `CONFIG` if a certificate cannot be read.
+    /// `CONFIG` if a certificate or the access key cannot be read.
     pub fn new(profile: &Profile) -> Result<Client> {
-        let identity = TlsIdentity::load(TlsFiles {
-            ca: profile.ca.clone(),
-            cert: profile.cert.clone(),
-            key: profile.key.clone(),
-        })?;
-        let peers = Pool::new("peer server", profile.endpoints.clone(), identity.clone());
-        let transactors = Pool::new("transactor", profile.transactors.clone(), identity);
-        Ok(Client { shared: Arc::new(Shared { peers, transactors, basis: SessionBasis::default() }) })
+        Ok(Client::of(profile, profile.tls()?, profile.bearer()?))
+    }
+
+    /// Creates a client that authenticates with `bearer`, and ignores the credentials in `profile`.
+    ///
+    /// # Errors
+    /// `CONFIG` if the CA certificate cannot be read.
+    pub fn with_bearer(profile: &Profile, bearer: Bearer) -> Result<Client> {
+        Ok(Client::of(profile, TlsIdentity::anonymous(&profile.ca)?, Some(bearer)))
+    }
+
+    fn of(profile: &Profile, identity: TlsIdentity, bearer: Option<Bearer>) -> Client {
+        let pool = |kind, endpoints: &[String]| {
+            Pool::new(kind, endpoints.to_vec(), identity.clone()).with_bearer(bearer.clone())
+        };
+        let (peers, transactors) =
+            (pool("peer server", &profile.endpoints), pool("transactor", &profile.transactors));
+        Client { shared: Arc::new(Shared { peers, transactors, basis: SessionBasis::default() }) }
     }
 
     /// Registers a callback for slow calls. Calls wait for unavailable servers; once a call has waited for a few
@@ -363,7 +376,7 @@ where
     let mut attempts = pool.attempts(Instant::now() + timeout);
     loop {
         let attempt_timeout = attempts.left().min(max_attempt_time) + GRACE;
-        let mut message = traced(request.clone());
+        let mut message = pool.authorized(traced(request.clone()))?;
         message.set_timeout(attempt_timeout);
         // The request's own timeout starts only once the connection is established.
         match tokio::time::timeout(attempt_timeout + GRACE, call(attempts.over(way)?, message)).await {

@@ -8,9 +8,10 @@
 //! Modules: [`profile`] has the connection settings and [`pool`] the connections with failover. [`client`] and
 //! [`entities`] have the basic calls, [`results`] and [`answer`] result streams and their shapes, [`mod@transact`] and
 //! [`stream`] single and pipelined transactions, [`with`] speculation, and [`mod@explain`] query plans. [`survey`],
-//! [`activity`], [`members`] and [`storage`] are for administration. [`propagate_traces`] adds W3C trace context to
-//! every request.
+//! [`access`], [`activity`], [`members`] and [`storage`] are for administration. A [`Bearer`] is a credential other
+//! than a certificate. [`propagate_traces`] adds W3C trace context to every request.
 
+pub mod access;
 pub mod activity;
 pub mod answer;
 pub mod client;
@@ -30,6 +31,7 @@ pub mod transact;
 pub mod with;
 
 pub use annals_edn::{Code, Edn, Error, Keyword, Kind, Node};
+pub use annals_transport::client::Bearer;
 pub use client::{Client, DEFAULT_TIMEOUT, Read};
 pub use entities::Walk;
 pub use explain::Explanation;

@@ -64,6 +64,18 @@ impl Client {
         call.await.map(drop)
     }
 
+    /// Raises the cluster version to the latest that the leader supports. From then on, older processes are rejected.
+    ///
+    /// # Errors
+    /// `CLUSTER_VERSION` if a member or a connected peer server does not support that version.
+    pub async fn finalize_upgrade(&self) -> Result<v1::FinalizeUpgradeResponse> {
+        let request = v1::FinalizeUpgradeRequest { timeout_ms: TIMEOUT.as_millis() as u32 };
+        let call = retry(&self.shared.transactors, TIMEOUT, &request, |channel, request| async move {
+            AdminServiceClient::new(channel).finalize_upgrade(request).await
+        });
+        call.await
+    }
+
     /// Transfers leadership to another voting member.
     ///
     /// # Errors

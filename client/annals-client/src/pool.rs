@@ -9,11 +9,12 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error, Kind};
+use annals_transport::client::Bearer;
 use annals_transport::{Backoff, ConnectOptions, Connections, TlsIdentity};
 use annals_wire::error::{asks_to_reconnect, retry_delay};
 use annals_wire::{from_status, is_broken};
 use tonic::transport::Channel;
-use tonic::{Response, Status};
+use tonic::{Request, Response, Status};
 
 use crate::Result;
 use crate::round_robin::RoundRobin;
@@ -28,6 +29,8 @@ pub struct Pool {
     kind: &'static str,
     endpoints: Vec<String>,
     connections: Connections,
+    has_certificate: bool,
+    bearer: Option<Bearer>,
     preferred: AtomicUsize,
     on_wait: OnceLock<fn(&Error)>,
     /// Set if the pool is balanced.
@@ -55,14 +58,51 @@ impl Pool {
     /// Creates a pool of `endpoints` without connecting. `kind` appears in messages: "peer server" or "transactor".
     #[must_use]
     pub fn new(kind: &'static str, endpoints: Vec<String>, identity: TlsIdentity) -> Pool {
+        let has_certificate = identity.facts().is_some();
         let connections = Connections::new(identity, ConnectOptions::client());
         Pool {
             kind,
             endpoints,
             connections,
+            has_certificate,
+            bearer: None,
             preferred: AtomicUsize::new(0),
             on_wait: OnceLock::new(),
             round_robin: OnceLock::new(),
+        }
+    }
+
+    /// Sets the credential that [`Pool::authorized`] adds to requests.
+    pub(crate) fn with_bearer(self, bearer: Option<Bearer>) -> Pool {
+        Pool { bearer, ..self }
+    }
+
+    /// Whether the connections present a client certificate.
+    pub(crate) fn has_certificate(&self) -> bool {
+        self.has_certificate
+    }
+
+    /// Whether an expired credential may have been replaced by now.
+    pub(crate) fn is_refreshed(&self) -> bool {
+        self.bearer.as_ref().is_some_and(Bearer::is_refreshed)
+    }
+
+    /// Adds the bearer credential to `request`, if there is one. Every request passes through here.
+    pub(crate) fn authorized<T>(&self, mut request: Request<T>) -> Result<Request<T>> {
+        if let Some(bearer) = &self.bearer {
+            bearer.attach(request.metadata_mut())?;
+        }
+        Ok(request)
+    }
+
+    /// Converts `status`. If the client has no credential at all, a rejection says so.
+    pub(crate) fn error_of(&self, status: &Status) -> Error {
+        let error = from_status(status);
+        let is_anonymous = !self.has_certificate && self.bearer.is_none();
+        match error.code() == Code::Unauthenticated && is_anonymous && is_response(status) {
+            true => error
+                .hint("the profile has no credential: set access_key or ANNALS_ACCESS_KEY, or cert and key"),
+            false => error,
         }
     }
 
@@ -118,15 +158,15 @@ impl Pool {
         }
     }
 
-    /// Calls all endpoints concurrently. Returns each with its response, or with `None` if it did not respond within
-    /// `limit`.
+    /// Calls all endpoints concurrently, with the headers that `ask` receives. Returns each with its response, or with
+    /// `None` if it did not respond within `limit`.
     ///
     /// # Errors
     /// The last failure, if no endpoint responded.
     pub(crate) async fn ask_all<A, F>(
         &self,
         limit: Duration,
-        ask: impl Fn(Channel) -> F,
+        ask: impl Fn(Channel, Request<()>) -> F,
     ) -> Result<Vec<(String, Option<A>)>>
     where
         A: Send + 'static,
@@ -134,10 +174,11 @@ impl Pool {
     {
         let channels = (0..self.endpoints.len().max(1)).map(|at| self.channel(at));
         let channels = channels.collect::<Result<Vec<_>>>()?;
-        let asked: Vec<_> = channels
-            .into_iter()
-            .map(|channel| tokio::spawn(tokio::time::timeout(limit, ask(channel))))
-            .collect();
+        let mut asked = Vec::new();
+        for channel in channels {
+            let call = ask(channel, self.authorized(Request::new(()))?);
+            asked.push(tokio::spawn(tokio::time::timeout(limit, call)));
+        }
         let (mut answers, mut failure) =
             (Vec::new(), Status::unavailable("timed out waiting for a response"));
         for (endpoint, answer) in self.endpoints.iter().zip(asked) {
@@ -163,7 +204,7 @@ impl Pool {
     }
 
     fn final_error(&self, status: &Status) -> Error {
-        let last = from_status(status);
+        let last = self.error_of(status);
         if last.code() != Code::Unreachable || is_response(status) {
             return last;
         }
@@ -224,7 +265,7 @@ impl Attempts<'_> {
     /// `status` as an error, if retrying cannot help or the deadline has expired.
     pub async fn failed(&mut self, status: Status) -> Result<()> {
         if !is_transient(&status) {
-            return Err(from_status(&status));
+            return Err(self.pool.error_of(&status));
         }
         self.elsewhere(&status).await
     }

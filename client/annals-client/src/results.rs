@@ -8,13 +8,14 @@ use std::pin::Pin;
 use std::time::Instant;
 
 use annals_edn::{Code, Edn, Error};
-use annals_wire::{Rows, v1};
+use annals_wire::{Rows, from_status, v1};
 use tokio_stream::{Stream, StreamExt};
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 use crate::Result;
 use crate::client::{Client, GRACE, queries, timeout_of};
+use crate::trace_context::traced;
 
 /// One row, with one value per column.
 pub type Row = Vec<Edn>;
@@ -156,7 +157,11 @@ impl Results {
             None => client.shared.peers.attempts(self.deadline),
         };
         if let Some(status) = broken {
-            attempts.failed(status).await?;
+            // A server ends a stream when its token expires. The next request has the current token.
+            let has_expired = from_status(&status).code() == Code::Unauthenticated;
+            if !(has_expired && client.shared.peers.is_refreshed()) {
+                attempts.failed(status).await?;
+            }
             self.resumed += 1;
         }
         loop {
@@ -166,7 +171,9 @@ impl Results {
                     "the timeout expired before the result was complete",
                 ));
             }
-            let opened = match self.source.send(attempts.channel()?, attempts.left()).await {
+            let mut head = client.shared.peers.authorized(traced(()))?;
+            head.set_timeout(attempts.left() + GRACE);
+            let opened = match self.source.send(attempts.channel()?, head).await {
                 Ok(mut events) => match events.next().await {
                     Some(Ok(event)) => Ok((events, event)),
                     Some(Err(status)) => Err(status),
@@ -225,25 +232,21 @@ impl Source {
         options.get_or_insert_default()
     }
 
-    async fn send(&self, channel: Channel, left: std::time::Duration) -> Result<Events, Status> {
-        fn timed<T>(message: T, left: std::time::Duration) -> Request<T> {
-            let mut request = crate::trace_context::traced(message);
-            request.set_timeout(left + GRACE);
-            request
-        }
+    /// Sends the request with the headers of `head`.
+    async fn send(&self, channel: Channel, head: Request<()>) -> Result<Events, Status> {
         let mut client = queries(channel);
         Ok(match self {
             Source::Query(request) => {
-                events_of!(client.query(timed(request.clone(), left)).await?.into_inner(), query_response)
+                events_of!(client.query(head.map(|()| request.clone())).await?.into_inner(), query_response)
             }
             Source::Datoms(request) => {
-                events_of!(client.datoms(timed(request.clone(), left)).await?.into_inner(), datoms_response)
+                events_of!(client.datoms(head.map(|()| request.clone())).await?.into_inner(), datoms_response)
             }
             Source::Log(request) => {
-                events_of!(client.log(timed(request.clone(), left)).await?.into_inner(), log_response)
+                events_of!(client.log(head.map(|()| request.clone())).await?.into_inner(), log_response)
             }
             Source::IndexPull(request) => {
-                let answer = client.index_pull(timed(request.clone(), left)).await?;
+                let answer = client.index_pull(head.map(|()| request.clone())).await?;
                 events_of!(answer.into_inner(), index_pull_response)
             }
         })

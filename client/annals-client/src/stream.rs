@@ -16,7 +16,7 @@ use annals_wire::{from_status, v1};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use tonic::{Request, Status, Streaming};
 
 use crate::Result;
 use crate::client::{Client, DEFAULT_TIMEOUT, MESSAGE_BYTES};
@@ -169,6 +169,11 @@ impl TransactStream {
                     let retry_at = Instant::now() + self.client.shared.peers.delay_after(&status);
                     tokio::time::sleep_until(retry_at.min(self.deadline)).await;
                 }
+                // The credential has expired or was revoked, which says nothing about the transactions in flight. The
+                // next call either has a valid one or is rejected.
+                Err(status) if from_status(&status).code() == Code::Unauthenticated => {
+                    self.give_up_call().await
+                }
                 Err(status) => return Ok(self.refused(from_status(&status))),
             }
         }
@@ -229,7 +234,8 @@ impl TransactStream {
             first.for_each(|message| drop(requests.try_send(message)));
             let mut service =
                 TransactServiceClient::new(attempts.channel()?).max_decoding_message_size(MESSAGE_BYTES);
-            let opened = service.transact_stream(ReceiverStream::new(outbound));
+            let request = client.shared.peers.authorized(Request::new(ReceiverStream::new(outbound)))?;
+            let opened = service.transact_stream(request);
             match tokio::time::timeout_at(self.deadline, opened).await {
                 Ok(Ok(responses)) => {
                     attempts.succeeded();
@@ -238,7 +244,7 @@ impl TransactStream {
                     return Ok(());
                 }
                 Ok(Err(status)) if breaks_only_the_call(&status) => attempts.elsewhere(&status).await?,
-                Ok(Err(status)) => return Err(from_status(&status)),
+                Ok(Err(status)) => return Err(client.shared.peers.error_of(&status)),
                 Err(_) => return Err(unheard(self.options.timeout)),
             }
         }

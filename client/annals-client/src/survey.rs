@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::{fill_lag, v1};
+use tonic::Request;
 
 use crate::Result;
 use crate::client::{Client, DEFAULT_TIMEOUT, databases, retry_each};
@@ -37,7 +38,9 @@ impl Client {
     /// `UNREACHABLE`.
     pub async fn status(&self) -> Result<v1::StatusResponse> {
         let (pool, request) = (&self.shared.transactors, v1::StatusRequest { whole_group: true });
-        let ask = |channel| async move { AdminServiceClient::new(channel).status(request).await };
+        let ask = |channel, head: Request<()>| async move {
+            AdminServiceClient::new(channel).status(head.map(|()| request)).await
+        };
         if let Ok(answers) = pool.ask_all(2 * ATTEMPT_TIMEOUT, ask).await
             && let Some(best) = answers.into_iter().filter_map(|(_, answer)| answer).max_by_key(knowledge)
         {
@@ -55,7 +58,9 @@ impl Client {
     /// # Errors
     /// `UNREACHABLE` if no peer server responds.
     pub async fn databases_of_peers(&self) -> Result<Vec<v1::DatabaseInfo>> {
-        let ask = |channel| async { databases(channel).list_databases(v1::ListDatabasesRequest {}).await };
+        let ask = |channel, head: Request<()>| async move {
+            databases(channel).list_databases(head.map(|()| v1::ListDatabasesRequest {})).await
+        };
         let answers = self.shared.peers.ask_all(ATTEMPT_TIMEOUT, ask).await?;
         let mut found: Vec<_> = answers
             .into_iter()
@@ -73,8 +78,9 @@ impl Client {
     /// # Errors
     /// `UNREACHABLE` if no peer server responds.
     pub async fn status_of_peers(&self) -> Result<v1::StatusResponse> {
-        let ask = |channel| async {
-            AdminServiceClient::new(channel).status(v1::StatusRequest { whole_group: false }).await
+        let ask = |channel, head: Request<()>| async move {
+            let request = head.map(|()| v1::StatusRequest { whole_group: false });
+            AdminServiceClient::new(channel).status(request).await
         };
         let mut whole = v1::StatusResponse {
             members: unreachable(&self.shared.transactors, v1::ProcessRole::Unspecified),
@@ -87,7 +93,8 @@ impl Client {
             };
             if answer.term >= whole.term {
                 let (cluster_id, term, leader_id) = (answer.cluster_id, answer.term, answer.leader_id);
-                whole = v1::StatusResponse { cluster_id, term, leader_id, ..whole };
+                let cluster_version = answer.cluster_version;
+                whole = v1::StatusResponse { cluster_id, term, leader_id, cluster_version, ..whole };
             }
             whole.peers.extend(answer.peers);
         }

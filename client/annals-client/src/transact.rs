@@ -180,7 +180,8 @@ impl Client {
 /// Converts the error of the last attempt to `UNKNOWN_OUTCOME` if it is a timeout, or if it decides nothing and an
 /// earlier attempt may have been applied.
 fn outcome(error: Error, id: TxId, maybe_applied: bool) -> Error {
-    let is_undecided = error.kind() == Kind::Unavailable || error.code() == Code::Overloaded;
+    let is_undecided = error.kind() == Kind::Unavailable
+        || matches!(error.code(), Code::Overloaded | Code::Unauthenticated | Code::RoleMissing);
     if !(matches!(error.code(), Code::DeadlineExceeded | Code::UnknownOutcome)
         || is_undecided && maybe_applied)
     {
@@ -204,6 +205,8 @@ mod tests {
         };
         assert_eq!(of(Code::Unreachable, false).code(), Code::Unreachable);
         assert_eq!(of(Code::CasFailed, true).code(), Code::CasFailed);
+        assert_eq!(of(Code::Unauthenticated, false).code(), Code::Unauthenticated);
+        assert_eq!(of(Code::Unauthenticated, true).code(), Code::UnknownOutcome);
         let unknown = of(Code::Unreachable, true);
         assert_eq!(unknown.code(), Code::UnknownOutcome);
         assert_eq!(unknown.details().last(), Some(&(REQUEST_ID.into(), "7".to_owned())));

@@ -8,7 +8,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use annals_client::{
-    Client, Error, Node, Outcome, Profile, Read, Report, Result, Results, StreamOptions, TxId, With,
+    Bearer, Client, Code, Error, Node, Outcome, Profile, Read, Report, Result, Results, StreamOptions, TxId,
+    With,
 };
 use annals_wire::v1::time_point::Point;
 use annals_wire::v1::{self, DatomsMode, IndexKind};
@@ -49,7 +50,13 @@ async fn main() -> std::io::Result<()> {
 
 impl Runner {
     fn connect(request: &Value) -> Result<Runner> {
-        let client = Client::new(&Profile::find(request["profile"].as_str().map(Path::new))?)?.balanced();
+        let profile = Profile::find(request["profile"].as_str().map(Path::new))?;
+        let client = match (request["access_key"].as_str(), request["access_key_file"].as_str()) {
+            (Some(key), _) => Client::with_bearer(&profile, Bearer::new(key)?),
+            (None, Some(file)) => Client::with_bearer(&profile, bearer_in(file.to_owned())),
+            (None, None) => Client::new(&profile),
+        };
+        let client = client?.balanced();
         Ok(Runner { client, timeout_ms: timeout_ms(request).expect("connect has a timeout"), open: None })
     }
 
@@ -59,6 +66,7 @@ impl Runner {
         let texts = |field: &str| items(&request[field]).iter().map(edn_text).collect::<Vec<_>>();
         Ok(match op {
             "create" => self.create(db, request).await?,
+            "whoami" => identity(&client.who_am_i().await?),
             "delete" => client.delete_database(db).await?.into(),
             "list" => client.list_databases().await?.into_iter().map(|database| database.name).collect(),
             "transact" => {
@@ -222,4 +230,23 @@ fn marked_line(error: &Error, request: &Value) -> Option<String> {
     let indent: String = before.chars().map(|c| if c == '\t' { c } else { ' ' }).collect();
     let width = rest.char_indices().take_while(|(at, _)| *at < (span.end - span.start) as usize).count();
     Some(format!("{before}{rest}\n{indent}{}", "^".repeat(width)))
+}
+
+/// A credential that is read from `file` before every request.
+fn bearer_in(file: String) -> Bearer {
+    Bearer::refreshed_by(move || {
+        std::fs::read_to_string(&file)
+            .map_err(|error| Error::new(Code::Unauthenticated, format!("cannot read {file}: {error}")))
+    })
+}
+
+fn identity(me: &v1::WhoAmIResponse) -> Value {
+    let grant = |grant: &v1::Grant| {
+        let role = grant.role().as_str_name().trim_start_matches("ACCESS_ROLE_").to_lowercase();
+        json!([role, grant.databases, grant.policy.is_some()])
+    };
+    let grants: Vec<Value> = me.grants.iter().map(grant).collect();
+    let claims: Map<String, Value> =
+        me.claims.iter().map(|claim| (claim.name.clone(), json!(claim.edn))).collect();
+    json!({"principal": me.principal, "expires": me.expires_ms != 0, "claims": claims, "grants": grants})
 }

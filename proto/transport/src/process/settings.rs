@@ -23,7 +23,10 @@ use keys::{canonical, spellings};
 use value::{ReadError, Value};
 
 /// A key whose name contains one of these words holds a secret.
-const SECRET: [&str; 5] = ["secret", "password", "token", "credential", "access_key"];
+const SECRET: [&str; 6] = ["secret", "password", "token", "credential", "access_key", "pairs"];
+/// The variable that holds a client's access key. Unlike the others, it applies even if it is empty: after
+/// `ANNALS_ACCESS_KEY=$(failed command)`, a client must not continue with the certificate in its profile.
+pub const ACCESS_KEY_VARIABLE: &str = "ANNALS_ACCESS_KEY";
 
 /// The source of a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,7 +40,7 @@ pub enum Origin {
 }
 
 /// The sources of a configuration: an optional file, and overrides from the environment and flags.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct Settings {
     file: Option<File>,
     /// The override with the highest precedence for each key.
@@ -46,7 +49,7 @@ pub struct Settings {
     variables: Vec<String>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 struct File {
     path: PathBuf,
     text: String,
@@ -72,12 +75,10 @@ impl Settings {
     /// [`Code::FileNotFound`]; [`Code::Config`] for a flag with an unknown key.
     pub fn of_process(kind: Kind, file: Option<&Path>, sets: &[String]) -> Result<Self, Error> {
         let settings = file.map_or_else(|| Ok(Self::default()), Self::file)?;
-        let variables = std::env::vars_os()
-            .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-        settings.with_variables(kind, variables)?.with_flags(kind, sets)
+        settings.with_variables(kind, environment())?.with_flags(kind, sets)
     }
 
-    /// Applies environment variables as overrides. Empty variables are ignored.
+    /// Applies environment variables as overrides. Empty variables are ignored, except [`ACCESS_KEY_VARIABLE`].
     ///
     /// # Errors
     /// [`Code::FileNotFound`] if a `_FILE` variable names a file that cannot be read.
@@ -86,12 +87,16 @@ impl Settings {
         kind: Kind,
         variables: impl Iterator<Item = (String, String)>,
     ) -> Result<Self, Error> {
-        let ours = variables.filter(|(name, value)| name.starts_with("ANNALS_") && !value.is_empty());
-        let ours: BTreeMap<String, String> = ours.collect();
-        for key in keys(kind) {
+        let applies = |(name, value): &(String, String)| {
+            name.starts_with("ANNALS_") && (!value.is_empty() || name.starts_with(ACCESS_KEY_VARIABLE))
+        };
+        let (ours, keys): (BTreeMap<String, String>, _) = (variables.filter(applies).collect(), keys(kind));
+        for key in &keys {
+            // `ANNALS_AUTH__PAIRS_FILE` is the variable of `auth.pairs_file`, not a file with the value of `auth.pairs`.
+            let has_file_form = !keys.iter().any(|other| other.path.strip_suffix("_file") == Some(&key.path));
             for name in spellings(&key.path).map(variable) {
                 let in_file = format!("{name}_FILE");
-                let value = match (ours.get(&name), ours.get(&in_file)) {
+                let value = match (ours.get(&name), ours.get(&in_file).filter(|_| has_file_form)) {
                     (Some(value), _) => (value.clone(), Origin::Variable(name)),
                     (None, Some(path)) => (read_value_file(&in_file, path)?, Origin::Variable(in_file)),
                     (None, None) => continue,
@@ -194,7 +199,13 @@ impl Settings {
         let table = self.file.as_ref().map_or_else(|| Ok(toml::Table::new()), File::table)?;
         let mut merged = Value::from(toml::Value::Table(table));
         for (key, (value, _)) in &self.overrides {
-            merged.put(key, value);
+            // A key pair contains a comma, so whitespace separates them.
+            match key == "auth.pairs" && !value.trim_start().starts_with('[') {
+                true => {
+                    merged.put(key, &toml::Value::from(Vec::from_iter(value.split_whitespace())).to_string())
+                }
+                false => merged.put(key, value),
+            }
         }
         Ok(merged)
     }
@@ -210,9 +221,8 @@ impl Settings {
             (None, Some(file)) => {
                 // The parser shows the line, if the file alone is at fault.
                 let shown = toml::from_str::<T>(&file.text).err();
-                let shown =
-                    shown.filter(|error| error.message() == cause.message && !is_secret(&error.to_string()));
-                let shown = shown.map_or_else(|| message.to_owned(), |error| error.to_string());
+                let shown = shown.filter(|error| error.message() == cause.message);
+                let shown = shown.map_or_else(|| message.to_owned(), |error| file.describe(&error, message));
                 hinted(error(format!("{}: {shown}", file.path.display())), cause)
             }
             (None, None) => hinted(error(message.to_owned()), cause),
@@ -240,17 +250,19 @@ impl File {
 
     fn parse(&self) -> Result<toml::Table, Error> {
         toml::from_str(&self.text).map_err(|error| {
-            let shown = match is_secret(&error.to_string()) {
-                true => format!(
-                    "line {}: {}",
-                    self.line_at(error.span().map_or(0, |span| span.start)),
-                    error.message()
-                ),
-                false => error.to_string(),
-            };
+            let shown = self.describe(&error, error.message());
             Error::new(Code::Config, format!("{}: {shown}", self.path.display()))
                 .with("file", self.path.display())
         })
+    }
+
+    /// The error with an excerpt of the file or, if that could reveal a secret, the line number and `message`.
+    fn describe(&self, error: &toml::de::Error, message: &str) -> String {
+        let mut settings = self.text.lines().filter(|line| !line.trim_start().starts_with('#'));
+        match is_secret(&error.to_string()) || settings.any(is_secret) {
+            true => format!("line {}: {message}", self.line_at(error.span().map_or(0, |span| span.start))),
+            false => error.to_string(),
+        }
     }
 
     fn line_at(&self, offset: usize) -> usize {
@@ -273,6 +285,14 @@ impl File {
     }
 }
 
+/// Omits the values, which include secrets.
+impl fmt::Debug for Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut fields = f.debug_struct("Settings");
+        fields.field("file", &self.path()).field("overrides", &self.overrides.keys()).finish_non_exhaustive()
+    }
+}
+
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -281,6 +301,12 @@ impl fmt::Display for Origin {
             Origin::Flag => f.write_str("--set"),
         }
     }
+}
+
+/// The environment variables of this process. A value that is not UTF-8 is kept, so that it is rejected, not ignored.
+pub fn environment() -> impl Iterator<Item = (String, String)> {
+    std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.to_string_lossy().into_owned())))
 }
 
 /// The error for a key that `kind` does not have.
@@ -314,7 +340,8 @@ fn hinted(error: Error, cause: &ReadError) -> Error {
 }
 
 fn is_secret(text: &str) -> bool {
-    let text = text.to_ascii_lowercase();
+    // The name of a file is not a secret.
+    let text = text.to_ascii_lowercase().replace("pairs_file", "");
     SECRET.iter().any(|part| text.contains(part))
 }
 

@@ -147,8 +147,8 @@ fn example(kind: Kind, path: &str) -> &'static str {
         ("endpoints", _) => "[\"peer-1.example:7071\"]",
         ("transactors", _) => "[\"node-1.example:7101\"]",
         ("tls.ca" | "ca", _) => "\"ca.pem\"",
-        ("tls.cert" | "cert", _) => "\"own.pem\"",
-        ("tls.key" | "key", _) => "\"own.key\"",
+        ("tls.cert", _) => "\"own.pem\"",
+        ("tls.key", _) => "\"own.key\"",
         _ => "\"\"",
     }
 }

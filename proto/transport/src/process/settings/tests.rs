@@ -136,6 +136,23 @@ fn passwords_are_not_shown() {
 }
 
 #[test]
+fn key_pairs_keep_their_comma_and_are_not_shown() {
+    let of = |name: &str, value: &str| {
+        let variables = [(name.to_owned(), value.to_owned())].into_iter();
+        Settings::default().with_variables(Kind::PeerServer, variables).unwrap()
+    };
+    let settings = of("ANNALS_AUTH__PAIRS", "a,hunter2\nb,c\n");
+    let read: BTreeMap<String, BTreeMap<String, Vec<String>>> = settings.read().unwrap();
+    assert_eq!(read["auth"]["pairs"], ["a,hunter2", "b,c"]);
+    assert!(!format!("{settings:?} {:?}", settings.lookup("auth.pairs")).contains("hunter2"));
+    let settings = of("ANNALS_AUTH__PAIRS_FILE", "missing");
+    assert_eq!(settings.lookup("auth.pairs").unwrap(), None);
+    assert_eq!(settings.lookup("auth.pairs_file").unwrap().unwrap().0, "\"missing\"");
+    let error = of_text("[auth]\npairs = [\n  a,hunter2\n]").read::<Sample>().unwrap_err();
+    assert!(!error.message().contains("hunter2") && error.message().contains("line 3"), "{error}");
+}
+
+#[test]
 fn keys_have_defaults_and_descriptions() {
     let all = keys(Kind::Transactor);
     let key = |path: &str| all.iter().find(|key| key.path == path).unwrap_or_else(|| panic!("no {path}"));
