@@ -3,8 +3,9 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use annals_edn::Error;
+use annals_edn::{Code, Error};
 use annals_peer_server::Config;
+use annals_peer_server::flags::Flags;
 use annals_transport::process::settings::Kind;
 use annals_transport::telemetry::{LogFormat, traces};
 use annals_transport::{Settings, process};
@@ -31,17 +32,30 @@ struct Arguments {
     /// Log level: error, warn, info, debug or trace
     #[arg(long, default_value = "info")]
     log_level: String,
+    #[command(flatten)]
+    flags: Flags,
 }
 
 /// Combines the configuration file, the environment and the flags.
 fn config(arguments: &Arguments) -> Result<Config, Error> {
+    if arguments.flags.is_transient()? {
+        return Err(Error::new(
+            Code::Unsupported,
+            "a mem database needs a transactor, which this program lacks",
+        )
+        .hint("run 'annals peer-server' with the same flags"));
+    }
     let settings = Settings::of_process(Kind::PeerServer, arguments.config.as_deref(), &arguments.set)?;
     settings.warnings(Kind::PeerServer).iter().for_each(|warning| tracing::warn!("{warning}"));
-    Config::of(&settings)
+    Config::of(&arguments.flags.apply(settings)?)
 }
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
+    if arguments.flags.asks_for_help() {
+        // This prints the help and exits.
+        Arguments::parse_from(["annals-peer-server", "--help"]);
+    }
     let (format, level) = (arguments.log_format, arguments.log_level.clone());
     process::run(format, &level, |stop| async move {
         let config = config(&arguments)?;

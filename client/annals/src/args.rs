@@ -3,6 +3,7 @@
 //! The first paragraph of a comment is a summary that stands alone. An example with spaces goes into a paragraph of its
 //! own, short enough not to be wrapped.
 
+mod access;
 mod activity;
 #[cfg(feature = "dev")]
 mod backup;
@@ -20,6 +21,10 @@ use annals_wire::v1;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use crate::point::{duration, time_point};
+pub use access::{
+    AccessCommand, CheckArguments, GrantArguments, GrantCommand, GrantRole, KeyArguments, KeyCommand,
+    RevocationCommand, RightsArguments,
+};
 pub use activity::{Grouping, LogLevelArguments, StatsOrder, TopArguments};
 #[cfg(feature = "dev")]
 pub use backup::{
@@ -31,11 +36,15 @@ pub use cluster::ClusterCommand;
 pub use files::{ExportArguments, FileFormat, ImportArguments};
 pub use repl::ReplArguments;
 #[cfg(feature = "dev")]
-pub use servers::{ConfigArguments, ConfigCommand, ConfigKind, ProcessSettings, ServerArguments};
+pub use servers::{
+    ConfigArguments, ConfigCommand, ConfigKind, DevArguments, PeerServerArguments, ProcessSettings,
+    ServerArguments,
+};
 
 const LONG_VERSION: &str = concat!(
     env!("CARGO_PKG_VERSION"),
-    "\nprotocol annals.v1\ndata directory format 2\nraft entry format 1\nsegment format 1\nresume token format 2"
+    "\nprotocol annals.v1\ncluster version 2\ndata directory format 3\nraft entry format 1\nsegment format 1",
+    "\nresume token format 3"
 );
 
 /// Annals: an immutable, time-aware Datalog database for clusters.
@@ -44,7 +53,7 @@ const LONG_VERSION: &str = concat!(
 pub struct Arguments {
     #[command(subcommand)]
     pub command: Command,
-    /// The connection profile, with server addresses and the client certificate [default: $ANNALS_PROFILE, or
+    /// The connection profile, with server addresses and the credential [default: $ANNALS_PROFILE, or
     /// ./.annals/profile.toml]
     #[arg(long, global = true, value_name = "FILE")]
     pub profile: Option<PathBuf>,
@@ -70,7 +79,7 @@ pub enum Command {
     Transactor(ServerArguments),
     /// Run a peer server, which executes queries for clients
     #[cfg(feature = "dev")]
-    PeerServer(ServerArguments),
+    PeerServer(PeerServerArguments),
     /// Show, explain, validate and generate configuration files
     #[cfg(feature = "dev")]
     Config {
@@ -126,6 +135,11 @@ pub enum Command {
         #[command(subcommand)]
         command: CertCommand,
     },
+    /// Manage access keys, grants and revoked certificates
+    Access {
+        #[command(subcommand)]
+        command: AccessCommand,
+    },
     /// Create, list, inspect and delete databases
     Db {
         #[command(subcommand)]
@@ -175,7 +189,7 @@ pub enum Command {
     ///
     /// Prints one map per line.
     Log(LogArguments),
-    /// Add, replace and remove transactors, and transfer leadership
+    /// Add, replace and remove transactors, transfer leadership, and finalize upgrades
     Cluster {
         #[command(subcommand)]
         command: ClusterCommand,
@@ -221,32 +235,6 @@ pub enum LogFormat {
 pub enum StatusFormat {
     Text,
     Json,
-}
-
-#[derive(Args)]
-pub struct DevArguments {
-    /// The data directory
-    #[arg(long, value_name = "DIR", default_value = ".annals")]
-    pub data: PathBuf,
-    /// Keep data in memory; only certificates and the profile are written to disk
-    #[arg(long)]
-    pub memory: bool,
-    /// The listen address of the peer server; port 0 selects a free port
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7070")]
-    pub listen: String,
-    /// Load a small music catalogue into a database named 'sample'
-    #[arg(long)]
-    pub sample: bool,
-    /// The number of transactors; with more than one, each server runs in its own process
-    #[arg(long, default_value = "1", value_parser = clap::value_parser!(u16).range(1..=7))]
-    pub nodes: u16,
-    /// The number of peer servers; with more than one, each server runs in its own process
-    #[arg(long, default_value = "1", value_parser = clap::value_parser!(u16).range(1..=16))]
-    pub peers: u16,
-    /// Set a configuration key on the servers that have it; may be repeated. The prefix 'transactor.' or
-    /// 'peer-server.' selects one kind. 'memory.limit' is the budget of all servers [default: half of the memory]
-    #[arg(long, value_name = "KEY=VALUE")]
-    pub set: Vec<String>,
 }
 
 #[derive(Subcommand)]

@@ -1,5 +1,6 @@
 //! Dispatches subcommands. Each has a module that interprets its arguments and prints its result.
 
+mod access;
 mod activity;
 #[cfg(feature = "dev")]
 mod backup;
@@ -93,10 +94,12 @@ async fn dispatch(arguments: Arguments) -> Outcome {
         stores => Some(OfflineServer::start(stores).await?),
     };
     #[cfg(feature = "dev")]
-    let profile = offline.as_ref().map(OfflineServer::profile).or(arguments.profile);
+    let profile = offline.as_ref().map(OfflineServer::profile_file).or(arguments.profile);
     #[cfg(not(feature = "dev"))]
     let profile = arguments.profile;
     let profile = profile.as_deref();
+    #[cfg(feature = "dev")]
+    let connect = |profile| offline.as_ref().map_or_else(|| connect(profile), OfflineServer::client);
     match arguments.command {
         #[cfg(feature = "dev")]
         Command::Dev(command) => dev::run(command).await,
@@ -124,6 +127,7 @@ async fn dispatch(arguments: Arguments) -> Outcome {
         Command::Store { command } => clone::store(profile, command).await,
         Command::Gc { dry_run } => gc::run(&connect(profile)?, dry_run).await,
         Command::Cert { command } => cert::run(command),
+        Command::Access { command } => access::run(&connect(profile)?, command).await,
         Command::Cluster { command } => cluster::run(&connect(profile)?, command).await,
         Command::Db { command } => db::run(&connect(profile)?, command).await,
         Command::Transact(command) => transact::run(&connect(profile)?, &command).await,
@@ -176,12 +180,25 @@ async fn from_group_or_peers<T>(
         Ok(Ok(answer)) => return Ok(answer),
         // The profile lists no transactors.
         Ok(Err(error)) if error.code() == Code::Config => error.message().to_string(),
+        // Only peer servers accept key pairs and JWTs.
+        Ok(Err(error)) if error.code() == Code::Unauthenticated => match peers.await {
+            Ok(answer) => {
+                note(
+                    "the transactors do not accept this credential; showing information from the peer servers",
+                );
+                return Ok(answer);
+            }
+            Err(of_peers) => return Err(if of_peers.kind() == Kind::Forbidden { of_peers } else { error }),
+        },
         Ok(Err(error)) if !matches!(error.kind(), Kind::Unavailable | Kind::Interrupted) => {
             return Err(error);
         }
         _ => "no transactor answered".to_string(),
     };
     let answer = peers.await.map_err(|error| {
+        if error.kind() == Kind::Forbidden {
+            return error;
+        }
         Error::new(error.code(), format!("{why}, and {}", error.message()))
             .hint("check that the servers are running, and that the profile's endpoints and certificates are correct")
     })?;

@@ -27,6 +27,11 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
+    #[cfg(feature = "dev")]
+    if matches!(&arguments.command, args::Command::PeerServer(server) if server.flags.asks_for_help()) {
+        // This prints the help and exits.
+        Arguments::parse_from(["annals", "peer-server", "--help"]);
+    }
     match commands::run(arguments) {
         Ok(code) => code,
         Err(failure) => failure.report(),

@@ -1,6 +1,6 @@
 //! Reading stores without a cluster: an in-process peer server over the databases in those stores.
 
-use annals_client::{Code, Error, Profile};
+use annals_client::{Client, Code, Error, Profile};
 use annals_peer_server::PeerServer;
 use annals_store::{Location, Store};
 use annals_transport::{Authority, Identity, Role};
@@ -13,6 +13,7 @@ const CLUSTER: &str = "store";
 /// An in-process peer server, which stops when this is dropped.
 pub struct OfflineServer {
     directory: TempDir,
+    profile: Profile,
     _server: PeerServer,
 }
 
@@ -38,13 +39,18 @@ impl OfflineServer {
             cert: client.cert,
             key: client.key,
         };
-        let this = OfflineServer { directory, _server: server };
-        profile.save(&this.profile())?;
+        let this = OfflineServer { directory, profile, _server: server };
+        this.profile.save(&this.profile_file())?;
         Ok(this)
     }
 
+    /// A client of this server. The environment does not affect it, because its variables describe a cluster.
+    pub fn client(&self) -> Result<Client, Error> {
+        Client::new(&self.profile)
+    }
+
     /// The path of the profile that connects to this server.
-    pub fn profile(&self) -> PathBuf {
+    pub fn profile_file(&self) -> PathBuf {
         self.directory.path().join("profile.toml")
     }
 }

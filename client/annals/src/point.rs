@@ -1,6 +1,6 @@
 //! Parses points in time and durations from the command line.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use annals_edn::{Node, read_one};
 use annals_wire::v1::TimePoint;
@@ -31,6 +31,34 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     }
 }
 
+/// Reads a future time as a duration from now, a date or an RFC 3339 time. Returns milliseconds since 1970, or 0 for
+/// `never`.
+pub fn expiry(text: &str) -> Result<i64, String> {
+    /// The end of the year 9999.
+    const LATEST_MS: i64 = 253_402_300_799_999;
+    if text == "never" {
+        return Ok(0);
+    }
+    let now = now_ms();
+    let ms = match humantime::parse_duration(text) {
+        Ok(duration) => now.saturating_add(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)),
+        // A number alone would be read as a year.
+        Err(_) => annals_edn::instant::parse(text).ok().filter(|_| text.contains('-')).ok_or(
+            "expected a duration such as 90d or 12h, a date such as 2030-01-31, an RFC 3339 time, or never",
+        )?,
+    };
+    match ms {
+        ms if ms <= now => Err("must be in the future".to_owned()),
+        ms if ms > LATEST_MS => Err("must be before the year 10000".to_owned()),
+        ms => Ok(ms),
+    }
+}
+
+/// The current time, in milliseconds since 1970.
+pub fn now_ms() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -43,6 +71,18 @@ mod tests {
         assert_eq!(point("1970-01-01T00:00:02Z"), Ok(Point::InstantMs(2000)));
         assert!(point("-3").is_err());
         assert!(point("yesterday").is_err());
+    }
+
+    #[test]
+    fn expiry_times() {
+        assert_eq!(expiry("never"), Ok(0));
+        assert_eq!(expiry("2999-01-01"), Ok(32_472_144_000_000));
+        assert_eq!(expiry("2999-01-01T02:00:00+02:00"), Ok(32_472_144_000_000));
+        let before = now_ms();
+        assert!((before..=now_ms() + 60_000).contains(&(expiry("90d").unwrap() - 90 * 86_400_000)));
+        for invalid in ["", "90", "3600", "0s", "2001-01-01", "31.01.2999", "9000years"] {
+            assert!(expiry(invalid).is_err(), "{invalid}");
+        }
     }
 
     #[test]

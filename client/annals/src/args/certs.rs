@@ -32,7 +32,7 @@ pub enum CertCommand {
         /// The client name in the certificate
         name: String,
         /// The role: a reader can read, a writer can also write, and an admin can also create and delete databases and
-        /// manage the cluster
+        /// manage the cluster; with none, the client has only its grants
         #[arg(long, value_enum, default_value = "admin")]
         role: ClientRole,
         /// Restrict access to this database; may be repeated [default: all databases]
@@ -50,6 +50,7 @@ pub enum ClientRole {
     Reader,
     Writer,
     Admin,
+    None,
 }
 
 #[derive(Args)]

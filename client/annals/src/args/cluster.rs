@@ -60,6 +60,11 @@ pub enum ClusterCommand {
         #[command(flatten)]
         wait: WaitArguments,
     },
+    /// Enable the features of this release after a rolling upgrade
+    ///
+    /// Every transactor and connected peer server must run the new release. Afterwards, older processes are rejected
+    /// and a rollback is not possible.
+    Finalize,
     /// Transfer leadership to another member
     Transfer {
         /// The node id of the member

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use annals_peer_server::flags::{AuthFlags, Flags};
 use clap::{Args, Subcommand, ValueEnum};
 
 /// The configuration sources of a process other than its environment.
@@ -22,6 +23,42 @@ pub struct ServerArguments {
     /// Stop when standard input is closed; 'annals dev' uses this for its child processes
     #[arg(long, hide = true)]
     pub stop_with_input: bool,
+}
+
+#[derive(Args)]
+pub struct PeerServerArguments {
+    #[command(flatten)]
+    pub server: ServerArguments,
+    #[command(flatten)]
+    pub flags: Flags,
+}
+
+#[derive(Args)]
+pub struct DevArguments {
+    /// The data directory
+    #[arg(long, value_name = "DIR", default_value = ".annals")]
+    pub data: PathBuf,
+    /// Keep data in memory; only certificates and the profile are written to disk
+    #[arg(long)]
+    pub memory: bool,
+    /// The listen address of the peer server; port 0 selects a free port
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7070")]
+    pub listen: String,
+    /// Load a small music catalogue into a database named 'sample'
+    #[arg(long)]
+    pub sample: bool,
+    /// The number of transactors; with more than one, each server runs in its own process
+    #[arg(long, default_value = "1", value_parser = clap::value_parser!(u16).range(1..=7))]
+    pub nodes: u16,
+    /// The number of peer servers; with more than one, each server runs in its own process
+    #[arg(long, default_value = "1", value_parser = clap::value_parser!(u16).range(1..=16))]
+    pub peers: u16,
+    /// Set a configuration key on the servers that have it; may be repeated. The prefix 'transactor.' or
+    /// 'peer-server.' selects one kind. 'memory.limit' is the budget of all servers [default: half of the memory]
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub set: Vec<String>,
+    #[command(flatten)]
+    pub auth: AuthFlags,
 }
 
 #[derive(Subcommand)]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use annals_client::{Code, Error, Profile};
 use annals_store::{Location, RemoteSegments, Store};
-use annals_transport::{SegmentSource, TlsFiles, TlsIdentity};
+use annals_transport::SegmentSource;
 use tokio::sync::watch;
 
 use super::progress::{Event, Reporter};
@@ -60,11 +60,10 @@ pub(super) fn open_fetching(
 
 /// Fetches segments from the transactors of a profile.
 pub(super) fn cluster_segments(profile: Option<&Path>) -> Result<Arc<RemoteSegments>, Error> {
-    let Profile { ca, cert, key, transactors, .. } = Profile::find(profile)?;
-    let identity = TlsIdentity::load(TlsFiles { ca, cert, key })?;
-    let (_, nodes) = watch::channel(transactors);
-    let source =
-        SegmentSource::new(identity, nodes).map_err(|error| Error::new(Code::Internal, error.to_string()))?;
+    let profile = Profile::find(profile)?;
+    let (_, nodes) = watch::channel(profile.transactors.clone());
+    let source = SegmentSource::with_bearer(profile.tls()?, profile.bearer()?, nodes)
+        .map_err(|error| Error::new(Code::Internal, error.to_string()))?;
     Ok(Arc::new(move |names| source.fetch(names)))
 }
 

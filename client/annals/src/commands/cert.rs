@@ -25,7 +25,7 @@ pub fn run(command: CertCommand) -> Outcome {
         }
         CertCommand::Client { name, role, database, validity, directory } => {
             let authority = Authority::open(&directory.dir)?.lasting(duration_of(&validity));
-            let identity = Identity::client(authority.cluster(), &name, &[role_of(role)])?;
+            let identity = Identity::client(authority.cluster(), &name, role_of(role).as_slice())?;
             let identity = identity.limited_to(&database)?;
             announce(
                 &authority.issue(&identity, &[], &directory.dir, &format!("client-{name}"))?,
@@ -40,11 +40,12 @@ fn duration_of(validity: &CertValidity) -> Duration {
     Duration::from_secs(u64::from(validity.days) * 86_400)
 }
 
-fn role_of(role: ClientRole) -> Role {
+fn role_of(role: ClientRole) -> Option<Role> {
     match role {
-        ClientRole::Reader => Role::Reader,
-        ClientRole::Writer => Role::Writer,
-        ClientRole::Admin => Role::Admin,
+        ClientRole::Reader => Some(Role::Reader),
+        ClientRole::Writer => Some(Role::Writer),
+        ClientRole::Admin => Some(Role::Admin),
+        ClientRole::None => None,
     }
 }
 

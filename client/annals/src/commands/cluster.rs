@@ -41,6 +41,13 @@ pub async fn run(client: &Client, command: ClusterCommand) -> Outcome {
             with_spinner(format!("replacing node {node}"), replaced).await?;
             line(format_args!("node {node} is filled and in its place"))?;
         }
+        ClusterCommand::Finalize => {
+            let v1::FinalizeUpgradeResponse { cluster_version, changed } = client.finalize_upgrade().await?;
+            line(format_args!(
+                "the cluster version is {} {cluster_version}",
+                if changed { "now" } else { "already" }
+            ))?;
+        }
         ClusterCommand::Transfer { node } => {
             client.transfer_leader(node).await?;
             line(format_args!("node {node} leads"))?;
@@ -97,5 +104,53 @@ fn as_text(status: &v1::StatusResponse) -> String {
         table.add_row([&member.id, role, votes, &behind, &member.endpoint]);
     }
     let changing = if status.changing { "  a member joins or leaves at this moment" } else { "" };
-    format!("cluster {}  term {}{changing}\n{table}", status.cluster_id, status.term)
+    let version = status.cluster_version.max(1);
+    let (cluster, term, upgrade) = (&status.cluster_id, status.term, upgrade(status));
+    format!("cluster {cluster}  term {term}{changing}  version {version}\n{table}{upgrade}")
+}
+
+/// What remains to be done until the cluster has the latest version that any of its processes supports.
+fn upgrade(status: &v1::StatusResponse) -> String {
+    let processes = || status.members.iter().chain(&status.peers);
+    let latest = processes().map(|process| process.supported_version).max().unwrap_or_default();
+    if latest <= status.cluster_version.max(1) {
+        return String::new();
+    }
+    let describe = |process: &v1::ProcessStatus| {
+        let kind = if process.role() == v1::ProcessRole::Peer { "peer" } else { "node" };
+        format!("{kind} {}{}", process.id, if process.reachable { "" } else { " (unreachable)" })
+    };
+    let behind: Vec<_> =
+        processes().filter(|process| process.supported_version < latest).map(describe).collect();
+    match behind.is_empty() {
+        true => {
+            format!("\nevery process supports version {latest}; to enable it, run: annals cluster finalize")
+        }
+        false => format!("\nversion {latest} is not yet supported by: {}", behind.join(", ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_status_names_what_an_upgrade_waits_for() {
+        let text = |cluster_version, supported: [u32; 2]| {
+            let process = |id: &str, role: v1::ProcessRole, supported_version| v1::ProcessStatus {
+                id: id.to_owned(),
+                role: role.into(),
+                reachable: true,
+                supported_version,
+                ..v1::ProcessStatus::default()
+            };
+            let members = vec![process("1", v1::ProcessRole::Leader, supported[0])];
+            let peers = vec![process("web", v1::ProcessRole::Peer, supported[1])];
+            upgrade(&v1::StatusResponse { cluster_version, members, peers, ..v1::StatusResponse::default() })
+        };
+        assert_eq!(text(0, [0, 0]), "");
+        assert_eq!(text(1, [2, 0]), "\nversion 2 is not yet supported by: peer web");
+        assert!(text(1, [2, 2]).ends_with("annals cluster finalize"));
+        assert_eq!(text(2, [2, 2]), "");
+    }
 }

@@ -7,11 +7,12 @@ mod layout;
 mod overrides;
 mod parts;
 mod sample;
+pub mod transient;
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use annals_client::{Client, Profile};
+use annals_client::Profile;
 use annals_edn::{Code, Error};
 use annals_transport::NonBlockingWriter;
 use annals_transport::process::Signals;
@@ -28,7 +29,8 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub async fn run(arguments: DevArguments) -> Outcome {
     let started = Instant::now();
-    let overrides = Overrides::parse(&arguments.set)?;
+    let auth = arguments.auth.sets()?.into_iter().map(|set| format!("peer-server.{set}"));
+    let overrides = Overrides::parse(&arguments.set.iter().cloned().chain(auth).collect::<Vec<_>>())?;
     let layout = Layout::open(&arguments.data)?;
     let many = arguments.nodes > 1 || arguments.peers > 1;
     if many && arguments.memory {
@@ -89,14 +91,18 @@ impl Running {
     async fn stop(self, layout: &Layout) {
         match self {
             Running::Here(parts) => parts.stop().await,
-            Running::Children(children) => children.stop(leader(layout).await.as_deref()).await,
+            Running::Children(children) => {
+                let leader = leader(layout, children.endpoints()).await;
+                children.stop(leader.as_deref()).await;
+            }
         }
     }
 }
 
 /// The address of the leader, if the cluster reports it in time.
-async fn leader(layout: &Layout) -> Option<String> {
-    let client = Client::new(&Profile::load(&layout.profile_file()).ok()?).ok()?;
+async fn leader(layout: &Layout, (endpoints, transactors): (Vec<String>, Vec<String>)) -> Option<String> {
+    // Without a profile, the cluster has never been ready.
+    let client = layout.client(endpoints, transactors).ok().filter(|_| layout.profile_file().exists())?;
     let status = tokio::time::timeout(STATUS_TIMEOUT, client.status()).await.ok()?.ok()?;
     let leader = status.members.iter().find(|member| member.id == status.leader_id.to_string())?;
     Some(leader.endpoint.clone())
@@ -114,8 +120,7 @@ async fn serve(
     let profile = layout.profile(endpoints, transactors);
     profile.save(&layout.profile_file())?;
     if arguments.sample {
-        let client = Client::new(&Profile::load(&layout.profile_file())?)?;
-        sample::load(&client).await?;
+        sample::load(&layout.client(profile.endpoints.clone(), profile.transactors.clone())?).await?;
     }
     NonBlockingWriter::stdout().send(announcement(layout, arguments, &profile, started).as_bytes());
     Err(running.failed().await.into())

@@ -11,7 +11,8 @@ use annals_transport::telemetry::traces;
 use annals_transport::{NonBlockingWriter, Settings};
 
 use super::dev::children::READY_PREFIX;
-use crate::args::{ProcessSettings, ServerArguments};
+use super::dev::transient;
+use crate::args::{PeerServerArguments, ProcessSettings, ServerArguments};
 use crate::commands::{Outcome, internal};
 
 pub async fn transactor(arguments: &ServerArguments) -> Outcome {
@@ -22,9 +23,14 @@ pub async fn transactor(arguments: &ServerArguments) -> Outcome {
     Ok(ExitCode::SUCCESS)
 }
 
-pub async fn peer_server(arguments: &ServerArguments) -> Outcome {
-    let stop = stopped(Signals::listen().map_err(internal)?, arguments.stop_with_input);
-    let config = annals_peer_server::Config::of(&settings(Kind::PeerServer, &arguments.settings)?)?;
+pub async fn peer_server(PeerServerArguments { server, flags }: &PeerServerArguments) -> Outcome {
+    let stop = stopped(Signals::listen().map_err(internal)?, server.stop_with_input);
+    let settings = flags.apply(settings(Kind::PeerServer, &server.settings)?)?;
+    if flags.is_transient()? {
+        transient::serve(settings, stop).await?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let config = annals_peer_server::Config::of(&settings)?;
     let _last_spans = traces::start(&config.tracing, "annals-peer-server")?;
     annals_peer_server::run_as(config, stop, announce_ready).await?;
     Ok(ExitCode::SUCCESS)

@@ -58,6 +58,7 @@ pub fn as_json(status: &v1::StatusResponse) -> Value {
             "voter": process.voter,
             "log_lag": process.log_lag,
             "databases": databases,
+            "supported_version": process.reachable.then_some(process.supported_version.max(1)),
         })
     };
     let members: Vec<Value> = status.members.iter().map(process).collect();
@@ -70,6 +71,7 @@ pub fn as_json(status: &v1::StatusResponse) -> Value {
         "leader_id": (status.leader_id != 0).then_some(status.leader_id),
         "members": members,
         "peers": peers,
+        "cluster_version": status.cluster_version.max(1),
     })
 }
 

@@ -59,7 +59,8 @@ fn tagged(tag: &str, form: &Edn) -> Value {
     }
 }
 
-fn rfc3339(ms: i64) -> String {
+/// An instant in the form `2030-01-31T12:00:00.000Z`.
+pub fn rfc3339(ms: i64) -> String {
     let mut text = String::new();
     instant::write(&mut text, ms).expect("writing to a string cannot fail");
     let bare = text.trim_start_matches("#inst ").trim_matches('"');

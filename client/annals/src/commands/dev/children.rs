@@ -9,7 +9,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
-use annals_transport::process::settings::Kind;
+use annals_transport::process::settings::{Kind, variable};
 use annals_transport::{CancellationToken, NonBlockingWriter};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
@@ -152,11 +152,15 @@ impl Process {
         if std::env::var_os(THREADS).is_none() {
             process.env(THREADS, threads.to_string());
         }
+        process.arg(command).arg("--config").arg(&member.config);
+        for flag in flags {
+            // Other users can read the arguments of a process, but not its environment.
+            match flag.strip_prefix("auth.pairs=") {
+                Some(pairs) => process.env(variable("auth.pairs"), pairs),
+                None => process.args(["--set", flag]),
+            };
+        }
         let mut child = process
-            .arg(command)
-            .arg("--config")
-            .arg(&member.config)
-            .args(flags.iter().flat_map(|flag| ["--set", flag]))
             .arg("--stop-with-input")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

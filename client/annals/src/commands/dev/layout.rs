@@ -14,7 +14,7 @@ use std::fs::{File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use annals_client::Profile;
+use annals_client::{Client, Profile};
 use annals_edn::{Code, Error};
 use annals_transport::auth::identity::Role;
 use annals_transport::{Authority, Identity, TlsFiles};
@@ -78,6 +78,11 @@ impl Layout {
         self.authority.ensure(&identity, &[], &self.data.join("pki"), name)
     }
 
+    /// A new certificate for a process that is also reached at `hosts`.
+    pub fn issue(&self, name: &str, hosts: &[String]) -> Result<TlsFiles, Error> {
+        self.authority.issue(&Identity::node(CLUSTER, name)?, hosts, &self.data.join("pki"), name)
+    }
+
     /// The URL of the shared store.
     pub fn store(&self) -> Result<String, Error> {
         let directory = self.data.join("store");
@@ -104,6 +109,12 @@ impl Layout {
             cert: relative(&self.client.cert),
             key: relative(&self.client.key),
         }
+    }
+
+    /// A client with the admin certificate, regardless of `ANNALS_ACCESS_KEY`.
+    pub fn client(&self, endpoints: Vec<String>, transactors: Vec<String>) -> Result<Client, Error> {
+        let TlsFiles { ca, cert, key } = self.client.clone();
+        Client::new(&Profile { endpoints, transactors, ca, cert, key })
     }
 
     /// Removes the profile, to indicate that the servers are not ready.

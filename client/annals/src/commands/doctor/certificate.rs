@@ -13,6 +13,9 @@ const EXPIRY_WARNING: Duration = Duration::from_secs(14 * 86_400);
 
 /// Adds the findings about the certificate, and returns the TLS identity if it can be loaded.
 pub fn check(examined: &ExaminedProcess, findings: &mut Vec<Finding>) -> Option<TlsIdentity> {
+    if examined.id.is_none() && examined.tls.cert.as_os_str().is_empty() {
+        return without_certificate(examined, findings);
+    }
     let identity = match TlsIdentity::load(examined.tls.clone()) {
         Ok(identity) => identity,
         Err(error) => {
@@ -50,11 +53,29 @@ pub fn check(examined: &ExaminedProcess, findings: &mut Vec<Finding>) -> Option<
     Some(identity)
 }
 
+/// Checks the CA of a client that has an access key, or no credential.
+fn without_certificate(examined: &ExaminedProcess, findings: &mut Vec<Finding>) -> Option<TlsIdentity> {
+    findings.push(match examined.bearer {
+        Some(_) => Finding::ok("credential", "the profile has an access key"),
+        None => Finding::warning(
+            "credential",
+            "the profile has no credential",
+            "set access_key, or cert and key, unless the server runs with --no-auth",
+        ),
+    });
+    let failure =
+        |message: &str| Finding::failure("certificate", message, "set ca to the cluster's CA certificate");
+    TlsIdentity::anonymous(&examined.tls.ca).map_err(|error| findings.push(failure(error.message()))).ok()
+}
+
 fn named(examined: &ExaminedProcess, principal: &Principal) -> Finding {
     let Some(id) = &examined.id else {
         return match principal.role() {
             Some(role) => {
                 Finding::ok("identity", format!("{} has the role {}", principal.name, role.as_str()))
+            }
+            None if principal.name.contains("/client/") => {
+                Finding::ok("identity", format!("{} has only the roles of its grants", principal.name))
             }
             None => Finding::failure(
                 "identity",

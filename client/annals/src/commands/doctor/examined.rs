@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use annals_client::Profile;
+use annals_client::{Bearer, Profile};
 use annals_edn::Error;
 use annals_transport::process::settings::Kind;
 use annals_transport::{Settings, TlsFiles};
@@ -19,7 +19,9 @@ pub struct ExaminedProcess {
     pub id: Option<String>,
     /// Its advertised address.
     pub address: Option<String>,
+    /// A client without a certificate has only `ca`.
     pub tls: TlsFiles,
+    pub bearer: Option<Bearer>,
     pub data_dir: Option<PathBuf>,
     /// The addresses that it connects to.
     pub others: Vec<String>,
@@ -34,7 +36,7 @@ impl ExaminedProcess {
         match kind {
             Kind::Transactor => annals_transactor::config::Config::of(settings).map(transactor),
             Kind::PeerServer => annals_peer_server::Config::of(settings).map(peer_server),
-            Kind::Profile => Profile::of(settings).map(client),
+            Kind::Profile => Profile::of(settings).and_then(client),
         }
     }
 }
@@ -48,6 +50,7 @@ fn transactor(config: annals_transactor::config::Config) -> ExaminedProcess {
         id: Some(config.node_id.to_string()),
         address,
         tls: config.tls_files(),
+        bearer: None,
         others: others.into_iter().map(|member| member.addr.clone()).chain(config.join.clone()).collect(),
         round_trip: Duration::from_millis(config.raft.resolved().0),
         data_dir: config.data_dir,
@@ -57,6 +60,7 @@ fn transactor(config: annals_transactor::config::Config) -> ExaminedProcess {
 fn peer_server(config: annals_peer_server::Config) -> ExaminedProcess {
     ExaminedProcess {
         tls: config.tls_files(),
+        bearer: None,
         cluster: Some(config.cluster_id),
         id: Some(config.id),
         address: config.advertise,
@@ -66,15 +70,19 @@ fn peer_server(config: annals_peer_server::Config) -> ExaminedProcess {
     }
 }
 
-fn client(profile: Profile) -> ExaminedProcess {
+fn client(profile: Profile) -> Result<ExaminedProcess, Error> {
+    let bearer = profile.bearer()?;
     let Profile { endpoints, transactors, ca, cert, key } = profile;
-    ExaminedProcess {
+    // Transactors accept neither key pairs nor JWTs.
+    let only_peers = cert.as_os_str().is_empty() && !endpoints.is_empty();
+    Ok(ExaminedProcess {
         cluster: None,
         id: None,
         address: None,
         tls: TlsFiles { ca, cert, key },
+        bearer,
         data_dir: None,
-        others: endpoints.into_iter().chain(transactors).collect(),
+        others: endpoints.into_iter().chain(transactors.into_iter().filter(|_| !only_peers)).collect(),
         round_trip: ROUND_TRIP,
-    }
+    })
 }

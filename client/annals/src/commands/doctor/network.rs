@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
-use annals_transport::{ConnectOptions, TlsIdentity, connect};
+use annals_edn::{Code, Error, Kind};
+use annals_transport::{Channel, ConnectOptions, TlsIdentity, connect};
 use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::{from_status, v1};
 
@@ -53,27 +54,25 @@ async fn check_connection(
             ));
         }
     };
-    let mut client = AdminServiceClient::new(channel);
-    let mut status = async || {
-        let begun = Instant::now();
-        let response =
-            tokio::time::timeout(RESPONSE_TIMEOUT, client.status(v1::StatusRequest::default())).await;
-        let response = response.map_err(|_| "timed out".to_owned())?;
-        response
-            .map(|response| (response, begun.elapsed()))
-            .map_err(|status| from_status(&status).message().to_owned())
-    };
     // The first call opens the connection; the second is timed.
-    let result = match status().await {
-        Ok(_) => status().await,
+    let result = match probe(examined, channel.clone()).await {
+        Ok(_) => probe(examined, channel).await,
         failed => failed,
     };
-    let (response, took) = match result {
+    let (took, date) = match result {
         Ok(response) => response,
-        Err(why) => {
+        Err(error) => {
+            let why = error.message();
+            let message = if why.contains(address) { why.to_owned() } else { format!("{address}: {why}") };
             let hint = "start that process, or open its port to this host; members of a new cluster can be started later";
-            let message = if why.contains(address) { why } else { format!("{address}: {why}") };
-            return findings.push(Finding::warning("reach", message, hint));
+            return findings.push(match error.kind() == Kind::Forbidden && identity.facts().is_none() {
+                true => Finding::failure(
+                    "credential",
+                    message,
+                    "check the CA and the key; 'annals access whoami' shows its grants",
+                ),
+                false => Finding::warning("reach", message, hint),
+            });
         }
     };
     let message = format!("{address} responds in {}", human_duration(took));
@@ -85,10 +84,28 @@ async fn check_connection(
         ),
         false => Finding::ok("reach", message),
     });
+    findings.extend(date.map(|theirs| clock(address, theirs)));
+}
+
+/// Requests the status of a server. Returns the round-trip time, and the time on its clock.
+async fn probe(
+    examined: &ExaminedProcess,
+    channel: Channel,
+) -> Result<(Duration, Option<SystemTime>), Error> {
+    let (mut client, message) = (AdminServiceClient::new(channel), v1::StatusRequest::default());
+    let request = examined.bearer.as_ref().map(|bearer| bearer.request(message)).transpose()?;
+    let call = async {
+        match request {
+            Some(request) => client.status(request).await,
+            None => client.status(message).await,
+        }
+    };
+    let begun = Instant::now();
+    let response = tokio::time::timeout(RESPONSE_TIMEOUT, call).await;
+    let response = response.map_err(|_| Error::new(Code::DeadlineExceeded, "timed out"))?;
+    let response = response.map_err(|status| from_status(&status))?;
     let date = response.metadata().get("date").and_then(|date| date.to_str().ok());
-    if let Some(theirs) = date.and_then(|date| httpdate::parse_http_date(date).ok()) {
-        findings.push(clock(address, theirs));
-    }
+    Ok((begun.elapsed(), date.and_then(|date| httpdate::parse_http_date(date).ok())))
 }
 
 fn clock(address: &str, theirs: SystemTime) -> Finding {

@@ -1,0 +1,107 @@
+//! `annals access whoami` and `check`: describe the rights of a principal.
+
+use std::path::Path;
+
+use annals_client::{Client, Code, Error};
+use annals_wire::v1;
+use serde_json::{Value, json};
+
+use super::listing::{claims, rights, role_name, time};
+use super::transfer::Grant;
+use crate::args::{CheckArguments, StatusFormat};
+use crate::commands::catch_up;
+use crate::commands::transact::input::Input;
+use crate::failure::Failure;
+use crate::inputs::check_entity;
+use crate::output::json::{rfc3339, to_json};
+use crate::output::line;
+
+pub async fn whoami(client: &Client, format: StatusFormat) -> Result<(), Failure> {
+    let me = client.who_am_i().await?;
+    if format == StatusFormat::Json {
+        return Ok(line(json!({
+            "principal": me.principal,
+            "credential": me.credential,
+            "expires": to_json(&time(me.expires_ms)),
+            "claims": to_json(&claims(&me.claims)),
+            "grants": grants_as_json(me.grants),
+        }))?);
+    }
+    field("principal", &me.principal)?;
+    field("credential", &me.credential)?;
+    if me.expires_ms != 0 {
+        field("expires", &rfc3339(me.expires_ms))?;
+    }
+    if !me.claims.is_empty() {
+        field("claims", &claims(&me.claims).to_string())?;
+    }
+    Ok(print_grants(&me.grants)?)
+}
+
+pub async fn check(client: &Client, arguments: CheckArguments) -> Result<(), Failure> {
+    let CheckArguments { principal, database, claim, entity, transact, format } = arguments;
+    entity.iter().try_for_each(|text| check_entity(text))?;
+    let tx_data = transact.as_deref().map(transaction).transpose()?.unwrap_or_default();
+    catch_up(client, &database).await;
+    let request = v1::CheckAccessRequest { principal, claims: claim, database, entities: entity, tx_data };
+    let checked = client.check_access(&request).await?;
+    match format {
+        StatusFormat::Json => line(checked_as_json(checked))?,
+        StatusFormat::Text => print_checked(&checked)?,
+    }
+    Ok(())
+}
+
+/// The only transaction in `file`.
+fn transaction(file: &Path) -> Result<String, Failure> {
+    let [text] = <[String; 1]>::try_from(Input::open(file)?.texts()?).map_err(|texts| {
+        let message = format!("{} contains {} transactions, not one", file.display(), texts.len());
+        Error::new(Code::InvalidArgument, message).hint("put the transaction data into one vector")
+    })?;
+    Ok(text)
+}
+
+fn print_checked(checked: &v1::CheckAccessResponse) -> std::io::Result<()> {
+    field("role", role_name(checked.role()).unwrap_or("none"))?;
+    print_grants(&checked.grants)?;
+    checked.notes.iter().try_for_each(|note| field("note", note))?;
+    for fact in &checked.facts {
+        field(if fact.visible { "visible" } else { "hidden" }, &format!("{}  {}", fact.fact, fact.reason))?;
+    }
+    match &checked.transaction {
+        Some(transaction) if transaction.allowed => field("transaction", "allowed"),
+        Some(transaction) => field("transaction", &format!("denied: {}", transaction.reason)),
+        None => Ok(()),
+    }
+}
+
+fn checked_as_json(checked: v1::CheckAccessResponse) -> Value {
+    let fact =
+        |fact: &v1::CheckedFact| json!({"fact": fact.fact, "visible": fact.visible, "reason": fact.reason});
+    let (role, transaction) = (role_name(checked.role()), checked.transaction);
+    json!({
+        "role": role,
+        "grants": grants_as_json(checked.grants),
+        "notes": checked.notes,
+        "facts": checked.facts.iter().map(fact).collect::<Value>(),
+        "transaction": transaction.map(|checked| json!({"allowed": checked.allowed, "reason": checked.reason})),
+    })
+}
+
+fn print_grants(grants: &[v1::Grant]) -> std::io::Result<()> {
+    if grants.is_empty() {
+        return field("grant", "none");
+    }
+    grants.iter().try_for_each(|grant| {
+        let source = if grant.name.is_empty() { "from the credential" } else { &grant.name };
+        field("grant", &format!("{} ({source})", rights(grant)))
+    })
+}
+
+fn grants_as_json(grants: Vec<v1::Grant>) -> Vec<Grant> {
+    grants.into_iter().map(Grant::from).collect()
+}
+
+fn field(name: &str, value: &str) -> std::io::Result<()> {
+    line(format!("{name:12} {value}").trim_end())
+}

@@ -1,0 +1,112 @@
+//! `annals access grant create` and `remove`.
+
+use std::time::Duration;
+
+use annals_client::{Client, Code, Edn, Read};
+use annals_edn::read_one;
+use annals_wire::v1;
+use annals_wire::v1::access_change::Change;
+
+use super::{not_found, update};
+use crate::args::{GrantArguments, GrantRole, RightsArguments};
+use crate::failure::Failure;
+use crate::output::note;
+
+/// The time allowed for looking up what a grant refers to. The grant exists by then, whatever the result.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+/// Finds the entity of a stored function.
+const FUNCTION_QUERY: &str = "[:find ?e . :in $ ?ident :where [?e :db/ident ?ident] [?e :db/fn]]";
+
+pub async fn create(client: &Client, arguments: GrantArguments) -> Result<(), Failure> {
+    let GrantArguments { name, principal, role, when, rights, replace } = arguments;
+    let grant = v1::Grant { when, ..of(&name, &principal, role, rights)? };
+    let change = if replace { Change::ReplaceGrant } else { Change::CreateGrant };
+    update(client, vec![change(grant.clone())]).await?;
+    note(format_args!("granted {} to {principal}", super::listing::rights(&grant)));
+    warn_of_missing(client, &grant).await;
+    Ok(())
+}
+
+/// Builds a grant from the arguments of a command.
+pub fn of(
+    name: &str,
+    principal: &str,
+    role: GrantRole,
+    rights: RightsArguments,
+) -> Result<v1::Grant, Failure> {
+    let RightsArguments { database, read_policy, write_policy, function } = rights;
+    for call in read_policy.iter().chain(&write_policy) {
+        read_one(call).map_err(|error| Failure::in_source(error, call))?;
+    }
+    let role = match role {
+        GrantRole::Reader => v1::AccessRole::Reader,
+        GrantRole::Writer => v1::AccessRole::Writer,
+        GrantRole::Admin => v1::AccessRole::Admin,
+    };
+    let functions = function.iter().map(|name| name.trim_start_matches(':').to_owned()).collect();
+    Ok(v1::Grant {
+        name: name.to_owned(),
+        principal: principal.to_owned(),
+        when: Vec::new(),
+        role: role.into(),
+        databases: database,
+        policy: read_policy.map(|read| v1::Policy {
+            read,
+            write: write_policy.unwrap_or_default(),
+            functions,
+        }),
+    })
+}
+
+pub async fn remove(client: &Client, name: &str) -> Result<(), Failure> {
+    let grants = client.list_access().await?.grants;
+    let was_listed = grants.iter().any(|grant| grant.name == name);
+    // The request has no effect if it is a retry, and the list may be older than the grant.
+    if update(client, vec![Change::RemoveGrant(name.to_owned())]).await? == 0 && !was_listed {
+        return Err(not_found("grant", name, grants.iter().map(|grant| grant.name.as_str())).into());
+    }
+    note(format_args!("removed the grant {name}"));
+    Ok(())
+}
+
+/// Warns of the databases and stored functions that `grant` names and that do not exist. They may be created later.
+pub async fn warn_of_missing(client: &Client, grant: &v1::Grant) {
+    let functions = grant.policy.as_ref().map(functions_of).unwrap_or_default();
+    let look_up = async {
+        for database in grant.databases.iter().filter(|name| !name.ends_with('*')) {
+            match client.sync(database, None, LOOKUP_TIMEOUT).await {
+                Ok(_) => warn_of_functions(client, database, &functions).await,
+                Err(error) if error.code() == Code::DbNotFound => {
+                    note(format_args!("warning: the database {database} was not found"));
+                }
+                Err(_) => {}
+            }
+        }
+    };
+    let _ = tokio::time::timeout(LOOKUP_TIMEOUT, look_up).await;
+}
+
+async fn warn_of_functions(client: &Client, database: &str, functions: &[String]) {
+    for function in functions {
+        let ident = [format!(":{function}")];
+        let found =
+            async { client.query(database, FUNCTION_QUERY, &ident, &Read::default()).await?.answer().await };
+        if found.await.is_ok_and(|entity| entity.is_nil()) {
+            note(format_args!(
+                "warning: the database {database} has no stored function {function}; requests that need it fail"
+            ));
+        }
+    }
+}
+
+/// The stored functions that a policy names, without a colon.
+fn functions_of(policy: &v1::Policy) -> Vec<String> {
+    let name = |call: Edn| {
+        let head = call.as_seq().and_then(<[Edn]>::first).unwrap_or(&call).to_string();
+        head.trim_start_matches(':').to_owned()
+    };
+    let predicates = [&policy.read, &policy.write].into_iter().filter_map(|call| read_one(call).ok());
+    let mut names: Vec<String> = predicates.map(name).chain(policy.functions.iter().cloned()).collect();
+    names.dedup();
+    names
+}

@@ -1,0 +1,243 @@
+//! `annals access export` and `import`: the access rules as a JSON file.
+//!
+//! Unknown fields are rejected, because a misspelled `policy` or `when` would widen a grant. The whole file is
+//! validated before anything is sent.
+
+use std::io::Read;
+use std::path::Path;
+
+use annals_client::{Client, Code, Error};
+use annals_wire::v1::access_change::Change;
+use annals_wire::{Message, v1};
+use serde::{Deserialize, Serialize};
+
+use super::certificates::own_serial;
+use super::listing::role_name;
+use super::validate;
+use crate::failure::Failure;
+use crate::output::{line, note};
+
+/// The version of the file format.
+const FORMAT: u32 = 1;
+/// A request is complete once its changes have this size.
+const BATCH_BYTES: usize = 256 << 10;
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Rules {
+    format: u32,
+    #[serde(default)]
+    keys: Vec<Key>,
+    #[serde(default)]
+    grants: Vec<Grant>,
+    #[serde(default)]
+    revoked_certificates: Vec<Revoked>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Key {
+    name: String,
+    id: String,
+    /// In hexadecimal.
+    sha256: String,
+    principal: String,
+    created_ms: i64,
+    expires_ms: i64,
+    #[serde(default)]
+    claims: Vec<Claim>,
+}
+
+/// A grant as JSON.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Grant {
+    name: String,
+    principal: String,
+    #[serde(default)]
+    when: Vec<Claim>,
+    role: String,
+    /// Required, because an empty list stands for all databases.
+    databases: Vec<String>,
+    policy: Option<Policy>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Policy {
+    read: String,
+    #[serde(default)]
+    write: String,
+    #[serde(default)]
+    functions: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Claim {
+    name: String,
+    edn: String,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Revoked {
+    serial: String,
+    #[serde(default)]
+    note: String,
+    #[serde(default)]
+    revoked_ms: i64,
+}
+
+pub async fn export(client: &Client) -> Result<(), Failure> {
+    let v1::AccessRules { keys, grants, revoked_certificates, .. } = client.list_access().await?;
+    let revoked = |v1::RevokedCertificate { serial, note, revoked_ms }| Revoked { serial, note, revoked_ms };
+    let rules = Rules {
+        format: FORMAT,
+        keys: keys.into_iter().map(Key::from).collect(),
+        grants: grants.into_iter().map(Grant::from).collect(),
+        revoked_certificates: revoked_certificates.into_iter().map(revoked).collect(),
+    };
+    Ok(line(serde_json::to_string_pretty(&rules).expect("the rules are plain data"))?)
+}
+
+pub async fn import(client: &Client, file: &Path) -> Result<(), Failure> {
+    let name = if file == Path::new("-") { "standard input".to_owned() } else { file.display().to_string() };
+    let rules = read(file).map_err(|error| at(&name, &error))?;
+    if let Some(own) = own_serial(client).await?
+        && rules.revoked_certificates.iter().any(|revoked| revoked.serial == own)
+    {
+        let message = format!("{name} revokes the certificate {own}, which this command is using");
+        return Err(Error::new(Code::InvalidArgument, message).hint("use another admin credential").into());
+    }
+    let changes = rules.changes().map_err(|error| at(&name, &error))?;
+    let (total, mut added) = (changes.len(), 0);
+    for batch in batches(changes) {
+        let response = client.update_access(batch).await.inspect_err(|_| {
+            if added > 0 {
+                note(format_args!("added {added} of {total} entries; run the command again to continue"));
+            }
+        })?;
+        added += response.changed.into_iter().filter(|changed| *changed).count();
+    }
+    note(format_args!("added {added} entries; {} already existed", total - added));
+    Ok(())
+}
+
+fn read(file: &Path) -> Result<Rules, Error> {
+    let mut bytes = Vec::new();
+    let read = match file == Path::new("-") {
+        true => std::io::stdin().read_to_end(&mut bytes),
+        false => std::fs::File::open(file).and_then(|mut file| file.read_to_end(&mut bytes)),
+    };
+    read.map_err(|error| Error::new(Code::FileNotFound, error.to_string()))?;
+    let invalid = |message: String| {
+        Error::new(Code::InvalidArgument, message).hint("specify a file that 'annals access export' wrote")
+    };
+    let decoded =
+        annals_files::text::decode(bytes, None).map_err(|error| invalid(error.message().to_owned()))?;
+    let rules: Rules = serde_json::from_str(&decoded.text).map_err(|error| invalid(error.to_string()))?;
+    if rules.format != FORMAT {
+        return Err(invalid(format!(
+            "the file has format {}, and this release reads {FORMAT}",
+            rules.format
+        )));
+    }
+    Ok(rules)
+}
+
+/// Prefixes the message of `error` with its position.
+fn at(position: &str, error: &Error) -> Error {
+    let placed = Error::new(error.code(), format!("{position}: {}", error.message()));
+    error.hint_text().into_iter().fold(placed, Error::hint)
+}
+
+fn batches(changes: Vec<Change>) -> Vec<Vec<Change>> {
+    let (mut batches, mut bytes) = (Vec::<Vec<Change>>::new(), 0);
+    for change in changes {
+        let size = v1::AccessChange { change: Some(change.clone()) }.encoded_len();
+        match batches.last_mut().filter(|_| bytes < BATCH_BYTES) {
+            Some(batch) => batch.push(change),
+            None => {
+                batches.push(vec![change]);
+                bytes = 0;
+            }
+        }
+        bytes += size;
+    }
+    batches
+}
+
+impl Rules {
+    /// Revocations come first and keys last, so that an interrupted import permits no more than a complete one.
+    fn changes(self) -> Result<Vec<Change>, Error> {
+        let checked = |list: &str, index: usize, change: Result<Change, Error>| {
+            let valid = change.and_then(|change| validate(&change).map(|()| change));
+            valid.map_err(|error| at(&format!("entry {} of {list}", index + 1), &error))
+        };
+        let mut changes = Vec::new();
+        for (index, Revoked { serial, note, revoked_ms }) in self.revoked_certificates.into_iter().enumerate()
+        {
+            let change = Change::RevokeCertificate(v1::RevokedCertificate { serial, note, revoked_ms });
+            changes.push(checked("revoked_certificates", index, Ok(change))?);
+        }
+        for (index, grant) in self.grants.into_iter().enumerate() {
+            changes.push(checked("grants", index, grant.change())?);
+        }
+        for (index, key) in self.keys.into_iter().enumerate() {
+            changes.push(checked("keys", index, key.change())?);
+        }
+        Ok(changes)
+    }
+}
+
+impl Key {
+    fn change(self) -> Result<Change, Error> {
+        let Key { name, id, sha256, principal, created_ms, expires_ms, claims } = self;
+        // A BLAKE3 hash has the same size, so its parser serves here.
+        let hash = blake3::Hash::from_hex(sha256)
+            .map_err(|_| Error::new(Code::InvalidArgument, "sha256 must be 64 hexadecimal digits"))?;
+        let (sha256, claims) = (hash.as_bytes().to_vec().into(), to_wire(claims));
+        Ok(Change::CreateKey(v1::AccessKey { name, id, sha256, principal, created_ms, expires_ms, claims }))
+    }
+}
+
+impl From<v1::AccessKey> for Key {
+    fn from(key: v1::AccessKey) -> Key {
+        let v1::AccessKey { name, id, sha256, principal, created_ms, expires_ms, claims } = key;
+        let sha256 = sha256.iter().map(|byte| format!("{byte:02x}")).collect();
+        Key { name, id, sha256, principal, created_ms, expires_ms, claims: from_wire(claims) }
+    }
+}
+
+impl Grant {
+    fn change(self) -> Result<Change, Error> {
+        let Grant { name, principal, when, role, databases, policy } = self;
+        let roles = [v1::AccessRole::Reader, v1::AccessRole::Writer, v1::AccessRole::Admin];
+        let role =
+            roles.into_iter().find(|known| role_name(*known) == Some(role.as_str())).ok_or_else(|| {
+                Error::new(Code::InvalidArgument, format!("unknown role {role:?}"))
+                    .hint("use reader, writer or admin")
+            })?;
+        let policy = policy.map(|Policy { read, write, functions }| v1::Policy { read, write, functions });
+        let (role, when) = (role.into(), to_wire(when));
+        Ok(Change::CreateGrant(v1::Grant { name, principal, when, role, databases, policy }))
+    }
+}
+
+impl From<v1::Grant> for Grant {
+    fn from(grant: v1::Grant) -> Grant {
+        let role = role_name(grant.role()).unwrap_or("none").to_owned();
+        let v1::Grant { name, principal, when, databases, policy, .. } = grant;
+        let policy = policy.map(|v1::Policy { read, write, functions }| Policy { read, write, functions });
+        Grant { name, principal, when: from_wire(when), role, databases, policy }
+    }
+}
+
+fn to_wire(claims: Vec<Claim>) -> Vec<v1::Claim> {
+    claims.into_iter().map(|Claim { name, edn }| v1::Claim { name, edn }).collect()
+}
+
+fn from_wire(claims: Vec<v1::Claim>) -> Vec<Claim> {
+    claims.into_iter().map(|v1::Claim { name, edn }| Claim { name, edn }).collect()
+}
