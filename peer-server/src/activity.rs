@@ -18,11 +18,8 @@ pub use self::redact::redacted;
 pub use self::shapes::Shape;
 use self::shapes::Shapes;
 use self::slow_log::SlowLog;
-use crate::config::SlowQueries;
+use crate::config::{MAX_NAME_BYTES, SlowQueries};
 use crate::scheduler::Job;
-
-/// The maximum length of a database name. A request can name a longer one, which does not exist.
-pub(crate) const MAX_NAME_BYTES: usize = 128;
 
 /// The statistics and the slow-query log of one server.
 #[derive(Default)]

@@ -6,8 +6,10 @@
 //! checks the databases that the request names against the caller's scope.
 //!
 //! Layout: [`read`] queries, pulls, indexes and the log; `write` transactions; `catalog` the list of databases;
-//! `admin` the server's status; `activity` running queries, their statistics and log levels.
+//! `admin` the server's status; `activity` running queries, their statistics and log levels; `access` keys, grants and
+//! the cluster version.
 
+mod access;
 mod activity;
 mod admin;
 mod catalog;
@@ -40,7 +42,7 @@ pub struct Api {
     pub forward: Forward,
     /// Evaluates stored functions in speculative transactions.
     pub functions: Arc<annals_peer::query::Datalog>,
-    /// The cache of prepared queries.
+    /// The caches of prepared queries and policies.
     pub plans: Arc<Plans>,
     /// The resource limits of each query. The time limit comes from the request.
     pub limits: QueryLimits,

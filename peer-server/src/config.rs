@@ -1,5 +1,6 @@
 //! The configuration of a peer server: one TOML file.
 
+mod auth;
 mod quotas;
 
 use std::num::NonZeroUsize;
@@ -9,11 +10,17 @@ use annals_edn::{Code, Error};
 use annals_peer::query::{QueryLimits, Resources, SpillSpace};
 use annals_peer::spill::SpillFolder;
 use annals_peer::store::{CacheConfig, Caches, MemoryConfig};
-use annals_transport::{Settings, TlsFiles, TracingConfig};
+use annals_transport::{AuditConfig, JwtConfig, Settings, TlsFiles, TracingConfig};
 use serde::Deserialize;
 
+pub(crate) use self::auth::parse_pair_at;
+pub use self::auth::{Auth, parse_pair};
+pub(crate) use self::quotas::ANONYMOUS;
 pub use self::quotas::{PrincipalQuota, Quota, Quotas};
 use crate::Result;
+
+/// The maximum length of a database name.
+pub(crate) const MAX_NAME_BYTES: usize = 128;
 
 /// The configuration of a peer server. Relative paths are resolved against the file's directory.
 #[derive(Clone, Debug, Deserialize)]
@@ -63,6 +70,15 @@ pub struct Config {
     pub cache: CacheConfig,
     /// The server's certificate.
     pub tls: Tls,
+    /// Key pairs and other authentication settings.
+    #[serde(default)]
+    pub auth: Auth,
+    /// The provider whose JWTs are accepted.
+    #[serde(default)]
+    pub jwt: JwtConfig,
+    /// The audit log.
+    #[serde(default)]
+    pub audit: AuditConfig,
     /// Trace export, which the program's `main` starts.
     #[serde(default)]
     pub tracing: TracingConfig,
@@ -195,6 +211,7 @@ impl Config {
         }
         Quotas::new(config.quotas, &config.principals)?;
         config.tracing.check()?;
+        config.check()?;
         let file = settings.path().and_then(Path::parent);
         config.base = file.unwrap_or(Path::new("")).to_path_buf();
         let tls = &mut config.tls;
@@ -204,7 +221,22 @@ impl Config {
         if let Some(dir) = &mut config.queries.spill_dir {
             settings.resolve_path("queries.spill_dir", dir);
         }
+        if let Some(file) = &mut config.auth.pairs_file {
+            settings.resolve_path("auth.pairs_file", file);
+        }
+        config.jwt.resolve_paths(settings);
+        config.audit.resolve_paths(settings);
         Ok(config)
+    }
+
+    /// Validates the database names and the authentication settings. A server also does this when it starts.
+    ///
+    /// # Errors
+    /// `CONFIG`, with the key. The error never quotes a secret.
+    pub fn check(&self) -> Result<()> {
+        self.databases.iter().flatten().try_for_each(|name| check_database(name))?;
+        self.auth.check()?;
+        self.jwt.check()
     }
 
     /// Converts the cache settings for the store. The memory cache gets at most three fifths of the memory limit, or it
@@ -231,4 +263,14 @@ impl Config {
     pub fn tls_files(&self) -> TlsFiles {
         TlsFiles { ca: self.tls.ca.clone(), cert: self.tls.cert.clone(), key: self.tls.key.clone() }
     }
+}
+
+fn check_database(name: &str) -> Result<()> {
+    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
+    if (1..=MAX_NAME_BYTES).contains(&name.len()) && name.bytes().all(is_legal) {
+        return Ok(());
+    }
+    Err(Error::new(Code::Config, format!("invalid database name {name:?}"))
+        .with("field", "databases")
+        .hint(format!("use up to {MAX_NAME_BYTES} letters, digits and hyphens")))
 }

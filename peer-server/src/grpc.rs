@@ -3,6 +3,7 @@
 //! Each method takes the caller from the request, copies the call's deadline and the client's message size limit into
 //! the message, calls one method of [`Api`], and converts the result. No other logic belongs here.
 
+mod access;
 mod activity;
 mod admin;
 mod databases;
@@ -12,6 +13,7 @@ pub(crate) mod transact;
 use std::sync::Arc;
 
 use annals_transport::{Backlog, Caller, Routes};
+use annals_wire::v1::access_service_server::AccessServiceServer;
 use annals_wire::v1::activity_service_server::ActivityServiceServer;
 use annals_wire::v1::admin_service_server::AdminServiceServer;
 use annals_wire::v1::database_service_server::DatabaseServiceServer;
@@ -48,7 +50,9 @@ pub fn routes(api: Arc<Api>) -> Routes {
         .max_decoding_message_size(TRANSACT_BYTES)
         .max_encoding_message_size(MESSAGE_BYTES);
     let databases = DatabaseServiceServer::new(service.clone());
+    let access = AccessServiceServer::new(service.clone()).max_decoding_message_size(TRANSACT_BYTES);
     Routes::new(query)
+        .add_service(access)
         .add_service(transact)
         .add_service(databases)
         .add_service(ActivityServiceServer::new(service.clone()))

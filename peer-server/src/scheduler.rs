@@ -263,6 +263,11 @@ impl Job {
     /// stopped for, and the setting of an exceeded limit.
     #[must_use]
     pub(crate) fn failure(&self, error: Error) -> Error {
+        let error = self.explained(error);
+        if self.work.caller.principal().has_policy() { without_measurements(error) } else { error }
+    }
+
+    fn explained(&self, error: Error) -> Error {
         if let Some(reason) = self.reason().filter(|_| error.code() == Code::Cancelled) {
             // The engine's error says which step was running.
             let is_new = |name: &str| reason.details().iter().all(|(known, _)| known != name);
@@ -283,6 +288,21 @@ impl Job {
         let hint = format!("make the query more selective, or raise {setting} on the peer server");
         error.with(SETTING, setting).hint(hint)
     }
+}
+
+/// Removes the step at which a read was stopped, and the amounts that it had used. Both depend on hidden facts.
+fn without_measurements(error: Error) -> Error {
+    use Code::{Cancelled, DeadlineExceeded, MemoryBudgetExceeded, Overloaded, RowsBudgetExceeded};
+    if !matches!(
+        error.code(),
+        Cancelled | DeadlineExceeded | MemoryBudgetExceeded | Overloaded | RowsBudgetExceeded
+    ) {
+        return error;
+    }
+    let plain = error.hint_text().into_iter().fold(Error::new(error.code(), error.message()), Error::hint);
+    let is_kept = |name: &str| ["limit", SETTING, RETRY_AFTER_MS, CANCELLED_BY].contains(&name);
+    let kept = error.details().iter().filter(|(name, _)| is_kept(name));
+    kept.fold(plain, |plain, (name, value)| plain.with(name.clone(), value))
 }
 
 impl Governor for Job {
@@ -312,7 +332,7 @@ impl Governor for Job {
         if bytes > limit {
             let message = format!("the read exceeded its memory limit of {limit} bytes");
             let error = Error::new(Code::MemoryBudgetExceeded, message).with("limit", limit);
-            return self.stop(self.failure(error.with("bytes", bytes)));
+            return self.stop(self.explained(error.with("bytes", bytes)));
         }
         if scheduler.memory.try_grow(self, quota, bytes) {
             return;

@@ -1,5 +1,7 @@
 //! Starting and stopping a peer server.
 
+mod credentials;
+
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -10,10 +12,12 @@ use annals_peer::query::{QueryLimits, Resources};
 use annals_peer::store::{CacheConfig, MemoryConfig};
 use annals_peer::{Peer, Selection};
 use annals_transport::{
-    CancellationToken, Handle, Limits, Readiness, Server, State, Tasks, TlsFiles, TlsIdentity, machine_name,
+    Audit, CancellationToken, Handle, Limits, Readiness, Server, State, Tasks, TlsFiles, TlsIdentity,
+    machine_name,
 };
 use annals_wire::v1;
 
+use self::credentials::Credentials;
 use crate::Result;
 use crate::activity::Activity;
 use crate::api::Api;
@@ -98,9 +102,11 @@ impl PeerServer {
     /// Binds the listener, subscribes to the feed and starts accepting requests. See [`PeerServer::ready`].
     ///
     /// # Errors
-    /// `CONFIG` when the address, a certificate or the store cannot be used.
+    /// `CONFIG` when the address, a certificate, a credential or the store cannot be used.
     pub async fn start(config: Config) -> Result<PeerServer> {
+        config.check()?;
         let identity = TlsIdentity::load(config.tls_files())?;
+        let credentials = Credentials::load(&config)?;
         let reads = Reads::of(&config)?;
         config.memory.limit_column_caches();
         let buffer_bytes = (config.memory.limit_bytes() / BUFFER_SHARE).clamp(BUFFER_BYTES.0, BUFFER_BYTES.1);
@@ -108,7 +114,9 @@ impl PeerServer {
         limits.connections =
             limits.connections.min((config.memory.limit_bytes() / MEMORY_PER_CONNECTION) as usize);
         let server = Server::bind(&config.listen, identity.clone(), limits)?;
-        let mut server = server.with_buffer_bytes(buffer_bytes as usize);
+        config.auth.check_listener(server.local_addr())?;
+        let mut server =
+            server.with_buffer_bytes(buffer_bytes as usize).with_audit(Audit::new(&config.audit)?);
         if let Some(listen) = &config.health_listen {
             server = server.with_plain_health(listen)?.0;
         }
@@ -116,7 +124,7 @@ impl PeerServer {
         let store = Some(config.store.as_str()).filter(|store| !store.is_empty());
         let transactors = config.transactors.clone();
         let roots = annals_peer::roots::published(store, transactors, identity.clone(), &config.caches())?;
-        let peer = Peer::start(
+        let peer = Peer::start_with_access(
             annals_peer::Config {
                 transactors: config.transactors.clone(),
                 selection: config.databases.clone().map_or(Selection::All, Selection::Names),
@@ -129,9 +137,11 @@ impl PeerServer {
             },
             identity.clone(),
             roots.clone(),
+            credentials.access(),
         )?;
         let names = Names { id: config.id, cluster_id: config.cluster_id, endpoint };
         let server = Self::serve(server, peer, identity, names, reads)?;
+        credentials.maintain(&server.tasks);
         if store.is_some() {
             let (readiness, interval) = (server.handle.readiness(), annals_peer::roots::CHECK_INTERVAL);
             server
@@ -183,7 +193,7 @@ impl PeerServer {
             draining: server.readiness().draining(),
         });
         metrics::add(&server.metrics(), api.clone());
-        let handle = server.serve(routes(api))?;
+        let handle = server.with_access(peer.access()).serve(routes(api))?;
         let tasks = Tasks::default();
         tasks.spawn("certificate reload", identity.watch(CERTIFICATE_INTERVAL));
         tasks.spawn("readiness report", report(peer.clone(), handle.readiness()));

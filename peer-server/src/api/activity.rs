@@ -1,7 +1,8 @@
 //! Lists and cancels running queries, reports statistics, and changes the log level.
 //!
 //! These operations are not jobs, so they never wait for the scheduler. A caller sees its own queries, and all queries
-//! of the databases that it administers.
+//! of the databases that it administers. A caller with a policy gets no plans, rows scanned or memory sizes, because
+//! they depend on hidden facts.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -16,7 +17,8 @@ use tokio::sync::Semaphore;
 
 use super::Api;
 use crate::Result;
-use crate::activity::{MAX_NAME_BYTES, Shape, truncated};
+use crate::activity::{Shape, truncated};
+use crate::config::MAX_NAME_BYTES;
 use crate::scheduler::{CANCELLED_BY, Job, State, principal_of};
 
 /// The maximum number of queries that one server reports.
@@ -75,12 +77,16 @@ impl Api {
     fn list_queries(&self, caller: &Caller, report: &mut v1::ServerReport) {
         let jobs = self.visible_jobs(caller);
         report.omitted_queries = jobs.len().saturating_sub(MAX_QUERIES) as u64;
-        report.queries = jobs.iter().take(MAX_QUERIES).map(|job| describe(job, MAX_LISTED_BYTES)).collect();
+        report.queries =
+            jobs.iter().take(MAX_QUERIES).map(|job| describe(caller, job, MAX_LISTED_BYTES)).collect();
     }
 
     async fn show_queries(&self, caller: &Caller, id: &str) -> Result<Vec<v1::RunningQuery>> {
         let shown = self.jobs_with_id(caller, id)?.into_iter().take(MAX_DETAILED).map(|job| async {
-            let query = describe(&job, MAX_DETAIL_BYTES);
+            let query = describe(caller, &job, MAX_DETAIL_BYTES);
+            if caller.principal().has_policy() {
+                return query;
+            }
             let plan = tokio::time::timeout(PLAN_TIMEOUT, plan_of(job)).await;
             v1::RunningQuery { plan: plan.ok().flatten().unwrap_or_default(), ..query }
         });
@@ -89,7 +95,8 @@ impl Api {
 
     fn cancel_queries(&self, caller: &Caller, id: &str) -> Result<Vec<v1::RunningQuery>> {
         let (jobs, by) = (self.jobs_with_id(caller, id)?, principal_of(caller));
-        let cancelled = jobs.iter().take(MAX_QUERIES).map(|job| describe(job, MAX_LISTED_BYTES)).collect();
+        let cancelled =
+            jobs.iter().take(MAX_QUERIES).map(|job| describe(caller, job, MAX_LISTED_BYTES)).collect();
         for job in jobs {
             tracing::info!(query_id = %job.id, principal = job.principal(), by, "query cancelled");
             // Client libraries do not retry an error with this detail.
@@ -101,7 +108,8 @@ impl Api {
 
     fn query_stats(&self, caller: &Caller) -> Vec<v1::ShapeStats> {
         let shapes = self.workers.activity().shapes().into_iter();
-        shapes.filter(|shape| may_see(caller, &shape.principal, &shape.database)).map(stats_of).collect()
+        let visible = shapes.filter(|shape| may_see(caller, &shape.principal, &shape.database));
+        visible.map(|shape| stats_of(caller, shape)).collect()
     }
 
     /// The jobs that the caller may see, the oldest first.
@@ -144,7 +152,12 @@ async fn plan_of(job: Job) -> Option<String> {
     planning.await.ok()?
 }
 
-fn describe(job: &Job, text_bytes: usize) -> v1::RunningQuery {
+/// A measurement of the work of a read, or 0 if the caller may not see it.
+fn measured(caller: &Caller, amount: u64) -> u64 {
+    if caller.principal().has_policy() { 0 } else { amount }
+}
+
+fn describe(caller: &Caller, job: &Job, text_bytes: usize) -> v1::RunningQuery {
     let (work, usage) = (&job.work, &job.usage);
     let state = match job.state() {
         _ if job.is_set() => v1::QueryState::Stopping,
@@ -161,15 +174,15 @@ fn describe(job: &Job, text_bytes: usize) -> v1::RunningQuery {
         operation: work.operation.to_owned(),
         state: state.into(),
         elapsed_us: job.started.elapsed().as_micros() as u64,
-        rows_scanned: usage.rows_scanned.load(Relaxed),
+        rows_scanned: measured(caller, usage.rows_scanned.load(Relaxed)),
         rows_sent: usage.rows_sent.load(Relaxed),
-        memory_bytes: usage.memory_bytes.load(Relaxed) as u64,
+        memory_bytes: measured(caller, usage.memory_bytes.load(Relaxed) as u64),
         text: truncated(&work.text, text_bytes),
         plan: String::new(),
     }
 }
 
-fn stats_of(shape: Shape) -> v1::ShapeStats {
+fn stats_of(caller: &Caller, shape: Shape) -> v1::ShapeStats {
     v1::ShapeStats {
         principal: shape.principal,
         database: shape.database,
@@ -179,8 +192,8 @@ fn stats_of(shape: Shape) -> v1::ShapeStats {
         errors: shape.errors,
         total_us: shape.total_time.as_micros() as u64,
         max_us: shape.max_time.as_micros() as u64,
-        rows_scanned: shape.rows_scanned,
+        rows_scanned: measured(caller, shape.rows_scanned),
         rows_sent: shape.rows_sent,
-        max_memory_bytes: shape.max_memory_bytes as u64,
+        max_memory_bytes: measured(caller, shape.max_memory_bytes as u64),
     }
 }

@@ -1,6 +1,7 @@
 //! The status of this peer server. The transactors administer the cluster.
 
 use annals_transport::Caller;
+use annals_transport::auth::CLUSTER_VERSION;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1;
 
@@ -18,7 +19,11 @@ impl Api {
             incarnation: incarnation_to_wire(database.incarnation),
             t: database.basis(),
             lag: database.lag(),
-            root_t: database.db().base().map_or(0, |base| base.t().0),
+            // When an index is built depends on the size of hidden facts.
+            root_t: match caller.policy(&database.name) {
+                None => database.db().base().map_or(0, |base| base.t().0),
+                Some(_) => 0,
+            },
         });
         let peer = v1::ProcessStatus {
             id: self.id.clone(),
@@ -28,6 +33,7 @@ impl Api {
             term: group.term,
             version: env!("CARGO_PKG_VERSION").to_string(),
             reachable: true,
+            supported_version: CLUSTER_VERSION,
             databases: progress.collect(),
             ..v1::ProcessStatus::default()
         };
@@ -36,6 +42,7 @@ impl Api {
             term: group.term,
             leader_id: group.leader_id,
             peers: vec![peer],
+            cluster_version: self.peer.access().cluster_version(),
             ..v1::StatusResponse::default()
         }
     }

@@ -6,6 +6,7 @@ use annals_peer::Database;
 use annals_transport::Caller;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1;
+use bytes::Bytes;
 
 use super::{Api, timeout_or};
 use crate::Result;
@@ -49,7 +50,7 @@ impl Api {
     pub fn list_databases(&self, caller: &Caller) -> Result<v1::ListDatabasesResponse> {
         let all = self.peer.databases().list()?;
         let visible = all.iter().filter(|database| caller.scope().includes(&database.name));
-        Ok(v1::ListDatabasesResponse { databases: visible.map(|database| info(database)).collect() })
+        Ok(v1::ListDatabasesResponse { databases: visible.map(|database| info(caller, database)).collect() })
     }
 
     /// Returns this peer's current basis of a database.
@@ -59,7 +60,7 @@ impl Api {
     pub fn basis(&self, caller: &Caller, request: &v1::BasisRequest) -> Result<v1::BasisResponse> {
         caller.scope().check(&request.database)?;
         let database = self.peer.database(&request.database)?;
-        Ok(v1::BasisResponse { database: Some(info(&database)) })
+        Ok(v1::BasisResponse { database: Some(info(caller, &database)) })
     }
 
     /// Waits until this peer has reached the requested t, or the latest committed t if the request has none.
@@ -80,7 +81,7 @@ impl Api {
     }
 }
 
-fn info(database: &Database) -> v1::DatabaseInfo {
+fn info(caller: &Caller, database: &Database) -> v1::DatabaseInfo {
     let db = database.db();
     let options = db.options();
     let flexibility = match options.schema_on_write {
@@ -96,7 +97,8 @@ fn info(database: &Database) -> v1::DatabaseInfo {
             keep_history: Some(options.keep_history),
         }),
         t: position.t,
-        lineage: position.lineage,
+        // The lineage is a hash over hidden facts too, against which guesses could be tested.
+        lineage: if caller.policy(&database.name).is_none() { position.lineage } else { Bytes::new() },
         ..v1::DatabaseInfo::default()
     }
 }

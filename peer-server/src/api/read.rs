@@ -1,15 +1,16 @@
 //! Read operations: queries, pulls, index scans and the log.
 //!
 //! This file has the operations that stream their results, and `unary` has those that return one message. [`request`]
-//! resolves the database values that a request names, `context` validates its resume token, [`cursor`] produces the
-//! chunks, [`stream`] delivers them, and [`workers`] runs each read as a job on a worker thread.
+//! resolves the database values that a request names, `policy` restricts them, `context` validates the resume token,
+//! [`cursor`] produces the chunks, [`stream`] delivers them, and [`workers`] runs each read as a job on a worker thread.
 
 mod clock;
 mod context;
 pub mod cursor;
 pub mod plans;
+pub(super) mod policy;
 pub mod request;
-mod speculate;
+pub(super) mod speculate;
 pub mod stream;
 mod unary;
 pub mod workers;
@@ -39,12 +40,12 @@ impl Api {
     /// # Errors
     /// Any error that occurs before the first chunk. A later error is the last item of the stream.
     pub async fn query(&self, caller: &Caller, request: v1::QueryRequest) -> Result<Events> {
-        let context = ReadContext::new(&request, caller)?;
-        let mut resolver = context.resolver(self);
+        let context = ReadContext::new(self, &request, caller)?;
+        let mut resolver = context.resolver();
         let planning = (&self.plans, self.workers.scheduler().limits(caller, self.limits));
         let query = query::ask(&request, &context.options, context.window(), &mut resolver, planning).await?;
         let job = resolver.job("query", request.query);
-        let delivery = context.delivery(self, resolver.into_read());
+        let delivery = context.delivery(resolver);
         self.workers.stream(job.clone(), delivery, move || query.start(job)).await
     }
 
@@ -53,14 +54,14 @@ impl Api {
     /// # Errors
     /// As for [`Api::query`].
     pub async fn datoms(&self, caller: &Caller, request: v1::DatomsRequest) -> Result<Events> {
-        let context = ReadContext::new(&request, caller)?;
-        let mut resolver = context.resolver(self);
+        let context = ReadContext::new(self, &request, caller)?;
+        let mut resolver = context.resolver();
         let db = resolver.database(request.database.as_ref()).await?;
         let index = index_of(request.index())?;
         let (components, texts) = components::of_index(&db, &request, index)?;
         let scan = datoms::Ask { index, mode: request.mode(), components, texts, window: context.window() };
         let job = resolver.job("datoms", String::new());
-        let delivery = context.delivery(self, resolver.into_read());
+        let delivery = context.delivery(resolver);
         self.workers
             .stream(job.clone(), delivery, move || datoms::Datoms::new(db, &scan, job).map(boxed))
             .await
@@ -71,12 +72,12 @@ impl Api {
     /// # Errors
     /// As for [`Api::query`].
     pub async fn index_pull(&self, caller: &Caller, request: v1::IndexPullRequest) -> Result<Events> {
-        let context = ReadContext::new(&request, caller)?;
-        let mut resolver = context.resolver(self);
+        let context = ReadContext::new(self, &request, caller)?;
+        let mut resolver = context.resolver();
         let db = resolver.database(request.database.as_ref()).await?;
         let Page { skip, limit, .. } = context.window();
         let job = resolver.job("index-pull", request.selector.clone());
-        let delivery = context.delivery(self, resolver.into_read());
+        let delivery = context.delivery(resolver);
         let walk = move |job| index_pull::Walked::new(db, &request, (skip, limit), job).map(boxed);
         self.workers.stream(job.clone(), delivery, move || walk(job)).await
     }
@@ -86,8 +87,8 @@ impl Api {
     /// # Errors
     /// As for [`Api::query`].
     pub async fn log(&self, caller: &Caller, request: v1::LogRequest) -> Result<Events> {
-        let context = ReadContext::new(&request, caller)?;
-        let mut resolver = context.resolver(self);
+        let context = ReadContext::new(self, &request, caller)?;
+        let mut resolver = context.resolver();
         let db = resolver.database(request.database.as_ref()).await?;
         let start = request.start.as_ref().or(request.from.as_ref());
         let end = request.end.as_ref().or(request.to.as_ref());
@@ -96,7 +97,7 @@ impl Api {
         let (start, end) = (start.unwrap_or_default(), end.unwrap_or(T(u64::MAX)));
         let log = log::Log::new(db, start, end, &context.window())?;
         let job = resolver.job("log", String::new());
-        let delivery = context.delivery(self, resolver.into_read());
+        let delivery = context.delivery(resolver);
         self.workers.stream(job, delivery, move || Ok(boxed(log))).await
     }
 
@@ -119,7 +120,7 @@ impl Api {
     /// # Errors
     /// As for [`Api::query`].
     pub async fn read_chunk(&self, caller: &Caller, request: AnyRead) -> Result<v1::ReadChunkResponse> {
-        let token = validated_token(&request, caller)?;
+        let token = validated_token(self, &request, caller)?;
         if let Some(events) = self.parked.resume(caller, &token) {
             match self.next_chunk(caller, events).await {
                 // For example, its timeout expired while it was parked.
@@ -134,13 +135,17 @@ impl Api {
     /// Returns the plan of a query. With `analyze`, also runs the query and measures each step.
     ///
     /// # Errors
-    /// Any error of the query.
+    /// Any error of the query; `POLICY_DENIED` if a policy restricts one of its databases.
     pub async fn explain(&self, caller: &Caller, request: v1::ExplainRequest) -> Result<v1::ExplainResponse> {
         let (request, analyze) = (request.query.unwrap_or_default(), request.analyze);
-        let context = ReadContext::new(&request, caller)?;
-        let mut resolver = context.resolver(self);
+        let context = ReadContext::new(self, &request, caller)?;
+        let mut resolver = context.resolver();
         let planning = (&self.plans, self.workers.scheduler().limits(caller, self.limits));
         let query = query::ask(&request, &context.options, context.window(), &mut resolver, planning).await?;
+        if resolver.is_restricted() {
+            return Err(Error::new(Code::PolicyDenied, "a caller with a policy cannot see query plans")
+                .hint("plans depend on hidden facts; ask a reader without a policy to explain the query"));
+        }
         let (incarnation, basis_t) = query.basis();
         let deadline = context.options.deadline;
         let job = resolver.job("explain", request.query);
@@ -184,13 +189,13 @@ fn boxed(producer: impl Producer + 'static) -> Box<dyn Producer> {
     Box::new(producer)
 }
 
-/// The resume token of a request, after checking that it belongs to that request.
-fn validated_token(request: &AnyRead, caller: &Caller) -> Result<Vec<u8>> {
+/// The resume token of a request, after checking that it belongs to that request and its caller.
+fn validated_token(api: &Api, request: &AnyRead, caller: &Caller) -> Result<Vec<u8>> {
     let context = match request {
-        AnyRead::Query(request) => ReadContext::new(request, caller),
-        AnyRead::Datoms(request) => ReadContext::new(request, caller),
-        AnyRead::Log(request) => ReadContext::new(request, caller),
-        AnyRead::IndexPull(request) => ReadContext::new(request, caller),
+        AnyRead::Query(request) => ReadContext::new(api, request, caller),
+        AnyRead::Datoms(request) => ReadContext::new(api, request, caller),
+        AnyRead::Log(request) => ReadContext::new(api, request, caller),
+        AnyRead::IndexPull(request) => ReadContext::new(api, request, caller),
     };
     Ok(context?.options.token)
 }

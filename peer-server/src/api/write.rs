@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use annals_transport::context::note_t;
 use annals_transport::{Caller, child_span};
 use annals_wire::v1;
 use annals_wire::v1::transact_stream_request::Request as Message;
@@ -36,7 +37,11 @@ impl Api {
             db.operation.name = "transact",
             db.namespace = request.database,
         );
-        self.forward.commit(&caller, request, deadline).instrument(span).await
+        let response = self.forward.commit(&caller, request, deadline).instrument(span).await?;
+        if let Some(report) = &response.report {
+            note_t(report.t);
+        }
+        Ok(response)
     }
 
     /// Commits a stream of transactions in order. `first` is the message that opens the stream.

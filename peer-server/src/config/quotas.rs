@@ -9,6 +9,9 @@ use serde::{Deserialize, Deserializer};
 
 use crate::Result;
 
+/// The name of callers without a credential.
+pub(crate) const ANONYMOUS: &str = "anonymous";
+
 /// The limits on one principal's reads at one peer server.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields, default)]
@@ -38,7 +41,7 @@ impl Default for Quota {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PrincipalQuota {
-    /// The client name in its certificate.
+    /// The client name in its certificate, or a principal such as `key:NAME`. `jwt:*` stands for each JWT subject.
     pub name: String,
     /// See [`Quota::concurrency`].
     pub concurrency: Option<NonZeroUsize>,
@@ -86,7 +89,8 @@ impl Quotas {
                 timeout_ms: one.timeout_ms.unwrap_or(default.timeout_ms),
                 result_bytes: one.result_bytes.unwrap_or(default.result_bytes),
             };
-            if named.insert(one.name.clone(), quota).is_some() {
+            let name = one.name.strip_prefix("cert:").filter(|name| *name != ANONYMOUS).unwrap_or(&one.name);
+            if named.insert(name.to_owned(), quota).is_some() {
                 return Err(Error::new(Code::Config, format!("principal {:?} is listed twice", one.name))
                     .with("field", "principals")
                     .hint("merge its entries"));
@@ -98,6 +102,31 @@ impl Quotas {
     /// The quota of the principal with this name.
     #[must_use]
     pub fn of(&self, name: &str) -> Quota {
-        self.named.get(name).copied().unwrap_or(self.default)
+        let general = || match name.split_once(':')? {
+            ("jwt", _) => self.named.get("jwt:*"),
+            ("cert", name) => self.named.get(name),
+            _ => None,
+        };
+        self.named.get(name).or_else(general).copied().unwrap_or(self.default)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_kind_of_principal_has_its_own_names() {
+        let entry = |(name, queue): (&str, usize)| PrincipalQuota {
+            name: name.to_owned(),
+            queue: Some(queue),
+            ..PrincipalQuota::default()
+        };
+        let entries =
+            [("app", 1), ("key:app", 2), ("cert:batch", 3), ("jwt:*", 4), ("jwt:ann", 5)].map(entry);
+        let quotas = Quotas::new(Quota { queue: 0, ..Quota::default() }, &entries).unwrap();
+        let names = ["app", "key:app", "batch", "jwt:bob", "jwt:ann", "pair:app", "key:batch"];
+        assert_eq!(names.map(|name| quotas.of(name).queue), [1, 2, 3, 4, 5, 0, 0]);
+        assert!(Quotas::new(Quota::default(), &[("app", 1), ("cert:app", 2)].map(entry)).is_err());
     }
 }

@@ -5,12 +5,14 @@ use std::time::Instant;
 use annals_edn::Code;
 use annals_transport::Caller;
 use annals_wire::db::incarnation_to_wire;
+use annals_wire::v1::access_service_client::AccessServiceClient;
+use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
 use annals_wire::v1::transact_service_client::TransactServiceClient;
 use annals_wire::{MaybeApplied, from_status, v1};
 
-use super::Forward;
 use super::status::error_of;
+use super::{Forward, MESSAGE_BYTES};
 use crate::Result;
 
 impl Forward {
@@ -35,6 +37,45 @@ impl Forward {
         let send = |channel, attempt| {
             let attempt = caller.attach(attempt, &request.database);
             async move { TransactServiceClient::new(channel).tx_status(attempt).await }
+        };
+        self.call(request, deadline, send).await.map_err(error_of)
+    }
+
+    pub(crate) async fn update_access(
+        &self,
+        caller: &Caller,
+        request: &v1::UpdateAccessRequest,
+        deadline: Instant,
+    ) -> Result<v1::UpdateAccessResponse> {
+        let send = |channel, attempt| {
+            let attempt = caller.attach(attempt, "");
+            async move { AccessServiceClient::new(channel).update_access(attempt).await }
+        };
+        self.call(request, deadline, send).await.map_err(error_of)
+    }
+
+    pub(crate) async fn list_access(
+        &self,
+        caller: &Caller,
+        deadline: Instant,
+    ) -> Result<v1::ListAccessResponse> {
+        let send = |channel, attempt| {
+            let attempt = caller.attach(attempt, "");
+            let mut client = AccessServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES);
+            async move { client.list_access(attempt).await }
+        };
+        self.call(&v1::ListAccessRequest {}, deadline, send).await.map_err(error_of)
+    }
+
+    pub(crate) async fn finalize_upgrade(
+        &self,
+        caller: &Caller,
+        request: &v1::FinalizeUpgradeRequest,
+        deadline: Instant,
+    ) -> Result<v1::FinalizeUpgradeResponse> {
+        let send = |channel, attempt| {
+            let attempt = caller.attach(attempt, "");
+            async move { AdminServiceClient::new(channel).finalize_upgrade(attempt).await }
         };
         self.call(request, deadline, send).await.map_err(error_of)
     }

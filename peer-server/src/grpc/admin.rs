@@ -1,7 +1,8 @@
-//! `annals.v1.AdminService`. A peer server implements only `Status` and `LogLevel`.
+//! `annals.v1.AdminService`. A peer server implements only `Status`, `LogLevel` and `FinalizeUpgrade`.
 
 use annals_edn::{Code, Error};
 use annals_transport::client::ServerCall;
+use annals_transport::timed;
 use annals_wire::v1::admin_service_server::AdminService;
 use annals_wire::{to_status, v1};
 use tonic::{Request, Response, Status};
@@ -19,6 +20,13 @@ impl AdminService for Service {
         let v1::LogLevelRequest { whole_cluster, level, server } = request.into_inner();
         let servers = self.api.inspect(&caller, &ServerCall::LogLevel { level, server }, whole_cluster).await;
         reply(servers.map(|servers| v1::LogLevelResponse { servers }))
+    }
+
+    async fn finalize_upgrade(
+        &self,
+        request: Request<v1::FinalizeUpgradeRequest>,
+    ) -> Reply<v1::FinalizeUpgradeResponse> {
+        reply(self.api.finalize_upgrade(&caller(&request)?, timed(request, |m| &mut m.timeout_ms)).await)
     }
 
     async fn transfer_leader(

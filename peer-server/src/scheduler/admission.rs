@@ -37,6 +37,8 @@ struct Table {
     running: usize,
     queued: usize,
     load: cpu::Load,
+    /// When inactive principals were last removed.
+    swept: Option<Instant>,
 }
 
 struct Principal {
@@ -61,7 +63,7 @@ impl Admission {
     pub(super) fn enter(&self, job: &Job, quota: &Quota, pressure: Pressure) -> Result<(), Rejection> {
         let (mut table, now) = (self.table(), job.started);
         if !table.principals.contains_key(job.principal()) {
-            table.principals.retain(|_, principal| principal.is_active(now));
+            table.sweep(now);
             table.principals.insert(job.principal().to_owned(), Principal::new(quota, self.cores, now));
         }
         let most = self.most_running(&table, now);
@@ -183,6 +185,14 @@ impl Admission {
 }
 
 impl Table {
+    /// Removes inactive principals, but not on every call, because every request can have a new JWT subject.
+    fn sweep(&mut self, now: Instant) {
+        if self.swept.is_none_or(|swept| now - swept >= ACTIVE) {
+            self.principals.retain(|_, principal| principal.is_active(now));
+            self.swept = Some(now);
+        }
+    }
+
     fn of(&mut self, job: &Job) -> &mut Principal {
         self.principals.get_mut(job.principal()).expect("a principal with a job is active")
     }

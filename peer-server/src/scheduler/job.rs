@@ -14,7 +14,7 @@ use annals_transport::{Caller, Scope};
 use tokio::sync::Notify;
 
 use super::Scheduler;
-use crate::config::Quota;
+use crate::config::{ANONYMOUS, Quota};
 
 /// A read in progress. Clones refer to the same read.
 #[derive(Clone)]
@@ -28,7 +28,7 @@ pub struct JobId(u64);
 pub struct Work {
     /// Who asked.
     pub caller: Caller,
-    /// `query`, `explain`, `pull`, `entity`, `datoms`, `index-pull`, `log`, `db-stats` or `speculate`.
+    /// `query`, `explain`, `pull`, `entity`, `datoms`, `index-pull`, `log`, `db-stats`, `speculate` or `check-access`.
     pub operation: &'static str,
     /// The name of the request's main database.
     pub database: String,
@@ -215,15 +215,22 @@ impl Job {
     }
 }
 
-/// The name under which quotas and statistics are kept: `NAME` for a client and `node/ID` for a node, whatever its
-/// roles.
+/// The name under which quotas and statistics are kept: `NAME` for a client certificate and `node/ID` for a node,
+/// whatever their roles, and the principal's id for any other caller. A certificate name has no colon.
 #[must_use]
 pub fn principal_of(caller: &Caller) -> &str {
-    let uri = caller.principal().name.as_str();
+    let principal = caller.principal();
+    let uri = principal.name.as_str();
+    if !principal.is_certificate() {
+        return uri;
+    }
     let path =
         uri.strip_prefix("annals://").and_then(|rest| rest.split_once('/')).map_or(uri, |(_, path)| path);
     let name = path.strip_prefix("client/").unwrap_or(path);
-    name.split_once('?').map_or(name, |(name, _)| name)
+    match name.split_once('?').map_or(name, |(name, _)| name) {
+        ANONYMOUS => principal.id(),
+        name => name,
+    }
 }
 
 /// A job of the program that embeds the server, without a practical deadline.

@@ -1,13 +1,14 @@
 //! The state of a resumable read: validation of its resume token, the rows to return, and the tokens to issue.
 
 use annals_edn::{Code, Error};
-use annals_peer::db::{Incarnation, T};
 use annals_transport::Caller;
 use annals_wire::{Message, v1};
 
 use super::cursor::Page;
+use super::cursor::seal::{Seal, Terms};
 use super::cursor::token::{Lead, Token, hash};
-use super::request::{Options, Resolver};
+use super::request::{LONGEST_TIMEOUT, Options, Resolver};
+use super::speculate::clock;
 use super::stream::Delivery;
 use crate::Result;
 use crate::api::Api;
@@ -77,30 +78,36 @@ resumable!(QueryRequest "query", DatomsRequest "datoms", LogRequest "log", Index
 
 /// A read in progress: its caller, its options, its token if it resumes a result, and its identity.
 pub(super) struct ReadContext<'a> {
+    api: &'a Api,
     caller: &'a Caller,
     pub(super) options: Options,
+    seal: Seal,
     token: Option<Token>,
+    /// The terms of `token`. Empty for a new result.
+    terms: Terms,
     identity: u64,
 }
 
 impl<'a> ReadContext<'a> {
-    pub(super) fn new(request: &impl Resumable, caller: &'a Caller) -> Result<Self> {
+    pub(super) fn new(api: &'a Api, request: &impl Resumable, caller: &'a Caller) -> Result<Self> {
         let identity = request.identity();
         let options = Options::of(request.options())?;
-        let token = match options.token.as_slice() {
-            [] => None,
-            bytes => Some(Token::decode(bytes)?),
+        let seal = Seal::new(&api.peer.access(), caller.principal());
+        let (token, terms) = match options.token.as_slice() {
+            [] => (None, Terms::default()),
+            bytes => seal.open(bytes, clock()).map(|(token, terms)| (Some(token), terms))?,
         };
         if token.as_ref().is_some_and(|token| !request.has(token, identity)) {
             return Err(Error::new(Code::CursorMismatch, "the resume token belongs to a different request")
                 .hint("send the token with the original request, or send this request without a token"));
         }
-        Ok(Self { caller, options, token, identity })
+        Ok(Self { api, caller, options, seal, token, terms, identity })
     }
 
-    pub(super) fn resolver(&self, api: &'a Api) -> Resolver<'a> {
+    pub(super) fn resolver(&self) -> Resolver<'a> {
         let fixed = self.token.as_ref().map(|token| token.databases.clone());
-        Resolver::for_caller(api, self.caller, self.options.deadline, fixed)
+        Resolver::for_caller(self.api, self.caller, self.options.deadline, fixed)
+            .with_policies(self.terms.policies.clone())
     }
 
     /// The number of rows delivered before the token.
@@ -121,10 +128,14 @@ impl<'a> ReadContext<'a> {
         }
     }
 
-    pub(super) fn delivery(&self, api: &Api, read: Vec<(Incarnation, T)>) -> Delivery {
-        let request = self.identity;
+    pub(super) fn delivery(&self, mut resolver: Resolver<'_>) -> Delivery {
+        // A resumed result keeps its expiry, so that a policy is never evaluated further in the past than this.
+        let lifetime = || clock().saturating_add(LONGEST_TIMEOUT.as_millis() as i64);
+        let expires_ms = self.terms.expires_ms.or_else(|| resolver.is_restricted().then(lifetime));
+        let terms = Terms { expires_ms, policies: resolver.take_policies() };
+        let (request, seal, read) = (self.identity, self.seal.clone(), resolver.into_read());
         Delivery {
-            served_by: api.endpoint.clone(),
+            served_by: self.api.endpoint.clone(),
             cursor_id: request.to_be_bytes(),
             row_format: self.options.row_format,
             chunk_bytes: self.options.chunk_bytes,
@@ -133,7 +144,7 @@ impl<'a> ReadContext<'a> {
             rows_before: self.delivered(),
             lead: self.lead(),
             token: Box::new(move |rows, lead| {
-                Token { request, rows, databases: read.clone(), lead }.encode()
+                seal.close(&Token { request, rows, databases: read.clone(), lead }, &terms)
             }),
         }
     }

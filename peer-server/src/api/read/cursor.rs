@@ -9,6 +9,7 @@ pub mod parked;
 pub mod places;
 pub mod query;
 mod records;
+pub(super) mod seal;
 pub mod token;
 mod types;
 
@@ -61,6 +62,11 @@ pub trait Sink {
     /// `MEMORY_BUDGET_EXCEEDED`, `OVERLOADED`.
     fn reserve(&mut self, _bytes: usize) -> Result<()> {
         Ok(())
+    }
+
+    /// Whether more chunks are wanted. A producer that can work for long without producing one checks this.
+    fn wants_more(&self) -> bool {
+        true
     }
 
     /// Records that a read can resume at `lead` to continue after the next `ahead` rows.

@@ -1,8 +1,11 @@
 //! A cache of prepared queries, keyed by their text, so that a repeated query is not parsed and validated again.
+//!
+//! Prepared queries hold no facts, so all callers share them.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
+use annals_peer::query::policy::Policies;
 use annals_peer::query::{PreparedCell, Resources};
 
 /// The maximum number of cached texts. A full cache is cleared, and frequent queries soon fill it again.
@@ -12,6 +15,8 @@ const KEPT: usize = 1024;
 #[derive(Default)]
 pub struct Plans {
     by_text: Mutex<HashMap<String, Arc<PreparedCell>>>,
+    /// The compiled predicates of policies.
+    pub(crate) policies: Policies,
     /// The threads and spill space that the queries share.
     pub(crate) resources: Option<Arc<Resources>>,
 }
@@ -20,7 +25,7 @@ impl Plans {
     /// Creates a cache for queries that share `resources`.
     #[must_use]
     pub fn using(resources: Resources) -> Plans {
-        Plans { by_text: Mutex::default(), resources: Some(Arc::new(resources)) }
+        Plans { resources: Some(Arc::new(resources)), ..Plans::default() }
     }
 
     /// The prepared queries for `text`, one for each shape of arguments.

@@ -19,13 +19,15 @@ use annals_wire::value::requested;
 
 use crate::Result;
 use crate::api::Api;
-use crate::api::read::speculate::{Speculation, speculate};
+use crate::api::read::cursor::seal::PolicyBasis;
+use crate::api::read::policy::{Restriction, actor_of};
+use crate::api::read::speculate::{Speculation, Speculator};
 use crate::api::read::stream::{CHUNK_BYTES, CHUNK_BYTES_MAX};
 use crate::scheduler::{Job, Work};
 
 /// The default and the maximum timeout of a read.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
-const LONGEST_TIMEOUT: Duration = Duration::from_secs(3600);
+pub(super) const LONGEST_TIMEOUT: Duration = Duration::from_secs(3600);
 /// The maximum number of filters on one database value.
 const MAX_FILTERS: usize = 16;
 /// How long a read waits for a basis that this peer has not reached.
@@ -110,13 +112,17 @@ fn timeout(timeout_ms: u32) -> Duration {
 }
 
 /// Resolves the database values of a request. Every read of a database passes through it, so it enforces the caller's
-/// scope. With a resume token, each value has the basis at which the result started.
+/// scope and policy. With a resume token, each value has the basis at which the result started.
 pub struct Resolver<'a> {
     api: &'a Api,
     caller: Caller,
     deadline: Instant,
     fixed: Option<std::vec::IntoIter<(Incarnation, T)>>,
+    /// The policy of each database in `fixed`.
+    fixed_policies: std::vec::IntoIter<Option<PolicyBasis>>,
     read: Vec<(Incarnation, T)>,
+    /// The policy of each database in `read`.
+    policies: Vec<Option<PolicyBasis>>,
     /// The name of the first database that was resolved.
     first: String,
     speculates: bool,
@@ -138,11 +144,28 @@ impl<'a> Resolver<'a> {
             caller: caller.clone(),
             deadline,
             fixed: fixed.map(IntoIterator::into_iter),
+            fixed_policies: Vec::new().into_iter(),
             read: Vec::new(),
+            policies: Vec::new(),
             first: String::new(),
             speculates: false,
             within: "database".to_owned(),
         }
+    }
+
+    /// Sets the policies that a sealed token records for the databases in `fixed`.
+    pub(super) fn with_policies(self, policies: Vec<Option<PolicyBasis>>) -> Resolver<'a> {
+        Resolver { fixed_policies: policies.into_iter(), ..self }
+    }
+
+    /// The policy of every database read so far, for the next token.
+    pub(super) fn take_policies(&mut self) -> Vec<Option<PolicyBasis>> {
+        std::mem::take(&mut self.policies)
+    }
+
+    /// Whether a policy restricts any value resolved so far.
+    pub(super) fn is_restricted(&self) -> bool {
+        self.policies.iter().any(Option::is_some)
     }
 
     /// Every database read so far and at which basis, for the next token.
@@ -152,7 +175,7 @@ impl<'a> Resolver<'a> {
     }
 
     /// Creates a job of this request, which is attributed to the first database that the request reads.
-    pub(super) fn job(&self, operation: &'static str, text: String) -> Job {
+    pub(crate) fn job(&self, operation: &'static str, text: String) -> Job {
         let (caller, database) = (self.caller.clone(), self.first.clone());
         Job::new(Work { caller, operation, database, text, deadline: self.deadline })
     }
@@ -172,10 +195,14 @@ impl<'a> Resolver<'a> {
         let unnamed = v1::DatabaseValue::default();
         let wanted = wanted.unwrap_or(&unnamed);
         let (database, db) = self.committed(wanted).await?;
+        let restriction = self.restriction(&database).await?;
         let transactions = transactions(wanted)?;
-        let db = match transactions.is_empty() {
-            true => db,
-            false => self.speculation(db, transactions, wanted).await?.db,
+        let db = match (transactions.is_empty(), restriction) {
+            (true, None) => db,
+            (true, Some(restriction)) => {
+                restriction.apply(&self.api.plans.policies, &actor_of(self.caller.principal()), db)?
+            }
+            (false, restriction) => self.speculation(db, restriction, transactions, wanted).await?.db,
         };
         let db = self.viewed(&database, db, wanted.view.as_ref()).await?;
         self.filtered(db, &wanted.filters)
@@ -191,14 +218,27 @@ impl<'a> Resolver<'a> {
         if wanted.view.as_ref().is_some_and(|view| view.history) {
             return Err(Error::new(Code::InvalidView, "cannot apply a transaction to a history view"));
         }
-        let (_, db) = self.committed(wanted).await?;
-        let basis = db.basis();
-        Ok((basis, self.speculation(db, transactions(wanted)?, wanted).await?))
+        let (database, db) = self.committed(wanted).await?;
+        let (basis, restriction) = (db.basis(), self.restriction(&database).await?);
+        Ok((basis, self.speculation(db, restriction, transactions(wanted)?, wanted).await?))
+    }
+
+    /// The caller's policy for the database that was resolved last.
+    async fn restriction(&mut self, database: &Database) -> Result<Option<Restriction>> {
+        let restriction = if self.fixed.is_some() {
+            let sealed = self.fixed_policies.next().flatten();
+            Restriction::resumed(&self.caller, database, sealed, self.wait()).await?
+        } else {
+            Restriction::current(&self.caller, database)
+        };
+        self.policies.push(restriction.as_ref().map(|restriction| restriction.basis(&self.caller, database)));
+        Ok(restriction)
     }
 
     async fn speculation(
         &mut self,
         db: Db,
+        restriction: Option<Restriction>,
         transactions: Vec<v1::TransactionData>,
         wanted: &v1::DatabaseValue,
     ) -> Result<Speculation> {
@@ -206,12 +246,12 @@ impl<'a> Resolver<'a> {
         let now = wanted.with_instant_ms;
         let name = if wanted.speculated.is_empty() { "with" } else { "speculated" };
         let field = format!("{}.{name}", self.within);
-        let (functions, limits) = (self.api.functions.clone(), self.api.peer.limits());
-        let run = move || speculate(&db, &transactions, now, limits, &functions, &field);
+        let speculator = Speculator::new(self.api, actor_of(self.caller.principal()), restriction);
+        let run = move || speculator.run(&db, &transactions, now, &field);
         self.api.workers.call(self.job("speculate", String::new()), self.deadline, run).await
     }
 
-    /// The database and the committed value that `wanted` names.
+    /// The database and the committed value that `wanted` names, not yet restricted.
     async fn committed(&mut self, wanted: &v1::DatabaseValue) -> Result<(Arc<Database>, Db)> {
         if wanted.name.is_empty() {
             let error = Error::new(Code::DbNotFound, "the request does not specify a database");

@@ -3,21 +3,24 @@
 //!
 //! The transactions are evaluated as on the writer, on a private branch that is discarded with the response. Any
 //! database value in a request can have them. Their number is limited, and each is subject to the transaction limits
-//! and fuel.
+//! and fuel, and to the write policy of the caller.
 
 use annals_wire::db::incarnation_to_wire;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use annals_edn::{Code, Error};
-use annals_peer::db::{Context, Db, EntityId, Limits, TxBody, transact};
+use annals_edn::{Code, Edn, Error};
+use annals_peer::db::{Actor, Context, Db, EntityId, Limits, TxBody};
 use annals_peer::query::Datalog;
 use annals_wire::db::{datoms_of, tx_data};
 use annals_wire::error_location::in_field;
 use annals_wire::v1;
 use annals_wire::v1::transaction_data::Data;
 
+use super::plans::Plans;
+use super::policy::Restriction;
 use crate::Result;
+use crate::api::Api;
 
 /// The maximum number of transactions in one speculation.
 const MAX_TRANSACTIONS: usize = 64;
@@ -30,50 +33,98 @@ pub struct Speculation {
     pub bodies: Vec<Arc<TxBody>>,
 }
 
-/// Evaluates `transactions` in order on a branch of `db`, each within `limits`. `now` is their instant, by default the
-/// current time. `field` is their location in the request.
-///
-/// # Errors
-/// The error of the first transaction that fails, with its index in the detail `with`.
-pub fn speculate(
-    db: &Db,
-    transactions: &[v1::TransactionData],
-    now: Option<i64>,
+/// Evaluates transactions on behalf of one principal.
+pub(crate) struct Speculator {
+    pub(crate) actor: Actor,
+    pub(crate) restriction: Option<Restriction>,
+    pub(crate) plans: Arc<Plans>,
+    functions: Arc<Datalog>,
     limits: Limits,
-    functions: &Datalog,
-    field: &str,
-) -> Result<Speculation> {
-    let count = transactions.len();
-    if count > MAX_TRANSACTIONS {
-        let message = format!("{count} speculative transactions exceed the maximum of {MAX_TRANSACTIONS}");
-        return Err(Error::new(Code::InvalidArgument, message)
-            .with("limit", MAX_TRANSACTIONS)
-            .hint("combine some of the transactions"));
-    }
-    let now = now.unwrap_or_else(clock);
-    let mut speculation = Speculation { db: db.fork(), bodies: Vec::with_capacity(count) };
-    for (at, given) in transactions.iter().enumerate() {
-        let before = &speculation.db;
-        let context = Context { now, limits, functions, client_id: None, request_hash: 0 };
-        let decided = tx_data(before, given).and_then(|tx_data| {
-            let body = transact(before, &tx_data, &context)?;
-            Ok((before.apply(&body)?, body))
-        });
-        let (after, body) = decided.map_err(|error| {
-            let text = match &given.data {
-                Some(Data::Edn(text)) => Some(text.as_str()),
-                _ => None,
-            };
-            // A span would be read as one in the query.
-            in_field(error, format_args!("{field}[{at}]"), text).without_span().with("with", at)
-        })?;
-        speculation.db = after;
-        speculation.bodies.push(body);
-    }
-    Ok(speculation)
 }
 
-fn clock() -> i64 {
+impl Speculator {
+    pub(crate) fn new(api: &Api, actor: Actor, restriction: Option<Restriction>) -> Speculator {
+        let (plans, functions) = (api.plans.clone(), api.functions.clone());
+        Speculator { actor, restriction, plans, functions, limits: api.peer.limits() }
+    }
+
+    /// Evaluates `transactions` in order on a branch of `db`. `now` is their instant, by default the current time.
+    /// `field` is their location in the request. The result has only the facts that the principal can read.
+    ///
+    /// # Errors
+    /// The error of the first transaction that fails, with its index in the detail `with`.
+    pub(super) fn run(
+        &self,
+        db: &Db,
+        transactions: &[v1::TransactionData],
+        now: Option<i64>,
+        field: &str,
+    ) -> Result<Speculation> {
+        let count = transactions.len();
+        if count > MAX_TRANSACTIONS {
+            let message =
+                format!("{count} speculative transactions exceed the maximum of {MAX_TRANSACTIONS}");
+            return Err(Error::new(Code::InvalidArgument, message)
+                .with("limit", MAX_TRANSACTIONS)
+                .hint("combine some of the transactions"));
+        }
+        let now = now.unwrap_or_else(clock);
+        let mut speculation = Speculation { db: db.fork(), bodies: Vec::with_capacity(count) };
+        for (at, given) in transactions.iter().enumerate() {
+            let before = &speculation.db;
+            let decided =
+                tx_data(before, given).and_then(|tx_data| self.transact(before, &tx_data, now, false));
+            let (after, body) = decided.map_err(|error| {
+                let text = match &given.data {
+                    Some(Data::Edn(text)) => Some(text.as_str()),
+                    _ => None,
+                };
+                // A span would be read as one in the query.
+                in_field(error, format_args!("{field}[{at}]"), text).without_span().with("with", at)
+            })?;
+            speculation.db = after;
+            speculation.bodies.push(body);
+        }
+        self.restricted(speculation)
+    }
+
+    /// Returns the unrestricted value after one transaction, and its effects. With `explain`, a rejection by the policy
+    /// has its cause, which only an administrator may see.
+    pub(crate) fn transact(
+        &self,
+        before: &Db,
+        tx_data: &Edn,
+        now: i64,
+        explain: bool,
+    ) -> Result<(Db, Arc<TxBody>)> {
+        let context = Context {
+            now,
+            limits: self.limits,
+            functions: &*self.functions,
+            client_id: None,
+            request_hash: 0,
+        };
+        let present = self.restriction.as_ref().map_or(before, |restriction| &restriction.present);
+        let policy = self.restriction.as_ref().map(Restriction::policy);
+        let body =
+            self.plans.policies.transact(before, present, tx_data, &context, &self.actor, policy, explain)?;
+        Ok((before.apply(&body)?, body))
+    }
+
+    fn restricted(&self, speculation: Speculation) -> Result<Speculation> {
+        let Some(restriction) = &self.restriction else { return Ok(speculation) };
+        let (policies, read) = (&self.plans.policies, restriction.policy.read.as_deref());
+        let Speculation { db, bodies } = speculation;
+        let report = |body: &Arc<TxBody>| {
+            policies.report(&db, &restriction.present, body, read, &self.actor).map(Arc::new)
+        };
+        let bodies = bodies.iter().map(report).collect::<Result<_>>()?;
+        Ok(Speculation { db: restriction.apply(policies, &self.actor, db)?, bodies })
+    }
+}
+
+/// The current time, in milliseconds since 1970.
+pub(crate) fn clock() -> i64 {
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since_1970.as_millis()).unwrap_or(i64::MAX)
 }

@@ -20,7 +20,7 @@ use tokio_stream::{Stream, StreamExt};
 use tracing::Span;
 
 use crate::Result;
-use crate::api::read::cursor::token::Lead;
+use crate::api::read::cursor::token::{LEAD_BYTES, Lead};
 use crate::api::read::cursor::{Producer, Sink};
 use crate::scheduler::{CancelOnDrop, Job, Slot, State};
 
@@ -30,8 +30,6 @@ pub const CHUNK_BYTES: usize = 256 << 10;
 pub const CHUNK_BYTES_MAX: usize = 1 << 20;
 /// A stream whose client reads nothing for this long is ended. The client can resume it.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// The maximum size of a token's lead value. For a longer one, rows are counted from an earlier lead.
-const LEAD_BYTES: usize = 128;
 /// The minimum distance between marks, in rows. A resumed read recomputes about this many.
 const MARK_ROWS: u64 = 256;
 /// The overhead of the message that contains a chunk.
@@ -181,7 +179,11 @@ impl Sink for ChunkSender<'_> {
             EventChannel::Queue { chunks, .. } => send(chunks, Event::Chunk(chunk), self.job)?,
             EventChannel::Gone => {}
         }
-        Ok(!matches!(self.channel, EventChannel::Gone) && !self.job.is_set())
+        Ok(self.wants_more())
+    }
+
+    fn wants_more(&self) -> bool {
+        !matches!(self.channel, EventChannel::Gone) && !self.job.is_set()
     }
 
     fn reserve(&mut self, bytes: usize) -> Result<()> {

@@ -1,4 +1,7 @@
 //! Converts the engine's batches to wire chunks, merging small batches and splitting large ones.
+//!
+//! The sizes and column types of batches depend on all the facts that a query reads. The rows of a restricted result are
+//! therefore regrouped one by one, so that its chunks depend only on the rows themselves.
 
 use std::ops::Range;
 
@@ -13,6 +16,8 @@ use crate::Result;
 
 /// Smaller batches are merged until they reach this number of rows.
 const GATHERED_ROWS: usize = 512;
+/// The number of rows in a regrouped batch.
+const REGROUPED_ROWS: usize = 2048;
 /// The maximum size of a chunk with more than one row. Every client accepts this size.
 const CHUNK_BYTES_HARD: usize = 1 << 20;
 /// Rows of this estimated size are not merged with further rows, and several rows that exceed it are not encoded at
@@ -38,6 +43,22 @@ pub enum Cells {
 }
 
 impl Batch {
+    /// Moves one row of `from` to the end. The first row determines the types of the columns.
+    fn push(&mut self, from: &mut Batch, row: usize) {
+        let take = |forms: &mut [Edn]| std::mem::replace(&mut forms[row], Edn::nil());
+        for (at, cells) in from.columns.iter_mut().enumerate() {
+            match (self.columns.get_mut(at), cells) {
+                (Some(Cells::Data(to)), Cells::Data(data)) => to.push(data.get(row)),
+                (Some(Cells::Forms(to)), Cells::Forms(forms)) => to.push(take(forms)),
+                (_, Cells::Data(data)) => {
+                    self.columns.push(Cells::Data(DatumColumn::from_data(vec![data.get(row)])))
+                }
+                (_, Cells::Forms(forms)) => self.columns.push(Cells::Forms(vec![take(forms)])),
+            }
+        }
+        self.rows += 1;
+    }
+
     /// The estimated size of some rows, in bytes.
     fn weight(&self, rows: Range<usize>) -> usize {
         self.columns.iter().map(|column| weight(column, rows.clone())).sum()
@@ -56,13 +77,14 @@ pub struct Chunks {
     gathered: Option<Batch>,
     /// The estimated size of `gathered`.
     bytes: usize,
+    regroups: bool,
 }
 
 impl Chunks {
-    /// At most `limit` rows.
+    /// At most `limit` rows. With `regroups`, the chunks do not depend on how the rows arrive.
     #[must_use]
-    pub fn new(limit: u64) -> Chunks {
-        Chunks { left: limit, gathered: None, bytes: 0 }
+    pub fn new(limit: u64, regroups: bool) -> Chunks {
+        Chunks { left: limit, gathered: None, bytes: 0, regroups }
     }
 
     /// True when no more rows may follow.
@@ -85,6 +107,9 @@ impl Chunks {
         let mut batch = batch.into();
         batch.rows = batch.rows.min(usize::try_from(self.left).unwrap_or(usize::MAX));
         self.left -= batch.rows as u64;
+        if self.regroups {
+            return self.regroup(batch, out);
+        }
         let bytes = batch.weight(0..batch.rows);
         // Merging copies the values.
         if bytes > LARGE_BYTES && !self.flush(true, out)? {
@@ -105,6 +130,19 @@ impl Chunks {
     /// Any error of `out`.
     pub fn end(mut self, out: &mut dyn Sink) -> Result<()> {
         self.flush(false, out).map(drop)
+    }
+
+    fn regroup(&mut self, mut batch: Batch, out: &mut dyn Sink) -> Result<bool> {
+        for row in 0..batch.rows {
+            let gathered = self.gathered.get_or_insert_with(|| Batch { rows: 0, columns: Vec::new() });
+            gathered.push(&mut batch, row);
+            self.bytes += gathered.weight(gathered.rows - 1..gathered.rows);
+            let is_full = gathered.rows == REGROUPED_ROWS || self.bytes > LARGE_BYTES;
+            if is_full && !self.flush(true, out)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     fn flush(&mut self, more: bool, out: &mut dyn Sink) -> Result<bool> {

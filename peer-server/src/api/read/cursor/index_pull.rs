@@ -66,7 +66,7 @@ impl Producer for Walked {
         let mut pull =
             Pull::new(&self.db, &self.asked.selector)?.cancelled_by(self.job.flag()).governed_by(&self.job);
         let mut walk = self.asked.walk(&self.db)?;
-        let mut chunks = Chunks::new(u64::MAX);
+        let mut chunks = Chunks::new(u64::MAX, self.db.is_restricted());
         loop {
             let entities = walk.next(PULLED)?;
             if entities.is_empty() {

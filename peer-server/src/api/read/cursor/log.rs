@@ -80,7 +80,8 @@ impl Producer for Log {
             let Some(last) = bodies.last() else { break };
             self.next = T(last.t.0 + 1);
             for body in &bodies {
-                if !self.send(&mut chunk, body, out)? {
+                // A policy may hide transaction after transaction.
+                if !out.wants_more() || !self.send(&mut chunk, body, out)? {
                     return Ok(String::new());
                 }
             }

@@ -112,7 +112,9 @@ pub async fn ask(
     let plans = if resolver.speculates() { Arc::default() } else { plans };
     let time = u64::try_from(options.timeout.as_nanos()).unwrap_or(u64::MAX);
     let budget = Budget { limits: QueryLimits { time, ..limits }, since: options.deadline - options.timeout };
-    Ok(Ask { texts, plans, resources, arguments, window, want_stats: options.want_stats, budget })
+    // Execution statistics count hidden facts too.
+    let want_stats = options.want_stats && !resolver.is_restricted();
+    Ok(Ask { texts, plans, resources, arguments, window, want_stats, budget })
 }
 
 /// The query inputs of a request, given as text or as values.
@@ -278,8 +280,9 @@ impl Run {
         let mut shaper = shaper.cancelled_by(self.job.flag()).governed_by(&self.job);
         let mut rows =
             child_span!("plan").in_scope(|| self.prepared.run_from(&self.arguments, ctx, &self.position))?;
-        let limit = self.limit.unwrap_or(u64::MAX);
-        let delivered = child_span!("execute").in_scope(|| deliver(&mut rows, &mut shaper, limit, out));
+        let is_restricted = |argument: &Argument| matches!(argument, Argument::Db(db) if db.is_restricted());
+        let chunks = Chunks::new(self.limit.unwrap_or(u64::MAX), self.arguments.iter().any(is_restricted));
+        let delivered = child_span!("execute").in_scope(|| deliver(&mut rows, &mut shaper, chunks, out));
         self.job.usage.rows_scanned.store(rows.rows_scanned(), Relaxed);
         if self.job.started.elapsed() >= PLAN_KEPT_AFTER {
             self.job.set_final_plan(rows.explanation());
@@ -299,8 +302,12 @@ impl Run {
     }
 }
 
-fn deliver(rows: &mut Rows<'_>, shaper: &mut Shaper<'_>, limit: u64, out: &mut dyn Sink) -> Result<()> {
-    let mut chunks = Chunks::new(limit);
+fn deliver(
+    rows: &mut Rows<'_>,
+    shaper: &mut Shaper<'_>,
+    mut chunks: Chunks,
+    out: &mut dyn Sink,
+) -> Result<()> {
     while !chunks.is_full() {
         let Some(batch) = rows.next()? else { break };
         if let Some(lead) = lead(rows.position()) {

@@ -1,4 +1,4 @@
-//! Resume tokens.
+//! Resume tokens, and their unsealed format, which is issued until the cluster has a secret to seal them with.
 //!
 //! ```text
 //! byte  0      format, 2
@@ -22,11 +22,13 @@ use annals_wire::{Message, v1};
 use crate::Result;
 
 const FORMAT: u8 = 2;
-const ORDER: u8 = 2;
+pub(super) const ORDER: u8 = 2;
 /// The order version in which symbols were sorted by code point.
 const SYMBOLS_BY_CODE_POINT: u8 = 1;
 /// The maximum size of a token. Longer ones are rejected without being parsed.
 pub const TOKEN_BYTES: usize = 512;
+/// The maximum size of a token's lead value. For a longer one, rows are counted from an earlier lead.
+pub(crate) const LEAD_BYTES: usize = 128;
 
 /// A position in a result.
 #[derive(Clone, Debug, PartialEq, Eq)]
