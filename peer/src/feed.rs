@@ -1,6 +1,8 @@
 //! The feed subscription: one stream from one transactor at a time, which resumes at another transactor if it fails.
 //! `reception` processes incoming messages, and `outgoing` holds pending requests until the connection can send them.
+//! `access` installs the access rules.
 
+mod access;
 mod outgoing;
 mod reception;
 
@@ -9,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use annals_db::Limits;
 use annals_edn::{Code, Error};
+use annals_transport::auth::AccessControl;
 use annals_transport::{Backoff, ConnectOptions, TlsIdentity};
 use annals_wire::db::limits_from_wire;
 use annals_wire::from_status;
@@ -24,6 +27,7 @@ use tonic::Streaming;
 use crate::Result;
 use crate::databases::Databases;
 use crate::peer::{Config, Selection};
+use access::RuleReceiver;
 use reception::Reception;
 
 /// A transactor that is silent for this long is considered dead. Heartbeats arrive twice per second.
@@ -62,6 +66,7 @@ pub(crate) struct Feed {
     pub(crate) identity: TlsIdentity,
     pub(crate) databases: Arc<Databases>,
     pub(crate) group: watch::Sender<Group>,
+    pub(crate) access: AccessControl,
     pub(crate) stop: CancellationToken,
 }
 
@@ -70,15 +75,16 @@ impl Feed {
     pub(crate) async fn run(self) {
         let (mut at, mut failures, mut backoff) = (self.config.first_transactor(), 0, BACKOFF);
         let mut reception = Reception::new(self.databases.clone());
+        let mut rules = RuleReceiver::new(self.access.clone());
         while !self.stop.is_cancelled() {
             let endpoint = self.config.transactors[at % self.config.transactors.len()].clone();
             let ended = tokio::select! {
                 () = self.stop.cancelled() => return,
-                ended = self.listen(&endpoint, &mut reception) => ended,
+                ended = self.listen(&endpoint, &mut reception, &mut rules) => ended,
             };
             let heard = self.group.borrow().source == endpoint;
             self.group.send_modify(|group| group.source.clear());
-            tracing::info!(%endpoint, error = %ended.err().map_or_else(String::new, |e| e.to_string()), "feed ended");
+            log_end(&endpoint, ended);
             at += 1;
             if heard {
                 (failures, backoff) = (0, BACKOFF);
@@ -95,7 +101,13 @@ impl Feed {
     }
 
     /// Follows one transactor until its stream ends or times out.
-    async fn listen(&self, endpoint: &str, reception: &mut Reception) -> Result<()> {
+    async fn listen(
+        &self,
+        endpoint: &str,
+        reception: &mut Reception,
+        rules: &mut RuleReceiver,
+    ) -> Result<()> {
+        rules.begin();
         let channel = annals_transport::connect(endpoint, &self.identity, &ConnectOptions::node())?;
         let mut client = FeedServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES);
         let (send, receive) = mpsc::channel(1);
@@ -106,11 +118,17 @@ impl Feed {
         let answer = tokio::time::timeout(SILENCE, client.subscribe(ReceiverStream::new(receive))).await;
         let mut stream =
             answer.map_err(|_| silent(endpoint))?.map_err(|status| from_status(&status))?.into_inner();
-        let mut acknowledged = Instant::now();
+        let (mut acknowledged, mut has_catalog) = (Instant::now(), false);
         loop {
             tokio::select! {
                 message = self.next(endpoint, &mut stream) => {
                     let Some(message) = message? else { return Ok(()) };
+                    rules.take(&message, heard(&message, Instant::now()))?;
+                    // A heartbeat before the catalog confirms only the rules.
+                    has_catalog |= matches!(message, Message::Catalog(_));
+                    if !has_catalog {
+                        continue;
+                    }
                     let taken = reception.take(&message);
                     if !matches!(message, Message::Frames(_)) {
                         self.note(endpoint, &message, reception.trouble());
@@ -176,7 +194,7 @@ impl Feed {
                     group.leader_id = heartbeat.leader_id;
                     group.leader_endpoint.clone_from(&heartbeat.leader_endpoint);
                 }
-                Message::Frames(_) | Message::Behind(_) => {}
+                Message::Frames(_) | Message::Behind(_) | Message::Access(_) => {}
             }
             let changed = *group != before;
             group.heard = group.heard.max(heard(message, Instant::now()));
@@ -189,6 +207,16 @@ impl Feed {
 fn heard(message: &Message, now: Instant) -> Option<Instant> {
     let Message::Heartbeat(heartbeat) = message else { return None };
     now.checked_sub(Duration::from_millis(heartbeat.silence_ms?.into()))
+}
+
+fn log_end(endpoint: &str, ended: Result<()>) {
+    match ended {
+        Err(error) if error.code() == Code::ClusterVersion => {
+            tracing::error!(%endpoint, %error, "this peer and the transactor have incompatible versions");
+        }
+        Err(error) => tracing::info!(%endpoint, %error, "feed ended"),
+        Ok(()) => tracing::info!(%endpoint, "feed ended"),
+    }
 }
 
 fn silent(endpoint: &str) -> Error {

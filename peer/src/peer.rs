@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use annals_db::{Db, Limits};
 use annals_edn::{Code, Error, Kind};
 use annals_store::Store;
+use annals_transport::auth::AccessControl;
 use annals_transport::{Backoff, ConnectOptions, Connections, Tasks, TlsIdentity};
 use annals_wire::from_status;
 use annals_wire::v1;
@@ -25,6 +26,8 @@ use crate::roots;
 const SYNC_TIMEOUT_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(3600));
 /// The delay between two rounds over the transactors.
 const ROUND_PAUSE: Duration = Duration::from_millis(100);
+/// The default time without contact to the cluster after which the access rules are stale.
+const STALE_AFTER: Duration = Duration::from_secs(30);
 
 /// Which databases a peer keeps.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,6 +61,7 @@ impl Config {
 pub struct Peer {
     databases: Arc<Databases>,
     group: watch::Receiver<Group>,
+    access: AccessControl,
     transactors: Arc<[String]>,
     connections: Arc<Connections>,
     stop: CancellationToken,
@@ -71,6 +75,19 @@ impl Peer {
     /// # Errors
     /// `CONFIG` if no transactor is configured.
     pub fn start(config: Config, identity: TlsIdentity, roots: Arc<dyn Roots>) -> Result<Peer> {
+        Peer::start_with_access(config, identity, roots, AccessControl::new(STALE_AFTER))
+    }
+
+    /// Like [`Peer::start`], but the feed installs and confirms the cluster's access rules in `access`.
+    ///
+    /// # Errors
+    /// As [`Peer::start`].
+    pub fn start_with_access(
+        config: Config,
+        identity: TlsIdentity,
+        roots: Arc<dyn Roots>,
+        access: AccessControl,
+    ) -> Result<Peer> {
         if config.transactors.is_empty() {
             return Err(Error::new(Code::Config, "a peer requires at least one transactor"));
         }
@@ -83,6 +100,7 @@ impl Peer {
             identity: identity.clone(),
             databases: databases.clone(),
             group: sender,
+            access: access.clone(),
             stop: stop.clone(),
         };
         let connections = Arc::new(Connections::new(identity, ConnectOptions::node()));
@@ -93,7 +111,7 @@ impl Peer {
             feed.run().await;
         });
         let task = Arc::new(tokio::sync::Mutex::new(Some(running)));
-        Ok(Peer { databases, group, transactors, connections, stop, tasks, task })
+        Ok(Peer { databases, group, access, transactors, connections, stop, tasks, task })
     }
 
     /// A read-only peer of the databases in the store at `url`, each at its newest state. It contacts no server.
@@ -135,6 +153,7 @@ impl Peer {
         Ok(Peer {
             databases,
             group,
+            access: AccessControl::default(),
             transactors,
             connections,
             stop,
@@ -165,6 +184,13 @@ impl Peer {
     #[must_use]
     pub fn group(&self) -> watch::Receiver<Group> {
         self.group.clone()
+    }
+
+    /// The access rules of the cluster, which are installed before the peer is ready. The peer itself does not enforce
+    /// them. A peer of a store has none.
+    #[must_use]
+    pub fn access(&self) -> AccessControl {
+        self.access.clone()
     }
 
     /// The transaction limits of the cluster, for speculation.

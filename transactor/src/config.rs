@@ -53,7 +53,7 @@ use annals_db::Limits;
 use annals_edn::{Code, Error};
 use annals_store::config::bytes;
 use annals_store::{CacheConfig, Caches, MemoryConfig};
-use annals_transport::{Settings, TlsFiles, TracingConfig};
+use annals_transport::{AuditConfig, Settings, TlsFiles, TracingConfig};
 use serde::Deserialize;
 
 use crate::raft::{Member, NodeId};
@@ -122,6 +122,9 @@ pub struct Config {
     /// Trace export, which the program's `main` starts.
     #[serde(default)]
     pub tracing: TracingConfig,
+    /// The audit log.
+    #[serde(default)]
+    pub audit: AuditConfig,
     /// Indexing thresholds.
     #[serde(default)]
     pub index: IndexConfig,
@@ -296,6 +299,7 @@ impl Config {
             settings.resolve_path(key, file);
         }
         config.data_dir.iter_mut().for_each(|dir| settings.resolve_path("data_dir", dir));
+        config.audit.resolve_paths(settings);
         config.check()?;
         config.tracing.check()?;
         let configured = |key, value| Ok::<_, Error>(settings.lookup(key)?.map(|_| value));

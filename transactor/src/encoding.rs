@@ -23,6 +23,9 @@ pub enum Malformed {
     /// A text field is not UTF-8.
     #[error("string is not valid UTF-8")]
     Text,
+    /// A field is not a valid protobuf message.
+    #[error("message cannot be decoded")]
+    Message,
 }
 
 /// Reads fields off the front of a record without copying its byte strings.

@@ -1,8 +1,9 @@
-//! The operations of one member: transactions, the database catalog, and waiting for a basis.
+//! The operations of one member: transactions, the database catalog, access rules, and waiting for a basis.
 //!
 //! [`GroupMember`] combines the Raft host, the writer and the committed databases. Writes run locally on the leader; a
 //! follower returns an error that identifies the leader. Every wait has a deadline.
 
+pub(crate) mod access;
 mod collector_state;
 pub(crate) mod member_calls;
 
@@ -22,6 +23,7 @@ use crate::raft::{Channels, Member, NodeId, Outcome, RaftHandle, unknown_outcome
 use crate::replica::Replica;
 use crate::replica::committed::{Committed, DatabaseSlot};
 use crate::replica::subscribers::Subscribers;
+use access::Enforcement;
 use member_calls::{GrpcCalls, MemberCalls};
 
 pub use collector_state::CollectorState;
@@ -38,6 +40,7 @@ pub struct GroupMember<E: Engine> {
     jobs: Arc<IndexJobs>,
     calls: Arc<dyn MemberCalls>,
     store: Arc<dyn SegmentStore>,
+    enforcement: Arc<Enforcement>,
 }
 
 /// The index jobs of one member.
@@ -88,6 +91,7 @@ impl<E: Engine> Clone for GroupMember<E> {
             jobs: Arc::clone(&self.jobs),
             calls: Arc::clone(&self.calls),
             store: Arc::clone(&self.store),
+            enforcement: Arc::clone(&self.enforcement),
         }
     }
 }
@@ -103,7 +107,7 @@ impl<E: Engine> GroupMember<E> {
     /// Like [`GroupMember::new`], with a custom transport for calls to other members.
     pub(crate) fn with_calls(parts: Parts<E>, calls: Arc<dyn MemberCalls>) -> Self {
         let store = store_of(&parts.engine);
-        Self { inner: Arc::new(parts), jobs: Arc::default(), calls, store }
+        Self { inner: Arc::new(parts), jobs: Arc::default(), calls, store, enforcement: Arc::default() }
     }
 
     /// The components of this member.
@@ -209,10 +213,21 @@ impl<E: Engine> GroupMember<E> {
     /// The reason for a rejection; `NOT_LEADER` if nothing was written; `UNKNOWN_OUTCOME` if it may have been,
     /// including at the deadline.
     pub async fn transact(&self, incarnation: Incarnation, request: Request, deadline: Instant) -> Answer {
+        self.transact_as(None, incarnation, request, deadline).await
+    }
+
+    /// Like [`GroupMember::transact`], on behalf of `author` and under its policy.
+    pub(crate) async fn transact_as(
+        &self,
+        author: Option<crate::engine::Author>,
+        incarnation: Incarnation,
+        request: Request,
+        deadline: Instant,
+    ) -> Answer {
         if let Some(pause) = self.inner.intake.pause() {
             tokio::time::sleep(pause).await;
         }
-        let answer = self.inner.intake.submit(incarnation, request)?;
+        let answer = self.inner.intake.submit_as(author, incarnation, request)?;
         match tokio::time::timeout_at(deadline, answer).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) | Err(_) => Err(unknown_outcome()),

@@ -3,7 +3,7 @@
 //!
 //! It reads no clock, opens no file and evaluates no transaction. It has no side effects: it returns the [`Action`]s
 //! that an entry requires, and the replica performs them. Only the replica calls it, in log order. Its state consists
-//! of scalars, a few hundred bytes per database.
+//! of scalars, a few hundred bytes per database, and the access [`Rules`].
 //!
 //! [`Command`] is the content of the log, and [`State`] is the replicated state. `apply` has the transition rules, and
 //! `checkpoint` determines which past state can become a snapshot.
@@ -12,6 +12,7 @@ mod apply;
 mod checkpoint;
 mod command;
 mod result;
+mod rules;
 mod state;
 
 pub use apply::{Action, CommittedTx, Machine};
@@ -19,6 +20,7 @@ pub use command::{
     BuildStart, Command, CreateDb, OpenEpoch, PublishRoot, RestoreDb, RetireRoots, Section, Tx,
 };
 pub use result::{CommandResult, Refusal, SectionResult};
+pub use rules::{ACCESS_VERSION, ChangeAccess, FIRST_VERSION, Finalize, Rules};
 pub use state::{Build, Database, Lineage, RootHash, RootRef, State};
 
 /// The position of an entry in the log.

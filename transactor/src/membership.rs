@@ -4,6 +4,7 @@
 //! membership must be completed, and a learner with the same number as a voter replaces that voter.
 
 pub(crate) mod admission;
+mod finalize;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -201,6 +202,7 @@ impl<E: Engine> GroupMember<E> {
                 "start it with an empty data directory: a member cannot join with data that may be stale",
             ));
         }
+        self.check_new_member(addr, &answer).await?;
         raft.admit(answer.node_id, &member, &group).await?;
         raft.introduce(answer.node_id, member).await?;
         tracing::info!(number, addr, "member added as a learner; it is catching up");

@@ -14,14 +14,14 @@ use std::time::{Duration, Instant};
 use annals_edn::{Code, Error};
 use annals_store::Probe;
 use annals_transport::{
-    ConnectOptions, Handle, Limits, Readiness, SegmentSource, Server, Tasks, TlsIdentity, connect,
+    Audit, ConnectOptions, Handle, Limits, Readiness, SegmentSource, Server, Tasks, TlsIdentity, connect,
 };
 use tokio::sync::watch;
 
 use crate::config::Config;
 use crate::engine::{Engine, store_of};
 use crate::feed::contact;
-use crate::group::{CollectorState, GroupMember, Parts, ProcessInfo};
+use crate::group::{CollectorState, GroupMember, Parts, ProcessInfo, access};
 use crate::indexing::{collector, indexer};
 use crate::intake::Intake;
 use crate::membership;
@@ -61,6 +61,7 @@ impl<E: Engine> Node<E> {
         config.check()?;
         let tls = TlsIdentity::load(config.tls_files())?;
         let mut server = Server::bind(&config.listen, tls.clone(), Limits::nodes())?.with_bulk_runtime()?;
+        server = server.with_audit(Audit::new(&config.audit)?);
         if let Some(listen) = &config.health_listen {
             server = server.with_plain_health(listen)?.0;
         }
@@ -80,7 +81,9 @@ impl<E: Engine> Node<E> {
         }
         let (readiness, leaders) =
             (server.readiness(), metrics::add(&server.metrics(), &group, config, replay));
-        let server = server.serve(routes(&group, readiness.draining()))?;
+        group.install_rules();
+        let server =
+            server.with_access(group.access().clone()).serve(routes(&group, readiness.draining()))?;
         if !config.of_several() {
             let alone = member(config.node_id, &endpoint);
             raft.initialize([(raft.node_id(), alone)].into()).await?;
@@ -197,6 +200,7 @@ fn begin<E: Engine>(
     });
     tasks.spawn("membership maintenance", membership::maintain(group.clone()));
     let watcher = Watcher { group: group.clone(), waits: waits_rx, goal: None };
+    tasks.spawn("access rules", access::enforce(group.clone()));
     tasks.spawn("quorum contact check", contact::keep(group.clone()));
     let store = group.store().clone();
     tasks.spawn(

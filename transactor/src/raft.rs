@@ -23,6 +23,7 @@ mod status;
 mod storage_retry;
 pub(crate) mod trace_contexts;
 pub(crate) mod types;
+mod version;
 mod wire;
 
 #[cfg(test)]
@@ -41,6 +42,7 @@ pub use state_machine::Replicated;
 pub use status::{RaftStatus, Role};
 pub(crate) use storage_retry::run_blocking;
 pub use types::{Member, NodeId};
+pub(crate) use version::finalize_command;
 
 #[doc(hidden)]
 pub use member_check::was_removed as was_let_go;

@@ -223,6 +223,7 @@ impl<E: Engine> Replica<E> {
             match action {
                 Action::Committed(frame) => self.advance(inner, &mut tips, &frame)?,
                 Action::Epoch(epoch) => self.committed.set_epoch(epoch),
+                Action::RulesChanged => self.committed.set_rules(inner.machine.state().rules()),
                 Action::Created(incarnation) => self.create(inner, incarnation)?,
                 Action::Dropped(incarnation) => {
                     // Its root stays adopted, because the next snapshot may be of a state that still has the database.
@@ -407,6 +408,7 @@ impl<E: Engine> Replicated for Replica<E> {
         // All fallible steps come first, so that the member keeps serving its old state on failure.
         let opened = self.open_all(&state, &adopted)?;
         let mut inner = self.lock();
+        self.committed.set_rules(state.rules());
         // Set before any new t is visible, so that rejections from an older epoch are not released against it.
         self.committed.set_epoch(state.epoch);
         inner.remember_snapshot(&adopted);

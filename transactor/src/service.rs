@@ -1,5 +1,6 @@
 //! The transactor's gRPC services. They only authorize, convert and forward; the operations are in [`crate::group`].
 
+mod access;
 mod admin;
 mod database;
 mod feed;
@@ -16,6 +17,7 @@ use annals_edn::{Code, Error};
 use annals_transport::{Caller, Routes};
 use annals_wire::db::incarnation_from_wire;
 use annals_wire::to_status;
+use annals_wire::v1::access_service_server::AccessServiceServer;
 use annals_wire::v1::admin_service_server::AdminServiceServer;
 use annals_wire::v1::database_service_server::DatabaseServiceServer;
 use annals_wire::v1::raft_service_server::RaftServiceServer;
@@ -48,13 +50,14 @@ pub fn routes<E: Engine>(group: &GroupMember<E>, draining: CancellationToken) ->
         .max_decoding_message_size(MAX_CALL_BYTES)
         .max_encoding_message_size(MAX_RAFT_MESSAGE_BYTES);
     let database = DatabaseServiceServer::new(database::Service::new(group.clone()));
+    let access = AccessServiceServer::new(access::Service::new(group.clone()));
     let admin = AdminServiceServer::new(admin::Service::new(group.clone()));
     let segments = SegmentServiceServer::new(segments::Service::new(group.clone(), draining.clone()))
         .max_decoding_message_size(MAX_RAFT_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_RAFT_MESSAGE_BYTES);
     let feed = feed::Service::new(group.clone(), draining);
     let routes = Routes::new(raft).add_service(transact).add_service(database).add_service(admin);
-    routes.add_service(segments).add_service(feed)
+    routes.add_service(access).add_service(segments).add_service(feed)
 }
 
 fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {

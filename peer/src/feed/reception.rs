@@ -102,6 +102,7 @@ impl Reception {
             Message::Frames(batch) => self.frames(&batch.frames),
             Message::Behind(root) => self.behind(root),
             Message::Heartbeat(heartbeat) => return self.heartbeat(heartbeat),
+            Message::Access(_) => {}
         }
         Ok(())
     }

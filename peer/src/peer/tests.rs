@@ -54,6 +54,7 @@ async fn what_may_be_older_than_a_read_allows_is_no_answer() {
     let peer = Peer {
         databases: Arc::new(databases()),
         group: watch::channel(group).1,
+        access: AccessControl::default(),
         transactors: vec![transactor.local_addr().unwrap().to_string()].into(),
         connections: Arc::new(Connections::new(identity(), ConnectOptions::node())),
         stop: CancellationToken::new(),

@@ -1,11 +1,12 @@
 //! Confirms that this member is up to date with the cluster.
 //!
-//! While it has subscribers, the member periodically requests a read index, which the leader confirms with a majority.
-//! Heartbeats are not enough: a leader that has lost its majority still sends them to the members that it can reach.
+//! While it has subscribers or access rules, the member periodically requests a read index, which the leader confirms
+//! with a majority. Heartbeats are not enough: a leader that has lost its majority still sends them to the members that
+//! it can reach.
 
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use crate::engine::Engine;
 use crate::group::GroupMember;
@@ -17,16 +18,18 @@ const RETRY: Duration = Duration::from_millis(50);
 
 /// Runs until dropped.
 pub(crate) async fn keep<E: Engine>(group: GroupMember<E>) {
-    let raft = &group.parts().raft;
+    let (raft, mut rules) = (&group.parts().raft, group.committed().watch_rules());
     loop {
         let mut pause = ASK_EVERY;
-        if group.parts().subscribers.count() > 0 {
+        let has_rules = !rules.borrow_and_update().is_empty();
+        if has_rules || group.parts().subscribers.count() > 0 {
             let asked = Instant::now();
             match timeout(ANSWER, raft.read_index(ANSWER)).await {
-                Ok(Ok(_)) => raft.confirm(asked),
+                Ok(Ok(_)) => group.confirm(asked),
                 _ => pause = RETRY,
             }
         }
-        sleep(pause).await;
+        // The first key is usable only after a confirmation, so a change ends the pause.
+        let _ = timeout(pause, rules.changed()).await;
     }
 }

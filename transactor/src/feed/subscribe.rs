@@ -2,7 +2,12 @@
 //!
 //! Each subscription is a task with a buffer of one message, so a slow subscriber delays only itself. The task ends
 //! when the subscriber disconnects or the process drains.
+//!
+//! The access rules are sent first, and a change of them overtakes all messages that are not yet in the buffer. A
+//! heartbeat reports a confirmation only if it is newer than the subscription. It thus tells the subscriber that the
+//! rules before it are current, even if another cluster has given it a higher revision.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
@@ -13,7 +18,7 @@ use annals_wire::v1::subscribe_response::Message;
 use annals_wire::{to_status, v1};
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
@@ -21,6 +26,7 @@ use tonic::{Status, Streaming};
 use super::cursors::{Cursors, message, position_of};
 use crate::engine::Engine;
 use crate::group::GroupMember;
+use crate::machine::{ACCESS_VERSION, Rules};
 use crate::raft::{RaftStatus, number_of};
 use crate::replica::subscribers::Entry;
 
@@ -42,10 +48,11 @@ const RETRY: Duration = Duration::from_millis(20);
 
 type Out = Result<FeedItem, Status>;
 
-/// Starts the feed of one subscriber.
+/// Starts the feed of one subscriber, which supports the cluster version `version`.
 pub(crate) async fn start<E: Engine>(
     group: GroupMember<E>,
     draining: CancellationToken,
+    version: u32,
     mut requests: Streaming<v1::SubscribeRequest>,
 ) -> Result<BoxStream<'static, Out>, Status> {
     let greeting = tokio::time::timeout(GREETING, requests.message()).await;
@@ -63,8 +70,13 @@ pub(crate) async fn start<E: Engine>(
     }
     let limits = limits_to_wire(&group.parts().engine.limits());
     let mut cursors = Cursors::new(group.committed().clone(), limits, &start);
+    let mut unconfirmed_since = Some(Instant::now());
     match caught_up(&group).await {
-        Ok(()) => cursors.confirm(),
+        _ if group.committed().epoch() == 0 => return Err(not_here("the cluster has had no leader yet")),
+        Ok(()) => {
+            cursors.confirm();
+            unconfirmed_since = None;
+        }
         // The catalog could be missing databases.
         Err(error) if error.code() == Code::BasisNotReached || cursors.knows_more() => {
             return Err(not_here(&format!("this member has not caught up with the cluster yet: {error}")));
@@ -73,9 +85,12 @@ pub(crate) async fn start<E: Engine>(
         Err(error) => tracing::debug!(%error, "subscription started without a leader"),
     }
     let (out, out_rx) = mpsc::channel(1);
-    let entry = group.parts().subscribers.enter(start.subscriber.unwrap_or_default());
+    let entry = group.parts().subscribers.enter(start.subscriber.unwrap_or_default(), version);
     let until = in_touch(&group).unwrap_or_else(|| Instant::now() + WITHOUT_LEADER);
-    tokio::spawn(Subscription { group, out, entry, cursors, until }.run(requests, draining));
+    let mut rules = group.committed().watch_rules();
+    rules.mark_changed();
+    let subscription = Subscription { group, out, entry, cursors, until, version, rules, unconfirmed_since };
+    tokio::spawn(subscription.run(requests, draining));
     let stream =
         futures_util::stream::unfold(out_rx, |mut rx| async move { rx.recv().await.map(|item| (item, rx)) });
     Ok(stream.boxed())
@@ -101,8 +116,12 @@ async fn caught_up<E: Engine>(group: &GroupMember<E>) -> Result<(), Error> {
         // Longer than the inner timeout, which distinguishes a lagging member from a cluster without a quorum.
         let asked = tokio::time::timeout(left + GRACE, group.parts().raft.read_index(left)).await;
         match asked.unwrap_or_else(|_| Err(Error::new(Code::Unreachable, "no response from a quorum"))) {
+            // A new cluster has its version once its first epoch is open.
+            Ok(_) if group.committed().epoch() == 0 && Instant::now() + RETRY < until => {
+                tokio::time::sleep(RETRY).await;
+            }
             Ok(_) => {
-                group.parts().raft.confirm(begun);
+                group.confirm(begun);
                 return Ok(());
             }
             Err(error) if error.code() == Code::BasisNotReached || Instant::now() + RETRY >= until => {
@@ -120,6 +139,12 @@ struct Subscription<E: Engine> {
     cursors: Cursors<E>,
     /// When the subscription ends, unless contact with the cluster is confirmed again.
     until: Instant,
+    /// The latest cluster version that the subscriber supports.
+    version: u32,
+    /// Marked as changed while the subscriber does not have the latest rules.
+    rules: watch::Receiver<Arc<Rules>>,
+    /// The start of the subscription, until a majority has confirmed this member after it.
+    unconfirmed_since: Option<Instant>,
 }
 
 /// Why a subscription ends.
@@ -149,8 +174,8 @@ impl<E: Engine> Subscription<E> {
         let mut status = self.group.parts().raft.status();
         let mut ticks = interval(HEARTBEAT);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let snapshot = self.cursors.snapshot();
-        if let Err(end) = self.send(snapshot).await {
+        let mut rules = self.group.committed().watch_rules();
+        if let Err(end) = self.begin().await {
             return end;
         }
         loop {
@@ -163,6 +188,8 @@ impl<E: Engine> Subscription<E> {
             }
             let step = tokio::select! {
                 changed = changes.changed() => changed.map_err(|_| End::Gone),
+                // Sends the rules too.
+                _ = rules.changed() => self.heartbeat().await,
                 _ = status.changed() => self.heartbeat().await,
                 _ = ticks.tick() => self.heartbeat().await,
                 request = requests.message() => self.hear(request),
@@ -171,6 +198,15 @@ impl<E: Engine> Subscription<E> {
                 return end;
             }
         }
+    }
+
+    /// Sends the rules, their confirmation and the catalog, so that a peer that has the catalog can accept keys.
+    async fn begin(&mut self) -> Result<(), End> {
+        if self.version >= ACCESS_VERSION {
+            self.heartbeat().await?;
+        }
+        let snapshot = self.cursors.snapshot();
+        self.send(snapshot).await
     }
 
     fn hear(&mut self, request: Result<Option<v1::SubscribeRequest>, Status>) -> Result<(), End> {
@@ -196,6 +232,8 @@ impl<E: Engine> Subscription<E> {
         }
         // Read before the local state, which then includes at least everything confirmed by that time.
         let silence = self.group.parts().raft.group_silence();
+        self.unconfirmed_since.take_if(|since| silence.is_some_and(|silence| silence < since.elapsed()));
+        let silence = silence.filter(|_| self.unconfirmed_since.is_none());
         let status = self.group.parts().raft.status().borrow().clone();
         let (committed, roots) = self.cursors.news();
         let heartbeat = v1::FeedHeartbeat {
@@ -222,15 +260,38 @@ impl<E: Engine> Subscription<E> {
         }
     }
 
-    async fn send(&self, item: FeedItem) -> Result<(), End> {
-        let deadline = Instant::now() + STALLED;
-        match tokio::time::timeout_at(deadline, self.out.send(Ok(item))).await {
-            Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) => Err(End::Gone),
-            Err(_) => Err(End::Told(to_status(&Error::new(
-                Code::StreamStalled,
-                "the subscriber has stopped reading",
-            )))),
+    /// Sends `item`, after the rules if they have changed.
+    async fn send(&mut self, item: FeedItem) -> Result<(), End> {
+        loop {
+            let reserved = tokio::time::timeout(STALLED, self.out.reserve()).await;
+            let permit = reserved.map_err(|_| stalled())?.map_err(|_| End::Gone)?;
+            match unsent_rules(&mut self.rules, self.version)? {
+                Some(rules) => permit.send(Ok(message(Message::Access(rules.to_wire())))),
+                None => {
+                    permit.send(Ok(item));
+                    return Ok(());
+                }
+            }
         }
     }
+}
+
+/// Takes the rules that a subscriber that supports `version` needs. Fails if it is too old for the cluster.
+fn unsent_rules(rules: &mut watch::Receiver<Arc<Rules>>, version: u32) -> Result<Option<Arc<Rules>>, End> {
+    if !rules.has_changed().map_err(|_| End::Gone)? {
+        return Ok(None);
+    }
+    let rules = Arc::clone(&rules.borrow_and_update());
+    if rules.cluster_version() > version {
+        let message = format!(
+            "this peer supports cluster version {version}, but the cluster has {}",
+            rules.cluster_version()
+        );
+        return Err(End::Told(to_status(&Error::new(Code::ClusterVersion, message).hint("upgrade it"))));
+    }
+    Ok((version >= ACCESS_VERSION).then_some(rules))
+}
+
+fn stalled() -> End {
+    End::Told(to_status(&Error::new(Code::StreamStalled, "the subscriber has stopped reading")))
 }

@@ -4,6 +4,8 @@
 //! must be the next t, and `prev_lineage` the current lineage. Entries left by an old leader, and transactions
 //! evaluated on a value that was never committed, therefore have no effect even if Raft commits them.
 
+use std::sync::Arc;
+
 use annals_db::Incarnation;
 use bytes::Bytes;
 
@@ -11,6 +13,7 @@ use super::LogPosition;
 use super::checkpoint::Journal;
 use super::command::{BuildStart, Command, CreateDb, PublishRoot, RestoreDb, RetireRoots, Section};
 use super::result::{CommandResult, Refusal, SectionResult};
+use super::rules::Rules;
 use super::state::{Build, Database, Lineage, RootRef, State};
 use crate::encoding::Malformed;
 
@@ -46,6 +49,8 @@ pub enum Action {
     Dropped(Incarnation),
     /// A root was published.
     Published(Incarnation, RootRef),
+    /// The access rules or the cluster version changed.
+    RulesChanged,
 }
 
 /// The state and the journal from which covered snapshots are made.
@@ -115,6 +120,26 @@ pub(super) fn apply(
         Command::PublishRoot(publish) => publish_root(state, publish, actions),
         Command::RetireRoots(retire) => retire_roots(state, retire),
         Command::RestoreDb(restore) => restore_db(state, restore, actions),
+        Command::Finalize(finalize) => {
+            change_rules(state, actions, |rules| Ok(vec![rules.finalize(index, finalize)]))
+        }
+        Command::ChangeAccess(access) => change_rules(state, actions, |rules| rules.change(index, access)),
+    }
+}
+
+fn change_rules(
+    state: &mut State,
+    actions: &mut Vec<Action>,
+    change: impl FnOnce(&mut Rules) -> Result<Vec<bool>, Refusal>,
+) -> CommandResult {
+    match change(Arc::make_mut(&mut state.rules)) {
+        Ok(changed) => {
+            if changed.contains(&true) {
+                actions.push(Action::RulesChanged);
+            }
+            CommandResult::Rules { revision: state.rules.revision(), changed }
+        }
+        Err(refusal) => CommandResult::Refused(refusal),
     }
 }
 

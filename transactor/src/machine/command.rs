@@ -1,5 +1,6 @@
 //! The log's commands and their encoding. Released encodings are frozen: a new command gets a new tag, and a changed
-//! one a new version.
+//! one a new version. A command may be proposed only if every member can apply it: kind 10 after they have all
+//! confirmed that, and kind 11 from cluster version 2 on.
 //!
 //! ```text
 //! command      version u8 = 1 | kind u8 | fields
@@ -13,13 +14,17 @@
 //! 7 PublishRoot incarnation 16 | build u64 | base? 32 | root | holders u32 { node u64 }
 //! 8 RetireRoots incarnation 16 | hashes u32 { 32 }
 //! 9 RestoreDb   incarnation 16 | name text | options u8 | root | next_counter u64 | last_instant i64
+//! 10 Finalize     cluster_version u32 | token_secret 32
+//! 11 ChangeAccess max_rules u32 | max_bytes u32 | changes u32 { annals.v1.AccessChange bytes }
 //! ```
 //!
 //! The transactions of a section are numbered `first_t, first_t + 1, …`.
 
 use annals_db::{Incarnation, Options};
+use annals_wire::{Message, v1};
 use bytes::{BufMut, Bytes, BytesMut};
 
+use super::rules::{ChangeAccess, Finalize, supported};
 use super::state::{
     Lineage, RootHash, RootRef, get_base, get_incarnation, get_root, options_from_byte, options_to_byte,
     put_base, put_incarnation, put_root,
@@ -36,6 +41,8 @@ const BUILD_ABORT: u8 = 6;
 const PUBLISH_ROOT: u8 = 7;
 const RETIRE_ROOTS: u8 = 8;
 const RESTORE_DB: u8 = 9;
+const FINALIZE: u8 = 10;
+const CHANGE_ACCESS: u8 = 11;
 
 /// One command of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,6 +70,10 @@ pub enum Command {
     RetireRoots(RetireRoots),
     /// Creates a database from a root.
     RestoreDb(RestoreDb),
+    /// Raises the cluster version.
+    Finalize(Finalize),
+    /// Changes the access rules atomically.
+    ChangeAccess(ChangeAccess),
 }
 
 /// See [`Command::RestoreDb`].
@@ -213,6 +224,12 @@ impl Command {
                 retire.hashes.iter().for_each(|hash| out.put_slice(hash));
             }
             Command::RestoreDb(restore) => put_restore(&mut out, restore),
+            Command::Finalize(finalize) => {
+                out.put_u8(FINALIZE);
+                out.put_u32_le(finalize.version);
+                out.put_slice(&finalize.token_secret);
+            }
+            Command::ChangeAccess(access) => put_access(&mut out, access),
         }
         out.freeze()
     }
@@ -240,6 +257,11 @@ impl Command {
             PUBLISH_ROOT => Command::PublishRoot(get_publish(&mut reader)?),
             RETIRE_ROOTS => Command::RetireRoots(get_retire(&mut reader)?),
             RESTORE_DB => Command::RestoreDb(get_restore(&mut reader)?),
+            FINALIZE => {
+                let (version, token_secret) = (supported(reader.u32()?)?, reader.array()?);
+                Command::Finalize(Finalize { version, token_secret })
+            }
+            CHANGE_ACCESS => Command::ChangeAccess(get_access(&mut reader)?),
             kind => return Err(Malformed::Unknown { what: "command", tag: kind.into() }),
         };
         reader.end()?;
@@ -295,6 +317,24 @@ fn put_restore(out: &mut BytesMut, restore: &RestoreDb) {
     put_root(out, &restore.root);
     out.put_u64_le(restore.next_counter);
     out.put_i64_le(restore.last_instant);
+}
+
+fn put_access(out: &mut BytesMut, access: &ChangeAccess) {
+    out.put_u8(CHANGE_ACCESS);
+    out.put_u32_le(access.max_rules);
+    out.put_u32_le(access.max_bytes);
+    put_count(out, access.changes.len());
+    access.changes.iter().for_each(|change| put_bytes(out, &change.encode_to_vec()));
+}
+
+fn get_access(reader: &mut Reader) -> Result<ChangeAccess, Malformed> {
+    let (max_rules, max_bytes) = (reader.u32()?, reader.u32()?);
+    let mut changes = Vec::new();
+    for _ in 0..reader.count(4)? {
+        // Decoded from a slice, so that a rule does not retain the buffer of its log entry.
+        changes.push(v1::AccessChange::decode(&reader.bytes()?[..]).map_err(|_| Malformed::Message)?);
+    }
+    Ok(ChangeAccess { max_rules, max_bytes, changes })
 }
 
 fn get_restore(reader: &mut Reader) -> Result<RestoreDb, Malformed> {

@@ -21,6 +21,13 @@ pub enum CommandResult {
     Dropped(Incarnation),
     /// The build that a `BuildStart` opened: its own index.
     Build(u64),
+    /// The result of a `Finalize` or a `ChangeAccess`.
+    Rules {
+        /// The revision of the rules afterwards.
+        revision: u64,
+        /// For each change, whether it had an effect.
+        changed: Vec<bool>,
+    },
     /// The command was rejected and had no effect.
     Refused(Refusal),
 }
@@ -49,4 +56,10 @@ pub enum Refusal {
     BaseMoved,
     /// The root covers no new transactions, or covers uncommitted ones.
     Covers,
+    /// The cluster version has no access rules.
+    NotFinalized,
+    /// The change at this position creates a rule, but a different one has its name or id.
+    RuleExists(usize),
+    /// The access rules would exceed the command's limits.
+    TooManyRules,
 }

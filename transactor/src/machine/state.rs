@@ -1,22 +1,29 @@
 //! The replicated state and its encoding, which is the content of a Raft snapshot.
 //!
 //! ```text
-//! state     version u8 | epoch u64 | databases u32 { database } | builds u32 { build }
+//! state     version u8 | epoch u64 | databases u32 { database } | builds u32 { build } | rules
 //! database  incarnation 16 | name text | options u8 | t u64 | lineage 16 | next_counter u64 | last_instant i64
 //!           | roots u32 { root }
 //! root      number u64 | hash 32 | covers_t u64 | lineage 16
 //! build     build u64 | incarnation 16 | base u8 { hash 32 }
+//! rules     version 1: nothing; version 2: annals.v1.AccessRules bytes
 //! ```
+//!
+//! A cluster that is not finalized writes version 1, which the previous release can read.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 pub use annals_db::Lineage;
 use annals_db::{Incarnation, Options};
+use annals_wire::Message;
 use bytes::{BufMut, Bytes, BytesMut};
 
+use super::rules::{ACCESS_VERSION, Rules};
 use crate::encoding::{Malformed, Reader, put_bytes, put_count};
 
-const STATE_VERSION: u8 = 1;
+const WITHOUT_RULES: u8 = 1;
+const WITH_RULES: u8 = 2;
 
 /// The BLAKE3 hash that names a root segment.
 pub type RootHash = [u8; 32];
@@ -81,9 +88,17 @@ pub struct State {
     names: BTreeMap<String, Incarnation>,
     /// Running builds by number.
     pub builds: BTreeMap<u64, Build>,
+    /// Shared with copies of the state until they change.
+    pub(super) rules: Arc<Rules>,
 }
 
 impl State {
+    /// The access rules and the cluster version.
+    #[must_use]
+    pub fn rules(&self) -> &Arc<Rules> {
+        &self.rules
+    }
+
     /// Returns the incarnation of the database called `name`.
     #[must_use]
     pub fn named(&self, name: &str) -> Option<Incarnation> {
@@ -105,7 +120,8 @@ impl State {
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut out = BytesMut::new();
-        out.put_u8(STATE_VERSION);
+        let has_rules = self.rules.cluster_version() >= ACCESS_VERSION;
+        out.put_u8(if has_rules { WITH_RULES } else { WITHOUT_RULES });
         out.put_u64_le(self.epoch);
         put_count(&mut out, self.databases.len());
         for (incarnation, database) in &self.databases {
@@ -117,15 +133,19 @@ impl State {
             put_incarnation(&mut out, build.incarnation);
             put_base(&mut out, build.base.as_ref());
         }
+        if has_rules {
+            put_bytes(&mut out, &self.rules.to_wire().encode_to_vec());
+        }
         out.freeze()
     }
 
     /// Reads a state off the front of `reader`.
     pub(crate) fn decode(reader: &mut Reader) -> Result<State, Malformed> {
-        match reader.u8()? {
-            STATE_VERSION => {}
+        let has_rules = match reader.u8()? {
+            WITHOUT_RULES => false,
+            WITH_RULES => true,
             version => return Err(Malformed::Unknown { what: "state version", tag: version.into() }),
-        }
+        };
         let mut state = State { epoch: reader.u64()?, ..State::default() };
         for _ in 0..reader.count(62)? {
             let (incarnation, database) = get_database(reader)?;
@@ -135,6 +155,9 @@ impl State {
             let number = reader.u64()?;
             let (incarnation, base) = (get_incarnation(reader)?, get_base(reader)?);
             state.builds.insert(number, Build { incarnation, base });
+        }
+        if has_rules {
+            state.rules = Arc::new(Rules::decode(&reader.bytes()?)?);
         }
         Ok(state)
     }

@@ -140,7 +140,7 @@ impl<E: Engine> Admission<E> {
             self.wait_for("this member was admitted to the cluster and is waiting to catch up".to_owned());
             return Ok(PAUSE);
         }
-        let answers = raft.greet(self.others.clone()).await;
+        let answers = raft.try_greet(self.others.clone()).await?;
         if let Some((at, answer)) = answers.iter().find(|(_, answer)| !answer.outside) {
             return self.request_admission(&self.others[at], answer, &answers).await;
         }

@@ -385,7 +385,7 @@ impl RaftHandle {
         log.end_sweep().unwrap_or(false)
     }
 
-    fn disk_log(&self) -> Option<DiskLog> {
+    pub(super) fn disk_log(&self) -> Option<DiskLog> {
         self.inner.data_dir.lock().ok()?.as_ref()?.log.clone()
     }
 

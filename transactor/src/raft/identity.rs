@@ -16,16 +16,23 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use annals_edn::{Code, Error};
+use annals_transport::auth::CLUSTER_VERSION;
 use serde::{Deserialize, Serialize};
 
 use super::log_store::DiskLog;
 use super::types::NodeId;
+use crate::machine::FIRST_VERSION;
 
-/// The version of the directory layout and its formats. Earlier versions are readable. A directory is upgraded at the
-/// first start, because an older release would misread what is written from then on.
-pub const DATA_FORMAT: u32 = 2;
+/// The latest version of the directory layout and its formats. Earlier versions are readable. A directory has the
+/// format of its cluster version, so the previous release can open it until the upgrade is finalized.
+pub const DATA_FORMAT: u32 = format_of(CLUSTER_VERSION);
 /// The bits of an id that are the member's number.
 const NUMBER_BITS: u32 = 32;
+
+/// The format of a data directory in a cluster of this version.
+const fn format_of(cluster_version: u32) -> u32 {
+    cluster_version + 1
+}
 
 /// The number of the member that has this id.
 #[must_use]
@@ -80,7 +87,7 @@ impl DataDir {
         let identity = match read_identity(dir)? {
             Some(identity) => checked(identity, dir, cluster_id, number)?,
             None => Identity {
-                format: DATA_FORMAT,
+                format: format_of(FIRST_VERSION),
                 cluster_id: cluster_id.to_owned(),
                 node_id: number,
                 instance: uuid::Uuid::new_v4().to_string(),
@@ -136,6 +143,19 @@ impl DataDir {
         }
         self.identity.initialized = true;
         self.save()
+    }
+
+    /// Durably records that only releases that support `cluster_version` may open it.
+    ///
+    /// # Errors
+    /// `STORAGE`.
+    pub(crate) fn require(&mut self, cluster_version: u32) -> Result<(), Error> {
+        let before = self.identity.format;
+        if before >= format_of(cluster_version) {
+            return Ok(());
+        }
+        self.identity.format = format_of(cluster_version);
+        self.save().inspect_err(|_| self.identity.format = before)
     }
 
     fn save(&self) -> Result<(), Error> {
@@ -211,7 +231,8 @@ fn checked(identity: Identity, dir: &Path, cluster_id: &str, node_id: u64) -> Re
             dir.display(),
             identity.format
         );
-        return Err(Error::new(Code::FormatUnsupported, message));
+        let hint = "run the release that wrote it, or a newer one: a finalized upgrade cannot be rolled back";
+        return Err(Error::new(Code::FormatUnsupported, message).hint(hint));
     }
     if identity.cluster_id != cluster_id || identity.node_id != node_id {
         let owner = format!("node {} of cluster {}", identity.node_id, identity.cluster_id);
@@ -219,7 +240,7 @@ fn checked(identity: Identity, dir: &Path, cluster_id: &str, node_id: u64) -> Re
             format!("{} belongs to {owner}, not to node {node_id} of cluster {cluster_id}", dir.display());
         return Err(Error::new(Code::DataDirInvalid, message));
     }
-    Ok(Identity { format: DATA_FORMAT, ..identity })
+    Ok(Identity { format: identity.format.max(format_of(FIRST_VERSION)), ..identity })
 }
 
 /// Atomically and durably replaces the file at `path`.
@@ -261,6 +282,18 @@ mod tests {
         first.begin().unwrap();
         drop(first);
         assert!(DataDir::open(dir.path(), "c", 1).unwrap().has_begun());
+    }
+
+    #[test]
+    fn a_directory_has_the_format_of_its_cluster_version() {
+        let dir = tempfile::tempdir().unwrap();
+        let open = || DataDir::open(dir.path(), "c", 1);
+        for (version, format) in [(1, 2), (2, 3), (1, 3)] {
+            open().unwrap().require(version).unwrap();
+            assert_eq!(open().unwrap().identity.format, format);
+        }
+        open().unwrap().require(CLUSTER_VERSION + 1).unwrap();
+        assert_eq!(open().map(drop).unwrap_err().code(), Code::FormatUnsupported);
     }
 
     #[test]

@@ -98,6 +98,11 @@ impl DiskLog {
         old.filter_map(|file| Some(file.log_state.last()?.1)).rfind(|last| *last <= covered)
     }
 
+    /// Starts to sync what has been written. The commit index is otherwise synced only with the next entry.
+    pub(super) fn request_sync(&self) -> io::Result<()> {
+        self.change(|log| log.flush(true, None))
+    }
+
     /// Returns a callback that notifies `caller` when everything up to `upto` is durable.
     fn once_on_disk(&self, upto: u64, caller: Caller) -> Option<Flushed> {
         Some(Flushed { upto, settled: Arc::clone(&self.settled), caller, begun: Instant::now() })

@@ -33,10 +33,31 @@ const REMOVED: &str = "removed";
 impl RaftHandle {
     /// Greets `members`, and returns the responses that arrive in time under the same keys.
     pub async fn greet(&self, members: BTreeMap<NodeId, Member>) -> BTreeMap<NodeId, v1::GreetResponse> {
-        let calls = members
-            .into_iter()
-            .map(|(id, member)| async move { Some((id, self.greet_one(id, &member).await.ok()?)) });
+        self.try_greet(members).await.unwrap_or_default()
+    }
+
+    /// Like [`RaftHandle::greet`], but reports if the cluster rejects this release.
+    ///
+    /// # Errors
+    /// `CLUSTER_VERSION`.
+    pub(crate) async fn try_greet(
+        &self,
+        members: BTreeMap<NodeId, Member>,
+    ) -> Result<BTreeMap<NodeId, v1::GreetResponse>, Error> {
+        let calls = members.into_iter().map(|(id, member)| async move {
+            match self.greet_one(id, &member).await {
+                Ok(answer) => Some(Ok((id, answer))),
+                Err(error) => (error.code() == Code::ClusterVersion).then_some(Err(error)),
+            }
+        });
         join_all(calls).await.into_iter().flatten().collect()
+    }
+
+    /// The other members.
+    pub(super) fn others(&self) -> BTreeMap<NodeId, Member> {
+        let members = self.status().borrow().members.clone();
+        let others = members.into_iter().filter(|(id, _)| *id != self.node_id());
+        others.map(|(id, (member, _))| (id, member)).collect()
     }
 
     /// Greets the process at a member's address.
@@ -129,12 +150,10 @@ impl RaftHandle {
     /// because the whole cluster may be starting.
     ///
     /// # Errors
-    /// `DATA_DIR_INVALID` or `DATA_DIR_LOCKED` if the leader objects.
+    /// `DATA_DIR_INVALID` or `DATA_DIR_LOCKED` if the leader objects; `CLUSTER_VERSION`.
     pub async fn check_standing(&self) -> Result<(), Error> {
-        let members = self.status().borrow().members.clone();
-        let others = members.into_iter().filter(|(id, _)| *id != self.node_id());
         let heard = self.participation().heard();
-        let answers = self.greet(others.map(|(id, (member, _))| (id, member)).collect()).await;
+        let answers = self.try_greet(self.others()).await?;
         if self.participation().heard() != heard {
             // The leader has contacted this process since, so its verdict was based on an outdated greeting.
             return Ok(());
@@ -156,10 +175,8 @@ impl RaftHandle {
     /// # Errors
     /// `DATA_DIR_INVALID` if the log is outdated.
     pub(crate) async fn check_log(&self) -> Result<bool, Error> {
-        let members = self.status().borrow().members.clone();
-        let others = members.into_iter().filter(|(id, _)| *id != self.node_id());
         let before = self.last_log_id().await?;
-        let answers = self.greet(others.map(|(id, (member, _))| (id, member)).collect()).await;
+        let answers = self.greet(self.others()).await;
         let of = |standing| answers.values().find(|answer| answer.caller() == standing);
         match of(MemberStanding::Outdated) {
             // A leader cannot append to an outdated log. If the log has grown, only the greeting was outdated.

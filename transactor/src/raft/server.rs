@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use annals_transport::Principal;
+use annals_transport::auth::CLUSTER_VERSION;
 use annals_wire::v1::raft_service_server::RaftService;
 use annals_wire::{to_status, v1};
 use futures_util::StreamExt;
@@ -180,6 +181,7 @@ impl RaftService for RaftServer {
             caller: standing.into(),
             addr,
             wall_ms: crate::clock::now_ms(),
+            supported_version: CLUSTER_VERSION,
         }))
     }
 

@@ -20,7 +20,7 @@ use super::ring::Ring;
 use super::usage::MemoryUsage;
 use crate::config::MemoryBudget;
 use crate::engine::Engine;
-use crate::machine::{Lineage, RootRef};
+use crate::machine::{Lineage, RootRef, Rules};
 
 /// The latest committed state of a database.
 #[derive(Clone)]
@@ -186,6 +186,7 @@ fn options_to_wire(options: Options) -> v1::DatabaseOptions {
 pub struct Committed<E: Engine> {
     catalog: RwLock<Catalog<E>>,
     epoch: AtomicU64,
+    rules: watch::Sender<Arc<Rules>>,
     /// Notifications of transactions, roots, and created and deleted databases.
     changes: Changes,
     /// Bytes of committed bodies that no adopted root covers yet, over all databases.
@@ -216,6 +217,7 @@ impl<E: Engine> Default for Committed<E> {
         Self {
             catalog: RwLock::default(),
             epoch: AtomicU64::new(0),
+            rules: watch::Sender::default(),
             changes: Changes::default(),
             novelty_bytes: AtomicU64::new(0),
             usage: MemoryUsage::default(),
@@ -256,6 +258,22 @@ impl<E: Engine> Committed<E> {
     /// The newest epoch applied here.
     pub fn epoch(&self) -> u64 {
         self.epoch.load(Ordering::Acquire)
+    }
+
+    /// The access rules and the cluster version, as applied here.
+    pub fn rules(&self) -> Arc<Rules> {
+        Arc::clone(&self.rules.borrow())
+    }
+
+    /// Watches [`Committed::rules`].
+    pub(crate) fn watch_rules(&self) -> watch::Receiver<Arc<Rules>> {
+        self.rules.subscribe()
+    }
+
+    pub(crate) fn set_rules(&self, rules: &Arc<Rules>) {
+        self.rules.send_if_modified(|known| {
+            std::mem::replace(known, Arc::clone(rules)).revision() != rules.revision()
+        });
     }
 
     /// Subscribes to changes of all databases.

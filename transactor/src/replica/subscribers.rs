@@ -34,7 +34,7 @@ struct Subscriber {
 
 impl Subscribers {
     /// Registers a subscriber until the returned guard is dropped.
-    pub(crate) fn enter(&self, info: v1::SubscriberInfo) -> Entry {
+    pub(crate) fn enter(&self, info: v1::SubscriberInfo, supported_version: u32) -> Entry {
         let mut registry = self.lock();
         let key = registry.next;
         registry.next += 1;
@@ -45,6 +45,7 @@ impl Subscribers {
             pid: info.pid,
             version: info.version,
             reachable: true,
+            supported_version,
             ..v1::ProcessStatus::default()
         };
         registry.subscribers.insert(key, Subscriber { status, ..Subscriber::default() });

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
+use annals_transport::auth::CLUSTER_VERSION;
+use annals_transport::context::note_database;
 use annals_transport::server::log_level;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1::admin_service_client::AdminServiceClient;
@@ -61,6 +63,7 @@ impl<E: Engine> Service<E> {
                 let (committed, applied) = raft.progress();
                 committed.saturating_sub(applied)
             }),
+            supported_version: CLUSTER_VERSION,
         };
         v1::StatusResponse {
             cluster_id: raft.cluster_id().to_owned(),
@@ -70,6 +73,7 @@ impl<E: Engine> Service<E> {
             members: vec![me],
             peers: self.group.parts().subscribers.statuses(self.group.committed()),
             changing: status.joint,
+            cluster_version: self.group.committed().rules().cluster_version(),
         }
     }
 
@@ -182,6 +186,20 @@ impl<E: Engine> AdminService for Service<E> {
         Ok(Response::new(v1::LogLevelResponse { servers: vec![own.map_err(|error| to_status(&error))?] }))
     }
 
+    async fn finalize_upgrade(
+        &self,
+        request: Request<v1::FinalizeUpgradeRequest>,
+    ) -> Result<Response<v1::FinalizeUpgradeResponse>, Status> {
+        let origin = &Origin::of(&request)?;
+        let call = request.into_inner();
+        let local = || self.group.finalize_upgrade(self.whole());
+        self.as_leader(origin, call.timeout_ms, local, |mut client, deadline| async move {
+            let answer = client.finalize_upgrade(origin.forward(call, "", deadline)).await;
+            answer.map_err(explain_old_leader)
+        })
+        .await
+    }
+
     async fn transfer_leader(
         &self,
         request: Request<v1::TransferLeaderRequest>,
@@ -265,6 +283,7 @@ impl<E: Engine> AdminService for Service<E> {
     ) -> Result<Response<v1::RestoreDatabaseResponse>, Status> {
         let origin = &Origin::of(&request)?;
         let mut call = request.into_inner();
+        note_database(&call.name);
         let malformed = |_| to_status(&Error::new(Code::InvalidArgument, "a hash must be 32 bytes long"));
         let root = RootHash::try_from(&call.root_hash[..]).map_err(malformed)?;
         let incarnation = incarnation_of(&call.incarnation).map_err(|error| to_status(&error))?;
@@ -318,6 +337,16 @@ impl<E: Engine> AdminService for Service<E> {
         })
         .await
     }
+}
+
+/// A leader of an earlier release does not know the request that finalizes an upgrade.
+fn explain_old_leader(status: Status) -> Status {
+    if status.code() != tonic::Code::Unimplemented {
+        return status;
+    }
+    let error =
+        Error::new(Code::ClusterVersion, "cannot finalize the upgrade: the leader runs an earlier release");
+    to_status(&error.hint("upgrade all transactors and peer servers, then try again"))
 }
 
 /// The timeout of the leader's work: slightly less than that of the request, so that the response arrives in time.

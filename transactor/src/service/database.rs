@@ -2,11 +2,12 @@
 
 use annals_db::{Incarnation, Options};
 use annals_edn::{Code, Error};
-use annals_transport::timed;
+use annals_transport::{Caller, timed};
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
 use annals_wire::v1::database_service_server::DatabaseService;
 use annals_wire::{to_status, v1};
+use bytes::Bytes;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
@@ -117,7 +118,7 @@ impl<E: Engine> DatabaseService for Service<E> {
         }
         let (caller, slots) = (caller(&request)?, self.group.committed().all());
         let visible = slots.iter().filter(|slot| caller.scope().includes(&slot.name));
-        let mut databases: Vec<_> = visible.map(|slot| slot.info()).collect();
+        let mut databases: Vec<_> = visible.map(|slot| shown_to(&caller, slot.info())).collect();
         databases.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(Response::new(v1::ListDatabasesResponse { databases }))
     }
@@ -125,14 +126,22 @@ impl<E: Engine> DatabaseService for Service<E> {
     async fn basis(&self, request: Request<v1::BasisRequest>) -> Result<Response<v1::BasisResponse>, Status> {
         check_scope(&request, &request.get_ref().database)?;
         let slot =
-            self.group.database(&request.into_inner().database, None).map_err(|error| to_status(&error))?;
-        Ok(Response::new(v1::BasisResponse { database: Some(slot.info()) }))
+            self.group.database(&request.get_ref().database, None).map_err(|error| to_status(&error))?;
+        Ok(Response::new(v1::BasisResponse { database: Some(shown_to(&caller(&request)?, slot.info())) }))
     }
 
     async fn sync(&self, request: Request<v1::SyncRequest>) -> Result<Response<v1::SyncResponse>, Status> {
         check_scope(&request, &request.get_ref().database)?;
         let call = timed(request, |call| &mut call.timeout_ms);
         self.reach(&call).await.map(Response::new).map_err(|error| to_status(&error))
+    }
+}
+
+/// Omits the hashes for a caller with a policy, because they depend on facts that it cannot read.
+fn shown_to(caller: &Caller, info: v1::DatabaseInfo) -> v1::DatabaseInfo {
+    match caller.policy(&info.name) {
+        Some(_) => v1::DatabaseInfo { lineage: Bytes::new(), root_hash: Bytes::new(), ..info },
+        None => info,
     }
 }
 

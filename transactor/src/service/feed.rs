@@ -4,6 +4,7 @@
 use std::convert::Infallible;
 use std::task::{Context, Poll};
 
+use annals_transport::auth::supported_version;
 use annals_wire::feed::{FeedCodec, FeedItem};
 use annals_wire::v1;
 use futures_util::future::BoxFuture;
@@ -70,8 +71,9 @@ impl<E: Engine> StreamingService<v1::SubscribeRequest> for Subscribe<E> {
 
     fn call(&mut self, request: Request<Streaming<v1::SubscribeRequest>>) -> Self::Future {
         let Service { group, draining } = self.0.clone();
-        Box::pin(
-            async move { subscribe::start(group, draining, request.into_inner()).await.map(Response::new) },
-        )
+        let version = supported_version(request.metadata().get("user-agent").map(|agent| agent.as_bytes()));
+        Box::pin(async move {
+            subscribe::start(group, draining, version, request.into_inner()).await.map(Response::new)
+        })
     }
 }

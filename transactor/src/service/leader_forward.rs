@@ -90,6 +90,8 @@ where
                 )
             }
             (Phase::Following { .. }, _) => Err(no_leader()),
+            // A new cluster does not have its version yet.
+            (Phase::Opening, _) if group.committed().epoch() == 0 => Err(no_leader()),
             (Phase::Opening | Phase::Serving(_), _) => local().await,
         };
         match attempt {

@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use annals_db::{Incarnation, Options};
 use annals_edn::{Code, Error};
+use annals_wire::v1;
+use annals_wire::v1::access_change::Change;
 use bytes::Bytes;
 use tokio::time::{sleep, timeout};
 
@@ -30,6 +32,8 @@ const MAX_UNDER_WAY: usize = 24;
 const CHANGE_TIMEOUT: Duration = Duration::from_millis(1000);
 /// The longest pause between two operations, milliseconds.
 const PAUSE_MS: u64 = 12;
+/// One in this many operations changes the access rules.
+const REVOKE_EVERY: u128 = 20;
 
 /// What all clients share.
 #[derive(Clone)]
@@ -89,6 +93,7 @@ impl Clients {
             tokio::spawn(async move {
                 let db = DATABASES[rng.usize(..DATABASES.len())];
                 match rng.u32(..10) {
+                    _ if id % REVOKE_EVERY == 0 => this.revoke(id, &mut rng).await,
                     0..6 => this.write(db, id, format!("add {}", rng.u32(1..100)), &mut rng).await,
                     6..8 => this.swap(db, id, &mut rng).await,
                     _ => drop(this.read(db, &mut rng).await),
@@ -123,6 +128,25 @@ impl Clients {
                 }
                 _ => sleep(Duration::from_millis(rng.u64(1..20))).await,
             }
+        }
+    }
+
+    /// Revokes a certificate, retrying until that is acknowledged.
+    async fn revoke(&self, id: u128, rng: &mut fastrand::Rng) {
+        let serial = format!("{id:x}");
+        let revoked = v1::RevokedCertificate { serial: serial.clone(), ..Default::default() };
+        let changes = [v1::AccessChange { change: Some(Change::RevokeCertificate(revoked)) }];
+        loop {
+            let changes = changes.clone();
+            let call = self.net.call(CLIENTS, self.any(rng), move |node| {
+                let changes = changes.clone();
+                async move { node.update_access(&changes).await }
+            });
+            if let Ok(Some(Ok(()))) = timeout(ANSWER_TIMEOUT, call).await {
+                self.history.book().revoked.insert(serial);
+                return;
+            }
+            sleep(Duration::from_millis(rng.u64(1..20))).await;
         }
     }
 

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::net::Id;
 use crate::encoding::Reader;
-use crate::machine::{Command, CommandResult, Lineage, LogPosition, RootRef, SectionResult, State};
+use crate::machine::{Command, CommandResult, Lineage, LogPosition, RootRef, Rules, SectionResult, State};
 
 /// The book of one run. Clones are one.
 #[derive(Clone, Default)]
@@ -34,6 +34,10 @@ pub(super) struct Book {
     pub(super) readers: Vec<Following>,
     /// Indexes that followers wrote for a leader.
     pub(super) built_by_followers: usize,
+    /// The certificates whose revocation was acknowledged.
+    pub(super) revoked: BTreeSet<String>,
+    /// The access rules of each member in the end.
+    pub(super) rules: BTreeMap<Id, Arc<Rules>>,
     /// Who belongs to the group in the end.
     pub(super) members: BTreeSet<Id>,
     /// What was done to the world, for people.
@@ -229,7 +233,8 @@ impl Book {
     /// Stands for the whole: equal for equal runs.
     pub(super) fn digest(&self) -> String {
         let mut hasher = blake3::Hasher::new();
-        let told = (&self.writes, &self.reads, &self.logs, &self.readers, &self.story, self.clock);
+        let told =
+            (&self.writes, &self.reads, &self.logs, &self.readers, &self.revoked, &self.story, self.clock);
         hasher.update(format!("{told:?}").as_bytes());
         hasher.finalize().to_hex().to_string()
     }

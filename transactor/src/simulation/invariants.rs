@@ -9,13 +9,14 @@ mod lineage;
 mod readers;
 mod reads;
 mod roots;
+mod rules;
 
 use super::history::Book;
 
 /// The name of an invariant and what it says of a book.
 type Invariant = (&'static str, fn(&Book) -> Result<(), String>);
 
-const ALL: [Invariant; 8] = [
+const ALL: [Invariant; 9] = [
     ("no acknowledged transaction is lost", acknowledged::check),
     ("every transaction is committed at most once", exactly_once::check),
     ("t is dense, and each transaction is applied to what it was evaluated on", dense::check),
@@ -24,6 +25,7 @@ const ALL: [Invariant; 8] = [
     ("no linearizable read is stale, and no refusal tells of what is not committed", reads::check),
     ("readers of the feed have the same history and catch up", readers::check),
     ("a root covers what is committed, and a closed epoch publishes none", roots::check),
+    ("all members have the same access rules, with every acknowledged change", rules::check),
 ];
 
 /// The invariants that do not hold, and why.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
+use annals_wire::v1;
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::runtime::Handle;
@@ -146,6 +147,11 @@ impl Node {
             answer = self.group.transact(db, request, deadline) => answer.map(|receipt| receipt.t),
             t = evaluated => Ok(t),
         }
+    }
+
+    /// Changes the access rules, as the access service does where this member leads.
+    pub(super) async fn update_access(&self, changes: &[v1::AccessChange]) -> Result<(), Error> {
+        self.group.update_access(changes).await.map(drop)
     }
 
     /// The newest state that includes everything acknowledged before the call: its t and its sum.

@@ -21,6 +21,7 @@ use super::planted::{Planted, Tested};
 use super::process::Process;
 use crate::clock::MOCK_NOW_MS;
 use crate::engine::testing::Sums;
+use crate::machine::Rules;
 use crate::raft::{Member, RaftHandle};
 
 /// 2026-01-01, when every run begins.
@@ -99,9 +100,11 @@ pub(super) fn run(seed: u64, planted: Option<Planted>) -> Outcome {
     }
     let state = (world.now_ms >= limit).then(|| world.state());
     let members = world.members();
+    let rules = world.rules();
     let history = world.end();
     let mut book = history.book();
     book.members = members;
+    book.rules = rules;
     let mut broken = invariants::broken(&book);
     broken.extend(state.map(|state| format!("the group does not come to rest after healing: {state}")));
     let committed = book.logs.values().map(BTreeMap::len).sum();
@@ -283,6 +286,13 @@ impl World {
                 let has = |db| self.node(*id)?.group.committed().get(db).map(|slot| slot.t());
                 DATABASES.into_iter().all(|db| has(db) == Some(newest(db)))
             })
+            && self.rules().values().map(|rules| rules.revision()).collect::<BTreeSet<_>>().len() == 1
+    }
+
+    /// The access rules that each running member has applied.
+    fn rules(&self) -> BTreeMap<Id, Arc<Rules>> {
+        let of = |id: Id| Some((id, self.node(id)?.group.committed().rules()));
+        self.members().into_iter().filter_map(of).collect()
     }
 
     /// Who belongs to the group, as its leader says.

@@ -1,0 +1,157 @@
+//! Changes of the access rules, and their enforcement on this member.
+//!
+//! The rules are compiled outside Raft's thread, because that is O(rules). They are confirmed only after they are
+//! installed, so a member that is still replaying its log rejects keys instead of accepting a revoked one.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use annals_edn::{Code, Error};
+use annals_transport::auth::{AccessControl, check_change};
+use annals_wire::v1;
+use annals_wire::v1::access_change::Change;
+use tokio::time::Instant;
+
+use super::GroupMember;
+use crate::engine::Engine;
+use crate::machine::{ACCESS_VERSION, ChangeAccess, Command, CommandResult, Refusal, Rules};
+
+/// The maximum number of keys, grants and revoked certificates together.
+const MAX_RULES: u32 = 30_000;
+/// Their maximum encoded size. With the reserve and the framing, they fit in gRPC's default message limit of 4 MiB.
+const MAX_RULE_BYTES: u32 = 3 << 20;
+/// Room above these limits that only revocations can use.
+const RESERVED_RULES: u32 = 5_000;
+const RESERVED_BYTES: u32 = 512 << 10;
+/// Without contact to a majority for this long, the member rejects keys, JWTs and callers with a policy.
+const STALE_AFTER: Duration = Duration::from_secs(30);
+/// The timeout for catching up with the log before the rules are read.
+const CATCH_UP: Duration = Duration::from_secs(5);
+
+/// The rules that this member's server enforces.
+pub(super) struct Enforcement {
+    control: AccessControl,
+    /// The installed revision. Locked during an installation.
+    revision: Mutex<Option<u64>>,
+}
+
+impl Default for Enforcement {
+    fn default() -> Self {
+        Self { control: AccessControl::new(STALE_AFTER), revision: Mutex::default() }
+    }
+}
+
+impl<E: Engine> GroupMember<E> {
+    /// The access rules that this member enforces.
+    #[must_use]
+    pub fn access(&self) -> &AccessControl {
+        &self.enforcement.control
+    }
+
+    /// Installs the applied rules, unless they are installed already.
+    pub(crate) fn install_rules(&self) {
+        let mut revision = self.enforcement.revision.lock().expect("the revision lock is not poisoned");
+        let rules = self.committed().rules();
+        if revision.replace(rules.revision()) != Some(rules.revision()) {
+            self.access().install(&rules.to_wire());
+        }
+    }
+
+    /// Records a majority's confirmation that everything committed at the time `asked` is applied here.
+    pub(crate) fn confirm(&self, asked: Instant) {
+        self.parts().raft.confirm(asked);
+        self.install_rules();
+        self.access().confirm(asked.into_std());
+    }
+
+    /// Returns rules that include every change acknowledged before the call.
+    ///
+    /// # Errors
+    /// The reason why the member could not catch up.
+    pub async fn current_rules(&self) -> Result<Arc<Rules>, Error> {
+        self.parts().raft.read_index(CATCH_UP).await?;
+        Ok(self.committed().rules())
+    }
+
+    /// Applies all changes or none. They go directly to the log, so backpressure on transactions never rejects them.
+    ///
+    /// # Errors
+    /// `CLUSTER_VERSION`, `ACCESS_EXISTS`, `NOT_LEADER`, `UNKNOWN_OUTCOME`; an invalid change, or too many rules.
+    pub async fn update_access(
+        &self,
+        changes: &[v1::AccessChange],
+    ) -> Result<v1::UpdateAccessResponse, Error> {
+        changes.iter().try_for_each(check_change)?;
+        // A member of an earlier release would halt on the command.
+        if self.committed().rules().cluster_version() < ACCESS_VERSION
+            && self.current_rules().await?.cluster_version() < ACCESS_VERSION
+        {
+            return Err(not_finalized());
+        }
+        let (max_rules, max_bytes) = match changes.iter().any(grants_access) {
+            true => (MAX_RULES, MAX_RULE_BYTES),
+            false => (MAX_RULES + RESERVED_RULES, MAX_RULE_BYTES + RESERVED_BYTES),
+        };
+        let command = Command::ChangeAccess(ChangeAccess { max_rules, max_bytes, changes: changes.to_vec() });
+        let asked = Instant::now();
+        match self.command(&command).await? {
+            CommandResult::Rules { revision, changed } => {
+                self.confirm(asked);
+                Ok(v1::UpdateAccessResponse { revision, changed })
+            }
+            CommandResult::Refused(Refusal::RuleExists(at)) => Err(exists(&changes[at])),
+            CommandResult::Refused(Refusal::TooManyRules) => Err(too_many()),
+            _ => Err(not_finalized()),
+        }
+    }
+}
+
+/// Installs each change of the rules, and has the data directory record it. Runs until dropped.
+pub(crate) async fn enforce<E: Engine>(group: GroupMember<E>) {
+    let mut rules = group.committed().watch_rules();
+    loop {
+        let version = rules.borrow_and_update().cluster_version();
+        group.install_rules();
+        if let Err(error) = group.parts().raft.persist_applied(version).await {
+            tracing::warn!(%error, "could not record the cluster version and the access rules on disk");
+        }
+        // The sender belongs to `group`, so the channel does not close.
+        let _ = rules.changed().await;
+    }
+}
+
+fn grants_access(change: &v1::AccessChange) -> bool {
+    matches!(change.change, Some(Change::CreateKey(_) | Change::CreateGrant(_) | Change::ReplaceGrant(_)))
+}
+
+fn not_finalized() -> Error {
+    let message = format!(
+        "keys, grants and revocations need cluster version {ACCESS_VERSION}, but the upgrade is not finalized"
+    );
+    Error::new(Code::ClusterVersion, message)
+        .hint("upgrade all transactors and peer servers, then run 'annals cluster finalize'")
+}
+
+fn exists(change: &v1::AccessChange) -> Error {
+    match &change.change {
+        Some(Change::CreateKey(key)) => {
+            let message = format!("an access key with the name or the id of '{}' already exists", key.name);
+            Error::new(Code::AccessExists, message)
+                .hint("choose another name, or revoke the existing key first")
+        }
+        Some(Change::CreateGrant(grant)) => {
+            Error::new(Code::AccessExists, format!("a different grant named '{}' already exists", grant.name))
+                .hint("choose another name, or replace or remove the existing grant")
+        }
+        _ => Error::new(Code::Internal, "a change that creates nothing was rejected as a duplicate"),
+    }
+}
+
+fn too_many() -> Error {
+    let message = format!(
+        "a cluster can have at most {MAX_RULES} keys, grants and revoked certificates, of {} MiB in total",
+        MAX_RULE_BYTES >> 20
+    );
+    Error::new(Code::InvalidArgument, message)
+        .hint("revoke expired keys and remove unused grants, or serve many users with JWTs and one grant")
+}

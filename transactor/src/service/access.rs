@@ -1,0 +1,80 @@
+//! `annals.v1.AccessService`.
+
+use annals_edn::{Code, Error};
+use annals_transport::audit::note_changes;
+use annals_transport::timed;
+use annals_wire::v1::access_service_client::AccessServiceClient;
+use annals_wire::v1::access_service_server::AccessService;
+use annals_wire::{to_status, v1};
+use bytes::Bytes;
+use tokio::time::Instant;
+use tonic::{Request, Response, Status};
+
+use super::leader_forward::{Origin, on_leader};
+use super::{DEFAULT_TIMEOUT, caller, timeout};
+use crate::engine::Engine;
+use crate::group::GroupMember;
+
+/// The service of one member.
+pub(super) struct Service<E: Engine> {
+    group: GroupMember<E>,
+}
+
+impl<E: Engine> Service<E> {
+    pub(super) fn new(group: GroupMember<E>) -> Self {
+        Self { group }
+    }
+
+    async fn list(&self) -> Result<v1::ListAccessResponse, Error> {
+        let rules = self.group.current_rules().await?.to_wire();
+        Ok(v1::ListAccessResponse { rules: Some(v1::AccessRules { token_secret: Bytes::new(), ..rules }) })
+    }
+}
+
+#[tonic::async_trait]
+impl<E: Engine> AccessService for Service<E> {
+    async fn who_am_i(
+        &self,
+        request: Request<v1::WhoAmIRequest>,
+    ) -> Result<Response<v1::WhoAmIResponse>, Status> {
+        Ok(Response::new(caller(&request)?.principal().describe()))
+    }
+
+    async fn update_access(
+        &self,
+        request: Request<v1::UpdateAccessRequest>,
+    ) -> Result<Response<v1::UpdateAccessResponse>, Status> {
+        note_changes(&request.get_ref().changes);
+        let origin = &Origin::of(&request)?;
+        let call = timed(request, |call| &mut call.timeout_ms);
+        let deadline = Instant::now() + timeout(call.timeout_ms);
+        let local = || self.group.update_access(&call.changes);
+        let answer = on_leader(&self.group, deadline, origin.may_forward, local, |channel| {
+            let call = origin.forward(call.clone(), "", deadline);
+            async move { AccessServiceClient::new(channel).update_access(call).await }
+        });
+        answer.await.map(Response::new).map_err(|error| to_status(&error))
+    }
+
+    async fn list_access(
+        &self,
+        request: Request<v1::ListAccessRequest>,
+    ) -> Result<Response<v1::ListAccessResponse>, Status> {
+        let origin = &Origin::of(&request)?;
+        let deadline = Instant::now() + DEFAULT_TIMEOUT;
+        let local = || self.list();
+        let answer = on_leader(&self.group, deadline, origin.may_forward, local, |channel| {
+            let call = origin.forward(v1::ListAccessRequest {}, "", deadline);
+            async move { AccessServiceClient::new(channel).list_access(call).await }
+        });
+        answer.await.map(Response::new).map_err(|error| to_status(&error))
+    }
+
+    async fn check_access(
+        &self,
+        _: Request<v1::CheckAccessRequest>,
+    ) -> Result<Response<v1::CheckAccessResponse>, Status> {
+        let error = Error::new(Code::Unsupported, "a transactor does not check the access of a principal");
+        Err(to_status(&error.hint("send the request to a peer server")))
+    }
+}
