@@ -131,9 +131,9 @@ tests:
       - {alertname: AnnalsRestarts, eval_time: 10m, exp_alerts: [{exp_labels: {namespace: db, annals: annals, pod: a, severity: warning}}]}
   - interval: 1m
     input_series:
-      - {series: 'annals_errors_total{namespace="db", annals="annals", pod="a", code="UNAUTHENTICATED"}', values: 0+120x20}
+      - {series: 'annals_authentication_failures_total{namespace="db", annals="annals", pod="a", reason="expired"}', values: 0+120x20}
     alert_rule_test:
-      - {alertname: AnnalsAuthenticationFails, eval_time: 20m, exp_alerts: [{exp_labels: {namespace: db, annals: annals, severity: warning}}]}
+      - {alertname: AnnalsAuthenticationFails, eval_time: 20m, exp_alerts: [{exp_labels: {namespace: db, annals: annals, reason: expired, severity: warning}}]}
   - interval: 1m
     input_series:
       - {series: 'annals_audit_dropped_total{pod="a", reason="output"}', values: _x20 3x30 4x5}
@@ -147,6 +147,12 @@ tests:
       - {series: 'annals_build_info{namespace="db", annals="annals", pod="b", version="2"}', values: 1x400}
     alert_rule_test:
       - {alertname: AnnalsVersionsDiffer, eval_time: 5h, exp_alerts: [{exp_labels: {namespace: db, annals: annals, severity: warning}}]}
+  - interval: 1m
+    input_series:
+      - {series: 'annals_cluster_version{namespace="db", annals="annals", pod="a"}', values: 1x1500}
+      - {series: 'annals_cluster_version{namespace="db", annals="finalized", pod="b"}', values: 2x1500}
+    alert_rule_test:
+      - {alertname: AnnalsUpgradeNotFinalized, eval_time: 25h, exp_alerts: [{exp_labels: {namespace: db, annals: annals, severity: warning}}]}
   - interval: 1m
     input_series:
       - {series: 'kube_cronjob_status_last_successful_time{namespace="db", cronjob="annals-backup"}', values: 0x3000}
@@ -181,7 +187,7 @@ tests:
       - {series: 'annals_start_time_seconds{namespace="db", annals="annals", pod="a"}', values: 5x400}
       - {series: 'annals_build_info{namespace="db", annals="annals", pod="a"}', values: 1x400}
       - {series: 'annals_errors_total{namespace="db", annals="annals", pod="a", code="CONFIG"}', values: 0+1x400}
-      - {series: 'annals_errors_total{namespace="db", annals="annals", pod="a", code="UNAUTHENTICATED"}', values: 0+10x400}
+      - {series: 'annals_authentication_failures_total{namespace="db", annals="annals", pod="a", reason="expired"}', values: 0+10x400}
       - {series: 'annals_audit_dropped_total{namespace="db", annals="annals", pod="a", reason="rate_limit"}', values: 0+1x400}
       - {series: 'kube_cronjob_status_last_successful_time{cronjob="annals-backup"}', values: 0+60x400}
       - {series: 'kube_cronjob_created{cronjob="annals-backup"}', values: -1000000x400}
@@ -207,4 +213,5 @@ tests:
       - {alertname: AnnalsDataLoss, eval_time: 6h, exp_alerts: []}
       - {alertname: AnnalsRestarts, eval_time: 6h, exp_alerts: []}
       - {alertname: AnnalsVersionsDiffer, eval_time: 6h, exp_alerts: []}
+      - {alertname: AnnalsUpgradeNotFinalized, eval_time: 6h, exp_alerts: []}
       - {alertname: AnnalsBackupOld, eval_time: 6h, exp_alerts: []}

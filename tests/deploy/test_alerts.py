@@ -53,6 +53,12 @@ def test_every_alert_has_a_runbook_and_a_case() -> None:
         assert rule["alert"] in raised & silent, f"{CASES.name} has no case of {rule['alert']}"
 
 
+def test_the_alert_for_an_unfinalized_upgrade_has_the_latest_cluster_version() -> None:
+    sources = "".join(file.read_text() for file in (ROOT / "proto/transport/src").rglob("*.rs"))
+    (version,) = re.findall(r"const CLUSTER_VERSION: u32 = (\d+);", sources)
+    assert f"(annals_cluster_version) < {version}\n" in ALERTS.read_text()
+
+
 def promtool(*arguments: str) -> None:
     done = subprocess.run(["promtool", *arguments], text=True, capture_output=True)
     assert done.returncode == 0, done.stdout + done.stderr

@@ -105,11 +105,11 @@ groups:
         annotations:
           summary: '{{ or $labels.pod $labels.instance }} rejected its new certificate files and is still using the previous ones'
       - alert: AnnalsAuthenticationFails
-        expr: sum by (namespace, annals) (rate(annals_errors_total{code="UNAUTHENTICATED"}[5m])) > 1
+        expr: sum by (namespace, annals, reason) (rate(annals_authentication_failures_total[5m])) > 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Cluster {{ $labels.annals }} is rejecting more than one credential per second; see the audit log
+          summary: Cluster {{ $labels.annals }} is rejecting more than one credential per second ({{ $labels.reason }})
       - alert: AnnalsAuditRecordsLost
         # The second line covers a series that first appears with its first loss.
         expr: >-
@@ -134,6 +134,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Cluster {{ $labels.annals }} is running mixed versions after an incomplete upgrade
+      - alert: AnnalsUpgradeNotFinalized
+        # 2 is the latest cluster version of this release.
+        expr: max by (namespace, annals) (annals_cluster_version) < 2
+        for: 24h
+        labels: {severity: warning}
+        annotations:
+          summary: The upgrade of cluster {{ $labels.annals }} has not been finalized; run `annals cluster finalize`
       - alert: AnnalsBackupOld
         # Requires kube-state-metrics. For a CronJob that has never succeeded, the creation time is used.
         expr: >-
