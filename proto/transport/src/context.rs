@@ -1,10 +1,11 @@
-//! The request that a thread is working on: its id, and its span if it is sampled.
+//! The request that a thread is working on: its id, its span if it is sampled, and the notes for its audit record.
 //!
 //! The server's middleware enters a [`RequestContext`] whenever it polls a call. Log lines, forwarded requests and
 //! [`child_span!`](crate::child_span) read it from there. Work that moves to another thread or task takes
-//! [`RequestContext::current`] along. For a request that is not sampled, entering a context only sets a thread-local
-//! variable.
+//! [`RequestContext::current`] along. For a request that is not sampled, entering a context only sets thread-local
+//! variables.
 
+mod notes;
 mod trace_parent;
 
 use std::cell::Cell;
@@ -15,6 +16,11 @@ use std::task::{Context, Poll};
 use pin_project_lite::pin_project;
 use tracing::Span;
 
+use notes::NOTES;
+#[cfg(feature = "server")]
+pub(crate) use notes::note;
+pub(crate) use notes::{Notes, Party, note_caller};
+pub use notes::{note_database, note_t};
 #[cfg(feature = "server")]
 pub(crate) use trace_parent::random;
 pub use trace_parent::{RequestId, TRACEPARENT_HEADER, TraceParent};
@@ -59,6 +65,7 @@ pub fn sampled_span() -> Option<Span> {
 pub struct RequestContext {
     pub(crate) trace: Option<TraceParent>,
     pub(crate) span: Span,
+    pub(crate) notes: Option<Notes>,
 }
 
 impl RequestContext {
@@ -67,7 +74,7 @@ impl RequestContext {
     pub fn current() -> Self {
         let trace = CURRENT.get();
         let span = trace.filter(|trace| trace.is_sampled).and_then(|_| sampled_span());
-        Self { trace, span: span.unwrap_or_else(Span::none) }
+        Self { trace, span: span.unwrap_or_else(Span::none), notes: NOTES.with_borrow(Clone::clone) }
     }
 
     /// The id of the request.
@@ -91,7 +98,7 @@ impl RequestContext {
 
     /// Runs `work` in this context.
     pub fn in_scope<T>(&self, work: impl FnOnce() -> T) -> T {
-        let _previous = Restore(CURRENT.replace(self.trace));
+        let _previous = Restore(CURRENT.replace(self.trace), NOTES.replace(self.notes.clone()));
         self.span.in_scope(work)
     }
 
@@ -103,7 +110,7 @@ impl RequestContext {
 
 impl Default for RequestContext {
     fn default() -> Self {
-        Self { trace: None, span: Span::none() }
+        Self { trace: None, span: Span::none(), notes: None }
     }
 }
 
@@ -116,11 +123,12 @@ impl RequestId {
 }
 
 /// Restores the previous context, also after a panic.
-struct Restore(Option<TraceParent>);
+struct Restore(Option<TraceParent>, Option<Notes>);
 
 impl Drop for Restore {
     fn drop(&mut self) {
         CURRENT.set(self.0);
+        NOTES.set(self.1.take());
     }
 }
 
@@ -165,7 +173,7 @@ mod tests {
     fn a_context_moves_to_another_thread_and_ends_with_its_scope() {
         let trace = TraceParent::random();
         let carried =
-            RequestContext { trace: Some(trace), span: Span::none() }.in_scope(RequestContext::current);
+            RequestContext { trace: Some(trace), ..Default::default() }.in_scope(RequestContext::current);
         assert_eq!(RequestId::current(), None);
         assert_eq!(carried.trace_parent(), Some(trace));
         let seen = std::thread::spawn(move || carried.in_scope(RequestId::current)).join().unwrap();

@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Status, Streaming};
 
 use crate::client::transactions::{ANSWER_BYTES, Answer, MAX_PENDING};
+use crate::context::note_t;
 use crate::server::buffered_requests::{Backlog, BufferedRequests};
 use crate::telemetry::traces::SharedCall;
 
@@ -124,6 +125,9 @@ where
             let context = span.context().clone();
             let decided = AssertUnwindSafe(context.in_scope(|| (self.transact)(request))).catch_unwind();
             let outcome = decided.map(move |answer| {
+                if let Ok(Ok(v1::TransactResponse { report: Some(report), .. })) = &answer {
+                    note_t(report.t);
+                }
                 let answer = span.finish(answer.unwrap_or_else(|_| Err(internal_error())));
                 let outcome = match answer {
                     Ok(response) => Outcome::Committed(response),

@@ -34,6 +34,7 @@ use export::Exporter;
 use sampler::Sampler;
 
 pub use config::TracingConfig;
+pub(crate) use server_span::Credential;
 pub use server_span::{ForwardedStream, ServerSpan, SharedCall};
 
 /// How long an exiting process waits for the collector to accept its last spans.
@@ -144,7 +145,7 @@ fn receive(
 /// The context of a request that is not traced. It keeps the trace id of `parent`.
 fn unsampled(parent: Option<TraceParent>) -> RequestContext {
     let trace = TraceParent { is_sampled: false, ..parent.unwrap_or_else(TraceParent::random) };
-    RequestContext { trace: Some(trace), span: Span::none() }
+    RequestContext { trace: Some(trace), span: Span::none(), notes: None }
 }
 
 /// The span in which a peer applies a transaction that was committed under `parent`. It is part of the transaction's

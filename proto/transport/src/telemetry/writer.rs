@@ -1,4 +1,4 @@
-//! Non-blocking output to standard error and standard output.
+//! Non-blocking output to standard error, standard output and log files.
 //!
 //! A suspended terminal or an unread pipe blocks its writer, and std's print macros panic if the stream is closed.
 //! Neither may affect a server, so lines go through a bounded queue to a dedicated thread. A line is dropped if the
@@ -6,8 +6,10 @@
 //! flushes the queues at exit, so that the final error is not lost.
 
 use std::io::{self, Write};
-use std::sync::{Arc, Condvar, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, LazyLock, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
+
+use super::metrics::Counter;
 
 /// The capacity of the queue.
 const MAX_QUEUED_BYTES: usize = 1 << 20;
@@ -20,8 +22,10 @@ static STDERR: LazyLock<NonBlockingWriter> =
     LazyLock::new(|| NonBlockingWriter::new("standard error", io::stderr()));
 static STDOUT: LazyLock<NonBlockingWriter> =
     LazyLock::new(|| NonBlockingWriter::new("standard output", io::stdout()));
+/// The writers of files, which are flushed at exit too.
+static FILES: Mutex<Vec<Weak<Shared>>> = Mutex::new(Vec::new());
 
-/// A stream and the thread that writes to it.
+/// A stream and the thread that writes to it. When it is dropped, the thread writes what is queued and ends.
 pub struct NonBlockingWriter(Arc<Shared>);
 
 struct Shared {
@@ -29,15 +33,17 @@ struct Shared {
     queue: Mutex<Queue>,
     filled: Condvar,
     written: Condvar,
+    /// All lines that were dropped, because the queue was full or the write failed.
+    lost: Counter,
 }
 
 #[derive(Default)]
 struct Queue {
     text: Vec<u8>,
-    /// Lines dropped since the thread last took the queue.
-    dropped: usize,
     /// the thread has taken text that is not all written yet
     writing: bool,
+    /// No more text will be queued.
+    is_closed: bool,
 }
 
 impl NonBlockingWriter {
@@ -53,9 +59,23 @@ impl NonBlockingWriter {
         &STDOUT
     }
 
+    /// A writer for a file. `name` describes it in the warning about dropped lines.
+    pub(crate) fn for_file(name: &'static str, file: impl Write + Send + 'static) -> NonBlockingWriter {
+        let writer = Self::new(name, file);
+        let mut files = FILES.lock().unwrap_or_else(PoisonError::into_inner);
+        files.retain(|file| file.strong_count() > 0);
+        files.push(Arc::downgrade(&writer.0));
+        writer
+    }
+
+    /// The number of lines that were dropped since startup.
+    pub(crate) fn dropped_lines(&self) -> u64 {
+        self.0.lost.get()
+    }
+
     fn new(name: &'static str, stream: impl Write + Send + 'static) -> NonBlockingWriter {
-        let queue = Mutex::default();
-        let shared = Arc::new(Shared { name, queue, filled: Condvar::new(), written: Condvar::new() });
+        let (queue, lost) = (Mutex::default(), Counter::default());
+        let shared = Arc::new(Shared { name, queue, filled: Condvar::new(), written: Condvar::new(), lost });
         let output = NonBlockingWriter(shared.clone());
         let writer = std::thread::Builder::new().name("annals-output".to_owned());
         // If the thread cannot start, output is lost. That must not terminate the caller.
@@ -67,7 +87,7 @@ impl NonBlockingWriter {
     pub fn send(&self, lines: &[u8]) {
         let mut queue = self.0.queue();
         if queue.text.len() + lines.len() > MAX_QUEUED_BYTES {
-            queue.dropped += count(lines);
+            self.0.lost.add(count(lines));
             return;
         }
         queue.text.extend_from_slice(lines);
@@ -76,8 +96,14 @@ impl NonBlockingWriter {
 
     /// Waits until everything is written, at most `limit`.
     pub fn flush(&self, limit: Duration) {
-        let busy = |queue: &mut Queue| queue.writing || !queue.text.is_empty();
-        let _ = self.0.written.wait_timeout_while(self.0.queue(), limit, busy);
+        self.0.flush(limit);
+    }
+}
+
+impl Drop for NonBlockingWriter {
+    fn drop(&mut self) {
+        self.0.queue().is_closed = true;
+        self.0.filled.notify_one();
     }
 }
 
@@ -86,6 +112,8 @@ pub struct LastLines;
 
 impl Drop for LastLines {
     fn drop(&mut self) {
+        let files = FILES.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        files.iter().filter_map(Weak::upgrade).for_each(|file| file.flush(EXIT_FLUSH_TIMEOUT));
         let used = [&STDERR, &STDOUT].into_iter().filter_map(LazyLock::get);
         used.for_each(|output| output.flush(EXIT_FLUSH_TIMEOUT));
     }
@@ -108,13 +136,18 @@ impl Shared {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn flush(&self, limit: Duration) {
+        let busy = |queue: &mut Queue| queue.writing || !queue.text.is_empty();
+        let _ = self.written.wait_timeout_while(self.queue(), limit, busy);
+    }
+
     fn run(&self, mut stream: impl Write) {
         let mut text = Vec::new();
-        let (mut lost, mut reported) = (0, 0);
-        loop {
-            lost += self.take(&mut text);
+        let mut reported = 0;
+        while self.take(&mut text) {
             let unwritten = write(&mut stream, &text);
-            lost += count(unwritten);
+            self.lost.add(count(unwritten));
+            let lost = self.lost.get();
             if unwritten.is_empty() && lost > reported {
                 reported = lost;
                 tracing::warn!(
@@ -126,17 +159,17 @@ impl Shared {
         }
     }
 
-    /// Waits for output and takes all of it. Returns the number of dropped lines.
-    fn take(&self, text: &mut Vec<u8>) -> usize {
+    /// Waits for output and takes all of it. Returns false if the writer is closed and nothing is left.
+    fn take(&self, text: &mut Vec<u8>) -> bool {
         text.clear();
         let mut queue = self.queue();
         queue.writing = false;
         self.written.notify_all();
-        let idle = |queue: &mut Queue| queue.text.is_empty();
+        let idle = |queue: &mut Queue| queue.text.is_empty() && !queue.is_closed;
         let mut queue = self.filled.wait_while(queue, idle).unwrap_or_else(PoisonError::into_inner);
-        queue.writing = true;
         std::mem::swap(&mut queue.text, text);
-        std::mem::take(&mut queue.dropped)
+        queue.writing = !text.is_empty();
+        queue.writing
     }
 }
 
@@ -155,8 +188,8 @@ fn write<'a>(stream: &mut impl Write, mut text: &'a [u8]) -> &'a [u8] {
     text
 }
 
-fn count(lines: &[u8]) -> usize {
-    lines.iter().filter(|byte| **byte == b'\n').count()
+fn count(lines: &[u8]) -> u64 {
+    lines.iter().filter(|byte| **byte == b'\n').count() as u64
 }
 
 #[cfg(test)]
@@ -174,7 +207,7 @@ mod tests {
         let line = [[b'x'; 99].as_slice(), b"\n"].concat();
         // More than the pipe and the queue hold together.
         (0..MAX_QUEUED_BYTES / 50).for_each(|_| output.send(&line));
-        assert!(output.0.queue().dropped > 0, "some found no room");
+        assert!(output.dropped_lines() > 0, "some found no room");
         let mut lines = BufReader::new(reader).lines().map(Result::unwrap);
         while !output.0.queue().text.is_empty() {
             assert_eq!(lines.next().unwrap().len(), 99);

@@ -1,29 +1,37 @@
-//! The outermost layer: gives each call a request id, decides whether it is traced, and polls it in its context.
+//! The outermost layer: gives each call a request id, decides whether it is traced, polls it in its context, and
+//! writes its audit record when it ends.
 //!
 //! It adds the request id to the error that ends a call, whichever layer produced it, and also after a stream has
-//! begun. A call that carries many transactions has no span, because each of them has its own.
+//! begun. A call that carries many transactions has no span, because each of them has its own. It has an audit
+//! record only if it fails as a whole.
 
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use annals_edn::Code;
 use annals_wire::error::REQUEST_ID;
 use annals_wire::from_status;
-use http::{HeaderMap, Request, Response};
+use http::header::AUTHORIZATION;
+use http::{HeaderMap, Request, Response, StatusCode};
 use http_body::{Body, Frame, SizeHint};
 use pin_project_lite::pin_project;
 use tonic::Status;
 use tower::Service;
 
 use crate::auth::identity::Principal;
+use crate::auth::routes;
 use crate::context::{TRACEPARENT_HEADER, TraceParent};
-use crate::telemetry::traces::{ServerSpan, SharedCall};
+use crate::server::RemoteAddr;
+use crate::telemetry::audit::Audit;
+use crate::telemetry::traces::{Credential, ServerSpan, SharedCall};
 
 /// The layer.
 #[derive(Clone)]
 pub(crate) struct Trace<S> {
     inner: S,
+    audit: Audit,
 }
 
 /// A call in flight.
@@ -51,8 +59,8 @@ pin_project! {
 }
 
 impl<S> Trace<S> {
-    pub(crate) fn new(inner: S) -> Self {
-        Self { inner }
+    pub(crate) fn new(inner: S, audit: Audit) -> Self {
+        Self { inner, audit }
     }
 }
 
@@ -68,11 +76,25 @@ where
         self.inner.poll_ready(cx)
     }
 
-    fn call(&mut self, request: Request<B>) -> Self::Future {
+    fn call(&mut self, mut request: Request<B>) -> Self::Future {
         let (path, parent) = (request.uri().path(), request.headers().get(TRACEPARENT_HEADER));
         let is_shared = SharedCall::is_path(path);
-        let principal = request.extensions().get::<Arc<Principal>>().filter(|_| !is_shared);
-        let span = ServerSpan::begin(path, parent.and_then(TraceParent::parse), principal.map(Arc::as_ref));
+        let principal = request.extensions().get::<Arc<Principal>>();
+        let record = self.audit.is_on().then(|| {
+            let address = request.extensions().get::<RemoteAddr>().map(|address| address.0);
+            self.audit.begin(routes::find(path), principal.cloned(), address)
+        });
+        let shared_record = record.as_ref().filter(|_| is_shared).cloned();
+        let credential = match principal {
+            _ if is_shared => Credential::None,
+            Some(principal) => Credential::Verified(principal),
+            None if request.headers().contains_key(AUTHORIZATION) => Credential::Bearer,
+            None => Credential::None,
+        };
+        let span = ServerSpan::begin(path, parent.and_then(TraceParent::parse), credential, record);
+        if let Some(record) = shared_record {
+            request.extensions_mut().insert(record);
+        }
         let inner = span.context().in_scope(|| self.inner.call(request));
         Tracing { inner, call: Some(Call { span, is_shared }) }
     }
@@ -89,7 +111,11 @@ where
         let context = this.call.as_ref().expect("a future is not polled after it is ready").span.context();
         let Ok(mut response) = ready!(context.in_scope(|| this.inner.poll(cx)));
         let mut call = this.call.take().expect("it was there before the poll");
-        call.note(response.headers_mut());
+        match response.status() {
+            StatusCode::UNAUTHORIZED => call.span.audit(|| Err((Code::Unauthenticated, None))),
+            StatusCode::FORBIDDEN => call.span.audit(|| Err((Code::RoleMissing, None))),
+            _ => call.note(response.headers_mut()),
+        }
         Poll::Ready(Ok(response.map(|inner| TracedBody { inner, call })))
     }
 }
@@ -121,16 +147,29 @@ impl<B: Body> Body for TracedBody<B> {
     }
 }
 
+impl Drop for Call {
+    fn drop(&mut self) {
+        // Clients cancel a shared call when they no longer need it.
+        if self.is_shared {
+            self.span.skip_audit();
+        }
+    }
+}
+
 impl Call {
     /// Records the status if these headers, or trailers, have it, and adds the request id to an error.
     fn note(&mut self, headers: &mut HeaderMap) {
         let Some(code) = headers.get("grpc-status") else { return };
         let error = if code == "0" { None } else { Status::from_header_map(headers) };
-        self.span.record(error.as_ref());
         // The rejection that ends a stream of transactions has the id of its transaction.
         let has_id =
             |status: &Status| from_status(status).details().iter().any(|(name, _)| name == REQUEST_ID);
-        if let Some(status) = error.filter(|status| !(self.is_shared && has_id(status))) {
+        let is_own_outcome = !self.is_shared || error.as_ref().is_some_and(|status| !has_id(status));
+        if !is_own_outcome {
+            self.span.skip_audit();
+        }
+        self.span.record(error.as_ref());
+        if let Some(status) = error.filter(|_| is_own_outcome) {
             // This replaces the three headers of the status. They were valid before, so it cannot fail.
             let _ = self.span.identified(status).add_header(headers);
         }

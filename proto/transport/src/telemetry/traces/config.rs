@@ -10,6 +10,7 @@ use http::Uri;
 use serde::Deserialize;
 
 use super::sampler::Sampler;
+use crate::telemetry::https::url;
 
 const DEFAULT_SAMPLE_RATIO: f64 = 0.01;
 const DEFAULT_FORCED_PER_SECOND: u32 = 100;
@@ -140,12 +141,6 @@ impl Variables<'_> {
         }
         value
     }
-}
-
-fn url(text: &str) -> Option<Uri> {
-    let url: Uri = text.parse().ok()?;
-    let has_credentials = url.authority()?.as_str().contains('@');
-    (matches!(url.scheme_str()?, "http" | "https") && !has_credentials).then_some(url)
 }
 
 fn protocol(text: &str) -> Option<Protocol> {

@@ -4,7 +4,6 @@
 //! connection has its own runtime too, so no request ever waits for the collector.
 
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -15,21 +14,18 @@ use opentelemetry_otlp::{WithExportConfig, WithHttpConfig, WithTonicConfig};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::{OTelSdkError, OTelSdkResult};
 use opentelemetry_sdk::trace::{SpanData, SpanExporter};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
-use rustls_platform_verifier::BuilderVerifierExt;
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint};
 
 use super::config::{Collector, Protocol, Variables};
+use crate::telemetry::https::{self, Failure, is_plain};
 
 /// The standard's default for `OTEL_EXPORTER_OTLP_TIMEOUT`.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
-
-type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// The OTLP exporter, with a deadline for each batch. It logs when exports start and stop failing.
 #[derive(Debug)]
@@ -52,7 +48,8 @@ impl Exporter {
         let names = ["OTEL_EXPORTER_OTLP_TRACES_TIMEOUT", "OTEL_EXPORTER_OTLP_TIMEOUT"];
         let timeout_ms = names.iter().find_map(|name| variables.get(name)?.parse().ok().filter(|ms| *ms > 0));
         let timeout = timeout_ms.map_or(DEFAULT_TIMEOUT, Duration::from_millis);
-        let (builder, tls) = (opentelemetry_otlp::SpanExporter::builder(), tls(collector)?);
+        let tls = https::tls(&collector.url, collector.ca.as_deref(), collector.identity.as_ref())?;
+        let builder = opentelemetry_otlp::SpanExporter::builder();
         let _inside = runtime.enter();
         let otlp = match collector.protocol {
             Protocol::Grpc => builder
@@ -91,35 +88,6 @@ impl SpanExporter for Exporter {
     fn set_resource(&mut self, resource: &Resource) {
         self.otlp.set_resource(resource);
     }
-}
-
-/// The TLS settings. For a plain `http` URL they trust nobody, so that the system needs no root certificates.
-fn tls(collector: &Collector) -> Result<ClientConfig, Failure> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-    let mut roots = RootCertStore::empty();
-    let builder = match &collector.ca {
-        _ if is_plain(&collector.url) => {
-            return Ok(builder.with_root_certificates(roots).with_no_client_auth());
-        }
-        Some(ca) => {
-            certificates(ca)?.into_iter().try_for_each(|root| roots.add(root))?;
-            builder.with_root_certificates(roots)
-        }
-        None => builder.with_platform_verifier()?,
-    };
-    let Some((cert, key)) = &collector.identity else { return Ok(builder.with_no_client_auth()) };
-    let key = PrivateKeyDer::from_pem_file(key).map_err(|error| format!("{}: {error}", key.display()))?;
-    Ok(builder.with_client_auth_cert(certificates(cert)?, key)?)
-}
-
-fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let read = CertificateDer::pem_file_iter(file).and_then(Iterator::collect);
-    read.map_err(|error| format!("{}: {error}", file.display()))
-}
-
-fn is_plain(url: &Uri) -> bool {
-    url.scheme_str() == Some("http")
 }
 
 fn channel(url: &Uri, mut tls: ClientConfig, timeout: Duration) -> Result<Channel, Failure> {

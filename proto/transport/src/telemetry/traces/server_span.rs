@@ -1,6 +1,7 @@
 //! The span of a request on the server, with the attributes of the RPC semantic conventions.
 //!
-//! A request is a call, or one transaction of a call that carries many. Each such transaction has its own id and trace.
+//! A request is a call, or one transaction of a call that carries many. Each such transaction has its own id, trace
+//! and audit record.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -14,7 +15,8 @@ use tracing::field::Empty;
 
 use crate::auth::identity::{Principal, Role};
 use crate::auth::routes::{self, Access, Protocol};
-use crate::context::{RequestContext, SPAN_TARGET, TraceParent};
+use crate::context::{Notes, RequestContext, SPAN_TARGET, TraceParent, note_t};
+use crate::telemetry::audit::{Outcome, Record, failure};
 
 const TRANSACT_MANY: &str = "/annals.v1.TransactService/TransactMany";
 const TRANSACT_STREAM: &str = "/annals.v1.TransactService/TransactStream";
@@ -23,6 +25,19 @@ const TRANSACT_STREAM: &str = "/annals.v1.TransactService/TransactStream";
 pub struct ServerSpan {
     context: RequestContext,
     has_outcome: bool,
+    /// Taken when it is written.
+    audit: Option<Record>,
+    /// Whether the span is still to be given its principal, which is not known until a bearer credential is verified.
+    awaits_principal: bool,
+}
+
+/// The credential that a call presents.
+#[derive(Clone, Copy)]
+pub(crate) enum Credential<'a> {
+    None,
+    Verified(&'a Principal),
+    /// An `authorization` header that is not verified yet.
+    Bearer,
 }
 
 /// A call that carries many transactions.
@@ -31,6 +46,8 @@ pub struct SharedCall {
     /// The call's own `traceparent` header, which applies to the transactions that have none.
     parent: Option<TraceParent>,
     principal: Option<Arc<Principal>>,
+    /// The record of the call, from which those of its transactions start.
+    audit: Option<Record>,
 }
 
 /// The spans of the unanswered transactions of a stream that is forwarded, oldest first. Clones share them.
@@ -38,15 +55,40 @@ pub struct SharedCall {
 pub struct ForwardedStream(Arc<(SharedCall, Mutex<VecDeque<ServerSpan>>)>);
 
 impl ServerSpan {
-    /// Begins a request for `path`. It is never sampled without a `principal`.
-    pub(crate) fn begin(path: &str, parent: Option<TraceParent>, principal: Option<&Principal>) -> Self {
-        let context = match principal {
-            Some(principal) => {
-                super::receive(parent, || principal.has_everywhere(Role::Node), || span(path, principal))
-            }
-            None => super::unsampled(parent),
+    /// Begins a request for `path`. It is never sampled without a credential.
+    pub(crate) fn begin(
+        path: &str,
+        parent: Option<TraceParent>,
+        credential: Credential<'_>,
+        audit: Option<Record>,
+    ) -> Self {
+        let mut context = match credential {
+            Credential::Verified(principal) => super::receive(
+                parent,
+                || principal.has_everywhere(Role::Node),
+                || span(path, Some(principal)),
+            ),
+            Credential::Bearer => super::receive(parent, || false, || span(path, None)),
+            Credential::None => super::unsampled(parent),
         };
-        Self { context, has_outcome: false }
+        let awaits_principal = matches!(credential, Credential::Bearer) && !context.span.is_none();
+        context.notes = audit
+            .as_ref()
+            .map(|record| record.notes.clone())
+            .or_else(|| awaits_principal.then(Notes::default));
+        Self { context, has_outcome: false, audit, awaits_principal }
+    }
+
+    /// Leaves the request out of the audit log.
+    pub(crate) fn skip_audit(&mut self) {
+        self.audit = None;
+    }
+
+    /// Writes the audit record, unless that has been done.
+    pub(crate) fn audit(&mut self, outcome: impl FnOnce() -> Outcome) {
+        if let Some(record) = self.audit.take() {
+            record.end(self.context.request_id(), outcome());
+        }
     }
 
     /// The context in which to work on the request.
@@ -75,6 +117,7 @@ impl ServerSpan {
     /// Records the outcome. Only codes are recorded, because messages can quote data.
     pub(crate) fn record(&mut self, error: Option<&Status>) {
         self.has_outcome = true;
+        self.audit(|| error.map_or(Ok(()), failure));
         let span = self.context.span();
         if span.is_none() {
             return;
@@ -88,7 +131,12 @@ impl ServerSpan {
 
 impl Drop for ServerSpan {
     fn drop(&mut self) {
+        self.audit(|| Err((annals_edn::Code::Cancelled, None)));
         let span = self.context.span();
+        if let Some(notes) = self.context.notes.as_ref().filter(|_| self.awaits_principal) {
+            let caller = notes.lock().caller.clone();
+            span.record("enduser.id", caller.as_ref().map(|caller| caller.principal_id()));
+        }
         if !self.has_outcome {
             span.record("rpc.status_code", "CANCELLED");
         }
@@ -120,17 +168,16 @@ impl SharedCall {
             path,
             parent: TraceParent::of(request.metadata()),
             principal: request.extensions().get().cloned(),
+            audit: request.extensions().get().cloned(),
         }
     }
 
     /// Begins the request of one transaction, whose `traceparent` field may be empty.
     #[must_use]
     pub fn begin(&self, traceparent: &str) -> ServerSpan {
-        ServerSpan::begin(
-            self.path,
-            TraceParent::parse(traceparent).or(self.parent),
-            self.principal.as_deref(),
-        )
+        let parent = TraceParent::parse(traceparent).or(self.parent);
+        let credential = self.principal.as_deref().map_or(Credential::None, Credential::Verified);
+        ServerSpan::begin(self.path, parent, credential, self.audit.as_ref().map(Record::fork))
     }
 }
 
@@ -154,6 +201,23 @@ impl ForwardedStream {
         message
     }
 
+    /// As [`ForwardedStream::finish`], and notes the t of a committed transaction for its audit record.
+    ///
+    /// # Errors
+    /// The error in `response`.
+    pub fn finish_commit(
+        &self,
+        response: Result<v1::TransactStreamResponse, Status>,
+    ) -> Result<v1::TransactStreamResponse, Status> {
+        let committed = response.as_ref().ok().and_then(|response| response.committed.as_ref());
+        if let Some(report) = committed.and_then(|committed| committed.report.as_ref())
+            && let Some(oldest) = self.0.1.lock().expect("no holder panics").front()
+        {
+            oldest.context.in_scope(|| note_t(report.t));
+        }
+        self.finish(response)
+    }
+
     /// Ends the oldest transaction with `response`.
     ///
     /// # Errors
@@ -168,7 +232,7 @@ impl ForwardedStream {
 }
 
 /// The span of a request. Health checks, metrics and the calls that only nodes make are not traced.
-fn span(path: &str, principal: &Principal) -> Option<Span> {
+fn span(path: &str, principal: Option<&Principal>) -> Option<Span> {
     let route = routes::find(path).filter(|route| route.protocol == Protocol::Grpc)?;
     if matches!(route.access, Access::Open | Access::Needs(Role::Node)) {
         return None;
@@ -185,7 +249,7 @@ fn span(path: &str, principal: &Principal) -> Option<Span> {
         rpc.method = method,
         rpc.status_code = Empty,
         "error.type" = Empty,
-        enduser.id = principal.name.as_str(),
+        enduser.id = principal.map(|principal| principal.name.as_str()),
     ))
 }
 

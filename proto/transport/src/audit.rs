@@ -1,0 +1,86 @@
+//! The configuration of the audit log, which records who did what. See docs/audit.md.
+//!
+//! A process passes an [`Audit`] to its server, whose middleware writes the records. Handlers add what only they know,
+//! with [`note_changes`] and the `note_` functions of [`context`](crate::context).
+
+use std::path::PathBuf;
+
+use annals_edn::{Code, Error};
+use annals_wire::v1::access_change::Change;
+use annals_wire::v1::{self, AccessRole};
+use serde::Deserialize;
+
+use crate::context::note;
+use crate::process::settings::Settings;
+pub use crate::telemetry::audit::{Audit, AuditLevel};
+
+/// The description of a change is cut off after this many characters.
+const MAX_CHANGE_CHARS: usize = 1 << 10;
+
+/// The `[audit]` table of a server's configuration.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct AuditConfig {
+    /// Which requests are recorded.
+    pub level: AuditLevel,
+    /// The file that records are appended to. Without one, they go to the server's log.
+    pub file: Option<PathBuf>,
+}
+
+impl AuditConfig {
+    /// Resolves a relative path against the directory of the configuration file.
+    pub fn resolve_paths(&mut self, settings: &Settings) {
+        if let Some(file) = &mut self.file {
+            settings.resolve_path("audit.file", file);
+        }
+    }
+}
+
+impl Audit {
+    /// Opens the audit log.
+    ///
+    /// # Errors
+    /// [`Code::Config`] if the file cannot be opened for appending.
+    pub fn new(config: &AuditConfig) -> Result<Self, Error> {
+        Self::open(config.level, config.file.as_deref()).map_err(|error| {
+            let file = config.file.clone().unwrap_or_default();
+            Error::new(Code::Config, format!("cannot open the audit file {}: {error}", file.display()))
+                .hint("set audit.file to a file in an existing directory that this process can write to")
+                .with("field", "audit.file")
+        })
+    }
+}
+
+/// Gives each of `changes` its own audit record in the current request. Hashes, secrets and the values of claims are
+/// not recorded.
+pub fn note_changes(changes: &[v1::AccessChange]) {
+    let described = changes.iter().filter_map(|change| change.change.as_ref()).map(describe);
+    note(|noted| {
+        noted.changes = described.map(|text| text.chars().take(MAX_CHANGE_CHARS).collect()).collect()
+    });
+}
+
+fn describe(change: &Change) -> String {
+    match change {
+        Change::CreateKey(key) => format!("create key {} for {}", key.name, key.principal),
+        Change::RevokeKey(name) => format!("revoke key {name}"),
+        Change::CreateGrant(grant) => format!("create grant {}", describe_grant(grant)),
+        Change::ReplaceGrant(grant) => format!("replace grant {}", describe_grant(grant)),
+        Change::RemoveGrant(name) => format!("remove grant {name}"),
+        Change::RevokeCertificate(certificate) => format!("revoke certificate {}", certificate.serial),
+        Change::TokenSecret(_) => "rotate token secret".to_owned(),
+    }
+}
+
+fn describe_grant(grant: &v1::Grant) -> String {
+    let role = match grant.role() {
+        AccessRole::Unspecified => "no role",
+        AccessRole::Reader => "reader",
+        AccessRole::Writer => "writer",
+        AccessRole::Admin => "admin",
+    };
+    let databases = if grant.databases.is_empty() { "all databases" } else { &grant.databases.join(",") };
+    let conditions = if grant.when.is_empty() { "" } else { " with conditions" };
+    let policy = if grant.policy.is_some() { " with a policy" } else { "" };
+    format!("{} for {}{conditions}: {role} on {databases}{policy}", grant.name, grant.principal)
+}

@@ -1,0 +1,83 @@
+//! What the handlers of a request find out for its audit record: the caller, the databases and the result.
+//!
+//! Each function writes to the notes of the request that the thread is working on. It does nothing outside a request,
+//! or if the request has no notes because the audit log is off.
+
+use std::cell::RefCell;
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// Further databases of one request are not noted.
+const MAX_NOTED_DATABASES: usize = 16;
+/// The length of the longest valid database name. An invalid one can be as long as the request.
+const MAX_NOTED_NAME_BYTES: usize = 128;
+
+thread_local! {
+    pub(super) static NOTES: RefCell<Option<Notes>> = const { RefCell::new(None) };
+}
+
+/// An authenticated party, as the audit log names it.
+pub(crate) trait Party: Send + Sync + 'static {
+    /// The principal, such as `key:shop`.
+    fn principal_id(&self) -> &str;
+    /// The kind of credential, and which one it is. Never a secret.
+    fn credential_name(&self) -> String;
+}
+
+/// The notes of one request. Clones share them.
+#[derive(Clone, Default)]
+pub(crate) struct Notes(Arc<Mutex<Noted>>);
+
+/// The contents of [`Notes`].
+#[derive(Clone, Default)]
+pub(crate) struct Noted {
+    /// The original client, also if the request was forwarded.
+    pub(crate) caller: Option<Arc<dyn Party>>,
+    pub(crate) databases: Vec<String>,
+    /// The t of the transaction that the request committed.
+    pub(crate) t: Option<u64>,
+    /// Descriptions of the requested changes to the access rules.
+    pub(crate) changes: Vec<String>,
+}
+
+impl Notes {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Noted> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Separate notes that start with the contents of these.
+    pub(crate) fn fork(&self) -> Self {
+        Self(Arc::new(Mutex::new(self.lock().clone())))
+    }
+}
+
+impl fmt::Debug for Notes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Notes")
+    }
+}
+
+/// Notes who made the current request. The last call wins.
+pub(crate) fn note_caller<P: Party>(caller: &Arc<P>) {
+    note(|noted| noted.caller = Some(caller.clone()));
+}
+
+/// Notes for the audit log that the current request names the database `name`.
+pub fn note_database(name: &str) {
+    note(|noted| {
+        let end = (0..=MAX_NOTED_NAME_BYTES.min(name.len())).rfind(|at| name.is_char_boundary(*at));
+        let name = &name[..end.unwrap_or(0)];
+        if noted.databases.len() < MAX_NOTED_DATABASES && !noted.databases.iter().any(|known| known == name) {
+            noted.databases.push(name.to_owned());
+        }
+    });
+}
+
+/// Notes for the audit log that the current request has committed the transaction `t`.
+pub fn note_t(t: u64) {
+    note(|noted| noted.t = Some(t));
+}
+
+pub(crate) fn note(write: impl FnOnce(&mut Noted)) {
+    NOTES.with_borrow(|notes| notes.as_ref().map(|notes| write(&mut notes.lock())));
+}

@@ -1,0 +1,65 @@
+//! URLs and TLS settings for servers outside the cluster: trace collectors and identity providers.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use http::Uri;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ClientConfig, RootCertStore};
+use rustls_platform_verifier::BuilderVerifierExt;
+
+/// An error of one of the libraries.
+pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+/// Parses an `http` or `https` URL without credentials.
+pub(crate) fn url(text: &str) -> Option<Uri> {
+    let url: Uri = text.parse().ok()?;
+    let has_credentials = url.authority()?.as_str().contains('@');
+    (matches!(url.scheme_str()?, "http" | "https") && !has_credentials).then_some(url)
+}
+
+pub(crate) fn is_plain(url: &Uri) -> bool {
+    url.scheme_str() == Some("http")
+}
+
+/// The TLS settings for `url`. They trust the CAs in the PEM file `ca`, or else those of the system. For a plain `http`
+/// URL they trust none, so that the system needs no root certificates. `identity` is a client certificate and its key.
+pub(crate) fn tls(
+    url: &Uri,
+    ca: Option<&Path>,
+    identity: Option<&(PathBuf, PathBuf)>,
+) -> Result<ClientConfig, Failure> {
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+    let mut roots = RootCertStore::empty();
+    let builder = match ca {
+        _ if is_plain(url) => return Ok(builder.with_root_certificates(roots).with_no_client_auth()),
+        Some(ca) => {
+            certificates(ca)?.into_iter().try_for_each(|root| roots.add(root))?;
+            builder.with_root_certificates(roots)
+        }
+        None => builder.with_platform_verifier()?,
+    };
+    let Some((cert, key)) = identity else { return Ok(builder.with_no_client_auth()) };
+    let key = PrivateKeyDer::from_pem_file(key).map_err(|error| format!("{}: {error}", key.display()))?;
+    Ok(builder.with_client_auth_cert(certificates(cert)?, key)?)
+}
+
+/// `bytes` without the byte order mark that some editors put at the start of a UTF-8 file.
+pub(crate) fn without_bom(bytes: &[u8]) -> &[u8] {
+    bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes)
+}
+
+fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+    let read = || -> Result<Vec<_>, Failure> {
+        let text = std::fs::read(file)?;
+        let found: Vec<_> = CertificateDer::pem_slice_iter(without_bom(&text)).collect::<Result<_, _>>()?;
+        if found.is_empty() {
+            Err("the file contains no certificate in PEM format".into())
+        } else {
+            Ok(found)
+        }
+    };
+    read().map_err(|error| format!("{}: {error}", file.display()))
+}
