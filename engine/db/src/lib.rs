@@ -40,7 +40,7 @@ pub use transaction as log;
 
 pub use annals_edn::{Code, Error, Keyword, Kind, Symbol};
 pub use column::{Column, TextColumn};
-pub use database::{Db, Dense, Filter, Scan, VisibleAttribute};
+pub use database::{Actor, Db, Dense, Filter, Scan, VisibleAttribute};
 pub use datom::{Datom, DatomRef};
 pub use datoms::decimal::{Decimal, DecimalColumn, nearest_double};
 pub use datoms::identity::{Incarnation, Options, Point, View};
@@ -52,7 +52,7 @@ pub use order::Index;
 pub use range::{Batch, Columns, Key, PackedBatch, PackedProbe, Probe, Range};
 pub use schema::{Attribute, Cardinality, Schema, Unique};
 pub use transaction::{TxBody, TxHead};
-pub use tx::{Call, Context, Fuel, Function, Functions, Limits, NoFunctions, transact};
+pub use tx::{Call, Context, Fuel, Function, Functions, Guard, Limits, NoFunctions, transact, transact_as};
 pub use value::{Value, ValueRef, ValueType};
 
 /// The result type of this crate.

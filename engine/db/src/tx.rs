@@ -9,6 +9,7 @@ mod ensure;
 mod excise;
 mod expand;
 mod functions;
+mod guard;
 mod install;
 mod limits;
 mod mint;
@@ -16,6 +17,7 @@ mod op;
 mod paths;
 mod places;
 mod predicates;
+mod principal;
 mod refusal;
 mod resolve;
 mod settle;
@@ -28,13 +30,16 @@ use std::sync::Arc;
 use annals_edn::{Code, Edn, Error};
 
 use crate::Result;
-use crate::database::{Db, View};
+use crate::database::{Actor, Db, View};
 use crate::datoms::id::T;
 use crate::transaction::TxBody;
 #[cfg(test)]
 pub(crate) use excise::end_excised;
+use functions::Caller;
 pub use functions::{Call, Fuel, Function, Functions, NoFunctions};
+pub use guard::{Guard, WritePredicate};
 pub use limits::Limits;
+pub use principal::recorded_principal;
 
 /// The inputs of an evaluation, other than the database value.
 pub struct Context<'a> {
@@ -60,24 +65,43 @@ pub struct Context<'a> {
 /// # Errors
 /// The reason for the rejection, with its code, the index and path of the form, the attribute and the value.
 pub fn transact(db: &Db, tx_data: &Edn, context: &Context<'_>) -> Result<Arc<TxBody>> {
-    if db.view() != View::default() || db.is_filtered() {
+    evaluate(db, tx_data, context, &Caller::new(context, None, None))
+}
+
+/// Like [`transact`], on behalf of `actor`. Stored functions see the actor, and its principal is recorded if the
+/// database has the attribute `:annals/principal`. With a `guard`, the transaction is subject to a row-level policy.
+///
+/// # Errors
+/// As [`transact`], and `POLICY_DENIED`.
+pub fn transact_as(
+    db: &Db,
+    tx_data: &Edn,
+    context: &Context<'_>,
+    actor: &Actor,
+    guard: Option<Guard<'_>>,
+) -> Result<Arc<TxBody>> {
+    evaluate(db, tx_data, context, &Caller::new(context, Some(actor), guard))
+}
+
+fn evaluate(db: &Db, tx_data: &Edn, context: &Context<'_>, caller: &Caller<'_>) -> Result<Arc<TxBody>> {
+    if db.view() != View::default() || db.is_filtered() || db.is_restricted() {
         return Err(Error::new(
             Code::InvalidView,
             "cannot run a transaction against a view or a filtered database value",
         ));
     }
     let made = mint::NewAttributes::new();
-    let caller = functions::Caller::new(context.functions, context.limits.fuel);
-    let expanded = expand::expand(db, tx_data, context, &made, &caller)?;
+    let expanded = expand::expand(db, tx_data, context, &made, caller)?;
     let extended = (!made.is_empty()).then(|| db.with_attributes(&made));
     let seen = extended.as_ref().unwrap_or(db);
-    let resolved = resolve::resolve(seen, expanded, context)?;
-    predicates::check(db, &resolved.facts, &resolved.paths, &caller)?;
-    let (mut datoms, places) = settle::settle(seen, resolved.facts, resolved.paths, &resolved.new_keys)?;
-    predicates::check_composites(db, &datoms, &places, &caller)?;
-    mint::install(db, &made, &mut datoms)?;
-    excise::end_excised(db, &mut datoms)?;
-    excise::complete(db, &mut datoms, &places, &context.limits)?;
+    let readable = caller.readable(seen);
+    let mut resolved = resolve::resolve(readable, expanded, context)?;
+    let recorded = principal::attribute(db.schema());
+    recorded.map_or(Ok(()), |a| principal::check_stated(db, a, &resolved))?;
+    if caller.guard.is_none() {
+        predicates::check(db, &resolved.facts, &resolved.paths, caller)?;
+    }
+    let (datoms, places) = settle::settle(seen, readable, resolved.facts, resolved.paths)?;
     let mut body = TxBody {
         t: T(db.basis().0 + 1),
         instant: resolved.instant,
@@ -87,8 +111,23 @@ pub fn transact(db: &Db, tx_data: &Edn, context: &Context<'_>) -> Result<Arc<TxB
         tempids: resolved.tempids,
         datoms,
     };
+    if let (Some(a), Some(actor)) = (recorded, caller.actor) {
+        principal::record(a, actor, body.t, &mut body.datoms);
+    }
+    if let Some(guard) = caller.guard {
+        // The constraints read hidden facts, so they are checked only if the policy permits the transaction.
+        guard.check(db, &body, &places, &resolved.ensures, &context.limits)?;
+        predicates::check(db, places.facts(), places.paths(), caller)?;
+        // Upsert did not see the hidden entities, so the values that it found to be new may be taken.
+        resolved.new_keys.clear();
+    }
+    settle::check_unique(seen, &body.datoms, &resolved.new_keys, &places, caller.guard.is_some())?;
+    predicates::check_composites(db, &body.datoms, &places, caller)?;
+    mint::install(db, &made, &mut body.datoms)?;
+    excise::end_excised(db, &mut body.datoms)?;
+    excise::complete(db, &mut body.datoms, &places, &context.limits)?;
     install::install(db, &mut body, &places)?;
     let body = Arc::new(body);
-    ensure::ensure(db, seen.schema(), &body, &resolved.ensures, &places, &caller)?;
+    ensure::ensure(db, seen.schema(), &body, &resolved.ensures, &places, caller)?;
     Ok(body)
 }

@@ -81,6 +81,10 @@ pub enum Function {
     Entity,
     /// `(basis-t $)`
     BasisT,
+    /// `(annals/principal)`; the parser adds the default data source as the first argument
+    Principal,
+    /// `(annals/claim "name")`; the parser adds the default data source as the first argument
+    Claim,
     /// `(tuple ?a …)`
     Tuple,
     /// `(untuple ?t)`

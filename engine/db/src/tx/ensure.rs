@@ -22,6 +22,7 @@ use crate::tx::op::Ensure;
 use crate::tx::paths::Place;
 use crate::tx::places::FactPlaces;
 use crate::tx::predicates::passes;
+use crate::tx::principal;
 use crate::tx::refusal::Refusals;
 
 /// Checks that every entity satisfies its specs after `body`. There is no per-entity cost unless a spec is always
@@ -72,17 +73,32 @@ impl Ensurer<'_> {
     /// Checks every entity that the transaction changes against each always-enforced spec that applies to it.
     fn always(&mut self) -> Result<()> {
         let schema = self.schema;
-        let mut last = None;
+        if schema.checks.always().is_empty() {
+            return Ok(());
+        }
+        let changed = self.changed();
         for (ident, spec) in schema.checks.always() {
             let Some(attribute) = schema.attribute_of(ident) else { continue };
-            for datom in &self.body.datoms {
-                if last.replace(datom.e) != Some(datom.e) && self.has(datom.e, attribute.id)? {
-                    self.entity(datom.e, *spec, None)?;
+            for &e in &changed {
+                if self.has(e, attribute.id)? {
+                    self.entity(e, *spec, None)?;
                 }
             }
-            last = None;
         }
         Ok(())
+    }
+
+    /// The entities that the transaction changes, apart from its recorded principal. Under a policy, redundant facts
+    /// count too, so that a spec does not reveal which facts were redundant.
+    fn changed(&self) -> Vec<EntityId> {
+        let recorded = principal::attribute(self.schema).map(|a| (EntityId::of_tx(self.body.t), a));
+        let datoms = self.body.datoms.iter().filter(|datom| Some((datom.e, datom.a)) != recorded);
+        let mut changed: Vec<EntityId> = match self.caller.guard {
+            Some(_) => self.places.facts().iter().map(|fact| fact.e).collect(),
+            None => datoms.map(|datom| datom.e).collect(),
+        };
+        changed.dedup();
+        changed
     }
 
     fn entity(&mut self, e: EntityId, spec: EntityId, place: Option<Place>) -> Result<()> {

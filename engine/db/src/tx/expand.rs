@@ -17,6 +17,7 @@ use crate::schema::bootstrap::{self, attr};
 use crate::schema::{Attribute, Schema, TupleKind, Unique};
 use crate::tx::Context;
 use crate::tx::functions::Caller;
+use crate::tx::guard;
 use crate::tx::mint::{self, AttributeMint};
 use crate::tx::op::{Ensure, Expanded, Object, Op, Subject, TupleSlot};
 use crate::tx::paths::{Paths, Place, Step};
@@ -38,7 +39,8 @@ pub(super) fn expand(
     caller: &Caller<'_>,
 ) -> Result<Expanded> {
     let mut expander = Expander {
-        db,
+        db: caller.readable(db),
+        whole: db,
         schema: db.schema(),
         mint: AttributeMint::new(db, made),
         context,
@@ -48,6 +50,7 @@ pub(super) fn expand(
         here: FormPosition { place: Paths::form(0), attribute: None },
         bytes: 0,
         nesting: 0,
+        in_function: false,
     };
     let mut refusals = Refusals::default();
     let forms = forms_of(tx_data)?;
@@ -57,7 +60,7 @@ pub(super) fn expand(
         expander.here = FormPosition { place: Paths::form(index as u32), attribute: None };
         if let Err(error) = expander.form(form) {
             refusals.note(expander.placed(error, form))?;
-            expander.nesting = 0;
+            (expander.nesting, expander.in_function) = (0, false);
         }
     }
     refusals.finish()?;
@@ -86,7 +89,10 @@ struct FormPosition {
 
 /// Expands the forms of one transaction.
 struct Expander<'a> {
+    /// the part of db-before that the caller can read
     db: &'a Db,
+    /// all of db-before, for definitions
+    whole: &'a Db,
     schema: &'a Schema,
     mint: AttributeMint<'a>,
     context: &'a Context<'a>,
@@ -99,6 +105,8 @@ struct Expander<'a> {
     bytes: usize,
     /// the current nesting depth of maps and calls
     nesting: usize,
+    /// the current form was returned by a stored function
+    in_function: bool,
 }
 
 impl<'a> Expander<'a> {
@@ -194,6 +202,9 @@ impl<'a> Expander<'a> {
 
     /// Adds one operation, counting it against the limits.
     fn push(&mut self, e: Subject, attribute: &Attribute, v: Object, added: bool) -> Result<()> {
+        if self.caller.guard.is_some() {
+            guard::check_attribute(attribute)?;
+        }
         if attribute.id.0 < bootstrap::FIRST_ELEMENT && !self.built_in(e, attribute.id, &v, added)? {
             return Ok(());
         }
@@ -262,6 +273,7 @@ impl<'a> Expander<'a> {
     /// A user-supplied id is valid in partition 0, and in other partitions only if it has been allocated.
     fn check_explicit(&self, e: EntityId) -> Result<()> {
         let handed_out = match e.partition() {
+            Partition::EXPLICIT if self.would_move_counter(e) => return Err(guard::new_explicit_id(e)),
             Partition::EXPLICIT => true,
             Partition::TX => e.counter() <= self.t.0,
             Partition::DB => e.counter() < u64::from(self.schema.next_element()),
@@ -274,6 +286,13 @@ impl<'a> Expander<'a> {
         Err(Error::new(Code::InvalidEntityId, message)
             .with("entity", e)
             .hint("for a new entity, use a tempid (a string) or an explicit id below 2^42"))
+    }
+
+    /// True if a caller with a policy would advance the counter of a schema-on-read database by using `e`.
+    fn would_move_counter(&self, e: EntityId) -> bool {
+        self.caller.guard.is_some()
+            && !self.db.options().schema_on_write
+            && e.counter() >= self.db.next_counter()
     }
 }
 

@@ -7,13 +7,16 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
-use annals_edn::{Code, Edn, Error, Keyword, Symbol};
+use annals_edn::{Code, Edn, Error, Keyword, Node, Symbol};
 
 use crate::Result;
-use crate::database::Db;
+use crate::database::{Actor, Db};
 use crate::datoms::id::EntityId;
 use crate::datoms::value::Value;
 use crate::schema::bootstrap::attr;
+use crate::tx::Context;
+use crate::tx::guard::Guard;
+use crate::tx::refusal::ends_the_stage;
 
 /// The prefix of tempids that functions generate. Users would not write it, and the report omits such tempids.
 pub(super) const NEW_TEMPID: &str = "\u{1}new ";
@@ -59,9 +62,9 @@ impl Function {
     }
 
     fn of(db: &Db, e: EntityId, name: &Keyword) -> Result<Option<Function>> {
-        // A caller may invoke the function even if a filter hides its datom.
-        let held =
-            if db.is_filtered() { db.unfiltered().values(e, attr::FN) } else { db.values(e, attr::FN) };
+        // A caller may invoke the function even if a filter or a policy hides its datom.
+        let hides = db.is_filtered() || db.is_restricted();
+        let held = if hides { db.unrestricted().values(e, attr::FN) } else { db.values(e, attr::FN) };
         Ok(match held?.pop() {
             Some((Value::String(body), _)) => Some(Function { name: name.clone(), body }),
             _ => None,
@@ -160,25 +163,39 @@ impl Functions for NoFunctions {
     }
 }
 
-/// The context in which the stages of one transaction call functions.
+/// Who a transaction is evaluated for, and the context in which its stages call functions.
 pub(super) struct Caller<'a> {
     pub(super) functions: &'a dyn Functions,
-    pub(super) fuel: Fuel,
-    pub(super) tempids: Cell<u64>,
+    pub(super) actor: Option<&'a Actor>,
+    pub(super) guard: Option<Guard<'a>>,
+    fuel: Fuel,
+    tempids: Cell<u64>,
 }
 
 impl<'a> Caller<'a> {
-    pub(super) fn new(functions: &'a dyn Functions, fuel: u64) -> Caller<'a> {
-        Caller { functions, fuel: Fuel::new(fuel), tempids: Cell::new(0) }
+    pub(super) fn new(
+        context: &Context<'a>,
+        actor: Option<&'a Actor>,
+        guard: Option<Guard<'a>>,
+    ) -> Caller<'a> {
+        let fuel = Fuel::new(context.limits.fuel);
+        Caller { functions: context.functions, actor, guard, fuel, tempids: Cell::new(0) }
+    }
+
+    /// The part of db-before that the caller can read.
+    pub(super) fn readable<'d>(&'d self, db: &'d Db) -> &'d Db {
+        self.guard.map_or(db, |guard| guard.readable)
     }
 
     pub(super) fn call(&self, db: &Db, function: &Function, args: &[Edn]) -> Result<Edn> {
         self.fuel.burn(1)?;
-        let call = Call { db, args, fuel: &self.fuel, tempids: &self.tempids };
+        let acting = self.actor.map(|actor| db.acting(actor));
+        let call = Call { db: acting.as_ref().unwrap_or(db), args, fuel: &self.fuel, tempids: &self.tempids };
         self.functions.call(function, &call)
     }
 
-    /// Calls `name` with `args` on `db`; `function` is its definition if it is stored.
+    /// Calls the constraint `name` with `args` on `db`; `function` is its definition if it is stored. A constraint
+    /// reads hidden facts, so a caller with a policy learns only whether it passed.
     pub(super) fn ask(
         &self,
         db: &Db,
@@ -187,8 +204,13 @@ impl<'a> Caller<'a> {
         args: &[Edn],
     ) -> Result<Edn> {
         self.fuel.burn(1)?;
-        let call = Call { db, args, fuel: &self.fuel, tempids: &self.tempids };
-        self.functions.ask(name, function, &call)
+        let acting = function.and(self.actor).map(|actor| db.acting(actor));
+        let call = Call { db: acting.as_ref().unwrap_or(db), args, fuel: &self.fuel, tempids: &self.tempids };
+        match self.functions.ask(name, function, &call) {
+            answer if self.guard.is_none_or(|guard| guard.explain) => answer,
+            Err(error) if ends_the_stage(&error) => Err(error),
+            answer => Ok(Edn::bool(matches!(answer, Ok(Edn { node: Node::Bool(true), .. })))),
+        }
     }
 }
 

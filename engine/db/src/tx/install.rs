@@ -16,7 +16,7 @@ use crate::schema::{Attribute, Cardinality, Schema, TupleKind, makes_sense};
 use crate::transaction::TxBody;
 use crate::tx::places::FactPlaces;
 use crate::tx::refusal::{Refusals, attribute_name, show_value};
-use crate::tx::settle;
+use crate::tx::{principal, settle};
 
 /// Validates the schema changes in `body`, and adds the derived `:db.install/…` and `:db.alter/…` facts.
 ///
@@ -41,6 +41,7 @@ pub(super) fn install(db: &Db, body: &mut TxBody, places: &FactPlaces) -> Result
         refusals.check(step)?;
     }
     refusals.check(installer.check_listed())?;
+    refusals.check(principal::check_definition(&after))?;
     refusals.finish()?;
     let facts = installer.facts;
     if !facts.is_empty() {
@@ -111,7 +112,7 @@ fn check_ident(schema: &Schema, datom: &Datom) -> Result<()> {
         return Err(built_in(schema, datom.e));
     }
     let Value::Keyword(ident) = &datom.v else { return Ok(()) };
-    if bootstrap::is_reserved(ident) && datom.added {
+    if bootstrap::is_reserved(ident) && datom.added && !principal::can_name(schema, datom.e, ident) {
         let message = format!("{ident} is in a reserved namespace");
         return Err(Error::new(Code::ReservedNamespace, message).with("ident", ident));
     }

@@ -11,7 +11,7 @@ use crate::datoms::id::AttrId;
 use crate::tx::refusal::attribute_name;
 
 /// A position in the tx-data: a form, or a part of one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Place(u32);
 
 /// One step of a path.

@@ -39,9 +39,7 @@ impl FactPlaces {
 
     /// Locates `error` at the last form about `e`.
     pub(super) fn of_entity(&self, db: &Db, error: Error, e: EntityId) -> Error {
-        let start = self.facts.partition_point(|fact| fact.e < e);
-        let own = self.facts[start..].iter().take_while(|fact| fact.e == e);
-        match own.max_by_key(|fact| self.paths.form_of(fact.place)) {
+        match self.of(e).iter().max_by_key(|fact| self.paths.form_of(fact.place)) {
             Some(fact) => self.paths.placed(db, error, fact.place, Some(fact.a)),
             None => error,
         }
@@ -57,7 +55,19 @@ impl FactPlaces {
         &self.facts
     }
 
-    fn about(&self, e: EntityId, a: AttrId) -> &[ResolvedFact] {
+    /// The positions in the tx-data.
+    pub(super) fn paths(&self) -> &Paths {
+        &self.paths
+    }
+
+    /// The facts of one entity.
+    pub(super) fn of(&self, e: EntityId) -> &[ResolvedFact] {
+        let start = self.facts.partition_point(|fact| fact.e < e);
+        &self.facts[start..self.facts.partition_point(|fact| fact.e <= e)]
+    }
+
+    /// The facts of one entity and attribute.
+    pub(super) fn about(&self, e: EntityId, a: AttrId) -> &[ResolvedFact] {
         let start = self.facts.partition_point(|fact| (fact.e, fact.a) < (e, a));
         let end = self.facts.partition_point(|fact| (fact.e, fact.a) <= (e, a));
         &self.facts[start..end]

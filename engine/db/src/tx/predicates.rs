@@ -83,7 +83,7 @@ impl<'a> PredicateChecks<'a> {
             if let Err(error) = self.one(a, v, name) {
                 let error = error
                     .with("attribute", attribute_name(self.db, a))
-                    .with("value", show_value(v))
+                    .with("value", self.shown(a, v))
                     .with("predicate", name)
                     .with("entity", e);
                 self.refusals.note(placed(error))?;
@@ -100,8 +100,16 @@ impl<'a> PredicateChecks<'a> {
         }
         let attribute = attribute_name(self.db, a);
         let message =
-            format!("{} is not a valid value for {attribute}: predicate {name} failed", show_value(v));
+            format!("{} is not a valid value for {attribute}: predicate {name} failed", self.shown(a, v));
         Err(Error::new(Code::AttrPred, message).with("pred-return", show(&answer)))
+    }
+
+    /// A value for a message. A composite may contain members that the caller cannot read.
+    fn shown(&self, a: AttrId, v: &Value) -> String {
+        match self.caller.guard.is_some() && is_composite(self.db, a) {
+            true => "the tuple".to_owned(),
+            false => show_value(v),
+        }
     }
 }
 

@@ -43,7 +43,8 @@ impl Refusals {
     }
 }
 
-fn ends_the_stage(error: &Error) -> bool {
+/// True for an error that is not a property of the form that caused it.
+pub(super) fn ends_the_stage(error: &Error) -> bool {
     matches!(error.kind(), Kind::Unavailable | Kind::Interrupted | Kind::Fault)
         || matches!(error.code(), Code::TransactionTooLarge | Code::FuelExhausted)
 }

@@ -13,25 +13,28 @@ use crate::datoms::datom::Datom;
 use crate::datoms::id::{AttrId, EntityId, Partition, T};
 use crate::datoms::value::Value;
 use crate::schema::{Attribute, Cardinality};
-use crate::tx::op::{NewKeys, ResolvedFact};
+use crate::tx::op::ResolvedFact;
 use crate::tx::paths::Paths;
 use crate::tx::places::FactPlaces;
 use crate::tx::refusal::{Refusals, attribute_name, show_value};
+pub(super) use composite::members;
+pub(super) use unique::check as check_unique;
 
 /// Returns the datoms of a transaction, sorted by entity, attribute, retractions first, then value; and the position of
-/// each fact in the tx-data.
+/// each fact in the tx-data. A stated retraction has an effect only if `readable` shows its fact.
 ///
 /// # Errors
-/// `DATOMS_CONFLICT`, `UNIQUE_CONFLICT`, and store errors.
+/// `DATOMS_CONFLICT`, and store errors.
 pub(super) fn settle(
     db: &Db,
+    readable: &Db,
     mut facts: Vec<ResolvedFact>,
     paths: Paths,
-    new_keys: &NewKeys,
 ) -> Result<(Vec<Datom>, FactPlaces)> {
     facts.sort_by_key(|fact| (fact.e, fact.a));
     let mut settler = Settler {
         db,
+        readable,
         t: T(db.basis().0 + 1),
         paths: &paths,
         fresh: NewEntities::of(db),
@@ -51,9 +54,7 @@ pub(super) fn settle(
     let Settler { mut datoms, refusals, fresh, .. } = settler;
     refusals.finish()?;
     composites.follow(db, &fresh, &mut datoms)?;
-    let places = FactPlaces::new(facts, paths);
-    unique::check(db, &datoms, new_keys, &places)?;
-    Ok((datoms, places))
+    Ok((datoms, FactPlaces::new(facts, paths)))
 }
 
 /// Identifies the entities that this transaction creates, which have no facts yet.
@@ -87,6 +88,7 @@ impl NewEntities {
 
 struct Settler<'a> {
     db: &'a Db,
+    readable: &'a Db,
     paths: &'a Paths,
     t: T,
     fresh: NewEntities,
@@ -135,7 +137,7 @@ impl Settler<'_> {
             return Ok(gone);
         }
         for fact in facts {
-            let Some(stored) = self.stored(e, attribute, &fact.v)? else { continue };
+            let Some(stored) = stored(self.readable, e, attribute, &fact.v)? else { continue };
             if !gone.contains(&stored) {
                 self.emit(e, attribute.id, stored.clone(), false);
                 gone.push(stored);
@@ -165,7 +167,7 @@ impl Settler<'_> {
     /// True if the fact is already current; otherwise retracts the value that it replaces.
     fn holds(&mut self, attribute: &Attribute, fact: &ResolvedFact, gone: &[Value]) -> Result<bool> {
         if attribute.cardinality == Cardinality::Many {
-            return Ok(self.stored(fact.e, attribute, &fact.v)?.is_some());
+            return Ok(stored(self.db, fact.e, attribute, &fact.v)?.is_some());
         }
         for (value, _) in self.db.values(fact.e, fact.a)? {
             if value.cmp_index(&fact.v).is_eq() {
@@ -176,15 +178,6 @@ impl Settler<'_> {
             }
         }
         Ok(false)
-    }
-
-    /// The stored value, if the fact is current. Decimals match regardless of scale.
-    fn stored(&self, e: EntityId, attribute: &Attribute, v: &Value) -> Result<Option<Value>> {
-        if matches!(v, Value::BigDec(_) | Value::Tuple(_)) || attribute.cardinality == Cardinality::One {
-            let values = self.db.values(e, attribute.id)?;
-            return Ok(values.into_iter().map(|(value, _)| value).find(|value| value.identical(v)));
-        }
-        Ok(self.db.holds(e, attribute.id, &v.as_ref())?.map(|_| v.clone()))
     }
 
     fn emit(&mut self, e: EntityId, a: AttrId, v: Value, added: bool) {
@@ -206,6 +199,15 @@ impl Settler<'_> {
         let later = if self.paths.form_of(one.place) > self.paths.form_of(two.place) { one } else { two };
         self.paths.placed(self.db, error, later.place, Some(one.a))
     }
+}
+
+/// The stored value, if the fact is current. Decimals match regardless of scale.
+fn stored(db: &Db, e: EntityId, attribute: &Attribute, v: &Value) -> Result<Option<Value>> {
+    if matches!(v, Value::BigDec(_) | Value::Tuple(_)) || attribute.cardinality == Cardinality::One {
+        let values = db.values(e, attribute.id)?;
+        return Ok(values.into_iter().map(|(value, _)| value).find(|value| value.identical(v)));
+    }
+    Ok(db.holds(e, attribute.id, &v.as_ref())?.map(|_| v.clone()))
 }
 
 /// Finds a value that is both asserted and retracted. Both sides are sorted by value.

@@ -125,6 +125,11 @@ fn one(
         }
         Function::Entity => entity(database(function, operands)?, &args[1]),
         Function::BasisT => Ok(Datum::long(database(function, operands)?.basis().0 as i64)),
+        Function::Principal => {
+            let actor = database(function, operands)?.actor();
+            Ok(actor.map(|actor| Value::String(actor.principal.clone())).into())
+        }
+        Function::Claim => claim(database(function, operands)?, &args[1]),
         Function::Identify(role) => {
             Ok(identify::found(database(function, operands)?, role, &args[1])?.into())
         }
@@ -141,6 +146,18 @@ fn database<'a>(function: Function, operands: &[Operand<'a>]) -> Result<&'a Db, 
         )
         .hint(format!("write ({} $ …)", function.name()))),
     }
+}
+
+/// A claim of the actor; nil without an actor or without the claim.
+fn claim(db: &Db, name: &Datum) -> Result<Datum, Error> {
+    let Datum::Value(Value::String(name)) = name else {
+        return Err(Error::new(
+            Code::InvalidArgument,
+            "annals/claim requires the name of a claim as a string",
+        )
+        .hint("write [(annals/claim \"tenant\") ?tenant]"));
+    };
+    db.actor().and_then(|actor| actor.claim(name)).map_or(Ok(Datum::Nil), Datum::from_edn)
 }
 
 /// An entity's values for an attribute in the database's view, in index order. A history view includes retracted

@@ -12,7 +12,7 @@ pub(super) type Arity = (usize, usize);
 const ANY: usize = usize::MAX;
 
 /// The functions that are not in the table of scalar functions.
-pub(super) const SPECIAL: [(&str, Function, Arity); 25] = [
+pub(super) const SPECIAL: [(&str, Function, Arity); 27] = [
     ("<", Function::Compare(Comparison::Less), (2, 2)),
     ("<=", Function::Compare(Comparison::LessOrEqual), (2, 2)),
     (">", Function::Compare(Comparison::Greater), (2, 2)),
@@ -38,6 +38,8 @@ pub(super) const SPECIAL: [(&str, Function, Arity); 25] = [
     ("entid", Function::Entid, (2, 2)),
     ("entity", Function::Entity, (2, 2)),
     ("basis-t", Function::BasisT, (1, 1)),
+    ("annals/principal", Function::Principal, (0, 0)),
+    ("annals/claim", Function::Claim, (1, 1)),
 ];
 
 pub(super) const AGGREGATES: [&str; 11] = [
@@ -90,6 +92,7 @@ impl Function {
                 .hint("use re-find or clojure.string/includes? on the attribute"));
         }
         special(plain)
+            .or_else(|| special(name.as_str()))
             .or_else(|| scalar::find(plain).map(|at| (Function::Scalar(at), TABLE[at.0 as usize].arity)))
             .ok_or_else(|| unknown(name, plain))
     }
@@ -128,6 +131,8 @@ impl Function {
                 | Function::Entid
                 | Function::Entity
                 | Function::BasisT
+                | Function::Principal
+                | Function::Claim
                 | Function::Query
                 | Function::Fulltext
                 | Function::TxIds

@@ -16,10 +16,14 @@ const MAX_BODY: usize = 64 << 10;
 impl Expander<'_> {
     /// Calls a stored function and expands its result in place as tx-data; nil expands to nothing.
     pub(super) fn stored(&mut self, operation: &Edn, ident: &Keyword, args: &[Edn]) -> Result<()> {
-        let function = Function::find(self.db, ident)?.ok_or_else(|| no_function(operation))?;
+        if let Some(guard) = self.caller.guard.filter(|_| !self.in_function) {
+            guard.check_call(ident).map_err(|error| error.at(operation.span))?;
+        }
+        let function = Function::find(self.whole, ident)?.ok_or_else(|| no_function(operation))?;
         self.deeper()?;
         let outer = self.enter(Step::Call(ident.clone()));
         let answer = self.caller.call(self.db, &function, args).map_err(|error| error.at(operation.span))?;
+        let was_in_function = std::mem::replace(&mut self.in_function, true);
         for (at, form) in forms_of(&answer)?.iter().enumerate() {
             let call = self.enter(Step::Index(at as u32));
             self.form(form)?;
@@ -27,6 +31,7 @@ impl Expander<'_> {
         }
         self.back(outer);
         self.nesting -= 1;
+        self.in_function = was_in_function;
         Ok(())
     }
 

@@ -59,6 +59,7 @@ impl Expander<'_> {
         let attribute = self.attribute(a)?;
         let outer = self.about(attribute.id);
         let e = self.existing_subject(e)?;
+        self.caller.guard.map_or(Ok(()), |guard| guard.check_known(e))?;
         if !is_composite(attribute) {
             for (value, _) in self.db.values(e, attribute.id)? {
                 self.push(Subject::Id(e), attribute, Object::Value(value), false)?;
@@ -111,6 +112,16 @@ impl Expander<'_> {
             Node::Nil => None,
             _ => Some(self.object(attribute, old)?),
         };
+        if let Some(guard) = self.caller.guard
+            && self.db.values(subject, attribute.id)?.is_empty()
+        {
+            let compared = match expected.as_ref().unwrap_or(&new) {
+                Object::Value(value) => value.clone(),
+                // A tempid has no id yet, so use one that no entity has.
+                Object::Temp(_) | Object::Tuple(_) => Value::Ref(EntityId::MAX),
+            };
+            guard.check_swap(self.whole, (subject, attribute.id, compared), expected.is_none())?;
+        }
         self.compare(subject, attribute, expected.as_ref())
             .map_err(|error| error.with("expected", show(old)))?;
         self.push(Subject::Id(subject), attribute, new, true)
@@ -144,6 +155,7 @@ impl Expander<'_> {
             return Ok(());
         }
         let Some(root) = self.existing(form)? else { return Ok(()) };
+        self.caller.guard.map_or(Ok(()), |guard| guard.check_known(root))?;
         let mut seen = FxHashSet::default();
         let mut todo = vec![root];
         while let Some(e) = todo.pop() {
@@ -198,7 +210,7 @@ impl Expander<'_> {
         }
         let e = self.existing(form)?.ok_or_else(|| not_found(form))?;
         let installed =
-            self.db.holds(bootstrap::PART_DB, attr::INSTALL_PARTITION, &Value::Ref(e).as_ref())?;
+            self.whole.holds(bootstrap::PART_DB, attr::INSTALL_PARTITION, &Value::Ref(e).as_ref())?;
         match bootstrap::partition_of_element(e) {
             Some(Partition::TX) | None => Err(no_partition(form)),
             Some(partition) if installed.is_some() => Ok(partition),

@@ -11,6 +11,7 @@ use crate::datoms::value::{Value, ValueType};
 use crate::identify::{self, free_literal, ident_text, literal, show};
 use crate::schema::Attribute;
 use crate::schema::bootstrap::{attr, elements_beside};
+use crate::tx::guard;
 use crate::tx::op::{Object, Subject, TupleSlot};
 use crate::tx::paths::Step;
 use crate::tx::temp::Affinity;
@@ -26,7 +27,10 @@ impl<'a> Expander<'a> {
         if let Some(ident) = key_ident(form)
             && let Some(attribute) = self.mint.attribute(&ident).map_err(|error| error.at(form.span))?
         {
-            return Ok(attribute);
+            return match self.caller.guard {
+                Some(_) => Err(guard::new_attribute(&ident).at(form.span)),
+                None => Ok(attribute),
+            };
         }
         let id = identify::attribute_named(self.db, form)?.id;
         Ok(self.schema.attribute(id).expect("just found in this schema"))
@@ -47,9 +51,11 @@ impl<'a> Expander<'a> {
         }
     }
 
-    /// The value position of a reference: any id is accepted.
+    /// The value position of a reference: any id is accepted. Under a policy it must have been allocated, so that it
+    /// cannot come to refer to somebody else's entity.
     pub(super) fn reference(&mut self, form: &Edn) -> Result<Subject> {
         match &form.node {
+            Node::Long(0..) if self.caller.guard.is_some() => self.entity(form),
             Node::Long(n) if *n >= 0 => explicit(*n, form).map(Subject::Id),
             _ => self.named(form),
         }

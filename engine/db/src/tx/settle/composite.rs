@@ -72,7 +72,8 @@ impl TouchedComposites {
     }
 }
 
-fn members(schema: &Schema, composite: AttrId) -> &[AttrId] {
+/// The members of a composite; none for any other attribute.
+pub(in crate::tx) fn members(schema: &Schema, composite: AttrId) -> &[AttrId] {
     match schema.attribute(composite).map(|attribute| &attribute.tuple) {
         Some(Some(TupleKind::Composite(members))) => members,
         _ => &[],

@@ -4,6 +4,7 @@
 use annals_edn::{Code, Error};
 use rustc_hash::FxHashMap;
 
+use super::members;
 use crate::Result;
 use crate::database::Db;
 use crate::datoms::datom::Datom;
@@ -16,8 +17,19 @@ use crate::tx::refusal::{Refusals, attribute_name, show_value};
 /// Checks every assertion of a unique attribute in `datoms` (sorted) against the others and against db-before.
 ///
 /// # Errors
-/// `UNIQUE_CONFLICT`, with the value and the entity that has it, and store errors.
-pub(super) fn check(db: &Db, datoms: &[Datom], new_keys: &NewKeys, places: &FactPlaces) -> Result<()> {
+/// `UNIQUE_CONFLICT`, with the value and, unless the caller is `guarded` by a policy, the entity that has it; store
+/// errors.
+pub(in crate::tx) fn check(
+    db: &Db,
+    datoms: &[Datom],
+    new_keys: &NewKeys,
+    places: &FactPlaces,
+    guarded: bool,
+) -> Result<()> {
+    let conflict = |datom: &Datom, holder| {
+        let error = if guarded { taken(db, datom) } else { conflict(db, datom, holder) };
+        places.of_datom(db, error, datom)
+    };
     let mut refusals = Refusals::default();
     let mut holders: FxHashMap<(AttrId, &Value), EntityId> = FxHashMap::default();
     let mut last = (AttrId(u32::MAX), false);
@@ -30,14 +42,14 @@ pub(super) fn check(db: &Db, datoms: &[Datom], new_keys: &NewKeys, places: &Fact
             continue;
         }
         if let Some(holder) = holders.insert((datom.a, &datom.v), datom.e) {
-            refusals.note(places.of_datom(db, conflict(db, datom, holder), datom))?;
+            refusals.note(conflict(datom, holder))?;
             continue;
         }
         if let Some(holder) = holder_before(db, datom, new_keys)?
             && holder != datom.e
             && !is_retracted(datoms, holder, datom)
         {
-            refusals.note(places.of_datom(db, conflict(db, datom, holder), datom))?;
+            refusals.note(conflict(datom, holder))?;
         }
     }
     refusals.finish()
@@ -66,4 +78,13 @@ fn conflict(db: &Db, datom: &Datom, holder: EntityId) -> Error {
         .with("value", value)
         .with("entity", datom.e)
         .with("holder", holder)
+}
+
+/// A conflict that names neither the holder nor the value of a composite, whose other members may be hidden.
+fn taken(db: &Db, datom: &Datom) -> Error {
+    let attribute = attribute_name(db, datom.a);
+    let message = format!("unique conflict: this {attribute} value already belongs to another entity");
+    let error =
+        Error::new(Code::UniqueConflict, message).with("attribute", attribute).with("entity", datom.e);
+    if members(db.schema(), datom.a).is_empty() { error.with("value", show_value(&datom.v)) } else { error }
 }

@@ -120,7 +120,12 @@ fn expression(form: &Edn, items: &[Edn], at: Span, rest: &[Edn], names: &mut Nam
                 Code::UnknownFunction => unknown_function(error, name, names).at(head.span),
                 _ => error.at(at),
             })?;
-            (function, arguments(function, args, names)?)
+            let mut args = arguments(function, args, names)?;
+            if matches!(function, Function::Principal | Function::Claim) {
+                // The database value knows the actor.
+                args.insert(0, Arg::Source(names.default_source(at)?));
+            }
+            (function, args)
         }
         (None, Node::Keyword(_) | Node::Set(_) | Node::Map(_)) => look_up(head, args, at, names)?,
         _ => {
