@@ -3,6 +3,7 @@
 //! [`Engine`] computes database values from transactions, and [`SegmentStore`] manages stored segments. [`db`] is the
 //! production implementation of both; tests use a simpler one.
 
+mod author;
 pub mod db;
 pub mod job_progress;
 mod segment_store;
@@ -24,6 +25,7 @@ use crate::machine::{Lineage, RootHash, RootRef, Tx};
 use job_progress::JobProgress;
 use segment_store::NoStore;
 
+pub use author::Author;
 pub use segment_store::SegmentStore;
 pub(crate) use store_adapter::store_of;
 
@@ -195,6 +197,30 @@ pub trait Engine: Send + Sync + 'static {
     /// Store errors.
     fn find(&self, value: &Self::Value, tx_id: u128) -> Result<Option<CommittedRequest>, Error>;
 
+    /// Like [`Engine::evaluate`], on behalf of `author` and under its policy.
+    ///
+    /// # Errors
+    /// The reason why the transaction is rejected. By default, every transaction of an author with a policy is.
+    fn evaluate_as(
+        &self,
+        value: &Self::Value,
+        request: &Request,
+        author: &Author,
+        now_ms: i64,
+    ) -> Result<Decision<Self::Value>, Error> {
+        author.check_unrestricted()?;
+        self.evaluate(value, request, now_ms)
+    }
+
+    /// The principal that is recorded on transaction `t`, if any.
+    ///
+    /// # Errors
+    /// Store errors.
+    fn recorded_principal(&self, value: &Self::Value, t: u64) -> Result<Option<Arc<str>>, Error> {
+        let _ = (value, t);
+        Ok(None)
+    }
+
     /// Whether there is a store for indexes. Without one, the log holds all data and is never truncated.
     fn indexes(&self) -> bool {
         false
@@ -273,6 +299,21 @@ pub trait Engine: Send + Sync + 'static {
         receipt: &Receipt,
         datoms: bool,
     ) -> Result<v1::TransactionReport, Error>;
+
+    /// Like [`Engine::report`], with only what `author` can read. May block if the author has a policy.
+    ///
+    /// # Errors
+    /// The body is corrupt; store errors. By default, an author with a policy gets no report.
+    fn report_as(
+        &self,
+        value: &Self::Value,
+        receipt: &Receipt,
+        author: &Author,
+        datoms: bool,
+    ) -> Result<v1::TransactionReport, Error> {
+        author.check_unrestricted()?;
+        self.report(value, receipt, datoms)
+    }
 
     // The store methods of earlier releases; see `store_adapter`. New code uses `SegmentStore`.
 

@@ -39,7 +39,7 @@ use annals_edn::{Code, Error};
 use annals_transport::Tasks;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::engine::{Engine, Request};
+use crate::engine::{Author, Engine, Request};
 use crate::raft::RaftHandle;
 use crate::replica::committed::Committed;
 
@@ -138,7 +138,8 @@ impl<E: Engine> Intake<E> {
         Self { shared }
     }
 
-    /// Queues a request and returns a receiver for its outcome. A resend of a request in flight gets the same outcome.
+    /// Queues a request of the embedding program, which has no principal and no policy, and returns a receiver for its
+    /// outcome. A resend of a request in flight gets the same outcome.
     ///
     /// # Errors
     /// `DB_NOT_FOUND`, `TX_ID_REUSED`, `TX_TOO_LARGE`, `OVERLOADED`. Nothing is queued in these cases.
@@ -147,7 +148,17 @@ impl<E: Engine> Intake<E> {
         incarnation: Incarnation,
         request: Request,
     ) -> Result<oneshot::Receiver<Answer>, Error> {
-        self.enter(incarnation, request, None).map(|(answer, _)| answer)
+        self.submit_as(None, incarnation, request)
+    }
+
+    /// Like [`Intake::submit`], on behalf of `author`.
+    pub(crate) fn submit_as(
+        &self,
+        author: Option<Author>,
+        incarnation: Incarnation,
+        request: Request,
+    ) -> Result<oneshot::Receiver<Answer>, Error> {
+        self.enter(incarnation, request, author, None).map(|(answer, _)| answer)
     }
 
     /// Like [`Intake::submit`], for the next request of a stream. It is evaluated after the stream's earlier requests,
@@ -161,7 +172,18 @@ impl<E: Engine> Intake<E> {
         incarnation: Incarnation,
         request: Request,
     ) -> Result<Submitted, Error> {
-        let (answer, new) = self.enter(incarnation, request, Some(chain.clone()))?;
+        self.submit_in_as(None, chain, incarnation, request)
+    }
+
+    /// Like [`Intake::submit_in`], on behalf of `author`.
+    pub(crate) fn submit_in_as(
+        &self,
+        author: Option<Author>,
+        chain: &RequestChain,
+        incarnation: Incarnation,
+        request: Request,
+    ) -> Result<Submitted, Error> {
+        let (answer, new) = self.enter(incarnation, request, author, Some(chain.clone()))?;
         Ok(if new { Submitted::Queued(answer) } else { Submitted::Joined(answer) })
     }
 
@@ -170,15 +192,17 @@ impl<E: Engine> Intake<E> {
         &self,
         incarnation: Incarnation,
         request: Request,
+        author: Option<Author>,
         chain: Option<RequestChain>,
     ) -> Result<(oneshot::Receiver<Answer>, bool), Error> {
-        self.try_enter(incarnation, request, chain).inspect_err(|_| self.shared.tally.refused.add(1))
+        self.try_enter(incarnation, request, author, chain).inspect_err(|_| self.shared.tally.refused.add(1))
     }
 
     fn try_enter(
         &self,
         incarnation: Incarnation,
         request: Request,
+        author: Option<Author>,
         chain: Option<RequestChain>,
     ) -> Result<(oneshot::Receiver<Answer>, bool), Error> {
         let size = request.tx_data.len();
@@ -201,7 +225,7 @@ impl<E: Engine> Intake<E> {
         let actor = self.shared.actor(incarnation)?;
         actor.slot.readable()?;
         let (waiter, answer) = oneshot::channel();
-        let new = actor.enter(request, chain, waiter)?;
+        let new = actor.enter(request, author, chain, waiter)?;
         if new {
             waiting.keep();
             self.shared.workers.schedule(&actor);

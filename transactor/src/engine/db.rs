@@ -10,10 +10,12 @@ use std::sync::{Arc, OnceLock};
 
 use annals_db::schema::built_in::attr;
 use annals_db::segment::{Base, Build, Hash};
+use annals_db::tx::recorded_principal;
 use annals_db::{
-    AttrId, Attribute, Context, Db, EntityId, Functions, Incarnation, Limits, Options, TxBody, transact,
+    AttrId, Attribute, Context, Db, EntityId, Functions, Incarnation, Limits, Options, T, TxBody, transact,
 };
 use annals_edn::{Code, Edn, Error};
+use annals_query::policy::Policies;
 use annals_store::{Probe, RemoteSegments, Store};
 use annals_transport::SegmentSource;
 use annals_wire::db::{datoms_of, incarnation_to_wire};
@@ -24,7 +26,7 @@ use bytes::Bytes;
 
 use super::Receipt;
 use super::job_progress::JobProgress;
-use super::{CommittedRequest, DataFormat, Decision, Engine, IndexJob, Request, SegmentStore};
+use super::{Author, CommittedRequest, DataFormat, Decision, Engine, IndexJob, Request, SegmentStore};
 use crate::config::{Config, MAX_BODY_BYTES};
 use crate::machine::{RootRef, Tx};
 use index_jobs::{IndexJobs, ProgressSink};
@@ -52,6 +54,7 @@ pub struct DbEngine {
     probe: Option<Probe>,
     rate_limiter: RateLimiter,
     index_jobs: IndexJobs,
+    policies: Policies,
 }
 
 impl Default for DbEngine {
@@ -65,6 +68,7 @@ impl Default for DbEngine {
             probe: None,
             rate_limiter: RateLimiter::default(),
             index_jobs: IndexJobs::default(),
+            policies: Policies::default(),
         }
     }
 }
@@ -108,6 +112,45 @@ impl DbEngine {
         let location = config.store.as_deref().unwrap_or("the data directory");
         engine.probe = engine.store.clone().map(|store| Probe::writing(store, location));
         Ok(engine)
+    }
+
+    /// Evaluates a request, under the policy of its author if it has one.
+    fn decide(
+        &self,
+        value: &Db,
+        request: &Request,
+        author: Option<&Author>,
+        now_ms: i64,
+    ) -> Result<Decision<Db>, Error> {
+        let policy = author.and_then(Author::policy);
+        let place = |error| match policy {
+            // The progress of an index job reveals the size of the database.
+            Some(_) => locate(error, request),
+            None => self.index_jobs.with_progress(locate(error, request), value.incarnation()),
+        };
+        let tx_data = tx_data(value, request).map_err(place)?;
+        let context = Context {
+            now: now_ms,
+            limits: self.limits,
+            functions: &*self.functions,
+            client_id: Some(request.tx_id),
+            request_hash: request.request_hash,
+        };
+        let body = match author {
+            Some(author) => {
+                self.policies.transact(value, value, &tx_data, &context, author.actor(), policy, false)
+            }
+            None => transact(value, &tx_data, &context),
+        };
+        let body = body.map_err(place)?;
+        let encoded = body.encode();
+        if encoded.len() > MAX_BODY_BYTES {
+            return Err(too_large(encoded.len()));
+        }
+        let after = value.apply(&body)?;
+        let tx = Tx { instant: body.instant, next_counter: body.next_counter, body: encoded.into() };
+        // The transaction's instant is a datom too.
+        Ok(Decision { after, t: body.t.0, tx, datoms: body.datoms.len() + 1 })
     }
 
     /// Passes on the error of a write to the store, and has the next check of the store test a write.
@@ -167,31 +210,21 @@ impl Engine for DbEngine {
     }
 
     fn evaluate(&self, value: &Db, request: &Request, now_ms: i64) -> Result<Decision<Db>, Error> {
-        let place = |error| self.index_jobs.with_progress(locate(error, request), value.incarnation());
-        let tx_data = tx_data(value, request).map_err(place)?;
-        let context = Context {
-            now: now_ms,
-            limits: self.limits,
-            functions: &*self.functions,
-            client_id: Some(request.tx_id),
-            request_hash: request.request_hash,
-        };
-        let body = transact(value, &tx_data, &context).map_err(place)?;
-        let encoded = body.encode();
-        if encoded.len() > MAX_BODY_BYTES {
-            let message = format!(
-                "the transaction is too large: {} bytes, including the values that it replaces",
-                encoded.len()
-            );
-            return Err(Error::new(Code::TransactionTooLarge, message)
-                .hint("split it into several transactions")
-                .with("limit", MAX_BODY_BYTES)
-                .with("seen", encoded.len()));
-        }
-        let after = value.apply(&body)?;
-        let tx = Tx { instant: body.instant, next_counter: body.next_counter, body: encoded.into() };
-        // The transaction's instant is a datom too.
-        Ok(Decision { after, t: body.t.0, tx, datoms: body.datoms.len() + 1 })
+        self.decide(value, request, None, now_ms)
+    }
+
+    fn evaluate_as(
+        &self,
+        value: &Db,
+        request: &Request,
+        author: &Author,
+        now_ms: i64,
+    ) -> Result<Decision<Db>, Error> {
+        self.decide(value, request, Some(author), now_ms)
+    }
+
+    fn recorded_principal(&self, value: &Db, t: u64) -> Result<Option<Arc<str>>, Error> {
+        recorded_principal(value, T(t))
     }
 
     fn find(&self, value: &Db, tx_id: u128) -> Result<Option<CommittedRequest>, Error> {
@@ -287,6 +320,29 @@ impl Engine for DbEngine {
             ..v1::TransactionReport::default()
         })
     }
+
+    fn report_as(
+        &self,
+        value: &Db,
+        receipt: &Receipt,
+        author: &Author,
+        datoms: bool,
+    ) -> Result<v1::TransactionReport, Error> {
+        let Some(policy) = author.policy() else { return self.report(value, receipt, datoms) };
+        let body = TxBody::decode(&receipt.body)?;
+        let readable = self.policies.report(value, value, &body, policy.read, author.actor())?;
+        // The lineage is a hash over hidden data.
+        self.report(value, &Receipt { body: readable.encode().into(), lineage: None, ..*receipt }, datoms)
+    }
+}
+
+fn too_large(bytes: usize) -> Error {
+    let message =
+        format!("the transaction is too large: {bytes} bytes, including the values that it replaces");
+    Error::new(Code::TransactionTooLarge, message)
+        .hint("split it into several transactions")
+        .with("limit", MAX_BODY_BYTES)
+        .with("seen", bytes)
 }
 
 fn tx_data(value: &Db, request: &Request) -> Result<Edn, Error> {

@@ -16,7 +16,7 @@ use super::chain::RequestChain;
 use super::gate::Epoch;
 use super::pending::Pending;
 use super::stages::Stages;
-use crate::engine::{Engine, Request};
+use crate::engine::{Author, Engine, Request};
 use crate::machine::Lineage;
 use crate::replica::committed::DatabaseSlot;
 
@@ -24,7 +24,12 @@ use crate::replica::committed::DatabaseSlot;
 pub(super) struct Work {
     /// The arrival order, which restores the position of a requeued request.
     pub(super) order: u64,
+    /// Its id is the one that the transaction is stored under.
     pub(super) request: Request,
+    /// `None` for a request of the embedding program.
+    pub(super) author: Option<Author>,
+    /// The id that the client sent.
+    pub(super) sent_id: u128,
     /// Whether its bytes count as queued: on arrival, and while its rejection is deferred. A requeued request was
     /// already admitted.
     pub(super) counted: bool,
@@ -122,10 +127,13 @@ impl<E: Engine> Actor<E> {
     /// `TX_ID_REUSED`.
     pub(super) fn enter(
         &self,
-        request: Request,
+        mut request: Request,
+        author: Option<Author>,
         chain: Option<RequestChain>,
         caller: oneshot::Sender<Answer>,
     ) -> Result<bool, Error> {
+        let sent_id = request.tx_id;
+        request.tx_id = author.as_ref().map_or(sent_id, |author| author.stored_id(sent_id));
         if !self.pending.join(request.tx_id, request.request_hash, caller)? {
             return Ok(false);
         }
@@ -133,7 +141,16 @@ impl<E: Engine> Actor<E> {
         let mut inbox = self.inbox();
         let order = inbox.next_order;
         inbox.next_order += 1;
-        inbox.arrivals.push_back(Work { order, request, counted: true, chain, arrived, stages });
+        inbox.arrivals.push_back(Work {
+            order,
+            request,
+            author,
+            sent_id,
+            counted: true,
+            chain,
+            arrived,
+            stages,
+        });
         Ok(true)
     }
 

@@ -15,9 +15,9 @@ use super::chain::not_applied;
 use super::gate::{Epoch, Phase};
 use super::pending::reused;
 use super::{Receipt, Shared};
-use crate::engine::{CommittedRequest, Decision, Engine, Request};
+use crate::engine::{Author, CommittedRequest, Decision, Engine, Request};
 use crate::machine::{Lineage, Section, Tx};
-use crate::raft::not_leader;
+use crate::raft::{not_leader, unknown_outcome};
 
 const TURN_TRANSACTIONS: usize = 64;
 const TURN_TIME: Duration = Duration::from_millis(1);
@@ -160,8 +160,18 @@ fn one<E: Engine>(
         return None;
     }
     let speculation = state.speculation.as_mut()?;
-    match shared.engine.find(&speculation.value, work.request.tx_id) {
+    let (engine, value, author) = (&*shared.engine, &speculation.value, work.author.as_ref());
+    let known = match author {
+        Some(author) => author.find(engine, value, work.sent_id),
+        None => engine.find(value, work.sent_id),
+    };
+    match known {
         Ok(None) => {}
+        // The author's policy changed while the transaction was in flight under its other id.
+        Ok(Some(known)) if known.t > actor.slot.t() => {
+            refuse(shared, actor, state, work, unknown_outcome());
+            return None;
+        }
         Ok(Some(known)) => {
             let answer = replay(actor, &work, known);
             actor.answer(&work, answer);
@@ -172,7 +182,7 @@ fn one<E: Engine>(
             return None;
         }
     }
-    let evaluate = || evaluated(&*shared.engine, &speculation.value, &work.request);
+    let evaluate = || evaluated(engine, value, &work.request, author);
     match work.stages.evaluate(&actor.slot.name, evaluate) {
         Ok(Decision { after, t, tx, datoms }) => {
             debug_assert_eq!(t, speculation.t + 1, "the engine numbers transactions densely");
@@ -198,8 +208,12 @@ fn evaluated<E: Engine>(
     engine: &E,
     value: &E::Value,
     request: &Request,
+    author: Option<&Author>,
 ) -> Result<Decision<E::Value>, Error> {
-    let evaluate = || engine.evaluate(value, request, crate::clock::now_ms());
+    let evaluate = || match author {
+        Some(author) => engine.evaluate_as(value, request, author, crate::clock::now_ms()),
+        None => engine.evaluate(value, request, crate::clock::now_ms()),
+    };
     catch_unwind(AssertUnwindSafe(evaluate)).unwrap_or_else(|_| {
         Err(Error::new(
             Code::Internal,

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
+use annals_transport::context::note_t;
 use annals_transport::telemetry::traces::{ServerSpan, SharedCall};
 use annals_transport::{Backlog, BufferedRequests, Caller};
 use annals_wire::sizes::{fitted, limit};
@@ -24,7 +25,7 @@ use tonic::{Status, Streaming};
 
 use super::transact::{reported, request_of};
 use super::{caller, incarnation_of};
-use crate::engine::{Engine, Request};
+use crate::engine::{Author, Engine, Request};
 use crate::group::GroupMember;
 use crate::intake::{Answer, Phase, RequestChain, Submitted};
 use crate::raft::{not_leader, unknown_outcome};
@@ -74,6 +75,8 @@ pub(super) async fn start<E: Engine>(
 struct Session<E: Engine> {
     group: GroupMember<E>,
     slot: Arc<DatabaseSlot<E>>,
+    /// Authorized again for each transaction.
+    caller: Caller,
     call: SharedCall,
     omit_datoms: bool,
     /// The maximum size of a response.
@@ -97,6 +100,8 @@ struct Session<E: Engine> {
 struct InFlightTransaction {
     answer: oneshot::Receiver<Answer>,
     size: usize,
+    /// `None` if it was rejected before it was submitted.
+    author: Option<Author>,
     /// `None` for the error of a message that is not a transaction.
     span: Option<ServerSpan>,
 }
@@ -126,6 +131,7 @@ impl<E: Engine> Session<E> {
         Ok(Self {
             group,
             slot,
+            caller: caller.clone(),
             call,
             omit_datoms: start.omit_datoms,
             most: limit(start.answer_bytes),
@@ -194,12 +200,16 @@ impl<E: Engine> Session<E> {
     fn hand_in(&mut self, request: Request, span: ServerSpan) {
         let size = request.tx_data.len();
         let intake = &self.group.parts().intake;
-        let submit = || intake.submit_in(&self.chain, self.slot.incarnation, request.clone());
-        let answer = match span.context().in_scope(submit) {
-            Ok(Submitted::Queued(answer)) => answer,
-            Ok(Submitted::Joined(answer)) => {
+        let submit = || -> Result<(Submitted, Author), Error> {
+            let author = Author::of(&self.caller.on_behalf_of(b"")?, &self.slot.name)?;
+            let (chain, incarnation) = (&self.chain, self.slot.incarnation);
+            Ok((intake.submit_in_as(Some(author.clone()), chain, incarnation, request.clone())?, author))
+        };
+        let (answer, author) = match span.context().in_scope(submit) {
+            Ok((Submitted::Queued(answer), author)) => (answer, author),
+            Ok((Submitted::Joined(answer), author)) => {
                 self.joined = true;
-                answer
+                (answer, author)
             }
             Err(error) if error.code() == Code::Overloaded => {
                 self.rests_until = Some(Instant::now() + RETRY);
@@ -208,7 +218,7 @@ impl<E: Engine> Session<E> {
             Err(error) => return self.refuse(error, Some(span)),
         };
         self.bytes += size;
-        self.waiting.push_back(InFlightTransaction { answer, size, span: Some(span) });
+        self.waiting.push_back(InFlightTransaction { answer, size, author: Some(author), span: Some(span) });
     }
 
     fn go_on(&mut self) {
@@ -223,24 +233,33 @@ impl<E: Engine> Session<E> {
         let (sender, answer) = oneshot::channel();
         // The receiver is right here.
         let _ = sender.send(Err(error));
-        self.waiting.push_back(InFlightTransaction { answer, size: 0, span });
+        self.waiting.push_back(InFlightTransaction { answer, size: 0, author: None, span });
         self.reads = false;
     }
 
     /// Reports the outcome of the oldest transaction in flight. An error ends the stream.
     fn report(&mut self, answer: Answer) -> Result<v1::TransactStreamResponse, Status> {
-        let Some(answered) = self.waiting.pop_front() else { return self.response(answer) };
+        let Some(answered) = self.waiting.pop_front() else { return self.response(answer, None) };
         self.bytes -= answered.size;
         self.joined &= !self.waiting.is_empty();
+        if let (Ok(receipt), Some(span)) = (&answer, &answered.span) {
+            span.context().in_scope(|| note_t(receipt.t));
+        }
+        let response = self.response(answer, answered.author.as_ref());
         match answered.span {
-            Some(span) => span.finish(self.response(answer)),
-            None => self.response(answer),
+            Some(span) => span.finish(response),
+            None => response,
         }
     }
 
-    fn response(&mut self, answer: Answer) -> Result<v1::TransactStreamResponse, Status> {
+    fn response(
+        &mut self,
+        answer: Answer,
+        author: Option<&Author>,
+    ) -> Result<v1::TransactStreamResponse, Status> {
         let report = answer.and_then(|receipt| {
-            let report = reported(&self.group, &self.slot.tip().value, &receipt, !self.omit_datoms)?;
+            let author = author.ok_or_else(unknown_outcome)?;
+            let report = reported(&self.group, &self.slot.tip().value, &receipt, author, !self.omit_datoms)?;
             Ok(v1::TransactResponse { report: Some(fitted(report, self.most)), replayed: receipt.replayed })
         });
         match report {

@@ -1,9 +1,8 @@
 //! `annals.v1.TransactService`.
 
-use std::cell::RefCell;
-
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
+use annals_transport::context::note_t;
 use annals_transport::server::{Outcomes, outcomes};
 use annals_transport::{Backlog, Caller, timed};
 use annals_wire::db::incarnation_to_wire;
@@ -19,9 +18,9 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::leader_forward::{Origin, forwarded, on_leader};
 use super::stream;
-use super::{MAX_CALL_BYTES, MAX_RAFT_MESSAGE_BYTES, caller, check_scope, incarnation_of, timeout};
+use super::{MAX_CALL_BYTES, MAX_RAFT_MESSAGE_BYTES, caller, incarnation_of, timeout};
 use crate::engine::Receipt;
-use crate::engine::{self, Engine};
+use crate::engine::{self, Author, Engine};
 use crate::group::GroupMember;
 use crate::raft::run_blocking;
 
@@ -39,28 +38,6 @@ impl<E: Engine> Service<E> {
     }
 }
 
-/// The callers of the transactions that share one call. Consecutive transactions usually have the same caller, so the
-/// latest one is cached.
-struct Callers {
-    connection: Caller,
-    latest: RefCell<(Bytes, Caller)>,
-}
-
-impl Callers {
-    fn new(connection: Caller) -> Self {
-        Self { latest: RefCell::new((Bytes::new(), connection.clone())), connection }
-    }
-
-    fn of(&self, call: &v1::TransactRequest) -> Result<Caller, Error> {
-        let mut latest = self.latest.borrow_mut();
-        if latest.0 != call.caller {
-            *latest = (call.caller.clone(), self.connection.on_behalf_of(&call.caller)?);
-        }
-        // Gives the cached caller the id of this request.
-        latest.1.on_behalf_of(b"")
-    }
-}
-
 /// Commits a transaction if this member is the leader, and otherwise forwards it with its caller.
 async fn decide<E: Engine>(
     group: &GroupMember<E>,
@@ -68,12 +45,12 @@ async fn decide<E: Engine>(
     may_forward: bool,
     call: v1::TransactRequest,
 ) -> Result<v1::TransactResponse, Error> {
-    caller.scope().check(&call.database)?;
+    let author = Author::of(caller, &call.database)?;
     let deadline = Instant::now() + timeout(call.timeout_ms);
     let incarnation = incarnation_of(&call.incarnation)?;
     let request = request_of(&call.tx_id, call.tx_data.clone(), call.data.as_ref())?;
     let told = (!call.omit_datoms, limit(call.answer_bytes));
-    let local = || commit(group, &call.database, incarnation, request.clone(), told, deadline);
+    let local = || commit(group, (&call.database, incarnation), &author, request.clone(), told, deadline);
     on_leader(group, deadline, may_forward, local, |channel| {
         let call = v1::TransactRequest { caller: caller.encode(&call.database), ..call.clone() };
         let call = forwarded(call, deadline);
@@ -90,27 +67,29 @@ async fn decide<E: Engine>(
 
 async fn commit<E: Engine>(
     group: &GroupMember<E>,
-    name: &str,
-    incarnation: Option<Incarnation>,
+    (name, incarnation): (&str, Option<Incarnation>),
+    author: &Author,
     request: engine::Request,
     (datoms, most): (bool, usize),
     deadline: Instant,
 ) -> Result<v1::TransactResponse, Error> {
     let slot = group.find(name, incarnation).await?;
-    let receipt: Receipt = group.transact(slot.incarnation, request, deadline).await?;
-    let report = reported(group, &slot.tip().value, &receipt, datoms)?;
+    let receipt: Receipt =
+        group.transact_as(Some(author.clone()), slot.incarnation, request, deadline).await?;
+    let report = reported(group, &slot.tip().value, &receipt, author, datoms)?;
     Ok(v1::TransactResponse { report: Some(fitted(report, most)), replayed: receipt.replayed })
 }
 
-/// The report of a transaction. For a replayed one, this may read segments.
+/// The report of a transaction. For a replayed one, and under a policy, this may read segments.
 pub(super) fn reported<E: Engine>(
     group: &GroupMember<E>,
     value: &E::Value,
     receipt: &Receipt,
+    author: &Author,
     datoms: bool,
 ) -> Result<v1::TransactionReport, Error> {
-    let report = || group.parts().engine.report(value, receipt, datoms);
-    if receipt.replayed { run_blocking(report) } else { report() }
+    let report = || group.parts().engine.report_as(value, receipt, author, datoms);
+    if receipt.replayed || author.policy().is_some() { run_blocking(report) } else { report() }
 }
 
 #[tonic::async_trait]
@@ -127,6 +106,9 @@ impl<E: Engine> TransactService for Service<E> {
         let call = timed(request, |call| &mut call.timeout_ms);
         let caller = origin.caller.on_behalf_of(&call.caller).map_err(|error| to_status(&error))?;
         let answer = decide(&self.group, &caller, origin.may_forward, call).await;
+        if let Ok(v1::TransactResponse { report: Some(report), .. }) = &answer {
+            note_t(report.t);
+        }
         answer.map(Response::new).map_err(|error| to_status(&error))
     }
 
@@ -134,9 +116,9 @@ impl<E: Engine> TransactService for Service<E> {
         &self,
         request: Request<Streaming<v1::TransactManyRequest>>,
     ) -> Result<Response<Self::TransactManyStream>, Status> {
-        let (callers, group) = (Callers::new(caller(&request)?), self.group.clone());
+        let (connection, group) = (caller(&request)?, self.group.clone());
         let answers = outcomes(request, &self.backlog, self.draining.clone(), move |call| {
-            let (caller, group) = (callers.of(&call), group.clone());
+            let (caller, group) = (connection.on_behalf_of(&call.caller), group.clone());
             async move {
                 let caller = caller.map_err(|error| to_status(&error))?;
                 decide(&group, &caller, true, call).await.map_err(|error| to_status(&error))
@@ -149,16 +131,16 @@ impl<E: Engine> TransactService for Service<E> {
         &self,
         request: Request<v1::TxStatusRequest>,
     ) -> Result<Response<v1::TxStatusResponse>, Status> {
-        check_scope(&request, &request.get_ref().database)?;
-        let call = request.into_inner();
+        let (caller, call) = (caller(&request)?, request.into_inner());
         let find = async || {
+            let author = Author::of(&caller, &call.database)?;
             let tx_id = tx_id_of(&call.tx_id)?;
             let slot = self.group.find(&call.database, incarnation_of(&call.incarnation)?).await?;
             // An id that is not found must not have been acknowledged before this call.
             self.group.parts().raft.read_index(timeout(0)).await?;
             let engine = &self.group.parts().engine;
             slot.readable()?;
-            let known = run_blocking(|| engine.find(&slot.tip().value, tx_id))?;
+            let known = run_blocking(|| author.find(&**engine, &slot.tip().value, tx_id))?;
             Ok(v1::TxStatusResponse {
                 t: known.map(|known| known.t),
                 incarnation: incarnation_to_wire(slot.incarnation),

@@ -1,5 +1,7 @@
 //! Tests of the production engine behind the writer: schema, data, resends, rejections and restarts.
 
+mod authors;
+
 use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
 use std::time::Duration;

@@ -1,0 +1,121 @@
+//! The author of a transaction: its principal, its policy, and the scope of its transaction ids.
+
+use std::sync::Arc;
+
+use annals_db::Actor;
+use annals_edn::{Code, Error};
+use annals_query::policy::Policy;
+use annals_transport::Caller;
+use annals_transport::auth::RowPolicy;
+
+use super::{CommittedRequest, Engine};
+
+/// The bits of an id that scoping keeps: the time of a UUIDv7, so that recent ids stay close together in the index.
+const TIME_BITS: u128 = !0 << 80;
+
+/// A caller that is authorized for one database. It can only be derived from a [`Caller`], so it always has the
+/// caller's policy. Cloning it does not allocate.
+#[derive(Clone, Debug)]
+pub struct Author {
+    actor: Actor,
+    policy: Option<Arc<RowPolicy>>,
+    /// Whether a transaction that it committed under a policy is still found after the policy is removed. This costs a
+    /// second lookup per transaction, which certificate holders are spared.
+    finds_scoped: bool,
+}
+
+impl Author {
+    /// The author of the transactions that `caller` sends to `database`.
+    ///
+    /// # Errors
+    /// `ROLE_MISSING` if the caller cannot access the database.
+    pub fn of(caller: &Caller, database: &str) -> Result<Author, Error> {
+        caller.scope().check(database)?;
+        let principal = caller.principal();
+        Ok(Author {
+            actor: Actor { principal: principal.id().clone(), claims: principal.claims().clone() },
+            policy: caller.policy(database),
+            finds_scoped: !principal.is_certificate(),
+        })
+    }
+
+    /// The principal and its claims.
+    #[must_use]
+    pub fn actor(&self) -> &Actor {
+        &self.actor
+    }
+
+    /// The row-level policy for the database, if there is one.
+    #[must_use]
+    pub fn policy(&self) -> Option<Policy<'_>> {
+        let policy = self.policy.as_deref()?;
+        Some(Policy { read: policy.read.as_deref(), write: &policy.write, functions: &policy.functions })
+    }
+
+    /// The id that a new transaction with the client's id `sent` is stored under.
+    pub(crate) fn stored_id(&self, sent: u128) -> u128 {
+        if self.policy.is_some() { scoped(&self.actor.principal, sent) } else { sent }
+    }
+
+    /// Looks up this author's transaction with the client's id `sent`, also if it was committed before the author's
+    /// policy was added or removed.
+    pub(crate) fn find<E: Engine>(
+        &self,
+        engine: &E,
+        value: &E::Value,
+        sent: u128,
+    ) -> Result<Option<CommittedRequest>, Error> {
+        if let Some(known) = engine.find(value, self.stored_id(sent))? {
+            return Ok(Some(known));
+        }
+        match self.policy {
+            None if self.finds_scoped => engine.find(value, scoped(&self.actor.principal, sent)),
+            None => Ok(None),
+            Some(_) => {
+                // An unscoped id may be anybody's, unless the database recorded the principal.
+                let Some(known) = engine.find(value, sent)? else { return Ok(None) };
+                let principal = engine.recorded_principal(value, known.t)?;
+                Ok((principal.as_ref() == Some(&self.actor.principal)).then_some(known))
+            }
+        }
+    }
+
+    /// Fails for an author with a policy, on behalf of an engine that cannot enforce it.
+    pub(super) fn check_unrestricted(&self) -> Result<(), Error> {
+        match self.policy {
+            None => Ok(()),
+            Some(_) => Err(Error::new(Code::PolicyDenied, "this engine does not support row-level policies")),
+        }
+    }
+}
+
+/// The id of a transaction in the scope of a principal. The derivation is frozen, because its results are stored.
+fn scoped(principal: &str, id: u128) -> u128 {
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(b"annals transaction id\0").update(&id.to_be_bytes()).update(principal.as_bytes());
+    let mut first = [0; 16];
+    first.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
+    (id & TIME_BITS) | (u128::from_be_bytes(first) & !TIME_BITS)
+}
+
+#[cfg(test)]
+impl Author {
+    /// An access key with this principal id and policy.
+    pub(crate) fn of_key(principal: &str, policy: Option<RowPolicy>) -> Author {
+        let actor = Actor { principal: principal.into(), claims: Arc::default() };
+        Author { actor, policy: policy.map(Arc::new), finds_scoped: true }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_scoped_id_keeps_its_time_and_never_changes() {
+        let id = 0x0189_aabb_ccdd_7eef_8123_4567_89ab_cdef;
+        assert_eq!(scoped("key:ann", id), 0x0189_aabb_ccdd_0000_0000_0000_0000_0000);
+        assert_ne!(scoped("key:ann", id), scoped("key:bob", id));
+        assert_ne!(scoped("key:ann", id) << 48, scoped("key:ann", id ^ (1 << 100)) << 48);
+    }
+}
