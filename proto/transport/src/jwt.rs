@@ -26,8 +26,8 @@ use key_set::Key;
 use key_store::KeyStore;
 use source::Source;
 
-/// The size of the largest token that is accepted.
-const MAX_JWT_BYTES: usize = 16 << 10;
+/// The size of the largest token that is accepted. All headers of a request must fit into 16 KiB.
+const MAX_JWT_BYTES: usize = 12 << 10;
 /// How far the clocks of the provider and of this server may differ.
 const LEEWAY_SECONDS: u64 = 30;
 

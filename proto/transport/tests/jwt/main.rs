@@ -132,7 +132,7 @@ fn each_invalid_claim_is_named() {
         (json!({"sub": null}), "the claim sub of the JWT is missing or invalid"),
         (json!({"sub": "a\nb"}), "the claim sub of the JWT is missing or invalid"),
         (json!({"sub": "a".repeat(256)}), "the claim sub of the JWT is missing or invalid"),
-        (json!({"groups": "a".repeat(16 << 10)}), "the JWT exceeds the maximum size of 16384 bytes"),
+        (json!({"groups": "a".repeat(16 << 10)}), "the JWT exceeds the maximum size of 12288 bytes"),
     ] {
         let token = key.sign(&json!({"alg": "EdDSA", "kid": "k"}), &payload(changes.clone()));
         assert_eq!(outcome(&verifier, &token), expected, "{changes}");
