@@ -1,14 +1,32 @@
 //! Authentication and authorization: who the caller is, and what it may do.
 //!
-//! [`identity`] derives a principal from a certificate. [`routes`] has the rule for each request path. The server's
-//! middleware combines the two into the [`Caller`] of a request, whose [`Scope`] lists the databases that it can
-//! access.
+//! [`AccessControl`] holds the cluster's rules. It turns a credential (the [`identity`] in a certificate, one of the
+//! [`keys`], a key pair or a JWT) into a principal with the rights of its grants. [`routes`] has the rule for each
+//! request path. The server's middleware combines the two into the [`Caller`] of a request, whose [`Scope`] lists the
+//! databases that it can access, and holds a [`permit`] that ends the call when the caller's rights change.
+//!
+//! Nothing here reads a database: a [`RowPolicy`] is only data, which the query engine evaluates.
 
 pub mod access;
 mod caller;
+mod changes;
+mod claims;
+pub(crate) mod control;
+mod forwarding;
 pub mod identity;
+pub mod keys;
+pub(crate) mod permit;
+mod principal;
+mod rights;
 pub mod routes;
 mod scope;
+mod version;
 
 pub use caller::{CALLER_HEADER, Caller};
+pub use changes::{check_change, serial_of};
+pub use claims::{Claims, parse_claims};
+pub use control::{AccessControl, TokenVerifier, VerifiedToken};
+pub use rights::RowPolicy;
 pub use scope::Scope;
+pub(crate) use version::user_agent;
+pub use version::{CLUSTER_VERSION, supported_version};

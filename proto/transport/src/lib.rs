@@ -8,9 +8,10 @@
 //! | Module | Contents |
 //! |---|---|
 //! | [`context`] | The id and the span of the request that a thread is working on |
-//! | [`auth`] | Identities, roles and database scopes |
+//! | [`auth`] | Credentials, access rules, roles and database scopes |
 //! | [`telemetry`] | Logging, metrics and traces |
 //! | [`process`] | Settings, runtimes, supervised tasks and signals |
+//! | [`audit`], [`jwt`] | The configuration of the audit log; the verification of JWTs |
 //! | [`tls`] | Certificates, keys and the built-in CA |
 //! | [`client`] | Channels, retry backoff, multiplexed transactions and segment fetches |
 //! | [`server`] | The listener, its middleware and health checks |
@@ -20,24 +21,32 @@
 // Some crate-private items of the lower layers are used only by the server.
 #![cfg_attr(not(feature = "server"), allow(dead_code))]
 
+#[cfg(feature = "server")]
+pub mod audit;
 pub mod auth;
 pub mod client;
 mod compat;
 pub mod context;
+#[cfg(feature = "server")]
+pub mod jwt;
 pub mod process;
 #[cfg(feature = "server")]
 pub mod server;
 pub mod telemetry;
 pub mod tls;
 
+#[cfg(feature = "server")]
+pub use audit::{Audit, AuditConfig};
 pub use auth::identity::{Identity, Principal, Role};
-pub use auth::{Caller, Scope};
+pub use auth::{AccessControl, Caller, Scope};
 pub use client::connect::{ConnectOptions, connect};
 pub use client::segments::SegmentSource;
 pub use client::{Backoff, Connections, Transactions};
 #[doc(hidden)]
 pub use compat::*;
 pub use context::{RequestContext, RequestId, TraceParent};
+#[cfg(feature = "server")]
+pub use jwt::{JwtConfig, JwtVerifier};
 pub use process::settings::Settings;
 pub use process::tasks::Tasks;
 #[cfg(feature = "server")]

@@ -29,6 +29,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
 
+use crate::audit::Audit;
+use crate::auth::AccessControl;
 use crate::process::runtime::{self, SideRuntime};
 use crate::process::tasks::Tasks;
 use crate::telemetry::metrics::definitions::{CONNECTION_BUFFERS, CONNECTIONS, READY};
@@ -36,6 +38,7 @@ use crate::telemetry::metrics::{Metrics, process};
 use crate::tls::TlsIdentity;
 use health::{Readiness, State};
 use middleware::Middleware;
+use middleware::authenticate::Authenticator;
 use middleware::count::CallMetrics;
 use plain::Plain;
 use registry::{Capacity, Registry};
@@ -60,6 +63,8 @@ pub struct Server {
     plain: Option<Plain>,
     bulk: Option<SideRuntime>,
     buffer_bytes: usize,
+    access: AccessControl,
+    audit: Audit,
 }
 
 /// State shared by the accept loop and all connections.
@@ -67,6 +72,7 @@ struct Shared {
     identity: TlsIdentity,
     limits: Limits,
     registry: Arc<Registry>,
+    access: AccessControl,
     middleware: Middleware,
     /// The runtime that serves segment transfers.
     bulk: Option<SideRuntime>,
@@ -110,9 +116,31 @@ impl Server {
         identity.server_config()?;
         raise_open_file_limit();
         let (listener, local_addr) = bind(listen)?;
-        let (readiness, metrics) = (Readiness::new(), Metrics::default());
-        let (plain, bulk, buffer_bytes) = (None, None, limits::BUFFER_BYTES);
-        Ok(Self { listener, local_addr, identity, limits, readiness, metrics, plain, bulk, buffer_bytes })
+        Ok(Self {
+            listener,
+            local_addr,
+            identity,
+            limits,
+            readiness: Readiness::new(),
+            metrics: Metrics::default(),
+            plain: None,
+            bulk: None,
+            buffer_bytes: limits::BUFFER_BYTES,
+            access: AccessControl::default(),
+            audit: Audit::default(),
+        })
+    }
+
+    /// Authenticates and authorizes requests with `access`. By default, only the roles in certificates apply.
+    #[must_use]
+    pub fn with_access(self, access: AccessControl) -> Self {
+        Self { access, ..self }
+    }
+
+    /// Records requests in `audit`. By default, none are recorded.
+    #[must_use]
+    pub fn with_audit(self, audit: Audit) -> Self {
+        Self { audit, ..self }
     }
 
     /// Sets the maximum size of the request and response buffers of all clients together. The default is 256 MiB.
@@ -205,7 +233,8 @@ impl Server {
         let (running, tasks, stop) = (TaskTracker::new(), Tasks::default(), CancellationToken::new());
         let registry = Registry::new(self.capacity(), Arc::default());
         let call_metrics = CallMetrics::new();
-        self.record(&registry, &call_metrics);
+        let authenticator = Arc::new(Authenticator::new(self.access.clone()));
+        self.record(&registry, &call_metrics, &authenticator);
         let shared = Shared {
             registry,
             middleware: middleware::build(
@@ -213,7 +242,10 @@ impl Server {
                 self.readiness.clone(),
                 self.limits.call_timeout_max,
                 call_metrics,
+                authenticator,
+                self.audit,
             ),
+            access: self.access,
             bulk: self.bulk,
             identity: self.identity,
             limits: self.limits,
@@ -242,10 +274,16 @@ impl Server {
     }
 
     /// Registers the listener's metrics.
-    fn record(&self, registry: &Arc<Registry>, call_metrics: &Arc<CallMetrics>) {
+    fn record(
+        &self,
+        registry: &Arc<Registry>,
+        call_metrics: &Arc<CallMetrics>,
+        authenticator: &Arc<Authenticator>,
+    ) {
         process::add(&self.metrics);
         let (registry, call_metrics) = (registry.clone(), call_metrics.clone());
         let (identity, serving) = (self.identity.clone(), self.readiness.serving());
+        let (authenticator, audit) = (authenticator.clone(), self.audit.clone());
         self.metrics.add(move |report| {
             report.record(&READY, &[], u8::from(*serving.borrow()));
             report.record(&CONNECTIONS, &[], registry.connections());
@@ -253,6 +291,8 @@ impl Server {
             registry.cutoffs.record(report);
             identity.record(report);
             call_metrics.record(report);
+            authenticator.record(report);
+            audit.record(report);
         });
     }
 }

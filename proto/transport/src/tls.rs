@@ -83,7 +83,8 @@ impl TlsIdentity {
         Self::from_source(Source::Files(files))
     }
 
-    /// Trusts the CAs in `ca` and presents no certificate. This is sufficient only for health checks.
+    /// Trusts the CAs in `ca` and presents no certificate. This is for health checks, and for clients with a bearer
+    /// credential.
     ///
     /// # Errors
     /// As [`TlsIdentity::load`].
@@ -224,6 +225,7 @@ fn bad(path: &Path, what: impl std::fmt::Display) -> Error {
 }
 
 fn certificates(Text { path, bytes }: &Text) -> Result<Vec<CertificateDer<'static>>, Error> {
+    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
     let certificates: Vec<CertificateDer<'static>> =
         CertificateDer::pem_slice_iter(bytes).collect::<Result<_, _>>().map_err(|error| bad(path, error))?;
     match certificates.is_empty() {

@@ -16,7 +16,7 @@ pub fn required(path: &str) -> Access {
 /// Whether a caller that is restricted to some databases may use `path`.
 #[must_use]
 pub fn is_within_databases(path: &str) -> bool {
-    find(path).is_some_and(|route| route.scope == ScopeRule::Databases)
+    find(path).is_some_and(|route| route.scope != ScopeRule::Cluster)
 }
 
 /// Whether only nodes may use `path`.

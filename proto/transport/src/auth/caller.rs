@@ -1,10 +1,4 @@
-//! The caller of a request, and how nodes forward it.
-//!
-//! A node that forwards a request names the original caller by its identity URIs, separated by spaces. A transaction
-//! carries them in `TransactRequest.caller`, because transactions of different callers share one gRPC call. Any other
-//! request carries them in the [`CALLER_HEADER`]. The receiver accepts a forwarded caller only from a node, and
-//! authorizes it as if it had connected directly. A node of an earlier release forwards no caller, and is then the
-//! caller itself.
+//! The caller of a request: its principal, and what the request's route lets that principal access.
 
 use std::sync::Arc;
 
@@ -13,25 +7,29 @@ use bytes::Bytes;
 use tonic::Request;
 use tonic::metadata::AsciiMetadataValue;
 
-use super::identity::{Identity, Principal, Role, encode_identities};
+use super::control::AccessControl;
+use super::identity::Role;
+use super::principal::Principal;
+use super::rights::RowPolicy;
 use super::routes::{Access, Route, ScopeRule};
 use super::scope::{Scope, role_missing};
+use super::{claims, forwarding};
 use crate::context::{RequestContext, RequestId};
 
 /// The request header in which a node names the caller that it forwards a request for.
 pub const CALLER_HEADER: &str = "annals-caller";
 
-/// A forwarded caller that is longer than this lists only the database of the request.
-const MAX_ENCODED_BYTES: usize = 1 << 10;
-
 /// Who made a request, and which databases the request can access. It has no default, and cloning it does not allocate.
-/// Two requests of the same caller have equal values: the request id is not compared.
+/// Two requests of the same caller with the same rights have equal values: the request id is not compared.
 #[derive(Clone, Debug)]
 pub struct Caller {
-    principal: Arc<Principal>,
+    pub(super) principal: Arc<Principal>,
     /// The role that the request's route requires.
-    role: Role,
+    pub(super) role: Role,
+    rule: ScopeRule,
     scope: Scope,
+    /// The source of its rights, unless they are fixed.
+    pub(super) access: Option<AccessControl>,
     request_id: RequestId,
 }
 
@@ -54,15 +52,15 @@ impl Caller {
             // The middleware creates no caller for an open route. Anyone else who asks for one gets a reader.
             Access::Open => Role::Reader,
         };
-        Self::new(principal, role, route.scope)
+        let scope = scope_of(&principal, role, route.scope)?;
+        Ok(Self { principal, role, rule: route.scope, scope, access: None, request_id: current_request_id() })
     }
 
     /// The program that embeds a server and calls its operations directly. It is never forwarded.
     #[must_use]
     pub fn in_process(scope: Scope) -> Self {
-        let mut principal = Principal::with_identities(Vec::new());
-        "this process".clone_into(&mut principal.name);
-        Self { principal: Arc::new(principal), role: Role::Admin, scope, request_id: current_request_id() }
+        let (principal, request_id) = (Arc::new(Principal::in_process()), current_request_id());
+        Self { principal, role: Role::Admin, rule: ScopeRule::Databases, scope, access: None, request_id }
     }
 
     /// The caller that the server's middleware attached to a request.
@@ -91,31 +89,59 @@ impl Caller {
         self.request_id
     }
 
-    /// The caller of a message that names `forwarded` as its caller. If that is empty, it is this caller. The result
-    /// has the id of the current request, because each message of a shared call is a request of its own.
+    /// The row-level policy that applies to this request in `database`, if any.
+    #[must_use]
+    pub fn policy(&self, database: &str) -> Option<Arc<RowPolicy>> {
+        self.principal.policy(self.role, database)
+    }
+
+    /// Identifies the principal and what it can read in `database`: its id, its read policy, and the claims that the
+    /// policy uses. It is the same on every server, and for a renewed credential.
+    #[must_use]
+    pub fn rights_hash(&self, database: &str) -> [u8; 16] {
+        let mut hasher = blake3::Hasher::new();
+        let mut add =
+            |text: &str| _ = hasher.update(&(text.len() as u64).to_le_bytes()).update(text.as_bytes());
+        add(self.principal.id());
+        if let Some(policy) = self.principal.policy(Role::Reader, database) {
+            add("policy");
+            for predicate in policy.read.iter().flatten() {
+                add(&predicate.to_string());
+                for name in claims::used_by(predicate) {
+                    add(&claims::find(self.principal.claims(), name)
+                        .map(ToString::to_string)
+                        .unwrap_or_default());
+                }
+            }
+        }
+        let mut hash = [0; 16];
+        hash.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
+        hash
+    }
+
+    /// The caller of a message that names `forwarded` as its caller, under the current rules. If that is empty, it is
+    /// this caller. The result has the id of the current request, because each message of a shared call is a request of
+    /// its own.
     ///
     /// # Errors
-    /// [`Code::RoleMissing`] if this caller is not a node, or the forwarded one lacks the role of this request;
-    /// [`Code::Unauthenticated`] if `forwarded` is malformed.
+    /// [`Code::RoleMissing`] if this caller is not a node, or the resulting one lacks the role of this request;
+    /// [`Code::Unauthenticated`] if `forwarded` is malformed, or a credential is no longer valid;
+    /// [`Code::AccessStale`].
     pub fn on_behalf_of(&self, forwarded: &[u8]) -> Result<Self, Error> {
-        if forwarded.is_empty() {
-            return Ok(Self { request_id: RequestId::current().unwrap_or(self.request_id), ..self.clone() });
-        }
-        Self::new(self.principal.forwarded(forwarded)?, self.role, ScopeRule::Databases)
+        let principal = match (&self.access, forwarded.is_empty()) {
+            (Some(access), true) => access.renew(&self.principal)?,
+            (None, true) => None,
+            (Some(access), false) => Some(access.forwarded(&self.principal, forwarded)?),
+            (None, false) => Some(AccessControl::default().forwarded(&self.principal, forwarded)?),
+        };
+        let caller = principal.map_or_else(|| Ok(self.clone()), |principal| self.replaced_by(principal))?;
+        Ok(Self { request_id: RequestId::current().unwrap_or(self.request_id), ..caller })
     }
 
     /// This caller as the value of `TransactRequest.caller`, for a request on `database`.
     #[must_use]
     pub fn encode(&self, database: &str) -> Bytes {
-        let Principal { identities, encoded, .. } = &*self.principal;
-        if encoded.len() <= MAX_ENCODED_BYTES {
-            return encoded.clone();
-        }
-        // A certificate can list more databases than fit in a header.
-        let narrowed: Vec<Identity> =
-            identities.iter().filter_map(|identity| identity.narrowed_to(database)).collect();
-        // An empty value would grant the permissions of the forwarding node.
-        if narrowed.is_empty() { encoded.clone() } else { encode_identities(&narrowed) }
+        forwarding::encode(&self.principal, database)
     }
 
     /// Names this caller and the current trace in the headers of a request that is forwarded. `database` is empty for a
@@ -124,7 +150,7 @@ impl Caller {
     pub fn attach<T>(&self, mut request: Request<T>, database: &str) -> Request<T> {
         let encoded = self.encode(database);
         if !encoded.is_empty() {
-            let value = AsciiMetadataValue::try_from(encoded).expect("identities are printable ASCII");
+            let value = AsciiMetadataValue::try_from(encoded).expect("an encoded caller is printable ASCII");
             request.metadata_mut().insert(CALLER_HEADER, value);
         }
         if let Some(parent) = RequestContext::current().trace_parent() {
@@ -133,30 +159,22 @@ impl Caller {
         request
     }
 
-    fn new(principal: Arc<Principal>, role: Role, rule: ScopeRule) -> Result<Self, Error> {
-        let scope = match rule {
-            _ if principal.has_everywhere(role) => Scope::all(),
-            _ if !principal.has(role) => return Err(role_missing(&principal, role, "")),
-            ScopeRule::Databases => Scope::limited(principal.clone(), role),
-            ScopeRule::Cluster => return Err(role_missing(&principal, role, " for all databases")),
-        };
-        Ok(Self { principal, role, scope, request_id: current_request_id() })
+    /// Authorizes `principal` for the same request.
+    pub(super) fn replaced_by(&self, principal: Arc<Principal>) -> Result<Self, Error> {
+        let Self { role, rule, request_id, .. } = *self;
+        let scope = scope_of(&principal, role, rule)?;
+        Ok(Self { principal, role, rule, scope, access: self.access.clone(), request_id })
     }
 }
 
-impl Principal {
-    /// The principal that this one forwards a request for.
-    pub(crate) fn forwarded(&self, encoded: &[u8]) -> Result<Arc<Principal>, Error> {
-        let Some(node) = self.identities.first().filter(|_| self.has_everywhere(Role::Node)) else {
-            let error = role_missing(self, Role::Node, " to act on behalf of another caller");
-            return Err(error.hint("remove the caller field and the annals-caller header from the request"));
-        };
-        let parse = |uri| Identity::parse(uri).filter(|identity| identity.cluster == node.cluster);
-        let identities = str::from_utf8(encoded).ok().and_then(|uris| uris.split(' ').map(parse).collect());
-        let malformed = || {
-            Error::new(Code::Unauthenticated, "the forwarded caller is not a valid identity of this cluster")
-        };
-        Ok(Arc::new(Principal::with_identities(identities.ok_or_else(malformed)?)))
+fn scope_of(principal: &Arc<Principal>, role: Role, rule: ScopeRule) -> Result<Scope, Error> {
+    match rule {
+        _ if principal.has_everywhere(role) => Ok(Scope::all()),
+        ScopeRule::Databases | ScopeRule::Cluster if !principal.has(role) => {
+            Err(role_missing(principal, role, ""))
+        }
+        ScopeRule::Databases | ScopeRule::Own => Ok(Scope::limited(principal.clone(), role)),
+        ScopeRule::Cluster => Err(role_missing(principal, role, " for all databases")),
     }
 }
 
@@ -224,7 +242,6 @@ mod tests {
         let databases: Vec<String> = (0..5_000).map(|n| format!("tenant-{n}")).collect();
         let caller = writer(&format!("{CLERK},{}", databases.join(",")));
         assert_eq!(caller.encode("shop"), CLERK);
-        let received = writer("annals://dev/node/1").on_behalf_of(&caller.encode("wages")).unwrap();
-        assert!(!received.scope().includes("wages"));
+        assert_eq!(caller.encode("wages"), "annals://dev/client/clerk", "the name still selects its grants");
     }
 }

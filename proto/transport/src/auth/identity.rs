@@ -19,7 +19,10 @@
 use std::fmt;
 
 use annals_edn::{Code, Error};
+use annals_wire::v1;
 use bytes::Bytes;
+
+pub use super::principal::Principal;
 
 /// The suffix of DNS names that are identities.
 const HOST_SUFFIX: &str = ".annals.internal";
@@ -49,9 +52,31 @@ impl Role {
         }
     }
 
+    /// The role of a grant. `None` if it is unspecified.
+    #[must_use]
+    pub fn of(role: v1::AccessRole) -> Option<Role> {
+        match role {
+            v1::AccessRole::Unspecified => None,
+            v1::AccessRole::Reader => Some(Role::Reader),
+            v1::AccessRole::Writer => Some(Role::Writer),
+            v1::AccessRole::Admin => Some(Role::Admin),
+        }
+    }
+
     /// A role a client certificate may carry.
     fn parse(text: &str) -> Option<Role> {
         [Role::Reader, Role::Writer, Role::Admin].into_iter().find(|role| role.as_str() == text)
+    }
+}
+
+/// A node is described as an admin, because no grant can have its role.
+impl From<Role> for v1::AccessRole {
+    fn from(role: Role) -> Self {
+        match role {
+            Role::Reader => Self::Reader,
+            Role::Writer => Self::Writer,
+            Role::Admin | Role::Node => Self::Admin,
+        }
     }
 }
 
@@ -177,16 +202,35 @@ impl Identity {
         of_uris.chain(hosts.iter().filter_map(|host| Self::parse_host(host)))
     }
 
-    /// This identity, listing no other database than `database`. `None` if it does not cover that one.
-    pub(super) fn narrowed_to(&self, database: &str) -> Option<Self> {
-        let Subject::LimitedClient(name, roles, databases) = &self.subject else { return Some(self.clone()) };
-        let database = databases.iter().find(|listed| *listed == database)?.clone();
-        let subject = Subject::LimitedClient(name.clone(), roles.clone(), vec![database]);
-        Some(Self { cluster: self.cluster.clone(), subject })
+    /// This identity, listing no other database than `database`. If it does not cover that one, it keeps only its name,
+    /// which selects its grants.
+    pub(super) fn narrowed_to(&self, database: &str) -> Self {
+        let Subject::LimitedClient(name, roles, databases) = &self.subject else { return self.clone() };
+        let subject = match databases.iter().any(|listed| listed == database) {
+            true => Subject::LimitedClient(name.clone(), roles.clone(), vec![database.to_owned()]),
+            false => Subject::Client(name.clone(), Vec::new()),
+        };
+        Self { cluster: self.cluster.clone(), subject }
+    }
+
+    /// Its name, if it is a client.
+    pub(super) fn client_name(&self) -> Option<&str> {
+        match &self.subject {
+            Subject::Client(name, _) | Subject::LimitedClient(name, ..) => Some(name),
+            Subject::Node(_) | Subject::Authority => None,
+        }
+    }
+
+    /// Its id, if it is a node.
+    pub(super) fn node_id(&self) -> Option<&str> {
+        match &self.subject {
+            Subject::Node(id) => Some(id),
+            Subject::Client(..) | Subject::LimitedClient(..) | Subject::Authority => None,
+        }
     }
 
     /// The highest role it has.
-    fn role(&self) -> Option<Role> {
+    pub(super) fn role(&self) -> Option<Role> {
         match &self.subject {
             Subject::Node(_) => Some(Role::Node),
             Subject::Client(_, roles) | Subject::LimitedClient(_, roles, _) => roles.iter().copied().max(),
@@ -195,7 +239,7 @@ impl Identity {
     }
 
     /// The databases it is limited to; none if it may use all.
-    fn databases(&self) -> &[String] {
+    pub(super) fn databases(&self) -> &[String] {
         match &self.subject {
             Subject::LimitedClient(_, _, databases) => databases,
             Subject::Client(..) | Subject::Node(_) | Subject::Authority => &[],
@@ -227,7 +271,7 @@ fn list(roles: &[Role]) -> String {
     roles.iter().map(|role| role.as_str()).collect::<Vec<_>>().join(",")
 }
 
-fn check_name(what: &str, name: &str) -> Result<(), Error> {
+pub(super) fn check_name(what: &str, name: &str) -> Result<(), Error> {
     let legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
     if !name.is_empty() && name.len() <= 128 && name.bytes().all(legal) {
         return Ok(());
@@ -237,7 +281,7 @@ fn check_name(what: &str, name: &str) -> Result<(), Error> {
         .with("name", name))
 }
 
-fn check_database(name: &str) -> Result<(), Error> {
+pub(super) fn check_database(name: &str) -> Result<(), Error> {
     let legal = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
     if !name.is_empty() && name.len() <= 128 && name.bytes().all(legal) {
         return Ok(());
@@ -245,88 +289,6 @@ fn check_database(name: &str) -> Result<(), Error> {
     Err(Error::new(Code::Config, format!("invalid database name {name:?}"))
         .hint("use up to 128 letters, digits and hyphens")
         .with("database", name))
-}
-
-/// An authenticated party. The principal of a connection's certificate is in the extensions of its requests as
-/// `Arc<Principal>`. For a forwarded request, [`Caller`](super::Caller) has the original client instead.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Principal {
-    /// The display name: its first identity, or the first URI or host name of a foreign certificate.
-    pub name: String,
-    /// The identities of this cluster that its certificate proves.
-    pub identities: Vec<Identity>,
-    /// The highest role it has for any database.
-    role: Option<Role>,
-    /// The highest role it has for all databases.
-    role_everywhere: Option<Role>,
-    /// The identities as they are forwarded, encoded once per connection.
-    pub(super) encoded: Bytes,
-}
-
-impl Principal {
-    /// The principal with the names of a verified certificate. Identities of other clusters are ignored.
-    #[must_use]
-    pub fn new(cluster: &str, uris: &[String], hosts: &[String]) -> Self {
-        let identities = Identity::all(uris, hosts).filter(|identity| identity.cluster == cluster);
-        let principal = Self::with_identities(identities.collect());
-        match uris.first().or(hosts.first()) {
-            Some(foreign) if principal.identities.is_empty() => Self { name: foreign.clone(), ..principal },
-            _ => principal,
-        }
-    }
-
-    pub(super) fn with_identities(identities: Vec<Identity>) -> Self {
-        let role = identities.iter().filter_map(Identity::role).max();
-        let unlimited = identities.iter().filter(|identity| identity.databases().is_empty());
-        let role_everywhere = unlimited.filter_map(Identity::role).max();
-        let name =
-            identities.first().map_or_else(|| "a certificate without names".to_owned(), ToString::to_string);
-        Self { name, encoded: encode_identities(&identities), identities, role, role_everywhere }
-    }
-
-    /// Whether it has `role` or a higher one, for at least one database.
-    #[must_use]
-    pub fn has(&self, role: Role) -> bool {
-        self.role >= Some(role)
-    }
-
-    /// Whether it has a role for every database and the cluster as a whole.
-    #[must_use]
-    pub fn has_everywhere(&self, role: Role) -> bool {
-        self.role_everywhere >= Some(role)
-    }
-
-    /// Whether it has a role for `database`.
-    #[must_use]
-    pub fn has_for(&self, role: Role, database: &str) -> bool {
-        self.has_everywhere(role) || self.databases(role).any(|name| name == database)
-    }
-
-    /// The databases for which it was explicitly granted `role`.
-    pub(crate) fn databases(&self, role: Role) -> impl Iterator<Item = &str> {
-        let having = self.identities.iter().filter(move |identity| identity.role() >= Some(role));
-        having.flat_map(Identity::databases).map(String::as_str)
-    }
-
-    /// The highest role it has.
-    #[must_use]
-    pub fn role(&self) -> Option<Role> {
-        self.role
-    }
-
-    /// The ids of the nodes that it may act as. There are several if members share one certificate.
-    pub fn node_ids(&self) -> impl Iterator<Item = &str> {
-        self.identities.iter().filter_map(|identity| match &identity.subject {
-            Subject::Node(id) => Some(id.as_str()),
-            _ => None,
-        })
-    }
-
-    /// Its node id, or the first one if it has several.
-    #[must_use]
-    pub fn node_id(&self) -> Option<&str> {
-        self.node_ids().next()
-    }
 }
 
 #[cfg(test)]

@@ -4,11 +4,14 @@
 
 use self::Access::{Needs, Open};
 use self::Lifetime::{Bounded, Monitoring, Unbounded};
-use self::ScopeRule::{Cluster, Databases};
+use self::ScopeRule::{Cluster, Databases, Own};
 use super::identity::Role::{self, Admin, Node, Reader, Writer};
 
 /// The path of the Prometheus metrics.
 pub const METRICS_PATH: &str = "/metrics";
+
+/// The path of the method that changes the access rules.
+pub(super) const UPDATE_ACCESS_PATH: &str = "/annals.v1.AccessService/UpdateAccess";
 
 /// The rules for one request path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +44,8 @@ pub enum ScopeRule {
     Databases,
     /// It may not: the operation concerns the whole cluster.
     Cluster,
+    /// It may, even without the route's role: the operation concerns only the caller.
+    Own,
 }
 
 /// The protocol of a route.
@@ -101,6 +106,12 @@ pub const ROUTES: &[Route] = &[
     grpc("/annals.v1.AdminService/RestoreDatabase", Needs(Admin), Cluster, Bounded),
     grpc("/annals.v1.AdminService/CollectGarbage", Needs(Admin), Cluster, Bounded),
     grpc("/annals.v1.AdminService/LogLevel", Needs(Admin), Cluster, Bounded),
+    grpc("/annals.v1.AdminService/FinalizeUpgrade", Needs(Admin), Cluster, Bounded),
+    // Access control.
+    grpc("/annals.v1.AccessService/WhoAmI", Needs(Reader), Own, Bounded),
+    grpc(UPDATE_ACCESS_PATH, Needs(Admin), Cluster, Bounded),
+    grpc("/annals.v1.AccessService/ListAccess", Needs(Admin), Cluster, Bounded),
+    grpc("/annals.v1.AccessService/CheckAccess", Needs(Admin), Databases, Bounded),
     // Running queries.
     grpc("/annals.v1.ActivityService/ListQueries", Needs(Reader), Databases, Bounded),
     grpc("/annals.v1.ActivityService/CancelQuery", Needs(Reader), Databases, Bounded),

@@ -8,7 +8,12 @@ use std::sync::Arc;
 use annals_edn::{Code, Error};
 
 use super::caller::{Caller, missing_caller};
-use super::identity::{Principal, Role};
+use super::identity::Role;
+use super::principal::{Credential, Principal};
+use crate::context::note_database;
+
+/// The maximum number of the caller's databases that an error lists.
+const LISTED_DATABASES: usize = 32;
 
 /// The databases that a request can access: all of them, or those for which its caller has the route's role.
 ///
@@ -58,6 +63,7 @@ impl Scope {
     /// # Errors
     /// [`Code::RoleMissing`] if it cannot; [`Code::Unauthenticated`] if it has no caller.
     pub fn check(&self, database: &str) -> Result<(), Error> {
+        note_database(database);
         match &self.0 {
             Databases::Granted(principal, role) if !principal.has_for(*role, database) => {
                 let extent = format!(" for the database {database:?}");
@@ -83,20 +89,40 @@ impl Scope {
 
 /// The error for a principal that lacks `role`. `extent` says for which databases the role is needed.
 pub(super) fn role_missing(principal: &Principal, role: Role, extent: &str) -> Error {
-    tracing::info!(principal = principal.name, role = role.as_str(), "request denied");
     let actual = match principal.role() {
         Some(actual) => format!("the role {}", actual.as_str()),
         None => "no role in this cluster".to_owned(),
     };
-    let databases: Vec<&str> = principal.databases(role).collect();
+    let databases: Vec<&str> = principal.rights.databases(role).take(LISTED_DATABASES).collect();
     let actual_extent = match databases.is_empty() {
         true => String::new(),
         false => format!(" for {}", databases.join(", ")),
     };
+    let policy = if principal.has_policy() { ", restricted by a policy" } else { "" };
     let (needed, name) = (role.as_str(), &principal.name);
-    let message = format!("this request needs the role {needed}{extent}; {name} has {actual}{actual_extent}");
+    let message =
+        format!("this request needs the role {needed}{extent}; {name} has {actual}{actual_extent}{policy}");
     Error::new(Code::RoleMissing, message)
-        .hint("use a certificate with that role; create one with `annals cert client NAME --role ROLE`")
+        .hint(remedy(principal, role))
         .with("role", needed)
         .with("has", principal.role().map_or("none", Role::as_str))
+}
+
+/// How `principal` can get `role`.
+fn remedy(principal: &Principal, role: Role) -> String {
+    let (id, name) = (principal.id(), role.as_str());
+    match principal.credential {
+        _ if role == Role::Node => "only transactors and peer servers can make this request".to_owned(),
+        Credential::Pair { .. } => {
+            "a key pair is a writer on the served databases; use an access key or a certificate".to_owned()
+        }
+        Credential::Certificate { .. } if !principal.has_policy() => {
+            "use a certificate with that role; create one with `annals cert client NAME --role ROLE`"
+                .to_owned()
+        }
+        _ => format!(
+            "`annals access whoami` shows your grants; an administrator can add one with \
+             `annals access grant create NAME --principal {id} --role {name}`"
+        ),
+    }
 }

@@ -22,6 +22,7 @@ use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
 
+use crate::auth::user_agent;
 use crate::tls::{BULK_PROTOCOL, TlsIdentity};
 use opening::Opening;
 
@@ -118,6 +119,8 @@ fn channel(
     options: &ConnectOptions,
 ) -> Channel {
     let settings = Endpoint::from(uri)
+        .user_agent(user_agent())
+        .expect("it is a valid header value")
         .http2_keep_alive_interval(options.keepalive_interval)
         .keep_alive_timeout(options.keepalive_timeout)
         .keep_alive_while_idle(true)

@@ -9,6 +9,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 
 use super::registry::{Registry, Slot};
+use crate::auth::permit::CHECK_INTERVAL;
 use crate::client::Backoff;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
@@ -25,7 +26,16 @@ pub(super) async fn run<F>(
 {
     tokio::select! {
         () = accept(listener, registry, each) => {}
+        () = keep_timer_pending() => {}
         () = stop.cancelled() => {}
+    }
+}
+
+/// Keeps a timer on this runtime that is due no later than that of any new call. Tokio makes a system call whenever a new
+/// timer is the earliest, which every call that waits would otherwise pay for.
+async fn keep_timer_pending() {
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 

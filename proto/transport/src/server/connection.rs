@@ -33,7 +33,7 @@ use crate::auth::identity::Principal;
 use crate::server::middleware::Middleware;
 use crate::server::middleware::stalled_streams::StreamMonitor;
 use crate::tls::BULK_PROTOCOL;
-use crate::tls::certificate::Facts;
+use crate::tls::certificate::{Facts, serial_number};
 use request::{Call, RequestBody};
 use response::{Progress, Responding, ResponseBody};
 use socket::Socket;
@@ -100,7 +100,9 @@ async fn establish_and_serve(stream: TcpStream, peer: SocketAddr, slot: &Slot, s
             return slot.close(Reason::HandshakeTimeout);
         }
     };
-    let Some(usage) = slot.establish(established.principal.as_deref()) else { return };
+    // A revoked certificate counts as none.
+    let valid = established.principal.as_ref().filter(|principal| shared.access.renew(principal).is_ok());
+    let Some(usage) = slot.establish(valid.map(Arc::as_ref)) else { return };
     let is_bulk = established.tls.get_ref().1.alpn_protocol() == Some(BULK_PROTOCOL);
     let served = Box::pin(serve(established, usage, peer, shared.clone()));
     match shared.bulk.as_ref().filter(|_| is_bulk) {
@@ -123,8 +125,10 @@ async fn handshake(
     let principal = session
         .peer_certificates()
         .and_then(|chain| chain.first())
-        .and_then(|certificate| Facts::read(certificate).ok())
-        .map(|facts| Arc::new(Principal::new(&cluster, &facts.uris, &facts.hosts)));
+        .and_then(|certificate| Facts::read(certificate).ok().zip(serial_number(certificate).ok()))
+        .map(|(facts, serial)| {
+            Arc::new(Principal::of_certificate(&cluster, &facts.uris, &facts.hosts, Some(serial)))
+        });
     if is_http2 {
         let mut preface = [0; PREFACE.len()];
         tls.read_exact(&mut preface).await?;
@@ -232,9 +236,10 @@ fn http1(shared: &Shared) -> http1::Builder {
     builder
 }
 
-/// The calls of one connection, which all have one caller.
+/// The calls of one connection.
 struct Calls {
     shared: Arc<Shared>,
+    /// The principal of its certificate.
     principal: Option<Arc<Principal>>,
     peer: RemoteAddr,
     monitor: Arc<StreamMonitor>,
@@ -251,6 +256,11 @@ impl hyper::service::Service<Request<Incoming>> for Calls {
         request.extensions_mut().insert(self.monitor.clone());
         if let Some(principal) = &self.principal {
             request.extensions_mut().insert(principal.clone());
+        }
+        if self.principal.as_ref().is_none_or(|principal| principal.identities.is_empty())
+            || !self.usage.is_named()
+        {
+            request.extensions_mut().insert(self.usage.clone());
         }
         let Shared { limits, middleware, .. } = &*self.shared;
         let call = Call::begin(self.usage.clone(), &request);

@@ -4,7 +4,11 @@
 //! separate allowances, so a client that has not authenticated never displaces one that has. Whoever holds the most
 //! pays: the address with the most unfinished connections, or the principal with the most connections or buffers.
 //!
-//! The table is locked when a connection opens or closes, and when a limit is exceeded. Calls only update a [`Usage`].
+//! A connection without a certificate is anonymous until its first call with a valid credential, and then belongs to that
+//! call's principal.
+//!
+//! The table is locked when a connection opens, gets its principal or closes, and when a limit is exceeded. Other calls
+//! only update a [`Usage`].
 //! Choosing a connection to close is linear in the number of connections.
 
 mod capacity;
@@ -25,7 +29,7 @@ use super::cutoffs::{Cutoffs, Reason};
 use crate::auth::identity::{Principal, Role};
 
 pub(super) use capacity::Capacity;
-pub(super) use usage::Usage;
+pub(crate) use usage::Usage;
 
 /// How long a handshake may take while more than [`Capacity::handshakes`] are unfinished.
 const CROWDED_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -49,7 +53,7 @@ struct Table {
     unfinished: HashMap<IpAddr, BTreeMap<u64, Unfinished>>,
     unfinished_count: usize,
     established: HashMap<u64, Arc<Usage>>,
-    /// By principal name. Clients without a certificate share the account `None`.
+    /// By principal name. Clients that have not authenticated share the account `None`.
     accounts: HashMap<Option<String>, Arc<Account>>,
 }
 
@@ -142,9 +146,9 @@ impl Registry {
     /// used. A new connection is idle, so it closes itself rather than interrupt its own principal's calls.
     fn close_established(&self, table: &mut Table, eligible: impl Fn(&Usage) -> bool, reason: Reason) {
         let rank = |usage: &Usage| {
-            let held = usage.account.connections.load(Relaxed);
+            let held = usage.account().connections.load(Relaxed);
             let last_used = Reverse(usage.last_used_us.load(Relaxed));
-            match usage.account.name {
+            match usage.account().name {
                 Some(_) => (held, usage.is_idle(), last_used),
                 // A few anonymous connections are protected, and the newest always is: it may be a health check.
                 None if held <= self.capacity.anonymous() => (0, false, last_used),
@@ -166,12 +170,12 @@ impl Registry {
             let clients = table.established.iter().filter(|(_, usage)| !usage.is_node);
             let mut held: HashMap<&Option<String>, usize> = HashMap::new();
             for (_, usage) in clients.clone() {
-                *held.entry(&usage.account.name).or_default() += usage.buffered();
+                *held.entry(&usage.account().name).or_default() += usage.buffered();
             }
             if held.values().sum::<usize>() <= self.capacity.buffer_bytes {
                 return;
             }
-            let chosen = clients.max_by_key(|(_, usage)| (held[&usage.account.name], usage.buffered()));
+            let chosen = clients.max_by_key(|(_, usage)| (held[&usage.account().name], usage.buffered()));
             let chosen = chosen.map(|(id, _)| *id);
             let Some(usage) = chosen.and_then(|id| table.remove_established(id)) else { return };
             usage.close(Reason::BufferLimit);
@@ -208,10 +212,22 @@ impl Table {
 
     fn remove_established(&mut self, id: u64) -> Option<Arc<Usage>> {
         let usage = self.established.remove(&id)?;
-        if usage.account.connections.fetch_sub(1, Relaxed) == 1 {
-            self.accounts.remove(&usage.account.name);
-        }
+        self.leave(usage.account());
         Some(usage)
+    }
+
+    /// Counts a connection in the account `name`.
+    fn join(&mut self, name: Option<String>) -> Arc<Account> {
+        let account = self.accounts.entry(name.clone());
+        let account = account.or_insert_with(|| Arc::new(Account { name, ..Account::default() }));
+        account.connections.fetch_add(1, Relaxed);
+        account.clone()
+    }
+
+    fn leave(&mut self, account: &Account) {
+        if account.connections.fetch_sub(1, Relaxed) == 1 {
+            self.accounts.remove(&account.name);
+        }
     }
 }
 
@@ -222,12 +238,9 @@ impl Slot {
         let registry = &self.registry;
         let mut table = registry.table();
         table.remove_unfinished(self.address, self.id)?;
-        let name = principal.map(|principal| principal.name.clone());
-        let account = table.accounts.entry(name.clone());
-        let account = account.or_insert_with(|| Arc::new(Account { name, ..Account::default() })).clone();
-        account.connections.fetch_add(1, Relaxed);
+        let account = table.join(principal.map(|principal| principal.name.clone()));
         let is_node = principal.is_some_and(|principal| principal.has(Role::Node));
-        let usage = Arc::new(Usage::new(registry.clone(), account, is_node, self.closed.clone()));
+        let usage = Arc::new(Usage::new(registry.clone(), self.id, account, is_node, self.closed.clone()));
         table.established.insert(self.id, usage.clone());
         if table.established.len() > registry.capacity.connections {
             registry.close_established(&mut table, |_| true, Reason::ConnectionLimit);

@@ -2,7 +2,8 @@
 //! start, and `annals cert` exposes the same functions.
 //!
 //! Keys are ECDSA P-256, and their files are created with mode 0600. Renewing the CA certificate keeps its key, so the
-//! certificates that it has signed remain valid.
+//! certificates that it has signed remain valid. Every issued certificate has a new key, and a serial number that is a
+//! hash of that key, so it can be revoked by itself.
 
 use std::fs;
 use std::io::Write;

@@ -1,11 +1,15 @@
-//! Reads the subject alternative names and the expiry time from a DER certificate.
+//! Reads the subject alternative names, the expiry time and the serial number of a certificate.
 
 use std::net::IpAddr;
+use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use annals_edn::{Code, Error};
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
+
+use crate::auth::keys::hex;
+use crate::auth::serial_of;
 
 /// Names beyond this number are not read.
 const NAMES_MAX: usize = 64;
@@ -26,8 +30,6 @@ pub struct Facts {
 impl Facts {
     /// Reads a DER certificate; linear in its length.
     pub(crate) fn read(der: &[u8]) -> Result<Self, Error> {
-        let unreadable =
-            |error: &dyn std::fmt::Display| Error::new(Code::Config, format!("invalid certificate: {error}"));
         let (_, certificate) = X509Certificate::from_der(der).map_err(|error| unreadable(&error))?;
         let names = certificate.subject_alternative_name().map_err(|error| unreadable(&error))?;
         let mut facts = Self { not_after_s: certificate.validity().not_after.timestamp(), ..Self::default() };
@@ -61,6 +63,29 @@ impl Facts {
         let end = UNIX_EPOCH + Duration::from_secs(self.not_after_s.max(0).unsigned_abs());
         end.duration_since(now).unwrap_or_default()
     }
+}
+
+/// The facts and the serial number of the first certificate in a PEM file. It need not be valid or trusted.
+///
+/// # Errors
+/// [`Code::FileNotFound`] or [`Code::Config`], naming the file.
+pub fn read_file(path: &Path) -> Result<(Facts, String), Error> {
+    let der = super::certificates(&super::read(path)?)?.swap_remove(0);
+    let read = Facts::read(&der).and_then(|facts| Ok((facts, serial_number(&der)?)));
+    read.map_err(|error| super::bad(path, error.message()))
+}
+
+/// The serial number of a DER certificate, in the form of [`serial_of`].
+///
+/// # Errors
+/// [`Code::Config`] if it is not a certificate.
+pub fn serial_number(der: &[u8]) -> Result<String, Error> {
+    let (_, certificate) = X509Certificate::from_der(der).map_err(|error| unreadable(&error))?;
+    serial_of(&hex(certificate.raw_serial())).ok_or_else(|| unreadable(&"it has no serial number"))
+}
+
+fn unreadable(error: &dyn std::fmt::Display) -> Error {
+    Error::new(Code::Config, format!("invalid certificate: {error}"))
 }
 
 fn address(bytes: &[u8]) -> Option<IpAddr> {

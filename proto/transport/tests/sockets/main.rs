@@ -5,6 +5,7 @@
 mod buffered_requests;
 mod calls;
 mod connecting;
+mod credentials;
 mod drain;
 mod health;
 mod misbehaving;

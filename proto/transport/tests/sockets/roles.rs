@@ -18,7 +18,8 @@ use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 use crate::stand::{CLUSTER, Stand, pull};
 
 /// Every call of the contract by the least role that may make it.
-const LEAST: [(&str, &str); 4] = [
+const LEAST: [(&str, &str); 5] = [
+    ("none", "AccessService/WhoAmI"),
     (
         "reader",
         "QueryService/Query QueryService/Read QueryService/ReadChunk QueryService/Next QueryService/Explain \
@@ -33,7 +34,8 @@ const LEAST: [(&str, &str); 4] = [
         "DatabaseService/CreateDatabase DatabaseService/DeleteDatabase AdminService/TransferLeader \
          AdminService/AddMember AdminService/PromoteMember AdminService/RemoveMember AdminService/ReplaceMember \
          AdminService/Checkpoint AdminService/RestoreDatabase AdminService/CollectGarbage SegmentService/Fetch \
-         SegmentService/Keep SegmentService/ReadTail AdminService/LogLevel ActivityService/ResetQueryStats",
+         SegmentService/Keep SegmentService/ReadTail AdminService/LogLevel ActivityService/ResetQueryStats \
+         AdminService/FinalizeUpgrade AccessService/UpdateAccess AccessService/ListAccess AccessService/CheckAccess",
     ),
     (
         "node",

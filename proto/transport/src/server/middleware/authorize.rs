@@ -1,37 +1,63 @@
 //! The middleware that enforces the route table and attaches a caller to each request.
 
 use std::convert::Infallible;
-use std::future::{Ready, ready};
-use std::pin::Pin;
+use std::future::ready;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use annals_edn::{Code, Error};
-use http::header::CONTENT_TYPE;
-use http::{Request, Response, StatusCode, Version};
-use pin_project_lite::pin_project;
+use annals_edn::{Code, Error, Kind};
+use futures_util::future::{BoxFuture, Either};
+use http::header::{CONTENT_TYPE, USER_AGENT, WWW_AUTHENTICATE};
+use http::{HeaderValue, Request, Response, StatusCode, Version};
 use tower::Service;
 
+use super::authenticate::{Authenticator, Sender};
 use super::body::CallBody;
 use crate::auth::identity::Principal;
-use crate::auth::routes::{self, Access, Protocol};
-use crate::auth::{CALLER_HEADER, Caller};
+use crate::auth::permit::Permit;
+use crate::auth::routes::{self, Access, Protocol, Route};
+use crate::auth::{AccessControl, CALLER_HEADER, supported_version};
+
+/// The inner service's response, or else a rejection or a response that has to wait for authentication.
+type ResponseFuture<F> = Either<F, BoxFuture<'static, Result<Response<CallBody>, Infallible>>>;
 
 /// Rejects requests that the route table does not permit.
 #[derive(Clone)]
 pub(crate) struct Authorize<S> {
     inner: S,
+    authenticator: Arc<Authenticator>,
 }
 
 impl<S> Authorize<S> {
-    pub(crate) fn new(inner: S) -> Self {
-        Self { inner }
+    pub(crate) fn new(inner: S, authenticator: Arc<Authenticator>) -> Self {
+        Self { inner, authenticator }
+    }
+
+    /// Passes on a request of `sender` if its route permits that.
+    fn admit<B>(
+        &mut self,
+        mut request: Request<B>,
+        route: Option<&Route>,
+        sender: Result<Arc<Principal>, Error>,
+    ) -> ResponseFuture<S::Future>
+    where
+        S: Service<Request<B>>,
+    {
+        match sender.and_then(|sender| authorize(&self.authenticator.access, &mut request, route, sender)) {
+            Ok(()) => Either::Left(self.inner.call(request)),
+            Err(error) => {
+                self.authenticator.count(&error);
+                Either::Right(Box::pin(ready(Ok(rejection(&request, &error)))))
+            }
+        }
     }
 }
 
 impl<S, B> Service<Request<B>> for Authorize<S>
 where
-    S: Service<Request<B>, Response = Response<CallBody>, Error = Infallible>,
+    S: Service<Request<B>, Response = Response<CallBody>, Error = Infallible> + Clone + Send + 'static,
+    S::Future: Send,
+    B: Send + 'static,
 {
     type Response = Response<CallBody>;
     type Error = Infallible;
@@ -42,33 +68,45 @@ where
     }
 
     fn call(&mut self, mut request: Request<B>) -> Self::Future {
-        match authorize(&mut request) {
-            Ok(()) => ResponseFuture::Inner { inner: self.inner.call(request) },
-            Err(error) => ResponseFuture::Rejected { response: ready(Ok(rejection(&request, &error))) },
+        let route = routes::find(request.uri().path());
+        if route.is_some_and(|route| route.access == Access::Open) {
+            return Either::Left(self.inner.call(request));
+        }
+        match self.authenticator.sender(&mut request) {
+            Sender::Known(sender) => self.admit(request, route, sender),
+            Sender::Pending(sender) => {
+                let mut this = self.clone();
+                Either::Right(Box::pin(async move {
+                    let sender = sender.await;
+                    this.admit(request, route, sender).await
+                }))
+            }
         }
     }
 }
 
-/// Checks a request against its route, and attaches its [`Caller`] unless the route is open.
-fn authorize<B>(request: &mut Request<B>) -> Result<(), Error> {
-    let route = routes::find(request.uri().path());
-    if route.is_some_and(|route| route.access == Access::Open) {
-        return Ok(());
-    }
-    let Some(principal) = request.extensions().get::<Arc<Principal>>() else {
-        return Err(Error::new(Code::Unauthenticated, "this request requires a client certificate")
-            .hint("set tls.cert and tls.key in the profile"));
-    };
+/// Checks a request of `sender` against its route, and attaches its principal, its caller and its permit.
+fn authorize<B>(
+    access: &AccessControl,
+    request: &mut Request<B>,
+    route: Option<&Route>,
+    sender: Arc<Principal>,
+) -> Result<(), Error> {
     let route = route.ok_or_else(|| unlisted(request))?;
-    let principal = match request.headers().get(CALLER_HEADER) {
-        Some(forwarded) => principal.forwarded(forwarded.as_bytes())?,
-        None => principal.clone(),
-    };
-    let caller = Caller::authorize(principal, route)?;
+    let headers = request.headers();
+    let forwarded = headers.get(CALLER_HEADER).map(|caller| access.forwarded(&sender, caller.as_bytes()));
+    let version = || supported_version(headers.get(USER_AGENT).map(HeaderValue::as_bytes));
+    let permit = Permit::new(access, route, sender.clone(), forwarded.transpose()?, version)?;
     if route.protocol == Protocol::Grpc && request.version() < Version::HTTP_2 {
         return Err(Error::new(Code::Unsupported, "gRPC requires HTTP/2"));
     }
-    request.extensions_mut().insert(caller);
+    let extensions = request.extensions_mut();
+    match extensions.get_mut::<Arc<Principal>>() {
+        Some(principal) => *principal = sender,
+        None => _ = extensions.insert(sender),
+    }
+    extensions.insert(permit.caller().clone());
+    extensions.insert(permit);
     Ok(())
 }
 
@@ -91,40 +129,26 @@ fn protocol<B>(request: &Request<B>) -> Protocol {
 
 /// The response that reports `error` in the request's protocol.
 fn rejection<B>(request: &Request<B>, error: &Error) -> Response<CallBody> {
-    match (protocol(request), error.code()) {
-        (Protocol::Grpc, _) => CallBody::refusal(error),
-        (Protocol::Http, Code::Unauthenticated) => CallBody::plain_refusal(StatusCode::UNAUTHORIZED, error),
-        (Protocol::Http, Code::Unsupported) => CallBody::plain_refusal(StatusCode::NOT_FOUND, error),
-        (Protocol::Http, _) => CallBody::plain_refusal(StatusCode::FORBIDDEN, error),
+    if protocol(request) == Protocol::Grpc {
+        return CallBody::refusal(error);
     }
-}
-
-pin_project! {
-    /// The inner service's response, or a rejection.
-    #[project = ResponseProjection]
-    pub(crate) enum ResponseFuture<F> {
-        Inner { #[pin] inner: F },
-        Rejected { response: Ready<Result<Response<CallBody>, Infallible>> },
+    let status = match error.code() {
+        Code::Unauthenticated => StatusCode::UNAUTHORIZED,
+        Code::Unsupported => StatusCode::NOT_FOUND,
+        _ if error.kind() == Kind::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::FORBIDDEN,
+    };
+    let mut response = CallBody::plain_refusal(status, error);
+    if status == StatusCode::UNAUTHORIZED {
+        response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"annals\""));
     }
-}
-
-impl<F> Future for ResponseFuture<F>
-where
-    F: Future<Output = Result<Response<CallBody>, Infallible>>,
-{
-    type Output = F::Output;
-
-    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        match self.project() {
-            ResponseProjection::Inner { inner } => inner.poll(cx),
-            ResponseProjection::Rejected { response } => Pin::new(response).poll(cx),
-        }
-    }
+    response
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::auth::Caller;
 
     const NODE: &str = "annals://dev/node/1";
     const ADMIN: &str = "annals://dev/client/root?roles=admin";
@@ -142,14 +166,30 @@ mod tests {
             .unwrap()
     }
 
+    fn authorize(request: &mut Request<()>) -> Result<(), Error> {
+        let authenticator = Authenticator::new(AccessControl::default());
+        let Sender::Known(sender) = authenticator.sender(request) else {
+            panic!("there is nothing to wait for")
+        };
+        let route = routes::find(request.uri().path());
+        super::authorize(&authenticator.access, request, route, sender?)
+    }
+
+    #[test]
+    fn an_http_rejection_says_whether_to_authenticate_or_to_retry() {
+        let metrics = request("/metrics", None, None);
+        let unauthenticated = rejection(&metrics, &Error::new(Code::Unauthenticated, "who?"));
+        assert_eq!(unauthenticated.headers()[WWW_AUTHENTICATE], "Bearer realm=\"annals\"");
+        assert_eq!(rejection(&metrics, &Error::new(Code::AccessStale, "cut off")).status(), 503);
+    }
+
     #[test]
     fn every_route_that_is_not_open_needs_and_gets_a_caller() {
-        for route in routes::ROUTES {
-            let is_open = route.access == Access::Open;
-            assert_eq!(authorize(&mut request(route.path, None, None)).is_ok(), is_open, "{}", route.path);
+        for route in routes::ROUTES.iter().filter(|route| route.access != Access::Open) {
+            assert!(authorize(&mut request(route.path, None, None)).is_err(), "{}", route.path);
             let mut request = request(route.path, Some(NODE), None);
             authorize(&mut request).unwrap();
-            assert_eq!(request.extensions().get::<Caller>().is_none(), is_open, "{}", route.path);
+            assert!(request.extensions().get::<Caller>().is_some(), "{}", route.path);
         }
     }
 

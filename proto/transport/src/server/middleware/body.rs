@@ -1,27 +1,28 @@
-//! A response body that wraps the service's body and enforces the call's deadline.
+//! A response body that wraps the service's body and enforces the call's lease.
 
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use annals_edn::{Code, Error};
+use annals_edn::Error;
 use axum::body::Body;
 use bytes::Bytes;
 use http::{HeaderMap, Response, StatusCode};
 use http_body::{Frame, SizeHint};
-use tokio::time::{Instant, Sleep, sleep_until};
+use tokio::time::Sleep;
 
 use super::count::Counted;
+use super::lease::{Lease, deadline_exceeded};
 use super::stalled_streams::{State, Stream, StreamMonitor};
 use crate::server::health::CallGuard;
 
 type Polled = Poll<Option<Result<Frame<Bytes>, axum::Error>>>;
 
-/// A body with a deadline. Holds the call's guard, so that a call counts as running until it is sent or dropped.
+/// A body with a lease. Holds the call's guard, so that a call counts as running until it is sent or dropped.
 pub(crate) struct CallBody {
     source: Source,
-    deadline: Option<Instant>,
-    sleep: Option<Pin<Box<Sleep>>>,
+    lease: Lease,
+    sleep: Option<Pin<Box<Option<Sleep>>>>,
     monitor: Option<Arc<StreamMonitor>>,
     count: Option<Counted>,
     _guard: Option<CallGuard>,
@@ -39,15 +40,15 @@ enum Source {
 }
 
 impl CallBody {
-    pub(crate) fn new(
+    pub(super) fn new(
         body: Body,
-        deadline: Option<Instant>,
+        lease: Lease,
         monitor: Option<Arc<StreamMonitor>>,
         guard: Option<CallGuard>,
     ) -> Self {
         Self {
             source: Source::Short { body, frames: 0 },
-            deadline,
+            lease,
             sleep: None,
             monitor,
             count: None,
@@ -58,7 +59,7 @@ impl CallBody {
     /// A complete gRPC error response.
     pub(crate) fn refusal(error: &Error) -> Response<CallBody> {
         let (parts, ()) = annals_wire::to_status(error).into_http::<()>().into_parts();
-        Response::from_parts(parts, CallBody::new(Body::empty(), None, None, None))
+        Response::from_parts(parts, CallBody::new(Body::empty(), Lease::default(), None, None))
     }
 
     /// Attaches `counted`, which records the final status when the body is dropped.
@@ -69,17 +70,20 @@ impl CallBody {
     /// An error response for a plain HTTP client.
     pub(super) fn plain_refusal(status: StatusCode, error: &Error) -> Response<CallBody> {
         let text = Body::from(format!("{}\n", error.message()));
-        let mut response = Response::new(CallBody::new(text, None, None, None));
+        let mut response = Response::new(CallBody::new(text, Lease::default(), None, None));
         *response.status_mut() = status;
         response
     }
 
-    /// Registers the body with the connection's monitor once it turns out to be a stream.
-    fn monitor_if_stream(&mut self, pending: bool) {
-        let is_stream = |frames: u8| pending || frames > 2;
+    /// Registers the body with the connection's monitor once it turns out to be a stream: it waits, or has a second frame
+    /// of data, which flow control may block.
+    fn monitor_if_stream(&mut self, polled: &Polled) {
+        let is_data = matches!(polled, Poll::Ready(Some(Ok(frame))) if frame.is_data());
+        let is_stream = |frames: u8| polled.is_pending() || (is_data && frames > 1);
         match (&mut self.source, &self.monitor) {
             (Source::Short { body, frames }, Some(monitor)) if is_stream(*frames) => {
-                let stream = monitor.add(std::mem::take(body), self.deadline);
+                let stream = monitor.add(std::mem::take(body), self.lease.clone());
+                stream.note(&mut stream.state(), is_data);
                 self.source = Source::Watched(stream);
             }
             _ => {}
@@ -96,53 +100,44 @@ impl CallBody {
         }
     }
 
-    /// The next frame, or the last one if the call's time is up.
+    /// The next frame, or the last one if the lease has ended.
     fn poll_in_time(&mut self, cx: &mut Context<'_>) -> Polled {
         let polled = match self.poll_source(cx) {
             Ok(polled) => polled,
             Err(reason) => return self.end(&reason),
         };
-        self.monitor_if_stream(polled.is_pending());
+        self.monitor_if_stream(&polled);
         if polled.is_ready() {
             return polled;
         }
         // The timer is made at the first wait: most calls never need one.
-        let Some(deadline) = self.deadline else { return Poll::Pending };
-        let sleep = self.sleep.get_or_insert_with(|| Box::pin(sleep_until(deadline)));
-        match sleep.as_mut().poll(cx) {
-            Poll::Ready(()) => self.end(&deadline_exceeded()),
+        let sleep = self.sleep.get_or_insert_with(|| Box::pin(None));
+        match self.lease.poll_end(sleep.as_mut(), cx) {
+            Poll::Ready(reason) => self.end(&reason),
             Poll::Pending => Poll::Pending,
         }
     }
 
     fn poll_source(&mut self, cx: &mut Context<'_>) -> Result<Polled, Error> {
-        let deadline = self.deadline;
-        let is_late = || deadline.is_some_and(|deadline| deadline <= Instant::now());
         match &mut self.source {
             Source::Ended => Ok(Poll::Ready(None)),
             Source::Short { body, frames } => {
                 *frames = frames.saturating_add(1);
-                Ok(http_body::Body::poll_frame(Pin::new(body), cx))
+                self.lease.poll(|| http_body::Body::poll_frame(Pin::new(body), cx))
             }
-            Source::Watched(_) if is_late() => Err(deadline_exceeded()),
+            Source::Watched(_) if self.lease.is_late() => Err(deadline_exceeded()),
             Source::Watched(stream) => {
                 let mut guard = stream.state();
                 let state: &mut State = &mut guard;
                 let Some(body) = &mut state.body else {
                     return Err(state.reason.take().unwrap_or_else(deadline_exceeded));
                 };
-                let polled = http_body::Body::poll_frame(Pin::new(body), cx);
+                let polled = self.lease.poll(|| http_body::Body::poll_frame(Pin::new(body), cx))?;
                 stream.note(state, polled.is_ready());
                 Ok(polled)
             }
         }
     }
-}
-
-/// The error of a call whose time is up.
-pub(crate) fn deadline_exceeded() -> Error {
-    Error::new(Code::DeadlineExceeded, "the call exceeded its deadline")
-        .hint("increase the timeout, or request less data per call")
 }
 
 impl http_body::Body for CallBody {

@@ -2,23 +2,26 @@
 //!
 //! The deadline is the client's `grpc-timeout`, capped at [`crate::Limits::call_timeout_max`]. Services find it as
 //! [`Deadline`] in the request's extensions, and may apply an earlier one. It also covers the response body: a stream
-//! that exceeds it ends with DEADLINE_EXCEEDED in its trailers, and its producer is dropped.
+//! that exceeds it ends with DEADLINE_EXCEEDED in its trailers, and its producer is dropped. A call whose
+//! [`Permit`] lapses ends in the same way.
 
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
 use axum::body::Body;
 use http::{HeaderMap, Request, Response};
 use pin_project_lite::pin_project;
-use tokio::time::{Instant, Sleep, sleep_until};
+use tokio::time::{Instant, Sleep};
 use tower::Service;
 
-use super::body::{CallBody, deadline_exceeded};
+use super::body::CallBody;
+use super::lease::Lease;
 use super::stalled_streams::StreamMonitor;
+use crate::auth::permit::Permit;
 use crate::auth::routes::{self, Lifetime};
 use crate::server::health::{CallGuard, Readiness, State};
 
@@ -91,7 +94,7 @@ where
         match self.admit(&request) {
             Err(refusal) => Timed {
                 inner: None,
-                deadline: None,
+                lease: Lease::default(),
                 sleep: None,
                 monitor: None,
                 guard: None,
@@ -105,19 +108,20 @@ where
                     }
                 }
                 let monitor = request.extensions_mut().remove::<Arc<StreamMonitor>>();
+                let lease = Lease { deadline, permit: request.extensions_mut().remove::<Permit>() };
                 let inner = Some(self.inner.call(request));
-                Timed { inner, deadline, sleep: None, monitor, guard, refusal: None }
+                Timed { inner, lease, sleep: None, monitor, guard, refusal: None }
             }
         }
     }
 }
 
 pin_project! {
-    /// The inner response future, a rejection, or a deadline error.
+    /// The inner response future, a rejection, or the error that ends the lease.
     pub(crate) struct Timed<F> {
         #[pin]
         inner: Option<F>,
-        deadline: Option<Instant>,
+        lease: Lease,
         #[pin]
         sleep: Option<Sleep>,
         monitor: Option<Arc<StreamMonitor>>,
@@ -134,33 +138,24 @@ where
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let mut this = self.project();
-        if let Some(inner) = this.inner.as_mut().as_pin_mut() {
-            if let Poll::Ready(Ok(response)) = inner.poll(cx) {
-                let (monitor, guard) = (this.monitor.take(), this.guard.take());
-                let body = |body| CallBody::new(body, *this.deadline, monitor, guard);
-                return Poll::Ready(Ok(response.map(body)));
+        let outcome = match this.inner.as_mut().as_pin_mut() {
+            None => Err(this.refusal.take().expect("a future is not polled after it is ready")),
+            Some(inner) => match this.lease.poll(|| inner.poll(cx)) {
+                Ok(Poll::Ready(Ok(response))) => Ok(response),
+                Ok(Poll::Pending) => Err(ready!(this.lease.poll_end(this.sleep, cx))),
+                Err(error) => Err(error),
+            },
+        };
+        this.inner.set(None);
+        Poll::Ready(Ok(match outcome {
+            Ok(response) => {
+                let (lease, monitor, guard) =
+                    (std::mem::take(this.lease), this.monitor.take(), this.guard.take());
+                response.map(|body| CallBody::new(body, lease, monitor, guard))
             }
-            if poll_deadline(*this.deadline, this.sleep, cx).is_pending() {
-                return Poll::Pending;
-            }
-            this.inner.set(None);
-        }
-        let refusal = this.refusal.take().unwrap_or_else(deadline_exceeded);
-        Poll::Ready(Ok(CallBody::refusal(&refusal)))
+            Err(error) => CallBody::refusal(&error),
+        }))
     }
-}
-
-/// Ready when the deadline has passed. The timer is made at the first wait: most calls never need one.
-fn poll_deadline(
-    deadline: Option<Instant>,
-    mut sleep: Pin<&mut Option<Sleep>>,
-    cx: &mut Context<'_>,
-) -> Poll<()> {
-    let Some(deadline) = deadline else { return Poll::Pending };
-    if sleep.is_none() {
-        sleep.set(Some(sleep_until(deadline)));
-    }
-    sleep.as_pin_mut().expect("it was set above").poll(cx)
 }
 
 /// `grpc-timeout`: up to eight digits and a unit.

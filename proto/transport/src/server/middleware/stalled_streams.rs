@@ -1,7 +1,7 @@
 //! Terminates response streams whose client has stopped reading.
 //!
 //! HTTP/2 polls a body only while the client's window has space, so a stalled body cannot terminate itself. The
-//! connection monitors its streams instead. When a stream passes its deadline, or its client reads nothing for
+//! connection monitors its streams instead. When the lease of a stream ends, or its client reads nothing for
 //! [`crate::Limits::stream_stall_timeout`], its producer is dropped immediately. If the client resumes reading, it
 //! finds the reason in the trailers.
 
@@ -14,11 +14,9 @@ use axum::body::Body;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::body::deadline_exceeded;
+use super::lease::Lease;
+use crate::auth::permit::CHECK_INTERVAL;
 use crate::server::cutoffs::{Cutoffs, Reason};
-
-/// The maximum interval between checks.
-const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The streams of one connection. In the extensions of its requests as `Arc<StreamMonitor>`.
 pub(crate) struct StreamMonitor {
@@ -30,7 +28,6 @@ pub(crate) struct StreamMonitor {
 
 /// One watched body.
 pub(crate) struct Stream {
-    deadline: Option<Instant>,
     /// True while the client is the one to act: the last frame was handed over and no more was asked for.
     handed_over: AtomicBool,
     state: Mutex<State>,
@@ -42,6 +39,7 @@ pub(crate) struct State {
     /// Why we ended it.
     pub(crate) reason: Option<Error>,
     last_frame: Instant,
+    lease: Lease,
 }
 
 impl StreamMonitor {
@@ -50,10 +48,10 @@ impl StreamMonitor {
     }
 
     /// Starts monitoring a body.
-    pub(crate) fn add(&self, body: Body, deadline: Option<Instant>) -> Arc<Stream> {
-        let state = State { body: Some(body), reason: None, last_frame: Instant::now() };
+    pub(super) fn add(&self, body: Body, lease: Lease) -> Arc<Stream> {
+        let state = State { body: Some(body), reason: None, last_frame: Instant::now(), lease };
         let handed_over = AtomicBool::new(false);
-        let stream = Arc::new(Stream { deadline, handed_over, state: Mutex::new(state) });
+        let stream = Arc::new(Stream { handed_over, state: Mutex::new(state) });
         lock(&self.streams).push(Arc::downgrade(&stream));
         self.first.notify_one();
         stream
@@ -65,7 +63,7 @@ impl StreamMonitor {
             if lock(&self.streams).is_empty() {
                 self.first.notified().await;
             }
-            tokio::time::sleep((self.stall_timeout / 4).min(MAX_CHECK_INTERVAL)).await;
+            tokio::time::sleep((self.stall_timeout / 4).min(CHECK_INTERVAL)).await;
             self.check(Instant::now());
         }
     }
@@ -99,18 +97,22 @@ impl Stream {
 
     fn check(&self, now: Instant, stall_timeout: Duration, cutoffs: &Cutoffs) {
         let mut state = self.state();
-        let late = self.deadline.is_some_and(|deadline| deadline <= now);
+        if state.body.is_none() {
+            return;
+        }
         let stalled = self.handed_over.load(Ordering::Relaxed)
             && now.saturating_duration_since(state.last_frame) >= stall_timeout;
-        if state.body.is_some() && (late || stalled) {
-            state.reason = Some(if late { deadline_exceeded() } else { stream_stalled(stall_timeout) });
-            if !late {
+        state.reason = Some(match state.lease.check() {
+            Err(reason) => reason,
+            Ok(()) if stalled => {
                 cutoffs.count(Reason::StreamStalled);
+                stream_stalled(stall_timeout)
             }
-            let body = state.body.take();
-            drop(state);
-            drop(body);
-        }
+            Ok(()) => return,
+        });
+        let body = state.body.take();
+        drop(state);
+        drop(body);
     }
 }
 

@@ -7,7 +7,7 @@ const CLOSING: usize = 8;
 /// The range of the file descriptors kept for files, outgoing connections and the health port. Within it, a quarter of
 /// the limit is kept.
 const RESERVED_DESCRIPTORS: (usize, usize) = (128, 4096);
-/// The maximum number of connections without a certificate that are protected at the connection limit.
+/// The maximum number of unauthenticated connections that are protected at the connection limit.
 const ANONYMOUS: usize = 64;
 
 /// The limits that a registry enforces.
@@ -36,7 +36,7 @@ impl Capacity {
         self.connections + self.handshakes + CLOSING
     }
 
-    /// The number of connections without a certificate that are protected at the connection limit.
+    /// The number of unauthenticated connections that are protected at the connection limit.
     pub(super) fn anonymous(&self) -> usize {
         (self.connections / 16).clamp(1, ANONYMOUS)
     }

@@ -102,3 +102,30 @@ fn the_principal_with_the_most_buffers_loses_its_largest_connection() {
     (0..2).for_each(|_| usage.charge(60));
     assert_eq!(closed([&ann[0], &ann[1], &bob]), [false, true, false]);
 }
+
+#[test]
+fn a_connection_that_authenticates_later_is_like_one_with_a_certificate() {
+    let registry = registry(3, 1);
+    let (bearer, usage) = connect(&registry, "");
+    let usage = usage.unwrap();
+    usage.charge(100);
+    usage.authenticated(&Principal::new("dev", &["annals://dev/client/nobody".to_owned()], &[]));
+    assert!(!usage.is_named(), "a principal without a role stays anonymous");
+    usage.authenticated(&Principal::new("dev", &["annals://dev/client/ann?roles=reader".to_owned()], &[]));
+    usage.charge(30);
+    let anonymous = [(); 3].map(|()| busy(&registry, "", 1));
+    assert_eq!(closed([&bearer, &anonymous[0]]), [false, true]);
+    usage.release(110);
+    assert_eq!(usage.account().buffered.load(Relaxed), 20);
+    drop((bearer, anonymous));
+    assert_eq!(registry.table().accounts.len(), 0);
+}
+
+#[test]
+fn a_flood_of_failed_authentications_throttles_only_its_connection() {
+    let registry = registry(3, 1);
+    let [flooding, other] = [(); 2].map(|()| connect(&registry, "").1.unwrap());
+    (0..1_000).for_each(|_| flooding.authentication_failed());
+    (0..10).for_each(|_| other.authentication_failed());
+    assert_eq!((flooding.is_throttled(), other.is_throttled()), (true, false));
+}

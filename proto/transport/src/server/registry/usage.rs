@@ -1,20 +1,34 @@
 //! What one established connection holds. Its calls update this without a lock.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::{Account, Registry};
+use crate::auth::identity::Principal;
 use crate::server::cutoffs::Reason;
+
+/// The time in which a connection is forgiven one failed authentication.
+const FAILURE_INTERVAL: Duration = Duration::from_millis(20);
+/// A connection is throttled while it has more failures than this that are not yet forgiven.
+const FAILURE_BURST: u32 = 256;
 
 /// The activity and buffers of one connection.
 pub(crate) struct Usage {
     registry: Arc<Registry>,
-    pub(super) account: Arc<Account>,
+    id: u64,
+    /// The account of its certificate, or the anonymous one.
+    initial: Arc<Account>,
+    /// The account of its principal, once that is known.
+    named: OnceLock<Arc<Account>>,
+    /// The part of `buffered` that is charged to the anonymous account.
+    buffered_anonymously: AtomicUsize,
+    /// When all failed authentications are forgiven, since the start of the registry.
+    forgiven_us: AtomicU64,
     /// Nodes are exempt from the limits on buffers, requests and resets, so that replication is never cut off by them.
     pub(crate) is_node: bool,
     closed: CancellationToken,
@@ -34,13 +48,18 @@ pub(crate) struct Usage {
 impl Usage {
     pub(super) fn new(
         registry: Arc<Registry>,
+        id: u64,
         account: Arc<Account>,
         is_node: bool,
         closed: CancellationToken,
     ) -> Self {
         let usage = Self {
             registry,
-            account,
+            id,
+            named: if account.name.is_some() { account.clone().into() } else { OnceLock::new() },
+            initial: account,
+            buffered_anonymously: AtomicUsize::new(0),
+            forgiven_us: AtomicU64::new(0),
             is_node,
             closed,
             buffered: AtomicUsize::new(0),
@@ -56,8 +75,56 @@ impl Usage {
 
     /// Records that the connection was used at `now`.
     pub(crate) fn touch(&self, now: Instant) {
-        let since = now.saturating_duration_since(self.registry.started);
-        self.last_used_us.store(u64::try_from(since.as_micros()).unwrap_or(u64::MAX), Relaxed);
+        self.last_used_us.store(self.microseconds(now), Relaxed);
+    }
+
+    /// Whether the connection belongs to a principal.
+    pub(crate) fn is_named(&self) -> bool {
+        self.named.get().is_some()
+    }
+
+    /// Assigns an anonymous connection to `principal`. Anyone may be able to get a JWT, so a role is required.
+    pub(crate) fn authenticated(&self, principal: &Principal) {
+        if self.is_named() || principal.role().is_none() {
+            return;
+        }
+        let mut table = self.registry.table();
+        if !self.is_named() && table.established.contains_key(&self.id) {
+            self.named.get_or_init(|| table.join(Some(principal.name.clone())));
+            table.leave(&self.initial);
+        }
+    }
+
+    /// Counts a credential that was not valid.
+    pub(crate) fn authentication_failed(&self) {
+        let now = Instant::now();
+        self.forgiven_us.fetch_max(self.microseconds(now), Relaxed);
+        let latest = self.microseconds(now + FAILURE_INTERVAL * FAILURE_BURST * 2);
+        let later = |forgiven_us: u64| Some(latest.min(forgiven_us + FAILURE_INTERVAL.as_micros() as u64));
+        let _ = self.forgiven_us.fetch_update(Relaxed, Relaxed, later);
+    }
+
+    /// Whether a failed authentication is not yet forgiven.
+    pub(crate) fn has_failed_recently(&self) -> bool {
+        self.has_more_failures_than(0)
+    }
+
+    /// Whether authentications fail so often that further ones should be delayed.
+    pub(crate) fn is_throttled(&self) -> bool {
+        self.has_more_failures_than(FAILURE_BURST)
+    }
+
+    fn has_more_failures_than(&self, count: u32) -> bool {
+        let forgiven_us = self.forgiven_us.load(Relaxed);
+        forgiven_us != 0 && forgiven_us > self.microseconds(Instant::now() + FAILURE_INTERVAL * count)
+    }
+
+    fn microseconds(&self, at: Instant) -> u64 {
+        u64::try_from(at.saturating_duration_since(self.registry.started).as_micros()).unwrap_or(u64::MAX)
+    }
+
+    pub(super) fn account(&self) -> &Account {
+        self.named.get().unwrap_or(&self.initial)
     }
 
     /// The amount to charge for one message. It is capped so that a single message always fits.
@@ -69,14 +136,18 @@ impl Usage {
     /// half of the limit, and there is always room for one that holds little.
     pub(crate) fn has_room(&self, bytes: usize) -> bool {
         let free = self.registry.capacity.buffer_bytes.saturating_sub(self.registry.buffered());
-        self.is_node || self.account.buffered.load(Relaxed) + bytes <= free
+        self.is_node || self.account().buffered.load(Relaxed) + bytes <= free
     }
 
     /// Accounts for a buffer until [`Usage::release`]. If that exceeds the limit, some connection is closed.
     pub(crate) fn charge(&self, bytes: usize) {
         self.buffered.fetch_add(bytes, Relaxed);
         if !self.is_node {
-            self.account.buffered.fetch_add(bytes, Relaxed);
+            let account = self.account();
+            account.buffered.fetch_add(bytes, Relaxed);
+            if account.name.is_none() {
+                self.buffered_anonymously.fetch_add(bytes, Relaxed);
+            }
             if self.registry.buffered.fetch_add(bytes, Relaxed) + bytes > self.registry.capacity.buffer_bytes
             {
                 self.registry.shed_buffers();
@@ -87,7 +158,14 @@ impl Usage {
     pub(crate) fn release(&self, bytes: usize) {
         self.buffered.fetch_sub(bytes, Relaxed);
         if !self.is_node {
-            self.account.buffered.fetch_sub(bytes, Relaxed);
+            // What was charged before the connection had a principal is released first.
+            let less = |held: usize| (held > 0).then(|| held.saturating_sub(bytes));
+            let anonymous =
+                self.buffered_anonymously.fetch_update(Relaxed, Relaxed, less).unwrap_or(0).min(bytes);
+            if anonymous > 0 {
+                self.initial.buffered.fetch_sub(anonymous, Relaxed);
+            }
+            self.account().buffered.fetch_sub(bytes - anonymous, Relaxed);
             self.registry.buffered.fetch_sub(bytes, Relaxed);
         }
     }
@@ -114,7 +192,7 @@ impl Usage {
 
     /// Ends the connection and counts it.
     pub(crate) fn close(&self, reason: Reason) {
-        let principal = self.account.name.as_deref();
+        let principal = self.account().name.as_deref();
         tracing::debug!(principal, reason = reason.label(), "closing a connection");
         self.registry.close(&self.closed, reason);
     }

@@ -1,0 +1,225 @@
+//! Validation of a change to the access rules, before it is replicated.
+
+use annals_edn::{Code, Edn, Error, Node, read_one};
+use annals_wire::v1;
+use annals_wire::v1::access_change::Change;
+
+use super::claims::{VARIABLE_PREFIX, parse_claims};
+use super::identity::{Role, check_database, check_name};
+use super::keys::ID_DIGITS;
+
+/// The maximum length of a grant name, a claim name, a JWT subject, a function name or a note.
+const MAX_NAME_BYTES: usize = 256;
+/// The maximum length of a predicate or the value of a claim.
+const MAX_EDN_BYTES: usize = 4 << 10;
+const MAX_CLAIMS: usize = 64;
+/// The maximum number of databases, and of functions, in a grant.
+const MAX_LISTED: usize = 1_000;
+const MAX_SERIAL_DIGITS: usize = 128;
+/// The symbols that can be arguments of a predicate, apart from claims.
+const VARIABLES: [&str; 9] = ["?e", "?a", "?v", "?tx", "?added", "?principal", "$", "$before", "$after"];
+
+/// Checks what can be checked without the current rules or a database.
+///
+/// # Errors
+/// [`Code::InvalidArgument`], with the name of the key or the grant.
+pub fn check_change(change: &v1::AccessChange) -> Result<(), Error> {
+    match &change.change {
+        Some(Change::CreateKey(key)) => check_key(key).map_err(|error| error.with("key", &key.name)),
+        Some(Change::CreateGrant(grant) | Change::ReplaceGrant(grant)) => {
+            check_grant(grant).map_err(|error| error.with("grant", &grant.name))
+        }
+        Some(Change::RevokeKey(name)) => check_name("key", name).map_err(as_argument),
+        Some(Change::RemoveGrant(name)) => check_word("grant name", name),
+        Some(Change::RevokeCertificate(certificate)) => check_revocation(certificate),
+        Some(Change::TokenSecret(secret)) => {
+            require(secret.len() == 32, "the token secret must have 32 bytes")
+        }
+        None => Err(invalid("the change is empty, or of a kind that this server does not support")),
+    }
+}
+
+/// A certificate's serial number as the rules store it: lowercase hexadecimal digits without separators and leading
+/// zeros. Accepts what OpenSSL prints, such as `0A:1B` and `serial=0A1B`.
+#[must_use]
+pub fn serial_of(text: &str) -> Option<String> {
+    let text = text.trim().to_ascii_lowercase();
+    let text = text.strip_prefix("serial=").or(text.strip_prefix("0x")).unwrap_or(&text);
+    let digits = text.replace([':', ' '], "");
+    if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return None;
+    }
+    let significant = digits.trim_start_matches('0');
+    Some(if significant.is_empty() { "0" } else { significant }.to_owned())
+}
+
+fn check_key(key: &v1::AccessKey) -> Result<(), Error> {
+    check_name("key", &key.name).map_err(as_argument)?;
+    let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+    let is_id = key.id.len() == ID_DIGITS && key.id.bytes().all(is_digit);
+    require(is_id, "the id of a key must be 16 lowercase hexadecimal digits")?;
+    require(key.sha256.len() == 32, "the hash of a key must have 32 bytes")?;
+    require(key.expires_ms >= 0, "a key cannot expire before 1970")?;
+    let name = key.principal.strip_prefix("key:");
+    check_name("key", name.ok_or_else(|| invalid("the principal of a key must be key:NAME"))?)
+        .map_err(as_argument)?;
+    check_claims(&key.claims)?;
+    let mut names = std::collections::HashSet::new();
+    match key.claims.iter().find(|claim| !names.insert(&claim.name)) {
+        Some(claim) => Err(invalid(format!("the claim {:?} is given twice", claim.name))
+            .hint("give several values as one EDN vector")),
+        None => Ok(()),
+    }
+}
+
+fn check_grant(grant: &v1::Grant) -> Result<(), Error> {
+    check_word("grant name", &grant.name)?;
+    check_principal(&grant.principal)?;
+    let has_claims = !grant.principal.starts_with("cert:");
+    require(
+        has_claims || grant.when.is_empty(),
+        "a certificate has no claims, so its grant cannot have conditions",
+    )?;
+    check_claims(&grant.when)?;
+    let role = Role::of(grant.role()).ok_or_else(|| invalid("the role must be reader, writer or admin"))?;
+    check_count("databases", grant.databases.len(), MAX_LISTED)?;
+    grant.databases.iter().try_for_each(|pattern| check_pattern(pattern))?;
+    match &grant.policy {
+        Some(_) if role == Role::Admin => {
+            Err(invalid("a grant of the role admin cannot have a policy")
+                .hint("use the role reader or writer"))
+        }
+        Some(policy) => check_policy(policy),
+        None => Ok(()),
+    }
+}
+
+/// Checks that grants can name `principal`.
+pub(super) fn check_principal(principal: &str) -> Result<(), Error> {
+    match principal.split_once(':') {
+        Some(("key", name)) => check_name("key", name).map_err(as_argument),
+        Some(("cert", name)) => check_name("client", name).map_err(as_argument),
+        Some(("jwt", subject)) if (1..=MAX_NAME_BYTES).contains(&subject.len()) => Ok(()),
+        _ => Err(invalid(format!("invalid principal {principal:?}"))
+            .hint("use key:NAME, cert:NAME, jwt:SUBJECT, or jwt:* for every valid JWT")),
+    }
+}
+
+fn check_pattern(pattern: &str) -> Result<(), Error> {
+    if pattern == "*" || check_database(pattern.strip_suffix('*').unwrap_or(pattern)).is_ok() {
+        return Ok(());
+    }
+    Err(invalid(format!("invalid database name or prefix {pattern:?}"))
+        .hint("use up to 128 letters, digits and hyphens, followed by * for a prefix"))
+}
+
+fn check_claims(claims: &[v1::Claim]) -> Result<(), Error> {
+    check_count("claims", claims.len(), MAX_CLAIMS)?;
+    for claim in claims {
+        check_word("claim name", &claim.name)?;
+        check_count("bytes in the value of a claim", claim.edn.len(), MAX_EDN_BYTES)?;
+    }
+    parse_claims(claims).map(drop)
+}
+
+fn check_policy(policy: &v1::Policy) -> Result<(), Error> {
+    if policy.read.is_empty() {
+        return Err(invalid("a policy needs a read predicate")
+            .hint("to let the principal read everything, also give it a reader grant without a policy"));
+    }
+    check_predicate("read", &policy.read)?;
+    if !policy.write.is_empty() {
+        check_predicate("write", &policy.write)?;
+    }
+    check_count("functions", policy.functions.len(), MAX_LISTED)?;
+    let is_name = |name: &str| {
+        let form = read_one(name).ok().filter(|form| form.to_string() == name);
+        name.len() <= MAX_NAME_BYTES && name.contains('/') && form.is_some_and(|form| is_function(&form))
+    };
+    match policy.functions.iter().find(|name| !is_name(name)) {
+        Some(name) => Err(invalid(format!("invalid function name {name:?}"))
+            .hint("use the name of a stored function with its namespace, such as order/place")),
+        None => Ok(()),
+    }
+}
+
+fn check_predicate(kind: &str, text: &str) -> Result<(), Error> {
+    check_count("bytes in a predicate", text.len(), MAX_EDN_BYTES)?;
+    let wrong = |problem: &str, at: Option<annals_edn::Span>| {
+        let position = at.map(|span| format!(" at byte {}", span.start)).unwrap_or_default();
+        invalid(format!("the {kind} predicate is invalid{position}: {problem}")).hint(
+            "write a call such as (doc/read? ?e ?claim/sub); its arguments are constants, \
+             ?e ?a ?v ?tx ?added, ?principal and ?claim/NAME",
+        )
+    };
+    let form = read_one(text).map_err(|error| wrong(error.message(), error.span()))?;
+    let parts = form.as_list().unwrap_or(std::slice::from_ref(&form));
+    if !parts.first().is_some_and(is_function) {
+        return Err(wrong("it does not begin with the name of a function", None));
+    }
+    match parts[1..].iter().find(|argument| !is_variable(argument) && !is_constant(argument)) {
+        Some(argument) => {
+            Err(wrong(&format!("{argument} is neither a constant nor a known variable"), Some(argument.span)))
+        }
+        None => Ok(()),
+    }
+}
+
+fn is_function(form: &Edn) -> bool {
+    form.as_keyword().is_some() || form.as_symbol().is_some_and(|name| !name.as_str().starts_with(['?', '$']))
+}
+
+fn is_variable(form: &Edn) -> bool {
+    let is_claim = |name: &str| name.strip_prefix(VARIABLE_PREFIX).is_some_and(|claim| !claim.is_empty());
+    form.as_symbol().is_some_and(|name| VARIABLES.contains(&name.as_str()) || is_claim(name.as_str()))
+}
+
+fn is_constant(form: &Edn) -> bool {
+    match &form.node {
+        Node::Symbol(_) | Node::List(_) => false,
+        Node::Vector(items) | Node::Set(items) => items.iter().all(is_constant),
+        Node::Map(entries) => entries.iter().all(|(key, value)| is_constant(key) && is_constant(value)),
+        Node::Tagged(_, form) => is_constant(form),
+        _ => true,
+    }
+}
+
+fn check_revocation(certificate: &v1::RevokedCertificate) -> Result<(), Error> {
+    let serial = &certificate.serial;
+    if serial.len() > MAX_SERIAL_DIGITS || serial_of(serial).as_ref() != Some(serial) {
+        return Err(invalid(format!("invalid serial number {serial:?}"))
+            .hint("use up to 128 lowercase hexadecimal digits, without separators and leading zeros"));
+    }
+    check_count("bytes in a note", certificate.note.len(), MAX_EDN_BYTES)
+}
+
+fn check_word(what: &str, word: &str) -> Result<(), Error> {
+    if (1..=MAX_NAME_BYTES).contains(&word.len())
+        && !word.contains(|c: char| c.is_whitespace() || c.is_control())
+    {
+        return Ok(());
+    }
+    Err(invalid(format!("invalid {what} {word:?}")).hint("use up to 256 bytes, without spaces"))
+}
+
+fn check_count(what: &str, seen: usize, limit: usize) -> Result<(), Error> {
+    if seen <= limit {
+        return Ok(());
+    }
+    Err(invalid(format!("{seen} {what} exceed the maximum of {limit}"))
+        .with("limit", limit)
+        .with("seen", seen))
+}
+
+fn require(holds: bool, message: &str) -> Result<(), Error> {
+    if holds { Ok(()) } else { Err(invalid(message)) }
+}
+
+fn invalid(message: impl Into<String>) -> Error {
+    Error::new(Code::InvalidArgument, message)
+}
+
+/// A name that would be a configuration error in a certificate is an invalid argument in a request.
+fn as_argument(error: Error) -> Error {
+    invalid(error.message()).hint(error.hint_text().unwrap_or_default())
+}

@@ -1,0 +1,46 @@
+//! Access keys. A key is the text `annals_ID_SECRET`, where ID is 16 hexadecimal digits and SECRET is 64. Servers store
+//! only its SHA-256 hash. The secret has 256 random bits, so the hash needs no salt and need not be slow.
+
+use annals_wire::v1;
+use ring::digest::{Digest, SHA256, digest};
+use ring::rand::{SecureRandom, SystemRandom};
+
+pub(super) const PREFIX: &str = "annals_";
+pub(super) const ID_DIGITS: usize = 16;
+
+/// Generates a key for `principal` that does not expire. Returns the key itself, and the record that servers store.
+#[must_use]
+pub fn generate(name: &str, principal: &str, now_ms: i64) -> (String, v1::AccessKey) {
+    let id = hex(&random_secret()[..ID_DIGITS / 2]);
+    let key = format!("{PREFIX}{id}_{}", hex(&random_secret()));
+    let record = v1::AccessKey {
+        name: name.to_owned(),
+        id,
+        sha256: hash(&key).as_ref().to_vec().into(),
+        principal: principal.to_owned(),
+        created_ms: now_ms,
+        ..v1::AccessKey::default()
+    };
+    (key, record)
+}
+
+/// 32 bytes from the operating system's random number generator.
+#[must_use]
+pub fn random_secret() -> [u8; 32] {
+    let mut bytes = [0; 32];
+    SystemRandom::new().fill(&mut bytes).expect("the operating system provides random numbers");
+    bytes
+}
+
+pub(super) fn hash(key: &str) -> Digest {
+    digest(&SHA256, key.as_bytes())
+}
+
+/// The ID part of `key`, or an empty string.
+pub(super) fn id_of(key: &str) -> &str {
+    key.get(PREFIX.len()..PREFIX.len() + ID_DIGITS).unwrap_or_default()
+}
+
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}

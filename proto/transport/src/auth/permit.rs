@@ -1,0 +1,112 @@
+//! The permission of an open call to continue.
+//!
+//! A call runs with the rights that it started with, so it must end when they change. The middleware checks its permit
+//! whenever it polls the call, and every [`CHECK_INTERVAL`] while the call waits. Nothing is registered anywhere, and a
+//! check under unchanged rules is a comparison, plus reading the clock for a credential that expires or can go stale.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use annals_edn::{Code, Error};
+
+use super::caller::Caller;
+use super::control::{AccessControl, REASON};
+use super::identity::Role;
+use super::principal::Principal;
+use super::routes::{Protocol, Route, UPDATE_ACCESS_PATH};
+
+/// How often the permit of a waiting call is checked.
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a change of the rules outlives its permit, so that a caller that changes its own rights gets the response.
+const UPDATE_GRACE: Duration = Duration::from_millis(400);
+
+/// What one call depends on.
+#[derive(Clone)]
+pub(crate) struct Permit {
+    caller: Caller,
+    /// The node that forwarded the call.
+    forwarder: Option<Arc<Principal>>,
+    /// The latest cluster version that the sender supports, if it is a node.
+    node_version: Option<u32>,
+    has_grace: bool,
+    /// When a check first failed.
+    lapsed: Option<Instant>,
+}
+
+impl Permit {
+    /// Authorizes a call of `sender`, or of the caller that it has `forwarded`. `version` gives the cluster version that
+    /// the sender supports.
+    pub(crate) fn new(
+        access: &AccessControl,
+        route: &Route,
+        sender: Arc<Principal>,
+        forwarded: Option<Arc<Principal>>,
+        version: impl FnOnce() -> u32,
+    ) -> Result<Self, Error> {
+        // Metrics can be scraped with a node's certificate, by a program that states no version.
+        let node_version = (sender.has(Role::Node) && route.protocol == Protocol::Grpc).then(version);
+        check_version(access, node_version)?;
+        let (principal, forwarder) = match forwarded {
+            Some(principal) => (principal, Some(sender)),
+            None => (sender, None),
+        };
+        let mut caller = Caller::authorize(principal, route)?;
+        caller.access = Some(access.clone());
+        Ok(Self {
+            caller,
+            forwarder,
+            node_version,
+            has_grace: route.path == UPDATE_ACCESS_PATH,
+            lapsed: None,
+        })
+    }
+
+    pub(crate) fn caller(&self) -> &Caller {
+        &self.caller
+    }
+
+    /// Fails with the error that the call must end with.
+    pub(crate) fn check(&mut self) -> Result<(), Error> {
+        let Err(error) = self.renew() else { return Ok(()) };
+        if self.has_grace && self.lapsed.get_or_insert_with(Instant::now).elapsed() < UPDATE_GRACE {
+            return Ok(());
+        }
+        Err(error)
+    }
+
+    fn renew(&mut self) -> Result<(), Error> {
+        let Some(access) = &self.caller.access else { return Ok(()) };
+        check_version(access, self.node_version)?;
+        if let Some(forwarder) = &mut self.forwarder
+            && let Some(renewed) = access.renew(forwarder)?
+        {
+            *forwarder = renewed;
+        }
+        let Some(renewed) = access.renew(&self.caller.principal)? else { return Ok(()) };
+        let renewed = self.caller.replaced_by(renewed)?;
+        if renewed.principal != self.caller.principal {
+            return Err(rights_changed(renewed.role));
+        }
+        self.caller = renewed;
+        Ok(())
+    }
+}
+
+fn check_version(access: &AccessControl, node_version: Option<u32>) -> Result<(), Error> {
+    let Some(supported) = node_version else { return Ok(()) };
+    let required = access.cluster_version();
+    if supported >= required {
+        return Ok(());
+    }
+    let message =
+        format!("the cluster has version {required}, but the calling node supports only {supported}");
+    Err(Error::new(Code::ClusterVersion, message)
+        .hint("upgrade that node; a rollback is not possible after `annals cluster finalize`")
+        .with(REASON, "cluster_version"))
+}
+
+/// An error after which clients retry, with their new rights. A request that is not a read may have taken effect.
+fn rights_changed(role: Role) -> Error {
+    let code = if role == Role::Reader { Code::AccessStale } else { Code::UnknownOutcome };
+    Error::new(code, "the caller's rights changed during the call").hint("retry the request")
+}

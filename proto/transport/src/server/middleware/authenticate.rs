@@ -1,0 +1,162 @@
+//! Finds the sender of a request: the holder of the connection's certificate, or else of the `authorization` header.
+//!
+//! The result is usually known at once. A request waits only for new signing keys, for an access key that may have been
+//! created a moment ago, or because its connection has sent too many invalid credentials.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use annals_edn::{Code, Error};
+use futures_util::future::BoxFuture;
+use http::header::AUTHORIZATION;
+use http::{HeaderValue, Request};
+use tokio::time::sleep;
+
+use crate::auth::AccessControl;
+use crate::auth::control::{Attempt, REASON, is_key, rejected};
+use crate::auth::identity::Principal;
+use crate::server::registry::Usage;
+use crate::telemetry::metrics::definitions::{ACCESS_REVISION, AUTHENTICATION_FAILURES, CLUSTER_VERSION};
+use crate::telemetry::metrics::{Counter, Report};
+
+/// The labels of failed authentications. The first is the default.
+const REASONS: [&str; 6] = ["invalid", "missing", "expired", "revoked", "stale", "cluster_version"];
+/// The delay before a pair or a new JWT is checked on a throttled connection.
+const THROTTLE_DELAY: Duration = Duration::from_secs(1);
+/// An invalid key is checked again this many times, because the rules that contain it may be on their way.
+const KEY_RETRIES: u32 = 10;
+const KEY_RETRY_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The authentication of one server.
+pub(crate) struct Authenticator {
+    pub(super) access: AccessControl,
+    failures: [Counter; REASONS.len()],
+}
+
+/// Who sent a request, or why that is not known.
+pub(super) enum Sender {
+    Known(Result<Arc<Principal>, Error>),
+    Pending(BoxFuture<'static, Result<Arc<Principal>, Error>>),
+}
+
+/// What the check of a bearer credential waits for.
+#[derive(Clone, Copy)]
+enum Wait {
+    Throttle,
+    SigningKeys,
+    Rules,
+}
+
+impl Authenticator {
+    pub(crate) fn new(access: AccessControl) -> Self {
+        Self { access, failures: Default::default() }
+    }
+
+    /// Authenticates `request`, and removes its bearer credential, so that no service can log it.
+    pub(super) fn sender<B>(&self, request: &mut Request<B>) -> Sender {
+        let header = request.headers_mut().remove(AUTHORIZATION);
+        // A connection provides this unless its certificate has already identified it.
+        let usage = request.extensions().get::<Arc<Usage>>();
+        let certificate = request.extensions().get::<Arc<Principal>>();
+        let own = certificate.filter(|principal| !principal.identities.is_empty());
+        let sender = match (own, header) {
+            (Some(principal), _) => self.holder(principal),
+            (None, Some(header)) => return self.bearer(&header, usage),
+            (None, None) => match (self.access.anonymous(), certificate) {
+                (Some(anonymous), _) => Ok(anonymous),
+                (None, Some(foreign)) => self.holder(foreign),
+                (None, None) => Err(missing()),
+            },
+        };
+        Sender::Known(
+            sender.inspect(|principal| usage.iter().for_each(|usage| usage.authenticated(principal))),
+        )
+    }
+
+    /// Counts `error` if it is a failed authentication.
+    pub(super) fn count(&self, error: &Error) {
+        if matches!(error.code(), Code::Unauthenticated | Code::AccessStale | Code::ClusterVersion) {
+            let reason = error.details().iter().find(|(name, _)| name == REASON);
+            let at =
+                reason.and_then(|(_, reason)| REASONS.iter().position(|known| *known == reason.as_str()));
+            self.failures[at.unwrap_or(0)].add(1);
+        }
+    }
+
+    pub(crate) fn record(&self, report: &mut Report) {
+        for (reason, count) in REASONS.iter().zip(&self.failures) {
+            report.record(&AUTHENTICATION_FAILURES, &[reason], count.get());
+        }
+        report.record(&ACCESS_REVISION, &[], self.access.revision());
+        report.record(&CLUSTER_VERSION, &[], self.access.cluster_version());
+    }
+
+    fn holder(&self, certificate: &Arc<Principal>) -> Result<Arc<Principal>, Error> {
+        Ok(self.access.renew(certificate)?.unwrap_or_else(|| certificate.clone()))
+    }
+
+    fn bearer(&self, header: &HeaderValue, usage: Option<&Arc<Usage>>) -> Sender {
+        let Some(bearer) = bearer_of(header) else { return Sender::Known(Err(malformed())) };
+        let is_throttled = usage.is_some_and(|usage| usage.is_throttled());
+        let attempt = if is_throttled { Attempt::Throttled } else { Attempt::First };
+        let may_be_new = |error: &Error| {
+            error.code() == Code::Unauthenticated
+                && is_key(bearer)
+                && !usage.is_some_and(|usage| usage.has_failed_recently())
+        };
+        let wait = match self.access.authenticate(bearer, attempt) {
+            Ok(Some(principal)) => return Sender::Known(noted(Ok(principal), usage)),
+            Ok(None) if is_throttled => Wait::Throttle,
+            Ok(None) => Wait::SigningKeys,
+            Err(error) if may_be_new(&error) => Wait::Rules,
+            Err(error) => return Sender::Known(noted(Err(error), usage)),
+        };
+        let (access, bearer, usage) = (self.access.clone(), bearer.to_owned(), usage.cloned());
+        Sender::Pending(Box::pin(async move { noted(after(wait, &access, &bearer).await, usage.as_ref()) }))
+    }
+}
+
+/// Authenticates `bearer` after `wait`.
+async fn after(wait: Wait, access: &AccessControl, bearer: &str) -> Result<Arc<Principal>, Error> {
+    match wait {
+        Wait::Throttle => sleep(THROTTLE_DELAY).await,
+        Wait::SigningKeys => {}
+        Wait::Rules => {
+            for _ in 0..KEY_RETRIES {
+                sleep(KEY_RETRY_INTERVAL).await;
+                if let Ok(Some(principal)) = access.authenticate(bearer, Attempt::First) {
+                    return Ok(principal);
+                }
+            }
+        }
+    }
+    access.authenticate_with_refresh(bearer).await
+}
+
+/// Tells the connection the `outcome` of a bearer credential.
+fn noted(
+    outcome: Result<Arc<Principal>, Error>,
+    usage: Option<&Arc<Usage>>,
+) -> Result<Arc<Principal>, Error> {
+    match (&outcome, usage) {
+        (Ok(principal), Some(usage)) => usage.authenticated(principal),
+        (Err(error), Some(usage)) if error.code() == Code::Unauthenticated => usage.authentication_failed(),
+        _ => {}
+    }
+    outcome
+}
+
+fn bearer_of(header: &HeaderValue) -> Option<&str> {
+    let (scheme, credential) = str::from_utf8(header.as_bytes()).ok()?.trim().split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| credential.trim_start())
+}
+
+fn missing() -> Error {
+    rejected("missing", "this request requires a client certificate, an access key or a JWT")
+        .hint("set access_key, or tls.cert and tls.key, in the profile")
+}
+
+fn malformed() -> Error {
+    rejected("invalid", "the authorization header does not contain a bearer credential")
+        .hint("send `authorization: Bearer CREDENTIAL`")
+}

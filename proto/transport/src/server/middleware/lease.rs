@@ -1,0 +1,70 @@
+//! How long a call may go on: until its deadline, and while its permit is valid.
+
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use annals_edn::{Code, Error};
+use tokio::time::{Instant, Sleep, sleep_until};
+
+use crate::auth::permit::{CHECK_INTERVAL, Permit};
+
+/// The conditions under which a call continues. The default has none.
+#[derive(Clone, Default)]
+pub(super) struct Lease {
+    pub(super) deadline: Option<Instant>,
+    /// Not set on an open route.
+    pub(super) permit: Option<Permit>,
+}
+
+impl Lease {
+    /// Runs `poll` if the permit is valid, and releases its result only if it still is. A call therefore never sends
+    /// anything that it has read after a change of its rights was installed.
+    pub(super) fn poll<T>(&mut self, poll: impl FnOnce() -> Poll<T>) -> Result<Poll<T>, Error> {
+        self.check_permit()?;
+        let polled = poll();
+        if polled.is_ready() {
+            self.check_permit()?;
+        }
+        Ok(polled)
+    }
+
+    /// Ready when the lease of a waiting call has ended. One timer serves the deadline and the permit. It is made at the
+    /// first wait, so a call that never waits has none.
+    pub(super) fn poll_end(
+        &mut self,
+        mut sleep: Pin<&mut Option<Sleep>>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Error> {
+        loop {
+            if let Some(sleep) = sleep.as_mut().as_pin_mut() {
+                ready!(sleep.poll(cx));
+                if let Err(error) = self.check() {
+                    return Poll::Ready(error);
+                }
+            }
+            let next_check = self.permit.as_ref().map(|_| Instant::now() + CHECK_INTERVAL);
+            let Some(due) = self.deadline.into_iter().chain(next_check).min() else { return Poll::Pending };
+            sleep.set(Some(sleep_until(due)));
+        }
+    }
+
+    /// Fails with the error that the call must end with.
+    pub(super) fn check(&mut self) -> Result<(), Error> {
+        self.check_permit()?;
+        if self.is_late() { Err(deadline_exceeded()) } else { Ok(()) }
+    }
+
+    pub(super) fn is_late(&self) -> bool {
+        self.deadline.is_some_and(|deadline| deadline <= Instant::now())
+    }
+
+    fn check_permit(&mut self) -> Result<(), Error> {
+        self.permit.as_mut().map_or(Ok(()), Permit::check)
+    }
+}
+
+/// The error of a call whose time is up.
+pub(super) fn deadline_exceeded() -> Error {
+    Error::new(Code::DeadlineExceeded, "the call exceeded its deadline")
+        .hint("increase the timeout, or request less data per call")
+}
