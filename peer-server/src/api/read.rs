@@ -2,7 +2,7 @@
 //!
 //! This file has the operations that stream their results, and `unary` has those that return one message. [`request`]
 //! resolves the database values that a request names, `policy` restricts them, `context` validates the resume token,
-//! [`cursor`] produces the chunks, [`stream`] delivers them, and [`workers`] runs each read as a job on a worker thread.
+//! [`cursor`] produces the chunks, [`stream`] delivers them, and [`workers`] runs each read as a job.
 
 mod clock;
 mod context;

@@ -81,7 +81,7 @@ impl Auth {
         }
         let message = format!("authentication cannot be disabled on {}, which is not loopback", address.ip());
         Err(Error::new(Code::Config, message).with("field", "auth.disabled").hint(
-            "listen on 127.0.0.1, or set auth.allow_remote (--allow-remote) to give everyone who can connect full access",
+            "listen on 127.0.0.1, or set auth.allow_remote (--allow-remote) to give all hosts full access",
         ))
     }
 }

@@ -93,7 +93,7 @@ impl Credentials {
 
 fn warn_disabled() {
     tracing::warn!(
-        "AUTHENTICATION IS DISABLED: everyone who can connect is an administrator; use auth.disabled only for development"
+        "AUTHENTICATION IS DISABLED: everyone who can connect is an administrator (auth.disabled)"
     );
 }
 

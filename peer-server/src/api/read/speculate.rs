@@ -113,13 +113,12 @@ impl Speculator {
 
     fn restricted(&self, speculation: Speculation) -> Result<Speculation> {
         let Some(restriction) = &self.restriction else { return Ok(speculation) };
-        let (policies, read) = (&self.plans.policies, restriction.policy.read.as_deref());
-        let Speculation { db, bodies } = speculation;
-        let report = |body: &Arc<TxBody>| {
-            policies.report(&db, &restriction.present, body, read, &self.actor).map(Arc::new)
-        };
-        let bodies = bodies.iter().map(report).collect::<Result<_>>()?;
-        Ok(Speculation { db: restriction.apply(policies, &self.actor, db)?, bodies })
+        let db = restriction.apply(&self.plans.policies, &self.actor, speculation.db)?;
+        // Not `Policies::report`, which would take a speculation on a past basis for the transaction committed at its
+        // t, and show what the principal could read then.
+        let report = |body| db.told(Arc::unwrap_or_clone(body)).map(Arc::new);
+        let bodies = speculation.bodies.into_iter().map(report).collect::<Result<_>>()?;
+        Ok(Speculation { db, bodies })
     }
 }
 

@@ -1,7 +1,7 @@
 //! Converts the engine's batches to wire chunks, merging small batches and splitting large ones.
 //!
-//! The sizes and column types of batches depend on all the facts that a query reads. The rows of a restricted result are
-//! therefore regrouped one by one, so that its chunks depend only on the rows themselves.
+//! The sizes and column types of batches depend on all the facts that a query reads. The rows of a restricted result
+//! are therefore regrouped one by one, so that its chunks depend only on the rows themselves.
 
 use std::ops::Range;
 

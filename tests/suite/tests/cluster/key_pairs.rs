@@ -1,0 +1,48 @@
+//! A peer server's file of key pairs.
+
+use annals_client::Code;
+use annals_peer_server::{Config, PeerServer};
+
+use crate::policies::{LISTS, User, create_lists, latest, until};
+use crate::server::Folder;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn changes_to_the_file_of_pairs_take_effect_without_a_restart() {
+    let folder = Folder::new("pairs-file");
+    let _dev = folder.dev(&["--nodes", "1", "--peers", "1"]);
+    create_lists(&folder.client(), LISTS).await;
+    let (file, pairs, profile) =
+        (folder.path().join("extra.toml"), folder.path().join("pairs"), folder.profile());
+    let text = format!(
+        "cluster_id = 'dev'\nid = 'extra'\nlisten = '127.0.0.1:0'\ntransactors = {:?}\ndatabases = ['lists']\n\
+         auth = {{ pairs = ['fixed,one'], pairs_file = 'pairs' }}\n\
+         tls = {{ ca = {:?}, cert = 'pki/peer-1.pem', key = 'pki/peer-1.key' }}",
+        profile.transactors, profile.ca
+    );
+    std::fs::write(&file, text.replace("'lists'", "'no_name'")).expect("a writable folder");
+    assert_eq!(
+        Config::load(&file).expect_err("an invalid name").message(),
+        r#"invalid database name "no_name""#
+    );
+    std::fs::write(&file, text).expect("a writable folder");
+    let start = async || PeerServer::start(Config::load(&file).expect("a valid file")).await;
+    assert_eq!(start().await.err().map(|error| error.code()), Some(Code::Config), "the file must exist");
+
+    let write = |text: &str| std::fs::write(&pairs, text).expect("a writable folder");
+    write("\u{feff}# applications\r\napp,old\r\n");
+    let server = start().await.expect("it starts");
+    server.ready().await.expect("it catches up");
+    let endpoints = [server.local_addr().to_string()];
+    let [fixed, old, new] =
+        ["fixed:one", "app:old", "app:new"].map(|pair| User::new(&folder, &endpoints, pair));
+    assert_eq!(old.texts(0, latest(LISTS)).await.expect("all rows"), [r#""milk""#, r#""secret""#]);
+    assert_eq!(old.texts(0, latest("other")).await.expect_err("not served").code(), Code::RoleMissing);
+
+    write("app,new\n");
+    until(Some(Code::Unauthenticated), async || old.texts(0, latest(LISTS)).await).await;
+    new.texts(0, latest(LISTS)).await.expect("the new secret");
+    write("");
+    until(Some(Code::Unauthenticated), async || new.texts(0, latest(LISTS)).await).await;
+    fixed.texts(0, latest(LISTS)).await.expect("a pair in the configuration stays");
+    server.stop().await;
+}
