@@ -52,9 +52,8 @@ impl TransactService for Service {
         let begun = spans.clone();
         let rest = rest.map_ok(move |message| begun.begin(message));
         let commits = self.api.transact_stream(&caller, first, rest).await;
-        reply(
-            commits.map(|commits| commits.map(move |commit| spans.finish(commit.map_err(status_of))).boxed()),
-        )
+        let finish = move |commit: Result<_>| spans.finish_commit(commit.map_err(status_of));
+        reply(commits.map(|commits| commits.map(finish).boxed()))
     }
 }
 
