@@ -97,6 +97,16 @@ impl Flags {
     pub fn apply(&self, settings: Settings) -> Result<Settings> {
         let mut sets = self.auth.sets()?;
         let names: Vec<&str> = self.databases()?.iter().map(|database| database.name).collect();
+        if let Some(name) = names.first()
+            && !self.is_transient()?
+            && settings.lookup("cluster_id")?.is_none()
+        {
+            return Err(Error::new(
+                Code::Config,
+                format!("-d {name} needs a cluster, but cluster_id is not set"),
+            )
+            .hint(format!("specify --config FILE, or write -d {name},mem for a transient database")));
+        }
         let configured =
             settings.lookup("listen")?.map(|(listen, _)| listen.trim_matches(['"', '\'']).to_owned());
         if self.host.is_some() || self.port.is_some() || (configured.is_none() && !names.is_empty()) {
@@ -189,8 +199,8 @@ mod tests {
     #[test]
     fn host_and_port_replace_their_part_of_the_address() {
         for (line, configured, expected) in [
-            ("-d a", "", "localhost:8998"),
-            ("-d a", "listen=0.0.0.0:7071", "0.0.0.0:7071"),
+            ("-d a,mem", "", "localhost:8998"),
+            ("-d a", "cluster_id=c listen=0.0.0.0:7071", "0.0.0.0:7071"),
             ("-p 1", "listen=[::]:7071", "[::]:1"),
             ("--host ::1", "listen=0.0.0.0:7071", "[::1]:7071"),
             ("-h example --port 2", "", "example:2"),
@@ -208,6 +218,7 @@ mod tests {
             ("-d datomic:dev://h:4334/a?password=hunter2", "starts with a URI"),
             ("-d my_db,mem", "invalid database name \"my_db\""),
             ("-d a,mem -d b", "cannot serve both"),
+            ("-d a", "needs a cluster"),
             ("-a hunter2", "no comma"),
         ] {
             let error = value(line, "", "listen").unwrap_err();

@@ -14,7 +14,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use crate::Result;
-use crate::pool::Pool;
+use crate::pool::{Pool, TRANSACTOR};
 use crate::profile::Profile;
 use crate::results::{Results, Source};
 use crate::session_basis::SessionBasis;
@@ -89,7 +89,7 @@ impl Client {
             Pool::new(kind, endpoints.to_vec(), identity.clone()).with_bearer(bearer.clone())
         };
         let (peers, transactors) =
-            (pool("peer server", &profile.endpoints), pool("transactor", &profile.transactors));
+            (pool("peer server", &profile.endpoints), pool(TRANSACTOR, &profile.transactors));
         Client { shared: Arc::new(Shared { peers, transactors, basis: SessionBasis::default() }) }
     }
 

@@ -24,6 +24,9 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_
 /// How long a call waits before it reports the reason. A leader election takes less time.
 const NOTIFY_DELAY: Duration = Duration::from_secs(3);
 
+/// The kind of the pool of transactors.
+pub(crate) const TRANSACTOR: &str = "transactor";
+
 /// The endpoints of one kind of process.
 pub struct Pool {
     kind: &'static str,
@@ -95,14 +98,20 @@ impl Pool {
         Ok(request)
     }
 
-    /// Converts `status`. If the client has no credential at all, a rejection says so.
+    /// Converts `status`, and explains a rejection whose cause only the client knows.
     pub(crate) fn error_of(&self, status: &Status) -> Error {
         let error = from_status(status);
-        let is_anonymous = !self.has_certificate && self.bearer.is_none();
-        match error.code() == Code::Unauthenticated && is_anonymous && is_response(status) {
-            true => error
-                .hint("the profile has no credential: set access_key or ANNALS_ACCESS_KEY, or cert and key"),
-            false => error,
+        if error.code() != Code::Unauthenticated || self.has_certificate || !is_response(status) {
+            return error;
+        }
+        match (&self.bearer, self.kind) {
+            (None, _) => {
+                error.hint("the profile has no credential: set access_key or ANNALS_ACCESS_KEY, or cert and key")
+            }
+            (Some(_), TRANSACTOR) => error.hint(
+                "this request goes to a transactor, which accepts certificates and access keys, but not key pairs or JWTs",
+            ),
+            (Some(_), _) => error,
         }
     }
 

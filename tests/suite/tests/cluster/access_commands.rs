@@ -264,6 +264,7 @@ fn datomics_command_starts_in_an_empty_directory() {
     assert_eq!(user.ok("query hello '[:find (count ?e) . :where [?e :doc/title]]'"), "2\n");
     assert_eq!(user.ok("db list"), "hello\n");
     assert!(user.ok("status").contains("hello"));
+    user.fails("cluster status", 13, "not key pairs or JWTs");
     user.fails("db create other", 13, "ROLE_MISSING");
     shell.with("myaccesskey:hunter2").fails("db list", 13, "UNAUTHENTICATED");
     shell.with("old:hunter2").ok("db list");
