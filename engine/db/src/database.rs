@@ -5,12 +5,14 @@
 //! shares ownership of the arenas that it reads. Reads fail only if the store fails, so a value that consists only of
 //! novelty cannot fail.
 
+mod actor;
 mod excised;
 mod filter;
 mod filtered_scan;
 mod open;
 mod point;
 mod probe;
+mod restriction;
 mod statistics;
 mod tally;
 #[cfg(test)]
@@ -31,13 +33,15 @@ use crate::schema::{Attribute, Schema};
 use crate::segment::Base;
 use crate::sources::schema_history::SchemaHistory;
 use crate::sources::{IndexedState, Sources};
+pub use actor::Actor;
 use excised::Excisions;
 pub(crate) use excised::rest_of;
 pub use filter::Filter;
 use filter::Filters;
 pub use filtered_scan::Scan;
+pub use restriction::{Restriction, is_public};
 pub use tally::{AttributeTally, Tally};
-pub use timeline::Transaction;
+pub use timeline::{Stamp, Transaction};
 
 /// A database value. Clones share everything; no method blocks on a writer.
 #[derive(Clone)]
@@ -46,10 +50,14 @@ pub struct Db {
     sources: Sources,
     /// predicates that hide datoms
     filters: Option<Filters>,
+    /// the read policy of the caller, which every derived value keeps
+    restriction: Option<Arc<dyn Restriction>>,
     /// excisions that hide datoms permanently; `None` once an index job has removed the data
     excisions: Option<Excisions>,
     next_counter: u64,
     last_instant: i64,
+    /// who the functions that read this value run for
+    actor: Option<Arc<Actor>>,
 }
 
 impl Db {
@@ -64,9 +72,11 @@ impl Db {
         Db {
             sources: Sources::new(indexed, SchemaHistory::bootstrap(), T(0), tuning),
             filters: None,
+            restriction: None,
             excisions: None,
             next_counter: options.first_counter(),
             last_instant: i64::MIN,
+            actor: None,
         }
     }
 

@@ -1,5 +1,7 @@
-//! Callbacks from the database: stored functions and the predicates of filtered database values.
+//! Callbacks from the database: stored functions, filters and row-level policies.
 
 pub(crate) mod filter;
 pub(crate) mod functions;
+pub mod policy;
+mod predicate;
 mod stored_query;

@@ -25,6 +25,7 @@ mod values;
 
 pub use database_hooks::filter::filter;
 pub use database_hooks::functions::Datalog;
+pub use database_hooks::policy;
 pub use explain::{Actual, Explanation, Inner, Operator, Planned, Ran};
 pub use governor::Governor;
 pub use prepared::Prepared;

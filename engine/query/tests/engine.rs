@@ -34,6 +34,10 @@ mod nested;
 mod orders;
 #[path = "engine/plans.rs"]
 mod plans;
+#[path = "engine/policies.rs"]
+mod policies;
+#[path = "engine/policy_model.rs"]
+mod policy_model;
 #[path = "differential/random.rs"]
 mod random;
 #[path = "engine/refusals.rs"]

@@ -26,7 +26,7 @@ impl Db {
     /// # Errors
     /// If the store fails.
     pub fn last_excision(&self) -> Result<T> {
-        let (past, mut batch, mut last) = (self.history(), Batch::new(None), 0);
+        let (past, mut batch, mut last) = (self.unrestricted().history(), Batch::new(None), 0);
         let mut scan = past.scan(&Range::attr(attr::EXCISE), Columns::T);
         while scan.next(&mut batch)? {
             last = batch.t.iter().copied().fold(last, u64::max);
@@ -40,9 +40,9 @@ impl Db {
         self.excisions.is_some()
     }
 
-    /// True if a filter or an excision may hide individual rows.
+    /// True if a filter, a restriction or an excision may hide individual rows.
     pub(super) fn hides(&self) -> bool {
-        self.is_filtered() || self.has_excised()
+        self.is_filtered() || self.is_restricted() || self.has_excised()
     }
 
     /// The excisions that no root has applied yet.
@@ -50,9 +50,9 @@ impl Db {
         self.excisions.as_deref().unwrap_or_default()
     }
 
-    /// This value with no view, filters or excisions applied.
+    /// This value with no view, filters, restriction or excisions applied.
     pub(crate) fn with_excised(&self) -> Db {
-        Db { excisions: None, ..self.present() }
+        Db { excisions: None, restriction: None, ..self.present() }
     }
 
     /// The pending excisions after `body`; `schema` is the schema after it.
@@ -80,16 +80,16 @@ impl Db {
         Err(Error::new(Code::BasisCollected, message).with("t", basis.0))
     }
 
-    /// For each of `rows`, which must have all columns, whether it was not excised.
-    pub(super) fn spared(&self, rows: &Batch) -> Result<Vec<bool>> {
-        let Some(excisions) = &self.excisions else { return Ok(vec![true; rows.rows]) };
+    /// Clears `keep` for the excised ones among `rows`, which must have all columns.
+    pub(super) fn drop_excised(&self, rows: &Batch, keep: &mut [bool]) -> Result<()> {
+        let Some(excisions) = &self.excisions else { return Ok(()) };
         let whole = self.with_excised();
-        let is_spared = |i: usize| {
+        for (i, keep) in keep.iter_mut().enumerate().filter(|(_, keep)| **keep) {
             let (e, a, t) = (EntityId(rows.e[i]), AttrId(rows.a[i]), T(rows.t[i]));
             let row = DatomRef { e, a, v: rows.v.get(i), t, added: rows.added[i] };
-            is_excised(excisions, &whole, &row).map(|excised| !excised)
-        };
-        (0..rows.rows).map(is_spared).collect()
+            *keep = !is_excised(excisions, &whole, &row)?;
+        }
+        Ok(())
     }
 
     /// A log transaction without its excised data.
@@ -100,12 +100,13 @@ impl Db {
         Ok(rest_of(self.excisions(), &self.with_excised(), &body)?.map_or(body, Arc::new))
     }
 
-    /// Removes excised data from a transaction before it is reported to a client.
+    /// Removes excised data, and datoms that the restriction hides, from a transaction before it is reported to the
+    /// client that sent it.
     ///
     /// # Errors
     /// If the store fails.
     pub fn told(&self, body: TxBody) -> Result<TxBody> {
-        self.spared_of(Arc::new(body)).map(Arc::unwrap_or_clone)
+        self.permitted_of(Arc::unwrap_or_clone(self.spared_of(Arc::new(body))?))
     }
 }
 

@@ -8,13 +8,14 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 
+use super::restriction::{is_public, may_be_public};
 use super::{Db, View};
 use crate::Result;
 use crate::datoms::column::Column;
 use crate::datoms::datom::Datom;
 use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::order::Index;
-use crate::datoms::range::{Batch, Columns, PackedProbe, Range};
+use crate::datoms::range::{Batch, Columns, PackedBatch, PackedProbe, Range};
 use crate::datoms::value::{Value, ValueRef};
 use crate::transaction::TxBody;
 
@@ -51,7 +52,7 @@ impl Db {
         self.filters.is_some()
     }
 
-    /// The same value and view without filters.
+    /// The same value and view without filters. A restriction remains.
     #[must_use]
     pub fn unfiltered(&self) -> Db {
         Db { filters: None, ..self.clone() }
@@ -62,25 +63,43 @@ impl Db {
         self.filters.iter().flat_map(|filters| filters.iter().map(|filter| filter.name()))
     }
 
-    /// Returns this value at its basis, without a view or filters. Used to look up definitions by name.
+    /// Returns this value at its basis, without a view or filters. A restriction remains. Used to look up definitions by name.
     #[must_use]
     pub fn present(&self) -> Db {
         self.unfiltered().with_view(View::default())
     }
 
-    /// For each row of `batch`, which must have all columns, whether it is not excised and passes every filter.
+    /// The columns that [`Db::kept`] needs.
+    pub(super) fn checked_columns(&self) -> Columns {
+        match &self.restriction {
+            Some(restriction) if !self.is_filtered() && !self.has_excised() => {
+                restriction.columns().with(Columns::E).with(Columns::A)
+            }
+            _ => Columns::ALL,
+        }
+    }
+
+    /// For each row of `batch`, whether it passes the restriction, is not excised and passes every filter.
     pub(crate) fn kept(&self, batch: &Batch) -> Result<Vec<bool>> {
-        let mut keep = self.spared(batch)?;
+        let mut keep = self.permitted(batch)?;
+        self.drop_excised(batch, &mut keep)?;
         let Some(filters) = &self.filters else { return Ok(keep) };
+        // A filter must not see a hidden row, because it could fail on it, or quote it in an error.
+        let fewer = keep.contains(&false).then(|| {
+            let mut fewer = batch.clone();
+            fewer.as_packed(|fewer| fewer.retain(&keep, Columns::ALL));
+            fewer
+        });
+        let (visible, places) = (fewer.as_ref().unwrap_or(batch), positions(&keep));
         let whole = self.unfiltered().with_view(View { since: None, ..self.sources.view });
         for filter in filters.iter() {
-            let more = filter.keep(&whole, batch)?;
-            keep.iter_mut().zip(more).for_each(|(keep, more)| *keep &= more);
+            let more = filter.keep(&whole, visible)?;
+            places.iter().zip(more).for_each(|(row, more)| keep[*row as usize] &= more);
         }
         Ok(keep)
     }
 
-    /// The datoms among `datoms` that every filter keeps.
+    /// The datoms among `datoms` that the restriction and every filter keep.
     ///
     /// # Errors
     /// If a filter fails.
@@ -88,7 +107,7 @@ impl Db {
         if !self.hides() || datoms.is_empty() {
             return Ok(datoms);
         }
-        let keep = self.kept(&batch_of(datoms.iter().map(Datom::as_ref)))?;
+        let keep = self.kept(&Batch::of_datoms(&datoms))?;
         Ok(datoms.into_iter().zip(keep).filter_map(|(datom, keep)| keep.then_some(datom)).collect())
     }
 
@@ -138,7 +157,7 @@ impl Db {
             }
         }
         datoms.sort_by(|x, y| Index::Eavt.cmp(&x.as_ref(), &y.as_ref()));
-        Ok(Some(batch_of(datoms.iter().map(Datom::as_ref))))
+        Ok(Some(Batch::of_datoms(&datoms)))
     }
 
     /// The visible values of one entity and attribute.
@@ -151,24 +170,38 @@ impl Db {
         if values.is_empty() {
             return Ok(values);
         }
+        if let Some(restriction) = self.entity_restriction() {
+            let is_shown = is_public(e, a) || restriction.keep_entity(e.0)?;
+            return Ok(if is_shown { values } else { SmallVec::new() });
+        }
         let keep = self.kept(&batch_of(values.iter().map(|(v, t)| row(e, a, v.as_ref(), *t))))?;
         Ok(values.into_iter().zip(keep).filter_map(|(value, keep)| keep.then_some(value)).collect())
     }
 
     /// True if the datom is visible.
     pub(super) fn shows(&self, e: EntityId, a: AttrId, v: ValueRef<'_>, t: T) -> Result<bool> {
-        Ok(self.kept(&batch_of([row(e, a, v, t)].into_iter()))?[0])
+        match self.entity_restriction() {
+            Some(restriction) => Ok(is_public(e, a) || restriction.keep_entity(e.0)?),
+            None => Ok(self.kept(&batch_of([row(e, a, v, t)].into_iter()))?[0]),
+        }
+    }
+
+    /// True if [`Db::shown_probe`] needs the t of each row of `a`.
+    pub(super) fn checks_t(&self, a: AttrId) -> bool {
+        self.entity_restriction().is_none() || may_be_public(a)
     }
 
     /// The visible rows of a lookup result. `keys` supplies the entity or value of each row.
     pub(super) fn shown_probe(
         &self,
         a: AttrId,
-        probe: PackedProbe,
+        mut probe: PackedProbe,
         keys: SoughtKeys<'_>,
         with_t: bool,
     ) -> Result<PackedProbe> {
-        let rows = 0..probe.input.len();
+        if probe.input.is_empty() {
+            return Ok(probe);
+        }
         let found = |i: usize| {
             let (key, t) = (probe.input[i] as usize, T(probe.t[i]));
             match keys {
@@ -176,18 +209,27 @@ impl Db {
                 SoughtKeys::Values(values) => row(EntityId(probe.e[i]), a, values.get(key), t),
             }
         };
-        let keep = self.kept(&batch_of(rows.clone().map(found)))?;
-        let rows: Vec<u32> = rows.filter(|i| keep[*i]).map(|i| i as u32).collect();
-        let pick = |from: &[u64]| match from.is_empty() {
-            true => Vec::new(),
-            false => rows.iter().map(|i| from[*i as usize]).collect(),
+        let keep = match (self.entity_restriction().filter(|_| !may_be_public(a)), keys) {
+            (Some(restriction), SoughtKeys::Values(_)) => restriction.keep_entities(&probe.e)?,
+            (Some(restriction), SoughtKeys::Entities(entities)) => {
+                let of_rows: Vec<u64> = probe.input.iter().map(|key| entities[*key as usize]).collect();
+                restriction.keep_entities(&of_rows)?
+            }
+            (None, _) => self.kept(&batch_of((0..probe.input.len()).map(found)))?,
         };
-        Ok(PackedProbe {
-            input: rows.iter().map(|i| probe.input[*i as usize]).collect(),
-            e: pick(&probe.e),
-            v: if probe.v.is_empty() { probe.v.clone() } else { probe.v.gather(&rows) },
-            t: if with_t { pick(&probe.t) } else { Vec::new() },
-        })
+        if !with_t {
+            probe.t.clear();
+        }
+        if keep.contains(&false) {
+            let rows = positions(&keep);
+            pick(&mut probe.input, &rows);
+            pick(&mut probe.e, &rows);
+            pick(&mut probe.t, &rows);
+            if !probe.v.is_empty() {
+                probe.v = probe.v.gather(&rows);
+            }
+        }
+        Ok(probe)
     }
 }
 
@@ -209,22 +251,56 @@ fn batch_of<'a>(rows: impl Iterator<Item = crate::DatomRef<'a>>) -> Batch {
 }
 
 impl Batch {
+    /// A batch of `datoms`, with all columns.
+    #[must_use]
+    pub fn of_datoms(datoms: &[Datom]) -> Batch {
+        batch_of(datoms.iter().map(Datom::as_ref))
+    }
+}
+
+impl PackedBatch {
     /// Drops the rows that are not in `keep`, and the columns that were not requested.
-    pub(crate) fn retain(&mut self, keep: &[bool], columns: Columns) {
-        let rows: Vec<u32> = (0..self.rows as u32).filter(|row| keep[*row as usize]).collect();
-        fn pick<X: Copy>(from: &mut Vec<X>, rows: &[u32], wanted: bool) {
-            let picked =
-                if wanted { rows.iter().map(|row| from[*row as usize]).collect() } else { Vec::new() };
-            *from = picked;
+    pub(super) fn retain(&mut self, keep: &[bool], columns: Columns) {
+        fn clear<X>(column: &mut Vec<X>, wanted: bool) {
+            column.truncate(if wanted { column.len() } else { 0 });
         }
-        pick(&mut self.e, &rows, columns.has(Columns::E));
-        pick(&mut self.a, &rows, columns.has(Columns::A));
-        pick(&mut self.t, &rows, columns.has(Columns::T));
-        pick(&mut self.added, &rows, columns.has(Columns::ADDED));
-        match columns.has(Columns::V) {
-            true => self.v = self.v.gather(&rows),
-            false => self.v.clear(),
+        clear(&mut self.e, columns.has(Columns::E));
+        clear(&mut self.a, columns.has(Columns::A));
+        clear(&mut self.t, columns.has(Columns::T));
+        clear(&mut self.added, columns.has(Columns::ADDED));
+        if !columns.has(Columns::V) {
+            self.v.clear();
+        }
+        if !keep.contains(&false) {
+            return;
+        }
+        let rows = positions(keep);
+        pick(&mut self.e, &rows);
+        pick(&mut self.a, &rows);
+        pick(&mut self.t, &rows);
+        pick(&mut self.added, &rows);
+        if !self.v.is_empty() {
+            self.v = self.v.gather(&rows);
         }
         self.rows = rows.len();
+    }
+}
+
+/// The indexes of the true elements. Branch-free, because hidden and visible rows alternate unpredictably.
+fn positions(keep: &[bool]) -> Vec<u32> {
+    let (mut rows, mut count) = (vec![0; keep.len()], 0);
+    for (keep, row) in keep.iter().zip(0..) {
+        rows[count] = row;
+        count += usize::from(*keep);
+    }
+    rows.truncate(count);
+    rows
+}
+
+/// Keeps the elements at the ascending indexes `rows`. An empty column is left unchanged.
+fn pick<X: Copy>(column: &mut Vec<X>, rows: &[u32]) {
+    if !column.is_empty() {
+        rows.iter().enumerate().for_each(|(to, from)| column[to] = column[*from as usize]);
+        column.truncate(rows.len());
     }
 }

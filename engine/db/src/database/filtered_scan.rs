@@ -1,9 +1,11 @@
-//! The public scan: the rows that are visible in the view and pass the filters.
+//! The public scan: the rows that are visible in the view and pass the restriction and the filters.
 
 use std::ops::Bound;
 
 use super::Db;
+use super::restriction::{Restriction, keep_public, may_be_public};
 use crate::Result;
+use crate::datoms::order::Index;
 use crate::datoms::packed_column::PackedColumn;
 use crate::datoms::range::{Batch, Columns, PackedBatch, Range};
 use crate::datoms::value::Value;
@@ -13,28 +15,40 @@ use crate::segment::zone::Zone;
 /// Rows of a range, a batch at a time.
 pub struct Scan<'a> {
     rows: ViewScan<'a>,
-    /// for a filtered value: the value and the requested columns, since filters need all columns
-    filtered: Option<(&'a Db, Columns)>,
+    check: RowCheck<'a>,
+    /// the requested columns; the check may need more
+    columns: Columns,
+}
+
+/// How a scan finds the rows to hide.
+#[derive(Clone, Copy)]
+enum RowCheck<'a> {
+    None,
+    Entities(&'a dyn Restriction),
+    Datoms(&'a Db),
 }
 
 impl<'a> Scan<'a> {
     pub(super) fn new(db: &'a Db, range: &Range, columns: Columns) -> Scan<'a> {
-        let filtered = db.hides().then_some((db, columns));
-        let columns = if filtered.is_some() { Columns::ALL } else { columns };
-        Scan { rows: ViewScan::new(&db.sources, range, columns), filtered }
+        let (check, needed) = match db.entity_restriction() {
+            Some(restriction) => {
+                let attribute = range.attribute().filter(|_| range.index != Index::Eavt);
+                let attributes = if attribute.is_none_or(may_be_public) { Columns::A } else { Columns::NONE };
+                (RowCheck::Entities(restriction), Columns::E.with(attributes))
+            }
+            None if db.hides() => (RowCheck::Datoms(db), db.checked_columns()),
+            None => (RowCheck::None, Columns::NONE),
+        };
+        Scan { rows: ViewScan::new(&db.sources, range, columns.with(needed)), check, columns }
     }
 
-    /// Clears `batch` and fills it with at most [`crate::range::BATCH_ROWS`] rows. For a filtered value, a batch may be
-    /// empty. Returns false at the end.
+    /// Clears `batch` and fills it with at most [`crate::range::BATCH_ROWS`] rows. For a filtered or restricted value,
+    /// a batch may be empty. Returns false at the end.
     ///
     /// # Errors
     /// `SEGMENT_UNAVAILABLE` or `DATA_LOSS` from the store; errors from filters.
     pub fn next(&mut self, batch: &mut Batch) -> Result<bool> {
-        let more = batch.as_packed(|batch| self.rows.next(batch))?;
-        if let Some((db, columns)) = self.filtered {
-            batch.retain(&db.kept(batch)?, columns);
-        }
-        Ok(more)
+        batch.as_packed(|batch| self.next_packed(batch))
     }
 
     /// As [`Scan::next`], without boxing decimals where that can be avoided.
@@ -42,13 +56,34 @@ impl<'a> Scan<'a> {
     /// # Errors
     /// As [`Scan::next`].
     pub fn next_packed(&mut self, batch: &mut PackedBatch) -> Result<bool> {
-        if self.filtered.is_none() {
+        if let RowCheck::None = self.check {
             return self.rows.next(batch);
         }
-        batch.drop_all();
-        let mut boxed = batch.clone().map_values(PackedColumn::into_column);
-        let more = self.next(&mut boxed)?;
-        *batch = boxed.map_values(PackedColumn::Plain);
+        let checked = self.next_checked(batch);
+        if checked.is_err() {
+            batch.drop_all();
+        }
+        checked
+    }
+
+    fn next_checked(&mut self, batch: &mut PackedBatch) -> Result<bool> {
+        let more = self.rows.next(batch)?;
+        let keep = match self.check {
+            RowCheck::Entities(restriction) if batch.rows > 0 => {
+                let mut keep = restriction.keep_entities(&batch.e)?;
+                keep_public(&mut keep, &batch.e, &batch.a);
+                keep
+            }
+            RowCheck::Datoms(db) if batch.rows > 0 => {
+                let boxed = std::mem::replace(batch, PackedBatch::of_type(None));
+                let boxed = boxed.map_values(PackedColumn::into_column);
+                let keep = db.kept(&boxed);
+                *batch = boxed.map_values(PackedColumn::Plain);
+                keep?
+            }
+            _ => return Ok(more),
+        };
+        batch.retain(&keep, self.columns);
         Ok(more)
     }
 

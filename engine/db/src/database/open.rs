@@ -29,9 +29,11 @@ impl Db {
         Db {
             sources: Sources::new(indexed, schemas, t, Tuning::default()),
             filters: None,
+            restriction: None,
             excisions: None,
             next_counter: root.next_counter,
             last_instant: root.last_instant,
+            actor: None,
         }
     }
 
@@ -95,16 +97,18 @@ impl Db {
         Db {
             sources: Sources { indexed, schemas, layers, view, basis },
             filters: self.filters.clone(),
+            restriction: self.restriction.clone(),
             excisions: self.excisions_since(base),
             next_counter: self.next_counter,
             last_instant: self.last_instant,
+            actor: self.actor.clone(),
         }
     }
 
     /// Rebuilds the schema at this basis from the schema datoms, for a basis older than the timeline's schema history.
     /// O(schema changes * schema).
     pub(super) fn rebuilt_schemas(&self) -> Result<SchemaHistory> {
-        let everything = self.with_view(View { history: true, ..View::default() });
+        let everything = self.unrestricted().with_view(View { history: true, ..View::default() });
         let mut changes: FxHashMap<T, Vec<Datom>> = FxHashMap::default();
         let first_of = |partition| Key { e: Some(EntityId::new(partition, 0)), ..Key::default() };
         let elements = Range {

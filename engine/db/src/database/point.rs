@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 
 use smallvec::SmallVec;
 
+use super::restriction::{Restriction, may_be_public};
 use super::{Db, View, VisibleAttribute};
 use crate::Result;
 use crate::attribute_columns::{FactEvent, FactHistory, LayerWindow, Window};
@@ -98,6 +99,19 @@ impl Db {
         if self.hides() { None } else { self.sources.dense(index, a, read) }
     }
 
+    /// As [`Db::dense`], for a restricted value whose policy depends only on the entity. `read` also receives the
+    /// hidden facts, and must ignore those whose entity the restriction does not keep.
+    #[doc(hidden)]
+    pub fn dense_unchecked<R>(
+        &self,
+        index: Index,
+        a: AttrId,
+        read: impl FnOnce(&VisibleAttribute<'_>, &dyn Restriction) -> R,
+    ) -> Option<R> {
+        let restriction = self.entity_restriction().filter(|_| !may_be_public(a))?;
+        self.sources.dense(index, a, |dense| read(dense, restriction))
+    }
+
     /// Records that one key of `a` was looked up in its sources. In the current view, a frequently read attribute is
     /// eventually folded into one contiguous copy.
     pub fn warm(&self, index: Index, a: AttrId) {
@@ -179,8 +193,14 @@ impl Db {
             let e = EntityId::of_tx(t);
             return Ok((!self.hides() || self.shows(e, a, *v, t)?).then_some(e));
         }
-        if self.avet_is_whole(a) && a != attr::TX_INSTANT && !self.hides() {
-            return Ok(self.entities_with(a, v)?.first().map(|&(e, _)| e));
+        let is_cheap = !self.hides() || self.entity_restriction().is_some();
+        if self.avet_is_whole(a) && a != attr::TX_INSTANT && is_cheap {
+            for (e, t) in self.entities_with(a, v)? {
+                if !self.hides() || self.shows(e, a, *v, t)? {
+                    return Ok(Some(e));
+                }
+            }
+            return Ok(None);
         }
         let netting = self.with_view(View { history: false, ..self.sources.view });
         let mut batch = Batch::new(None);
@@ -305,7 +325,7 @@ impl Db {
         if !window.shows(t.0) {
             return Ok(None);
         }
-        Ok(self.transaction(t)?.and_then(|row| match column {
+        Ok(self.table_row(t)?.and_then(|row| match column {
             TableColumn::Instant => Some(Value::Instant(row.instant)),
             TableColumn::ClientId => row.client_id.map(|id| Value::Uuid(id.into())),
         }))

@@ -48,7 +48,7 @@ impl Db {
         if !self.hides() {
             return self.held_by_entities(a, entities, with_t);
         }
-        let probe = self.held_by_entities(a, entities, true)?;
+        let probe = self.held_by_entities(a, entities, with_t || self.checks_t(a))?;
         self.shown_probe(a, probe, SoughtKeys::Entities(entities), with_t)
     }
 
@@ -77,7 +77,7 @@ impl Db {
         if !self.hides() {
             return self.held_by_values(a, values, with_t).map(PackedProbe::boxed);
         }
-        let probe = self.held_by_values(a, values, true)?;
+        let probe = self.held_by_values(a, values, with_t || self.checks_t(a))?;
         self.shown_probe(a, probe, SoughtKeys::Values(values), with_t).map(PackedProbe::boxed)
     }
 
@@ -194,7 +194,7 @@ impl Db {
 
     fn probe_by_scan(&self, a: AttrId, values: &Column, with_t: bool, probe: &mut PackedProbe) -> Result<()> {
         let ty = self.sources.value_type(a);
-        let netting = self.unfiltered().with_view(View { history: false, ..self.sources.view });
+        let netting = self.unrestricted().with_view(View { history: false, ..self.sources.view });
         let mut batch = Batch::new(ty);
         let mut scan = netting.scan(&Range::attr(a), Columns::E.with(Columns::V).with(Columns::T));
         let mut found: Vec<(u32, u64, u64)> = Vec::new();

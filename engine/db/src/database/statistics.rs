@@ -1,5 +1,5 @@
 //! Estimates for the query planner: the rows in a range, the distinct entities and values of an attribute, and sample
-//! values.
+//! values. They ignore filters and the restriction, so they must not be shown to a caller with a policy.
 
 use std::ops::Range as Rows;
 
@@ -33,7 +33,7 @@ impl Db {
     #[must_use]
     pub fn count_value(&self, a: AttrId, v: &ValueRef<'_>) -> Option<u64> {
         let is_exact = self.base().is_none() && self.sources.view == View::default();
-        is_exact.then(|| self.dense(Index::Avet, a, |dense| dense.of_value(v).len() as u64))?
+        is_exact.then(|| self.sources.dense(Index::Avet, a, |dense| dense.of_value(v).len() as u64))?
     }
 
     /// Estimates how many entities have `a`, from the statistics of the root and from adjacent rows at a fixed number

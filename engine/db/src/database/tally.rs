@@ -5,6 +5,7 @@ use crate::Result;
 use crate::datoms::id::AttrId;
 use crate::datoms::order::Index;
 use crate::datoms::range::{Batch, Columns, Range};
+use crate::segment::sketch::{DistinctSketch, hash_value};
 
 /// The datom counts of a database value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,7 +29,8 @@ pub struct AttributeTally {
     pub current: u64,
     /// entities that have it
     pub entities: u64,
-    /// estimated distinct values in the whole database, regardless of the view; at most `current`
+    /// estimated distinct values in the whole database, regardless of the view; at most `current`. For a restricted
+    /// value, only its visible current datoms are counted.
     pub values: u64,
 }
 
@@ -71,9 +73,27 @@ impl Db {
             }
         }
         for held in &mut tally.attributes {
-            held.values = self.distinct_values(held.a).unwrap_or(held.current).min(held.current);
+            let values = match self.is_restricted() {
+                true => netted.visible_values(held.a, go_on)?,
+                false => Some(self.distinct_values(held.a).unwrap_or(held.current)),
+            };
+            let Some(values) = values else { return Ok(None) };
+            held.values = values.min(held.current);
         }
         Ok(Some(tally))
+    }
+
+    /// Estimates the distinct values of `a` by reading them, because the stored statistics include hidden values.
+    fn visible_values(&self, a: AttrId, go_on: &dyn Fn() -> bool) -> Result<Option<u64>> {
+        let (mut sketch, mut batch) = (DistinctSketch::default(), Batch::new(self.sources.value_type(a)));
+        let mut scan = self.scan(&Range::attr(a), Columns::V);
+        while scan.next(&mut batch)? {
+            if !go_on() {
+                return Ok(None);
+            }
+            (0..batch.rows).for_each(|row| sketch.add(hash_value(&batch.v.get(row))));
+        }
+        Ok(Some(sketch.estimate()))
     }
 }
 

@@ -1,6 +1,6 @@
 //! The timeline of a database: applying transactions, branching, returning to an earlier basis, and reading the log.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use annals_edn::{Code, Error, Keyword};
 
@@ -11,7 +11,7 @@ use crate::Result;
 use crate::datoms::datom::Datom;
 use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::range::{Batch, Columns, Range};
-use crate::datoms::value::Value;
+use crate::datoms::value::{Value, ValueRef};
 use crate::novelty::{Event, Layer, LayerView};
 use crate::schema::bootstrap::attr;
 use crate::sources::Sources;
@@ -64,9 +64,11 @@ impl Db {
                 basis: body.t,
             },
             filters: self.filters.clone(),
+            restriction: self.restriction.clone(),
             excisions,
             next_counter: body.next_counter,
             last_instant: body.instant,
+            actor: self.actor.clone(),
         })
     }
 
@@ -89,6 +91,23 @@ impl Db {
             upto: basis,
         });
         fork
+    }
+
+    /// A token for the facts of this value. O(1).
+    #[must_use]
+    pub fn stamp(&self) -> Stamp {
+        Stamp { layer: Arc::downgrade(self.top_layer()), basis: self.basis() }
+    }
+
+    /// True only if this value has the same facts as the one that `stamp` was taken from, apart from views, filters and
+    /// restrictions. Unlike the basis, this distinguishes branches. O(1).
+    #[must_use]
+    pub fn has_stamp(&self, stamp: &Stamp) -> bool {
+        self.basis() == stamp.basis && std::ptr::eq(Arc::as_ptr(self.top_layer()), stamp.layer.as_ptr())
+    }
+
+    fn top_layer(&self) -> &Arc<Layer> {
+        &self.sources.layers.last().expect("a value has the line's layer").layer
     }
 
     /// The ident that an entity had at `t`, or its newest ident if history does not record one. O(log versions) after
@@ -129,7 +148,7 @@ impl Db {
 
     /// True when the attribute never had a datom, retracted ones included.
     fn never_had_datoms(&self, a: AttrId) -> bool {
-        let everything = self.unfiltered().with_view(View { history: true, ..View::default() });
+        let everything = self.unrestricted().with_view(View { history: true, ..View::default() });
         let mut batch = Batch::new(None);
         let first = everything.scan(&Range::attr(a), Columns::NONE).next(&mut batch);
         matches!(first, Ok(false))
@@ -154,7 +173,7 @@ impl Db {
 
     /// The last t at which an existing attribute became unique or changed its cardinality.
     fn constrained(&self) -> Result<T> {
-        let present = self.present();
+        let present = self.unrestricted().present();
         let (mut newest, mut batch) = (T(0), Batch::new(None));
         for property in [attr::CARDINALITY, attr::UNIQUE] {
             let mut scan = present.scan(&Range::attr(property), Columns::E.with(Columns::T));
@@ -193,13 +212,15 @@ impl Db {
             )
             .with("t", t.0));
         }
-        let row = self.transaction(t)?;
+        let row = self.table_row(t)?;
         let mut at = Db {
             sources: Sources { layers: self.layers_at(t), basis: t, ..self.sources.clone() },
             filters: self.filters.clone(),
+            restriction: self.restriction.clone(),
             excisions: self.excisions.clone(),
             next_counter: row.map_or_else(|| self.options().first_counter(), |row| row.next_counter),
             last_instant: row.map_or(i64::MIN, |row| row.instant),
+            actor: self.actor.clone(),
         };
         at.sources.schemas = match self.sources.schemas.at(t) {
             Some(schemas) => Arc::new(schemas),
@@ -233,7 +254,7 @@ impl Db {
         let (mut low, mut high) = (base, self.sources.basis.0);
         while low < high {
             let middle = low + (high - low).div_ceil(2);
-            if self.transaction(T(middle))?.is_some_and(|row| row.instant <= instant) {
+            if self.table_row(T(middle))?.is_some_and(|row| row.instant <= instant) {
                 low = middle;
             } else {
                 high = middle - 1;
@@ -246,7 +267,8 @@ impl Db {
     }
 
     /// Returns at most `limit` transactions of `start..end`, oldest first, without excised data. Stops at the basis,
-    /// and ignores the view.
+    /// and ignores the view and the filters. A restricted value returns only the datoms that it permits, no tempids,
+    /// and the other fields as [`Db::transaction`] does.
     ///
     /// # Errors
     /// If the store fails.
@@ -260,7 +282,25 @@ impl Db {
         };
         let more = limit - bodies.len();
         bodies.extend((start.max(old)..end).take(more).filter_map(|t| self.novel(t)).map(Arc::new));
-        bodies.into_iter().map(|body| self.spared_of(body)).collect()
+        bodies.into_iter().map(|body| self.logged(self.spared_of(body)?)).collect()
+    }
+
+    /// The part of a logged transaction that the restriction permits.
+    fn logged(&self, body: Arc<TxBody>) -> Result<Arc<TxBody>> {
+        if !self.is_restricted() {
+            return Ok(body);
+        }
+        let client_id = self.permitted_client_id(body.t, body.client_id)?;
+        let body = self.permitted_of(Arc::unwrap_or_clone(body))?;
+        Ok(Arc::new(TxBody { client_id, request_hash: 0, tempids: Vec::new(), ..body }))
+    }
+
+    /// The client id of transaction `t`, unless the restriction hides its datom.
+    fn permitted_client_id(&self, t: T, id: Option<u128>) -> Result<Option<u128>> {
+        let Some(id) = id.filter(|_| self.is_restricted()) else { return Ok(id) };
+        let is_shown =
+            self.unfiltered().shows(EntityId::of_tx(t), attr::TX_ID, ValueRef::Uuid(id.into()), t)?;
+        Ok(is_shown.then_some(id))
     }
 
     /// Finds a transaction by its client-supplied id.
@@ -269,16 +309,29 @@ impl Db {
     /// If the store fails.
     pub fn transaction_by_client_id(&self, id: u128) -> Result<Option<Arc<TxBody>>> {
         match self.t_of_client(id)? {
-            Some(t) => Ok(self.log(t, T(t.0 + 1), 1)?.pop()),
-            None => Ok(None),
+            Some(t) if self.permitted_client_id(t, Some(id))?.is_some() => {
+                Ok(self.log(t, T(t.0 + 1), 1)?.pop())
+            }
+            _ => Ok(None),
         }
     }
 
-    /// The row of `t` in the transaction table; `None` at t 0 and beyond the basis.
+    /// The row of `t` in the transaction table; `None` at t 0 and beyond the basis. For a restricted value, the
+    /// request hash is 0, and the client id is set only if its datom is visible.
     ///
     /// # Errors
     /// If the store fails.
     pub fn transaction(&self, t: T) -> Result<Option<Transaction>> {
+        match self.table_row(t)? {
+            Some(row) if self.is_restricted() => {
+                let client_id = self.permitted_client_id(t, row.client_id)?;
+                Ok(Some(Transaction { client_id, request_hash: 0, ..row }))
+            }
+            row => Ok(row),
+        }
+    }
+
+    pub(super) fn table_row(&self, t: T) -> Result<Option<Transaction>> {
         if let Some(held) = self.holder(t.0) {
             let row = held.layer.row(t.0);
             let (instant, client_id) = (row.instant, row.client_id);
@@ -335,6 +388,13 @@ impl Db {
     fn holder(&self, t: u64) -> Option<&LayerView> {
         self.sources.layers.iter().rev().find(|held| held.layer.t_offset < t && t <= held.upto)
     }
+}
+
+/// Identifies the facts of a database value without keeping them in memory; see [`Db::stamp`].
+pub struct Stamp {
+    /// the layer that holds the newest transaction; layers are append-only
+    layer: Weak<Layer>,
+    basis: T,
 }
 
 /// A row of the transaction table: a transaction without its datoms.

@@ -156,6 +156,13 @@ fn pattern_constants(query: &Query, db: &Db, pattern: &Pattern) -> Result<(), Er
             }
         }
     }
+    // The query may have been prepared for a caller who can see the datom that a lookup ref for the attribute finds.
+    if db.is_restricted()
+        && let Term::Const(id) = pattern.a()
+        && query.constant(id).is_collection()
+    {
+        identify::attribute(db, &Datum::from_edn(query.constant(id))?).map_err(refused(pattern.a()))?;
+    }
     let Some(value) = identifier(pattern.v()) else { return Ok(()) };
     let Some(attribute) = identifier(pattern.a()) else { return Ok(()) };
     let attribute = identify::attribute(db, &attribute?).map_err(refused(pattern.a()))?;

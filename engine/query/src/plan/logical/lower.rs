@@ -19,7 +19,6 @@ use super::{
 use crate::functions::Function;
 use crate::syntax::ast::{self, Arg, Binding, Clause, ConstId, Query, RuleCall, SourceId, Term};
 use crate::syntax::check::{CheckedQuery, Given, Identifier};
-use crate::syntax::stored::predicate::SHOWN;
 use crate::values::datum::Datum;
 use crate::values::identify;
 use crate::values::variable::{VarId, VarSet};
@@ -223,9 +222,9 @@ impl Lowering<'_> {
         var
     }
 
-    /// The variable for a constant in a rule call, resolved if it is an identifier. With `names`, functions still see
-    /// the constant as written.
-    fn rule_constant(&mut self, id: ConstId, names: bool) -> VarId {
+    /// The variable for a constant in a rule call, resolved if it is an identifier. Functions still see the constant as
+    /// written.
+    fn rule_constant(&mut self, id: ConstId) -> VarId {
         let given = self.constant(id);
         let Some(at) = self.identifiers.iter().position(|known| known.constant == id) else { return given };
         if let Some((known, _)) = self.as_given.iter().find(|(_, as_given)| **as_given == given) {
@@ -233,9 +232,7 @@ impl Lowering<'_> {
         }
         let var = self.fresh();
         self.fixed.push((var, Fixed::Identifier(given, at)));
-        if names {
-            self.as_given.insert(var, given);
-        }
+        self.as_given.insert(var, given);
         var
     }
 
@@ -433,9 +430,8 @@ impl Lowering<'_> {
     fn rule(&mut self, call: &RuleCall, scope: &mut Scope, out: &mut Conjunction) -> Result<(), Error> {
         let origin = self.origin;
         let source = scope.source(call.source);
-        let names = self.query.rules[call.rule].name.as_str() != SHOWN;
         let term = |term: &Term| match term {
-            Term::Const(id) => Some(self.rule_constant(*id, names)),
+            Term::Const(id) => Some(self.rule_constant(*id)),
             _ => self.term(*term, scope),
         };
         let mut args: Vec<Option<VarId>> = call.args.iter().map(term).collect();

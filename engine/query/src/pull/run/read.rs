@@ -335,6 +335,7 @@ impl PullRun<'_, '_> {
         for (input, key) in keys.iter().enumerate() {
             if input % 256 == 0 {
                 self.pull.check()?;
+                db.will_read(&keys[input..keys.len().min(input + 256)])?;
             }
             let mut scan = db.scan(&Range::entity(EntityId(*key)), Columns::A.with(Columns::V));
             while scan.next(&mut batch)? {

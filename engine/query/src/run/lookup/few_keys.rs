@@ -2,6 +2,7 @@
 //! that holds the attribute, and matches are written directly to a column. Sorting keys and matching results back to
 //! rows pays off for thousands of lookups, but would dominate the cost here.
 
+use annals_db::database::Restriction;
 use annals_db::{Column, Dense, Index, Value, ValueType};
 use smallvec::SmallVec;
 
@@ -100,7 +101,11 @@ fn sought(
     }
     let out = opposite.filter(|var| keep.has(*var));
     let keys = frame.col(key);
-    let found = db.dense(index, a.id, |dense| seek(dense, index, ty, keys, frame.rows, out));
+    let sought = SoughtKeys { index, ty, keys, rows: frame.rows, out };
+    let found = match db.is_restricted() {
+        true => db.dense_unchecked(index, a.id, |dense, restriction| sought.seek(dense, Some(restriction))),
+        false => db.dense(index, a.id, |dense| sought.seek(dense, None)),
+    };
     if found.is_none() && matches!(keys, FrameColumn::Const(_)) && by == LookupBy::Entity {
         // A scan of one entity does not count as a read of the attribute, so record one here.
         db.warm(index, a.id);
@@ -108,42 +113,56 @@ fn sought(
     found?
 }
 
-fn seek(
-    dense: &Dense<'_>,
+/// The keys of a lookup in one attribute, and the variable for its matches.
+struct SoughtKeys<'a> {
     index: Index,
     ty: ValueType,
-    keys: &FrameColumn,
+    keys: &'a FrameColumn,
     rows: usize,
     out: Option<VarId>,
-) -> Option<FewKeysLookup> {
-    let mut found = FewKeysLookup { rows: SmallVec::new(), read: 0, out: None };
-    let mut col = match index {
-        Index::Avet => Column::Ref(Vec::new()),
-        _ => dense.values().fresh(),
-    };
-    for row in 0..rows {
-        let Some(key) = keys.get_ref(row) else { continue };
-        let hits = match index {
-            Index::Avet => value_of(key, ty).map(|value| dense.of_value(&value)),
-            _ => key.as_integer().and_then(|e| u64::try_from(e).ok()).map(|e| dense.of_entity(e)),
+}
+
+impl SoughtKeys<'_> {
+    /// Finds the matches in `dense` whose entities `restriction` keeps. `None` leaves the lookup to the general path.
+    fn seek(&self, dense: &Dense<'_>, restriction: Option<&dyn Restriction>) -> Option<FewKeysLookup> {
+        let SoughtKeys { index, ty, keys, rows, out } = *self;
+        let mut found = FewKeysLookup { rows: SmallVec::new(), read: 0, out: None };
+        let mut col = match index {
+            Index::Avet => Column::Ref(Vec::new()),
+            _ => dense.values().fresh(),
         };
-        let hits = hits.unwrap_or_default();
-        found.read += hits.len();
-        if out.is_none() {
-            found.rows.extend((!hits.is_empty()).then_some(row as u32));
-            continue;
-        }
-        if found.rows.len() + hits.len() > FOUND {
-            return None;
-        }
-        found.rows.extend(std::iter::repeat_n(row as u32, hits.len()));
-        match &mut col {
-            Column::Ref(entities) if index == Index::Avet => {
-                entities.extend_from_slice(&dense.entities()[hits]);
+        for row in 0..rows {
+            let Some(key) = keys.get_ref(row) else { continue };
+            let hits = match index {
+                Index::Avet => value_of(key, ty).map(|value| dense.of_value(&value)),
+                _ => key.as_integer().and_then(|e| u64::try_from(e).ok()).map(|e| dense.of_entity(e)),
+            };
+            let hits = hits.unwrap_or_default();
+            if let Some(restriction) = restriction.filter(|_| !hits.is_empty()) {
+                // Several entities are checked faster as a batch.
+                let e =
+                    Some(dense.entities()[hits.start]).filter(|e| *e == dense.entities()[hits.end - 1])?;
+                if !restriction.keep_entity(e).ok()? {
+                    continue;
+                }
             }
-            col => col.extend_range(dense.values(), hits),
+            found.read += hits.len();
+            if out.is_none() {
+                found.rows.extend((!hits.is_empty()).then_some(row as u32));
+                continue;
+            }
+            if found.rows.len() + hits.len() > FOUND {
+                return None;
+            }
+            found.rows.extend(std::iter::repeat_n(row as u32, hits.len()));
+            match &mut col {
+                Column::Ref(entities) if index == Index::Avet => {
+                    entities.extend_from_slice(&dense.entities()[hits]);
+                }
+                col => col.extend_range(dense.values(), hits),
+            }
         }
+        found.out = out.map(|var| (var, col.into()));
+        Some(found)
     }
-    found.out = out.map(|var| (var, col.into()));
-    Some(found)
 }

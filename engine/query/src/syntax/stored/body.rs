@@ -6,6 +6,7 @@ use annals_edn::suggest::nearest;
 use annals_edn::{Code, Edn, Error, Keyword, Node, Symbol};
 
 use super::ask::BodyQuery;
+use super::predicate::without_states;
 use super::template::{placeless, variables};
 use crate::syntax::parse::variable;
 
@@ -19,6 +20,10 @@ pub(crate) struct Body {
     /// the query of `:where`, if the body needs one
     pub(crate) ask: Option<BodyQuery>,
     pub(crate) kind: FunctionKind,
+    /// `:where` as written
+    pub(crate) clauses: Vec<Edn>,
+    /// whether it is a predicate that names `$before` or `$after`; `ask` reads `$` instead
+    pub(crate) names_states: bool,
 }
 
 /// The kind of a stored function.
@@ -82,6 +87,8 @@ impl Body {
         let clauses = parts.vector("where")?.map(|clauses| Edn::vector(clauses.to_vec()));
         let (rules, clauses) = (rules.as_ref(), clauses.as_ref());
         let kind = kind(&parts, &params, clauses.is_some())?;
+        let plain = clauses.filter(|_| matches!(kind, FunctionKind::Predicate)).map(without_states);
+        let names_states = plain.is_some() && plain.as_ref() != clauses;
         let ask = match &kind {
             FunctionKind::Transaction(made) => {
                 let asks = clauses.is_some() || !made.row.is_empty();
@@ -92,12 +99,13 @@ impl Body {
                 let entries = ["find", "with"].into_iter().filter_map(entry).collect();
                 Some(BodyQuery::new(entries, &params, rules, clauses))
             }
-            FunctionKind::Predicate => Some(BodyQuery::whether(&params, rules, clauses)),
+            FunctionKind::Predicate => Some(BodyQuery::whether(&params, rules, plain.as_ref())),
         };
         let requirement = |form: &Edn| requirement(form, &params, rules);
         let require = parts.vector("require")?.unwrap_or_default();
         let require = require.iter().map(requirement).collect::<Result<_, _>>()?;
-        Ok(Body { params, require, ask, kind })
+        let clauses = parts.vector("where")?.unwrap_or_default().to_vec();
+        Ok(Body { params, require, ask, kind, clauses, names_states })
     }
 
     /// Checks the queries against the schema of `db`. Unknown attributes are reported only at run time, because they

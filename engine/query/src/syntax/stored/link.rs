@@ -216,6 +216,12 @@ impl Linker<'_> {
         let Some(stored) = Stored::find(self.db, &ident)? else { return Ok(None) };
         let body = Body::parse(&read_one(&stored.body)?)?;
         super::body::check_arity(&ident, &body, args.len())?;
+        if body.names_states {
+            let message = format!("{ident} reads $before or $after, so only a policy can call it");
+            return Err(Error::new(Code::NotADataFunction, message)
+                .with("function", &ident)
+                .hint("name the predicate in the policy itself, or move its clauses into the caller"));
+        }
         Ok(Some((stored, body)))
     }
 

@@ -1,67 +1,82 @@
-//! Converts stored predicates to rules, so that they can be evaluated for many arguments at once.
+//! The parts of a predicate, from which filters and policies build a query about many datoms at once.
 
 use annals_db::Function;
-use annals_edn::{Code, Edn, Error, Node, Symbol, read_one};
+use annals_edn::{Code, Edn, Error, Keyword, Node, Symbol, read_one};
 
 use super::body::{Body, FunctionKind};
 
-/// The name of the rule that a filter's predicate becomes. Entity identifiers passed to it are resolved to ids
-/// throughout.
-pub(crate) const SHOWN: &str = "annals/shown";
+/// The data sources that a write policy can read in addition to `$`.
+pub(crate) const STATES: [&str; 2] = ["$before", "$after"];
 
-/// A stored function that returns true or nothing.
+/// A function that returns true or nothing.
 pub(crate) struct Predicate {
-    function: Function,
-    body: Body,
+    /// the binding form of each parameter; `None` if the clauses do not use it
+    pub(crate) params: Vec<Option<Edn>>,
+    pub(crate) clauses: Vec<Edn>,
+    pub(crate) rules: Option<Edn>,
+    /// whether the clauses name one of [`STATES`]
+    pub(crate) names_states: bool,
+    /// the name and the body, if it is stored
+    stored: Option<(Keyword, Body)>,
 }
 
 impl Predicate {
-    /// Compiles the body.
+    /// Compiles the body of a stored predicate.
     ///
     /// # Errors
     /// `NOT_A_DATA_FUNCTION` if the function is not a predicate, and errors in the body.
     pub(crate) fn of(function: &Function) -> Result<Predicate, Error> {
         let body = Body::parse(&read_one(&function.body)?)
             .map_err(|error| error.without_span().with("function", &function.name))?;
-        match body.kind {
-            FunctionKind::Predicate => Ok(Predicate { function: function.clone(), body }),
-            _ => {
-                let message = format!("{} is not a predicate because it has :tx or :find", function.name);
-                Err(Error::new(Code::NotADataFunction, message).with("function", &function.name))
-            }
-        }
+        let (FunctionKind::Predicate, Some(ask)) = (&body.kind, &body.ask) else {
+            let message = format!("{} is not a predicate because it has :tx or :find", function.name);
+            return Err(Error::new(Code::NotADataFunction, message).with("function", &function.name));
+        };
+        let is_used = |number| ask.params.iter().any(|(used, _)| *used == number);
+        Ok(Predicate {
+            params: body
+                .params
+                .iter()
+                .map(|param| is_used(param.number).then(|| param.form.clone()))
+                .collect(),
+            clauses: body.clauses.clone(),
+            rules: ask.rules().cloned(),
+            names_states: body.names_states,
+            stored: Some((function.name.clone(), body)),
+        })
     }
 
-    /// How many arguments it takes.
-    pub(crate) fn arity(&self) -> usize {
-        self.body.params.len()
+    /// The predicate whose only clause is the call `(name args…)`, and the arguments for its parameters: the distinct
+    /// symbols among `args`.
+    pub(crate) fn built_in(name: &Symbol, args: &[Edn]) -> (Predicate, Vec<Edn>) {
+        let mut symbols: Vec<Edn> = Vec::new();
+        for arg in args {
+            if arg.as_symbol().is_some() && !symbols.contains(arg) {
+                symbols.push(arg.clone());
+            }
+        }
+        let call = std::iter::once(Edn::new(Node::Symbol(name.clone()))).chain(args.iter().cloned());
+        let clauses = vec![Edn::vector(vec![Edn::list(call.collect())])];
+        let params = symbols.iter().cloned().map(Some).collect();
+        (Predicate { params, clauses, rules: None, names_states: false, stored: None }, symbols)
     }
 
     /// # Errors
     /// `ARGS_MISMATCH` for another number of arguments than it takes.
     pub(crate) fn check_arity(&self, given: usize) -> Result<(), Error> {
-        super::body::check_arity(&self.function.name, &self.body, given)
+        self.stored.as_ref().map_or(Ok(()), |(name, body)| super::body::check_arity(name, body, given))
     }
+}
 
-    /// The equivalent rule, named `rule`, followed by the body's own rules. `None` if a parameter is destructured,
-    /// which a rule head cannot do.
-    pub(crate) fn as_rules(&self, rule: &str) -> Option<Edn> {
-        let ask = self.body.ask.as_ref()?;
-        let vars: Option<Vec<Edn>> = self
-            .body
-            .params
-            .iter()
-            .map(|param| param.scalar.clone().map(|name| Edn::new(Node::Symbol(name))))
-            .collect();
-        let mut head = vec![Edn::new(Node::Symbol(Symbol::new(rule)))];
-        match vars? {
-            vars if vars.is_empty() => return None,
-            vars => head.push(Edn::vector(vars)),
-        }
-        let mut own = vec![Edn::new(Node::List(head))];
-        own.extend_from_slice(ask.query.get("where")?.as_seq()?);
-        let mut rules = vec![Edn::vector(own)];
-        rules.extend_from_slice(ask.rules().and_then(Edn::as_seq).unwrap_or_default());
-        Some(Edn::vector(rules))
+/// `clauses` with `$` in place of [`STATES`], except in nested queries, which name their own sources.
+pub(super) fn without_states(clauses: &Edn) -> Edn {
+    let is_query =
+        |items: &[Edn]| items.iter().any(|item| item.as_keyword().is_some_and(|key| key.as_str() == "find"));
+    let all = |items: &[Edn]| items.iter().map(without_states).collect();
+    match &clauses.node {
+        Node::Symbol(name) if STATES.contains(&name.as_str()) => Edn::symbol("$"),
+        Node::List(items) if !is_query(items) => Edn::list(all(items)),
+        Node::Vector(items) if !is_query(items) => Edn::vector(all(items)),
+        _ => clauses.clone(),
     }
 }

@@ -1,0 +1,129 @@
+//! Row-level policies: stored predicates that decide which datoms a caller may read and write (docs/policies.md).
+//!
+//! This module evaluates policies. It does not know grants or credentials: the servers pass the predicates and the
+//! [`Actor`]. [`Policies`] owns a bounded cache of compiled predicates, and keeps no database value alive. Errors for
+//! the caller never contain stored data.
+
+mod read;
+mod write;
+
+use std::sync::{Arc, PoisonError, RwLock};
+
+use annals_db::database::Stamp;
+use annals_db::{Actor, Batch, Datom, Db, Incarnation, View};
+use annals_edn::{Code, Edn, Error};
+use rustc_hash::FxHashMap;
+
+use super::predicate::{DatomPredicate, OnFailure, Purpose, States, is_transient};
+use read::ReadPolicy;
+
+/// The maximum number of cached predicates. When it is reached, the cache is cleared and refills on demand.
+const KEPT: usize = 4096;
+
+/// The policy of one caller for one database.
+#[derive(Clone, Copy)]
+pub struct Policy<'a> {
+    /// A datom is readable if it satisfies any of these predicates. `None` permits everything.
+    pub read: Option<&'a [Edn]>,
+    /// A datom may be written if it satisfies any of these predicates.
+    pub write: &'a [Edn],
+    /// The transaction functions that the caller may call.
+    pub functions: &'a [String],
+}
+
+/// Evaluates policies, and caches their compiled predicates. One instance serves all databases of a process.
+#[derive(Default)]
+pub struct Policies {
+    compiled: RwLock<CompiledPredicates>,
+}
+
+#[derive(Default)]
+struct CompiledPredicates {
+    /// each predicate with the last database value in which its definition was found unchanged
+    by_database: FxHashMap<Incarnation, FxHashMap<Edn, (Arc<DatomPredicate>, Stamp)>>,
+    count: usize,
+}
+
+impl Policies {
+    /// Returns `db`, which may have any basis, view or speculation, showing only the schema and the datoms that satisfy
+    /// one of the predicates in `read`. They are defined in `present` and read it as `$`. Every value that is derived
+    /// from the result is restricted too. A datom on which a predicate fails is hidden.
+    ///
+    /// # Errors
+    /// `POLICY_DENIED`, without the cause, if a predicate is missing or invalid; store errors.
+    pub fn restrict(&self, db: &Db, present: &Db, read: &[Edn], actor: &Actor) -> Result<Db, Error> {
+        if present.is_restricted() {
+            return Err(Error::new(Code::Internal, "a policy cannot be evaluated on a restricted database"));
+        }
+        let is_plain = present.view() == View::default() && !present.is_filtered();
+        let present = if is_plain { present.acting(actor) } else { present.present().acting(actor) };
+        let bind = |predicate| self.compiled(predicate, &present)?.bind(States::of(&present), Some(actor));
+        let predicates = read.iter().map(bind).collect::<Result<_, Error>>().map_err(concealed)?;
+        Ok(db.restricted(Arc::new(ReadPolicy::new(present, predicates))))
+    }
+
+    /// Evaluates one predicate, as defined in `definitions`, on each of `datoms`. `$` is `db`. `$before` and `$after`
+    /// are `around`, or `db` if it is `None`. The schema is not exempt.
+    ///
+    /// # Errors
+    /// Any error in the predicate or its evaluation. It may contain stored data, so only administrators may see it.
+    pub fn verdicts(
+        &self,
+        predicate: &Edn,
+        definitions: &Db,
+        db: &Db,
+        around: Option<(&Db, &Db)>,
+        actor: &Actor,
+        datoms: &[Datom],
+    ) -> Result<Vec<bool>, Error> {
+        let (db, around) = (db.acting(actor), around.map(|(x, y)| (x.acting(actor), y.acting(actor))));
+        let states = States { db: &db, around: around.as_ref().map(|(before, after)| (before, after)) };
+        let bound = self.compiled(predicate, &definitions.present())?.bind(states, Some(actor))?;
+        bound.keep(states, &Batch::of_datoms(datoms), OnFailure::Report)
+    }
+
+    /// `predicate`, compiled for the definitions in `present`, which has no view.
+    fn compiled(&self, predicate: &Edn, present: &Db) -> Result<Arc<DatomPredicate>, Error> {
+        let known = {
+            let all = self.compiled.read().unwrap_or_else(PoisonError::into_inner);
+            match all.by_database.get(&present.incarnation()).and_then(|known| known.get(predicate)) {
+                Some((compiled, stamp)) if present.has_stamp(stamp) => return Ok(compiled.clone()),
+                known => known.map(|(compiled, _)| compiled.clone()),
+            }
+        };
+        let compiled = match known {
+            Some(compiled) if compiled.is_current(present)? => compiled,
+            _ => Arc::new(DatomPredicate::compile(present, predicate, Purpose::Policy)?),
+        };
+        let mut all = self.compiled.write().unwrap_or_else(PoisonError::into_inner);
+        all.insert(predicate, present, compiled.clone());
+        Ok(compiled)
+    }
+}
+
+impl CompiledPredicates {
+    fn insert(&mut self, predicate: &Edn, present: &Db, compiled: Arc<DatomPredicate>) {
+        if self.count >= KEPT {
+            *self = CompiledPredicates::default();
+        }
+        let known = self.by_database.entry(present.incarnation()).or_default();
+        match known.get_mut(predicate) {
+            Some(entry) => *entry = (compiled, present.stamp()),
+            None => {
+                known.insert(predicate.clone(), (compiled, present.stamp()));
+                self.count += 1;
+            }
+        }
+    }
+}
+
+/// The error for a policy that cannot be evaluated. It has no details, because they could reveal hidden data.
+fn denied() -> Error {
+    Error::new(Code::PolicyDenied, "the row-level policy cannot be evaluated")
+        .hint("ask an administrator to run `annals access check`, which shows the cause")
+}
+
+/// Replaces an error of a predicate with one that the caller may see.
+fn concealed(error: Error) -> Error {
+    if is_transient(&error) { error } else { denied() }
+}

@@ -1,0 +1,275 @@
+//! Predicates on datoms, which filters and policies share (docs/design/policies.md).
+//!
+//! A predicate is compiled once ([`DatomPredicate`]), bound to a caller and a database value ([`BoundPredicate`]), and
+//! then evaluated on batches. Every predicate has a query that defines its meaning ([`call`], [`by_query`]). One that
+//! only follows references from the datom to constants also has a [`shape`], which is evaluated by index lookups
+//! ([`by_lookups`]) and gives the same result much faster. [`memo`] remembers verdicts.
+
+mod by_lookups;
+mod by_query;
+mod call;
+pub(super) mod memo;
+mod shape;
+
+use std::sync::Arc;
+
+use annals_db::{Actor, Batch, Columns, Db, Function, Schema, Value};
+use annals_edn::{Edn, Error, Kind};
+use smallvec::SmallVec;
+
+use crate::syntax::ast::{Binding, Input, SourceId};
+use crate::syntax::check::{CheckedQuery, Role};
+use crate::values::datum::Datum;
+use crate::values::identify;
+use by_lookups::{Lookups, Test};
+use by_query::{KnownVerdicts, PreparedQueries};
+use call::{CallQuery, Given};
+use shape::Shape;
+
+/// What a predicate is used for.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Purpose {
+    Filter,
+    /// It may take the principal and claims, and has lower limits.
+    Policy,
+}
+
+/// What to do if a predicate fails on a datom.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum OnFailure {
+    Report,
+    /// Treat the predicate as false, so that no error reveals the datom.
+    Hide,
+}
+
+/// The database values that a predicate reads.
+#[derive(Clone, Copy)]
+pub(super) struct States<'a> {
+    /// `$`
+    pub db: &'a Db,
+    /// `$before` and `$after`, if they differ from `$`
+    pub around: Option<(&'a Db, &'a Db)>,
+}
+
+/// A compiled predicate. It depends on a schema and on stored functions, but not on other data or on the caller.
+pub(super) struct DatomPredicate {
+    /// the predicate as written
+    name: String,
+    purpose: Purpose,
+    call: CallQuery,
+    schema: Arc<Schema>,
+    /// for each input that identifies an entity, the source in which it is resolved
+    identifiers: Vec<Option<SourceId>>,
+    shape: Option<Shape>,
+    prepared: PreparedQueries,
+}
+
+/// The values of the inputs of a predicate's query.
+type Inputs = SmallVec<[Datum; 2]>;
+
+/// A predicate with the values of its arguments. It must be evaluated on the states that it was bound to.
+pub(super) struct BoundPredicate {
+    predicate: Arc<DatomPredicate>,
+    evaluator: Evaluator,
+}
+
+enum Evaluator {
+    Lookups(Test),
+    Query(Inputs, KnownVerdicts),
+}
+
+/// True for an error of the store or the process, which says nothing about the predicate or the data.
+pub(super) fn is_transient(error: &Error) -> bool {
+    matches!(error.kind(), Kind::Unavailable | Kind::Interrupted)
+        || error.code() == annals_edn::Code::DataLoss
+}
+
+impl<'a> States<'a> {
+    pub(super) fn of(db: &'a Db) -> States<'a> {
+        States { db, around: None }
+    }
+
+    /// `$`, `$before` and `$after`.
+    fn all(self) -> [&'a Db; 3] {
+        let (before, after) = self.around.unwrap_or((self.db, self.db));
+        [self.db, before, after]
+    }
+}
+
+impl DatomPredicate {
+    /// Compiles `predicate` with the definitions in `present`, which has no view.
+    ///
+    /// # Errors
+    /// `INVALID_VIEW` if it is not a datom predicate, `UNKNOWN_FUNCTION`, `NOT_A_DATA_FUNCTION`, `ARGS_MISMATCH`, or an
+    /// error in the function body.
+    pub(super) fn compile(present: &Db, predicate: &Edn, purpose: Purpose) -> Result<DatomPredicate, Error> {
+        let mut compiled = DatomPredicate {
+            name: predicate.to_string(),
+            purpose,
+            call: CallQuery::of(present, predicate, purpose)?,
+            schema: present.schema().clone(),
+            identifiers: Vec::new(),
+            shape: None,
+            prepared: PreparedQueries::default(),
+        };
+        let prepared = compiled.prepare(States::of(present)).map_err(|error| compiled.blamed(error))?;
+        let (checked, rows) = (prepared.checked(), compiled.call.rows_input());
+        let inputs = &checked.query.inputs[rows + 1..];
+        compiled.identifiers = inputs.iter().map(|input| identifier_source(checked, input)).collect();
+        compiled.shape = Shape::of(checked, &compiled.schema, rows, &compiled.call.parts);
+        Ok(compiled)
+    }
+
+    /// The predicate as written.
+    pub(super) fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// True if `present` has the schema and the functions that this was compiled with.
+    ///
+    /// # Errors
+    /// Store errors.
+    pub(super) fn is_current(&self, present: &Db) -> Result<bool, Error> {
+        if !Arc::ptr_eq(&self.schema, present.schema()) {
+            return Ok(false);
+        }
+        for function in &self.call.functions {
+            if Function::find(present, &function.name)?.as_ref() != Some(function) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Binds the arguments. If a claim is missing or has an unsuitable type, the result is false for every datom.
+    ///
+    /// # Errors
+    /// An invalid constant in the call or in the function body; store errors.
+    pub(super) fn bind(
+        self: Arc<Self>,
+        states: States<'_>,
+        actor: Option<&Actor>,
+    ) -> Result<BoundPredicate, Error> {
+        let evaluator = self.evaluator(states, actor).map_err(|error| self.blamed(error))?;
+        Ok(BoundPredicate { predicate: self, evaluator })
+    }
+
+    fn evaluator(&self, states: States<'_>, actor: Option<&Actor>) -> Result<Evaluator, Error> {
+        let never = Ok(Evaluator::Lookups(Test::Const(false)));
+        let mut inputs = Inputs::new();
+        for (given, source) in self.call.given.iter().zip(&self.identifiers) {
+            let Some(value) = given.value(actor) else { return never };
+            inputs.push(match source {
+                Some(source) => resolved(states.all()[usize::from(source.0)], value)?,
+                None => value,
+            });
+        }
+        if let Some(shape) = &self.shape
+            && self.allows_lookups(states)?
+            && let Some(test) = shape.bind(states.db, &inputs)?
+        {
+            return Ok(Evaluator::Lookups(test));
+        }
+        if self.purpose == Purpose::Filter {
+            return Ok(Evaluator::Query(inputs, KnownVerdicts::default()));
+        }
+        match self.check_inputs(states, &inputs) {
+            Ok(()) => Ok(Evaluator::Query(inputs, KnownVerdicts::default())),
+            Err(error) if is_transient(&error) => Err(error),
+            // The caller's values are at fault if the predicate is valid without them.
+            Err(_) => {
+                let constant = |(given, value): (&Given, Datum)| match given {
+                    Given::Constant(_) => value,
+                    Given::Principal | Given::Claim(_) => Datum::Nil,
+                };
+                let constants: Inputs = self.call.given.iter().zip(inputs).map(constant).collect();
+                self.check_known_inputs(states, &constants).and(never)
+            }
+        }
+    }
+
+    /// True if `states` are one database value in which the compiled schema holds.
+    fn allows_lookups(&self, States { db, around }: States<'_>) -> Result<bool, Error> {
+        Ok(Arc::ptr_eq(&self.schema, db.schema())
+            && (around.is_none() || self.call.sources == 1)
+            && !db.view().history
+            && !db.is_older_than_constraints()?)
+    }
+
+    /// Attributes an error to the predicate, and drops its span, which does not refer to the reader's query.
+    fn blamed(&self, error: Error) -> Error {
+        let detail = if self.purpose == Purpose::Filter { "filter" } else { "predicate" };
+        error.without_span().with(detail, &self.name)
+    }
+}
+
+/// The source in which a scalar input is used as an entity.
+fn identifier_source(checked: &CheckedQuery, input: &Input) -> Option<SourceId> {
+    let Input::Binding(Binding::Scalar(var), _) = input else { return None };
+    let given = checked.given.iter().find(|given| given.given == *var)?;
+    matches!(given.role, Role::Entity | Role::Attribute).then_some(given.source)
+}
+
+/// The id of the entity that `value` identifies, so that functions can compare it with ids; otherwise `value`.
+fn resolved(db: &Db, value: Datum) -> Result<Datum, Error> {
+    match identify::entity(db, &value) {
+        Ok(Some(e)) => Ok(Value::Ref(e).into()),
+        Err(error) if is_transient(&error) => Err(error),
+        _ => Ok(value),
+    }
+}
+
+impl BoundPredicate {
+    /// The parts of a datom that the result depends on.
+    pub(super) fn columns(&self) -> Columns {
+        self.predicate.call.columns
+    }
+
+    /// For each row, whether it satisfies the predicate. At least [`BoundPredicate::columns`] must be filled.
+    ///
+    /// # Errors
+    /// Store errors; an exceeded limit; with [`OnFailure::Report`], any failure of the predicate.
+    pub(super) fn keep(
+        &self,
+        states: States<'_>,
+        rows: &Batch,
+        on_failure: OnFailure,
+    ) -> Result<Vec<bool>, Error> {
+        match &self.evaluator {
+            Evaluator::Lookups(test) if self.columns() == Columns::E => {
+                test.select_unordered(Lookups { db: states.db, rows: None }, &rows.e)
+            }
+            Evaluator::Lookups(test) => {
+                let numbers: Vec<u64> = (0..rows.rows as u64).collect();
+                test.select(Lookups { db: states.db, rows: Some(rows) }, &numbers)
+            }
+            Evaluator::Query(inputs, known) => {
+                let run = by_query::Run { predicate: &self.predicate, states, inputs, rows, on_failure };
+                run.keep(known).map_err(|error| self.predicate.blamed(error))
+            }
+        }
+    }
+
+    /// [`BoundPredicate::keep`] with [`OnFailure::Hide`], for a predicate that depends only on the entity.
+    ///
+    /// # Errors
+    /// As [`BoundPredicate::keep`].
+    pub(super) fn keep_entities(&self, db: &Db, entities: &[u64]) -> Result<Vec<bool>, Error> {
+        if let Evaluator::Lookups(test) = &self.evaluator {
+            return test.select_unordered(Lookups { db, rows: None }, entities);
+        }
+        let rows = Batch { rows: entities.len(), e: entities.to_vec(), ..Batch::new(None) };
+        self.keep(States::of(db), &rows, OnFailure::Hide)
+    }
+
+    /// [`BoundPredicate::keep_entities`] for one entity.
+    ///
+    /// # Errors
+    /// As [`BoundPredicate::keep`].
+    pub(super) fn keep_entity(&self, db: &Db, e: u64) -> Result<bool, Error> {
+        match &self.evaluator {
+            Evaluator::Lookups(test) => test.holds(Lookups { db, rows: None }, e),
+            Evaluator::Query(..) => Ok(self.keep_entities(db, &[e])? == [true]),
+        }
+    }
+}

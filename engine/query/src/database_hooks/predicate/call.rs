@@ -1,0 +1,238 @@
+//! The syntax of a datom predicate, and the query that defines its meaning.
+//!
+//! A predicate is either a call such as `(doc/visible? ?e "ana")`, whose arguments are constants, the datom variables
+//! `?e ?a ?v ?tx ?added` and, in a policy, `?principal` and `?claim/NAME`; or a bare name, which receives as many datom
+//! variables as the function has parameters. Its query is
+//! `[:find ?row :in $ % [[?row part …]] given … :where body]`, with only the parts that the body uses.
+
+use annals_db::{Actor, AttrId, Batch, Columns, Db, EntityId, Function, Keyword, T, Value};
+use annals_edn::{Code, Edn, Error, Node, Symbol};
+
+use super::Purpose;
+use crate::syntax::stored::link::link;
+use crate::syntax::stored::predicate::{Predicate, STATES};
+use crate::syntax::stored::template::variables;
+use crate::values::argument::Argument;
+use crate::values::datum::Datum;
+
+/// The variable for the row number within the batch.
+const ROW: &str = "?annals/row";
+
+/// A component of a datom.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Part {
+    E,
+    A,
+    V,
+    Tx,
+    Added,
+}
+
+/// The components of a datom in order, with their variables and columns.
+const PARTS: [(Part, &str, Columns); 5] = [
+    (Part::E, "?e", Columns::E),
+    (Part::A, "?a", Columns::A),
+    (Part::V, "?v", Columns::V),
+    (Part::Tx, "?tx", Columns::T),
+    (Part::Added, "?added", Columns::ADDED),
+];
+
+/// An argument that is the same for all datoms.
+pub(super) enum Given {
+    Constant(Datum),
+    Principal,
+    Claim(String),
+}
+
+/// A predicate as a query about numbered datoms.
+pub(super) struct CallQuery {
+    pub query: Edn,
+    pub rules: Edn,
+    /// the number of database inputs: 3 if the body names `$before` or `$after`, otherwise 1
+    pub sources: usize,
+    /// the columns of the rows, after the row number
+    pub parts: Vec<Part>,
+    /// the same, as a set
+    pub columns: Columns,
+    /// the inputs after the rows
+    pub given: Vec<Given>,
+    /// the stored functions that the query was built from
+    pub functions: Vec<Function>,
+}
+
+impl Part {
+    /// The component of a row as a word: an entity id, or 0 or 1 for `?added`. 0 for the value.
+    pub(super) fn word(self, rows: &Batch, row: usize) -> u64 {
+        match self {
+            Part::E => rows.e[row],
+            Part::A => AttrId(rows.a[row]).entity().0,
+            Part::V => 0,
+            Part::Tx => EntityId::of_tx(T(rows.t[row])).0,
+            Part::Added => u64::from(rows.added[row]),
+        }
+    }
+
+    /// The component of a row.
+    pub(super) fn datum(self, rows: &Batch, row: usize) -> Datum {
+        match self {
+            Part::V => rows.v.get(row).to_value().into(),
+            Part::Added => Datum::bool(rows.added[row]),
+            _ => Value::Ref(EntityId(self.word(rows, row))).into(),
+        }
+    }
+}
+
+impl Given {
+    /// The value for `actor`; `None` if the claim is missing, nil or not a query value.
+    pub(super) fn value(&self, actor: Option<&Actor>) -> Option<Datum> {
+        match self {
+            Given::Constant(value) => Some(value.clone()),
+            Given::Principal => Some(Value::String(actor?.principal.clone()).into()),
+            Given::Claim(name) => {
+                let form = actor?.claim(name)?;
+                Datum::from_edn(form).ok().filter(|_| !form.is_nil())
+            }
+        }
+    }
+
+    fn of(predicate: &Edn, arg: &Edn, purpose: Purpose) -> Result<Given, Error> {
+        let mut names = Vec::new();
+        match (arg.as_symbol(), purpose) {
+            (Some(name), Purpose::Filter) => {
+                let message = format!("{name} is not a component of a datom");
+                Err(unfit(predicate, &message, purpose).with("argument", name))
+            }
+            (Some(name), Purpose::Policy) => match name.as_str().strip_prefix("?claim/") {
+                Some(claim) => Ok(Given::Claim(claim.to_owned())),
+                None if name.as_str() == "?principal" => Ok(Given::Principal),
+                None => {
+                    let message = format!("{name} is not a component of a datom, the principal or a claim");
+                    Err(unfit(predicate, &message, purpose).with("argument", name))
+                }
+            },
+            (None, _) => {
+                variables(arg, &mut names);
+                match names.is_empty() {
+                    true => Datum::from_edn(arg).map(Given::Constant),
+                    false => Err(unfit(predicate, "a constant cannot contain a variable", purpose)),
+                }
+            }
+        }
+    }
+}
+
+impl CallQuery {
+    /// Builds the query for `predicate`, using the definitions in `present`.
+    pub(super) fn of(present: &Db, predicate: &Edn, purpose: Purpose) -> Result<CallQuery, Error> {
+        let (name, args) = named(predicate).ok_or_else(|| {
+            let what = if purpose == Purpose::Filter { "filter" } else { "policy" };
+            unfit(predicate, &format!("a {what} must be a predicate name or a predicate call"), purpose)
+        })?;
+        let function = match name.namespace() {
+            Some(_) => Function::find(present, &Keyword::new(name.shared().clone()))?,
+            None => None,
+        };
+        let stored = function.as_ref().map(Predicate::of).transpose();
+        let (body, args) = match (stored.map_err(|error| error.at(predicate.span))?, args) {
+            (Some(stored), Some(args)) => (stored, args.to_vec()),
+            (Some(stored), None) => {
+                let args = PARTS.iter().take(stored.params.len()).map(|(_, name, _)| Edn::symbol(*name));
+                let args = args.collect();
+                (stored, args)
+            }
+            (None, Some(args)) => Predicate::built_in(&name, args),
+            (None, None) => {
+                let message = format!("predicate {name} does not exist in this database");
+                return Err(Error::new(Code::UnknownFunction, message)
+                    .at(predicate.span)
+                    .with("function", &name)
+                    .hint("only a stored predicate can be used without arguments"));
+            }
+        };
+        let mut call = CallQuery::with_arguments(predicate, &body, &args, purpose)?;
+        body.check_arity(args.len()).map_err(|error| error.at(predicate.span))?;
+        // Functions that it calls are also resolved at the basis, regardless of the view.
+        let mut rules = Some(call.rules);
+        if let Some(linked) = link(&call.query, &mut rules, &[Argument::Db(present.clone())])? {
+            call.query = linked.query;
+            call.functions.extend(linked.found.into_iter().map(|(_, function)| function));
+        }
+        call.rules = rules.unwrap_or_else(Edn::nil);
+        call.functions.extend(function);
+        Ok(call)
+    }
+
+    fn with_arguments(
+        predicate: &Edn,
+        body: &Predicate,
+        args: &[Edn],
+        purpose: Purpose,
+    ) -> Result<CallQuery, Error> {
+        let (mut parts, mut columns, mut given) = (Vec::new(), Columns::NONE, Vec::new());
+        let (mut row, mut bindings, mut clauses) = (vec![Edn::symbol(ROW)], Vec::new(), body.clauses.clone());
+        for (at, arg) in args.iter().enumerate() {
+            let param = body.params.get(at).and_then(Option::as_ref);
+            let is_named = |name: &str| arg.as_symbol().is_some_and(|symbol| symbol.as_str() == name);
+            let Some((part, _, column)) = PARTS.iter().find(|(_, name, _)| is_named(name)) else {
+                given.push(Given::of(predicate, arg, purpose)?);
+                bindings.push(param.cloned().unwrap_or_else(|| Edn::symbol("_")));
+                continue;
+            };
+            let Some(param) = param else { continue };
+            parts.push(*part);
+            columns = columns.with(*column);
+            if *part != Part::V && param.as_symbol().is_some() {
+                row.push(param.clone());
+                continue;
+            }
+            // A function result can be destructured, and unlike an input it need not be a valid entity identifier.
+            let input = Edn::symbol(format!("?annals/part{at}"));
+            let identity = Edn::list(vec![Edn::symbol("identity"), input.clone()]);
+            clauses.push(Edn::vector(vec![identity, param.clone()]));
+            row.push(input);
+        }
+        let mut inputs = vec![Edn::symbol("$")];
+        inputs.extend(STATES.iter().filter(|_| body.names_states).map(|name| Edn::symbol(*name)));
+        let sources = inputs.len();
+        inputs.extend([Edn::symbol("%"), Edn::vector(vec![Edn::vector(row)])]);
+        inputs.append(&mut bindings);
+        let query = Edn::map(vec![
+            (Edn::keyword("find"), Edn::vector(vec![Edn::symbol(ROW)])),
+            (Edn::keyword("in"), Edn::vector(inputs)),
+            (Edn::keyword("where"), Edn::vector(clauses)),
+        ]);
+        let rules = body.rules.clone().unwrap_or_else(|| Edn::vector(Vec::new()));
+        Ok(CallQuery { query, rules, sources, parts, columns, given, functions: Vec::new() })
+    }
+
+    /// The position of the rows among the inputs.
+    pub(super) fn rows_input(&self) -> usize {
+        self.sources + 1
+    }
+}
+
+/// Splits a predicate into its name and its explicit arguments, if any.
+fn named(predicate: &Edn) -> Option<(Symbol, Option<&[Edn]>)> {
+    let of = |form: &Edn| match &form.node {
+        Node::Symbol(name) => Some(name.clone()),
+        Node::Keyword(name) => Some(Symbol::new(name.shared().clone())),
+        _ => None,
+    };
+    match &predicate.node {
+        Node::List(items) | Node::Vector(items) => {
+            items.split_first().and_then(|(head, args)| Some((of(head)?, Some(args))))
+        }
+        _ => of(predicate).map(|name| (name, None)),
+    }
+}
+
+fn unfit(predicate: &Edn, message: &str, purpose: Purpose) -> Error {
+    Error::new(Code::InvalidView, format!("{message}: {predicate}")).at(predicate.span).hint(match purpose {
+        Purpose::Filter => {
+            "write :filter my/visible?, or a call on ?e ?a ?v ?tx ?added: :filter (my/visible? ?e \"ana\")"
+        }
+        Purpose::Policy => {
+            "write a call on constants, ?e ?a ?v ?tx ?added, ?principal and claims: (my/read? ?e ?claim/sub)"
+        }
+    })
+}
