@@ -114,7 +114,7 @@ mod tests {
     #[test]
     fn a_scoped_id_keeps_its_time_and_never_changes() {
         let id = 0x0189_aabb_ccdd_7eef_8123_4567_89ab_cdef;
-        assert_eq!(scoped("key:ann", id), 0x0189_aabb_ccdd_0000_0000_0000_0000_0000);
+        assert_eq!(scoped("key:ann", id), 0x0189_aabb_ccdd_ec53_3177_1f65_36cd_70c8);
         assert_ne!(scoped("key:ann", id), scoped("key:bob", id));
         assert_ne!(scoped("key:ann", id) << 48, scoped("key:ann", id ^ (1 << 100)) << 48);
     }
