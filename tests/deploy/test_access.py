@@ -2,6 +2,7 @@
 
 import base64
 import os
+import re
 import tomllib
 from pathlib import Path
 
@@ -126,7 +127,8 @@ def test_keys_and_pairs_work_in_pods(tmp_path: Path) -> None:
     try:
         cluster.apply(Objects([*render(values), secret]))
         (peer,) = cluster.peers.values()
-        key = peer.execute("access", "key", "create", "shop", "--role", "writer", "--database", "shop")
+        printed = peer.execute("access", "key", "create", "shop", "--role", "writer", "--database", "shop")
+        (key,) = re.findall(r"annals_\w{81}", printed)  # It includes standard error.
         assert "key:shop" in whoami(cluster, key)
         assert "pair:shop" in whoami(cluster, "shop:first")
         data["pairs"] = base64.b64encode(b"shop,second\n").decode()

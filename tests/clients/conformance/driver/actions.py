@@ -95,8 +95,11 @@ def repeat(session: Session, times: Form, steps: Form, kill: Form = None) -> Non
             session.servers.kill(plain(kill))
 
 
-def pipeline(session: Session, times: Form, data: Form, kill: Form, when: Form, lockstep: Form = False) -> None:
-    """Pipelines `:data` so many `:times` after one earlier transaction. Kills once the query `:when` has a result."""
+def pipeline(session: Session, times: Form, data: Form, when: Form, then: Form, lockstep: Form = False) -> None:
+    """Pipelines `:data` so many `:times` after one earlier transaction.
+
+    Once the query `:when` has a result, it executes the actions in `:then`.
+    """
     numbers = [{"long": str(n)} for n in range(plain(times))]
     variable = {"tagged": ["var", {"symbol": "n"}]}
     transactions = [edn.walk(data, lambda form, n=n: n if form == variable else form) for n in numbers]  # type: ignore[misc]
@@ -106,7 +109,8 @@ def pipeline(session: Session, times: Form, data: Form, kill: Form, when: Form, 
     while session.servers.cli("query", session.database, edn.write(when)).strip() == "#{}":
         if time.monotonic() > deadline:
             break
-    session.servers.kill(plain(kill))
+    for action in then:
+        execute(session, step_of(action))
     session.check_next()
 
 
