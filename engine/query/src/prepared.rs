@@ -37,7 +37,7 @@ use crate::syntax::check::{CheckedQuery, InputShape, check};
 use crate::syntax::parse::{parse, parse_inputs, parse_text};
 use crate::syntax::stored::link::{Linked, calls_unknown, link};
 use crate::values::argument::Argument;
-use crate::values::datum::Datum;
+use crate::values::datum::{Datum, DatumColumn};
 use crate::values::variable::VarSet;
 
 /// A query that can run on any arguments of the shape it was prepared for.
@@ -152,6 +152,19 @@ impl Prepared {
         position: &Position,
     ) -> Result<Rows<'a>, Error> {
         self.start(args, ctx, Some(position), None)
+    }
+
+    /// Like [`Prepared::run`], with the distinct rows of the relation at `input` given as columns.
+    pub(crate) fn run_on_columns<'a>(
+        &self,
+        args: &'a [Argument],
+        ctx: QueryCtx<'a>,
+        input: usize,
+        columns: &[DatumColumn],
+    ) -> Result<Rows<'a>, Error> {
+        let bound = bind::bind_rows(&self.checked, &self.logic, args, input, columns)?;
+        let (plan, _) = self.planned(&bound, None)?;
+        Ok(self.rows(plan, bound, args, ctx, None))
     }
 
     /// Like [`Prepared::run`], with a plan chosen at random from all valid plans. Tests use this to check that the

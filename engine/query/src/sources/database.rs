@@ -24,8 +24,7 @@ use crate::batches::frame;
 use crate::values::datum::{Datum, DatumColumn};
 use crate::values::identify;
 
-pub(crate) use cursor::equal_rows;
-use cursor::{DatabaseCursor, Residual, SingleBatch, transactions};
+use cursor::{DatabaseCursor, Residual, SingleBatch, equal_rows, transactions};
 use keys::{entities, values_of};
 
 use super::{A, Cursor, E, Fields, FoundRows, OP, ScanRequest, Source, TX, V};

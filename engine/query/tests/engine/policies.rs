@@ -189,6 +189,32 @@ fn only_the_schema_and_instants_are_public() {
 }
 
 #[test]
+fn scans_of_many_batches_show_exactly_the_visible_rows() {
+    const TODOS: usize = 5000;
+    let todo = |i: usize| {
+        let list = if i.is_multiple_of(7) { "home" } else { "work" };
+        format!(r#"{{:todo/list [:list/name "{list}"] :todo/title "{list}" :todo/size {i}}}"#)
+    };
+    let db = commit(
+        &commit(&todos(), &format!("[{}]", String::from_iter((1..=TODOS).map(todo)))),
+        r#"[{:db/ident :app/titled? :db/fn {:params [?e [?t ...]] :where [[?e :todo/title ?t]]}}
+            {:db/ident :app/in? :db/fn {:params [?e ?n] :where [[?e :todo/list ?l] [?l :list/name ?n]]}}
+            {:db/ident :app/like? :db/fn {:params [?e] :where [[?e :todo/title ?t] [(re-find #regex "m" ?t)]]}}]"#,
+    );
+    let expected = format!("[{} {}]", (0..=TODOS).step_by(7).sum::<usize>() + 2, TODOS / 7 + 1);
+    for db in [&db, &index(&db)] {
+        for read in [MEMBER, r#"(app/titled? ?e ["home" "milk"])"#, r#"(app/in? ?e "home")"#, "app/like?"] {
+            // Repeated reads change the layout of the attributes.
+            for _ in 0..3 {
+                let ana = restrict(db, db, read, "{:sub \"ana\"}").unwrap();
+                let found = outcome(&ana, "[:find [(sum ?n) (count ?e)] :where [?e :todo/size ?n]]");
+                assert_eq!(found, expected, "{read}");
+            }
+        }
+    }
+}
+
+#[test]
 fn excised_data_stays_hidden() {
     let db = commit(&todos(), r#"[{:db/excise [:todo/key "1"] :db.excise/attrs [:todo/title]}]"#);
     let ana = for_ana(&db, &db);

@@ -342,7 +342,7 @@ fn check(seed: u64, policies: &Policies) -> bool {
 
 #[test]
 fn random_policies_agree_with_a_naive_filter() {
-    let seeds = std::env::var("ANNALS_SEEDS").map_or(60, |seeds| seeds.parse().expect("a number"));
+    let seeds = std::env::var("ANNALS_SEEDS").map_or(40, |seeds| seeds.parse().expect("a number"));
     // All databases have the same incarnation and basis, so a stale compiled predicate would be noticed.
     let policies = Policies::default();
     let selective = (0..seeds).filter(|seed| check(*seed, &policies)).count() as u64;

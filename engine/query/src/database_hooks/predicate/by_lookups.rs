@@ -9,9 +9,7 @@ mod bind;
 use std::cmp::Ordering;
 use std::ops::{Bound, Range as Rows};
 
-use annals_db::{
-    AttrId, Batch, Column, Columns, Db, EntityId, Index, Key, PackedColumn, Range, Value, ValueRef,
-};
+use annals_db::{AttrId, Batch, Column, Columns, Db, EntityId, Index, Key, Range, Value, ValueRef};
 use annals_edn::Error;
 use smallvec::SmallVec;
 
@@ -21,7 +19,7 @@ use super::memo::Memo;
 use super::shape::Shape;
 use crate::batches::frame::selected;
 use crate::batches::radix_sort;
-use crate::sources::database::equal_rows;
+use crate::batches::text_places::TextPlaces;
 
 /// Up to this many keys are tested one at a time.
 const FEW_KEYS: usize = 4;
@@ -81,6 +79,12 @@ impl Test {
         }
     }
 
+    /// True if it is evident without reading anything that none of the ascending `keys` passes.
+    fn is_out_of_range(&self, keys: &[u64]) -> bool {
+        matches!((self, keys), (Test::Among(entities), [first, .., last])
+            if entities.iter().all(|e| e < first || e > last))
+    }
+
     /// Whether an entity that refers to `target` by `a` passes.
     fn has_referrer(&self, on: Lookups<'_>, a: AttrId, target: u64) -> Result<bool, Error> {
         if let Test::Among(entities) = self {
@@ -99,7 +103,7 @@ impl Test {
         let (distinct, of_row) = radix_sort::distinct(keys.to_vec());
         let verdicts = self.select(on, &distinct)?;
         Ok(match of_row {
-            Some(of_row) => of_row.iter().map(|at| verdicts[*at as usize]).collect(),
+            Some(of_row) => spread(&verdicts, &of_row),
             None => verdicts,
         })
     }
@@ -127,11 +131,11 @@ impl Test {
                     Column::Ref(targets) => targets,
                     values => (0..values.len()).map(|row| entity_of(&values.get(row))).collect(),
                 };
-                Ok(by_key(keys.len(), &probe.input, &test.select_unordered(on, &targets)?))
+                Ok(by_key(keys.len(), &probe.input, test.select_unordered(on, &targets)?))
             }
             Test::Backward(a, test) => {
                 let probe = on.db.probe_values(*a, &Column::Ref(keys.to_vec()), false)?;
-                Ok(by_key(keys.len(), &probe.input, &test.select_unordered(on, &probe.e)?))
+                Ok(by_key(keys.len(), &probe.input, test.select_unordered(on, &probe.e)?))
             }
             Test::Remembered(both) => both.0.verdicts(keys, |keys| both.1.select(on, keys)),
         }
@@ -163,14 +167,19 @@ impl HasValue {
             return keys.iter().map(|e| self.holds(db, *e)).collect();
         }
         let probe = db.probe_entities(self.a, keys, false)?;
-        let (rows, values) = (probe.input.len(), PackedColumn::Plain(probe.v));
-        let matching = match &self.values[..] {
-            [value] => equal_rows(&values, Some(value), rows),
-            _ => selected((0..rows).map(|row| self.contains(&values.get(row)))),
+        let rows = 0..probe.input.len() as u32;
+        let places = match &probe.v {
+            Column::String(texts) | Column::Keyword(texts) => TextPlaces::of(texts, rows.clone()),
+            _ => None,
         };
-        let mut verdicts = vec![false; keys.len()];
-        matching.into_iter().for_each(|row| verdicts[probe.input[row as usize] as usize] = true);
-        Ok(verdicts)
+        let is_sought = |row: u32| self.contains(&probe.v.get(row as usize));
+        let passed = match places {
+            Some(TextPlaces { numbers, first }) => {
+                spread(&first.into_iter().map(is_sought).collect::<Vec<bool>>(), &numbers)
+            }
+            None => rows.map(is_sought).collect(),
+        };
+        Ok(by_key(keys.len(), &probe.input, passed))
     }
 
     /// Merges `keys` with the entities in their range that have the values; `None` if there are too many of those.
@@ -217,8 +226,11 @@ fn until(decisive: bool, tests: &[Test], on: Lookups<'_>, keys: &[u64]) -> Resul
     let Some((first, others)) = tests.split_first() else { return Ok(vec![!decisive; keys.len()]) };
     let mut verdicts = first.select(on, keys)?;
     for test in others {
+        if decisive && test.is_out_of_range(keys) {
+            continue;
+        }
         let open = verdicts.iter().filter(|verdict| **verdict != decisive).count();
-        if open * 2 > keys.len() || matches!(test, Test::Among(_)) {
+        if open * 2 > keys.len() {
             // Selecting the open keys would cost more than it saves.
             let pairs = verdicts.iter_mut().zip(test.select(on, keys)?);
             match decisive {
@@ -235,10 +247,18 @@ fn until(decisive: bool, tests: &[Test], on: Lookups<'_>, keys: &[u64]) -> Resul
 }
 
 /// For each of `keys` keys, whether any of its rows in a probe passed.
-fn by_key(keys: usize, input: &[u32], passed: &[bool]) -> Vec<bool> {
+fn by_key(keys: usize, input: &[u32], passed: Vec<bool>) -> Vec<bool> {
+    if input.len() == keys && input.iter().zip(0..keys as u32).fold(0, |bits, (x, y)| bits | (x ^ y)) == 0 {
+        return passed;
+    }
     let mut verdicts = vec![false; keys];
     input.iter().zip(passed).for_each(|(key, passed)| verdicts[*key as usize] |= passed);
     verdicts
+}
+
+/// The verdict of each row, given the number of its distinct value.
+fn spread(verdicts: &[bool], numbers: &[u32]) -> Vec<bool> {
+    numbers.iter().map(|number| verdicts[*number as usize]).collect()
 }
 
 fn among(keys: &[u64], entities: &[u64]) -> Vec<bool> {
@@ -249,6 +269,16 @@ fn among(keys: &[u64], entities: &[u64]) -> Vec<bool> {
 
 /// Sets the verdicts of the keys that are among `entities`. Both are distinct and ascending.
 fn mark(keys: &[u64], entities: &[u64], verdicts: &mut [bool]) {
+    if let [first, .., last] = keys
+        && last - first == keys.len() as u64 - 1
+    {
+        for e in entities {
+            if let Some(verdict) = verdicts.get_mut(e.wrapping_sub(*first) as usize) {
+                *verdict = true;
+            }
+        }
+        return;
+    }
     let mut at = 0;
     for e in entities {
         // Keys are distinct, so `e` is at most this far ahead, and exactly there if the ids are consecutive.

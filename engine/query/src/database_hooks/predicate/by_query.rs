@@ -4,16 +4,17 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use annals_db::range::BATCH_ROWS;
-use annals_db::{Batch, Columns, Schema, Value};
+use annals_db::{Batch, Column, Columns, Schema, Value};
 use annals_edn::{Code, Error};
 use rustc_hash::FxHashMap;
 
 use super::{DatomPredicate, OnFailure, Purpose, States, is_transient};
+use crate::batches::radix_sort;
 use crate::prepared::Prepared;
 use crate::prepared::prepared_cell::PreparedCell;
 use crate::run::budget::{QueryCtx, QueryLimits};
 use crate::values::argument::Argument;
-use crate::values::datum::Datum;
+use crate::values::datum::{Datum, DatumColumn};
 
 /// The maximum number of remembered verdicts. When it is reached, they are all forgotten.
 const MAX_KNOWN: usize = 1 << 16;
@@ -44,27 +45,25 @@ pub(super) struct Run<'a> {
 impl DatomPredicate {
     /// The query, prepared for `states`.
     pub(super) fn prepare(&self, states: States<'_>) -> Result<Arc<Prepared>, Error> {
-        self.prepared_for(
-            states,
-            &self.arguments(states, Vec::new(), &vec![Datum::Nil; self.call.given.len()]),
-        )
+        self.prepared_for(states, &self.arguments(states, &vec![Datum::Nil; self.call.given.len()]))
     }
 
     /// Fails if the query would fail with these inputs on any datoms.
     pub(super) fn check_inputs(&self, states: States<'_>, inputs: &[Datum]) -> Result<(), Error> {
-        let args = self.arguments(states, Vec::new(), inputs);
+        let args = self.arguments(states, inputs);
         self.prepared_for(states, &args)?.run(&args, QueryCtx::default()).map(drop)
     }
 
     /// As [`DatomPredicate::check_inputs`], where nil stands for any valid value.
     pub(super) fn check_known_inputs(&self, states: States<'_>, inputs: &[Datum]) -> Result<(), Error> {
-        let args = self.arguments(states, Vec::new(), inputs);
+        let args = self.arguments(states, inputs);
         self.prepared_for(states, &args)?.explain(&args, None).map(drop)
     }
 
-    fn arguments(&self, states: States<'_>, rows: Vec<Datum>, inputs: &[Datum]) -> Vec<Argument> {
+    /// The arguments of the query, with no rows.
+    fn arguments(&self, states: States<'_>, inputs: &[Datum]) -> Vec<Argument> {
         let databases = states.all().into_iter().take(self.call.sources).cloned().map(Argument::Db);
-        let shared = [Argument::Form(self.call.rules.clone()), Argument::Data(Datum::vector(rows))];
+        let shared = [Argument::Form(self.call.rules.clone()), Argument::Data(Datum::vector(Vec::new()))];
         databases.chain(shared).chain(inputs.iter().cloned().map(Argument::Data)).collect()
     }
 
@@ -82,6 +81,11 @@ impl Run<'_> {
     pub(super) fn keep(&self, known: &KnownVerdicts) -> Result<Vec<bool>, Error> {
         let lock = || known.0.lock().unwrap_or_else(PoisonError::into_inner);
         let mut keep = vec![false; self.rows.rows];
+        let is_scan = keep.len() == BATCH_ROWS && self.predicate.call.columns == Columns::E;
+        if is_scan && radix_sort::ascend(&self.rows.e, 1) {
+            // A scan meets each entity once, so there is nothing to look up or remember.
+            return self.decide(&Vec::from_iter(0..BATCH_ROWS), &mut keep).map(|()| keep);
+        }
         let mut first_with = FxHashMap::default();
         // The first row with each new tuple, and each other row with the first that has its tuple.
         let (mut asked, mut repeats) = (Vec::new(), Vec::new());
@@ -157,17 +161,18 @@ impl Run<'_> {
 
     /// Those of `rows` that satisfy the predicate.
     fn satisfying(&self, rows: &[usize]) -> Result<Vec<usize>, Error> {
-        let numbered = |row: &usize| {
-            let parts = self.predicate.call.parts.iter().map(|part| part.datum(self.rows, *row));
-            Datum::vector(std::iter::once(Datum::long(*row as i64)).chain(parts).collect())
-        };
-        let args = self.predicate.arguments(self.states, rows.iter().map(numbered).collect(), self.inputs);
+        let call = &self.predicate.call;
+        let numbers = DatumColumn::from(Column::Long(rows.iter().map(|row| *row as i64).collect()));
+        let parts = call.parts.iter().map(|part| part.column(self.rows, rows));
+        let columns: Vec<DatumColumn> = std::iter::once(numbers).chain(parts).collect();
+        let args = self.predicate.arguments(self.states, self.inputs);
         let mut limits = QueryLimits::default();
         if self.is_policy() {
             limits = QueryLimits { rows: POLICY_ROWS, datoms: POLICY_ROWS, bytes: POLICY_BYTES, ..limits };
         }
         let prepared = self.predicate.prepared_for(self.states, &args)?;
-        let mut result = prepared.run(&args, QueryCtx { limits, ..QueryCtx::default() })?;
+        let ctx = QueryCtx { limits, ..QueryCtx::default() };
+        let mut result = prepared.run_on_columns(&args, ctx, call.rows_input(), &columns)?;
         let mut found = Vec::new();
         while let Some(batch) = result.next()? {
             let numbers = (0..batch.rows).filter_map(|at| batch.columns[0].get_ref(at)?.as_integer());

@@ -5,7 +5,7 @@
 //! variables as the function has parameters. Its query is
 //! `[:find ?row :in $ % [[?row part …]] given … :where body]`, with only the parts that the body uses.
 
-use annals_db::{Actor, AttrId, Batch, Columns, Db, EntityId, Function, Keyword, T, Value};
+use annals_db::{Actor, AttrId, Batch, Column, Columns, Db, EntityId, Function, Keyword, T, Value};
 use annals_edn::{Code, Edn, Error, Node, Symbol};
 
 use super::Purpose;
@@ -13,7 +13,7 @@ use crate::syntax::stored::link::link;
 use crate::syntax::stored::predicate::{Predicate, STATES};
 use crate::syntax::stored::template::variables;
 use crate::values::argument::Argument;
-use crate::values::datum::Datum;
+use crate::values::datum::{Datum, DatumColumn};
 
 /// The variable for the row number within the batch.
 const ROW: &str = "?annals/row";
@@ -72,12 +72,13 @@ impl Part {
         }
     }
 
-    /// The component of a row.
-    pub(super) fn datum(self, rows: &Batch, row: usize) -> Datum {
+    /// The component of each of the `picked` rows.
+    pub(super) fn column(self, rows: &Batch, picked: &[usize]) -> DatumColumn {
+        let picked = picked.iter().copied();
         match self {
-            Part::V => rows.v.get(row).to_value().into(),
-            Part::Added => Datum::bool(rows.added[row]),
-            _ => Value::Ref(EntityId(self.word(rows, row))).into(),
+            Part::V => DatumColumn::from_data(picked.map(|row| rows.v.get(row).to_value().into()).collect()),
+            Part::Added => Column::Boolean(picked.map(|row| rows.added[row]).collect()).into(),
+            _ => Column::Ref(picked.map(|row| self.word(rows, row)).collect()).into(),
         }
     }
 }

@@ -44,12 +44,21 @@ impl Memo {
         entities: &[u64],
         decide: impl FnOnce(&[u64]) -> Result<Vec<bool>, Error>,
     ) -> Result<Vec<bool>, Error> {
-        let (table, mut missing) = (self.table(entities.len()), Vec::new());
-        let mut verdicts = vec![false; entities.len()];
-        for (row, (verdict, e)) in verdicts.iter_mut().zip(entities).enumerate() {
-            match get(table, *e) {
-                Some(known) => *verdict = known,
-                None => missing.push(row),
+        let table = self.table(entities.len());
+        // Most entities are in their first slot, and this loop over them has no branches.
+        let (mut verdicts, mut differences) = (vec![false; entities.len()], 0);
+        for (verdict, e) in verdicts.iter_mut().zip(entities) {
+            let word = slot(table, *e, 0).load(Ordering::Relaxed);
+            differences |= (word >> 2 ^ e) | (!word & 2);
+            *verdict = word & 1 == 1;
+        }
+        let mut missing = Vec::new();
+        if differences != 0 {
+            for (row, (verdict, e)) in verdicts.iter_mut().zip(entities).enumerate() {
+                match get(table, *e) {
+                    Some(known) => *verdict = known,
+                    None => missing.push(row),
+                }
             }
         }
         if missing.is_empty() {
