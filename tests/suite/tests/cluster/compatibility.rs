@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use annals_client::{Read, Results, Row};
 use annals_wire::v1;
 
+use crate::finalizing::{create_key, everywhere, servers};
 use crate::load;
 use crate::server::{Folder, PATIENCE, Process, errors};
 
@@ -92,6 +93,13 @@ async fn opens_whole(frozen: &Path) {
         let (whole, rest): (Vec<Row>, Vec<Row>) = (load::rows(whole).await, load::rows(rest).await);
         assert!(!rest.is_empty() && rest.len() < whole.len() && whole.ends_with(&rest), "the token leads on");
 
+        if let Ok(key) = fs::read_to_string(frozen.join("answers/access-key")) {
+            everywhere(&folder, &servers(&folder), &key, Some("indexed")).await;
+            let rules = folder.client().list_access().await.expect("the rules");
+            let names: Vec<_> = rules.grants.iter().map(|grant| grant.name.as_str()).collect();
+            assert_eq!(names, ["key:indexed", "key:tail"]);
+        }
+
         write(&folder, "later");
         let written = answers(&folder);
         dev.kill();
@@ -131,6 +139,7 @@ async fn freeze(to: &Path) {
     let usual = fs::read_to_string(&config).expect("its configuration was written");
     fs::write(&config, format!("{usual}\n[index]\nthreshold_bytes = 1\n")).expect("it is ours");
     let dev = folder.dev(&[]);
+    let key = create_key(&folder.client(), "indexed").await.expect("a key");
     write(&folder, "indexed");
     indexed(&folder, 3).await;
     assert_eq!(dev.terminate(), Some(0));
@@ -138,6 +147,7 @@ async fn freeze(to: &Path) {
 
     let dev = folder.dev(&[]);
     write(&folder, "tail");
+    create_key(&folder.client(), "tail").await.expect("a key");
     let keep = |dev: Process, end: &str| {
         if end == "killed" {
             dev.kill()
@@ -154,6 +164,7 @@ async fn freeze(to: &Path) {
     for (name, text) in answers(&folder) {
         fs::write(to.join("answers").join(name), text).expect("an answer can be kept");
     }
+    fs::write(to.join("answers/access-key"), key).expect("the key can be kept");
     let part = texts(&folder, Vec::new()).await.next_chunk().await.expect("the result begins");
     let token = part.expect("there are rows").resume_token;
     fs::write(to.join("answers/things.token"), token).expect("the token can be kept");

@@ -1,0 +1,171 @@
+//! The cluster version, and the durability of access rules. `upgrade.rs` has the tests with the previous release.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use annals_client::{Bearer, Client, Code, Profile};
+use annals_edn::Error;
+use annals_peer::{Peer, Selection};
+use annals_store::Store;
+use annals_wire::v1::access_change::Change;
+use annals_wire::v1::access_service_client::AccessServiceClient;
+use annals_wire::{from_status, v1};
+
+use crate::compatibility::{copy, home};
+use crate::load::{self, DATABASE};
+use crate::server::{Folder, PATIENCE, Process, signal};
+use crate::wire::channel;
+
+/// Polls until `check` returns a value.
+pub async fn eventually<T>(what: &str, check: impl AsyncFn() -> Option<T>) -> T {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        if let Some(found) = check().await {
+            return found;
+        }
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+pub async fn create_key(client: &Client, name: &str) -> Result<String, Error> {
+    let grant = v1::Grant { role: v1::AccessRole::Reader.into(), ..Default::default() };
+    client.create_access_key(name, grant).await
+}
+
+/// The principal and the number of grants that the server at `endpoint` finds for a key.
+pub async fn who(folder: &Folder, endpoint: &str, key: &str) -> Result<(String, usize), Code> {
+    let profile =
+        Profile { endpoints: vec![endpoint.to_owned()], transactors: Vec::new(), ..folder.profile() };
+    let client = Client::with_bearer(&profile, Bearer::new(key).expect("a key")).expect("the CA is there");
+    let caller = client.who_am_i().await.map_err(|error| error.code())?;
+    Ok((caller.principal, caller.grants.len()))
+}
+
+/// Waits until every one of `endpoints` accepts the key `name`, or rejects `key` if there is no name.
+pub async fn everywhere(folder: &Folder, endpoints: &[String], key: &str, name: Option<&str>) {
+    let expected = name.map(|name| (format!("key:{name}"), 1)).ok_or(Code::Unauthenticated);
+    for endpoint in endpoints {
+        let what = format!("{endpoint} returns {expected:?}");
+        eventually(&what, async || (who(folder, endpoint, key).await == expected).then_some(())).await;
+    }
+}
+
+pub fn servers(folder: &Folder) -> Vec<String> {
+    let profile = folder.profile();
+    [profile.transactors, profile.endpoints].concat()
+}
+
+fn data_format(folder: &Folder) -> Option<u64> {
+    let text = fs::read(folder.path().join("node-1/node.json")).expect("a data directory");
+    serde_json::from_slice::<serde_json::Value>(&text).expect("JSON")["format"].as_u64()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_upgraded_cluster_has_keys_only_once_it_is_finalized() {
+    let folder = Folder::new("finalize");
+    copy(&home().join("format-4/killed"), folder.path()).expect("the frozen data is there");
+    let dev = folder.dev(&[]);
+    let client = folder.client();
+    let status = client.status().await.expect("the status");
+    let supported = status.members.iter().chain(&status.peers).map(|process| process.supported_version);
+    assert_eq!((status.cluster_version, supported.collect()), (1, vec![2, 2]));
+    let error = create_key(&client, "early").await.expect_err("no rules yet");
+    assert_eq!((error.code(), data_format(&folder)), (Code::ClusterVersion, Some(2)));
+
+    for changed in [true, false] {
+        let finalized = client.finalize_upgrade().await.expect("every process supports it");
+        assert_eq!(finalized, v1::FinalizeUpgradeResponse { cluster_version: 2, changed });
+    }
+    eventually("the directory is marked", async || (data_format(&folder) == Some(3)).then_some(())).await;
+    let kept = create_key(&client, "kept").await.expect("a key");
+    let revoked = create_key(&client, "revoked").await.expect("a key");
+    assert_eq!(create_key(&client, "kept").await.expect_err("taken").code(), Code::AccessExists);
+    client.update_access(vec![Change::RevokeKey("revoked".into())]).await.expect("a revocation");
+
+    dev.kill();
+    let _dev = folder.dev(&[]);
+    for endpoint in servers(&folder) {
+        assert_eq!(who(&folder, &endpoint, &revoked).await, Err(Code::Unauthenticated));
+        assert_eq!(who(&folder, &endpoint, &kept).await, Ok(("key:kept".into(), 1)));
+    }
+    let profile = folder.profile();
+    let mut stub = AccessServiceClient::new(channel(&profile, &profile.transactors[0]));
+    let rules = stub.list_access(v1::ListAccessRequest {}).await.expect("the rules").into_inner().rules;
+    let rules = rules.expect("they are set");
+    assert_eq!((rules.keys.len(), rules.grants.len(), rules.token_secret.len()), (1, 1, 0));
+    let status = stub.check_access(v1::CheckAccessRequest::default()).await.expect_err("not here");
+    assert_eq!(from_status(&status).code(), Code::Unsupported);
+}
+
+fn first_log_file(folder: &Folder, member: &str) -> PathBuf {
+    let files = fs::read_dir(folder.path().join(format!("node-{member}/raft"))).expect("a log");
+    let files = files.map(|file| file.expect("a file").path());
+    files
+        .filter(|file| file.extension().is_some_and(|extension| extension == "wal"))
+        .min()
+        .expect("a log file")
+}
+
+/// Writes and indexes until the log files are deleted.
+async fn truncate_logs(folder: &Folder, files: &[PathBuf]) {
+    let client = folder.client();
+    let data = format!("[{{:db/doc \"{}\"}}]", "x".repeat(900_000));
+    let truncated = async || {
+        client.transact(DATABASE, &data).await.expect("a large transaction");
+        let profile = folder.profile();
+        for endpoint in &profile.transactors {
+            let mut stub = v1::admin_service_client::AdminServiceClient::new(channel(&profile, endpoint));
+            let request = v1::CheckpointRequest { database: DATABASE.into(), ..Default::default() };
+            if stub.checkpoint(request).await.is_ok() {
+                break;
+            }
+        }
+        (!files.iter().map(PathBuf::as_path).any(Path::exists)).then_some(())
+    };
+    eventually("the logs are truncated", truncated).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rules_survive_a_failover_and_reach_a_member_in_a_snapshot() {
+    let folder = Folder::new("rules-failover");
+    let _dev = folder.dev(&["--nodes", "3", "--peers", "1", "--set", "transactor.memory.limit=128MiB"]);
+    let client = folder.client();
+    let revoked = create_key(&client, "revoked").await.expect("a new cluster is finalized");
+    everywhere(&folder, &servers(&folder), &revoked, Some("revoked")).await;
+    load::create(&client).await;
+
+    let status = client.status().await.expect("the status");
+    let (leader, others): (Vec<_>, Vec<_>) =
+        status.members.iter().partition(|member| member.id == status.leader_id.to_string());
+    signal("KILL", leader[0].pid);
+    let kept = create_key(&client, "kept").await.expect("a key under the next leader");
+    client.update_access(vec![Change::RevokeKey("revoked".into())]).await.expect("a revocation");
+    let files: Vec<_> = others.iter().map(|member| first_log_file(&folder, &member.id)).collect();
+    truncate_logs(&folder, &files).await;
+
+    let config = folder.path().join(format!("node-{}.toml", leader[0].id));
+    let _again = Process::start(&["transactor".as_ref(), "--config".as_ref(), config.as_os_str()]);
+    assert!(who(&folder, &leader[0].endpoint, &revoked).await.is_err(), "its log ends before the revocation");
+    everywhere(&folder, &servers(&folder), &kept, Some("kept")).await;
+    everywhere(&folder, &servers(&folder), &revoked, None).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_embedded_peer_of_some_databases_follows_the_rules() {
+    let folder = Folder::new("embedded-rules");
+    let _dev = folder.dev(&[]);
+    let (mut config, identity) = folder.embedded();
+    config.selection = Selection::Names(vec!["other".into()]);
+    let store = Store::open(&format!("file://{}/store", folder.path().display())).expect("the store");
+    let peer = Peer::start(config, identity, annals_peer::roots::of(store)).expect("a peer");
+    peer.ready().await.expect("it follows");
+    assert_eq!(peer.access().cluster_version(), 2);
+    assert!(peer.access().token_secret().is_some());
+
+    folder.client().update_access(vec![Change::TokenSecret(vec![7; 32].into())]).await.expect("a rotation");
+    let rotated = async || (peer.access().token_secret() == Some([7; 32])).then_some(());
+    eventually("the peer has the new secret", rotated).await;
+    peer.stop().await;
+}

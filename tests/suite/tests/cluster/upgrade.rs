@@ -1,0 +1,205 @@
+//! A rolling upgrade from the previous release, a rollback and a finalized upgrade, under write load. tests/upgrade/run
+//! builds that release and runs this test.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use annals_client::{Client, Code, Read, Row};
+use annals_wire::v1;
+
+use crate::finalizing::{create_key, eventually, everywhere, servers};
+use crate::load::{self, DATABASE, Writers};
+use crate::server::{Folder, Process, annals, errors};
+
+const SERVERS: [&str; 5] = ["node-1", "node-2", "node-3", "peer-1", "peer-2"];
+
+/// Three members and two peer servers, and the clients that write to them.
+struct Cluster {
+    writers: Writers,
+    processes: [Option<Process>; 5],
+    client: Client,
+    folder: Folder,
+}
+
+fn command(folder: &Folder, binary: &Path, server: &str) -> Command {
+    let mut command = Command::new(binary);
+    command.arg(if server.starts_with("node") { "transactor" } else { "peer-server" });
+    command.arg("--config").arg(folder.path().join(format!("{server}.toml"))).stdin(Stdio::null());
+    command
+}
+
+/// Starts `command` with its output in the file `NAME.log`.
+fn launch(folder: &Folder, name: &str, mut command: Command) -> Process {
+    let log = File::create(folder.path().join(format!("{name}.log"))).expect("a writable directory");
+    command.stdout(log.try_clone().expect("a file")).stderr(log);
+    Process::of(command.spawn().expect("the binary exists"))
+}
+
+async fn logged(folder: &Folder, name: &str, text: &str) {
+    let log = folder.path().join(format!("{name}.log"));
+    let found = async || fs::read_to_string(&log).expect("a log").contains(text).then_some(());
+    eventually(&format!("{name} logs {text:?}"), found).await;
+}
+
+impl Cluster {
+    async fn start(binary: &Path) -> Cluster {
+        let folder = Folder::new("upgrade");
+        // `annals dev` only writes the certificates and the configuration, and bootstraps the cluster.
+        let mut dev = Command::new(binary);
+        dev.args(["dev", "--nodes", "3", "--peers", "2", "--listen", "127.0.0.1:0", "--data"])
+            .arg(folder.path());
+        let dev = launch(&folder, "dev", dev);
+        let written = async || folder.profile_file().exists().then_some(());
+        eventually("the profile is written", written).await;
+        load::create(&folder.client()).await;
+        // It removes the profile when it stops.
+        let profile = fs::read(folder.profile_file()).expect("the profile");
+        assert_eq!(dev.terminate(), Some(0));
+        fs::write(folder.profile_file(), profile).expect("a writable directory");
+        // The first peer server must keep the port that it was given.
+        let (file, endpoint) = (folder.path().join("peer-1.toml"), &folder.profile().endpoints[0]);
+        let config = fs::read_to_string(&file).expect("its configuration").replace("127.0.0.1:0", endpoint);
+        fs::write(file, config).expect("a writable directory");
+
+        let processes = SERVERS.map(|server| Some(launch(&folder, server, command(&folder, binary, server))));
+        for server in SERVERS {
+            logged(&folder, server, "ready at").await;
+        }
+        let client = folder.client();
+        let mut writers = Writers::start(&client, 2);
+        writers.wait(20).await;
+        Cluster { writers, processes, client, folder }
+    }
+
+    fn stop(&mut self, at: usize) {
+        if let Some(process) = self.processes[at].take() {
+            assert_eq!(process.terminate(), Some(0), "{}", SERVERS[at]);
+        }
+    }
+
+    fn launch(&mut self, at: usize, binary: &Path) {
+        self.stop(at);
+        self.processes[at] =
+            Some(launch(&self.folder, SERVERS[at], command(&self.folder, binary, SERVERS[at])));
+    }
+
+    /// Restarts a server with `binary`, and waits until the cluster is complete and has committed new writes.
+    async fn restart(&mut self, at: usize, binary: &Path) {
+        self.launch(at, binary);
+        logged(&self.folder, SERVERS[at], "ready at").await;
+        self.await_writes().await;
+        let complete = |status: &v1::StatusResponse| {
+            status.members.iter().chain(&status.peers).filter(|process| process.reachable).count() == 5
+        };
+        eventually("all servers are up", async || self.client.status().await.ok().filter(complete)).await;
+    }
+
+    async fn await_writes(&mut self) {
+        let now = std::time::Instant::now();
+        while self.writers.next().await.begun < now {}
+        self.writers.wait(10).await;
+    }
+
+    /// The message with which finalization is rejected.
+    async fn rejection(&self) -> String {
+        let error = self.client.finalize_upgrade().await.expect_err("a process is too old or down");
+        assert!(matches!(error.code(), Code::ClusterVersion | Code::Unsupported), "{error}");
+        error.message().to_owned()
+    }
+
+    /// Reads one row at a time, after the position of `token`.
+    async fn read(&self, token: &[u8]) -> annals_client::Results {
+        let resume_token = token.to_vec().into();
+        let options = v1::StreamOptions { chunk_bytes: 1, resume_token, ..Default::default() };
+        let (read, query) =
+            (Read { options, ..Read::default() }, "[:find ?n :where [_ :item/n ?n] [(< ?n 10)]]");
+        self.folder.client().query(DATABASE, query, &[], &read).await.expect("the query")
+    }
+
+    /// A resume token, and the rows that follow it.
+    async fn token(&self) -> (Vec<u8>, Vec<Row>) {
+        let mut results = self.read(&[]).await;
+        let token = results.next_chunk().await.expect("a chunk").expect("there are rows").resume_token;
+        let rest = load::rows(self.read(&token).await).await;
+        assert!((1..10).contains(&rest.len()), "{rest:?}");
+        (token.to_vec(), rest)
+    }
+
+    /// Builds an index, so that the members write snapshots.
+    fn index(&self) {
+        let backup = self.folder.path().join("backup");
+        let output = self.folder.run(&["backup".as_ref(), DATABASE.as_ref(), backup.as_os_str()], "");
+        assert!(output.status.success(), "{}", errors(&output));
+    }
+
+    async fn upgrade_and_roll_back(&mut self, old: &Path, new: &Path) {
+        for at in 0..SERVERS.len() {
+            let rejection = self.rejection().await;
+            assert!(at < 3 || rejection.contains("peer peer-2 at"), "{rejection}");
+            self.restart(at, new).await;
+        }
+        let error = create_key(&self.client, "early").await.expect_err("not finalized");
+        assert_eq!(error.code(), Code::ClusterVersion);
+        self.index();
+        let (token, rest) = self.token().await;
+        self.stop(0);
+        assert!(self.rejection().await.contains("is unreachable"));
+        for at in 0..SERVERS.len() {
+            self.restart(at, old).await;
+        }
+        assert_eq!(load::rows(self.read(&token).await).await, rest, "the old release reads the new token");
+    }
+
+    async fn finalize(&mut self, new: &Path) {
+        let (token, rest) = self.token().await;
+        // This time the peer servers are first, so that they follow old members.
+        for at in (0..SERVERS.len()).rev() {
+            self.rejection().await;
+            self.restart(at, new).await;
+        }
+        assert!(self.client.finalize_upgrade().await.expect("all are upgraded").changed);
+        assert_eq!(load::rows(self.read(&token).await).await, rest, "the new release reads the old token");
+        let key = create_key(&self.client, "app").await.expect("a key");
+        self.index();
+        let leader = self.client.status().await.expect("the status").leader_id as usize - 1;
+        self.processes[leader].take().expect("it runs").kill();
+        self.await_writes().await;
+        for at in std::iter::once(leader).chain(0..SERVERS.len()) {
+            self.restart(at, new).await;
+        }
+        everywhere(&self.folder, &servers(&self.folder), &key, Some("app")).await;
+    }
+
+    async fn reject(&mut self, old: &Path, new: &Path) {
+        self.launch(4, old);
+        logged(&self.folder, "peer-2", "the cluster has version 2").await;
+        self.restart(4, new).await;
+
+        self.launch(2, old);
+        logged(&self.folder, "node-3", "has data format 3").await;
+        self.processes[2] = None;
+        fs::remove_dir_all(self.folder.path().join("node-3")).expect("its data directory");
+        self.launch(2, old);
+        let rejected = async || {
+            let output = self.folder.run(&["cluster", "replace", "3"], "");
+            assert!(!output.status.success(), "an old process became a member");
+            errors(&output).contains("supports cluster version 1").then_some(())
+        };
+        eventually("the replacement is rejected", rejected).await;
+        self.restart(2, new).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the previous release; see tests/upgrade/run"]
+async fn a_rolling_upgrade_can_be_rolled_back_until_it_is_finalized() {
+    let old = PathBuf::from(std::env::var_os("ANNALS_PREVIOUS").expect("ANNALS_PREVIOUS names a binary"));
+    let new = PathBuf::from(annals());
+    let mut cluster = Cluster::start(&old).await;
+    cluster.upgrade_and_roll_back(&old, &new).await;
+    cluster.finalize(&new).await;
+    cluster.reject(&old, &new).await;
+    let acknowledged = cluster.writers.stop().await;
+    load::assert_exactly_once(&acknowledged, &load::counts(&cluster.client).await);
+}
