@@ -9,7 +9,7 @@ pub(crate) mod nested_queries;
 pub(crate) mod plan_cache;
 pub(crate) mod prepared_cell;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use annals_db::segment::Reads;
 use annals_db::{Db, Incarnation};
@@ -24,7 +24,7 @@ use crate::plan::search::{self, SeededChoices};
 use crate::plan::statistics::Statistics;
 use crate::plan::steps::Plan;
 use crate::prepared::nested_queries::{NestedCell, NestedQueryRunner};
-use crate::prepared::plan_cache::PlanCache;
+use crate::prepared::plan_cache::PlanCaches;
 use crate::result::rows::{Position, Rows, RowsStart};
 use crate::result::shape::ShapedPlan;
 use crate::result::shaper::Shaper;
@@ -47,9 +47,9 @@ pub struct Prepared {
     shapes: Vec<ArgumentShape>,
     /// the stored functions that it calls, each with the index of the database argument that defines it
     stored: Vec<(usize, annals_db::Function)>,
-    plans: PlanCache,
-    /// the only plan of a point query
-    point: Option<OnceLock<ShapedPlan>>,
+    plans: PlanCaches,
+    /// it is a point query, which needs only one plan
+    point: bool,
     /// its nested queries
     nested: Arc<NestedCell>,
     /// the shared cores and spill space that its runs may use
@@ -102,7 +102,7 @@ impl Prepared {
         let checked = Arc::new(check(&parsed, rules.as_ref(), &inputs)?);
         let logic = Arc::new(lower(&checked, &bind::databases(&checked.query, args))?);
         let shapes = shapes(&parsed, args);
-        let point = is_point(&logic).then(OnceLock::new);
+        let point = is_point(&logic);
         let (plans, nested) = Default::default();
         Ok(Prepared { checked, logic, shapes, stored, plans, point, nested, resources: None })
     }
@@ -272,7 +272,8 @@ impl Prepared {
         if bound.nothing {
             return Ok((self.shaped(Plan::nothing()), false));
         }
-        if let Some(plan) = self.point.as_ref().filter(|_| dice.is_none()).and_then(OnceLock::get) {
+        let cache = self.plans.of(&bound.sources).filter(|_| dice.is_none());
+        if let Some(plan) = cache.and_then(|cache| cache.point.get()) {
             return Ok((plan.clone(), true));
         }
         let loose = |shape: &ArgumentShape| matches!(shape, ArgumentShape::Db(DbShape { loose: true, .. }));
@@ -280,18 +281,18 @@ impl Prepared {
         statistics.inputs =
             bound.inputs.iter().map(|rows| rows.as_ref().map_or(0, |rows| rows.rows)).collect();
         statistics.loose = self.shapes.iter().any(loose);
-        if dice.is_some() {
+        let Some(cache) = cache else {
             return Ok((self.shaped(self.search(&mut statistics, dice)?), false));
-        }
-        if let Some(point) = &self.point {
+        };
+        if self.point {
             let plan = self.shaped(self.search(&mut statistics, None)?);
-            return Ok((point.get_or_init(|| plan).clone(), false));
+            return Ok((cache.point.get_or_init(|| plan).clone(), false));
         }
-        if let Some(plan) = self.plans.find(&statistics, bound)? {
+        if let Some(plan) = cache.find(&statistics, bound)? {
             return Ok((plan, true));
         }
         let plan = self.shaped(self.search(&mut statistics, None)?);
-        self.plans.insert(&plan, statistics.counted(), bound)?;
+        cache.insert(&plan, statistics.counted(), bound)?;
         Ok((plan, false))
     }
 

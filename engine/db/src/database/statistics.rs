@@ -1,21 +1,35 @@
 //! Estimates for the query planner: the rows in a range, the distinct entities and values of an attribute, and sample
-//! values. They ignore filters and the restriction, so they must not be shown to a caller with a policy.
+//! values. They ignore filters.
+//!
+//! A plan can decide whether a query fails, so estimates are observable. Those of a restricted value therefore depend
+//! only on the schema and the number of facts per attribute, and are neither exact nor bounds. They still count hidden
+//! facts, so they must not be shown to a caller with a policy.
 
-use std::ops::Range as Rows;
+use std::ops::{Bound, Range as Rows};
 
 use super::{Db, View};
 use crate::Result;
 use crate::datoms::id::AttrId;
 use crate::datoms::order::Index;
-use crate::datoms::range::Range;
+use crate::datoms::range::{Key, Range};
 use crate::datoms::split_mix::STEP;
-use crate::datoms::value::{Value, ValueRef};
+use crate::datoms::value::{Value, ValueRef, ValueType};
 use crate::novelty::{Layer, SortedRun};
+use crate::schema::Cardinality;
 
 /// The number of positions sampled in a run.
 const PLACES: usize = 256;
 /// Novelty represents an attribute if it has at least one datom for this many in the trees.
 const STANDS_FOR: u64 = 4;
+
+/// The number of facts that a restricted value assumes for an entity, and for a value of an attribute in AVET.
+const FEW_FACTS: u64 = 10;
+/// The number of values per entity that it assumes for a cardinality-many attribute.
+const MANY_VALUES: u64 = 4;
+/// The number of distinct values that it assumes for an attribute that is not in AVET.
+const UNINDEXED_VALUES: u64 = 20;
+/// It assumes that each bound on the value keeps one of this many facts.
+const PER_BOUND: u64 = 4;
 
 impl Db {
     /// Estimates the rows of `range` in the current view. The count is exact for whole index entries and for novelty.
@@ -25,14 +39,53 @@ impl Db {
     /// # Errors
     /// If the store fails.
     pub fn count(&self, range: &Range) -> Result<u64> {
-        self.sources.count(range)
+        if self.is_restricted() { self.assumed_count(range) } else { self.sources.count(range) }
     }
 
-    /// A faster [`Db::count`] for one value of the type of `a`. Available only if the attribute is contiguous, in which
-    /// case both counts are exact.
+    /// The estimate of a restricted value, from the shape of `range` and not from its entities and values.
+    fn assumed_count(&self, range: &Range) -> Result<u64> {
+        let has_entity = range.common(|key| key.e.as_ref()).is_some();
+        let Some(a) = range.attribute() else {
+            return if has_entity { Ok(FEW_FACTS) } else { self.sources.count(&Range::all(Index::Eavt)) };
+        };
+        let facts = self.sources.count(&Range::attr(a))?;
+        let parts = match (&range.start, &range.end) {
+            _ if has_entity => self.assumed_entities(a, facts),
+            _ if range.index != Index::Avet || !self.avet_is_whole(a) => 1,
+            (Bound::Included(start @ Key { v: Some(_), .. }), Bound::Included(end)) if start == end => {
+                self.assumed_values(a, facts)
+            }
+            (start, end) => assumed_parts(start) * assumed_parts(end),
+        };
+        Ok(facts.div_ceil(parts.max(1)))
+    }
+
+    fn assumed_entities(&self, a: AttrId, facts: u64) -> u64 {
+        match self.schema().attribute(a).map(|attribute| attribute.cardinality) {
+            Some(Cardinality::One) => facts,
+            _ => facts.div_ceil(MANY_VALUES),
+        }
+    }
+
+    fn assumed_values(&self, a: AttrId, facts: u64) -> u64 {
+        match self.schema().attribute(a) {
+            Some(attribute) if attribute.unique.is_some() || attribute.component => facts,
+            Some(attribute) if attribute.value_type == Some(ValueType::Boolean) => facts.min(2),
+            Some(attribute) if attribute.kept_in_avet() => facts.div_ceil(FEW_FACTS),
+            _ => facts.min(UNINDEXED_VALUES),
+        }
+    }
+
+    /// The number of facts of `a`, including hidden ones; zero if the store fails.
+    fn facts(&self, a: AttrId) -> u64 {
+        self.sources.count(&Range::attr(a)).unwrap_or(0)
+    }
+
+    /// A faster [`Db::count`] for one value of the type of `a`. Available only if the attribute is contiguous and this
+    /// value is not restricted, in which case both counts are exact.
     #[must_use]
     pub fn count_value(&self, a: AttrId, v: &ValueRef<'_>) -> Option<u64> {
-        let is_exact = self.base().is_none() && self.sources.view == View::default();
+        let is_exact = self.base().is_none() && self.sources.view == View::default() && !self.is_restricted();
         is_exact.then(|| self.sources.dense(Index::Avet, a, |dense| dense.of_value(v).len() as u64))?
     }
 
@@ -40,6 +93,9 @@ impl Db {
     /// of positions in novelty. Reads no leaves. A view of the past gets the current estimate.
     #[must_use]
     pub fn distinct_entities(&self, a: AttrId) -> u64 {
+        if self.is_restricted() {
+            return self.assumed_entities(a, self.facts(a));
+        }
         let stats = self.base().and_then(|base| base.stats.attribute(a));
         let held = stats.map_or(0, |stats| stats.distinct_entities());
         held + self.in_runs(Index::Aevt, a).sum::<u64>()
@@ -48,6 +104,9 @@ impl Db {
     /// Estimates the distinct values of `a`; `None` if it is not in AVET and the root has no statistics for it.
     #[must_use]
     pub fn distinct_values(&self, a: AttrId) -> Option<u64> {
+        if self.is_restricted() {
+            return Some(self.assumed_values(a, self.facts(a)));
+        }
         let stats = self.base().and_then(|base| base.stats.attribute(a));
         let held = stats.map(|stats| stats.distinct_values());
         if !self.avet_is_whole(a) {
@@ -64,14 +123,22 @@ impl Db {
         Some(if sum * 2 > rows { sum } else { most })
     }
 
+    /// Estimates the fraction of the values of `a` that lie between two bounds, from the least and the greatest in the
+    /// root; `None` if the root has no such statistics or this value is restricted.
+    #[must_use]
+    pub fn part_between(&self, a: AttrId, start: Option<&Value>, end: Option<&Value>) -> Option<f64> {
+        self.base().filter(|_| !self.is_restricted())?.stats.attribute(a)?.part_between(start, end)
+    }
+
     /// Samples the values of about `count` datoms of `a`, spread across its entities. Only novelty is sampled, so the
-    /// result is empty if most of the attribute is in trees. It may include values that a view of the past hides.
+    /// result is empty if most of the attribute is in trees, or if this value is restricted. It may include values that
+    /// a view of the past hides.
     #[must_use]
     pub fn some_values(&self, a: AttrId, count: usize) -> Vec<Value> {
         let rows = self.rows_in_runs(Index::Aevt, a);
         let in_trees = self.base().and_then(|base| base.stats.attribute(a)).map_or(0, |stats| stats.datoms);
         let mut values = Vec::new();
-        if rows == 0 || rows.saturating_mul(STANDS_FOR) < in_trees {
+        if self.is_restricted() || rows == 0 || rows.saturating_mul(STANDS_FOR) < in_trees {
             return values;
         }
         for held in &self.sources.layers {
@@ -109,6 +176,16 @@ impl Db {
             rows += levels.runs().map(|run| run.rows_of(events, a.0).len() as u64).sum::<u64>();
         }
         rows
+    }
+}
+
+/// The factor by which one end of an AVET range is assumed to reduce it. A bound within one value does not, because
+/// that value may have all facts.
+fn assumed_parts(bound: &Bound<Key>) -> u64 {
+    match bound {
+        Bound::Included(Key { v: Some(_), e: None, .. })
+        | Bound::Excluded(Key { v: Some(_), e: None, .. }) => PER_BOUND,
+        _ => 1,
     }
 }
 

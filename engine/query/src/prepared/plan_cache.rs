@@ -3,7 +3,7 @@
 //! Every run reads the cache without a lock, and it is written only when a new plan is created. Ranges without
 //! parameters are counted once per database state, and the others once per run.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use annals_db::{Incarnation, T, View};
 use annals_edn::Error;
@@ -16,7 +16,7 @@ use crate::plan::statistics::value_sample::ValueSample;
 use crate::plan::statistics::{CountKey, PlanningCosts, Statistics, ValueSamples, magnitude};
 use crate::result::shape::ShapedPlan;
 use crate::run::context::BoundArguments;
-use crate::sources::SourceKind;
+use crate::sources::{QuerySources, SourceKind};
 use crate::syntax::ast::SourceId;
 
 /// The maximum number of cached plans per query.
@@ -25,9 +25,30 @@ const MAX_PLANS: usize = 64;
 /// What a plan depends on: magnitudes of ranges, types of constants, magnitudes of inputs.
 type PlanKey = SmallVec<[u8; 24]>;
 
-/// Shared by all runs of a prepared query.
+/// The caches of a prepared query. A plan that was chosen from exact counts could reveal hidden values, so runs on
+/// restricted databases have their own.
+#[derive(Default)]
+pub(crate) struct PlanCaches {
+    unrestricted: PlanCache,
+    restricted: PlanCache,
+}
+
+impl PlanCaches {
+    /// The cache for a run on `sources`; `None` if only some of its databases are restricted.
+    pub(crate) fn of(&self, sources: &QuerySources<'_>) -> Option<&PlanCache> {
+        let any = |restricted: bool| {
+            let is_such = |kind: &SourceKind<'_>| matches!(kind, SourceKind::Database(db) if db.0.is_restricted() == restricted);
+            sources.kinds.iter().any(is_such)
+        };
+        if any(true) { (!any(false)).then_some(&self.restricted) } else { Some(&self.unrestricted) }
+    }
+}
+
+/// Shared by the runs of a prepared query.
 #[derive(Default)]
 pub(crate) struct PlanCache {
+    /// the only plan of a point query
+    pub(crate) point: OnceLock<ShapedPlan>,
     plans: ArcSwap<CachedPlans>,
     settled: ArcSwapOption<StateMagnitudes>,
 }

@@ -54,7 +54,9 @@ impl GreatestRows {
     /// # Errors
     /// Store errors.
     pub(crate) fn start(&self, context: &RunContext<'_>, rows: u64) -> Result<Option<Datum>, Error> {
-        let Some(db) = context.sources.database(self.source) else { return Ok(None) };
+        // The counts of a restricted value do not depend on the bounds.
+        let db = context.sources.database(self.source).filter(|db| !db.is_restricted());
+        let Some(db) = db else { return Ok(None) };
         let held = |var: VarId| context.constants.col(var).get(0).value().cloned();
         let end = match self.end {
             Bound::Included(var) => held(var).map_or(Bound::Unbounded, Bound::Included),

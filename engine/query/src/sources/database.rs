@@ -89,6 +89,8 @@ impl<'a> Source<'a> for Database<'a> {
     fn split(&self, request: &ScanRequest, rows: usize) -> Result<Vec<Range>, Error> {
         let (parts, residual) = self.parts(request)?.unwrap_or_default();
         Ok(match &parts[..] {
+            // The split points in AVET are values, which may be hidden.
+            [whole] if whole.range.index == Index::Avet && self.0.is_restricted() => Vec::new(),
             // The rows of one transaction come from the log.
             [whole] if residual.t.is_none() => self.0.split(&whole.range, rows),
             _ => Vec::new(),

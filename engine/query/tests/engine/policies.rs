@@ -1,8 +1,10 @@
 //! Read policies: their meaning in views, what they do not reveal, and their arguments.
 
+use std::ops::Bound;
+
 use annals_db::{
     Actor, AttrId, Batch, Columns, Context, Datom, Db, EntityId, Incarnation, Index, Limits, Options, Range,
-    T, transact,
+    T, Value, transact,
 };
 use annals_edn::{Code, Edn, Error, read_all, read_one};
 use annals_query::policy::Policies;
@@ -157,6 +159,59 @@ fn hidden_values_change_no_result_and_no_error() {
     first.iter().zip(&second).for_each(|(first, second)| assert_eq!(first, second));
     assert_eq!(first[0], "#{[2]}");
     assert_eq!(first[9], "#{[[\"milk\"]]}");
+}
+
+#[test]
+fn hidden_values_change_no_plan() {
+    // The function fails on a visible row, unless the last pattern comes first and has no rows.
+    let probe = |clauses: &str| {
+        let query = format!(
+            r#"[:find ?z :where [?m :todo/key "1"] [?m :todo/title ?t] [(subs ?t 99) ?z] {clauses}]"#
+        );
+        Edn::string(query)
+    };
+    let queries = [
+        "[?z :todo/size 73125]",
+        "[?z :todo/size ?n] [(> ?n 73124)]",
+        "[?z :todo/key \"k73125\"]",
+        "[?z :todo/title \"t73125\"]",
+        "[?z :todo/title ?u] [(> ?u \"t73124\")]",
+    ]
+    .map(probe);
+    let observe = |n: u32, layout: fn(&Db) -> Db| {
+        let todo = |i: u32| format!(r#"{{:todo/key "k{}" :todo/title "t{n}" :todo/size {n}}}"#, n + i);
+        let db = layout(&commit(&todos(), &format!("[{}]", String::from_iter((0..40).map(todo)))));
+        let (whole, ana) = ([Argument::Db(db.clone())], [Argument::Db(for_ana(&db, &db))]);
+        queries.each_ref().map(|query| {
+            // An unrestricted run leaves its plan in the cache.
+            let prepared = Prepared::new(query, &whole).unwrap();
+            prepared.explain(&whole, None).unwrap();
+            let result = answer(&prepared, &ana, QueryCtx::default()).map(|result| result.to_string());
+            format!("{result:?} {:?}", prepared.explain(&ana, None).unwrap())
+        })
+    };
+    for layout in [Db::clone as fn(&Db) -> Db, index] {
+        assert_eq!(observe(73125, layout), observe(50000, layout));
+    }
+}
+
+#[test]
+fn restricted_estimates_follow_the_schema() {
+    let todo = |i: u32| format!(r#"{{:todo/key "k{i}" :todo/size 7}}"#);
+    let db = commit(&todos(), &format!("[{}]", String::from_iter((0..998).map(todo))));
+    let id = |name| db.schema().attribute_of(&annals_db::Keyword::new(name)).unwrap().id;
+    let (ana, key, size, seven) = (for_ana(&db, &db), id("todo/key"), id("todo/size"), Value::Long(7));
+    let ranges = [
+        Range::attr(size),
+        Range::entity_attr(EntityId(1), size),
+        Range::attr_value(key, Value::String("none".into())),
+        Range::attr_value(size, seven.clone()),
+        Range::attr_values(size, Bound::Excluded(seven.clone()), Bound::Unbounded),
+    ];
+    assert_eq!(ranges.map(|range| ana.count(&range).unwrap()), [1000, 1, 1, 10, 250]);
+    assert_eq!((ana.count_value(size, &seven.as_ref()), ana.some_values(size, 9)), (None, Vec::new()));
+    let greatest = "[:find ?n :where [?e :todo/size ?n] :order-by [[?n :desc]] :limit 1]";
+    assert_eq!(outcome(&ana, greatest), "[[2]]");
 }
 
 #[test]

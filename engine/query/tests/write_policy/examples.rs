@@ -21,7 +21,6 @@ fn the_predicate_must_hold_before_and_after() {
     let cases = [
         ("[[:db/add 1 :d/n 11]]", "OK"),
         (r#"[{:d/tenant "a" :d/n 1}]"#, "OK"),
-        (r#"[{:db/id 9 :d/tenant "a"}]"#, "OK"),
         ("[[:db/retractEntity 1]]", "OK"),
         (r#"[{:d/tenant "b"}]"#, DENIED),
         ("[{:d/n 1}]", DENIED),
@@ -48,6 +47,51 @@ fn a_deleted_entity_cannot_be_claimed() {
     let db = with(&db, &[r#"[{:d/tenant "b"}]"#, &delete]);
     let claim = format!(r#"[[:db/add {e} :d/tenant "a"]]"#);
     check(&writer, &db, &[(&claim, DENIED), (r#"[[:db/add 2 :d/tenant "a"]]"#, DENIED)]);
+}
+
+#[test]
+fn an_unused_explicit_id_is_rejected_like_a_foreign_one() {
+    let (writer, claim) = (Writer::new(&[OWN], &[OWN]), r#"[{:db/id 9 :d/tenant "a"}]"#);
+    let [unused, referred, foreign] = ["[]", "[[:db/add 2 :d/link 9]]", r#"[{:db/id 9 :d/tenant "b"}]"#]
+        .map(|text| writer.response(&with(&documents(), &[text]), claim));
+    assert_eq!([&unused, &referred], [&foreign; 2]);
+    check(&writer, &documents(), &[(claim, DENIED)]);
+}
+
+#[test]
+fn a_writer_can_describe_only_its_own_transaction() {
+    let db = with(&documents(), &["[{:db/ident :d/spec :db.entity/attrs [:db/doc]}]"]);
+    let earlier = format!(r#"[[:db/add {} :db/doc "why"]]"#, annals_db::EntityId::of_tx(db.basis()));
+    let cases = [
+        (r#"[[:db/add "annals.tx" :db/doc "why"]]"#, "OK"),
+        (r#"[[:db/add "annals.tx" :db/doc "why"] [:db/add 1 :d/n 11]]"#, "OK"),
+        (r#"[[:db/add "annals.tx" :db/doc "why"] [:db/add 2 :d/n 11]]"#, DENIED),
+        (r#"[[:db/add "annals.tx" :db/doc "why"] [:db/add 1 :d/part "annals.tx"]]"#, DENIED),
+        (r#"[{:db/id "annals.tx" :db/doc "why" :d/n 1}]"#, DENIED),
+        (r#"[{:db/id "annals.tx" :db/doc "why" :db/ensure :d/spec}]"#, DENIED),
+        (r#"[{:db/doc "why"}]"#, DENIED),
+        (&earlier, DENIED),
+    ];
+    check(&Writer::new(&[OWN], &[OWN]), &db, &cases);
+}
+
+/// The example in docs/policies.md.
+#[test]
+fn a_write_once_predicate_keeps_tenants_apart() {
+    let keeps = "[{:db/ident :d/keeps? :db/fn {:params [?e ?tenant]
+      :where [[?e :d/tenant ?tenant] (not-join [?e] [$before ?e :d/n ?n] (not [$after ?e :d/n ?n]))]}}]";
+    let cases = [
+        (r#"[{:d/tenant "a" :d/n 1}]"#, "OK"),
+        ("[[:db/add 1 :d/tag 1]]", "OK"),
+        ("[[:db/add 1 :d/n 11]]", DENIED),
+        ("[[:db/retract 1 :d/n]]", DENIED),
+        ("[[:db/retractEntity 1]]", DENIED),
+        ("[[:db/retract 1 :d/tenant]]", DENIED),
+        (r#"[[:db/add 1 :d/tenant "b"]]"#, DENIED),
+        (r#"[{:d/tenant "b"}]"#, DENIED),
+        ("[[:db/add 2 :d/tag 1]]", DENIED),
+    ];
+    check(&Writer::new(&[OWN], &["(d/keeps? ?e ?claim/tenant)"]), &with(&documents(), &[keeps]), &cases);
 }
 
 #[test]

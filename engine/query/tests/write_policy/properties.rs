@@ -115,7 +115,7 @@ fn no_accepted_transaction_changes_a_forbidden_fact() {
             let after = db.apply(&body).unwrap();
             for datom in &body.datoms {
                 let own = Some(Value::String("a".into()));
-                let is_new = datom.e.0 == 7 || datom.e.counter() >= db.next_counter();
+                let is_new = datom.e.counter() >= db.next_counter();
                 let (was, is) = (owner(&db, datom.e), owner(&after, datom.e));
                 assert!(was == own || (is_new && was.is_none()), "seed {seed}: {text}: {datom:?}");
                 // The hidden member of a composite outlives the deletion of its entity.

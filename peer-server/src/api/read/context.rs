@@ -7,11 +7,14 @@ use annals_wire::{Message, v1};
 use super::cursor::Page;
 use super::cursor::seal::{Seal, Terms};
 use super::cursor::token::{Lead, Token, hash};
-use super::request::{LONGEST_TIMEOUT, Options, Resolver};
+use super::request::{Options, Resolver};
 use super::speculate::clock;
 use super::stream::Delivery;
 use crate::Result;
 use crate::api::Api;
+
+/// How long a result that a policy restricts can be resumed.
+const RESTRICTED_LIFETIME_MS: i64 = 15 * 60 * 1000;
 
 /// A request whose result can be resumed from a token.
 pub(super) trait Resumable: Message + Clone {
@@ -130,7 +133,7 @@ impl<'a> ReadContext<'a> {
 
     pub(super) fn delivery(&self, mut resolver: Resolver<'_>) -> Delivery {
         // A resumed result keeps its expiry, so that a policy is never evaluated further in the past than this.
-        let lifetime = || clock().saturating_add(LONGEST_TIMEOUT.as_millis() as i64);
+        let lifetime = || clock().saturating_add(RESTRICTED_LIFETIME_MS);
         let expires_ms = self.terms.expires_ms.or_else(|| resolver.is_restricted().then(lifetime));
         let terms = Terms { expires_ms, policies: resolver.take_policies() };
         let (request, seal, read) = (self.identity, self.seal.clone(), resolver.into_read());

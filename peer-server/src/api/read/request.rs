@@ -27,7 +27,7 @@ use crate::scheduler::{Job, Work};
 
 /// The default and the maximum timeout of a read.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
-pub(super) const LONGEST_TIMEOUT: Duration = Duration::from_secs(3600);
+const LONGEST_TIMEOUT: Duration = Duration::from_secs(3600);
 /// The maximum number of filters on one database value.
 const MAX_FILTERS: usize = 16;
 /// How long a read waits for a basis that this peer has not reached.

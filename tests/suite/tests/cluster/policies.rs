@@ -16,7 +16,7 @@ use annals_wire::v1::read_level::Level;
 use annals_wire::{Rows, from_status, v1};
 use tonic::Request;
 
-use crate::server::{Folder, PATIENCE};
+use crate::server::{Folder, PATIENCE, errors};
 
 pub(crate) const LISTS: &str = "lists";
 /// The members of a list can read and write it and its items.
@@ -250,4 +250,24 @@ async fn check_access_gives_the_cause_of_each_verdict() {
     let notes = report.notes.join("\n");
     assert!(notes.contains("claim team") && notes.contains("cannot be evaluated"), "{notes}");
     assert!(report.facts.iter().all(|fact| !fact.visible));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_tenant_imports_and_exports_its_own_rows() {
+    let folder = Folder::new("tenant-import");
+    let _dev = folder.dev(&["--nodes", "1", "--peers", "1"]);
+    let admin = folder.client();
+    create_lists(&admin, LISTS).await;
+    let key = admin.create_access_key("ann", grant("ann", &[LISTS], MEMBER)).await.expect("a key");
+    let run = |arguments: &[&str]| {
+        let mut command = folder.command(arguments);
+        let output = command.current_dir(folder.path()).env("ANNALS_ACCESS_KEY", &key).output();
+        let output = output.expect("annals starts");
+        assert!(output.status.success(), "{arguments:?}: {}", errors(&output));
+    };
+    std::fs::write(folder.path().join("list.csv"), "name,member\nimported,key:ann\n").expect("a file");
+    run(&["import", LISTS, "list.csv", "--namespace", "list", "--yes"]);
+    run(&["export", LISTS, "out.edn"]);
+    let exported = std::fs::read_to_string(folder.path().join("out.edn")).expect("the export");
+    assert_eq!(["imported", "milk", "secret"].map(|text| exported.contains(text)), [true, true, false]);
 }

@@ -110,6 +110,9 @@ impl<'a> Changes<'a> {
     /// Adds the stated facts, including the redundant ones.
     fn stated(&mut self) -> Result<()> {
         for fact in self.places.facts() {
+            if self.is_note(fact) {
+                continue;
+            }
             if fact.e.partition() == Partition::DB {
                 let error = denied("changing the schema").hint(WITHOUT_POLICY);
                 return Err(self.places.paths().placed(self.db, error, fact.place, Some(fact.a)));
@@ -167,7 +170,7 @@ impl<'a> Changes<'a> {
     /// A spec reads hidden facts, so it can be checked only on an entity that the caller can write.
     fn ensured(&mut self, ensures: &[Ensure<EntityId>]) -> Result<()> {
         for &Ensure { subject, spec, place } in ensures {
-            if self.places.of(subject).is_empty() {
+            if self.places.of(subject).iter().all(|fact| self.is_note(fact)) {
                 self.add(subject, attr::ENSURE, &Value::Ref(spec), true, (subject, attr::ENSURE, place))?;
             }
         }
@@ -181,7 +184,7 @@ impl<'a> Changes<'a> {
         for fact in self.places.facts().iter().filter(|fact| fact.added && is_component(fact.a)) {
             let Value::Ref(part) = fact.v else { continue };
             let is_attached = || self.readable.holds(fact.e, fact.a, &fact.v.as_ref()).map(|t| t.is_some());
-            if self.is_created(part)? || is_attached()? || !attached.insert(part) {
+            if self.is_created(part) || is_attached()? || !attached.insert(part) {
                 continue;
             }
             let (first, cause, t) = (self.all.len(), cause_of(fact), self.t);
@@ -203,7 +206,7 @@ impl<'a> Changes<'a> {
         let sides = match self.sides.get(&e) {
             Some(sides) => *sides,
             None => {
-                let existed = self.existed(e)?;
+                let existed = self.existed(e);
                 let sides = [existed, !existed || self.remains(e)?];
                 self.sides.insert(e, sides);
                 sides
@@ -213,17 +216,19 @@ impl<'a> Changes<'a> {
         Ok(())
     }
 
-    /// Whether the id was in use before, even if its facts were retracted: its new owner could read its history.
-    fn existed(&self, e: EntityId) -> Result<bool> {
-        let options = self.db.options();
-        if e.partition() == Partition::EXPLICIT && options.schema_on_write && options.keep_history {
-            return any_fact(&self.db.history(), e, |_, _| true);
-        }
-        Ok(!self.fresh.has(e))
+    /// False only for an id that this transaction allocates. Any other id may have a history or references to it, even
+    /// if it has no facts, so it cannot be claimed.
+    fn existed(&self, e: EntityId) -> bool {
+        !self.fresh.has(e)
     }
 
-    fn is_created(&self, e: EntityId) -> Result<bool> {
-        Ok(!self.existed(e)? && self.is_asserted(e))
+    fn is_created(&self, e: EntityId) -> bool {
+        !self.existed(e) && self.is_asserted(e)
+    }
+
+    /// Every writer can describe its own transaction with `:db/doc`.
+    fn is_note(&self, fact: &ResolvedFact) -> bool {
+        fact.added && fact.a == attr::DOC && fact.e == EntityId::of_tx(self.t)
     }
 
     /// Whether the entity has facts afterward, as far as the caller can know.
@@ -233,7 +238,7 @@ impl<'a> Changes<'a> {
     }
 
     fn is_asserted(&self, e: EntityId) -> bool {
-        self.places.of(e).iter().any(|fact| fact.added)
+        self.places.of(e).iter().any(|fact| fact.added && !self.is_note(fact))
     }
 
     fn is_single(&self, a: AttrId) -> bool {

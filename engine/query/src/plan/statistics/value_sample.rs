@@ -88,8 +88,7 @@ impl ValueSample {
             Bound::Included(value) | Bound::Excluded(value) => Some(value),
             Bound::Unbounded => None,
         });
-        let part =
-            db.base().filter(|_| self.sample.is_empty())?.stats.attribute(a)?.part_between(start, end)?;
+        let part = db.part_between(a, start, end).filter(|_| self.sample.is_empty())?;
         Some((self.datoms * part.max(LEAST_PART)).max(self.average()))
     }
 

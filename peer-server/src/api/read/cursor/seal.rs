@@ -118,7 +118,7 @@ impl Seal {
         let (token, terms) = decode(&mut Reader(&self.decrypt(bytes)?[8..]))?;
         if terms.expires_ms.is_some_and(|expires_ms| now_ms >= expires_ms) {
             return Err(expired(
-                "the resume token has expired: a result that a policy restricts lasts one hour",
+                "the resume token has expired: a result that a policy restricts lasts 15 minutes",
             ));
         }
         Ok((token, terms))

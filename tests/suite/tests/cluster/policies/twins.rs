@@ -41,6 +41,10 @@ const QUERIES: &[&str] = &[
     "[:find ?x :where [_ :doc/title ?title] [(inc ?title) ?x]]",
     "[:find ?n :where [[:doc/id 1] :doc/n ?n]]",
     "[:find ?n :where [?e :doc/n ?n] :order-by [[?n :desc]] :limit 3]",
+    // Whether these fail depends on the plan. Only the first twin has hidden facts that match the last clauses.
+    "[:find ?z :where [?m :doc/id 0] [?m :doc/title ?t] [(subs ?t 99) ?z] [?z :doc/n 0]]",
+    "[:find ?z :where [?m :doc/id 0] [?m :doc/title ?t] [(subs ?t 99) ?z] [?z :doc/title \"z\"]]",
+    "[:find ?z :where [?m :doc/id 0] [?m :doc/title ?t] [(subs ?t 99) ?z] [?z :doc/title ?u] [(> ?u \"y\")]]",
 ];
 
 /// Document 0 is visible. `HIDDEN` stands for the entity id of document 1.
@@ -77,6 +81,7 @@ async fn load(admin: &Client, name: &str, twin: u64) -> String {
             let count = if is_hidden { random.usize(..=20 * twin as usize) } else { 6 };
             let tags: String = (0..count).map(|_| format!("{} ", random.u32(..))).collect();
             let (title, link) = (format!("t{}", random.u64(..) >> random.u32(..60)), random.usize(..DOCS));
+            let title = if id == 1 && twin == 0 { "z".to_owned() } else { title };
             format!(
                 "{{:doc/id {id} :doc/n {n} :doc/title {title:?} :doc/tag [{tags}] :doc/link [:doc/id {link}]}}"
             )
