@@ -3,6 +3,7 @@
 mod analytics;
 mod export;
 mod growth;
+mod policies;
 mod queries;
 mod reads;
 mod writes;
@@ -10,6 +11,7 @@ mod writes;
 pub use analytics::analytics;
 pub use export::export;
 pub use growth::growth;
+pub use policies::policies;
 pub use queries::{debian, mbrainz, people, rules};
 pub use reads::reads;
 pub use writes::writes;
