@@ -217,6 +217,7 @@ async fn catch_up(client: &Client, database: &str) {
     // The read itself reports any other error.
     if let Err(error) = client.sync(database, None, CATCH_UP_TIMEOUT).await
         && matches!(error.kind(), Kind::Unavailable | Kind::Interrupted)
+        && error.code() != Code::AccessStale
     {
         note(format_args!("the result may be stale: {}", error.message()));
     }

@@ -5,7 +5,7 @@ mod check;
 use std::time::{Duration, Instant};
 
 use annals_transport::Caller;
-use annals_transport::audit::note_changes;
+use annals_transport::audit::{note_changes, note_effects};
 use annals_transport::auth::AccessControl;
 use annals_wire::v1;
 
@@ -38,6 +38,7 @@ impl Api {
         note_changes(&request.changes);
         let deadline = Instant::now() + timeout_or(request.timeout_ms, DEFAULT_TIMEOUT);
         let response = self.forward.update_access(caller, &request, deadline).await?;
+        note_effects(&response);
         self.arrival(deadline, |access| access.revision() >= response.revision).await;
         Ok(response)
     }

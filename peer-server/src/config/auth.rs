@@ -100,6 +100,9 @@ pub(crate) fn parse_pair_at(text: &str, place: &str) -> Result<(String, String)>
         Error::new(Code::Config, format!("{place} is invalid: {cause}")).hint("write a pair as key,secret")
     };
     let (key, secret) = text.split_once(',').ok_or_else(|| invalid("it has no comma".to_owned()))?;
+    if secret.contains(',') {
+        return Err(invalid("it has more than one comma, and a secret cannot contain one".to_owned()));
+    }
     let (key, secret) = (key.trim(), secret.trim());
     let is_in_key = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.@".contains(&byte);
     if !(1..=MAX_KEY_BYTES).contains(&key.len()) || !key.bytes().all(is_in_key) {
@@ -121,8 +124,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pair_is_split_at_its_first_comma() {
-        assert_eq!(parse_pair(" app , s,e:c ").unwrap(), ("app".to_owned(), "s,e:c".to_owned()));
+    fn a_pair_has_exactly_one_comma() {
+        assert_eq!(parse_pair(" app , se:c ").unwrap(), ("app".to_owned(), "se:c".to_owned()));
+        for text in ["app,secret,", "app,secret,Some remarks"] {
+            assert!(parse_pair(text).unwrap_err().message().contains("more than one comma"));
+        }
     }
 
     #[test]

@@ -18,6 +18,8 @@ use crate::config::{Config, parse_pair_at};
 const RELOAD_INTERVAL: Duration = Duration::from_millis(200);
 /// The maximum size of the file of pairs.
 const MAX_FILE_BYTES: u64 = 1 << 20;
+/// The maximum number of invalid lines that one reload logs.
+const MAX_LOGGED_LINES: usize = 10;
 /// How often the warning about disabled authentication is repeated.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -55,7 +57,7 @@ impl Credentials {
         let file = config.auth.pairs_file.clone();
         let file = file.map(|path| PairsFile { applied: read(&path), path, fixed, databases });
         if let Some(file) = &file {
-            file.install(&access, parse(&file.path, &file.applied)?);
+            file.install(&access, parse(&file.path, &file.applied)?.into_iter().collect::<Result<_>>()?);
         }
         let verifier = JwtVerifier::new(&config.jwt)?;
         if let Some(verifier) = &verifier {
@@ -113,24 +115,40 @@ impl PairsFile {
         }
     }
 
+    /// Installs the valid lines, so that a mistake elsewhere in the file does not cancel a revocation.
     fn apply(&self, access: &AccessControl) {
-        let file = self.path.display();
-        match parse(&self.path, &self.applied) {
-            Ok(pairs) => {
-                tracing::info!(%file, pairs = pairs.len(), "key pairs reloaded");
-                self.install(access, pairs);
+        let lines = match parse(&self.path, &self.applied) {
+            Ok(lines) => lines,
+            Err(error) if self.applied.as_ref().is_err_and(|kind| is_transient(*kind)) => {
+                tracing::error!("{}; the previous key pairs remain valid", error.message());
+                return;
             }
-            Err(_) if self.applied == Err(ErrorKind::NotFound) => {
-                tracing::warn!(%file, "the file of key pairs no longer exists, so its pairs are removed");
-                self.install(access, Vec::new());
+            Err(error) => {
+                tracing::error!("{}; its key pairs are removed", error.message());
+                Vec::new()
             }
-            Err(error) => tracing::error!("{}; the previous key pairs remain valid", error.message()),
+        };
+        for error in lines.iter().filter_map(|line| line.as_ref().err()).take(MAX_LOGGED_LINES) {
+            tracing::error!("{}; the line is ignored", error.message());
         }
+        let total = lines.len();
+        let pairs: Pairs = lines.into_iter().flatten().collect();
+        let (file, ignored) = (self.path.display(), total - pairs.len());
+        tracing::info!(%file, pairs = pairs.len(), ignored, "key pairs reloaded");
+        self.install(access, pairs);
     }
 
     fn install(&self, access: &AccessControl, pairs: Pairs) {
         access.set_pairs(self.fixed.iter().cloned().chain(pairs).collect(), self.databases.clone());
     }
+}
+
+/// Whether an error can occur although nobody changed the file, as when the process is out of file descriptors.
+fn is_transient(kind: ErrorKind) -> bool {
+    !matches!(
+        kind,
+        ErrorKind::NotFound | ErrorKind::PermissionDenied | ErrorKind::IsADirectory | ErrorKind::FileTooLarge
+    )
 }
 
 fn read(path: &Path) -> Reading {
@@ -140,24 +158,27 @@ fn read(path: &Path) -> Reading {
     if bytes.len() as u64 > MAX_FILE_BYTES { Err(ErrorKind::FileTooLarge) } else { Ok(bytes) }
 }
 
-/// The pairs of a file with one `key,secret` per line. Errors name the line, but do not quote it.
-fn parse(path: &Path, reading: &Reading) -> Result<Pairs> {
+/// The pair or the error of each `key,secret` line of a file. Errors name the line, but do not quote it.
+fn parse(path: &Path, reading: &Reading) -> Result<Vec<Result<(String, String)>>> {
     let unreadable = |cause: &dyn std::fmt::Display| {
         Error::new(Code::Config, format!("cannot read {}: {cause}", path.display()))
             .with("field", "auth.pairs_file")
             .hint("specify a UTF-8 text file of at most 1 MiB with one key,secret per line")
     };
-    let bytes = reading.as_ref().map_err(|kind| unreadable(kind))?;
+    let bytes = reading.as_ref().map_err(|kind| match kind {
+        ErrorKind::NotFound => unreadable(&"the file does not exist"),
+        kind => unreadable(kind),
+    })?;
     if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
         return Err(unreadable(&"it is encoded as UTF-16"));
     }
-    let text = String::from_utf8_lossy(bytes);
-    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim).zip(1..);
+    let text = String::from_utf8_lossy(bytes).replace("\r\n", "\n");
+    let lines = text.trim_start_matches('\u{feff}').split(['\n', '\r']).map(str::trim).zip(1..);
     let pair = |(line, number): (&str, usize)| {
         parse_pair_at(line, &format!("line {number} of {}", path.display()))
             .map_err(|error| error.with("field", "auth.pairs_file").with("line", number))
     };
-    lines.filter(|(line, _)| !line.is_empty() && !line.starts_with('#')).map(pair).collect()
+    Ok(lines.filter(|(line, _)| !line.is_empty() && !line.starts_with('#')).map(pair).collect())
 }
 
 #[cfg(test)]
@@ -166,7 +187,7 @@ mod tests {
 
     fn parsed(bytes: &[u8]) -> Result<Vec<String>> {
         let pairs = parse(Path::new("pairs.txt"), &Ok(bytes.to_vec()))?;
-        Ok(pairs.into_iter().map(|(key, secret)| format!("{key}={secret}")).collect())
+        pairs.into_iter().map(|pair| pair.map(|(key, secret)| format!("{key}={secret}"))).collect()
     }
 
     #[test]

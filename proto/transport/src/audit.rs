@@ -60,6 +60,11 @@ pub fn note_changes(changes: &[v1::AccessChange]) {
     });
 }
 
+/// Records which of the changes of [`note_changes`] had an effect.
+pub fn note_effects(response: &v1::UpdateAccessResponse) {
+    note(|noted| noted.effects.clone_from(&response.changed));
+}
+
 fn describe(change: &Change) -> String {
     match change {
         Change::CreateKey(key) => format!("create key {} for {}", key.name, key.principal),

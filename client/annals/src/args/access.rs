@@ -150,7 +150,7 @@ pub enum RevocationCommand {
         /// The PEM file of the certificate, or its serial number in hexadecimal
         #[arg(value_name = "FILE|SERIAL")]
         certificate: String,
-        /// Revoke it even if this command is using it
+        /// Revoke it even if this command is using it, or if the serial number is unusually short
         #[arg(long)]
         force: bool,
     },

@@ -61,6 +61,18 @@ impl Cluster {
         Ok(())
     }
 
+    /// Fails if `to` has no backup yet and `database` cannot be copied, so that a denied request leaves no empty backup
+    /// behind.
+    pub async fn expect_access(&self, database: &str, to: &Location) -> Result<(), Error> {
+        if Store::open(&to.url())?.is_there()? {
+            return Ok(());
+        }
+        match self.checkpoint(database).await {
+            Err(error) if !is_empty_or_deleted(&error) => Err(error),
+            _ => Ok(()),
+        }
+    }
+
     /// Adds a restore point of `database` to the existing backup in `to`.
     pub async fn back_up(&self, database: &str, to: &Location, reporter: &Reporter) -> Result<Copied, Error> {
         let copied = self.copy(database, to, reporter).await?;

@@ -39,6 +39,7 @@ pub async fn run(profile: Option<&Path>, arguments: BackupArguments) -> Outcome 
     let (cluster, reporter) = (open_cluster(profile)?, reporter());
     let Some(database) = arguments.database else { return back_up_all(&cluster, &to, &reporter).await };
     cluster.expect_database(&database).await?;
+    cluster.expect_access(&database, &to).await?;
     location::create_if_missing(&to, &reporter)?;
     print_copied(&cluster.back_up(&database, &to, &reporter).await?, &to)?;
     Ok(ExitCode::SUCCESS)
@@ -46,6 +47,9 @@ pub async fn run(profile: Option<&Path>, arguments: BackupArguments) -> Outcome 
 
 async fn back_up_all(cluster: &Cluster, to: &Location, reporter: &Reporter) -> Outcome {
     let databases = cluster.client.list_databases().await?;
+    if let Some(first) = databases.first() {
+        cluster.expect_access(&first.name, to).await?;
+    }
     location::create_if_missing(to, reporter)?;
     for name in databases.iter().map(|database| &database.name) {
         match cluster.back_up(name, to, reporter).await {

@@ -38,6 +38,8 @@ pub(crate) struct Noted {
     pub(crate) t: Option<u64>,
     /// Descriptions of the requested changes to the access rules.
     pub(crate) changes: Vec<String>,
+    /// Whether each of them had an effect. Empty unless the request succeeded.
+    pub(crate) effects: Vec<bool>,
 }
 
 impl Notes {

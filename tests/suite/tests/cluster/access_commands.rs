@@ -177,6 +177,57 @@ fn a_key_reads_one_tenant_until_it_is_revoked() {
 }
 
 #[test]
+fn likely_mistakes_get_a_warning_or_an_error() {
+    let folder = Folder::new("access-mistakes");
+    let admin = Shell::of(&folder);
+    let _server = admin.cluster();
+    let warns = |line: &str, expected: &str| {
+        let output = admin.output(line);
+        assert!(output.status.success() && errors(&output).contains(expected), "{line}: {}", errors(&output));
+    };
+    warns("access grant create early --principal key:late --role admin", "no key has the principal key:late");
+    warns(
+        "access key create late --role reader --expires 90d",
+        "existing grant early: admin on all databases",
+    );
+    admin.ok("access key create later --like late");
+    let exported: Value = serde_json::from_str(&admin.ok("access export")).unwrap();
+    assert_eq!(exported["keys"][1]["expires_ms"].as_i64().unwrap() % 1000, 0);
+    let (rights, policy) = ("--role writer --database docs --read-policy", "'(doc/read? ?e ?claim/tenant)'");
+    warns(&format!("access key create typo --claim tenat=acme {rights} {policy}"), "has no claim tenant");
+    warns(
+        &format!("access grant create few --principal jwt:* {rights} '(doc/read? ?e)'"),
+        "cannot be evaluated",
+    );
+    admin.fails("access grant create some --principal jwt:a* --role reader", 12, "only jwt:* is a wildcard");
+
+    admin.fails("access cert revoke .annals/pki/ca.pem", 12, "is a CA certificate");
+    admin.fails("access cert revoke cafe", 12, "--force");
+    admin.ok("access cert revoke cafe --force");
+    let entity = r#"[:doc/tenant "acme"]"#;
+    admin.fails(
+        &format!("access check key:typo docs --entity 1 --entity '{entity}'"),
+        12,
+        &format!("| {entity}"),
+    );
+    let missing = admin.command("db list").env("ANNALS_ACCESS_KEY_FILE", "nofile").output().unwrap();
+    assert!(
+        errors(&missing).contains("nofile") && !errors(&missing).contains("annals dev"),
+        "{}",
+        errors(&missing)
+    );
+
+    let key = admin.ok(&format!("access key create acme --claim tenant=acme {rights} {policy}"));
+    let acme = admin.with(&key);
+    acme.fails("backup docs copy", 13, "--role admin --database ");
+    assert!(!folder.path().join("copy").exists());
+    acme.fails(&format!("query other '{TITLES}'"), 13, "--role reader --database other");
+    acme.ok("export docs mine.csv --only doc");
+    assert_eq!(std::fs::read_to_string(folder.path().join("mine.csv")).unwrap().lines().count(), 2);
+    acme.ok("import docs mine.csv");
+}
+
+#[test]
 fn grants_and_revocations_come_back_in_a_new_cluster() {
     let (old, new) = (Folder::new("access-export"), Folder::new("access-import"));
     let (admin, restored) = (Shell::of(&old), Shell::of(&new));
@@ -234,8 +285,8 @@ fn grants_and_revocations_come_back_in_a_new_cluster() {
 fn an_admin_key_backs_up_and_the_variable_does_not_affect_local_servers() {
     let folder = Folder::new("access-backup");
     let (admin, stray) = (Shell::of(&folder), Shell::of(&folder).with("stray:hunter2"));
-    let _server = stray.start("dev --listen 127.0.0.1:0 --peers 2 --sample -a app,s,1");
-    assert_eq!(admin.with("app:s,1").json("access whoami")["principal"], "pair:app");
+    let _server = stray.start("dev --listen 127.0.0.1:0 --peers 2 --sample -a app,s:1");
+    assert_eq!(admin.with("app:s:1").json("access whoami")["principal"], "pair:app");
     let key = admin.ok("access key create backups --role admin");
     admin.with(&key).ok("backup sample copy");
     assert_eq!(
@@ -321,6 +372,7 @@ fn invalid_flags_are_rejected_without_showing_secrets() {
     shell.fails("peer-server -p 0 -d a_b,mem", 12, "DB_NAME");
     shell.fails("peer-server -p 0 -d a,mem -d b", 12, "cannot serve both");
     shell.fails("dev --listen 127.0.0.1:0 -a hunter2", 12, "key,secret");
+    shell.fails("dev --listen 127.0.0.1:0 -a a,hunter2,c", 12, "more than one comma");
     shell.fails("access key create k --role reader --expires 90", 2, "90d");
     shell.fails("access key create k --like j --database d", 2, "cannot be used with");
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
@@ -362,5 +414,8 @@ async fn a_refreshed_credential_applies_to_every_kind_of_call() {
         stream.send(TxId::random(), "[{:note/n 4}]").await?;
         stream.next().await
     };
-    assert_eq!(outcome.await.unwrap_err().code(), Code::Unauthenticated);
+    // The client cannot tell whether the call ended before or after it sent the transaction.
+    let error = outcome.await.unwrap_err();
+    assert_eq!(error.code(), Code::UnknownOutcome);
+    assert!(error.message().ends_with("has been revoked"), "{error}");
 }

@@ -1,10 +1,13 @@
 //! A peer server's file of key pairs.
 
-use annals_client::Code;
+use std::time::{Duration, Instant};
+
+use annals_client::{Client, Code, Profile};
 use annals_peer_server::{Config, PeerServer};
+use annals_wire::v1::access_change::Change;
 
 use crate::policies::{LISTS, User, create_lists, latest, until};
-use crate::server::Folder;
+use crate::server::{Folder, PATIENCE};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn changes_to_the_file_of_pairs_take_effect_without_a_restart() {
@@ -15,7 +18,7 @@ async fn changes_to_the_file_of_pairs_take_effect_without_a_restart() {
         (folder.path().join("extra.toml"), folder.path().join("pairs"), folder.profile());
     let text = format!(
         "cluster_id = 'dev'\nid = 'extra'\nlisten = '127.0.0.1:0'\ntransactors = {:?}\ndatabases = ['lists']\n\
-         auth = {{ pairs = ['fixed,one'], pairs_file = 'pairs' }}\n\
+         auth = {{ pairs = ['fixed,one'], pairs_file = 'pairs' }}\naudit.file = 'audit.log'\n\
          tls = {{ ca = {:?}, cert = 'pki/peer-1.pem', key = 'pki/peer-1.key' }}",
         profile.transactors, profile.ca
     );
@@ -38,11 +41,23 @@ async fn changes_to_the_file_of_pairs_take_effect_without_a_restart() {
     assert_eq!(old.texts(0, latest(LISTS)).await.expect("all rows"), [r#""milk""#, r#""secret""#]);
     assert_eq!(old.texts(0, latest("other")).await.expect_err("not served").code(), Code::RoleMissing);
 
-    write("app,new\n");
+    // An invalid line does not cancel the other changes.
+    write("# applications\rjunk\rapp,new\r");
     until(Some(Code::Unauthenticated), async || old.texts(0, latest(LISTS)).await).await;
     new.texts(0, latest(LISTS)).await.expect("the new secret");
     write("");
     until(Some(Code::Unauthenticated), async || new.texts(0, latest(LISTS)).await).await;
     fixed.texts(0, latest(LISTS)).await.expect("a pair in the configuration stays");
+
+    let admin =
+        Client::new(&Profile { endpoints: endpoints.to_vec(), transactors: Vec::new(), ..folder.profile() });
+    let changes = vec![Change::RevokeKey("ghost".to_owned())];
+    admin.expect("a valid profile").update_access(changes).await.expect("it has no effect");
+    let (log, deadline) = (folder.path().join("audit.log"), Instant::now() + PATIENCE);
+    let record = r#""change":"revoke key ghost","changed":false"#;
+    while !std::fs::read_to_string(&log).expect("the audit log").contains(record) {
+        assert!(Instant::now() < deadline);
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
     server.stop().await;
 }

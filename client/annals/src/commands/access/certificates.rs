@@ -4,7 +4,7 @@ use std::path::Path;
 
 use annals_client::{Client, Code, Error};
 use annals_transport::auth::serial_of;
-use annals_transport::tls::certificate::read_file;
+use annals_transport::tls::certificate::{is_authority, read_file};
 use annals_wire::v1;
 use annals_wire::v1::access_change::Change;
 
@@ -12,8 +12,11 @@ use super::update;
 use crate::output::note;
 use crate::point::now_ms;
 
+/// Fewer digits are more likely a name, such as `cafe`, than a serial number.
+const MIN_SERIAL_DIGITS: usize = 12;
+
 pub async fn revoke(client: &Client, certificate: &str, force: bool) -> Result<(), Error> {
-    let revoked = identify(certificate)?;
+    let revoked = identify(certificate, force)?;
     let serial = revoked.serial.clone();
     if !force && own_serial(client).await?.as_ref() == Some(&serial) {
         return Err(Error::new(
@@ -33,9 +36,14 @@ pub async fn own_serial(client: &Client) -> Result<Option<String>, Error> {
 }
 
 /// Reads a certificate file or, if there is none of that name, a serial number.
-fn identify(certificate: &str) -> Result<v1::RevokedCertificate, Error> {
+fn identify(certificate: &str, force: bool) -> Result<v1::RevokedCertificate, Error> {
     let file = Path::new(certificate);
     let (serial, note) = match serial_of(certificate) {
+        Some(serial) if !file.exists() && !force && serial.len() < MIN_SERIAL_DIGITS => {
+            let message = format!("{certificate} is not a file, and is unusually short for a serial number");
+            return Err(Error::new(Code::InvalidArgument, message)
+                .hint("specify the PEM file of the certificate, or --force if this is its serial number"));
+        }
         Some(serial) if !file.exists() => (serial, String::new()),
         _ => read(file)?,
     };
@@ -47,5 +55,11 @@ fn read(file: &Path) -> Result<(String, String), Error> {
     let (facts, serial) = read_file(file).map_err(|error| {
         error.hint("specify the PEM file of the certificate, or its serial number in hexadecimal digits")
     })?;
+    if is_authority(file)? {
+        let message = format!("{} is a CA certificate, which cannot be revoked", file.display());
+        return Err(Error::new(Code::InvalidArgument, message).hint(
+            "revoke the certificates that it issued, or replace the CA (docs/security.md#rotation-and-revocation)",
+        ));
+    }
     Ok((serial, facts.uris.into_iter().chain(facts.hosts).next().unwrap_or_default()))
 }

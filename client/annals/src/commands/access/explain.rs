@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use annals_client::{Client, Code, Error};
+use annals_wire::error_location::FIELD;
 use annals_wire::v1;
 use serde_json::{Value, json};
 
@@ -44,12 +45,22 @@ pub async fn check(client: &Client, arguments: CheckArguments) -> Result<(), Fai
     let tx_data = transact.as_deref().map(transaction).transpose()?.unwrap_or_default();
     catch_up(client, &database).await;
     let request = v1::CheckAccessRequest { principal, claims: claim, database, entities: entity, tx_data };
-    let checked = client.check_access(&request).await?;
+    let checked = client.check_access(&request).await.map_err(|error| locate(error, &request))?;
     match format {
         StatusFormat::Json => line(checked_as_json(checked))?,
         StatusFormat::Text => print_checked(&checked)?,
     }
     Ok(())
+}
+
+/// Shows an error in the text of the field that it refers to.
+fn locate(error: Error, request: &v1::CheckAccessRequest) -> Failure {
+    let field =
+        error.details().iter().find(|(name, _)| name == FIELD).map_or("", |(_, field)| field.as_str());
+    let entity = field.strip_prefix("entities[").and_then(|at| at.strip_suffix(']')?.parse::<usize>().ok());
+    let text =
+        entity.and_then(|at| request.entities.get(at)).or((field == "tx_data").then_some(&request.tx_data));
+    Failure::in_source(error, text.map_or("", String::as_str))
 }
 
 /// The only transaction in `file`.

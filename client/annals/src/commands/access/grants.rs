@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use annals_client::{Client, Code, Edn, Read};
+use annals_client::{Client, Code, Edn, Error, Read};
 use annals_edn::read_one;
 use annals_wire::v1;
 use annals_wire::v1::access_change::Change;
@@ -14,15 +14,32 @@ use crate::output::note;
 
 /// The time allowed for looking up what a grant refers to. The grant exists by then, whatever the result.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often a peer server is asked about a new grant, which may not have reached it yet.
+const CHECK_ATTEMPTS: usize = 10;
+/// The pause between two attempts.
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Finds the entity of a stored function.
 const FUNCTION_QUERY: &str = "[:find ?e . :in $ ?ident :where [?e :db/ident ?ident] [?e :db/fn]]";
 
 pub async fn create(client: &Client, arguments: GrantArguments) -> Result<(), Failure> {
     let GrantArguments { name, principal, role, when, rights, replace } = arguments;
+    if principal.contains('*') && principal != "jwt:*" {
+        let message = format!("invalid principal {principal:?}: only jwt:* is a wildcard");
+        let hint = "name one principal, or use 'jwt:*' with --when CLAIM=VALUE";
+        return Err(Error::new(Code::InvalidArgument, message).hint(hint).into());
+    }
     let grant = v1::Grant { when, ..of(&name, &principal, role, rights)? };
     let change = if replace { Change::ReplaceGrant } else { Change::CreateGrant };
     update(client, vec![change(grant.clone())]).await?;
     note(format_args!("granted {} to {principal}", super::listing::rights(&grant)));
+    if principal.starts_with("key:")
+        && let Ok(Ok(rules)) = tokio::time::timeout(LOOKUP_TIMEOUT, client.list_access()).await
+        && rules.keys.iter().all(|key| key.principal != principal)
+    {
+        note(format_args!(
+            "warning: no key has the principal {principal}; a key that is created with this name gets the grant"
+        ));
+    }
     warn_of_missing(client, &grant).await;
     Ok(())
 }
@@ -69,24 +86,31 @@ pub async fn remove(client: &Client, name: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Warns of the databases and stored functions that `grant` names and that do not exist. They may be created later.
+/// Warns of the databases, stored functions and claims that `grant` needs and that do not exist. They may be created
+/// later.
 pub async fn warn_of_missing(client: &Client, grant: &v1::Grant) {
     let functions = grant.policy.as_ref().map(functions_of).unwrap_or_default();
     let look_up = async {
         for database in grant.databases.iter().filter(|name| !name.ends_with('*')) {
             match client.sync(database, None, LOOKUP_TIMEOUT).await {
-                Ok(_) => warn_of_functions(client, database, &functions).await,
+                Ok(_) if grant.policy.is_some() => {
+                    if warn_of_functions(client, database, &functions).await == 0 {
+                        warn_of_policy(client, database, grant).await;
+                    }
+                }
                 Err(error) if error.code() == Code::DbNotFound => {
                     note(format_args!("warning: the database {database} was not found"));
                 }
-                Err(_) => {}
+                _ => {}
             }
         }
     };
     let _ = tokio::time::timeout(LOOKUP_TIMEOUT, look_up).await;
 }
 
-async fn warn_of_functions(client: &Client, database: &str, functions: &[String]) {
+/// Returns the number of missing functions.
+async fn warn_of_functions(client: &Client, database: &str, functions: &[String]) -> usize {
+    let mut missing = 0;
     for function in functions {
         let ident = [format!(":{function}")];
         let found =
@@ -95,7 +119,35 @@ async fn warn_of_functions(client: &Client, database: &str, functions: &[String]
             note(format_args!(
                 "warning: the database {database} has no stored function {function}; requests that need it fail"
             ));
+            missing += 1;
         }
+    }
+    missing
+}
+
+/// Warns of predicates that cannot be evaluated in `database`, or that use a claim that the principal lacks.
+async fn warn_of_policy(client: &Client, database: &str, grant: &v1::Grant) {
+    // The claims of a JWT are unknown, except that they satisfy the conditions of the grant.
+    let is_jwt = grant.principal.starts_with("jwt:");
+    let request = v1::CheckAccessRequest {
+        principal: grant.principal.clone(),
+        claims: if is_jwt { grant.when.clone() } else { Vec::new() },
+        database: database.to_owned(),
+        ..v1::CheckAccessRequest::default()
+    };
+    for _ in 0..CHECK_ATTEMPTS {
+        if let Ok(checked) = client.check_access(&request).await
+            && checked.grants.contains(grant)
+        {
+            let is_problem = |text: &&String| {
+                text.contains(" cannot be evaluated") || !is_jwt && text.contains(" is always false")
+            };
+            for problem in checked.notes.iter().filter(is_problem) {
+                note(format_args!("warning: in the database {database}, {problem}"));
+            }
+            return;
+        }
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 

@@ -8,7 +8,7 @@ use annals_transport::auth::keys::generate;
 use annals_wire::v1;
 use annals_wire::v1::access_change::Change;
 
-use super::{grants, not_found, update};
+use super::{grants, listing, not_found, update};
 use crate::args::KeyArguments;
 use crate::failure::Failure;
 use crate::output::json::rfc3339;
@@ -38,6 +38,12 @@ pub async fn create(client: &Client, arguments: KeyArguments) -> Result<(), Fail
     note(created);
     line(secret)?;
     if let Some(grant) = &grant {
+        for earlier in
+            rules.grants.iter().filter(|earlier| earlier.principal == principal && *earlier != grant)
+        {
+            let (name, rights) = (&earlier.name, listing::rights(earlier));
+            note(format_args!("warning: the key also has the existing grant {name}: {rights}"));
+        }
         grants::warn_of_missing(client, grant).await;
     }
     Ok(())
@@ -53,7 +59,9 @@ fn inherit(key: &mut v1::AccessKey, model: &v1::AccessKey) {
     key.principal.clone_from(&model.principal);
     key.claims.clone_from(&model.claims);
     if model.expires_ms != 0 {
-        key.expires_ms = key.created_ms.saturating_add(model.expires_ms.saturating_sub(model.created_ms));
+        let expires_ms = key.created_ms.saturating_add(model.expires_ms.saturating_sub(model.created_ms));
+        // Whole seconds, but never 0, which means no expiry.
+        key.expires_ms = (expires_ms - expires_ms % 1000).max(1);
     }
 }
 

@@ -43,6 +43,8 @@ struct Line<'a> {
     databases: &'a [String],
     #[serde(skip_serializing_if = "Option::is_none")]
     change: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    changed: Option<bool>,
     outcome: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<String>,
@@ -106,6 +108,7 @@ impl Record {
             operation: self.route.map_or("unknown", operation),
             databases: &noted.databases,
             change: None,
+            changed: None,
             outcome: outcome.as_ref().map_or_else(|(code, _)| code.as_str(), |()| "OK"),
             reason: outcome.err().and_then(|(_, reason)| reason),
             t: noted.t,
@@ -114,8 +117,9 @@ impl Record {
         if noted.changes.is_empty() {
             log.write(line.encode());
         }
-        for change in &noted.changes {
+        for (at, change) in noted.changes.iter().enumerate() {
             line.change = Some(change);
+            line.changed = noted.effects.get(at).copied();
             log.write(line.encode());
         }
     }
