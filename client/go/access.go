@@ -48,6 +48,8 @@ func checkKey(given string) (string, error) {
 		return "", errors.New("the access key is empty")
 	case strings.ContainsFunc(key, func(r rune) bool { return r < '!' || r > '~' }):
 		return "", errors.New("the access key contains a space or a character that is not printable ASCII")
+	case len(key) > 12<<10:
+		return "", errors.New("the access key exceeds the maximum size of 12288 bytes")
 	}
 	return key, nil
 }

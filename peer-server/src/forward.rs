@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
 use annals_peer::Peer;
+use annals_transport::auth::{is_denial, unknown_outcome};
 use annals_transport::{Backoff, Channel, ConnectOptions, Connections, TlsIdentity, Transactions};
 use annals_wire::{from_status, is_broken, may_have_acted, to_status, v1};
 use futures_util::stream::BoxStream;
@@ -66,6 +67,7 @@ impl Forward {
     ///
     /// # Errors
     /// The writer's error unchanged, the error of the last attempt, or `UNREACHABLE` or `UNKNOWN_OUTCOME` if cut off.
+    /// A denial is `UNKNOWN_OUTCOME` if an earlier attempt may have taken effect.
     pub async fn call<Q, A, F, C>(&self, message: &Q, deadline: Instant, call: C) -> Result<A, Status>
     where
         Q: Clone,
@@ -134,6 +136,9 @@ impl Forward {
                         return Ok(answer.into_inner());
                     }
                     Some(Err(status)) if self.is_retryable(&status) => status,
+                    Some(Err(status)) if unknown.is_some() && is_denial(&from_status(&status)) => {
+                        return Err(to_status(&unknown_outcome(&from_status(&status))));
+                    }
                     Some(Err(status)) => return Err(status),
                     None => to_status(&unanswered(&endpoint)),
                 };

@@ -9,6 +9,7 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error, Kind};
+use annals_transport::auth::{is_denial, unknown_outcome};
 use annals_transport::client::Bearer;
 use annals_transport::{Backoff, ConnectOptions, Connections, TlsIdentity};
 use annals_wire::error::{asks_to_reconnect, retry_delay};
@@ -230,7 +231,11 @@ impl Pool {
     /// The endpoint at an index, which wraps around.
     fn endpoint(&self, at: usize) -> Result<&str> {
         let endpoint = self.endpoints.get(at % self.endpoints.len().max(1));
-        let none = || Error::new(Code::Config, format!("the profile does not list a {}", self.kind));
+        let none = || {
+            let key = if self.kind == TRANSACTOR { "transactors" } else { "endpoints" };
+            Error::new(Code::Config, format!("the profile does not list a {}", self.kind))
+                .hint(format!("this request needs one; add {key} = [\"HOST:PORT\"] to the profile"))
+        };
         endpoint.map(String::as_str).ok_or_else(none)
     }
 }
@@ -274,7 +279,9 @@ impl Attempts<'_> {
     /// `status` as an error, if retrying cannot help or the deadline has expired.
     pub async fn failed(&mut self, status: Status) -> Result<()> {
         if !is_transient(&status) {
-            return Err(self.pool.error_of(&status));
+            let error = self.pool.error_of(&status);
+            let is_undecided = self.unknown_outcome.is_some() && is_denial(&error);
+            return Err(if is_undecided { unknown_outcome(&error) } else { error });
         }
         self.elsewhere(&status).await
     }

@@ -9,10 +9,11 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use annals_edn::{Code, Error, Kind};
+use annals_transport::auth::{is_denial, unknown_outcome};
 use annals_transport::{Backoff, TraceParent};
 use annals_wire::v1::transact_service_client::TransactServiceClient;
 use annals_wire::v1::transact_stream_request::Request as Message;
-use annals_wire::{from_status, v1};
+use annals_wire::{from_status, may_have_acted, v1};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
@@ -75,6 +76,8 @@ pub struct TransactStream {
     broken: Option<Backoff>,
     /// Whether the transactions in flight follow a rejected one.
     cut: bool,
+    /// Whether a transaction in flight may have reached a server.
+    maybe_applied: bool,
     deadline: Instant,
 }
 
@@ -103,6 +106,7 @@ impl Client {
             endpoint: 0,
             broken: None,
             cut: false,
+            maybe_applied: false,
             deadline: Instant::now(),
         }
     }
@@ -134,6 +138,7 @@ impl TransactStream {
         if let Some(call) = &self.call {
             // The channel can hold every transaction in flight. A closed call is detected when its responses are read.
             let _ = call.requests.try_send(sent.message());
+            self.maybe_applied = true;
         }
         self.unanswered.push_back(sent);
         if self.call.is_none() && !self.cut {
@@ -145,9 +150,9 @@ impl TransactStream {
     /// Returns the outcome of the oldest transaction in flight, or `None` if there is none.
     ///
     /// # Errors
-    /// `UNKNOWN_OUTCOME` if no response arrives within the timeout; `UNREACHABLE` if no peer server responds; or an
-    /// error that rejects the whole stream, such as a missing permission or database. The transactions remain in
-    /// flight.
+    /// `UNKNOWN_OUTCOME` if no response arrives within the timeout, or if the caller loses access after a transaction
+    /// was sent; `UNREACHABLE` if no peer server responds; or an error that rejects the whole stream, such as a missing
+    /// permission or database. The transactions remain in flight.
     pub async fn next(&mut self) -> Result<Option<(TxId, Outcome)>> {
         loop {
             if self.unanswered.is_empty() {
@@ -169,11 +174,9 @@ impl TransactStream {
                     let retry_at = Instant::now() + self.client.shared.peers.delay_after(&status);
                     tokio::time::sleep_until(retry_at.min(self.deadline)).await;
                 }
-                // The credential has expired or was revoked, which says nothing about the transactions in flight. The
-                // next call either has a valid one or is rejected.
-                Err(status) if from_status(&status).code() == Code::Unauthenticated => {
-                    self.give_up_call().await
-                }
+                // The caller has lost access, which says nothing about the transactions in flight. The next call either
+                // has a valid credential or is rejected.
+                Err(status) if is_denial(&from_status(&status)) => self.give_up_call().await,
                 Err(status) => return Ok(self.refused(from_status(&status))),
             }
         }
@@ -208,6 +211,7 @@ impl TransactStream {
         let sent = self.unanswered.pop_front()?;
         self.bytes -= sent.tx_data.len();
         self.cut &= !self.unanswered.is_empty();
+        self.maybe_applied &= !self.unanswered.is_empty();
         self.deadline = Instant::now() + self.options.timeout;
         Some(sent.id)
     }
@@ -224,6 +228,13 @@ impl TransactStream {
 
     /// Opens a call and resends all transactions in flight.
     async fn open(&mut self) -> Result<()> {
+        match self.open_anywhere().await {
+            Err(error) if self.maybe_applied && is_denial(&error) => Err(unknown_outcome(&error)),
+            opened => opened,
+        }
+    }
+
+    async fn open_anywhere(&mut self) -> Result<()> {
         let client = self.client.clone();
         let mut attempts = client.shared.peers.attempts(self.deadline.into_std());
         loop {
@@ -236,7 +247,9 @@ impl TransactStream {
                 TransactServiceClient::new(attempts.channel()?).max_decoding_message_size(MESSAGE_BYTES);
             let request = client.shared.peers.authorized(Request::new(ReceiverStream::new(outbound)))?;
             let opened = service.transact_stream(request);
-            match tokio::time::timeout_at(self.deadline, opened).await {
+            let opened = tokio::time::timeout_at(self.deadline, opened).await;
+            self.maybe_applied |= !matches!(&opened, Ok(Err(status)) if !may_have_acted(status));
+            match opened {
                 Ok(Ok(responses)) => {
                     attempts.succeeded();
                     self.endpoint = attempts.at();

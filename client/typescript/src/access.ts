@@ -66,6 +66,7 @@ function checked(given: unknown): string {
   const key = given.trim();
   if (!key) throw new Error("the access key is empty");
   if (/[^!-~]/.test(key)) throw new Error("the access key contains a space or a character that is not printable ASCII");
+  if (key.length > 12 * 1024) throw new Error("the access key exceeds the maximum size of 12288 bytes");
   return key;
 }
 

@@ -4,8 +4,9 @@
 use std::time::Duration;
 
 use annals_edn::{Code, Error, Kind};
+use annals_transport::auth::{is_denial, unknown_outcome};
 use annals_transport::{Caller, RequestContext, child_span};
-use annals_wire::from_status;
+use annals_wire::{from_status, may_have_acted};
 use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
@@ -55,7 +56,8 @@ pub(super) fn forwarded<T>(message: T, deadline: Instant) -> Request<T> {
 /// Runs `local` if this member is the writer, and `remote` if another one is.
 ///
 /// # Errors
-/// The operation's error, or at the deadline the error of the last attempt.
+/// The operation's error, or at the deadline the error of the last attempt. A denial is `UNKNOWN_OUTCOME` if an earlier
+/// attempt may have taken effect.
 pub(super) async fn on_leader<E, T, L, R>(
     group: &GroupMember<E>,
     deadline: Instant,
@@ -72,6 +74,7 @@ where
         return Err(outside());
     }
     let mut before: Option<Error> = None;
+    let mut maybe_applied = false;
     loop {
         if let Err(fault) = group.sound() {
             // If the outcome of an earlier attempt is unknown, it remains unknown.
@@ -84,6 +87,7 @@ where
                 let span = child_span!("forward", otel.kind = "client", rpc.system.name = "grpc");
                 let call = span.in_scope(|| remote(channel)).instrument(span);
                 let answer = tokio::time::timeout_at(deadline, call).await;
+                maybe_applied |= matches!(&answer, Ok(Err(status)) if may_have_acted(status));
                 answer.map_or_else(
                     |_| Err(no_leader()),
                     |answer| answer.map(Response::into_inner).map_err(|status| from_status(&status)),
@@ -97,9 +101,11 @@ where
         match attempt {
             Err(error) if undecided(&error) && may_forward && Instant::now() + PAUSE < deadline => {
                 tracing::debug!(%error, "retrying the request");
+                maybe_applied |= error.code() == Code::UnknownOutcome;
                 before = Some(error);
                 tokio::time::sleep(PAUSE).await;
             }
+            Err(error) if maybe_applied && is_denial(&error) => return Err(unknown_outcome(&error)),
             decided => return decided,
         }
     }

@@ -51,6 +51,8 @@ def _checked(key: object) -> str:
         raise ValueError("the access key is empty")
     if not re.fullmatch("[!-~]+", trimmed):
         raise ValueError("the access key contains a space or a character that is not printable ASCII")
+    if len(trimmed) > 12 << 10:
+        raise ValueError("the access key exceeds the maximum size of 12288 bytes")
     return trimmed
 
 

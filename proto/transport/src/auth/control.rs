@@ -9,8 +9,8 @@ mod pairs;
 mod rules;
 
 use std::pin::Pin;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -50,6 +50,8 @@ struct Shared {
     created: Instant,
     /// When the rules become stale, in microseconds since `created`.
     stale_at_us: AtomicU64,
+    /// Set when a caller is rejected because the rules are stale.
+    needs_confirmation: AtomicBool,
 }
 
 /// The contents of a valid JWT.
@@ -75,7 +77,8 @@ pub trait TokenVerifier: Send + Sync {
     /// Fetches the signing keys again.
     fn refresh(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>>;
 
-    /// Changes when the signing keys change, so that cached results are verified again.
+    /// Changes when a signing key is removed or replaced. Cached results are then verified again, and the open calls of
+    /// all JWTs end with a retryable error.
     fn generation(&self) -> u64;
 }
 
@@ -118,6 +121,7 @@ impl AccessControl {
             stale_after,
             created: Instant::now(),
             stale_at_us: AtomicU64::new(0),
+            needs_confirmation: AtomicBool::new(false),
         }))
     }
 
@@ -138,6 +142,12 @@ impl AccessControl {
         stale_at_us.fetch_max(stale_at.map_or(u64::MAX, microseconds), Relaxed);
     }
 
+    /// Whether stale rules have rejected a caller since the last call. An idle process confirms its rules only then.
+    #[must_use]
+    pub fn take_confirmation_request(&self) -> bool {
+        self.0.needs_confirmation.swap(false, Relaxed)
+    }
+
     /// The finalized cluster version.
     #[must_use]
     pub fn cluster_version(&self) -> u32 {
@@ -156,8 +166,8 @@ impl AccessControl {
         self.0.rules.load().record.token_secret[..].try_into().ok()
     }
 
-    /// Replaces the pairs of key and secret. Each is a writer on `databases`, or on all if that is `None`. The open calls
-    /// of a removed pair then end.
+    /// Replaces the pairs of key and secret. Each is a writer on `databases`, or on all if that is `None`. The open
+    /// calls of a removed pair then end.
     pub fn set_pairs(&self, pairs: Vec<(String, String)>, databases: Option<Vec<String>>) {
         self.0.pairs.store(Arc::new(Pairs::new(pairs, databases.as_deref())));
     }
@@ -250,6 +260,10 @@ impl AccessControl {
                 let is_current = principal.edition == rules.edition && principal.fingerprint.is_none();
                 (!is_current).then(|| rules.key_holder(id, principal.id())).transpose()?
             }
+            Credential::Token { generation: Some(generation), .. } => {
+                self.check_signing_keys(*generation)?;
+                self.renew_grants(principal)?
+            }
             Credential::Certificate { .. } | Credential::Token { .. } => self.renew_grants(principal)?,
         };
         let current = renewed.as_ref().unwrap_or(principal);
@@ -306,6 +320,21 @@ impl AccessControl {
         principal
     }
 
+    /// Fails if a signing key was removed after `generation`. The caller's retry verifies its token again.
+    fn check_signing_keys(&self, generation: u64) -> Result<(), Error> {
+        if self.0.verifier.load().as_ref().is_some_and(|verifier| verifier.generation() == generation) {
+            return Ok(());
+        }
+        Err(Error::new(Code::AccessStale, "a JWT signing key was removed during the call")
+            .hint("retry the request")
+            .with(REASON, "stale"))
+    }
+
+    /// Fails if this process still waits for its first rules, and so knows of no revocation.
+    pub(super) fn check_received(&self) -> Result<(), Error> {
+        if self.0.rules.load().edition == 0 { self.check_fresh() } else { Ok(()) }
+    }
+
     fn check_rules_active(&self, credentials: &str) -> Result<(), Error> {
         self.check_fresh()?;
         if self.cluster_version() >= RULES_VERSION {
@@ -320,6 +349,7 @@ impl AccessControl {
         if stale_at_us == u64::MAX || microseconds(self.0.created.elapsed()) < stale_at_us {
             return Ok(());
         }
+        self.0.needs_confirmation.store(true, Relaxed);
         let message =
             "this server has no recent contact with the cluster, so it cannot confirm the caller's rights";
         Err(Error::new(Code::AccessStale, message)

@@ -1,11 +1,12 @@
 //! How a node names the original caller of a request that it forwards.
 //!
-//! A certificate holder is named by its identity URIs, separated by spaces. Any other caller is named by `caller:` and a
-//! `ForwardedCaller` message in base64. A transaction carries this in `TransactRequest.caller`, because transactions of
-//! different callers share one gRPC call. Any other request carries it in the [`CALLER_HEADER`](super::CALLER_HEADER).
+//! A certificate holder is named by `serial:NUMBER`, if that is known, and its identity URIs, separated by spaces. Any
+//! other caller is named by `caller:` and a `ForwardedCaller` message in base64. A transaction carries this in
+//! `TransactRequest.caller`, because transactions of different callers share one gRPC call. Any other request carries
+//! it in the [`CALLER_HEADER`](super::CALLER_HEADER).
 //!
-//! The receiver accepts a forwarded caller only from a node, and looks up its grants in its own rules. A node of an
-//! earlier release forwards no caller, and is then the caller itself.
+//! The receiver accepts a forwarded caller only from a node, and checks its revocation and grants against its own
+//! rules. A node of an earlier release forwards no caller, and is then the caller itself.
 
 use annals_edn::{Code, Error};
 use annals_wire::{Message, v1};
@@ -18,6 +19,7 @@ use super::identity::{Identity, Role, encode_identities};
 use super::principal::{ANONYMOUS, Credential, Principal};
 
 const PREFIX: &str = "caller:";
+const SERIAL_PREFIX: &str = "serial:";
 /// A forwarded certificate that is longer than this lists only the database of the request.
 const MAX_IDENTITIES_BYTES: usize = 1 << 10;
 
@@ -26,7 +28,7 @@ pub(super) fn encode(principal: &Principal, database: &str) -> Bytes {
     if !principal.is_certificate() {
         return principal.encoded.get_or_init(|| encode_message(principal)).clone();
     }
-    let encoded = principal.encoded.get_or_init(|| encode_identities(&principal.identities));
+    let encoded = principal.encoded.get_or_init(|| encode_certificate(principal, &principal.identities));
     let needs_list = database.is_empty() && !principal.has_everywhere(Role::Reader);
     if encoded.len() <= MAX_IDENTITIES_BYTES || needs_list {
         return encoded.clone();
@@ -34,21 +36,39 @@ pub(super) fn encode(principal: &Principal, database: &str) -> Bytes {
     // A certificate can list more databases than fit in a header.
     let narrowed: Vec<Identity> =
         principal.identities.iter().map(|identity| identity.narrowed_to(database)).collect();
-    encode_identities(&narrowed)
+    encode_certificate(principal, &narrowed)
 }
 
 /// The principal that `encoded` names, without the rights of its grants.
 pub(super) fn decode(cluster: &str, encoded: &[u8]) -> Result<Principal, Error> {
     let principal = str::from_utf8(encoded).ok().and_then(|text| match text.strip_prefix(PREFIX) {
         Some(message) => decode_message(message),
-        None => {
-            let parse = |uri| Identity::parse(uri).filter(|identity| identity.cluster == cluster);
-            text.split(' ').map(parse).collect::<Option<_>>().map(Principal::with_identities)
-        }
+        None => decode_certificate(cluster, text),
     });
     principal.ok_or_else(|| {
         Error::new(Code::Unauthenticated, "the forwarded caller is not a valid identity of this cluster")
     })
+}
+
+fn encode_certificate(principal: &Principal, identities: &[Identity]) -> Bytes {
+    let uris = encode_identities(identities);
+    match &principal.credential {
+        Credential::Certificate { serial: Some(serial) } => {
+            [SERIAL_PREFIX.as_bytes(), serial.as_bytes(), b" ", &uris[..]].concat().into()
+        }
+        _ => uris,
+    }
+}
+
+fn decode_certificate(cluster: &str, text: &str) -> Option<Principal> {
+    let (serial, uris) = match text.strip_prefix(SERIAL_PREFIX) {
+        Some(rest) => rest.split_once(' ').map(|(serial, uris)| (Some(serial.to_owned()), uris))?,
+        None => (None, text),
+    };
+    let parse = |uri| Identity::parse(uri).filter(|identity| identity.cluster == cluster);
+    let mut principal = Principal::with_identities(uris.split(' ').map(parse).collect::<Option<_>>()?);
+    principal.credential = Credential::Certificate { serial };
+    Some(principal)
 }
 
 fn encode_message(principal: &Principal) -> Bytes {

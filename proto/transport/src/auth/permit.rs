@@ -11,6 +11,7 @@ use annals_edn::{Code, Error};
 
 use super::caller::Caller;
 use super::control::{AccessControl, REASON};
+use super::denial::unknown_outcome;
 use super::identity::Role;
 use super::principal::Principal;
 use super::routes::{Protocol, Route, UPDATE_ACCESS_PATH};
@@ -28,14 +29,15 @@ pub(crate) struct Permit {
     forwarder: Option<Arc<Principal>>,
     /// The latest cluster version that the sender supports, if it is a node.
     node_version: Option<u32>,
+    can_change: bool,
     has_grace: bool,
     /// When a check first failed.
     lapsed: Option<Instant>,
 }
 
 impl Permit {
-    /// Authorizes a call of `sender`, or of the caller that it has `forwarded`. `version` gives the cluster version that
-    /// the sender supports.
+    /// Authorizes a call of `sender`, or of the caller that it has `forwarded`. `version` gives the cluster version
+    /// that the sender supports.
     pub(crate) fn new(
         access: &AccessControl,
         route: &Route,
@@ -50,12 +52,16 @@ impl Permit {
             Some(principal) => (principal, Some(sender)),
             None => (sender, None),
         };
+        if route.concerns_rules() && principal.is_certificate() && !principal.has(Role::Node) {
+            access.check_received()?;
+        }
         let mut caller = Caller::authorize(principal, route)?;
         caller.access = Some(access.clone());
         Ok(Self {
             caller,
             forwarder,
             node_version,
+            can_change: route.can_change(),
             has_grace: route.path == UPDATE_ACCESS_PATH,
             lapsed: None,
         })
@@ -65,13 +71,13 @@ impl Permit {
         &self.caller
     }
 
-    /// Fails with the error that the call must end with.
+    /// Fails with the error that the call must end with: [`Code::UnknownOutcome`] if it may have changed something.
     pub(crate) fn check(&mut self) -> Result<(), Error> {
         let Err(error) = self.renew() else { return Ok(()) };
         if self.has_grace && self.lapsed.get_or_insert_with(Instant::now).elapsed() < UPDATE_GRACE {
             return Ok(());
         }
-        Err(error)
+        Err(if self.can_change { unknown_outcome(&error) } else { error })
     }
 
     fn renew(&mut self) -> Result<(), Error> {
@@ -85,7 +91,7 @@ impl Permit {
         let Some(renewed) = access.renew(&self.caller.principal)? else { return Ok(()) };
         let renewed = self.caller.replaced_by(renewed)?;
         if renewed.principal != self.caller.principal {
-            return Err(rights_changed(renewed.role));
+            return Err(rights_changed());
         }
         self.caller = renewed;
         Ok(())
@@ -105,8 +111,7 @@ fn check_version(access: &AccessControl, node_version: Option<u32>) -> Result<()
         .with(REASON, "cluster_version"))
 }
 
-/// An error after which clients retry, with their new rights. A request that is not a read may have taken effect.
-fn rights_changed(role: Role) -> Error {
-    let code = if role == Role::Reader { Code::AccessStale } else { Code::UnknownOutcome };
-    Error::new(code, "the caller's rights changed during the call").hint("retry the request")
+/// An error after which clients retry, with their new rights.
+fn rights_changed() -> Error {
+    Error::new(Code::AccessStale, "the caller's rights changed during the call").hint("retry the request")
 }

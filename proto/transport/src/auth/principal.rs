@@ -39,7 +39,7 @@ pub struct Principal {
 /// How a principal was authenticated. It contains no secret.
 #[derive(Clone, Debug)]
 pub(super) enum Credential {
-    /// The serial number is unknown if it was forwarded.
+    /// Without its serial number, a certificate cannot be revoked.
     Certificate {
         serial: Option<String>,
     },
@@ -144,12 +144,7 @@ impl Principal {
         let parts =
             [serial.as_deref().unwrap_or_default().as_bytes(), &encoded[..], principal.name.as_bytes()];
         let fingerprint = Some(Fingerprint::of(Source::Certificate, &parts.join(&0)));
-        Self {
-            credential: Credential::Certificate { serial },
-            fingerprint,
-            encoded: encoded.into(),
-            ..principal
-        }
+        Self { credential: Credential::Certificate { serial }, fingerprint, ..principal }
     }
 
     pub(super) fn with_identities(identities: Vec<Identity>) -> Self {

@@ -28,6 +28,23 @@ pub struct Route {
     pub lifetime: Lifetime,
 }
 
+impl Route {
+    /// Whether a client's request can change data, the rules or the cluster.
+    pub(super) fn can_change(&self) -> bool {
+        const READS: [&str; 4] = ["/ListAccess", "/CheckAccess", "/Fetch", "/ReadTail"];
+        match self.access {
+            Needs(Writer) => true,
+            Needs(Admin) => !READS.iter().any(|method| self.path.ends_with(method)),
+            _ => false,
+        }
+    }
+
+    /// Whether it reads, changes or activates the access rules.
+    pub(super) fn concerns_rules(&self) -> bool {
+        self.path.starts_with("/annals.v1.AccessService/") || self.path.ends_with("/FinalizeUpgrade")
+    }
+}
+
 /// What a route requires of its caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
@@ -111,7 +128,7 @@ pub const ROUTES: &[Route] = &[
     grpc("/annals.v1.AccessService/WhoAmI", Needs(Reader), Own, Bounded),
     grpc(UPDATE_ACCESS_PATH, Needs(Admin), Cluster, Bounded),
     grpc("/annals.v1.AccessService/ListAccess", Needs(Admin), Cluster, Bounded),
-    grpc("/annals.v1.AccessService/CheckAccess", Needs(Admin), Databases, Bounded),
+    grpc("/annals.v1.AccessService/CheckAccess", Needs(Admin), Cluster, Bounded),
     // Running queries.
     grpc("/annals.v1.ActivityService/ListQueries", Needs(Reader), Databases, Bounded),
     grpc("/annals.v1.ActivityService/CancelQuery", Needs(Reader), Databases, Bounded),

@@ -63,17 +63,17 @@ impl KeyStore {
         self.keys.load_full()
     }
 
-    /// Increases after the keys have changed.
+    /// Increases after the first load, and after a key was removed or replaced.
     pub(super) fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)
     }
 
     /// Loads the keys for a request, unless another request has just done so.
     pub(super) async fn refresh(self: &Arc<Self>) {
-        let generation = self.generation();
+        let before = self.current();
         let mut loads = self.loads.clone().lock_owned().await;
         let is_recent = loads.demanded.is_some_and(|at| at.elapsed() < MIN_DEMAND_INTERVAL);
-        if is_recent || self.generation() != generation {
+        if is_recent || self.current() != before {
             return;
         }
         // The load has its own task, so that a client cannot abort it by cancelling its request.
@@ -107,14 +107,18 @@ impl KeyStore {
 
     /// A valid set without usable keys is installed too: the provider has withdrawn its keys.
     fn install(&self, keys: Vec<Key>) {
-        if self.current().is_some_and(|current| *current == keys) {
+        let previous = self.current();
+        if previous.as_deref() == Some(&keys) {
             return;
         }
+        let only_adds = previous.is_some_and(|previous| previous.iter().all(|key| keys.contains(key)));
         match keys.len() {
             0 => tracing::warn!("all JWTs are rejected: {NO_USABLE_KEY}"),
             count => tracing::info!(keys = count, "loaded the JWT keys"),
         }
         self.keys.store(Some(Arc::new(keys)));
-        self.generation.fetch_add(1, Ordering::Release);
+        if !only_adds {
+            self.generation.fetch_add(1, Ordering::Release);
+        }
     }
 }

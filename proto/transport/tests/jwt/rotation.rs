@@ -82,6 +82,27 @@ async fn keys_outlast_an_outage_but_not_their_withdrawal() {
 }
 
 #[tokio::test]
+async fn the_generation_changes_only_if_a_key_is_removed_or_replaced() {
+    let [old, new] = ["EdDSA"; 2].map(Signer::new);
+    for (keys, generation) in [
+        (vec![new.jwk("new"), old.jwk("old")], 0),
+        (vec![new.jwk("new")], 1),
+        (vec![new.jwk("new"), new.jwk("old")], 1),
+    ] {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, json!({"keys": [old.jwk("old")]}).to_string()).unwrap();
+        let verifier = JwtVerifier::new(&JwtConfig { jwks_file: Some(file.path().to_owned()), ..config() });
+        let verifier = verifier.unwrap().unwrap();
+        std::fs::write(&file, json!({"keys": keys}).to_string()).unwrap();
+        verifier.refresh().await;
+        assert_eq!(
+            (outcome(&verifier, &token(&new, "new")).as_str(), verifier.generation()),
+            ("ann", generation)
+        );
+    }
+}
+
+#[tokio::test]
 async fn a_file_is_read_again() {
     let (file, old, new) =
         (tempfile::NamedTempFile::new().unwrap(), Signer::new("EdDSA"), Signer::new("EdDSA"));

@@ -7,14 +7,21 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use annals_edn::{Code, Error};
-use annals_transport::auth::{Claims, TokenVerifier, VerifiedToken, keys};
+use annals_transport::auth::{CALLER_HEADER, Claims, TokenVerifier, VerifiedToken, keys};
 use annals_transport::tls::certificate::read_file;
-use annals_transport::{AccessControl, Channel, Limits, Role, TlsIdentity};
+use annals_transport::{
+    AccessControl, Channel, ConnectOptions, Limits, Role, Routes, Server, State, TlsIdentity, Transactions,
+    connect,
+};
 use annals_wire::v1::query_service_client::QueryServiceClient;
+use annals_wire::v1::transact_service_client::TransactServiceClient;
+use annals_wire::v1::transact_service_server::TransactServiceServer;
 use annals_wire::{from_status, v1};
 use tonic::{Request, Streaming};
 
+use crate::roles::call;
 use crate::stand::{Stand, TIMEOUT};
+use crate::writer::Writer;
 
 /// Accepts any token after the first refresh. The token is the subject.
 #[derive(Default)]
@@ -197,4 +204,96 @@ async fn streams_end_when_a_pair_is_removed_a_key_expires_or_the_rules_go_stale(
     assert_eq!(end(paired).await.message(), "the key pair is not valid");
     assert_eq!(end(expiring).await.message(), "the access key b has expired");
     assert_eq!(end(lasting).await.code(), Code::AccessStale);
+}
+
+#[tokio::test]
+async fn a_revocation_leaves_a_running_write_unknown_and_applies_on_the_next_hop() {
+    let (access, writer) = (AccessControl::default(), Writer::default());
+    let stand = start(&access).await;
+    let server = Server::bind("127.0.0.1:0", stand.identity.clone(), Limits::clients()).unwrap();
+    let routes = Routes::new(TransactServiceServer::new(writer.clone()));
+    let handle = server.with_access(access.clone()).serve(routes).unwrap();
+    handle.readiness().set(State::Ready).await;
+    let files = stand.client_files("ann", &[Role::Writer]);
+    let (serial, identity) = (read_file(&files.cert).unwrap().1, TlsIdentity::load(files).unwrap());
+    let endpoint = format!("localhost:{}", handle.local_addr().port());
+    let channel = connect(&endpoint, &identity, &ConnectOptions::client()).unwrap();
+    let transact = || {
+        let mut client = TransactServiceClient::new(channel.clone());
+        let message = v1::TransactRequest { tx_data: "wait".to_owned(), ..Default::default() };
+        async move { from_status(&client.transact(message).await.unwrap_err()) }
+    };
+    let (running, deadline) = (tokio::spawn(transact()), Instant::now() + TIMEOUT);
+    let shared = Transactions::over(channel.clone());
+    let message =
+        |text: &str| Request::new(v1::TransactRequest { tx_data: text.to_owned(), ..Default::default() });
+    shared.transact(message("1")).await.unwrap();
+    let sharing =
+        tokio::spawn(async move { from_status(&shared.transact(message("wait")).await.unwrap_err()) });
+    // Responses on the same connection show that the spawned task has sent its transaction.
+    Transactions::over(channel.clone()).transact(message("2")).await.unwrap();
+    while writer.alone.load(SeqCst) == 0 {
+        assert!(Instant::now() < deadline, "the call did not arrive");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    let encoded = writer.caller.lock().unwrap().as_ref().unwrap().encode("shop");
+    let forward = async |caller: &str| {
+        let mut request = Request::new(v1::PullRequest::default());
+        request.metadata_mut().insert(CALLER_HEADER, caller.parse().unwrap());
+        let response = QueryServiceClient::new(stand.channel(&stand.identity)).pull(request).await;
+        response.err().map(|status| from_status(&status).code())
+    };
+    let caller = str::from_utf8(&encoded).unwrap();
+    assert_eq!(forward(caller).await, None);
+
+    install(&access, &[], &[&serial]);
+    for write in [running, sharing] {
+        let error = tokio::time::timeout(TIMEOUT, write).await.unwrap().unwrap();
+        assert_eq!(error.code(), Code::UnknownOutcome);
+        assert!(error.message().ends_with(&format!("{serial} has been revoked")), "{error}");
+    }
+    assert_eq!(transact().await.code(), Code::Unauthenticated);
+    assert_eq!(forward(caller).await, Some(Code::Unauthenticated));
+    assert_eq!(forward("annals://test/client/ann?roles=writer").await, None, "the serial number is optional");
+}
+
+#[tokio::test]
+async fn removing_a_signing_key_ends_the_streams_of_tokens() {
+    let (access, verifier) = (AccessControl::default(), Arc::new(LateKeys::default()));
+    install(&access, &[], &[]);
+    access.set_verifier(verifier.clone());
+    let stand = start(&access).await;
+    let channel = stand.anonymous();
+    let stream = query(&channel, "ann", "").await;
+    verifier.refreshes.fetch_add(1, SeqCst);
+    let error = end(stream).await;
+    assert_eq!(error.code(), Code::AccessStale);
+    assert_eq!(error.message(), "a JWT signing key was removed during the call");
+    assert_eq!(pull(&channel, "ann", "").await.unwrap(), "jwt:ann", "this token is still valid");
+}
+
+#[tokio::test]
+async fn a_server_without_rules_does_not_let_a_certificate_change_them() {
+    let access = AccessControl::new(TIMEOUT);
+    let stand = start(&access).await;
+    let admin = stand.channel(&TlsIdentity::load(stand.client_files("root", &[Role::Admin])).unwrap());
+    let update = async || call(&admin, "annals.v1.AccessService/UpdateAccess").await.unwrap_err().code();
+    assert_eq!(update().await, Code::AccessStale);
+    assert!(pull(&admin, "", "").await.is_ok());
+    install(&access, &[], &[]);
+    assert_eq!(update().await, Code::Unsupported, "it is admitted, but this server lacks the service");
+}
+
+#[tokio::test]
+async fn only_a_caller_that_stale_rules_reject_requests_their_confirmation() {
+    let access = AccessControl::new(TIMEOUT);
+    install(&access, &[], &[]);
+    let (stand, key) = (start(&access).await, keys::generate("app", "key:app", 0).0);
+    assert!(pull(&stand.reader(), "", "").await.is_ok());
+    assert!(!access.take_confirmation_request());
+    assert_eq!(pull(&stand.anonymous(), &key, "").await, Err(Code::AccessStale));
+    assert!(access.take_confirmation_request());
+    access.confirm(Instant::now());
+    assert_eq!(pull(&stand.anonymous(), &key, "").await, Err(Code::Unauthenticated));
+    assert!(!access.take_confirmation_request());
 }

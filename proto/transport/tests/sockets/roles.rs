@@ -46,7 +46,7 @@ const LEAST: [(&str, &str); 5] = [
 ];
 
 /// What comes of an empty message to a method, once its head is there.
-async fn call(channel: &Channel, method: &str) -> Result<(), Error> {
+pub(crate) async fn call(channel: &Channel, method: &str) -> Result<(), Error> {
     let path = format!("/{method}").parse().expect("a path");
     let mut client = tonic::client::Grpc::new(channel.clone());
     client.ready().await.expect("a connection");
@@ -93,7 +93,12 @@ async fn a_role_for_some_databases_is_none_for_the_cluster() {
     let clerk = Identity::client(CLUSTER, "clerk", &[Role::Admin]).unwrap().limited_to(&["shop".into()]);
     let files = stand.authority.issue(&clerk.unwrap(), &[], &stand.folder.0, "clerk").unwrap();
     let clerk = stand.channel(&TlsIdentity::load(files).unwrap());
-    for method in ["AdminService/AddMember", "AdminService/RestoreDatabase", "SegmentService/Fetch"] {
+    for method in [
+        "AdminService/AddMember",
+        "AdminService/RestoreDatabase",
+        "SegmentService/Fetch",
+        "AccessService/CheckAccess",
+    ] {
         let refusal = call(&clerk, &format!("annals.v1.{method}")).await.expect_err(method);
         assert_eq!(refusal.code(), Code::RoleMissing, "{refusal}");
         assert!(refusal.message().contains("for all databases"), "{refusal}");

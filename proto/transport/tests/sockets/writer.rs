@@ -1,13 +1,13 @@
 //! A test server whose handling of each transaction is scripted by the transaction's text.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 
 use annals_edn::{Code, Error};
 use annals_transport::server::{Outcomes, outcomes};
 use annals_transport::{
-    Backlog, BufferedRequests, CancellationToken, Channel, ConnectOptions, Handle, Limits, Role, Routes,
-    Server, State, TlsIdentity, connect,
+    Backlog, BufferedRequests, Caller, CancellationToken, Channel, ConnectOptions, Handle, Limits, Role,
+    Routes, Server, State, TlsIdentity, connect,
 };
 use annals_wire::v1::transact_service_server::{TransactService, TransactServiceServer};
 use annals_wire::{to_status, v1};
@@ -29,6 +29,8 @@ pub(crate) struct Writer {
     /// knows no `TransactMany`
     pub(crate) is_old: bool,
     pub(crate) backlog: Backlog,
+    /// The caller of the latest `Transact`.
+    pub(crate) caller: Arc<Mutex<Option<Caller>>>,
 }
 
 /// It runs until this is dropped.
@@ -74,6 +76,7 @@ impl TransactService for Writer {
         &self,
         request: Request<v1::TransactRequest>,
     ) -> Result<Response<v1::TransactResponse>, Status> {
+        *self.caller.lock().unwrap() = Caller::of(&request).ok();
         self.alone.fetch_add(1, Ordering::SeqCst);
         self.clone().decide(request.into_inner()).await.map(Response::new)
     }

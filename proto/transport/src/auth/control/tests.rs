@@ -194,7 +194,7 @@ fn a_permit_lapses_only_if_its_own_rights_change() {
     );
     assert_eq!(
         after(&[grant("cert:ann", Reader, &[], "")]),
-        [Code::AccessStale, Code::RoleMissing].map(Some)
+        [Code::AccessStale, Code::UnknownOutcome].map(Some)
     );
     assert_eq!(code(permits[1].caller().on_behalf_of(b"")), Some(Code::RoleMissing));
 }

@@ -74,6 +74,9 @@ public final class AccessKey {
             throw new IllegalArgumentException(
                 "the access key contains a space or a character that is not printable ASCII");
         }
+        if (key.length() > 12 << 10) {
+            throw new IllegalArgumentException("the access key exceeds the maximum size of 12288 bytes");
+        }
         return key;
     }
 }
