@@ -6,7 +6,8 @@
 //! result. Every request has a deadline. A client that stops reading pauses its worker and is eventually disconnected.
 //! [`PeerServer::stop`] drains the server and stops it.
 //!
-//! The modules, from the lowest layer to the highest: [`config`] the configuration; [`scheduler`] the sharing
+//! The modules, from the lowest layer to the highest: [`config`] the configuration; [`flags`]
+//! Datomic's command-line flags; [`scheduler`] the sharing
 //! of threads, cores and memory; [`activity`] statistics and the slow-query log; [`forward`] the client of the
 //! transactors; [`api`] the operations; [`grpc`] the gRPC front end; `metrics`; [`server`] startup and shutdown;
 //! `compat` the paths of earlier releases.
@@ -15,6 +16,7 @@ pub mod activity;
 pub mod api;
 mod compat;
 pub mod config;
+pub mod flags;
 pub mod forward;
 pub mod grpc;
 mod metrics;

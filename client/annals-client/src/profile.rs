@@ -84,7 +84,7 @@ impl Profile {
         let file = Self::locate(given);
         let is_named = given.is_some() || std::env::var_os(PROFILE_VARIABLE).is_some();
         let settings = match is_named || file.exists() {
-            true => Settings::of_process(Kind::Profile, Some(&file), &[]).map_err(absent)?,
+            true => Settings::of_process(Kind::Profile, Some(&file), &[]).map_err(absent(&file))?,
             false => Settings::of_process(Kind::Profile, None, &[])?,
         };
         let is_set = |key: &str| matches!(settings.lookup(key), Ok(Some(_)));
@@ -100,7 +100,7 @@ impl Profile {
     /// # Errors
     /// `FILE_NOT_FOUND`, or `CONFIG` with the invalid line.
     pub fn load(file: &Path) -> Result<Profile> {
-        Self::of(&with_key_variable(Settings::file(file).map_err(absent)?)?)
+        Self::of(&with_key_variable(Settings::file(file).map_err(absent(file))?)?)
     }
 
     /// Builds a profile from `settings`. An access key takes precedence over a certificate.
@@ -229,9 +229,9 @@ fn incomplete(present: &str, missing: &str) -> Error {
 }
 
 /// Adds a hint to the error for a missing profile.
-fn absent(error: Error) -> Error {
-    match error.code() {
-        Code::FileNotFound => error.hint(
+fn absent(file: &Path) -> impl FnOnce(Error) -> Error {
+    move |error| match error.code() {
+        Code::FileNotFound if !file.exists() => error.hint(
             "start a server with 'annals dev', or specify a profile with --profile FILE or $ANNALS_PROFILE",
         ),
         _ => error,

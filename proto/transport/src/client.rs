@@ -2,9 +2,11 @@
 //!
 //! [`mod@connect`] opens a channel to one endpoint, and [`Connections`] caches channels by endpoint. [`Transactions`]
 //! multiplexes transactions over one call, [`segments`] fetches segments from other nodes, and [`Backoff`] computes
-//! retry delays. A [`ServerCall`] is a call that goes to every server.
+//! retry delays. A [`ServerCall`] is a call that goes to every server. A [`Bearer`] is the credential of a client
+//! that has no certificate.
 
 mod backoff;
+mod bearer;
 pub mod connect;
 mod connections;
 pub mod segments;
@@ -12,6 +14,7 @@ mod server_call;
 pub(crate) mod transactions;
 
 pub use backoff::Backoff;
+pub use bearer::Bearer;
 pub use connections::Connections;
 pub use server_call::{ServerCall, is_same_server};
 pub use transactions::Transactions;

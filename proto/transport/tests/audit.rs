@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
-use annals_transport::audit::{Audit, AuditConfig, AuditLevel, note_changes};
+use annals_transport::audit::{Audit, AuditConfig, AuditLevel, note_changes, note_effects};
 use annals_transport::server::{Outcomes, outcomes};
 use annals_transport::{
     Authority, Backlog, Caller, CancellationToken, Channel, ConnectOptions, Handle, Identity, Limits,
@@ -79,7 +79,9 @@ impl AccessService for Stub {
         request: Request<v1::UpdateAccessRequest>,
     ) -> Reply<v1::UpdateAccessResponse> {
         note_changes(&request.get_ref().changes);
-        Ok(Response::new(Default::default()))
+        let response = v1::UpdateAccessResponse { revision: 1, changed: vec![true, false, true] };
+        note_effects(&response);
+        Ok(Response::new(response))
     }
 
     async fn list_access(&self, _: Request<v1::ListAccessRequest>) -> Reply<v1::ListAccessResponse> {
@@ -249,11 +251,11 @@ async fn each_access_change_has_a_record_without_secrets() {
     let mut root = AccessServiceClient::new(server.channel(Some(ROOT)));
     root.update_access(v1::UpdateAccessRequest { changes, timeout_ms: 0 }).await.unwrap();
     assert_eq!(
-        columns(&server.records().await, &["change"]),
+        columns(&server.records().await, &["change", "changed"]),
         json!([
-            ["create key shop-2 for key:shop"],
-            ["create grant users for jwt:*: reader on shop with a policy"],
-            ["rotate token secret"],
+            ["create key shop-2 for key:shop", true],
+            ["create grant users for jwt:*: reader on shop with a policy", false],
+            ["rotate token secret", true],
         ])
     );
 }

@@ -15,7 +15,7 @@ use clap::Args;
 use crate::data::Scratch;
 use crate::generate;
 use crate::measure::Figure;
-use crate::node::Node;
+use crate::node::{Node, memory_mib};
 use crate::report::Report;
 
 const SUITE: &str = "import-memory";
@@ -66,7 +66,7 @@ async fn measure(report: &mut Report, node: &Node, client: &Client, datoms: u64)
     tokio::time::sleep(SETTLE).await;
     let (members, mut highest) = (node.transactors(client).await?, 0.0_f64);
     for server in members.iter().chain(&node.peers(client).await?) {
-        let peak = peak_resident_mib(server.process).with_context(|| format!("{} exited", server.name))?;
+        let peak = memory_mib(server.process, "VmHWM").with_context(|| format!("{} exited", server.name))?;
         let role = if server.leads { " (leader)" } else { "" };
         figure(&format!("peak memory, {}{role}", server.name), peak, "MiB");
         highest = highest.max(peak);
@@ -75,12 +75,6 @@ async fn measure(report: &mut Report, node: &Node, client: &Client, datoms: u64)
         figure(&format!("raft log, {}", member.name), size_mib(&node.data_of(member).join("raft"))?, "MiB");
     }
     Ok(highest)
-}
-
-fn peak_resident_mib(process: u32) -> Result<f64> {
-    let status = fs::read_to_string(format!("/proc/{process}/status"))?;
-    let kib = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB"));
-    Ok(kib.context("the process has no peak")?.parse::<f64>()? / 1024.0)
 }
 
 fn size_mib(directory: &Path) -> Result<f64> {

@@ -7,6 +7,7 @@
 
 mod cases;
 mod connections;
+mod credentials;
 mod data;
 mod generate;
 mod group;
@@ -17,6 +18,7 @@ mod opponents;
 mod orders;
 mod overload;
 mod places;
+mod point_queries;
 mod random;
 mod report;
 mod storage;
@@ -142,6 +144,8 @@ enum Suite {
     Analytics,
     /// 2,000 point reads, a tree pull, and as-of queries
     Reads,
+    /// reads without a policy and with row-level policies, compared with PostgreSQL's row-level security
+    Policies,
     /// transactions in memory
     Writes,
     /// one small transaction of each kind as the database grows
@@ -154,6 +158,8 @@ enum Suite {
     Connections,
     /// a peer server under runaway queries and ten times its sustainable load, and the cost of tracing
     Overload,
+    /// the latency of a point query with a certificate, an access key and a JWT
+    Credentials,
     /// replicated writes to three transactors, compared with three etcd members
     Group,
     /// failover time, catch-up time of a new member, and the cost of 10,000 databases
@@ -200,12 +206,14 @@ fn run(run: &Run) -> Result<()> {
             Suite::Mbrainz => suites::mbrainz(&mut report, timing, &run.also)?,
             Suite::Analytics => suites::analytics(&mut report, timing, &run.also, run.largest)?,
             Suite::Reads => suites::reads(&mut report, timing, &run.also)?,
+            Suite::Policies => suites::policies(&mut report, timing, &run.also)?,
             Suite::Writes => suites::writes(&mut report)?,
             Suite::Growth => suites::growth(&mut report, run.largest)?,
             Suite::Storage => storage::storage(&mut report)?,
             Suite::Wire => wire::wire(&mut report)?,
             Suite::Connections => connections::connections(&mut report)?,
             Suite::Overload => overload::overload(&mut report, run.before.as_deref())?,
+            Suite::Credentials => credentials::credentials(&mut report)?,
             Suite::Group => {
                 group::group(&mut report, opponents.as_ref().and_then(Opponents::etcd).as_deref())?;
             }

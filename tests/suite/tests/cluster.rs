@@ -2,6 +2,8 @@
 //!
 //! Every test starts its own servers on free ports in a temporary directory, and kills them when it ends.
 
+#[path = "cluster/access_commands.rs"]
+mod access_commands;
 #[path = "cluster/activity.rs"]
 mod activity;
 #[path = "cluster/backups.rs"]
@@ -32,12 +34,16 @@ mod explaining;
 mod failover;
 #[path = "cluster/files.rs"]
 mod files;
+#[path = "cluster/finalizing.rs"]
+mod finalizing;
 #[path = "cluster/following.rs"]
 mod following;
 #[path = "cluster/guides.rs"]
 mod guides;
 #[path = "cluster/imports.rs"]
 mod imports;
+#[path = "cluster/key_pairs.rs"]
+mod key_pairs;
 #[path = "cluster/limits.rs"]
 mod limits;
 #[path = "cluster/load.rs"]
@@ -52,10 +58,14 @@ mod outputs;
 mod overload;
 #[path = "cluster/partitions.rs"]
 mod partitions;
+#[path = "cluster/policies.rs"]
+mod policies;
 #[path = "cluster/repl.rs"]
 mod repl;
 #[path = "cluster/round_trips.rs"]
 mod round_trips;
+#[path = "cluster/sealed_tokens.rs"]
+mod sealed_tokens;
 #[path = "cluster/server.rs"]
 mod server;
 #[path = "cluster/speculation.rs"]
@@ -64,6 +74,8 @@ mod speculation;
 mod storage;
 #[path = "cluster/streams.rs"]
 mod streams;
+#[path = "cluster/upgrade.rs"]
+mod upgrade;
 #[path = "cluster/values.rs"]
 mod values;
 #[path = "cluster/walks.rs"]

@@ -52,7 +52,7 @@ const KINDS: [Kind; 3] = [
     },
     Kind {
         kind: settings::Kind::Profile,
-        least: &["endpoints = ['127.0.0.1:7071']", "ca = 'ca.pem'", "cert = 'me.pem'", "key = 'me.key'"],
+        least: &["endpoints = ['127.0.0.1:7071']", "ca = 'ca.pem'"],
         read: |file| annals_client::Profile::load(file).map(|profile| format!("{profile:?}")),
     },
 ];

@@ -1,5 +1,7 @@
 //! Tests for operators' features: access control, metrics, recovery, and the configuration and diagnostic commands.
 
+#[path = "operations/access_table.rs"]
+mod access_table;
 #[path = "operations/commands.rs"]
 mod commands;
 #[path = "operations/metrics.rs"]

@@ -2,7 +2,7 @@
 //!
 //! While it has subscribers or access rules, the member periodically requests a read index, which the leader confirms
 //! with a majority. Heartbeats are not enough: a leader that has lost its majority still sends them to the members that
-//! it can reach.
+//! it can reach. An otherwise idle member asks only after it has rejected a caller because its rules were stale.
 
 use std::time::Duration;
 
@@ -22,7 +22,8 @@ pub(crate) async fn keep<E: Engine>(group: GroupMember<E>) {
     loop {
         let mut pause = ASK_EVERY;
         let has_rules = !rules.borrow_and_update().is_empty();
-        if has_rules || group.parts().subscribers.count() > 0 {
+        let is_requested = group.access().take_confirmation_request();
+        if has_rules || is_requested || group.parts().subscribers.count() > 0 {
             let asked = Instant::now();
             match timeout(ANSWER, raft.read_index(ANSWER)).await {
                 Ok(Ok(_)) => group.confirm(asked),

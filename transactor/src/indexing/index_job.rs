@@ -16,7 +16,7 @@ use super::adoption::adopt_published;
 use crate::engine::job_progress::{CancelOnDrop, JobProgress};
 use crate::engine::{Engine, IndexJob};
 use crate::group::{GroupMember, blocking};
-use crate::machine::{BuildStart, Command, CommandResult, PublishRoot, RootRef};
+use crate::machine::{BuildStart, Command, CommandResult, PublishRoot, Refusal, RootRef};
 use crate::raft::NodeId;
 use crate::replica::committed::DatabaseSlot;
 
@@ -78,6 +78,9 @@ async fn try_build<E: Engine>(group: &GroupMember<E>, slot: &Arc<DatabaseSlot<E>
     let publish = PublishRoot { incarnation, build, base, root, holders };
     match group.command(&Command::PublishRoot(publish)).await? {
         CommandResult::Done => {}
+        CommandResult::Refused(Refusal::BuildOver) => {
+            return Err(Error::new(Code::NotLeader, "leadership was interrupted during the index build"));
+        }
         refused => return Err(Error::new(Code::Internal, format!("the root was not accepted: {refused:?}"))),
     }
     adopt_published(group).await;

@@ -1,7 +1,7 @@
 //! `annals.v1.AccessService`.
 
 use annals_edn::{Code, Error};
-use annals_transport::audit::note_changes;
+use annals_transport::audit::{note_changes, note_effects};
 use annals_transport::timed;
 use annals_wire::v1::access_service_client::AccessServiceClient;
 use annals_wire::v1::access_service_server::AccessService;
@@ -53,7 +53,7 @@ impl<E: Engine> AccessService for Service<E> {
             let call = origin.forward(call.clone(), "", deadline);
             async move { AccessServiceClient::new(channel).update_access(call).await }
         });
-        answer.await.map(Response::new).map_err(|error| to_status(&error))
+        answer.await.inspect(note_effects).map(Response::new).map_err(|error| to_status(&error))
     }
 
     async fn list_access(

@@ -171,7 +171,9 @@ fn scope_of(principal: &Arc<Principal>, role: Role, rule: ScopeRule) -> Result<S
     match rule {
         _ if principal.has_everywhere(role) => Ok(Scope::all()),
         ScopeRule::Databases | ScopeRule::Cluster if !principal.has(role) => {
-            Err(role_missing(principal, role, ""))
+            // The request has not been read yet, so its database is unknown.
+            let database = matches!(rule, ScopeRule::Databases).then_some("DATABASE");
+            Err(role_missing(principal, role, "").hint(super::scope::remedy(principal, role, database)))
         }
         ScopeRule::Databases | ScopeRule::Own => Ok(Scope::limited(principal.clone(), role)),
         ScopeRule::Cluster => Err(role_missing(principal, role, " for all databases")),

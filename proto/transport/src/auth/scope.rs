@@ -67,7 +67,8 @@ impl Scope {
         match &self.0 {
             Databases::Granted(principal, role) if !principal.has_for(*role, database) => {
                 let extent = format!(" for the database {database:?}");
-                Err(role_missing(principal, *role, &extent).with("database", database))
+                let hint = remedy(principal, *role, Some(database));
+                Err(role_missing(principal, *role, &extent).hint(hint).with("database", database))
             }
             Databases::All | Databases::Granted(..) => Ok(()),
             Databases::None => Err(missing_caller()),
@@ -103,13 +104,14 @@ pub(super) fn role_missing(principal: &Principal, role: Role, extent: &str) -> E
     let message =
         format!("this request needs the role {needed}{extent}; {name} has {actual}{actual_extent}{policy}");
     Error::new(Code::RoleMissing, message)
-        .hint(remedy(principal, role))
+        .hint(remedy(principal, role, None))
         .with("role", needed)
         .with("has", principal.role().map_or("none", Role::as_str))
 }
 
-/// How `principal` can get `role`.
-fn remedy(principal: &Principal, role: Role) -> String {
+/// How `principal` can get `role` for `database`, or for all databases.
+pub(super) fn remedy(principal: &Principal, role: Role, database: Option<&str>) -> String {
+    let flag = database.map(|database| format!(" --database {database}")).unwrap_or_default();
     let (id, name) = (principal.id(), role.as_str());
     match principal.credential {
         _ if role == Role::Node => "only transactors and peer servers can make this request".to_owned(),
@@ -122,7 +124,7 @@ fn remedy(principal: &Principal, role: Role) -> String {
         }
         _ => format!(
             "`annals access whoami` shows your grants; an administrator can add one with \
-             `annals access grant create NAME --principal {id} --role {name}`"
+             `annals access grant create NAME --principal {id} --role {name}{flag}`"
         ),
     }
 }

@@ -9,6 +9,8 @@ use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 
 /// The header that carries the credential.
 pub(crate) const AUTHORIZATION: &str = "authorization";
+/// Servers accept no larger JWT, and cannot report the cause if the headers of a request exceed 16 KiB.
+const MAX_CREDENTIAL_BYTES: usize = 12 << 10;
 
 /// An access key, a key pair (`KEY:SECRET`) or a JWT. `Debug` and errors never show it.
 #[derive(Clone)]
@@ -24,7 +26,7 @@ impl Bearer {
     /// A credential that does not change. Whitespace around it is ignored.
     ///
     /// # Errors
-    /// [`Code::Config`] if it is empty, or contains anything but visible ASCII characters.
+    /// [`Code::Config`] if it is empty, exceeds 12 KiB, or contains anything but visible ASCII characters.
     pub fn new(credential: &str) -> Result<Bearer, Error> {
         header(credential).map(|value| Bearer(Source::Fixed(value)))
     }
@@ -76,6 +78,10 @@ fn header(credential: &str) -> Result<AsciiMetadataValue, Error> {
     if credential.is_empty() {
         return Err(Error::new(Code::Config, "the access key is empty")
             .hint("check the command that produced it, or remove the setting to use a certificate"));
+    }
+    if credential.len() > MAX_CREDENTIAL_BYTES {
+        let message = format!("the access key exceeds the maximum size of {MAX_CREDENTIAL_BYTES} bytes");
+        return Err(Error::new(Code::Config, message).hint("request a JWT with fewer claims"));
     }
     if let Some(at) = credential.chars().position(|character| !character.is_ascii_graphic()) {
         let message = format!("character {} of the access key is a space or not visible ASCII", at + 1);

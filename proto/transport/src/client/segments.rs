@@ -17,9 +17,9 @@ use annals_wire::v1::segment_service_client::SegmentServiceClient;
 use bytes::Bytes;
 use tokio::sync::watch;
 
-use crate::client::Backoff;
 use crate::client::connect::ConnectOptions;
 use crate::client::connections::Connections;
+use crate::client::{Backoff, Bearer};
 use crate::process::runtime::SideRuntime;
 use crate::tls::TlsIdentity;
 
@@ -52,6 +52,7 @@ pub struct SegmentSource {
 
 struct Fetcher {
     connections: Connections,
+    bearer: Option<Bearer>,
     nodes: watch::Receiver<Vec<String>>,
     /// The index of the node that last returned data.
     last: AtomicUsize,
@@ -65,10 +66,23 @@ impl SegmentSource {
     /// # Errors
     /// Fails if a thread cannot be started.
     pub fn new(identity: TlsIdentity, nodes: watch::Receiver<Vec<String>>) -> io::Result<SegmentSource> {
+        Self::with_bearer(identity, None, nodes)
+    }
+
+    /// Like [`SegmentSource::new`], for a client that may have an access key instead of a certificate.
+    ///
+    /// # Errors
+    /// As [`SegmentSource::new`].
+    pub fn with_bearer(
+        identity: TlsIdentity,
+        bearer: Option<Bearer>,
+        nodes: watch::Receiver<Vec<String>>,
+    ) -> io::Result<SegmentSource> {
         let runtime = SideRuntime::start("annals-segments")?;
         let connections = Connections::new(identity, ConnectOptions::node()).for_bulk();
         let fetcher = Arc::new(Fetcher {
             connections,
+            bearer,
             nodes,
             last: AtomicUsize::new(0),
             leader_skipped: Mutex::default(),
@@ -143,11 +157,11 @@ impl Fetcher {
         let mut client =
             SegmentServiceClient::new(self.connections.to(node)?).max_decoding_message_size(MESSAGE_BYTES);
         let hashes = wanted.iter().map(|name| Bytes::copy_from_slice(name)).collect();
-        let answer = tokio::time::timeout(
-            RESPONSE_TIMEOUT,
-            client.fetch(v1::FetchRequest { hashes, names_only: false }),
-        )
-        .await;
+        let mut request = tonic::Request::new(v1::FetchRequest { hashes, names_only: false });
+        if let Some(bearer) = &self.bearer {
+            bearer.attach(request.metadata_mut())?;
+        }
+        let answer = tokio::time::timeout(RESPONSE_TIMEOUT, client.fetch(request)).await;
         let (metadata, mut segments, _) = answer.map_err(silent)?.map_err(failed)?.into_parts();
         while let Some(segment) = tokio::time::timeout(SEGMENT_TIMEOUT, segments.message())
             .await

@@ -16,12 +16,14 @@ use annals_edn::{Code, Error};
 use annals_wire::error::decode_status;
 use annals_wire::v1::numbered_outcome::Outcome;
 use annals_wire::v1::transact_service_client::TransactServiceClient;
-use annals_wire::{Message, to_status, v1};
+use annals_wire::{Message, from_status, to_status, v1};
 use tokio::sync::oneshot;
 use tokio_stream::Stream;
+use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::client::bearer::AUTHORIZATION;
 use crate::context::{RequestContext, TraceParent};
 
 /// The maximum size of one response, which contains the transaction's datoms.
@@ -57,6 +59,8 @@ struct Shared(Mutex<State>);
 struct State {
     /// Whether the call accepts new transactions.
     is_open: bool,
+    /// The `authorization` header of the call, and so of all its transactions.
+    authorization: Option<AsciiMetadataValue>,
     sent: u64,
     /// not yet in a message
     queue: Vec<v1::NumberedTransaction>,
@@ -87,13 +91,14 @@ impl Transactions {
         if self.0.alone.load(Ordering::Relaxed) || request.get_ref().encoded_len() > MAX_SHARED_BYTES {
             return self.alone(request, parent).await;
         }
-        let Some(mut waiting) = self.shared().push(request.get_ref(), parent) else {
+        let shared = self.shared(request.metadata().get(AUTHORIZATION));
+        let Some(mut waiting) = shared.push(request.get_ref(), parent) else {
             return self.alone(request, parent).await;
         };
         match (&mut waiting.answer).await {
             Ok(answer) => answer.map(Response::new),
             Err(_) if self.0.alone.load(Ordering::Relaxed) => self.alone(request, parent).await,
-            Err(_) => Err(ended()),
+            Err(_) => Err(ended(Code::Unreachable)),
         }
     }
 
@@ -111,11 +116,14 @@ impl Transactions {
             .await
     }
 
-    /// The call that takes transactions now; begins one if there is none.
-    fn shared(&self) -> Arc<Shared> {
+    /// The call that takes transactions now; begins one if there is none, or if the credential has changed.
+    fn shared(&self, authorization: Option<&AsciiMetadataValue>) -> Arc<Shared> {
         let mut shared = self.0.shared.lock().expect("no holder panics");
-        if !shared.state().is_open {
-            *shared = Arc::new(Shared(Mutex::new(State { is_open: true, ..State::default() })));
+        let is_usable = |state: &State| state.is_open && state.authorization.as_ref() == authorization;
+        if !is_usable(&shared.state()) {
+            shared.close();
+            let state = State { is_open: true, authorization: authorization.cloned(), ..State::default() };
+            *shared = Arc::new(Shared(Mutex::new(state)));
             tokio::spawn(run(self.clone(), shared.clone()));
         }
         shared.clone()
@@ -156,13 +164,14 @@ async fn run(transactions: Transactions, shared: Arc<Shared>) {
     let mut end = End { shared: shared.clone(), status: None };
     let mut client = TransactServiceClient::new(transactions.0.channel.clone())
         .max_decoding_message_size(ANSWER_BYTES + ENVELOPE_BYTES);
+    let mut request = Request::new(Outbound(shared.clone()));
+    if let Some(authorization) = shared.state().authorization.clone() {
+        request.metadata_mut().insert(AUTHORIZATION, authorization);
+    }
     let answered = async {
-        let answers = client.transact_many(Outbound(shared.clone())).await;
+        let answers = client.transact_many(request).await;
         match answers {
-            Ok(answers) => {
-                shared.receive(answers.into_inner()).await;
-                None
-            }
+            Ok(answers) => shared.receive(answers.into_inner()).await,
             Err(status) if status.code() == tonic::Code::Unimplemented => {
                 transactions.0.alone.store(true, Ordering::Relaxed);
                 None
@@ -211,13 +220,18 @@ impl Shared {
         Some(PendingTransaction { shared: self.clone(), number, answer })
     }
 
-    /// Dispatches responses until the stream ends. A stream error applies to the call, not to any one transaction.
-    async fn receive(&self, mut answers: Streaming<v1::TransactManyResponse>) {
+    /// Dispatches responses until the stream ends. A stream error applies to the call, not to any one transaction,
+    /// and leaves the outcomes of the pending ones unknown. A server that ends normally has answered all it read.
+    async fn receive(&self, mut answers: Streaming<v1::TransactManyResponse>) -> Option<Status> {
         loop {
             match answers.message().await {
                 Ok(Some(message)) => self.answer(message.outcomes),
-                Ok(None) => return,
-                Err(status) => return tracing::debug!(%status, "a TransactMany call failed"),
+                Ok(None) => return None,
+                Err(status) => {
+                    tracing::debug!(%status, "a TransactMany call failed");
+                    let is_unknown = from_status(&status).code() == Code::UnknownOutcome;
+                    return Some(if is_unknown { status } else { ended(Code::UnknownOutcome) });
+                }
             }
         }
     }
@@ -286,7 +300,7 @@ impl Stream for Outbound {
 }
 
 /// The error for a transaction whose call ended without a response to it.
-fn ended() -> Status {
+fn ended(code: Code) -> Status {
     let message = "the call ended before the transaction received a response";
-    to_status(&Error::new(Code::Unreachable, message).hint("retry the transaction with the same id"))
+    to_status(&Error::new(code, message).hint("retry the transaction with the same id"))
 }

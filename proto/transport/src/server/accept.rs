@@ -31,8 +31,8 @@ pub(super) async fn run<F>(
     }
 }
 
-/// Keeps a timer on this runtime that is due no later than that of any new call. Tokio makes a system call whenever a new
-/// timer is the earliest, which every call that waits would otherwise pay for.
+/// Keeps a timer on this runtime that is due no later than that of any new call. Tokio makes a system call whenever a
+/// new timer is the earliest, which every call that waits would otherwise pay for.
 async fn keep_timer_pending() {
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;

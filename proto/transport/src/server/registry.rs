@@ -4,8 +4,8 @@
 //! separate allowances, so a client that has not authenticated never displaces one that has. Whoever holds the most
 //! pays: the address with the most unfinished connections, or the principal with the most connections or buffers.
 //!
-//! A connection without a certificate is anonymous until its first call with a valid credential, and then belongs to that
-//! call's principal.
+//! A connection without a certificate is anonymous until its first call with a valid credential, and then belongs to
+//! that call's principal.
 //!
 //! The table is locked when a connection opens, gets its principal or closes, and when a limit is exceeded. Other calls
 //! only update a [`Usage`].

@@ -15,6 +15,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, fmt, reload};
 
 use crate::context::{RequestId, SPAN_TARGET};
+use crate::telemetry::audit::AUDIT_TARGET;
 use crate::telemetry::traces;
 use crate::telemetry::writer::NonBlockingWriter;
 
@@ -106,13 +107,13 @@ fn current() -> MutexGuard<'static, Option<CurrentLevel>> {
     CURRENT.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The filter for `level`. Traces do not depend on the log level, so it admits their spans.
+/// The filter for `level`. Traces and the audit log do not depend on the log level, so it always admits them.
 fn filter(level: &str, code: Code) -> Result<EnvFilter, Error> {
     let directives = match level.parse::<tracing::Level>() {
         Ok(tracing::Level::ERROR) | Err(_) => level.to_owned(),
         Ok(own) => format!("warn,openraft=error,annals={own}"),
     };
-    EnvFilter::try_new(format!("{directives},{SPAN_TARGET}=info"))
+    EnvFilter::try_new(format!("{directives},{SPAN_TARGET}=info,{AUDIT_TARGET}=info"))
         .map_err(|error| Error::new(code, format!("invalid log level {level:?}: {error}")).hint(LEVELS_HINT))
 }
 

@@ -75,6 +75,16 @@ pub fn read_file(path: &Path) -> Result<(Facts, String), Error> {
     read.map_err(|error| super::bad(path, error.message()))
 }
 
+/// Whether the first certificate in a PEM file is that of a CA.
+///
+/// # Errors
+/// As [`read_file`].
+pub fn is_authority(path: &Path) -> Result<bool, Error> {
+    let der = super::certificates(&super::read(path)?)?.swap_remove(0);
+    let read = X509Certificate::from_der(&der).map_err(|error| unreadable(&error));
+    read.map(|(_, certificate)| certificate.is_ca()).map_err(|error| super::bad(path, error.message()))
+}
+
 /// The serial number of a DER certificate, in the form of [`serial_of`].
 ///
 /// # Errors

@@ -35,6 +35,12 @@ impl TransactService for EchoCaller {
         &self,
         request: Request<v1::TransactRequest>,
     ) -> Result<Response<v1::TransactResponse>, Status> {
+        static HAS_LAPSED: std::sync::atomic::AtomicBool = std::sync::atomic::AtomicBool::new(false);
+        if request.get_ref().tx_data.starts_with("lapse") {
+            let is_retry = HAS_LAPSED.fetch_xor(true, std::sync::atomic::Ordering::Relaxed);
+            let code = if is_retry { Code::Unauthenticated } else { Code::UnknownOutcome };
+            return Err(to_status(&Error::new(code, "revoked")));
+        }
         Err(echo(Caller::of(&request).and_then(|node| node.on_behalf_of(&request.get_ref().caller))))
     }
 
@@ -143,6 +149,9 @@ async fn a_peer_server_forwards_each_caller_and_returns_the_exact_error() {
         let status = client.tx_status(request).await.expect_err("an echo");
         assert_eq!((status.code(), status.message()), (tonic::Code::FailedPrecondition, uri.as_str()));
         assert!(status.details().is_empty() && status.metadata().contains_key("x-proxy"), "{status:?}");
+        // A denied retry does not decide the attempt before it.
+        let lapse = v1::TransactRequest { tx_data: "lapse".repeat(20_000), ..transaction("shop", 1, "") };
+        assert_eq!(code(client.transact(lapse).await), Some(Code::UnknownOutcome));
         let as_node = transaction("shop", 1, &node.to_string());
         assert_eq!(code(client.transact(as_node).await), Some(Code::RoleMissing));
     }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use annals_client::{Client, Code, Read, Row};
+use annals_suite::harness::skip_test;
 use annals_wire::v1;
 
 use crate::finalizing::{create_key, eventually, everywhere, servers};
@@ -192,9 +193,10 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the previous release; see tests/upgrade/run"]
 async fn a_rolling_upgrade_can_be_rolled_back_until_it_is_finalized() {
-    let old = PathBuf::from(std::env::var_os("ANNALS_PREVIOUS").expect("ANNALS_PREVIOUS names a binary"));
+    let Some(old) = std::env::var_os("ANNALS_PREVIOUS").map(PathBuf::from) else {
+        return skip_test("ANNALS_PREVIOUS does not name the previous release; run tests/upgrade/run");
+    };
     let new = PathBuf::from(annals());
     let mut cluster = Cluster::start(&old).await;
     cluster.upgrade_and_roll_back(&old, &new).await;

@@ -17,6 +17,9 @@ use crate::plant::{Cluster, PATIENCE};
 const MEMBERS: usize = 3;
 /// What stays at 0 while nothing goes wrong, nobody waits, and the store is no bucket (tests/buckets asks for those).
 const QUIET: &[&str] = &[
+    "annals_access_revision",
+    "annals_audit_dropped_total",
+    "annals_authentication_failures_total",
     "annals_bucket_bytes_total",
     "annals_bucket_requests_total",
     "annals_bucket_retries_total",

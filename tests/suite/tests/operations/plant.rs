@@ -76,6 +76,11 @@ impl Cluster {
 
     /// The same with either kind of store.
     pub(crate) async fn start_on(test: &str, count: usize, store: StoreKind) -> Cluster {
+        Cluster::start_with(test, count, store, "").await
+    }
+
+    /// The same with more tables in the peer server's configuration.
+    pub(crate) async fn start_with(test: &str, count: usize, store: StoreKind, peer_tables: &str) -> Cluster {
         let folder = Folder(std::env::temp_dir().join(format!("annals-{test}-{}", std::process::id())));
         let authority = Authority::create(&folder.0, CLUSTER).expect("a new folder");
         let (ports, probes) = (free_ports(count), free_ports(count + 1));
@@ -105,7 +110,7 @@ impl Cluster {
         let (probe, tls) = (probes[count], certified("peer"));
         let text = format!(
             "cluster_id = '{CLUSTER}'\nid = 'peer'\nlisten = '127.0.0.1:0'\ntransactors = {addresses:?}\n\
-             health_listen = '127.0.0.1:{probe}'\n{store}{tls}"
+             health_listen = '127.0.0.1:{probe}'\n{store}{tls}{peer_tables}"
         );
         let config = annals_peer_server::Config::load(&folder.write("peer.toml", &text));
         let peer = PeerServer::start(config.expect("a configuration")).await.expect("a peer server");

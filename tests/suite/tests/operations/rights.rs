@@ -1,47 +1,35 @@
-//! Certificates limited to some databases: every call that names a database, at a peer server and at a transactor.
-
-use std::time::Duration;
+//! What a client of one database sees of the others: in listings, in the inputs of a query, and through a resume token.
 
 use annals_client::Code;
-use annals_transport::{Channel, Identity, Role, Transactions};
+use annals_transport::{Channel, Identity, Role};
 use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
 use annals_wire::v1::next_request::Request as Asked;
 use annals_wire::v1::query_input::Input;
 use annals_wire::v1::query_service_client::QueryServiceClient;
-use annals_wire::{Message, from_status, method_names, v1};
-use tonic::Request;
+use annals_wire::{Message, from_status, v1};
+use tonic::{IntoRequest, Request};
 
 use crate::plant::{CLUSTER, Cluster};
 
-/// Calls that a client of some databases may make without naming one.
-const NAMELESS: [&str; 2] = ["AdminService/Status", "DatabaseService/ListDatabases"];
-/// Those that are about the cluster.
-const WHOLE: [&str; 8] = [
-    "AdminService/LogLevel",
-    "AdminService/TransferLeader",
-    "AdminService/AddMember",
-    "AdminService/PromoteMember",
-    "AdminService/RemoveMember",
-    "AdminService/ReplaceMember",
-    "AdminService/RestoreDatabase",
-    "AdminService/CollectGarbage",
-];
-
-/// Sends one message to a method and waits for the first of its answers.
-async fn call<M: Message + Default + 'static>(channel: &Channel, method: &str, message: M) -> Option<Code> {
+/// Sends one message to a method, and returns the error if that is its first response.
+pub(crate) async fn call<M: Message + Default + 'static>(
+    channel: &Channel,
+    method: &str,
+    request: Request<M>,
+) -> Option<Code> {
     let path = format!("/annals.v1.{method}").parse().expect("a path");
     let mut client = tonic::client::Grpc::new(channel.clone());
     client.ready().await.expect("a connection");
     let codec = tonic_prost::ProstCodec::<M, ()>::default();
-    let refused = match client.server_streaming(Request::new(message), path, codec).await {
+    let refused = match client.server_streaming(request, path, codec).await {
         Ok(answers) => answers.into_inner().message().await.err(),
         Err(status) => Some(status),
     };
     refused.map(|status| from_status(&status).code())
 }
 
-fn query(name: &str) -> v1::QueryRequest {
+pub(crate) fn query(name: &str) -> v1::QueryRequest {
     v1::QueryRequest {
         database: Some(value(name)),
         query: "[:find ?e ?ident :where [?e :db/ident ?ident]]".into(),
@@ -50,54 +38,8 @@ fn query(name: &str) -> v1::QueryRequest {
     }
 }
 
-fn value(name: &str) -> v1::DatabaseValue {
+pub(crate) fn value(name: &str) -> v1::DatabaseValue {
     v1::DatabaseValue { name: name.into(), ..Default::default() }
-}
-
-/// Every call with the database `name`, and what came of it.
-// Some messages have no field beside those that name the database.
-#[allow(clippy::needless_update)]
-async fn outcomes(channel: &Channel, name: &str) -> Vec<(&'static str, Option<Code>)> {
-    let mut outcomes = Vec::new();
-    let database = || Some(value(name));
-    macro_rules! calls {
-        ($($method:literal $message:ident { $($field:ident: $value:expr),* };)*) => {
-            $(
-                let message = v1::$message { $($field: $value,)* ..Default::default() };
-                outcomes.push(($method, call(channel, $method, message).await));
-            )*
-        };
-    }
-    let start = v1::TransactStreamStart { database: name.into(), ..Default::default() };
-    let start = v1::transact_stream_request::Request::Start(start);
-    let part = v1::read_chunk_request::Request::Query(query(name));
-    calls! {
-        "QueryService/Query" QueryRequest { database: database(), query: query(name).query };
-        "QueryService/Read" ReadRequest { request: Some(v1::read_request::Request::Query(query(name))) };
-        "QueryService/ReadChunk" ReadChunkRequest { request: Some(part) };
-        "QueryService/Next" NextRequest { request: Some(Asked::Query(query(name))) };
-        "QueryService/Explain" ExplainRequest { query: Some(query(name)) };
-        "QueryService/Pull" PullRequest { database: database() };
-        "QueryService/Speculate" SpeculateRequest { database: database() };
-        "QueryService/With" WithRequest { database: database() };
-        "QueryService/Datoms" DatomsRequest { database: database() };
-        "QueryService/Log" LogRequest { database: database() };
-        "QueryService/IndexPull" IndexPullRequest { database: database() };
-        "QueryService/Entity" EntityRequest { database: database() };
-        "QueryService/DbStats" DbStatsRequest { database: database() };
-        "TransactService/Transact" TransactRequest { database: name.into() };
-        "TransactService/TxStatus" TxStatusRequest { database: name.into() };
-        "TransactService/TransactStream" TransactStreamRequest { request: Some(start) };
-        "DatabaseService/Basis" BasisRequest { database: name.into() };
-        "DatabaseService/Sync" SyncRequest { database: name.into() };
-        "AdminService/Checkpoint" CheckpointRequest { database: name.into() };
-        "DatabaseService/CreateDatabase" CreateDatabaseRequest { name: name.into() };
-        "DatabaseService/DeleteDatabase" DeleteDatabaseRequest { name: name.into() };
-    }
-    let request = v1::TransactRequest { database: name.into(), ..Default::default() };
-    let answer = Transactions::over(channel.clone()).transact(Request::new(request)).await;
-    outcomes.push(("TransactService/TransactMany", answer.err().map(|status| from_status(&status).code())));
-    outcomes
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -125,30 +67,6 @@ async fn a_client_of_one_database_meets_no_other() {
         let mut seen = status.members.iter().chain(&status.peers).flat_map(|process| &process.databases);
         assert!(seen.all(|database| database.name == "shop"), "{endpoint}: {status:?}");
     }
-    for channel in [peer, cluster.channel(&files, &transactors[0])] {
-        let refused = outcomes(&channel, "wages").await;
-        for method in method_names() {
-            let method = method.strip_prefix("annals.v1.").expect("the contract's package");
-            let service = method.split('/').next().expect("a service");
-            let names_one =
-                matches!(service, "QueryService" | "TransactService" | "DatabaseService" | "AdminService")
-                    && !NAMELESS.contains(&method)
-                    && !WHOLE.contains(&method);
-            assert_eq!(names_one, refused.iter().any(|(known, _)| *known == method), "{method} is not tried");
-        }
-        for (method, code) in refused {
-            // A transactor has no queries.
-            assert!(
-                matches!(code, Some(Code::RoleMissing | Code::Unsupported)),
-                "{method} of wages: {code:?}"
-            );
-        }
-        for (method, code) in outcomes(&channel, "shop").await {
-            assert_ne!(code, Some(Code::RoleMissing), "{method} of shop");
-        }
-    }
-    let wages = client.sync("wages", None, Duration::from_secs(30)).await;
-    wages.expect("it is still there");
     cluster.stop().await;
 }
 
@@ -165,7 +83,11 @@ async fn names_inside_of_requests(clerk: &Channel, admin: &Channel) {
         (Input::Edn("#annals/db {:name \"wages\"}".into()), Some(Code::RoleMissing)),
         (Input::Database(value("wages")), Some(Code::RoleMissing)),
     ] {
-        assert_eq!(call(clerk, "QueryService/Query", of(input.clone())).await, refusal, "{input:?}");
+        assert_eq!(
+            call(clerk, "QueryService/Query", of(input.clone()).into_request()).await,
+            refusal,
+            "{input:?}"
+        );
     }
     let mut request = query("wages");
     let asked = v1::NextRequest { request: Some(Asked::Query(request.clone())) };
@@ -173,6 +95,9 @@ async fn names_inside_of_requests(clerk: &Channel, admin: &Channel) {
     let token = begun.chunk.expect("one of many").resume_token;
     request.options.as_mut().expect("made with options").resume_token = token;
     let next = v1::NextRequest { request: Some(Asked::Query(request)) };
-    assert_eq!(call(clerk, "QueryService/Next", next.clone()).await, Some(Code::RoleMissing));
-    assert_eq!(call(admin, "QueryService/Next", next).await, None);
+    assert_eq!(
+        call(clerk, "QueryService/Next", next.clone().into_request()).await,
+        Some(Code::CursorMismatch)
+    );
+    assert_eq!(call(admin, "QueryService/Next", next.into_request()).await, None);
 }

@@ -18,13 +18,19 @@ const LAYERS: &[(&str, &str)] = &[
         "governor < values < batches < functions < syntax < sources < pull < plan < run < explain < result < \
          prepared < database_hooks",
     ),
-    ("proto/transport", "context < auth < telemetry < process < tls < client < server < compat"),
+    (
+        "proto/transport",
+        "context < auth < telemetry < process < audit < jwt < tls < client < server < compat",
+    ),
     (
         "transactor",
         "encoding < clock < machine < raft < config < engine < replica < intake < group < feed < indexing < \
          membership < service < node < simulation",
     ),
-    ("peer-server", "config < scheduler < activity < forward < api < grpc < metrics < server < compat"),
+    (
+        "peer-server",
+        "config < flags < scheduler < activity < forward < api < grpc < metrics < server < compat",
+    ),
 ];
 
 #[test]

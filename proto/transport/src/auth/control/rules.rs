@@ -1,4 +1,5 @@
-//! One edition of the replicated rules, indexed by key id, principal and claim. Keys and grants are parsed on first use.
+//! One edition of the replicated rules, indexed by key id, principal and claim. Keys and grants are parsed on first
+//! use.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, OnceLock};

@@ -118,6 +118,47 @@ const TRACING: Table = table(
     ],
 );
 
+const AUDIT: Table = table(
+    "audit",
+    "The [audit log](audit.md).",
+    &[
+        optional(
+            "level",
+            "`off`; `admin` for denied requests and administrative operations; `writes` for transactions too; or `all`",
+        )
+        .default("\"admin\""),
+        optional("file", "The file that records are appended to. Defaults to the server's log"),
+    ],
+);
+
+const JWT: Table = table(
+    "jwt",
+    "The OIDC provider whose [JWTs](security.md#jwts) are accepted. Use the same values on every peer server.",
+    &[
+        optional("issuer", "The exact value of the claim `iss`. Without one, JWTs are rejected"),
+        optional("audience", "A value that the claim `aud` must include. Required with `issuer`"),
+        optional(
+            "algorithms",
+            "The list of allowed signature algorithms. Defaults to RS256, RS384, RS512, PS256, PS384, PS512, ES256, \
+             ES384 and EdDSA",
+        ),
+        optional(
+            "jwks_url",
+            "The https URL of the provider's key set. Without it and `jwks_file`, it is discovered from `issuer`",
+        ),
+        optional("jwks_file", "A file with the provider's key set, instead of `jwks_url`"),
+        optional(
+            "ca",
+            "The PEM file of the CA of the provider's TLS certificate. Defaults to the system's CAs",
+        ),
+        optional("subject_claim", "The claim that names the principal").default("\"sub\""),
+        optional("refresh_ms", "The interval at which the key set is loaded again")
+            .default("300000")
+            .noted("5 minutes")
+            .unit("ms, 1,000 to 86,400,000"),
+    ],
+);
+
 const CACHE: &[Definition] = &[
     optional(
         "memory",
@@ -170,6 +211,7 @@ pub(super) const TRANSACTOR: &[Table] = &[
          to speculative transactions on peer servers.",
         TRANSACTION_LIMITS,
     ),
+    AUDIT,
     TRACING,
 ];
 
@@ -320,7 +362,10 @@ pub(super) const PEER_SERVER: &[Table] = &[
         is_array: true,
         description: "Principals whose limits differ from `[quotas]`.",
         keys: &[
-            required("name", "The client name in the principal's certificate"),
+            required(
+                "name",
+                "The client name in a certificate, `key:NAME`, `pair:KEY`, `jwt:SUBJECT`, or `jwt:*` for each subject",
+            ),
             optional("concurrency", "Overrides `quotas.concurrency`"),
             optional("queue", "Overrides `quotas.queue`"),
             optional("memory", "Overrides `quotas.memory`"),
@@ -329,6 +374,9 @@ pub(super) const PEER_SERVER: &[Table] = &[
         ],
     },
     table("slow_queries", "The [slow-query log](slow-queries.md).", SLOW_QUERIES),
+    table("auth", "[Authentication](access.md) in addition to certificates, access keys and JWTs.", AUTH),
+    JWT,
+    AUDIT,
     TLS,
     TRACING,
 ];
@@ -386,6 +434,26 @@ const QUOTAS: &[Definition] = &[
         .exceeded("[ROWS_BUDGET_EXCEEDED](errors/ROWS_BUDGET_EXCEEDED.md)"),
 ];
 
+const AUTH: &[Definition] = &[
+    optional("pairs", "Key pairs, each as `key,secret`. A pair is a writer on the served databases")
+        .default("[]"),
+    optional(
+        "pairs_file",
+        "A file with one `key,secret` per line, and comment lines that start with `#`. Changes take effect within a \
+         second. An invalid line is an error at startup, and is ignored on reload. Deleting the file removes its pairs",
+    ),
+    optional(
+        "stale_after_ms",
+        "The time without contact with the cluster after which access keys, JWTs and callers with a policy are rejected",
+    )
+    .default("30000")
+    .unit("ms, at least 1000")
+    .exceeded("[ACCESS_STALE](errors/ACCESS_STALE.md)"),
+    optional("disabled", "Treat every caller without a credential as an administrator. Only for development")
+        .default("false"),
+    optional("allow_remote", "Allow `disabled` even if `listen` is not a loopback address").default("false"),
+];
+
 const SLOW_QUERIES: &[Definition] = &[
     optional("threshold_ms", "A read that takes at least this long is logged. 0 disables the log")
         .default("1000")
@@ -427,7 +495,7 @@ const QUERIES: &[Definition] = &[
 
 pub(super) const PROFILE: &[Table] = &[table(
     "",
-    "A profile specifies the cluster's endpoints and the client's certificate. A client reads the file given by \
+    "A profile specifies the cluster's endpoints and the client's credential. A client reads the file given by \
      `--profile FILE`, otherwise `$ANNALS_PROFILE`, otherwise `./.annals/profile.toml`. Environment variables such as \
      `ANNALS_ENDPOINTS` override the file, and can replace it entirely.",
     &[
@@ -438,7 +506,12 @@ pub(super) const PROFILE: &[Table] = &[table(
         )
         .default("[]"),
         CA,
-        required("cert", "The PEM file of the client's certificate"),
-        KEY,
+        optional("cert", "The PEM file of the client's certificate"),
+        optional("key", "The PEM file of the certificate's private key"),
+        optional(
+            "access_key",
+            "An [access key](access.md#credentials), a key pair as `KEY:SECRET`, or a JWT. If it is set, `cert` and \
+             `key` are not used. An empty value is an error",
+        ),
     ],
 )];

@@ -75,8 +75,8 @@ impl CallBody {
         response
     }
 
-    /// Registers the body with the connection's monitor once it turns out to be a stream: it waits, or has a second frame
-    /// of data, which flow control may block.
+    /// Registers the body with the connection's monitor once it turns out to be a stream: it waits, or has a second
+    /// frame of data, which flow control may block.
     fn monitor_if_stream(&mut self, polled: &Polled) {
         let is_data = matches!(polled, Poll::Ready(Some(Ok(frame))) if frame.is_data());
         let is_stream = |frames: u8| polled.is_pending() || (is_data && frames > 1);

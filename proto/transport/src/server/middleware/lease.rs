@@ -28,8 +28,8 @@ impl Lease {
         Ok(polled)
     }
 
-    /// Ready when the lease of a waiting call has ended. One timer serves the deadline and the permit. It is made at the
-    /// first wait, so a call that never waits has none.
+    /// Ready when the lease of a waiting call has ended. One timer serves the deadline and the permit. It is made at
+    /// the first wait, so a call that never waits has none.
     pub(super) fn poll_end(
         &mut self,
         mut sleep: Pin<&mut Option<Sleep>>,

@@ -74,11 +74,18 @@ metrics! {
             "Size of the request and response buffers that the calls of clients hold";
         CLIENTS_CUT_OFF = Counter "annals_clients_cut_off_total" ["reason"]
             "Connections and calls that the server ended because a client misbehaved or exceeded a limit (see docs/connections.md)";
+        AUTHENTICATION_FAILURES = Counter "annals_authentication_failures_total" ["reason"]
+            "Requests whose credential was rejected, by reason: missing, invalid (including revoked keys), expired, revoked (certificates), stale or cluster_version";
+        ACCESS_REVISION = Gauge "annals_access_revision" []
+            "Revision of the access rules that this process enforces. All processes should report the same";
+        CLUSTER_VERSION = Gauge "annals_cluster_version" [] "The finalized cluster version, as known to this process";
         TASKS = Gauge "annals_tasks" []
             "Live tasks, mostly connections and calls, in the runtime that served this scrape";
         CALLS = Counter "annals_calls_total" ["method", "status"] "Completed calls, by method and gRPC status";
         CALL_SECONDS = Durations "annals_call_seconds" ["method"]
             "Call latency from the request headers to the end of the response. For streams, it includes time spent waiting for the client";
+        AUDIT_DROPPED = Counter "annals_audit_dropped_total" ["reason"]
+            "Audit records that were not written: rate_limit for a flood of denied requests, output for a blocked or full file or log (see docs/audit.md)";
         ERRORS = Counter "annals_errors_total" ["code"] "Failed calls, by error code (see docs/errors)";
     }
     "Transactors" {
