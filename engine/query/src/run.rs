@@ -17,6 +17,7 @@ pub(crate) mod nested;
 pub(crate) mod paced;
 pub(crate) mod parallel;
 pub(crate) mod pipeline;
+mod regrouping;
 pub(crate) mod resources;
 pub(crate) mod row_steps;
 pub(crate) mod shared_tables;

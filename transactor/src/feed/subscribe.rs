@@ -42,7 +42,8 @@ const GRACE: Duration = Duration::from_millis(500);
 /// is probably partitioned or removed, and ends its subscriptions.
 const SILENCE: Duration = Duration::from_secs(2);
 /// A subscription that started without a leader ends after this long, so that the subscriber can try other members.
-const WITHOUT_LEADER: Duration = Duration::from_secs(15);
+/// It is short, because this member may be the only one that is cut off, and its subscribers then fall behind.
+const WITHOUT_LEADER: Duration = Duration::from_secs(2);
 /// The delay between requests for a read index.
 const RETRY: Duration = Duration::from_millis(20);
 

@@ -2,7 +2,7 @@
 //!
 //! A restriction differs from a filter in three ways. No public method removes it, so every value that is derived from
 //! a restricted one is restricted. It does not depend on the view. And it is applied before filters, which therefore
-//! never see a datom that it hides. Only the planner's estimates ignore it.
+//! never see a datom that it hides. The planner's estimates count hidden facts, but do not depend on their values.
 
 use std::sync::Arc;
 

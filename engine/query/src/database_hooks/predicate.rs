@@ -115,7 +115,12 @@ impl DatomPredicate {
         let prepared = compiled.prepare(States::of(present)).map_err(|error| compiled.blamed(error))?;
         let (checked, rows) = (prepared.checked(), compiled.call.rows_input());
         let inputs = &checked.query.inputs[rows + 1..];
-        compiled.identifiers = inputs.iter().map(|input| identifier_source(checked, input)).collect();
+        // A filter that destructures an argument gets all of them as written, as it did in release ca32940.
+        let is_plain =
+            |input: &Input| matches!(input, Input::Binding(Binding::Scalar(_) | Binding::Blank, _));
+        let resolves = purpose == Purpose::Policy || inputs.iter().all(is_plain);
+        let source = |input| identifier_source(checked, input).filter(|_| resolves);
+        compiled.identifiers = inputs.iter().map(source).collect();
         compiled.shape = Shape::of(checked, &compiled.schema, rows, &compiled.call.parts);
         Ok(compiled)
     }

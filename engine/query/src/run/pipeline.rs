@@ -7,7 +7,7 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use annals_db::{Range, Value};
+use annals_db::{Db, Range, Value};
 use annals_edn::{Code, Error};
 use smallvec::SmallVec;
 
@@ -25,6 +25,7 @@ use crate::run::join::{HashJoin, InputJoin, TableJoin};
 use crate::run::lookup::LookupJoin;
 use crate::run::lookup::few_keys::FewKeysLookup;
 use crate::run::paced::{self, GatheredRows};
+use crate::run::regrouping::Regrouping;
 use crate::run::row_steps::{BindResults, DistinctRows, FilterRows, UnifyVariables};
 use crate::run::union::UnionJoin;
 use crate::sources::{self, Cursor, Fields, ScanRequest, Source};
@@ -100,6 +101,8 @@ struct OpenScan<'a> {
     cursor: Box<dyn Cursor + Send + 'a>,
     /// the position and variable of each output column
     outs: Vec<(usize, VarId)>,
+    /// set for a restricted database
+    regrouping: Option<Regrouping>,
 }
 
 impl<'a> RunningPipeline<'a> {
@@ -291,7 +294,10 @@ impl<'a> PipelineScan<'a> {
         let (request, outs) = request(&left, scan, start, |var| step.keep.has(var))?;
         let request = ScanRequest { part: self.part.take(), ..request };
         let cursor = ask_source(run.context, scan, |source| source.scan(&request))?;
-        self.open.insert(OpenScan { left, cursor, outs }).next(run.budget, step)
+        let is_restricted = matches!(&scan.pattern, ScanPattern::Data(pattern)
+            if run.context.sources.database(pattern.source).is_some_and(Db::is_restricted));
+        let regrouping = is_restricted.then(Regrouping::new);
+        self.open.insert(OpenScan { left, cursor, outs, regrouping }).next(run.budget, step)
     }
 }
 
@@ -315,6 +321,13 @@ pub(crate) fn collect<'a>(
 
 impl OpenScan<'_> {
     fn next(&mut self, budget: &Budget<'_>, step: &Step) -> Result<Option<DataFrame>, Error> {
+        let Some(mut regrouping) = self.regrouping.take() else { return self.read(budget, step) };
+        let frame = regrouping.next(|| budget.check().and_then(|()| self.read(budget, step)));
+        self.regrouping = Some(regrouping);
+        frame
+    }
+
+    fn read(&mut self, budget: &Budget<'_>, step: &Step) -> Result<Option<DataFrame>, Error> {
         let Some(fields) = self.cursor.next()? else { return Ok(None) };
         budget.read(fields.rows);
         budget.count(step.id, 0, fields.rows)?;

@@ -162,6 +162,23 @@ fn hidden_values_change_no_result_and_no_error() {
 }
 
 #[test]
+fn hidden_values_between_visible_ones_change_no_error() {
+    // One call fails on the smaller visible size, and one on the larger.
+    let query = Edn::string(
+        r#"[:find ?n ?x ?y :where [?e :todo/size ?n] [(>= ?n 100)] [(< ?n 999)]
+            [(- ?n 200) ?d] [(quot 1 ?d) ?x] [(- 200 ?n) ?i] [(subs "" ?i) ?y]]"#,
+    );
+    let observe = |hidden: u32| {
+        let own = r#"{:db/id [:todo/key "1"] :todo/size 100} {:db/id [:todo/key "2"] :todo/size 200}"#;
+        let db = commit(&todos(), &format!("[{own} {}]", format!("{{:todo/size {hidden}}}").repeat(5_000)));
+        let db = index(&db);
+        let ana = [Argument::Db(for_ana(&db, &db))];
+        answer(&Prepared::new(&query, &ana).unwrap(), &ana, QueryCtx::default()).unwrap_err().code()
+    };
+    assert_eq!([observe(150), observe(500)], [Code::DivisionByZero; 2]);
+}
+
+#[test]
 fn hidden_values_change_no_plan() {
     // The function fails on a visible row, unless the last pattern comes first and has no rows.
     let probe = |clauses: &str| {

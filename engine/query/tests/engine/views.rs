@@ -90,6 +90,14 @@ fn a_filter_hides_datoms_from_every_kind_of_read() {
 }
 
 #[test]
+fn a_filter_that_destructures_gets_its_constants_as_written() {
+    let function =
+        "[{:db/ident :f/among? :db/fn {:params [?e ?a [?v ...]] :where [[?e ?a ?v] [(= ?a :p/age)]]}}]";
+    let db = crate::policies::commit(&people(), function);
+    assert_eq!(ages(&with(&db, "(f/among? ?e :p/age [11 12345])")), "[11]");
+}
+
+#[test]
 fn a_call_takes_parts_of_the_datom_and_constants() {
     let db = people();
     let young = |limit: u32| with(&db, &format!("(f/young? ?a ?v {limit})"));

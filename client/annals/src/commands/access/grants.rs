@@ -94,7 +94,8 @@ pub async fn warn_of_missing(client: &Client, grant: &v1::Grant) {
         for database in grant.databases.iter().filter(|name| !name.ends_with('*')) {
             match client.sync(database, None, LOOKUP_TIMEOUT).await {
                 Ok(_) if grant.policy.is_some() => {
-                    if warn_of_functions(client, database, &functions).await == 0 {
+                    let missing = warn_of_functions(client, database, &functions).await;
+                    if missing == 0 {
                         warn_of_policy(client, database, grant).await;
                     }
                 }
