@@ -163,13 +163,14 @@ fn hidden_values_change_no_result_and_no_error() {
 
 #[test]
 fn hidden_values_between_visible_ones_change_no_error() {
-    // One call fails on the smaller visible size, and one on the larger.
+    // One call fails on the smaller visible sizes, and one on 200.
     let query = Edn::string(
         r#"[:find ?n ?x ?y :where [?e :todo/size ?n] [(>= ?n 100)] [(< ?n 999)]
             [(- ?n 200) ?d] [(quot 1 ?d) ?x] [(- 200 ?n) ?i] [(subs "" ?i) ?y]]"#,
     );
     let observe = |hidden: u32| {
-        let own = r#"{:db/id [:todo/key "1"] :todo/size 100} {:db/id [:todo/key "2"] :todo/size 200}"#;
+        let own = |size| format!(r#"{{:todo/list [:list/name "home"] :todo/size {size}}}"#);
+        let own = [100, 101, 200, 201].map(own).concat();
         let db = commit(&todos(), &format!("[{own} {}]", format!("{{:todo/size {hidden}}}").repeat(5_000)));
         let db = index(&db);
         let ana = [Argument::Db(for_ana(&db, &db))];
