@@ -90,7 +90,7 @@ impl Writer {
         body.datoms.iter().map(show).collect()
     }
 
-    /// Everything that the writer is told: the report, or the error with its details.
+    /// Everything that the caller receives: the report, or the error with its details.
     pub(crate) fn response(&self, db: &Db, text: &str) -> String {
         match self.transact(db, text) {
             Ok(body) => {

@@ -70,7 +70,7 @@ impl Grant {
         }
     }
 
-    /// The role that a credential has by itself. An empty list stands for all databases.
+    /// The role of a credential without any grant. An empty list stands for all databases.
     pub(super) fn built_in(principal: &str, role: Role, databases: &[String]) -> Arc<Self> {
         let record = v1::Grant {
             principal: principal.to_owned(),

@@ -3,7 +3,7 @@
 //!
 //! Keys are ECDSA P-256, and their files are created with mode 0600. Renewing the CA certificate keeps its key, so the
 //! certificates that it has signed remain valid. Every issued certificate has a new key, and a serial number that is a
-//! hash of that key, so it can be revoked by itself.
+//! hash of that key, so it can be revoked individually.
 
 use std::fs;
 use std::io::Write;

@@ -1,7 +1,7 @@
 //! The `policies` suite: the same reads without a policy and with a tenant or membership policy, next to PostgreSQL
 //! with row-level security off and on.
 //!
-//! Each measured request restricts the database value anew, as a peer server does, so no verdict is reused between
+//! Each measured request restricts the database value again, as a peer server does, so no verdict is reused between
 //! requests. The caller may read one in eight of the todos, or all of them in the rows marked `all`.
 
 mod postgres;

@@ -1,4 +1,4 @@
-//! How long a call may go on: until its deadline, and while its permit is valid.
+//! How long a call may continue: until its deadline, and while its permit is valid.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
