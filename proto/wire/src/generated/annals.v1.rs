@@ -3606,7 +3606,7 @@ pub mod activity_service_server {
 pub struct Value {
     #[prost(
         oneof = "value::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26"
     )]
     pub kind: ::core::option::Option<value::Kind>,
 }
@@ -3676,6 +3676,15 @@ pub mod value {
         /// number, and a double if not.
         #[prost(double, tag = "24")]
         NumberValue(f64),
+        /// A string without a specific type, for formats such as JSON. Valid only in requests. As the value of an attribute,
+        /// it is parsed as the attribute's type. For a reference attribute, it is a tempid if the transaction defines that
+        /// tempid, and otherwise an ident. Without an attribute, it is a string.
+        #[prost(string, tag = "25")]
+        TextValue(::prost::alloc::string::String),
+        /// Like `number_value`, but in JSON's decimal notation, so that no digit is lost. Without an attribute, it becomes a
+        /// double if it has a fraction or an exponent, and otherwise a long or a bigint.
+        #[prost(string, tag = "26")]
+        DecimalValue(::prost::alloc::string::String),
     }
 }
 /// A sequence of values.
@@ -4103,6 +4112,9 @@ pub struct StreamOptions {
     /// MiB).
     #[prost(uint32, tag = "8")]
     pub answer_bytes: u32,
+    /// If set, a chunk also ends whenever the number of rows sent reaches a multiple of this number.
+    #[prost(uint32, tag = "9")]
+    pub chunk_rows: u32,
 }
 /// A tempid from the request, and the entity id that it resolved to.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5349,6 +5361,9 @@ pub struct QueryRequest {
     /// The inputs as structured values. Mutually exclusive with `args`.
     #[prost(message, repeated, tag = "5")]
     pub inputs: ::prost::alloc::vec::Vec<QueryInput>,
+    /// If true, `args` or `inputs` has one entry for every element of `:in`, including `$`, and `database` is ignored.
+    #[prost(bool, tag = "6")]
+    pub positional: bool,
 }
 /// The argument for one input of `:in`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5845,6 +5860,8 @@ pub enum DatomsMode {
     /// Returns a value range of one attribute from AVET. The components are the attribute, the start and the exclusive
     /// end. Either bound can be nil.
     Range = 3,
+    /// Returns all datoms up to and including the position of the components, in reverse order.
+    ReverseSeek = 4,
 }
 impl DatomsMode {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -5857,6 +5874,7 @@ impl DatomsMode {
             Self::Datoms => "DATOMS_MODE_DATOMS",
             Self::Seek => "DATOMS_MODE_SEEK",
             Self::Range => "DATOMS_MODE_RANGE",
+            Self::ReverseSeek => "DATOMS_MODE_REVERSE_SEEK",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -5866,6 +5884,7 @@ impl DatomsMode {
             "DATOMS_MODE_DATOMS" => Some(Self::Datoms),
             "DATOMS_MODE_SEEK" => Some(Self::Seek),
             "DATOMS_MODE_RANGE" => Some(Self::Range),
+            "DATOMS_MODE_REVERSE_SEEK" => Some(Self::ReverseSeek),
             _ => None,
         }
     }
