@@ -6,6 +6,9 @@
 //!
 //! Client values are converted directly to forms, never to text. See [`requested`].
 
+pub(crate) mod decimal;
+pub(crate) mod untyped;
+
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -19,11 +22,12 @@ use bytes::Bytes;
 
 use crate::v1;
 use crate::v1::value::Kind;
+use decimal::Decimal;
+use untyped::{Literal, NUMBER_TAG};
+pub use untyped::{untyped_decimal, untyped_literal, untyped_text, without_schema};
 
 /// The maximum nesting depth of value messages. Protobuf runtimes allow 100 nested messages, and each level uses two.
 pub const NESTING_MAX: usize = 32;
-/// The tag of an untyped number in a request, until its type is resolved.
-pub(crate) const OPEN_NUMBER: &str = "annals/number";
 
 /// Converts a form to a value, in linear time.
 #[must_use]
@@ -51,6 +55,10 @@ fn kind(node: &Node, depth: usize) -> Kind {
         Node::Symbol(symbol) => Kind::SymbolValue(symbol.as_str().to_owned()),
         Node::Instant(millis) => Kind::InstantValue(*millis),
         Node::Uuid(bits) => Kind::UuidValue(uuid_bytes(bits.bits())),
+        _ if let Some(Literal::Text(text)) = Literal::of(node) => Kind::TextValue(text.as_ref().to_owned()),
+        _ if let Some(Literal::Decimal(literal)) = Literal::of(node) => {
+            Kind::DecimalValue(literal.to_owned())
+        }
         composite if depth >= NESTING_MAX => Kind::EdnValue(composite.to_string()),
         Node::List(items) => Kind::ListValue(list(items, depth + 1)),
         Node::Vector(items) => Kind::VectorValue(list(items, depth + 1)),
@@ -145,7 +153,9 @@ fn read(value: &v1::Value, side: Side) -> Result<Edn, Error> {
             Node::Tagged(Symbol::new(tagged.tag.as_str()), Box::new(read(value, side)?))
         }
         Kind::EdnValue(text) => return read_one(text).map(Edn::without_spans),
-        Kind::NumberValue(x) => Node::Tagged(Symbol::new(OPEN_NUMBER), Box::new(Edn::double(*x))),
+        Kind::NumberValue(x) => Node::Tagged(Symbol::new(NUMBER_TAG), Box::new(Edn::double(*x))),
+        Kind::TextValue(text) => return Ok(untyped_text(text)),
+        Kind::DecimalValue(literal) => return Ok(untyped_decimal(literal)),
     };
     Ok(node.into())
 }
@@ -170,6 +180,7 @@ fn check(kind: &Kind) -> Result<(), Error> {
         Kind::KeywordValue(text) => check_keyword(text),
         Kind::SymbolValue(text) => check_symbol(text),
         Kind::TaggedValue(tagged) => check_symbol(&tagged.tag),
+        Kind::DecimalValue(literal) => Decimal::parse(literal).map(drop),
         Kind::BigintValue(text) | Kind::BigdecValue(text) if text.len() > number::DIGITS_LIMIT => {
             let message = format!("number exceeds the maximum of {} digits", number::DIGITS_LIMIT);
             Err(Error::new(Code::ValueOutOfRange, message).with("limit", number::DIGITS_LIMIT))

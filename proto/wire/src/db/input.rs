@@ -6,14 +6,14 @@ use std::ops::Range;
 use annals_db::{Db, EntityId};
 use annals_edn::{Code, Edn, Error, read_one};
 
-use super::Numbers;
+use super::Untyped;
 use crate::rows::{Cell, Rows};
 use crate::v1;
 use crate::v1::entity_ref::Ref;
 use crate::v1::transaction_data::Data;
 use crate::value::{check_keyword, check_symbol, invalid, requested};
 
-/// Converts transaction data to a form. The schema of `db` determines the types of untyped numbers.
+/// Converts transaction data to a form. The schema of `db` determines the types of untyped values.
 ///
 /// # Errors
 /// If the EDN text or a value is invalid. Errors in text have a span.
@@ -23,7 +23,7 @@ pub fn tx_data(db: &Db, given: &v1::TransactionData) -> Result<Edn, Error> {
         Some(Data::Forms(forms)) => {
             let read = |(at, form)| requested(form).map_err(|error| error.with("form", at));
             let mut forms = forms.values.iter().enumerate().map(read).collect::<Result<Vec<Edn>, Error>>()?;
-            Numbers::of(db).in_forms(&mut forms);
+            Untyped::of(db).in_forms(&mut forms)?;
             Ok(Edn::vector(forms))
         }
         None => {
@@ -48,7 +48,7 @@ pub fn entity(db: &Db, given: &v1::EntityRef) -> Result<Edn, Error> {
             check_keyword(attribute)?;
             let value = value.as_ref().ok_or_else(|| invalid("lookup ref", "missing value"))?;
             let mut parts = vec![Edn::keyword(attribute.as_str()), requested(value)?];
-            Numbers::of(db).in_reference(&mut parts);
+            Untyped::of(db).in_lookup_ref(&mut parts)?;
             Ok(Edn::vector(parts))
         }
         Some(Ref::Edn(text)) => read_one(text),
@@ -56,15 +56,20 @@ pub fn entity(db: &Db, given: &v1::EntityRef) -> Result<Edn, Error> {
     }
 }
 
-/// Converts index components, or the start position of an index scan, to forms. The components in the range `values`
-/// are values of the attribute among the components.
+/// Converts index components, or the start position of an index scan, to forms. The component at `attribute` is an
+/// attribute, and those in the range `values` are its values.
 ///
 /// # Errors
 /// If a value is invalid.
-pub fn listed(db: &Db, given: &[v1::Value], values: &Range<usize>) -> Result<Vec<Edn>, Error> {
+pub fn components(
+    db: &Db,
+    given: &[v1::Value],
+    attribute: usize,
+    values: &Range<usize>,
+) -> Result<Vec<Edn>, Error> {
     let read = |(at, value)| requested(value).map_err(|error| error.with("component", at + 1));
     let mut forms = given.iter().enumerate().map(read).collect::<Result<Vec<Edn>, Error>>()?;
-    Numbers::of(db).in_components(&mut forms, values);
+    Untyped::of(db).in_components(&mut forms, attribute, values)?;
     Ok(forms)
 }
 

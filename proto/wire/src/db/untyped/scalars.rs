@@ -1,0 +1,158 @@
+//! Converts one untyped value to a given type.
+
+use std::sync::Arc;
+
+use annals_db::identify::show;
+use annals_db::{Attribute, ValueType};
+use annals_edn::reader::parse_uuid;
+use annals_edn::{Code, Edn, Error, Keyword, Node, Symbol, instant, is_name};
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
+use bigdecimal::num_bigint::BigInt;
+use bigdecimal::{BigDecimal, FromPrimitive};
+
+use crate::value::decimal::Decimal;
+use crate::value::untyped::{Literal, natural_number};
+use crate::value::{bytes_node, check_symbol, float_node, uri_node, without_schema};
+
+/// Converts `form` to the type of an attribute or of one of its tuple elements. A number that does not have that type
+/// gets its natural one, which the engine then rejects or compares by value. So does anything inside a collection.
+pub(super) fn resolve(target: Option<(&Attribute, ValueType)>, form: &mut Edn) -> Result<(), Error> {
+    let node = match (target, Literal::of(&form.node)) {
+        (Some((_, ty)), Some(Literal::Number(x))) => Ok(from_double(ty, x)),
+        (Some((_, ValueType::String)), Some(Literal::Text(text))) => Ok(Node::Str(Arc::clone(text))),
+        (Some((_, ty)), Some(Literal::Text(text))) => from_text(ty, text),
+        (Some((_, ty)), Some(Literal::Decimal(literal))) => from_decimal(ty, literal),
+        (None, Some(Literal::Decimal(literal))) => Decimal::parse(literal).map(|decimal| decimal.natural()),
+        _ => {
+            without_schema(form);
+            return Ok(());
+        }
+    };
+    form.node = node.map_err(|error| match target {
+        Some((attribute, _)) => for_attribute(attribute, &error),
+        None => error,
+    })?;
+    Ok(())
+}
+
+fn for_attribute(attribute: &Attribute, cause: &Error) -> Error {
+    let message = format!("invalid value for {}: {}", attribute.ident, cause.message());
+    let error = Error::new(cause.code(), message).with("attribute", &attribute.ident);
+    let error = cause.details().iter().fold(error, |error, (name, value)| error.with(name.clone(), value));
+    cause.hint_text().into_iter().fold(error, Error::hint)
+}
+
+/// Converts an untyped number to an entity id, if it is a whole number.
+pub(super) fn resolve_id(form: &mut Edn) -> Result<(), Error> {
+    if let Some(Literal::Decimal(literal)) = Literal::of(&form.node) {
+        form.node = from_decimal(ValueType::Ref, literal)?;
+    }
+    without_schema(form);
+    Ok(())
+}
+
+/// Parses a keyword whose colon is optional.
+pub(super) fn keyword(text: &str) -> Option<Keyword> {
+    let name = text.strip_prefix(':').unwrap_or(text);
+    (is_name(name) && !name.starts_with(':')).then(|| Keyword::new(name))
+}
+
+fn from_double(ty: ValueType, x: f64) -> Node {
+    match ty {
+        ValueType::Double => Node::Double(x),
+        ValueType::Float => float_node(x as f32),
+        ValueType::BigInt
+            if x.fract() == 0.0
+                && let Some(x) = BigInt::from_f64(x) =>
+        {
+            Node::BigInt(Arc::new(x))
+        }
+        // The shortest decimal that identifies the double, not its exact value.
+        ValueType::BigDec if let Ok(x) = x.to_string().parse::<BigDecimal>() => Node::BigDec(Arc::new(x)),
+        _ => natural_number(x),
+    }
+}
+
+fn from_decimal(ty: ValueType, literal: &str) -> Result<Node, Error> {
+    let decimal = Decimal::parse(literal)?;
+    let out_of_range = || {
+        Error::new(Code::ValueOutOfRange, format!("{literal:.40} is out of range for a {}", ty.name()))
+            .hint("store very large or very small numbers in a bigdec attribute")
+    };
+    Ok(match ty {
+        ValueType::Double => Node::Double(decimal.nearest::<f64>().ok_or_else(out_of_range)?),
+        ValueType::Float => float_node(decimal.nearest::<f32>().ok_or_else(out_of_range)?),
+        ValueType::BigDec => decimal.bigdec(),
+        ValueType::Long | ValueType::Ref | ValueType::BigInt => match decimal.integer() {
+            Some(Node::Long(long)) if ty == ValueType::BigInt => Node::BigInt(Arc::new(long.into())),
+            integer => integer.unwrap_or_else(|| decimal.natural()),
+        },
+        _ => decimal.natural(),
+    })
+}
+
+fn from_text(ty: ValueType, given: &str) -> Result<Node, Error> {
+    let text = given.trim_ascii();
+    let node = match ty {
+        ValueType::Uri => Some(uri_node(given)),
+        ValueType::Boolean => text.to_ascii_lowercase().parse().ok().map(Node::Bool),
+        ValueType::Keyword => keyword(text).map(Node::Keyword),
+        ValueType::Symbol => {
+            let name = text.strip_prefix(':').unwrap_or(text);
+            check_symbol(name).ok().map(|()| Node::Symbol(Symbol::new(name)))
+        }
+        ValueType::Instant => parse_instant(text).map(Node::Instant),
+        ValueType::Uuid => parse_uuid(text).map(|bits| Node::Uuid(bits.into())),
+        ValueType::Bytes => {
+            let digits = text.trim_end_matches('=');
+            let bytes = STANDARD_NO_PAD.decode(digits).or_else(|_| URL_SAFE_NO_PAD.decode(digits));
+            bytes.ok().map(|bytes| bytes_node(&bytes))
+        }
+        ValueType::Double | ValueType::Float if let Some(x) = non_finite(text) => Some(from_double(ty, x)),
+        ValueType::Long | ValueType::BigInt | ValueType::BigDec | ValueType::Double | ValueType::Float => {
+            match from_decimal(ty, text) {
+                Err(error) if error.code() == Code::ValueOutOfRange => return Err(error),
+                number => number.ok(),
+            }
+        }
+        ValueType::String | ValueType::Ref | ValueType::Tuple => None,
+    };
+    node.ok_or_else(|| {
+        let shown = show(&Edn::string(given));
+        Error::new(Code::WrongTypeForAttribute, format!("expected {}, got {shown}", ty.name()))
+            .with("value", shown)
+            .with("expected", ty.name())
+            .hint(notation(ty))
+    })
+}
+
+fn non_finite(text: &str) -> Option<f64> {
+    match text {
+        "NaN" => Some(f64::NAN),
+        "Infinity" => Some(f64::INFINITY),
+        "-Infinity" => Some(f64::NEG_INFINITY),
+        _ => None,
+    }
+}
+
+/// Unlike `#inst`, RFC 3339 also allows lower case, and a space between the date and the time.
+fn parse_instant(text: &str) -> Option<i64> {
+    instant::parse(text).or_else(|_| instant::parse(&text.to_ascii_uppercase().replacen(' ', "T", 1))).ok()
+}
+
+fn notation(ty: ValueType) -> &'static str {
+    match ty {
+        ValueType::Boolean => "write true or false",
+        ValueType::Keyword | ValueType::Symbol => "write a name without spaces, such as color/red",
+        ValueType::Instant => "write an existing date or time, such as 2026-01-31 or 2026-01-31T12:00:00Z",
+        ValueType::Uuid => "write 32 hexadecimal digits in groups of 8-4-4-4-12",
+        ValueType::Bytes => "encode the bytes in base64",
+        ValueType::Long | ValueType::BigInt => "write digits with an optional sign, such as -42",
+        ValueType::Double | ValueType::Float => {
+            "write a number such as 1.5 or 2e10, NaN, Infinity or -Infinity"
+        }
+        ValueType::BigDec => "write a number such as 12.50",
+        _ => "write a tuple as a list of its elements",
+    }
+}
