@@ -11,6 +11,7 @@ mod credentials;
 mod data;
 mod generate;
 mod group;
+mod http;
 mod import_memory;
 mod measure;
 mod node;
@@ -160,6 +161,8 @@ enum Suite {
     Overload,
     /// the latency of a point query with a certificate, an access key and a JWT
     Credentials,
+    /// point queries and a million rows as JSON and in Datomic's protocol, compared with gRPC
+    Http,
     /// replicated writes to three transactors, compared with three etcd members
     Group,
     /// failover time, catch-up time of a new member, and the cost of 10,000 databases
@@ -214,6 +217,7 @@ fn run(run: &Run) -> Result<()> {
             Suite::Connections => connections::connections(&mut report)?,
             Suite::Overload => overload::overload(&mut report, run.before.as_deref())?,
             Suite::Credentials => credentials::credentials(&mut report)?,
+            Suite::Http => http::http(&mut report)?,
             Suite::Group => {
                 group::group(&mut report, opponents.as_ref().and_then(Opponents::etcd).as_deref())?;
             }

@@ -20,7 +20,8 @@ use crate::measure::{Figure, percentile};
 use crate::node::Node;
 use crate::report::Report;
 
-const DATABASE: &str = "bench";
+/// The database of the items.
+pub const DATABASE: &str = "bench";
 const ITEMS: usize = 50_000;
 /// The first items form this many layers of four, and each links to all items of the next layer.
 const LAYERS: usize = 24;
@@ -29,7 +30,8 @@ const SCHEMA: &str = "[
  {:db/ident :item/key :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}
  {:db/ident :item/name :db/valueType :db.type/string :db/cardinality :db.cardinality/one}
  {:db/ident :item/link :db/valueType :db.type/ref :db/cardinality :db.cardinality/many}]";
-const POINT: &str = "[:find ?n :in $ ?k :where [?e :item/key ?k] [?e :item/name ?n]]";
+/// The name of the item with a key.
+pub const POINT: &str = "[:find ?n :in $ ?k :where [?e :item/key ?k] [?e :item/name ?n]]";
 
 /// A cluster that holds the items. Only its first peer server is queried.
 pub struct Target {
@@ -121,6 +123,19 @@ impl Connection {
 
     /// Reads a whole result, and returns its number of rows.
     pub async fn query(&mut self, query: &str, args: Vec<String>, timeout: Duration) -> Result<u64, Error> {
+        let mut rows = 0;
+        self.stream(query, args, timeout, |count| rows += count as u64).await?;
+        Ok(rows)
+    }
+
+    /// Reads a whole result, and passes the number of rows in each chunk to `receive`.
+    pub async fn stream(
+        &mut self,
+        query: &str,
+        args: Vec<String>,
+        timeout: Duration,
+        mut receive: impl FnMut(usize),
+    ) -> Result<(), Error> {
         let request = v1::QueryRequest {
             database: Some(v1::DatabaseValue { name: DATABASE.into(), ..Default::default() }),
             query: query.into(),
@@ -133,32 +148,43 @@ impl Connection {
             None => tonic::Request::new(request),
         };
         let mut responses = self.0.query(request).await.map_err(|status| from_status(&status))?.into_inner();
-        let mut rows = 0;
         while let Some(response) = responses.message().await.map_err(|status| from_status(&status))? {
             if let Some(Message::Chunk(chunk)) = response.message {
-                rows += u64::from(chunk.row_count);
+                receive(chunk.row_count as usize);
             }
         }
-        Ok(rows)
+        Ok(())
     }
 
     /// The latency of point query number `n`, in microseconds.
     pub async fn point(&mut self, n: usize) -> Result<f64> {
-        let (key, started) = (n * 7919 % ITEMS, Instant::now());
+        let (key, started) = (point_key(n), Instant::now());
         let rows = self.query(POINT, vec![key.to_string()], Duration::from_secs(10)).await?;
         ensure!(rows == 1, "{rows} rows for item {key}");
         Ok(started.elapsed().as_secs_f64() * 1e6)
     }
 }
 
+/// The key that point query number `n` asks for.
+pub fn point_key(n: usize) -> usize {
+    n * 7919 % ITEMS
+}
+
 /// Alternates between `connections` in short turns, and returns the latency of each.
 pub async fn round(mut connections: Vec<Connection>) -> Result<Vec<Latency>> {
-    let count = connections.len();
+    alternate(connections.len(), async |at, n| connections[at].point(n).await).await
+}
+
+/// As [`round`], for `count` variants. `point` takes a variant and a query number, and returns the latency.
+pub async fn alternate(
+    count: usize,
+    mut point: impl AsyncFnMut(usize, usize) -> Result<f64>,
+) -> Result<Vec<Latency>> {
     let mut times = vec![Vec::new(); count];
     for turn in 0..WARM_UP + TURNS {
         for at in (turn..turn + count).map(|at| at % count) {
             for n in turn * CALLS..(turn + 1) * CALLS {
-                times[at].push(connections[at].point(n).await?);
+                times[at].push(point(at, n).await?);
             }
         }
     }
