@@ -26,6 +26,7 @@ use annals_transport::CancellationToken;
 use self::read::cursor::parked::Parked;
 use self::read::plans::Plans;
 use self::read::workers::Workers;
+pub use self::read::{Description, Prepared};
 use crate::forward::Forward;
 
 /// The operations of a peer server, and the state that they share.

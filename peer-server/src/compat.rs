@@ -13,7 +13,7 @@ use tonic::{Status, Streaming};
 use self::cursor::Producer;
 use self::cursor::parked::Parked;
 use self::request::Resolver;
-use self::stream::{Cancel, Delivery, Events, Workers};
+use self::stream::{Cancel, Delivery, Events, RowLimit, Workers};
 use crate::Result;
 use crate::api::Api;
 pub use crate::api::read::{cursor, plans, request};
@@ -52,7 +52,7 @@ impl Workers {
     where
         S: FnOnce() -> Result<Box<dyn Producer>> + Send + 'static,
     {
-        let events = self.stream(cancel, delivery, start).await.map_err(status_of)?;
+        let events = self.stream(cancel, delivery, RowLimit::default(), start).await.map_err(status_of)?;
         Ok(events.map_err(status_of).boxed())
     }
 }

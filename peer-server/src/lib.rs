@@ -9,8 +9,8 @@
 //! The modules, from the lowest layer to the highest: [`config`] the configuration; [`flags`]
 //! Datomic's command-line flags; [`scheduler`] the sharing
 //! of threads, cores and memory; [`activity`] statistics and the slow-query log; [`forward`] the client of the
-//! transactors; [`api`] the operations; [`grpc`] the gRPC front end; `metrics`; [`server`] startup and shutdown;
-//! `compat` the paths of earlier releases.
+//! transactors; [`api`] the operations; [`grpc`] the gRPC front end; [`http`](mod@crate::http) the HTTP front ends;
+//! `metrics`; [`server`] startup and shutdown; `compat` the paths of earlier releases.
 
 pub mod activity;
 pub mod api;
@@ -19,6 +19,7 @@ pub mod config;
 pub mod flags;
 pub mod forward;
 pub mod grpc;
+pub mod http;
 mod metrics;
 pub mod scheduler;
 pub mod server;

@@ -53,6 +53,27 @@ impl Api {
         Ok(v1::ListDatabasesResponse { databases: visible.map(|database| info(caller, database)).collect() })
     }
 
+    /// Like [`Api::list_databases`], but reflects every change that was acknowledged before the call. The entries have
+    /// no hashes.
+    ///
+    /// # Errors
+    /// `UNREACHABLE` if no transactor responds in time.
+    pub async fn list_databases_synced(
+        &self,
+        caller: &Caller,
+        timeout_ms: u32,
+    ) -> Result<v1::ListDatabasesResponse> {
+        let deadline = Instant::now() + timeout_or(timeout_ms, DEFAULT_TIMEOUT);
+        let all = match self.peer.is_written() {
+            true => self.forward.list_databases(deadline).await?,
+            false => self.list_databases(caller)?,
+        };
+        let is_visible = |name: &str| caller.scope().includes(name) && self.peer.selects(name);
+        let visible = all.databases.into_iter().filter(|info| is_visible(&info.name));
+        let bare = |info| v1::DatabaseInfo { lineage: Bytes::new(), root_hash: Bytes::new(), ..info };
+        Ok(v1::ListDatabasesResponse { databases: visible.map(bare).collect() })
+    }
+
     /// Returns this peer's current basis of a database.
     ///
     /// # Errors

@@ -2,19 +2,26 @@
 
 use std::time::{Duration, Instant};
 
+use annals_edn::{Code, Error};
+use annals_peer::db::{Db, T};
 use annals_transport::context::note_t;
 use annals_transport::{Caller, child_span};
+use annals_wire::db::datoms_of;
 use annals_wire::v1;
 use annals_wire::v1::transact_stream_request::Request as Message;
 use futures_util::Stream;
 use tracing::Instrument;
 
+use super::read::cursor::datoms::ident;
+use super::read::request::{Resolver, deadline};
 use super::{Api, timeout_or};
 use crate::Result;
-use crate::forward::Commits;
+use crate::forward::{Commits, MESSAGE_BYTES};
 
 /// The timeout of a transaction that does not specify one.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
+/// The largest report that a transactor can send.
+const REPORT_BYTES: u32 = (MESSAGE_BYTES - (1 << 20)) as u32;
 
 impl Api {
     /// Commits one transaction.
@@ -40,6 +47,38 @@ impl Api {
         let response = self.forward.commit(&caller, request, deadline).instrument(span).await?;
         if let Some(report) = &response.report {
             note_t(report.t);
+        }
+        Ok(response)
+    }
+
+    /// As [`Api::transact`], but the report has every datom that the caller may see, whatever its size. It returns once
+    /// this server has the transaction, unless that takes more than a few seconds.
+    ///
+    /// # Errors
+    /// As for [`Api::transact`]. If the report cannot be completed, the error has the detail `t`: the transaction is
+    /// committed, and can be sent again with the same id.
+    pub async fn transact_whole(
+        &self,
+        caller: &Caller,
+        request: v1::TransactRequest,
+    ) -> Result<v1::TransactResponse> {
+        let (name, wants_datoms) = (request.database.clone(), !request.omit_datoms);
+        let request = v1::TransactRequest { answer_bytes: REPORT_BYTES, ..request };
+        let mut response = self.transact(caller, request).await?;
+        let Some(report) = &mut response.report else { return Ok(response) };
+        let read_level = Some(v1::ReadLevel { level: Some(v1::read_level::Level::AtLeastT(report.t)) });
+        let incarnation = report.incarnation.clone();
+        let database = v1::DatabaseValue { name, incarnation, read_level, ..Default::default() };
+        let mut resolver = Resolver::for_caller(self, caller, deadline(0), None);
+        // A committed transaction must not appear to have failed only because this server lags.
+        let db = resolver.database(Some(&database)).await;
+        if wants_datoms && report.datoms.is_none() {
+            let (t, job) = (T(report.t), resolver.job("log", String::new()));
+            let datoms = self.workers.call(job, deadline(0), move || logged_datoms(&db?, t)).await;
+            report.datoms = datoms.map_err(|cause| incomplete(t, cause.message()))?;
+        }
+        if (report.tempids.len() as u64) < report.tempid_count {
+            return Err(incomplete(T(report.t), "it has too many tempids"));
         }
         Ok(response)
     }
@@ -73,4 +112,15 @@ impl Api {
         caller.scope().check(&request.database)?;
         self.forward.tx_status(caller, &request, Instant::now() + DEFAULT_TIMEOUT).await
     }
+}
+
+/// The datoms of transaction `t`, as in its report.
+fn logged_datoms(db: &Db, t: T) -> Result<Option<v1::Chunk>> {
+    Ok(db.log(t, T(t.0 + 1), 1)?.first().map(|body| datoms_of(body, |a| ident(db, a))))
+}
+
+fn incomplete(t: T, cause: &str) -> Error {
+    let message =
+        format!("the transaction was committed at t {}, but its report is incomplete: {cause}", t.0);
+    Error::new(Code::MessageTooLarge, message).with("t", t.0).hint("read its datoms from the log")
 }

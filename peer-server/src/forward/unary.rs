@@ -80,6 +80,19 @@ impl Forward {
         self.call(request, deadline, send).await.map_err(error_of)
     }
 
+    /// Lists all databases, including every one whose creation was acknowledged before the call.
+    pub(crate) async fn list_databases(&self, deadline: Instant) -> Result<v1::ListDatabasesResponse> {
+        // A transactor lists what it has applied. Syncing with an impossible name makes it catch up first.
+        let send = |channel, attempt: tonic::Request<v1::SyncRequest>| async move {
+            let mut client = DatabaseServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES);
+            match client.sync(attempt).await {
+                Err(status) if from_status(&status).code() != Code::DbNotFound => Err(status),
+                _ => client.list_databases(v1::ListDatabasesRequest {}).await,
+            }
+        };
+        self.call(&v1::SyncRequest::default(), deadline, send).await.map_err(error_of)
+    }
+
     /// Succeeds also if an earlier attempt created the database and its response was lost.
     pub(crate) async fn create_database(
         &self,

@@ -48,6 +48,7 @@ pub(super) trait Resumable: Message + Clone {
         self.with(Some(v1::StreamOptions {
             timeout_ms: 0,
             chunk_bytes: 0,
+            chunk_rows: 0,
             want_stats: false,
             row_format: 0,
             answer_bytes: 0,
@@ -84,6 +85,8 @@ pub(super) struct ReadContext<'a> {
     api: &'a Api,
     caller: &'a Caller,
     pub(super) options: Options,
+    /// The maximum number of rows in a chunk, or 0.
+    pub(super) chunk_rows: u32,
     seal: Seal,
     token: Option<Token>,
     /// The terms of `token`. Empty for a new result.
@@ -104,7 +107,8 @@ impl<'a> ReadContext<'a> {
             return Err(Error::new(Code::CursorMismatch, "the resume token belongs to a different request")
                 .hint("send the token with the original request, or send this request without a token"));
         }
-        Ok(Self { api, caller, options, seal, token, terms, identity })
+        let chunk_rows = request.options().map_or(0, |options| options.chunk_rows);
+        Ok(Self { api, caller, options, chunk_rows, seal, token, terms, identity })
     }
 
     pub(super) fn resolver(&self) -> Resolver<'a> {
@@ -114,7 +118,7 @@ impl<'a> ReadContext<'a> {
     }
 
     /// The number of rows delivered before the token.
-    fn delivered(&self) -> u64 {
+    pub(super) fn delivered(&self) -> u64 {
         self.token.as_ref().map_or(0, |token| token.rows)
     }
 

@@ -46,6 +46,11 @@ pub trait Sink {
     /// The target size of a chunk.
     fn chunk_bytes(&self) -> usize;
 
+    /// The maximum number of rows in the next chunk. It is at least 1.
+    fn chunk_rows(&self) -> usize {
+        usize::MAX
+    }
+
     /// The newest row format that the client supports.
     fn row_format(&self) -> u32;
 

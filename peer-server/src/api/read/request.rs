@@ -21,6 +21,7 @@ use crate::Result;
 use crate::api::Api;
 use crate::api::read::cursor::seal::PolicyBasis;
 use crate::api::read::policy::{Restriction, actor_of};
+use crate::api::read::prepared::{Dependencies, Dependency};
 use crate::api::read::speculate::{Speculation, Speculator};
 use crate::api::read::stream::{CHUNK_BYTES, CHUNK_BYTES_MAX};
 use crate::scheduler::{Job, Work};
@@ -123,6 +124,7 @@ pub struct Resolver<'a> {
     read: Vec<(Incarnation, T)>,
     /// The policy of each database in `read`.
     policies: Vec<Option<PolicyBasis>>,
+    dependencies: Dependencies,
     /// The name of the first database that was resolved.
     first: String,
     speculates: bool,
@@ -147,6 +149,7 @@ impl<'a> Resolver<'a> {
             fixed_policies: Vec::new().into_iter(),
             read: Vec::new(),
             policies: Vec::new(),
+            dependencies: Dependencies::default(),
             first: String::new(),
             speculates: false,
             within: "database".to_owned(),
@@ -161,6 +164,11 @@ impl<'a> Resolver<'a> {
     /// The policy of every database read so far, for the next token.
     pub(super) fn take_policies(&mut self) -> Vec<Option<PolicyBasis>> {
         std::mem::take(&mut self.policies)
+    }
+
+    /// What the values resolved so far depend on.
+    pub(super) fn take_dependencies(&mut self) -> Dependencies {
+        std::mem::take(&mut self.dependencies)
     }
 
     /// Whether a policy restricts any value resolved so far.
@@ -232,6 +240,10 @@ impl<'a> Resolver<'a> {
             Restriction::current(&self.caller, database)
         };
         self.policies.push(restriction.as_ref().map(|restriction| restriction.basis(&self.caller, database)));
+        if let (Some(dependency), Some(restriction)) = (self.dependencies.databases.last_mut(), &restriction)
+        {
+            dependency.policy = Some((restriction.policy.clone(), restriction.present.basis()));
+        }
         Ok(restriction)
     }
 
@@ -244,6 +256,7 @@ impl<'a> Resolver<'a> {
     ) -> Result<Speculation> {
         self.speculates = true;
         let now = wanted.with_instant_ms;
+        self.dependencies.is_volatile |= now.is_none();
         let name = if wanted.speculated.is_empty() { "with" } else { "speculated" };
         let field = format!("{}.{name}", self.within);
         let speculator = Speculator::new(self.api, actor_of(self.caller.principal()), restriction);
@@ -286,6 +299,13 @@ impl<'a> Resolver<'a> {
             self.first.clone_from(&wanted.name);
         }
         self.read.push((database.incarnation, db.basis()));
+        self.dependencies.databases.push(Dependency {
+            incarnation: database.incarnation,
+            t: db.basis(),
+            instant_ms: db.last_instant(),
+            is_pinned: !wanted.incarnation.is_empty() && matches!(level_of(wanted), Some(Level::ExactlyT(_))),
+            policy: None,
+        });
         Ok((database, db))
     }
 

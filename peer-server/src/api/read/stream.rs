@@ -79,6 +79,15 @@ pub struct Delivery {
     pub token: Tokens,
 }
 
+/// The rows at which a chunk must end, whatever its size: every `rows` rows after row `origin` of the result.
+#[derive(Clone, Copy, Default)]
+pub struct RowLimit {
+    /// The maximum number of rows in a chunk, or 0 for no limit.
+    pub rows: u64,
+    /// A row count at which a chunk ends. It must not exceed [`Delivery::rows_before`].
+    pub origin: u64,
+}
+
 /// A worker's first message: the events so far, and where further ones arrive.
 pub(super) struct First {
     events: Vec<Event>,
@@ -110,6 +119,7 @@ pub(super) fn worker_lost() -> Error {
 /// The sink through which a worker sends chunks to the client.
 pub(super) struct ChunkSender<'a> {
     delivery: Delivery,
+    limit: RowLimit,
     job: &'a Job,
     slot: &'a mut Slot,
     rows: u64,
@@ -142,6 +152,12 @@ enum EventChannel {
 impl Sink for ChunkSender<'_> {
     fn chunk_bytes(&self) -> usize {
         self.delivery.chunk_bytes
+    }
+
+    fn chunk_rows(&self) -> usize {
+        let RowLimit { rows, origin } = self.limit;
+        let since_origin = (self.delivery.rows_before + self.rows).saturating_sub(origin);
+        since_origin.checked_rem(rows).map_or(usize::MAX, |sent| (rows - sent) as usize)
     }
 
     fn row_format(&self) -> u32 {
@@ -203,13 +219,14 @@ impl Sink for ChunkSender<'_> {
 impl<'a> ChunkSender<'a> {
     pub(super) fn new(
         delivery: Delivery,
+        limit: RowLimit,
         job: &'a Job,
         slot: &'a mut Slot,
         first: oneshot::Sender<Result<First>>,
     ) -> ChunkSender<'a> {
         let passed = delivery.lead.clone().map(|lead| Mark { rows: delivery.rows_before, lead });
         let channel = EventChannel::Opening(first, Vec::with_capacity(3));
-        ChunkSender { delivery, job, slot, rows: 0, passed, ahead: VecDeque::new(), channel }
+        ChunkSender { delivery, limit, job, slot, rows: 0, passed, ahead: VecDeque::new(), channel }
     }
 
     /// Sends the header and the chunks of `producer`, until the result ends, the client leaves or the deadline passes.

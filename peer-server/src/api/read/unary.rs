@@ -1,8 +1,10 @@
-//! Reads that return a single message: pulls, entities, statistics and speculative transactions.
+//! Reads that return a single message: pulls, entities, statistics, descriptions and speculative transactions.
+
+use std::sync::Arc;
 
 use annals_edn::{Code, Error, Node, read_one};
 use annals_peer::db::database::AttributeTally;
-use annals_peer::db::{Db, Keyword};
+use annals_peer::db::{Db, EntityId, Keyword, Options, Partition, Schema};
 use annals_peer::query::{self, Governor};
 use annals_transport::Caller;
 use annals_wire::db::incarnation_to_wire;
@@ -11,6 +13,7 @@ use annals_wire::value::from_edn;
 use annals_wire::{Message, v1};
 use bytes::Bytes;
 
+use super::Prepared;
 use super::cursor::places::Texts;
 use super::cursor::{self, datoms};
 use super::request::{Resolver, deadline};
@@ -21,10 +24,20 @@ use crate::scheduler::Job;
 /// The approximate memory of a value for each byte of its encoding.
 const DECODED_BYTES: usize = 8;
 
-/// The database value that a response was computed from.
-struct Basis {
-    incarnation: Bytes,
-    basis_t: u64,
+/// The properties of a database value, after its speculative transactions. No policy hides any of them.
+#[derive(Clone)]
+pub struct Description {
+    /// The incarnation of the database.
+    pub incarnation: Bytes,
+    /// The basis. A view does not change it.
+    pub t: u64,
+    /// The highest id that has been allocated in the default partition. It is 0 if a policy restricts the value, because
+    /// it would reveal the number of hidden entities.
+    pub max_entity: u64,
+    /// The attributes and idents.
+    pub schema: Arc<Schema>,
+    /// The options that the database was created with.
+    pub options: Options,
 }
 
 impl Api {
@@ -32,48 +45,51 @@ impl Api {
     ///
     /// # Errors
     /// An error in the database value, the pattern or an entity identifier; `MESSAGE_TOO_LARGE`.
-    pub async fn pull(&self, caller: &Caller, mut request: v1::PullRequest) -> Result<v1::PullResponse> {
+    pub async fn pull(&self, caller: &Caller, request: v1::PullRequest) -> Result<v1::PullResponse> {
+        self.prepare_pull(caller, request).await?.run().await
+    }
+
+    /// Prepares [`Api::pull`].
+    ///
+    /// # Errors
+    /// An error in the database value.
+    pub async fn prepare_pull<'a>(
+        &'a self,
+        caller: &'a Caller,
+        mut request: v1::PullRequest,
+    ) -> Result<Prepared<'a, v1::PullResponse>> {
         let (database, timeout_ms) = (request.database.take(), request.timeout_ms);
-        let max_bytes = limit(request.answer_bytes);
-        let pattern = request.pattern.clone();
-        let run = move |db: &Db, job: &Job| cursor::query::pull(db, &request, job);
-        let (Basis { incarnation, basis_t }, values) =
-            self.run_blocking(caller, ("pull", pattern), database, timeout_ms, run).await?;
-        let response = v1::PullResponse { incarnation, basis_t, values };
-        checked(
-            response,
-            max_bytes,
-            "pull fewer entities at once, or pull in a query, whose result is streamed",
-        )
+        let (pattern, max_bytes) = (request.pattern.clone(), limit(request.answer_bytes));
+        let work = move |db: &Db, job: &Job| {
+            let (incarnation, basis_t) = basis(db);
+            Ok(v1::PullResponse { incarnation, basis_t, values: cursor::query::pull(db, &request, job)? })
+        };
+        let hint = "pull fewer entities at once, or pull in a query, whose result is streamed";
+        self.prepare_unary(caller, ("pull", pattern), database, (timeout_ms, max_bytes, hint), work).await
     }
 
     /// Returns the attributes of each entity of the request.
     ///
     /// # Errors
     /// An error in the database value, a key or an entity identifier; `MESSAGE_TOO_LARGE`.
-    pub async fn entity(
-        &self,
-        caller: &Caller,
+    pub async fn entity(&self, caller: &Caller, request: v1::EntityRequest) -> Result<v1::EntityResponse> {
+        self.prepare_entity(caller, request).await?.run().await
+    }
+
+    /// Prepares [`Api::entity`].
+    ///
+    /// # Errors
+    /// An error in the database value.
+    pub async fn prepare_entity<'a>(
+        &'a self,
+        caller: &'a Caller,
         mut request: v1::EntityRequest,
-    ) -> Result<v1::EntityResponse> {
-        let (database, timeout_ms) = (request.database.take(), request.timeout_ms);
-        let max_bytes = limit(request.answer_bytes);
-        let run = move |db: &Db, job: &Job| {
-            let (identifiers, texts) =
-                cursor::query::entities(db, Texts::default(), &request.entities, &request.entity_refs)?;
-            let keys = request.keys.iter().map(|text| key(text)).collect::<Result<Vec<Keyword>>>()?;
-            let (mut values, mut bytes) = (Vec::with_capacity(identifiers.len()), 0);
-            for one in identifiers.chunks(1).take_while(|_| !job.is_set()) {
-                let found = query::entities(db, one, &keys).map_err(|error| texts.told(error))?;
-                values.extend(found.iter().map(from_edn).inspect(|value| bytes += value.encoded_len()));
-                job.reserve(bytes * DECODED_BYTES);
-            }
-            Ok(values)
-        };
-        let (Basis { incarnation, basis_t }, values) =
-            self.run_blocking(caller, ("entity", String::new()), database, timeout_ms, run).await?;
-        let response = v1::EntityResponse { incarnation, basis_t, values };
-        checked(response, max_bytes, "request fewer entities at once, or list the keys that you need")
+    ) -> Result<Prepared<'a, v1::EntityResponse>> {
+        let hint = "request fewer entities at once, or list the keys that you need";
+        let (database, limits) =
+            (request.database.take(), (request.timeout_ms, limit(request.answer_bytes), hint));
+        let work = move |db: &Db, job: &Job| entities(db, &request, job);
+        self.prepare_unary(caller, ("entity", String::new()), database, limits, work).await
     }
 
     /// Counts the datoms of a database value, in total and by attribute.
@@ -85,30 +101,33 @@ impl Api {
         caller: &Caller,
         request: v1::DbStatsRequest,
     ) -> Result<v1::DbStatsResponse> {
-        let run = |db: &Db, job: &Job| {
-            let tally = db.tally(&|| {
-                job.pace(0);
-                !job.is_set()
-            })?;
-            tally
-                .map(|tally| (db.clone(), tally))
-                .ok_or_else(|| Error::new(Code::Cancelled, "the request was cancelled"))
-        };
-        let counted = self
-            .run_blocking(caller, ("db-stats", String::new()), request.database, request.timeout_ms, run)
-            .await?;
-        let (Basis { incarnation, basis_t }, (db, tally)) = counted;
-        let attribute = |counts: &AttributeTally| v1::AttributeStats {
-            ident: datoms::ident(&db, counts.a),
-            datoms: counts.datoms,
-            current: counts.current,
-            entities: counts.entities,
-            values: counts.values,
-        };
-        let mut attributes: Vec<v1::AttributeStats> = tally.attributes.iter().map(attribute).collect();
-        attributes.sort_by(|x, y| x.ident.cmp(&y.ident));
-        let (datoms, current) = (tally.datoms, tally.current);
-        Ok(v1::DbStatsResponse { incarnation, basis_t, datoms, current, attributes })
+        self.prepare_stats(caller, request).await?.run().await
+    }
+
+    /// Prepares [`Api::db_stats`].
+    ///
+    /// # Errors
+    /// An error in the database value.
+    pub async fn prepare_stats<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: v1::DbStatsRequest,
+    ) -> Result<Prepared<'a, v1::DbStatsResponse>> {
+        let limits = (request.timeout_ms, usize::MAX, "");
+        self.prepare_unary(caller, ("db-stats", String::new()), request.database, limits, stats).await
+    }
+
+    /// Describes a database value.
+    ///
+    /// # Errors
+    /// An error in the database value.
+    pub async fn describe(&self, caller: &Caller, database: &v1::DatabaseValue) -> Result<Description> {
+        let db = Resolver::for_caller(self, caller, deadline(0), None).database(Some(database)).await?;
+        let ((incarnation, t), options) = (basis(&db), db.options());
+        let partition = if options.schema_on_write { Partition::USER } else { Partition::EXPLICIT };
+        let last = EntityId::new(partition, db.next_counter().saturating_sub(1));
+        let max_entity = if db.is_restricted() { 0 } else { last.0 };
+        Ok(Description { incarnation, t, max_entity, schema: db.schema().clone(), options })
     }
 
     /// Returns the reports that the request's speculative transactions would produce. Nothing is committed.
@@ -135,27 +154,78 @@ impl Api {
         })
     }
 
-    /// Runs `work` on a database value, as a job. It is cancelled on timeout or when the client leaves.
-    async fn run_blocking<X, W>(
+    /// As [`Api::speculate`], but no report is truncated.
+    ///
+    /// # Errors
+    /// As for [`Api::speculate`].
+    pub async fn speculate_whole(
         &self,
         caller: &Caller,
+        request: v1::SpeculateRequest,
+    ) -> Result<v1::SpeculateResponse> {
+        self.speculate(caller, v1::SpeculateRequest { answer_bytes: u32::MAX, ..request }).await
+    }
+
+    /// Prepares a job that runs `work` on a database value. It is cancelled on timeout or when the client leaves. A
+    /// response over `max_bytes` is an error with `hint`.
+    async fn prepare_unary<'a, R, W>(
+        &'a self,
+        caller: &'a Caller,
         (operation, text): (&'static str, String),
         database: Option<v1::DatabaseValue>,
-        timeout_ms: u32,
+        (timeout_ms, max_bytes, hint): (u32, usize, &'static str),
         work: W,
-    ) -> Result<(Basis, X)>
+    ) -> Result<Prepared<'a, R>>
     where
-        X: Send + 'static,
-        W: FnOnce(&Db, &Job) -> Result<X> + Send + 'static,
+        R: Message + 'static,
+        W: FnOnce(&Db, &Job) -> Result<R> + Send + 'static,
     {
         let deadline = deadline(timeout_ms);
         let mut resolver = Resolver::for_caller(self, caller, deadline, None);
         let db = resolver.database(database.as_ref()).await?;
-        let basis = Basis { incarnation: incarnation_to_wire(db.incarnation()), basis_t: db.basis().0 };
         let job = resolver.job(operation, text);
-        let found = self.workers.call(job.clone(), deadline, move || work(&db, &job)).await?;
-        Ok((basis, found))
+        Ok(Prepared::new(caller, resolver.take_dependencies(), async move {
+            checked(self.workers.call(job.clone(), deadline, move || work(&db, &job)).await?, max_bytes, hint)
+        }))
     }
+}
+
+/// The incarnation and basis of a database value.
+fn basis(db: &Db) -> (Bytes, u64) {
+    (incarnation_to_wire(db.incarnation()), db.basis().0)
+}
+
+fn entities(db: &Db, request: &v1::EntityRequest, job: &Job) -> Result<v1::EntityResponse> {
+    let (identifiers, texts) =
+        cursor::query::entities(db, Texts::default(), &request.entities, &request.entity_refs)?;
+    let keys = request.keys.iter().map(|text| key(text)).collect::<Result<Vec<Keyword>>>()?;
+    let (mut values, mut bytes) = (Vec::with_capacity(identifiers.len()), 0);
+    for one in identifiers.chunks(1).take_while(|_| !job.is_set()) {
+        let found = query::entities(db, one, &keys).map_err(|error| texts.told(error))?;
+        values.extend(found.iter().map(from_edn).inspect(|value| bytes += value.encoded_len()));
+        job.reserve(bytes * DECODED_BYTES);
+    }
+    let (incarnation, basis_t) = basis(db);
+    Ok(v1::EntityResponse { incarnation, basis_t, values })
+}
+
+fn stats(db: &Db, job: &Job) -> Result<v1::DbStatsResponse> {
+    let tally = db.tally(&|| {
+        job.pace(0);
+        !job.is_set()
+    })?;
+    let tally = tally.ok_or_else(|| Error::new(Code::Cancelled, "the request was cancelled"))?;
+    let attribute = |counts: &AttributeTally| v1::AttributeStats {
+        ident: datoms::ident(db, counts.a),
+        datoms: counts.datoms,
+        current: counts.current,
+        entities: counts.entities,
+        values: counts.values,
+    };
+    let mut attributes: Vec<v1::AttributeStats> = tally.attributes.iter().map(attribute).collect();
+    attributes.sort_by(|x, y| x.ident.cmp(&y.ident));
+    let (incarnation, basis_t) = basis(db);
+    Ok(v1::DbStatsResponse { incarnation, basis_t, datoms: tally.datoms, current: tally.current, attributes })
 }
 
 fn key(text: &str) -> Result<Keyword> {

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use tracing::field::Empty;
 
 use super::cursor::Producer;
-use super::stream::{ChunkSender, Delivery, Events, out_of_time, worker_lost};
+use super::stream::{ChunkSender, Delivery, Events, RowLimit, out_of_time, worker_lost};
 use crate::Result;
 use crate::activity::{Activity, redacted};
 use crate::config::Quota;
@@ -91,7 +91,7 @@ impl Workers {
     ///
     /// # Errors
     /// Any error of the producer before its first chunk; `OVERLOADED` if the job is not admitted.
-    pub async fn stream<S>(&self, job: Job, delivery: Delivery, start: S) -> Result<Events>
+    pub async fn stream<S>(&self, job: Job, delivery: Delivery, limit: RowLimit, start: S) -> Result<Events>
     where
         S: FnOnce() -> Result<Box<dyn Producer>> + Send + 'static,
     {
@@ -99,7 +99,7 @@ impl Workers {
         let work = move |workers: &Workers, job: &Job, slot: &mut Slot, first| {
             let (tally, begun) = (workers.tally(), Instant::now());
             tally.resumed.add(u64::from(delivery.rows_before > 0));
-            let mut sender = ChunkSender::new(delivery, job, slot, first);
+            let mut sender = ChunkSender::new(delivery, limit, job, slot, first);
             // Dropped after the response is sent.
             let mut producer = None;
             let ended = start().and_then(|started| sender.send_all(producer.insert(started).as_mut(), begun));

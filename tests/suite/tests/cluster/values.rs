@@ -287,3 +287,92 @@ async fn what_is_no_value_is_refused_with_its_place() {
     let refused = QueryServiceClient::new(program.channel.clone()).query(both).await.expect_err("refused");
     assert_eq!(refused.code(), tonic::Code::InvalidArgument);
 }
+
+fn untyped(text: &str) -> v1::Value {
+    value(Kind::TextValue(text.into()))
+}
+
+fn decimal(literal: &str) -> v1::Value {
+    value(Kind::DecimalValue(literal.into()))
+}
+
+/// An entity map as JSON has it, with untyped keys.
+fn object(entries: &[(&str, v1::Value)]) -> v1::Value {
+    let (keys, values) = entries.iter().map(|(name, value)| (untyped(name), value.clone())).unzip();
+    value(Kind::MapValue(v1::ValueMap { keys, values }))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn untyped_values_take_the_types_of_their_attributes() {
+    let folder = Folder::new("untyped-values");
+    let _dev = folder.dev(&[]);
+    let mut program = Program::start(&folder).await;
+    let attribute = |ty: &str| {
+        object(&[
+            ("db/ident", untyped(&format!("v/{ty}"))),
+            ("db/valueType", untyped(&format!("db.type/{ty}"))),
+            ("db/cardinality", untyped("db.cardinality/one")),
+            ("db/unique", untyped("db.unique/identity")),
+        ])
+    };
+    program.transact(forms(["instant", "bigdec", "ref"].map(attribute).into())).await.expect("a schema");
+    let (day, price) = (untyped("2026-01-31"), decimal("12.500000000000000000010"));
+    let first = object(&[("v/instant", day.clone()), ("v/ref", untyped("second"))]);
+    let second = object(&[("db/id", untyped("second")), ("v/bigdec", price.clone())]);
+    let speculated = forms(vec![first.clone(), second.clone()]).into_iter().collect();
+    let draft = v1::DatabaseValue { speculated, ..program.database().expect("one") };
+    let query = "[:find ?p :in $ $draft ?d :where [$draft ?e :v/instant ?d] [$draft ?e :v/ref ?r] [$draft ?r :v/bigdec ?p]]";
+    let found = program.query(query, vec![Input::Database(draft), Input::Value(day.clone())]).await;
+    assert_eq!(found.expect("a speculation"), ["12.500000000000000000010M"]);
+
+    program.transact(forms(vec![first, second])).await.expect("two entities");
+    let pulled = program.pull("[{:v/ref [:v/bigdec]}]", lookup("v/instant", day)).await;
+    assert_eq!(pulled.expect("a lookup ref"), "{:v/ref {:v/bigdec 12.500000000000000000010M}}");
+    let datoms = v1::DatomsRequest {
+        database: program.database(),
+        index: v1::IndexKind::Avet.into(),
+        component_values: vec![untyped("v/bigdec"), price],
+        ..Default::default()
+    };
+    let next = v1::NextRequest { request: Some(v1::next_request::Request::Datoms(datoms)) };
+    let response = QueryServiceClient::new(program.channel.clone()).next(next).await.expect("components");
+    assert_eq!(response.into_inner().trailer.expect("one chunk").row_count, 1);
+
+    let invalid = object(&[("v/instant", untyped("2026-02-30"))]);
+    let error = from_status(&program.transact(forms(vec![invalid])).await.expect_err("no such day"));
+    assert_eq!(error.code(), Code::WrongTypeForAttribute);
+    assert_eq!(error.message(), r#"invalid value for :v/instant: expected instant, got "2026-02-30""#);
+    assert!(error.details().contains(&("field".into(), "data.forms.values[0]".into())), "{error:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_positional_input_is_read_by_its_place() {
+    let folder = Folder::new("positional");
+    let _dev = folder.dev(&[]);
+    let mut program = Program::start(&folder).await;
+    program.declare(SCHEMA).await;
+    let rules = "[[(named ?u ?n) [?u :user/name ?n]]]";
+    program.transact(forms(vec![entity(vec![("user/name", text(rules))])])).await.expect("a user");
+    let run = async |query: &str, inputs: &[Input]| {
+        let inputs = inputs.iter().map(|input| v1::QueryInput { input: Some(input.clone()) }).collect();
+        let request =
+            v1::QueryRequest { query: query.into(), inputs, positional: true, ..Default::default() };
+        let next = v1::NextRequest { request: Some(v1::next_request::Request::Query(request)) };
+        let response = QueryServiceClient::new(program.channel.clone()).next(next).await;
+        let chunk =
+            response.map_err(|status| from_status(&status).code())?.into_inner().chunk.expect("a row");
+        Ok::<_, Code>(Rows::new(&chunk).expect("a chunk").row(0).expect("a row")[0].to_string())
+    };
+    let query = "[:find (pull ?u pattern) :in ?n % $ pattern :where (named ?u ?n)]";
+    let database = Input::Database(program.database().expect("one"));
+    let inputs = [
+        Input::Value(text(rules)),
+        Input::Value(untyped(rules)),
+        database,
+        Input::Value(text("[:user/name]")),
+    ];
+    assert_eq!(run(query, &inputs).await, Ok(format!("{{:user/name {rules:?}}}")));
+    assert_eq!(run(query, &inputs[..3]).await, Err(Code::TooFewInputs));
+    let tuples = [Input::Edn("[[1 :a 2]]".into())];
+    assert_eq!(run("[:find ?v :where [_ :a ?v]]", &tuples).await, Ok("2".to_owned()));
+}

@@ -140,3 +140,120 @@ async fn counts_and_entities(client: &Client, filtered: &Read) {
     let refused = client.db_stats(DATABASE, &late).await.expect_err("sixteen filters take longer than this");
     assert_eq!(refused.code(), annals_client::Code::DeadlineExceeded);
 }
+
+/// Reads a result by unary calls that alternate between the peers. Checks that no chunk crosses a multiple of its
+/// `chunk_rows`, which changes after the first call.
+async fn by_rows(
+    peers: &[Peer],
+    request: &Asked,
+    sizes: [u32; 2],
+    offset: i64,
+    limit: Option<i64>,
+) -> Vec<Row> {
+    let (mut rows, mut options) = (Vec::new(), v1::StreamOptions { offset, limit, ..Default::default() });
+    for call in 0.. {
+        options.chunk_rows = sizes[call.min(1)];
+        let mut request = request.clone();
+        *match &mut request {
+            Asked::Query(request) => &mut request.options,
+            Asked::Datoms(request) => &mut request.options,
+            Asked::Log(request) => &mut request.options,
+            Asked::IndexPull(request) => &mut request.options,
+        } = Some(options.clone());
+        let next = v1::NextRequest { request: Some(request) };
+        let response = peers[call % peers.len()].clone().next(next).await.expect("a chunk").into_inner();
+        if let Some(chunk) = response.chunk {
+            let (read, size) = (Rows::new(&chunk).expect("a valid chunk"), options.chunk_rows as usize);
+            assert!(
+                size == 0 || rows.len() % size + read.len() <= size,
+                "{} after {}",
+                read.len(),
+                rows.len()
+            );
+            rows.extend((0..read.len()).map(|at| read.row(at).expect("a row")));
+            options.resume_token = chunk.resume_token;
+        }
+        if response.trailer.is_some() {
+            break;
+        }
+    }
+    rows
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_read_ends_its_chunks_at_multiples_of_chunk_rows() {
+    let folder = Folder::new("chunk-rows");
+    let _dev = folder.dev(&["--nodes", "1", "--peers", "2"]);
+    let client = folder.client();
+    load::create(&client).await;
+    client.transact(DATABASE, "[{:db/ident :item/n :db/index true}]").await.expect("it is indexed");
+    let query = request(load::fill(&client, 3000).await);
+    let (database, index, start) =
+        (query.database.clone(), v1::IndexKind::Avet.into(), vec![":item/n".to_owned()]);
+    let selector = "[:item/n]".to_owned();
+    let peers = peers(&folder);
+    for request in [
+        Asked::Datoms(v1::DatomsRequest { database: database.clone(), index, ..Default::default() }),
+        Asked::Log(v1::LogRequest { database: database.clone(), ..Default::default() }),
+        Asked::IndexPull(v1::IndexPullRequest { database, index, selector, start, ..Default::default() }),
+        Asked::Query(query),
+    ] {
+        let whole = by_rows(&peers[..1], &request, [0, 0], 0, None).await;
+        assert!(whole.len() >= 3000);
+        same(&by_rows(&peers, &request, [7, 450], 0, None).await, &whole);
+        same(&by_rows(&peers[..1], &request, [450, 7], 5, Some(600)).await, &whole[5..605]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reverse_seek_is_the_reverse_of_the_index_up_to_its_position() {
+    use v1::IndexKind::{Aevt, Avet, Eavt, Vaet};
+    let folder = Folder::new("reverse-seek");
+    let _dev = folder.dev(&[]);
+    let (client, mut random) = (folder.client(), fastrand::Rng::with_seed(37));
+    load::create(&client).await;
+    let schema = "[{:db/ident :item/n :db/index true}
+                   {:db/ident :item/to :db/valueType :db.type/ref :db/cardinality :db.cardinality/one}
+                   {:db/ident :item/price :db/valueType :db.type/bigdec :db/cardinality :db.cardinality/one :db/index true}]";
+    client.transact(DATABASE, schema).await.expect("the schema");
+    // Sparse explicit ids with a history, and more consecutive ids than one buffer holds.
+    for round in 0..3 {
+        let item = |e: u64| {
+            format!(
+                "{{:db/id {} :item/n {} :item/to {} :item/price {}.5M}}",
+                e * e * e,
+                round % 2,
+                e % 9 + 1,
+                e % 50
+            )
+        };
+        client
+            .transact(DATABASE, &format!("[{}]", (1..500).map(item).collect::<String>()))
+            .await
+            .expect("items");
+    }
+    let mut database = request(load::fill(&client, ROWS).await).database.expect("a database");
+    database.view = Some(v1::View { history: true, ..Default::default() });
+    let peers = peers(&folder);
+    let scan = |index: v1::IndexKind, mode: v1::DatomsMode, components: Vec<String>| {
+        let (database, index, mode) = (Some(database.clone()), index.into(), mode.into());
+        Asked::Datoms(v1::DatomsRequest { database, index, mode, components, ..Default::default() })
+    };
+    let reverse = |index, components| scan(index, v1::DatomsMode::ReverseSeek, components);
+    for (index, order) in [(Eavt, [0, 1, 2]), (Aevt, [1, 0, 2]), (Avet, [1, 2, 0]), (Vaet, [2, 1, 0])] {
+        let mut all =
+            by_rows(&peers, &scan(index, v1::DatomsMode::Datoms, Vec::new()), [0, 0], 0, None).await;
+        all.reverse();
+        same(&by_rows(&peers, &reverse(index, Vec::new()), [0, 0], 0, None).await, &all);
+        for length in [1, 2, 3, 1, 2, 3] {
+            let key = |row: &Row| order[..length].iter().map(|at| row[*at].to_string()).collect::<Vec<_>>();
+            let position = key(&all[random.usize(..all.len())]);
+            let first = all.iter().position(|row| key(row) == position).expect("it is from a row");
+            let expected: Vec<Row> = all.iter().skip(first + 2).take(300).cloned().collect();
+            // The second call has another chunk size, so it resumes from the token alone.
+            same(&by_rows(&peers, &reverse(index, position), [101, 0], 2, Some(300)).await, &expected);
+        }
+    }
+    let between = reverse(Avet, vec![":item/n".to_owned(), "77.5".to_owned()]);
+    assert_eq!(by_rows(&peers, &between, [0, 0], 0, Some(1)).await[0][2].as_long(), Some(77));
+}

@@ -120,7 +120,8 @@ impl Chunks {
             Some(gathered) => append(gathered, batch),
             None => self.gathered = Some(batch),
         }
-        let is_full = self.waiting() >= GATHERED_ROWS as u64 || self.bytes > LARGE_BYTES;
+        let is_enough = self.waiting() >= GATHERED_ROWS as u64 || self.waiting() > out.chunk_rows() as u64;
+        let is_full = is_enough || self.bytes > LARGE_BYTES;
         if is_full { self.flush(true, out) } else { Ok(true) }
     }
 
@@ -168,12 +169,12 @@ fn append(to: &mut Batch, from: Batch) {
     to.rows += from.rows;
 }
 
-/// Splits a batch of about `bytes` into chunks of about the requested size.
+/// Splits a batch of about `bytes` into chunks of about the requested size, and at most the requested rows.
 fn emit(batch: &Batch, bytes: usize, more: bool, out: &mut dyn Sink) -> Result<bool> {
     let rows = (batch.rows * out.chunk_bytes() / bytes.max(1)).clamp(1, batch.rows);
     let mut at = 0;
     while at < batch.rows {
-        let end = (at + rows).min(batch.rows);
+        let end = (at + rows.min(out.chunk_rows())).min(batch.rows);
         if !emit_range(batch, at..end, bytes > LARGE_BYTES, more || end < batch.rows, out)? {
             return Ok(false);
         }

@@ -21,13 +21,14 @@ pub fn of_index(db: &Db, request: &v1::DatomsRequest, index: NamedIndex) -> Resu
     if typed.is_empty() {
         return texts_of("components", given);
     }
-    let values = match (request.mode(), index) {
-        (v1::DatomsMode::Range, _) => 1..3,
-        (_, NamedIndex::Avet) => 1..2,
-        (_, NamedIndex::Eavt | NamedIndex::Aevt) => 2..3,
-        (_, NamedIndex::Vaet) => 0..0,
+    let (attribute, values) = match (request.mode(), index) {
+        (v1::DatomsMode::Range, _) => (0, 1..3),
+        (_, NamedIndex::Avet) => (0, 1..2),
+        (_, NamedIndex::Aevt) => (0, 2..3),
+        (_, NamedIndex::Eavt) => (1, 2..3),
+        (_, NamedIndex::Vaet) => (1, 0..0),
     };
-    values_of(db, "component_values", typed, &values)
+    values_of(db, "component_values", typed, attribute, &values)
 }
 
 /// Parses components that are given as text.
@@ -44,7 +45,7 @@ pub(super) fn texts_of(field: &'static str, given: &[String]) -> Result<(Vec<Edn
     Ok((forms, texts))
 }
 
-/// Converts components that are given as values. Those at the positions `values` are attribute values.
+/// Converts components that are given as values. Those at `values` are values of the one at `attribute`.
 ///
 /// # Errors
 /// An invalid value, with the component's position.
@@ -52,9 +53,10 @@ pub(super) fn values_of(
     db: &Db,
     field: &'static str,
     given: &[v1::Value],
+    attribute: usize,
     values: &Range<usize>,
 ) -> Result<(Vec<Edn>, Texts)> {
     let texts = Texts::default().and("component", field, given.iter().map(|_| None));
-    let forms = annals_wire::db::listed(db, given, values)?;
+    let forms = annals_wire::db::components(db, given, attribute, values)?;
     Ok((forms.into_iter().enumerate().map(|(at, form)| placed(form, at)).collect(), texts))
 }

@@ -1,15 +1,15 @@
 //! Datoms of an index, streamed from the scan.
 
-use std::sync::atomic::Ordering::Relaxed;
+mod reverse;
 
-use annals_wire::db::incarnation_to_wire;
 use std::ops::Bound;
+use std::sync::atomic::Ordering::Relaxed;
 
 use annals_edn::Edn;
 use annals_peer::db::components::{NamedIndex, Selection, select, select_values};
 use annals_peer::db::identify::attribute_named;
 use annals_peer::db::{AttrId, Batch, Columns, DatomRef, Db, EntityId, Key, T, ValueType};
-use annals_wire::db::{DatomChunk, value_from_wire, value_to_wire};
+use annals_wire::db::{DatomChunk, incarnation_to_wire, value_from_wire, value_to_wire};
 use annals_wire::v1;
 use annals_wire::v1::value::Kind;
 
@@ -23,7 +23,7 @@ use crate::scheduler::Job;
 pub struct Ask {
     /// The index to scan.
     pub index: NamedIndex,
-    /// Whether to match the components, start at them, or scan a range of values.
+    /// Whether to match the components, start or end at them, or scan a range of values.
     pub mode: v1::DatomsMode,
     /// The leading components.
     pub components: Vec<Edn>,
@@ -33,9 +33,10 @@ pub struct Ask {
     pub window: Page,
 }
 
-/// The datoms of a selection, in the order of the index.
+/// The datoms of a selection, in the order of the index or in reverse.
 pub struct Datoms {
     db: Db,
+    is_reversed: bool,
     selection: Selection,
     /// The type of all values, if a single attribute is read.
     value_type: &'static str,
@@ -54,6 +55,7 @@ impl Datoms {
     pub fn new(db: Db, ask: &Ask, job: Job) -> Result<Datoms> {
         let selection = match (ask.mode, ask.components.as_slice()) {
             (v1::DatomsMode::Seek, components) => select(&db, ask.index, components, true),
+            (v1::DatomsMode::ReverseSeek, components) => reverse::select_until(&db, ask.index, components),
             (v1::DatomsMode::Range, [attribute, start, end]) => select_values(&db, attribute, start, end),
             (v1::DatomsMode::Range, _) => {
                 let message = "a range requires an attribute, a start and an end";
@@ -64,9 +66,15 @@ impl Datoms {
         let selection = selection.map_err(|error| ask.texts.told(error))?;
         let value_type = value_type(&db, ask);
         let left = ask.window.limit.unwrap_or(u64::MAX);
-        let mut datoms = Datoms { db, selection, value_type, passed: 0, skip: ask.window.skip, left, job };
-        if let Some(lead) = &ask.window.lead {
-            datoms.start_at(lead)?;
+        let (is_reversed, skip) = (ask.mode == v1::DatomsMode::ReverseSeek, ask.window.skip);
+        let mut datoms = Datoms { db, is_reversed, selection, value_type, passed: 0, skip, left, job };
+        match &ask.window.lead {
+            Some(lead) if is_reversed => {
+                reverse::truncate(&mut datoms.selection.ranges, ask.index, Bound::Included(place(lead)?.1));
+                datoms.skip = lead.rows;
+            }
+            Some(lead) => datoms.start_at(lead)?,
+            None => {}
         }
         Ok(datoms)
     }
@@ -90,18 +98,24 @@ impl Datoms {
         let first = (0..row).rev().find(|i| !same(*i))? + 1;
         let shown = |i: &usize| self.selection.t.is_none_or(|t| t.0 == batch.t[*i]);
         let rows = (first..=row).filter(shown).count();
-        let items = [
-            Kind::LongValue((self.passed + range) as i64),
-            Kind::RefValue(batch.e[row]),
-            Kind::LongValue(batch.a[row].into()),
-        ];
-        let items = items.into_iter().map(|kind| v1::Value { kind: Some(kind) });
-        let values = items.chain([value_to_wire(batch.v.get(row))]).collect();
-        Some(Lead::new(&v1::Value { kind: Some(Kind::VectorValue(v1::ValueList { values })) }, rows as u64))
+        Some(lead_at(self.passed + range, &datom(batch, row), rows as u64))
     }
 }
 
-/// Decodes a [`Datoms::lead`] into the range and the datom at which the scan resumes.
+/// The position in range number `range`, after `rows` rows with the entity, attribute and value of `datom`.
+fn lead_at(range: usize, datom: &DatomRef<'_>, rows: u64) -> Lead {
+    let items = [Kind::LongValue(range as i64), Kind::RefValue(datom.e.0), Kind::LongValue(datom.a.0.into())];
+    let items = items.into_iter().map(|kind| v1::Value { kind: Some(kind) });
+    let values = items.chain([value_to_wire(datom.v)]).collect();
+    Lead::new(&v1::Value { kind: Some(Kind::VectorValue(v1::ValueList { values })) }, rows)
+}
+
+/// Whether a chunk must be sent before another datom is added.
+pub(super) fn is_full(chunk: &DatomChunk, out: &dyn Sink) -> bool {
+    chunk.bytes() >= out.chunk_bytes() || chunk.len() >= out.chunk_rows()
+}
+
+/// Decodes a [`lead_at`] into the range and the datom at which the scan resumes.
 fn place(lead: &Lead) -> Result<(usize, Key)> {
     let Some(Kind::VectorValue(v1::ValueList { values })) = lead.value()?.kind else {
         return Err(token::damaged());
@@ -126,6 +140,9 @@ impl Producer for Datoms {
     }
 
     fn run(&mut self, out: &mut dyn Sink) -> Result<String> {
+        if self.is_reversed {
+            return self.run_in_reverse(out).map(|()| String::new());
+        }
         let mut chunk = DatomChunk::new().in_format(out.row_format());
         let mut batch = Batch::new(None);
         for (number, range) in self.selection.ranges.iter().enumerate() {
@@ -147,7 +164,7 @@ impl Producer for Datoms {
                     }
                     self.left -= 1;
                     chunk.push(datom(&batch, row), |a| ident(&self.db, a));
-                    if chunk.bytes() < out.chunk_bytes() {
+                    if !is_full(&chunk, out) {
                         continue;
                     }
                     if let Some(lead) = self.lead(number, &batch, row) {
@@ -185,7 +202,7 @@ pub(crate) fn ident(db: &Db, a: annals_peer::db::AttrId) -> String {
 fn value_type(db: &Db, ask: &Ask) -> &'static str {
     let attribute = match (ask.mode, ask.index) {
         (v1::DatomsMode::Range, _) => ask.components.first(),
-        (v1::DatomsMode::Seek, _) | (_, NamedIndex::Vaet) => None,
+        (v1::DatomsMode::Seek | v1::DatomsMode::ReverseSeek, _) | (_, NamedIndex::Vaet) => None,
         (_, NamedIndex::Aevt | NamedIndex::Avet) => ask.components.first(),
         (_, NamedIndex::Eavt) => ask.components.get(1),
     };

@@ -46,7 +46,7 @@ impl Walked {
         let values = if index == Index::Avet { 1..2 } else { 0..0 };
         let (start, texts) = match request.start_values.as_slice() {
             [] => components::texts_of("start", &request.start)?,
-            given => components::values_of(&db, "start_values", given, &values)?,
+            given => components::values_of(&db, "start_values", given, 0, &values)?,
         };
         let asked = IndexPull::new(&db, index, &selector, &start).map_err(|error| texts.told(error))?;
         Pull::new(&db, &asked.selector)?;

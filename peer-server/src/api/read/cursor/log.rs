@@ -5,7 +5,7 @@ use annals_wire::db::DatomChunk;
 use annals_wire::v1;
 use annals_wire::v1::value::Kind;
 
-use super::datoms::{header, ident};
+use super::datoms::{header, ident, is_full};
 use super::token::{self, Lead};
 use super::{Page, Producer, Sink};
 use crate::Result;
@@ -50,7 +50,7 @@ impl Log {
             }
             self.left -= 1;
             chunk.push(datom.as_ref(), |a| ident(&self.db, a));
-            if chunk.bytes() >= out.chunk_bytes() {
+            if is_full(chunk, out) {
                 out.mark(chunk.len() as u64, Lead::new(&at(body.t), before));
                 if !out.take(chunk.finish(), true)? {
                     return Ok(false);

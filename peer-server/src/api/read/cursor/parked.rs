@@ -5,88 +5,155 @@
 //! token holds everything that is needed to run the read again on any peer server.
 
 use std::collections::VecDeque;
-use std::sync::Mutex;
+use std::ops::RangeInclusive;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use annals_transport::Caller;
 use annals_transport::telemetry::metrics::Counter;
+use annals_wire::v1;
 use bytes::Bytes;
 
 use crate::api::read::stream::Events;
-use crate::scheduler::principal_of;
+use crate::scheduler::{Job, principal_of};
 
 /// The maximum number of parked cursors. Each occupies a worker.
 const MAX_CURSORS: usize = 64;
 /// How long a cursor stays parked. This is shorter than its worker's stall timeout.
 const LIFETIME: Duration = Duration::from_secs(20);
 
-/// Parked cursors, keyed by their caller and the token of the last chunk that was returned.
+/// Parked cursors, by their caller and a key that identifies their result.
 #[derive(Default)]
 pub struct Parked {
-    cursors: Mutex<VecDeque<Cursor>>,
+    cursors: Arc<Cursors>,
     /// The number of cursors that were resumed.
     pub taken: Counter,
 }
 
+/// Oldest first.
+#[derive(Default)]
+struct Cursors(Mutex<VecDeque<Cursor>>);
+
 struct Cursor {
     caller: Caller,
-    token: Bytes,
+    key: Bytes,
+    /// `None` if the key implies the position.
+    position: Option<Position>,
     since: Instant,
     events: Events,
+}
+
+/// The state of a cursor between two pages.
+pub(crate) struct Position {
+    /// The header of the result, which every page repeats.
+    pub(crate) header: v1::ResultHeader,
+    /// The number of rows before its next event.
+    pub(crate) rows: u64,
+    pub(crate) job: Job,
+}
+
+/// What the parked cursors of one principal may hold together.
+#[derive(Clone, Copy)]
+pub(crate) struct Limits {
+    pub(crate) cursors: usize,
+    /// The newest cursor is kept even if it exceeds this.
+    pub(crate) bytes: usize,
+}
+
+/// Parks the cursors of one caller and key. It can outlive its request.
+#[derive(Clone)]
+pub(crate) struct Parking {
+    cursors: Arc<Cursors>,
+    caller: Caller,
+    key: Bytes,
+    limits: Limits,
 }
 
 impl Parked {
     /// Parks the events that follow `token`. If the cache is full, the oldest cursor is dropped.
     pub fn park(&self, caller: &Caller, token: Bytes, events: Events) {
-        let mut cursors = self.cursors.lock().expect("no holder panics");
-        expire(&mut cursors);
-        if cursors.len() == MAX_CURSORS {
-            cursors.pop_front();
-        }
-        cursors.push_back(Cursor { caller: caller.clone(), token, since: Instant::now(), events });
+        self.parking(caller, token, Limits { cursors: usize::MAX, bytes: usize::MAX }).park(None, events);
     }
 
-    /// Drops the oldest cursors of `caller`'s principal until it has at most `most`.
-    pub(crate) fn keep_newest(&self, caller: &Caller, most: usize) {
-        let mut cursors = self.cursors.lock().expect("no holder panics");
-        let is_own = |cursor: &Cursor| principal_of(&cursor.caller) == principal_of(caller);
-        let mut own = cursors.iter().filter(|cursor| is_own(cursor)).count();
-        cursors.retain(|cursor| {
-            let is_dropped = own > most && is_own(cursor);
-            own -= usize::from(is_dropped);
-            !is_dropped
-        });
+    pub(crate) fn parking(&self, caller: &Caller, key: Bytes, limits: Limits) -> Parking {
+        Parking { cursors: self.cursors.clone(), caller: caller.clone(), key, limits }
     }
 
     /// Removes and returns the events that `caller` parked under `token`, if they are still cached.
     pub fn resume(&self, caller: &Caller, token: &[u8]) -> Option<Events> {
-        let mut cursors = self.cursors.lock().expect("no holder panics");
-        expire(&mut cursors);
-        let at = cursors.iter().position(|cursor| cursor.token == token && cursor.caller == *caller)?;
+        let mut cursors = self.cursors.lock();
+        let at = cursors.iter().position(|cursor| cursor.has(caller, token) && cursor.position.is_none())?;
         self.taken.add(1);
         cursors.remove(at).map(|cursor| cursor.events)
+    }
+
+    /// Removes and returns the cursor of `parking` that is furthest within `rows`.
+    pub(crate) fn resume_page(
+        &self,
+        parking: &Parking,
+        rows: RangeInclusive<u64>,
+    ) -> Option<(Position, Events)> {
+        let mut cursors = self.cursors.lock();
+        let own = cursors.iter().enumerate().filter(|(_, cursor)| cursor.has(&parking.caller, &parking.key));
+        let positions = own.filter_map(|(at, cursor)| Some((cursor.position.as_ref()?.rows, at)));
+        let (_, at) = positions.filter(|(position, _)| rows.contains(position)).max()?;
+        self.taken.add(1);
+        cursors.remove(at).and_then(|cursor| Some((cursor.position?, cursor.events)))
     }
 
     /// The number of parked cursors.
     #[must_use]
     pub fn count(&self) -> usize {
-        let mut cursors = self.cursors.lock().expect("no holder panics");
-        expire(&mut cursors);
-        cursors.len()
+        self.cursors.lock().len()
     }
 }
 
-/// Dropping the events of a cursor stops its worker.
-fn expire(cursors: &mut VecDeque<Cursor>) {
-    while cursors.front().is_some_and(|cursor| cursor.since.elapsed() >= LIFETIME) {
-        cursors.pop_front();
+impl Parking {
+    /// Parks a cursor, and drops the oldest ones that exceed the limits of its principal or of the cache.
+    pub(crate) fn park(&self, position: Option<Position>, events: Events) {
+        let (caller, key) = (self.caller.clone(), self.key.clone());
+        let mut cursors = self.cursors.lock();
+        cursors.push_back(Cursor { caller, key, position, since: Instant::now(), events });
+        let principal = principal_of(&self.caller);
+        let is_own = |cursor: &Cursor| principal_of(&cursor.caller) == principal;
+        let mut own: Vec<usize> = (0..cursors.len()).filter(|at| is_own(&cursors[*at])).collect();
+        let (mut count, mut bytes) = (0, 0_usize);
+        while let Some(at) = own.pop() {
+            (count, bytes) = (count + 1, bytes.saturating_add(cursors[at].bytes()));
+            if count > self.limits.cursors || (count > 1 && bytes > self.limits.bytes) {
+                cursors.remove(at);
+            }
+        }
+        if cursors.len() > MAX_CURSORS {
+            cursors.pop_front();
+        }
+    }
+}
+
+impl Cursors {
+    /// Drops the expired cursors first. Dropping the events of a cursor stops its worker.
+    fn lock(&self) -> MutexGuard<'_, VecDeque<Cursor>> {
+        let mut cursors = self.0.lock().expect("no holder panics");
+        while cursors.front().is_some_and(|cursor| cursor.since.elapsed() >= LIFETIME) {
+            cursors.pop_front();
+        }
+        cursors
+    }
+}
+
+impl Cursor {
+    fn has(&self, caller: &Caller, key: &[u8]) -> bool {
+        self.key == key && self.caller == *caller
+    }
+
+    fn bytes(&self) -> usize {
+        self.position.as_ref().map_or(0, |position| position.job.usage.memory_bytes.load(Relaxed))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use annals_transport::Principal;
     use annals_transport::auth::routes;
 
@@ -114,13 +181,27 @@ mod tests {
     fn a_principal_keeps_only_its_newest_cursors() {
         let parked = Parked::default();
         for (token, name) in (0..).zip(["bob", "ann", "ann", "ann"]) {
-            parked.park(&reader(name), vec![token].into(), Box::pin(tokio_stream::empty()));
+            let parking = parked.parking(&reader(name), vec![token].into(), Limits { cursors: 1, bytes: 0 });
+            parking.park(None, Box::pin(tokio_stream::empty()));
         }
-        parked.keep_newest(&reader("ann"), 1);
         assert_eq!(parked.count(), 2);
         assert!(
             parked.resume(&reader("ann"), &[3]).is_some() && parked.resume(&reader("bob"), &[0]).is_some()
         );
+    }
+
+    #[test]
+    fn a_page_continues_the_nearest_cursor_that_fits_the_memory_limit() {
+        let parked = Parked::default();
+        let parking = parked.parking(&reader("ann"), vec![7].into(), Limits { cursors: 9, bytes: 300 });
+        for rows in [10, 20, 30, 50] {
+            let job = Job::default();
+            job.usage.memory_bytes.store(100, Relaxed);
+            let position = Position { header: v1::ResultHeader::default(), rows, job };
+            parking.park(Some(position), Box::pin(tokio_stream::empty()));
+        }
+        let resume = || parked.resume_page(&parking, 0..=40).map(|(position, _)| position.rows);
+        assert_eq!([resume(), resume(), resume()], [Some(30), Some(20), None]);
     }
 
     #[test]

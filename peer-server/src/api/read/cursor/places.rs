@@ -15,8 +15,10 @@ use crate::api::read::QUERY_BYTES;
 /// The maximum length of a text in a request.
 const STRIDE: u32 = QUERY_BYTES as u32;
 
-/// Shifts the spans of list item `at`, counted from 0. Items beyond the range of a span get none.
+/// Shifts the spans of list item `at`, counted from 0. Items beyond the range of a span get none, and an item that is
+/// longer than the stride gets only its position.
 pub fn placed(form: Edn, at: usize) -> Edn {
+    let form = if form.span.end > STRIDE { form.without_spans() } else { form };
     let Some(begin) = u32::try_from(at + 1).ok().and_then(|text| text.checked_mul(STRIDE)) else {
         return form.without_spans();
     };

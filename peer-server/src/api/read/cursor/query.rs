@@ -14,10 +14,10 @@ use annals_peer::query::{
 };
 use annals_transport::child_span;
 use annals_wire::db::{incarnation_to_wire, value_from_wire, value_to_wire};
-use annals_wire::v1;
 use annals_wire::v1::entity_ref::Ref;
 use annals_wire::v1::query_input::Input as Given;
-use annals_wire::value::from_edn;
+use annals_wire::value::{from_edn, without_schema};
+use annals_wire::{Message, v1};
 use bytes::Bytes;
 
 use super::chunks::{Batch, Cells, Chunks};
@@ -26,6 +26,7 @@ use super::token::{self, Lead};
 use super::types::{self, Types};
 use super::{Page, Producer, Sink};
 use crate::Result;
+use crate::api::read::QUERY_BYTES;
 use crate::api::read::plans::Plans;
 use crate::api::read::request::{Argument as Resolved, Options, Resolver, one_of};
 use crate::scheduler::Job;
@@ -63,7 +64,8 @@ impl Budget {
     }
 }
 
-/// Resolves the inputs of a query: `$` is the request's database, the others are its arguments in order.
+/// Resolves the inputs of a query, which are the request's arguments in order. Unless the request is positional, `$` is
+/// its database instead.
 ///
 /// # Errors
 /// A syntax error; `TOO_FEW_INPUTS`, `ARGS_MISMATCH`; an invalid input, with its position.
@@ -75,6 +77,7 @@ pub async fn ask(
     (plans, limits): (&Arc<Plans>, QueryLimits),
 ) -> Result<Ask> {
     let inputs = inputs(request)?;
+    check_size("query", request.query.len())?;
     let field = if request.args.is_empty() { "inputs" } else { "args" };
     let texts = Texts::new("query", &request.query).and("argument", field, inputs.iter().map(text_of));
     let (resources, plans) = (plans.resources.clone(), plans.of(&request.query));
@@ -92,17 +95,12 @@ pub async fn ask(
     let mut given = inputs.iter().enumerate();
     let mut arguments = Vec::with_capacity(query.inputs.len());
     for input in &query.inputs {
-        if is_main(query, input) {
+        if !request.positional && is_main(query, input) {
             arguments.push(Argument::Db(resolver.database(request.database.as_ref()).await?));
             continue;
         }
-        let (at, one) = given.next().ok_or_else(|| too_few(query, inputs.len()))?;
-        let is_column = matches!(input, Input::Binding(Binding::Collection(_), _));
-        let argument = resolver.input(at, one, is_column).await.map_err(|error| texts.told_of(&error, at))?;
-        arguments.push(match argument {
-            Resolved::Database(db) => Argument::Db(db),
-            Resolved::Form(form) => Argument::Form(placed(form, at)),
-        });
+        let (at, one) = given.next().ok_or_else(|| too_few(query, inputs.len(), request.positional))?;
+        arguments.push(argument(resolver, input, at, one).await.map_err(|error| texts.told_of(&error, at))?);
     }
     if given.next().is_some() {
         let message = format!("the query takes fewer arguments than the {} given", inputs.len());
@@ -115,6 +113,42 @@ pub async fn ask(
     // Execution statistics count hidden facts too.
     let want_stats = options.want_stats && !resolver.is_restricted();
     Ok(Ask { texts, plans, resources, arguments, window, want_stats, budget })
+}
+
+/// Resolves argument number `at`. Its input in `:in` determines how it is read.
+async fn argument(
+    resolver: &mut Resolver<'_>,
+    input: &Input,
+    at: usize,
+    given: &v1::QueryInput,
+) -> Result<Argument> {
+    let is_code = matches!(input, Input::Rules(_) | Input::Pull(..));
+    if is_code {
+        check_size("argument", given.encoded_len())?;
+    }
+    let is_column = matches!(input, Input::Binding(Binding::Collection(_), _));
+    let mut form = match resolver.input(at, given, is_column).await? {
+        Resolved::Database(db) => return Ok(Argument::Db(db)),
+        Resolved::Form(form) => form,
+    };
+    if is_code && text_of(given).is_none() {
+        without_schema(&mut form);
+        if let Some(text) = form.as_str() {
+            form = read_one(text)?.without_spans();
+        }
+    }
+    Ok(Argument::Form(placed(form, at)))
+}
+
+/// Queries, rules and patterns are kept with their plans. An HTTP request can be larger than they may be.
+fn check_size(what: &str, bytes: usize) -> Result<()> {
+    if bytes <= QUERY_BYTES {
+        return Ok(());
+    }
+    let message = format!("the {what} has {bytes} bytes, which exceeds the maximum of {QUERY_BYTES}");
+    Err(Error::new(Code::MessageTooLarge, message)
+        .with("limit", QUERY_BYTES)
+        .hint("pass large collections as inputs of the query, not as literals"))
 }
 
 /// The query inputs of a request, given as text or as values.
@@ -138,7 +172,12 @@ fn is_main(query: &Query, input: &Input) -> bool {
     matches!(input, Input::Source(id, _) if query.sources[usize::from(id.0)].name.as_str() == "$")
 }
 
-fn too_few(query: &Query, given: usize) -> Error {
+fn too_few(query: &Query, given: usize, is_positional: bool) -> Error {
+    if is_positional {
+        let message = format!("the query takes {} arguments, but got {given}", query.inputs.len());
+        return Error::new(Code::TooFewInputs, message)
+            .hint("pass one argument for each input in :in, including $");
+    }
     let wanted = query.inputs.iter().filter(|input| !is_main(query, input)).count();
     Error::new(
         Code::TooFewInputs,
@@ -183,10 +222,31 @@ impl Ask {
         Ok(explanation)
     }
 
-    /// Prepares the query, and assigns types to untyped numeric arguments. Also returns whether it was cached.
+    /// Counts the requested rows.
+    ///
+    /// # Errors
+    /// An error in the query, with its span; an execution error.
+    pub fn count(mut self, job: &Job) -> Result<u64> {
+        let (prepared, _) = self.prepare()?;
+        let (position, limit) = (position(&self.window)?, self.window.limit.unwrap_or(u64::MAX));
+        let count = || -> Result<u64> {
+            let mut rows = prepared.run_from(&self.arguments, self.budget.context(job), &position)?;
+            let mut count = 0;
+            while count < limit
+                && let Some(batch) = rows.next()?
+            {
+                count += batch.rows as u64;
+            }
+            job.usage.rows_scanned.store(rows.rows_scanned(), Relaxed);
+            Ok(count.min(limit))
+        };
+        count().map_err(|error| self.texts.told(error))
+    }
+
+    /// Prepares the query, and assigns types to untyped arguments. Also returns whether it was cached.
     fn prepare(&mut self) -> Result<(Arc<Prepared>, bool)> {
         let (prepared, known) = self.prepared()?;
-        types::settle(prepared.checked(), &mut self.arguments);
+        types::settle(prepared.checked(), &mut self.arguments).map_err(|error| self.texts.told(error))?;
         Ok((prepared, known))
     }
 

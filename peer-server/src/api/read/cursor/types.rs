@@ -1,5 +1,5 @@
 //! Infers the types of a query's variables from its patterns. This gives the types of the result columns, and of
-//! untyped numeric arguments, which take the type of the attribute that their variable is a value of.
+//! untyped arguments, which take the type of the attribute that their variable is a value of.
 
 use std::collections::HashSet;
 
@@ -8,22 +8,29 @@ use annals_peer::db::{Attribute, Db, ValueType};
 use annals_peer::query::ast::{Binding, Clause, FindElem, Input, Pattern, SourceId, Term, VarId};
 use annals_peer::query::functions::Aggregate;
 use annals_peer::query::{Argument, CheckedQuery};
-use annals_wire::db::Numbers;
+use annals_wire::db::Untyped;
 
-/// Gives the numbers among `arguments` their types.
-pub(super) fn settle(checked: &CheckedQuery, arguments: &mut [Argument]) {
-    let has_open = |argument: &Argument| matches!(argument, Argument::Form(form) if Numbers::are_in(form));
-    if !arguments.iter().any(has_open) {
-        return;
+use crate::Result;
+
+/// Resolves the untyped values among `arguments`.
+///
+/// # Errors
+/// If a value cannot be converted to the type of its attribute. The span is that of its argument.
+pub(super) fn settle(checked: &CheckedQuery, arguments: &mut [Argument]) -> Result<()> {
+    let has_untyped = |argument: &Argument| matches!(argument, Argument::Form(form) if Untyped::are_in(form));
+    if !arguments.iter().any(has_untyped) {
+        return Ok(());
     }
     let types = Types::of(checked, arguments);
     for (input, argument) in checked.query.inputs.iter().zip(arguments) {
         let Argument::Form(form) = argument else { continue };
-        match input {
+        let resolved = match input {
             Input::Binding(binding, _) => types.in_input(binding, form),
             _ => types.in_value(None, form),
-        }
+        };
+        resolved.map_err(|error| error.at(form.span))?;
     }
+    Ok(())
 }
 
 /// What is known of a query's variables.
@@ -86,25 +93,25 @@ impl<'a> Types<'a> {
         })
     }
 
-    fn in_input(&self, binding: &Binding, form: &mut Edn) {
+    fn in_input(&self, binding: &Binding, form: &mut Edn) -> Result<()> {
         match binding {
             Binding::Blank => self.in_value(None, form),
             Binding::Scalar(var) => self.in_value(Some(*var), form),
-            Binding::Collection(var) => items(form).for_each(|item| self.in_value(*var, item)),
+            Binding::Collection(var) => items(form).try_for_each(|item| self.in_value(*var, item)),
             Binding::Tuple(vars) => self.in_tuple(vars, form),
-            Binding::Relation(vars) => items(form).for_each(|row| self.in_tuple(vars, row)),
+            Binding::Relation(vars) => items(form).try_for_each(|row| self.in_tuple(vars, row)),
         }
     }
 
-    fn in_tuple(&self, vars: &[Option<VarId>], form: &mut Edn) {
+    fn in_tuple(&self, vars: &[Option<VarId>], form: &mut Edn) -> Result<()> {
         let vars = vars.iter().copied().chain(std::iter::repeat(None));
-        items(form).zip(vars).for_each(|(item, var)| self.in_value(var, item));
+        items(form).zip(vars).try_for_each(|(item, var)| self.in_value(var, item))
     }
 
-    fn in_value(&self, var: Option<VarId>, form: &mut Edn) {
+    fn in_value(&self, var: Option<VarId>, form: &mut Edn) -> Result<()> {
         match var.and_then(|var| self.attribute_of(var)) {
-            Some((db, attribute)) => Numbers::of(db).in_value(Some(attribute), form),
-            None => Numbers::of(self.databases.iter().flatten().next()).in_value(None, form),
+            Some((db, attribute)) => Untyped::of(db).in_value(Some(attribute), form),
+            None => Untyped::of(self.databases.iter().flatten().next()).in_value(None, form),
         }
     }
 
