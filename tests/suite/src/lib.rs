@@ -3,8 +3,8 @@
 //! It contains no database logic. The integration tests of this crate call it with the case files in tests/conformance.
 //!
 //! A *system* creates empty databases and responds in EDN, so the same cases run against the in-process [`engine`], an
-//! [`embedded`] peer and the [`remote`] thin client. A failing case must be listed as [`pending`], or among the
-//! intentional [`differences`], and a passing case must not be.
+//! [`embedded`] peer, the [`remote`] thin client and the [`http`] protocols. A failing case must be listed as
+//! [`pending`], or among the intentional [`differences`], and a passing case must not be.
 //!
 //! [`case`] and [`data`] read the inputs. [`names`], [`columns`] and [`shape`] normalize results. [`runner`] runs one
 //! case, and [`suite`] runs all files. [`harness`] supports tests that start processes.
@@ -18,6 +18,7 @@ pub mod differences;
 pub mod embedded;
 pub mod engine;
 pub mod harness;
+pub mod http;
 pub mod names;
 pub mod pending;
 pub mod remote;

@@ -130,7 +130,7 @@ impl RemoteDatabase {
     }
 
     /// Cases tell transactions apart by their instants, which two in one millisecond share.
-    fn wait_for_next_millisecond(&self) {
+    pub(crate) fn wait_for_next_millisecond(&self) {
         // A later instant is one that the case gave itself.
         let is_now = || {
             let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -139,6 +139,19 @@ impl RemoteDatabase {
         while is_now() {
             std::thread::yield_now();
         }
+    }
+
+    /// Makes later reads include a transaction that was committed through another protocol.
+    pub(crate) fn follow(&mut self, committed: Committed) -> Result<Committed, Error> {
+        self.wait(self.client.sync(&self.name, Some(committed.t.unsigned_abs()), SYNC_TIMEOUT))?;
+        Ok(self.note(committed))
+    }
+
+    fn note(&mut self, committed: Committed) -> Committed {
+        self.last_instant = committed.instant;
+        let named = committed.datoms.iter().filter(|datom| datom.added && datom.a.as_str() == "db/ident");
+        self.idents.extend(named.filter_map(|datom| Some((datom.e, datom.v.as_keyword()?.clone()))));
+        committed
     }
 
     fn pull_one(&self, source: &Source, pattern: &str, entity: &Edn) -> Result<Edn, Error> {
@@ -195,7 +208,7 @@ fn argument(name: &str, arg: &Edn) -> String {
 }
 
 /// `e a v tx added`
-fn datom(row: &[Edn]) -> Result<Datom, Error> {
+pub(crate) fn datom(row: &[Edn]) -> Result<Datom, Error> {
     let shown = |row: &[Edn]| Error::new(Code::Internal, format!("no datom: {}", Edn::vector(row.to_vec())));
     let [e, a, v, tx, added] = row else { return Err(shown(row)) };
     let parts = (e.as_long(), a.as_keyword(), tx.as_long(), added.as_bool());
@@ -222,11 +235,7 @@ impl Database for RemoteDatabase {
     fn transact(&mut self, tx_data: &Edn) -> Result<Committed, Error> {
         self.wait_for_next_millisecond();
         let report = self.wait(self.client.transact(&self.name, &tx_data.to_string()))?;
-        self.last_instant = report.instant_ms;
-        let committed = committed(report)?;
-        let named = committed.datoms.iter().filter(|datom| datom.added && datom.a.as_str() == "db/ident");
-        self.idents.extend(named.filter_map(|datom| Some((datom.e, datom.v.as_keyword()?.clone()))));
-        Ok(committed)
+        Ok(self.note(committed(report)?))
     }
 
     fn with(&self, view: &View, tx_data: &Edn) -> Result<Committed, Error> {

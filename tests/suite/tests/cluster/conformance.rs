@@ -1,4 +1,4 @@
-//! Runs every case file against a cluster, through the thin client and through an embedded peer.
+//! Runs every case file against a cluster, through the thin client, an embedded peer and the HTTP protocols.
 //!
 //! `ANNALS_CASE=area/id` runs one case and prints each step with its result.
 
@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use annals_suite::embedded::Embedded;
+use annals_suite::http::{OverHttp, Protocol};
 use annals_suite::remote::Remote;
 use annals_suite::system::System;
 use annals_suite::{Differences, Pending, Selection, run_files};
@@ -49,4 +50,23 @@ fn an_embedded_peer_answers_every_case() {
     let store = folder.path().join("store").canonicalize().expect("the store is there");
     let peer = Embedded::start(folder.client(), config, identity, &format!("file://{}", store.display()));
     answers_every_case(Arc::new(peer.expect("the peer follows the group")));
+}
+
+fn over_http(protocol: Protocol) {
+    let folder = Folder::new(&format!("{protocol:?}-cases"));
+    let _dev = folder.dev(&["--nodes", "1"]);
+    let web = std::fs::read(folder.path().join("web.json")).expect("the web listener is described");
+    let web: serde_json::Value = serde_json::from_slice(&web).expect("web.json is JSON");
+    let (url, key) = (web["urls"][0].as_str().expect("a URL"), web["key"].as_str().expect("a key"));
+    answers_every_case(Arc::new(OverHttp::new(folder.client(), protocol, url, key).expect("a client")));
+}
+
+#[test]
+fn the_native_http_api_passes_every_case() {
+    over_http(Protocol::Native);
+}
+
+#[test]
+fn the_datomic_protocol_passes_every_case() {
+    over_http(Protocol::Datomic);
 }
