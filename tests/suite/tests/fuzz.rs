@@ -79,6 +79,21 @@ fn values_and_logs_answer_any_bytes() {
     run("value", targets::value);
 }
 
+#[test]
+fn the_json_reader_handles_any_bytes() {
+    run("json", targets::json);
+}
+
+#[test]
+fn the_transit_reader_handles_any_json() {
+    run("transit_json", targets::transit_json);
+}
+
+#[test]
+fn the_transit_reader_handles_any_message_pack() {
+    run("transit_msgpack", targets::transit_msgpack);
+}
+
 /// Literals whose messages are the corpus of values, by file name.
 const VALUES: [(&str, &str); 17] = [
     ("nil", "nil"),

@@ -5,6 +5,8 @@ use std::sync::{Arc, OnceLock};
 use annals_db::{Context, Db, Incarnation, Limits, NoFunctions, Options, TxBody, transact};
 use annals_edn::reader::Forms;
 use annals_edn::{Error, Kind, read_one};
+use annals_formats::json::{self, Style};
+use annals_formats::transit::{self, Encoding};
 use annals_wire::db::{value_from_wire, value_to_wire};
 use annals_wire::v1;
 use prost::Message;
@@ -94,6 +96,78 @@ pub fn value(bytes: &[u8]) {
     if let Ok(body) = TxBody::decode(bytes) {
         assert_eq!(TxBody::decode(&body.encode()).expect("what was written reads"), body);
     }
+}
+
+/// JSON: the reader accepts no more than another parser does, every conversion ends, and a value reads back from its typed
+/// form.
+pub fn json(bytes: &[u8]) {
+    let form = match json::read(bytes) {
+        Ok(form) => form,
+        Err(error) => return located(&error, bytes),
+    };
+    let text = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
+    if let Err(error) = serde_json::from_slice::<serde_json::Value>(text) {
+        assert!(
+            ["out of range", "recursion limit"].iter().any(|limit| error.to_string().contains(limit)),
+            "{error}"
+        );
+    }
+    for convert in [json::attribute_value, json::entity, json::transaction_form] {
+        if let Err(error) = convert(form.clone()) {
+            located(&error, bytes);
+        }
+    }
+    match json::value(form) {
+        Ok(mut value) => {
+            // The value of a lookup ref is still untyped.
+            annals_wire::value::without_schema(&mut value);
+            let typed = json::to_string(&value, Style::Typed);
+            match json::read(typed.as_bytes()).and_then(json::value) {
+                Ok(again) => assert_eq!(json::to_string(&again, Style::Typed), typed),
+                Err(error) => {
+                    assert!(is_limit(&error) || error.message().starts_with("duplicate"), "{error:?}")
+                }
+            }
+        }
+        Err(error) => located(&error, bytes),
+    }
+}
+
+/// Transit over JSON.
+pub fn transit_json(bytes: &[u8]) {
+    transit(bytes, Encoding::Json);
+}
+
+/// Transit over MessagePack.
+pub fn transit_msgpack(bytes: &[u8]) {
+    transit(bytes, Encoding::MessagePack);
+}
+
+/// An accepted value reads back from both encodings, and from its EDN text. NaNs can lose their payload.
+fn transit(bytes: &[u8], encoding: Encoding) {
+    let form = match transit::read(bytes, encoding) {
+        Ok(form) => form,
+        Err(error) => return located(&error, bytes),
+    };
+    let printed = form.to_string();
+    let through = |encoding| transit::read(&transit::to_bytes(&form, encoding), encoding);
+    for again in [through(Encoding::Json), through(Encoding::MessagePack), read_one(&printed)] {
+        match again {
+            Ok(again) => assert_eq!(again.to_string(), printed),
+            Err(error) => assert!(is_limit(&error) || printed.contains("##NaN"), "{printed}: {error:?}"),
+        }
+    }
+}
+
+/// Writing can add a level of nesting, or move digits into the exponent.
+fn is_limit(error: &Error) -> bool {
+    error.message().contains("exceed")
+}
+
+fn located(error: &Error, input: &[u8]) {
+    sound(error);
+    let is_inside = |span: annals_edn::Span| span.start <= span.end && span.start as usize <= input.len();
+    assert!(error.span().map_or(input.is_empty(), is_inside), "{error:?}");
 }
 
 /// Bad input is the caller's fault, never ours.
