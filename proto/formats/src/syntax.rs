@@ -195,7 +195,10 @@ pub(crate) fn character(text: &str) -> Result<Node, Error> {
 
 pub(crate) fn instant(text: &str) -> Result<Node, Error> {
     let hint = "write an existing date and time in the form 2030-01-31T12:00:00.000Z";
-    instant::parse(text).map(Node::Instant).map_err(|_| invalid("instant", text).hint(hint))
+    // RFC 3339 also allows lower case, and a space between the date and the time.
+    let millis =
+        instant::parse(text).or_else(|_| instant::parse(&text.to_ascii_uppercase().replacen(' ', "T", 1)));
+    millis.map(Node::Instant).map_err(|_| invalid("instant", text).hint(hint))
 }
 
 pub(crate) fn uuid(text: &str) -> Result<Node, Error> {

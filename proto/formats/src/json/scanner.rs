@@ -240,6 +240,7 @@ impl<'a> Scanner<'a> {
             _ if rest.starts_with("//") || rest.starts_with("/*") => {
                 error("a comment", 2).hint("remove it; JSON has no comments")
             }
+            ('`', _) => error("a backquote", 1).hint("remove the Markdown formatting around the JSON"),
             ('\'', _) => error("a single quote", 1).hint("JSON strings use double quotes"),
             ('“' | '”' | '„' | '‘' | '’', _) => {
                 error("a typographic quote", next.len_utf8()).hint("replace it with a plain double quote")

@@ -57,10 +57,7 @@ pub fn value(mut form: Edn) -> Result<Edn, Error> {
 pub fn attribute_value(form: Edn) -> Result<Edn, Error> {
     match form.as_str() {
         Some(text) => replacing(&form, Ok(untyped_text(text).node)),
-        None => nested(form, attribute_value, |key| match key {
-            "db/force-partition" | "db/match-partition" => by_tempid,
-            _ => attribute_value,
-        }),
+        None => nested(form, attribute_value, |_| attribute_value),
     }
 }
 
@@ -95,7 +92,7 @@ pub fn entity(form: Edn) -> Result<Edn, Error> {
 /// If the form is neither, and as [`value`].
 pub fn transaction_form(form: Edn) -> Result<Edn, Error> {
     match form.node {
-        Node::Map(_) => attribute_value(form),
+        Node::Map(_) => in_entity(form),
         Node::Vector(parts) => Ok(Edn { node: Node::Vector(operation(parts)?), span: form.span }),
         _ => Err(malformed(format!(
             "a transaction form must be an object or an array, not {}",
@@ -118,6 +115,26 @@ fn operation(parts: Vec<Edn>) -> Result<Vec<Edn>, Error> {
         _ => attribute_value(part),
     });
     std::iter::once(Ok(operation)).chain(arguments).collect()
+}
+
+/// An entity map of a transaction, or a part of one.
+fn in_entity(form: Edn) -> Result<Edn, Error> {
+    if form.as_str().is_some() {
+        return attribute_value(form);
+    }
+    nested(form, in_entity, |key| match key {
+        "db/force-partition" | "db/match-partition" => by_tempid,
+        _ if key == "db/id" || key.starts_with('_') || key.contains("/_") => in_entity,
+        _ => entry_value,
+    })
+}
+
+/// The value of an attribute in an entity map. An attribute with cardinality many would read a lookup ref as two values, so
+/// a tagged one is put in a set, which attributes of both cardinalities accept.
+fn entry_value(form: Edn) -> Result<Edn, Error> {
+    let is_lookup_ref = matches!(form.as_map(), Some([(key, _)]) if key.as_str() == Some("#lookup"));
+    let form = in_entity(form)?;
+    Ok(if is_lookup_ref { Edn { span: form.span, node: Node::Set(vec![form]) } } else { form })
 }
 
 /// An object whose keys are tempids, which stay strings.

@@ -51,6 +51,7 @@ fn a_value_has_its_natural_type() {
                 r#"[1, 1.0, 1e2, 9223372036854775808, "2020-01-01", ":a"]"#,
                 r#"[1 1.0 100.0 9223372036854775808N "2020-01-01" ":a"]"#,
             ),
+            (r##"{"#inst": "2020-01-02 03:04z"}"##, r#"#inst "2020-01-02T03:04""#),
             (r#"{"a/b": {":c": 1}}"#, "{:a/b {:c 1}}"),
             (
                 r##"[{"#keyword": ":a"}, {"#long": 1}, {"#double": 2}, {"#bigdec": 1.50}]"##,
@@ -84,6 +85,10 @@ fn transaction_forms_have_keywords_by_position() {
         &[
             (r#"["db/add", "tmp", "book/title", "db/add"]"#, r#"[:db/add #t "tmp" :book/title #t "db/add"]"#),
             (r#"[":db/cas", 1, 2, null, 3]"#, r#"[:db/cas #d "1" 2 nil #d "3"]"#),
+            (
+                r##"{"db/id": {"#lookup": ["a/k", true]}, "a/b": {"#lookup": ["a/k", false]}}"##,
+                "{:db/id [:a/k true] :a/b #{[:a/k false]}}",
+            ),
             (r#"["my/function", "a", "b"]"#, r#"[:my/function #t "a" #t "b"]"#),
             (
                 r##"{"db/id": "x", "a/b": [{"a/c": {"#set": [1]}}]}"##,
