@@ -48,7 +48,8 @@ def test_a_server_with_a_token(tmp_path):
         headers = {"content-type": "application/edn", "token": TOKEN}
         assert endpoint.post("/db", to_edn([conn]), headers=headers).status == 200
         for token in (None, "wrong", TOKEN[:-1]):
-            assert Client(endpoint.with_key(token), prefix="").send("db", conn).status == 401
+            response = Client(endpoint.with_key(token), prefix="").send("db", conn)
+            assert response.status == 401 and "the token is missing or not valid" in response.text
 
         for in_url in (False, True):
             response = Client(client.endpoint, prefix="", in_url=in_url).send("q", NAMES, db)
@@ -108,7 +109,8 @@ def test_dev_mode_accepts_any_token_and_warns(tmp_path):
         ('{:port 0 :token "hunter2" :host "0.0.0.0"}', "--allow-plaintext"),
         ('{:port 0 :dev-mode true :host "0.0.0.0"}', "--allow-remote"),
         ('{:port TAKEN :token "hunter2"}', "change :port"),
-        ("[]", "expected a map"),
+        ("[]", "expected one map"),
+        ("", "the file is empty"),
     ],
 )
 def test_an_invalid_file_is_explained_without_its_token(tmp_path, config, words):

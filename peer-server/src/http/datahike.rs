@@ -114,7 +114,8 @@ impl FrontEnd for Datahike {
 
     fn rejection(&self, head: &Head, error: &Error) -> (&'static str, Vec<u8>) {
         let format = Format::of_error(head);
-        (format.media_type(), format.encode(&errors::form_of(error)))
+        let reworded = token::reworded(error, &self.shared.api.peer.access());
+        (format.media_type(), format.encode(&errors::form_of(reworded.as_ref().unwrap_or(error))))
     }
 }
 

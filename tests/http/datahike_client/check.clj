@@ -24,7 +24,7 @@
 
 (defn representation [remote]
   (case (:tag (meta remote))
-    "datahike/Datom" (mapv remote [:e :a :v :tx :added])
+    "datahike/Datom" ((juxt :e :a :v :tx :added) remote)
     "datahike/Connection" (:store-id remote)
     (dissoc (into {} remote) :remote-peer)))
 

@@ -2,6 +2,7 @@
 //!
 //! That token can be any string, so it is not installed itself: its hash is the secret of a key pair.
 
+use annals_edn::{Code, Error};
 use annals_transport::auth::AccessControl;
 use annals_transport::front_end::{Credential, Head};
 use http::header::AUTHORIZATION;
@@ -25,6 +26,15 @@ pub(super) fn credential(head: &Head, access: &AccessControl) -> Option<Credenti
     // Hashes are compared in constant time.
     let verify = move |secret: &str| blake3::Hash::from_hex(secret).is_ok_and(|secret| secret == given);
     Some(Credential::Signature { key: KEY.to_owned(), verify: Box::new(verify) })
+}
+
+/// A failed authentication in the terms of `annals server`, whose users have configured a token and no key pair.
+pub(super) fn reworded(error: &Error, access: &AccessControl) -> Option<Error> {
+    (error.code() == Code::Unauthenticated && access.has_pair(KEY)).then(|| {
+        let reworded = Error::new(Code::Unauthenticated, "the token is missing or not valid")
+            .hint("send the :token of the server's configuration in the header `Authorization: token TOKEN`");
+        error.details().iter().fold(reworded, |error, (name, value)| error.with(name.clone(), value))
+    })
 }
 
 fn token_of(head: &Head) -> Option<&[u8]> {

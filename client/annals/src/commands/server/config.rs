@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use annals_edn::suggest::nearest;
-use annals_edn::{Code, Edn, Error, Node, Span, read_one};
+use annals_edn::{Code, Edn, Error, Node, Span, read_all};
 
 const KEYS: [&str; 7] =
     ["port", "host", "level", "dev-mode", "token", "access-control-allow-origin", "cache"];
@@ -36,17 +36,23 @@ impl Config {
     pub fn load(path: &Path) -> Result<Config, Error> {
         let text = read_text(path)?;
         let file = File { path, text: &text };
-        let form = read_one(&text).map_err(|error| {
+        let forms = read_all(&text).map_err(|error| {
             file.invalid(
                 error.span().unwrap_or_default(),
                 &format!("invalid EDN ({})", error.code().as_str()),
             )
             .hint(error.code().remedy())
         })?;
-        let entries =
-            form.as_map().ok_or_else(|| file.invalid(form.span, "expected a map, such as {:port 4444}"))?;
+        let [form @ Edn { node: Node::Map(entries), .. }] = &forms[..] else {
+            let span = forms.last().map_or(Span::NONE, |form| form.span);
+            let found = if forms.is_empty() { "the file is empty; " } else { "" };
+            return Err(file.invalid(
+                span,
+                &format!("{found}expected one map, such as {{:port 4444 :token \"SECRET\"}}"),
+            ));
+        };
         entries.iter().for_each(|(key, _)| file.warn_if_unknown(key));
-        let config = file.config(&form)?;
+        let config = file.config(form)?;
         if config.token.is_none() && !config.dev_mode {
             let message = format!(
                 "{} has neither :token nor :dev-mode, so nobody could use the server",
