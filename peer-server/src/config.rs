@@ -1,6 +1,7 @@
 //! The configuration of a peer server: one TOML file.
 
 mod auth;
+mod http;
 mod quotas;
 
 use std::num::NonZeroUsize;
@@ -15,6 +16,7 @@ use serde::Deserialize;
 
 pub(crate) use self::auth::parse_pair_at;
 pub use self::auth::{Auth, parse_pair};
+pub use self::http::{Http, Web};
 pub(crate) use self::quotas::ANONYMOUS;
 pub use self::quotas::{PrincipalQuota, Quota, Quotas};
 use crate::Result;
@@ -76,6 +78,12 @@ pub struct Config {
     /// The provider whose JWTs are accepted.
     #[serde(default)]
     pub jwt: JwtConfig,
+    /// The web listener.
+    #[serde(default)]
+    pub web: Web,
+    /// Cross-origin access and caching of HTTP responses.
+    #[serde(default)]
+    pub http: Http,
     /// The audit log.
     #[serde(default)]
     pub audit: AuditConfig,
@@ -225,17 +233,20 @@ impl Config {
             settings.resolve_path("auth.pairs_file", file);
         }
         config.jwt.resolve_paths(settings);
+        config.web.resolve_paths(settings);
         config.audit.resolve_paths(settings);
         Ok(config)
     }
 
-    /// Validates the database names and the authentication settings. A server also does this when it starts.
+    /// Validates the database names, and the authentication and HTTP settings. A server also does this when it starts.
     ///
     /// # Errors
     /// `CONFIG`, with the key. The error never quotes a secret.
     pub fn check(&self) -> Result<()> {
         self.databases.iter().flatten().try_for_each(|name| check_database(name))?;
         self.auth.check()?;
+        self.web.check(&self.auth)?;
+        self.http.check(&self.auth)?;
         self.jwt.check()
     }
 

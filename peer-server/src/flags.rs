@@ -31,6 +31,9 @@ pub struct Flags {
     /// The port to listen on [default: as configured, or 8998]
     #[arg(short, long)]
     port: Option<u16>,
+    /// Also serve HTTP at this address, without asking for client certificates [default: as configured, or nowhere]
+    #[arg(long, value_name = "HOST:PORT")]
+    web: Option<String>,
     /// Serve this database; may be repeated [default: as configured, or all]
     ///
     /// With the URI datomic:mem://NAME, the database is created empty and lasts until the process ends.
@@ -96,6 +99,7 @@ impl Flags {
     /// `DB_NAME`; `CONFIG` for an invalid URI or key pair.
     pub fn apply(&self, settings: Settings) -> Result<Settings> {
         let mut sets = self.auth.sets()?;
+        sets.extend(self.web.iter().map(|listen| format!("web.listen={listen}")));
         let names: Vec<&str> = self.databases()?.iter().map(|database| database.name).collect();
         if let Some(name) = names.first()
             && !self.is_transient()?
@@ -136,6 +140,12 @@ impl Flags {
 }
 
 impl AuthFlags {
+    /// Whether `--no-auth` was given.
+    #[must_use]
+    pub fn is_disabled(&self) -> bool {
+        self.no_auth
+    }
+
     /// The flags in the form `KEY=VALUE`.
     ///
     /// # Errors

@@ -1,6 +1,7 @@
 //! Starting and stopping a peer server.
 
 mod credentials;
+mod web;
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -11,6 +12,7 @@ use annals_edn::{Code, Error};
 use annals_peer::query::{QueryLimits, Resources};
 use annals_peer::store::{CacheConfig, MemoryConfig};
 use annals_peer::{Peer, Selection};
+use annals_transport::auth::routes::Route;
 use annals_transport::{
     Audit, CancellationToken, Handle, Limits, Readiness, Server, State, Tasks, TlsFiles, TlsIdentity,
     machine_name,
@@ -18,6 +20,7 @@ use annals_transport::{
 use annals_wire::v1;
 
 use self::credentials::Credentials;
+use self::web::Web;
 use crate::Result;
 use crate::activity::Activity;
 use crate::api::Api;
@@ -94,6 +97,8 @@ impl Reads {
 pub struct PeerServer {
     peer: Peer,
     handle: Handle,
+    http_routes: Vec<&'static Route>,
+    web: Web,
     stop: CancellationToken,
     tasks: Tasks,
 }
@@ -115,6 +120,7 @@ impl PeerServer {
             limits.connections.min((config.memory.limit_bytes() / MEMORY_PER_CONNECTION) as usize);
         let server = Server::bind(&config.listen, identity.clone(), limits)?;
         config.auth.check_listener(server.local_addr())?;
+        let (server, web) = Web::bind(server, &config)?;
         let mut server =
             server.with_buffer_bytes(buffer_bytes as usize).with_audit(Audit::new(&config.audit)?);
         if let Some(listen) = &config.health_listen {
@@ -140,7 +146,7 @@ impl PeerServer {
             credentials.access(),
         )?;
         let names = Names { id: config.id, cluster_id: config.cluster_id, endpoint };
-        let server = Self::serve(server, peer, identity, names, reads)?;
+        let server = Self::serve(server, peer, identity, names, reads, web)?;
         credentials.maintain(&server.tasks);
         if store.is_some() {
             let (readiness, interval) = (server.handle.readiness(), annals_peer::roots::CHECK_INTERVAL);
@@ -169,7 +175,7 @@ impl PeerServer {
         let peer = Peer::of_stores(urls, identity.clone())?;
         let endpoint = server.local_addr().to_string();
         let names = Names { id: "store".to_owned(), cluster_id: "store".to_owned(), endpoint };
-        Self::serve(server, peer, identity, names, Reads::by_default()?)
+        Self::serve(server, peer, identity, names, Reads::by_default()?, Web::default())
     }
 
     fn serve(
@@ -178,6 +184,7 @@ impl PeerServer {
         identity: TlsIdentity,
         names: Names,
         Reads { limits, resources, workers }: Reads,
+        web: Web,
     ) -> Result<PeerServer> {
         let api = Arc::new(Api {
             id: names.id,
@@ -193,17 +200,44 @@ impl PeerServer {
             draining: server.readiness().draining(),
         });
         metrics::add(&server.metrics(), api.clone());
-        let handle = server.with_access(peer.access()).serve(routes(api))?;
+        let front_ends = web.front_ends(api.clone())?;
+        let http_routes = front_ends.routes();
+        let server = server.with_access(peer.access()).with_front_ends(front_ends);
+        let handle = server.serve(routes(api))?;
         let tasks = Tasks::default();
         tasks.spawn("certificate reload", identity.watch(CERTIFICATE_INTERVAL));
+        if let Some(tls) = &web.tls {
+            tasks.spawn("web certificate reload", tls.clone().watch(CERTIFICATE_INTERVAL));
+        }
+        if let Some(address) = web.address {
+            tracing::info!(%address, tls = web.tls.is_some(), "web listener started");
+        }
         tasks.spawn("readiness report", report(peer.clone(), handle.readiness()));
-        Ok(PeerServer { peer, handle, stop: CancellationToken::new(), tasks })
+        Ok(PeerServer { peer, handle, web, http_routes, stop: CancellationToken::new(), tasks })
     }
 
     /// The address that the server listens on.
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
         self.handle.local_addr()
+    }
+
+    /// The address of the web listener, if there is one.
+    #[must_use]
+    pub fn web_addr(&self) -> Option<SocketAddr> {
+        self.web.address
+    }
+
+    /// The URL at which this host reaches the web listener, if there is one.
+    #[must_use]
+    pub fn web_url(&self) -> Option<String> {
+        self.web.url()
+    }
+
+    /// The access rules of every operation of the HTTP front ends.
+    #[must_use]
+    pub fn http_routes(&self) -> &[&'static Route] {
+        &self.http_routes
     }
 
     /// Waits until the peer has caught up with the cluster's basis at startup. `/readyz` then reports ready.
@@ -278,11 +312,23 @@ pub async fn run_as(
     stop: impl Future<Output = ()>,
     ready: impl FnOnce(SocketAddr),
 ) -> Result<()> {
+    run_with(config, stop, move |server: &PeerServer| ready(server.local_addr())).await
+}
+
+/// Like [`run_as`], but `ready` is called with the server.
+///
+/// # Errors
+/// Those of [`PeerServer::start`].
+pub async fn run_with(
+    config: Config,
+    stop: impl Future<Output = ()>,
+    ready: impl FnOnce(&PeerServer),
+) -> Result<()> {
     let config = config.of_host(&machine_name().unwrap_or_default());
     let server = PeerServer::start(config).await?;
     let announced = async {
         server.ready().await?;
-        ready(server.local_addr());
+        ready(&server);
         std::future::pending().await
     };
     tokio::select! {

@@ -24,6 +24,8 @@ pub struct Auth {
     pub pairs: Vec<String>,
     /// A file with one key pair per line, which is reloaded when it changes.
     pub pairs_file: Option<PathBuf>,
+    /// Key pairs that are admins, each as `key,secret`.
+    pub admin_pairs: Vec<String>,
     /// The time without contact with the cluster after which keys, JWTs and callers with a policy are rejected.
     pub stale_after_ms: u64,
     /// Whether a request without a credential is served as an administrator's.
@@ -37,6 +39,7 @@ impl Default for Auth {
         Auth {
             pairs: Vec::new(),
             pairs_file: None,
+            admin_pairs: Vec::new(),
             stale_after_ms: 30_000,
             disabled: false,
             allow_remote: false,
@@ -49,6 +52,7 @@ impl fmt::Debug for Auth {
         f.debug_struct("Auth")
             .field("pairs", &self.pairs.len())
             .field("pairs_file", &self.pairs_file)
+            .field("admin_pairs", &self.admin_pairs.len())
             .field("stale_after_ms", &self.stale_after_ms)
             .field("disabled", &self.disabled)
             .field("allow_remote", &self.allow_remote)
@@ -62,16 +66,17 @@ impl Auth {
             let message = format!("auth.stale_after_ms must be at least {MIN_STALE_AFTER_MS}");
             return Err(Error::new(Code::Config, message).with("field", "auth.stale_after_ms"));
         }
-        self.parsed_pairs().map(drop)
+        self.parsed_pairs().and(self.parsed_admin_pairs()).map(drop)
     }
 
     /// The keys and secrets of `pairs`.
     pub(crate) fn parsed_pairs(&self) -> Result<Vec<(String, String)>> {
-        let parse = |(text, number): (&String, usize)| {
-            parse_pair_at(text, &format!("key pair {number}"))
-                .map_err(|error| error.with("field", "auth.pairs"))
-        };
-        self.pairs.iter().zip(1..).map(parse).collect()
+        parse_pairs(&self.pairs, "key pair", "auth.pairs")
+    }
+
+    /// The keys and secrets of `admin_pairs`.
+    pub(crate) fn parsed_admin_pairs(&self) -> Result<Vec<(String, String)>> {
+        parse_pairs(&self.admin_pairs, "admin key pair", "auth.admin_pairs")
     }
 
     /// Rejects `disabled` if other hosts can reach `address`, unless that is allowed.
@@ -84,6 +89,13 @@ impl Auth {
             "listen on 127.0.0.1, or set auth.allow_remote (--allow-remote) to give all hosts full access",
         ))
     }
+}
+
+fn parse_pairs(texts: &[String], kind: &str, field: &str) -> Result<Vec<(String, String)>> {
+    let parse = |(text, number): (&String, usize)| {
+        parse_pair_at(text, &format!("{kind} {number}")).map_err(|error| error.with("field", field))
+    };
+    texts.iter().zip(1..).map(parse).collect()
 }
 
 /// Splits `key,secret`. Spaces around either part are ignored.
@@ -104,10 +116,10 @@ pub(crate) fn parse_pair_at(text: &str, place: &str) -> Result<(String, String)>
         return Err(invalid("it has more than one comma, and a secret cannot contain one".to_owned()));
     }
     let (key, secret) = (key.trim(), secret.trim());
-    let is_in_key = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.@".contains(&byte);
+    let is_in_key = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.@/".contains(&byte);
     if !(1..=MAX_KEY_BYTES).contains(&key.len()) || !key.bytes().all(is_in_key) {
         return Err(invalid(format!(
-            "a key has 1 to {MAX_KEY_BYTES} letters, digits, '-', '_', '.' and '@'"
+            "a key has 1 to {MAX_KEY_BYTES} letters, digits, '-', '_', '.', '@' and '/'"
         )));
     }
     // The secret is sent in a header.

@@ -39,6 +39,8 @@ struct PairsFile {
     path: PathBuf,
     /// The pairs in `auth.pairs`.
     fixed: Pairs,
+    /// The pairs in `auth.admin_pairs`.
+    admins: Pairs,
     /// The databases that pairs can write to.
     databases: Option<Vec<String>>,
     /// The reading that was last applied or reported.
@@ -53,9 +55,10 @@ impl Credentials {
     pub(super) fn load(config: &Config) -> Result<Credentials> {
         let access = AccessControl::new(Duration::from_millis(config.auth.stale_after_ms));
         let (fixed, databases) = (config.auth.parsed_pairs()?, config.databases.clone());
-        access.set_pairs(fixed.clone(), databases.clone());
+        let admins = config.auth.parsed_admin_pairs()?;
+        access.set_pairs_with_admins(fixed.clone(), admins.clone(), databases.clone());
         let file = config.auth.pairs_file.clone();
-        let file = file.map(|path| PairsFile { applied: read(&path), path, fixed, databases });
+        let file = file.map(|path| PairsFile { applied: read(&path), path, fixed, admins, databases });
         if let Some(file) = &file {
             file.install(&access, parse(&file.path, &file.applied)?.into_iter().collect::<Result<_>>()?);
         }
@@ -139,7 +142,8 @@ impl PairsFile {
     }
 
     fn install(&self, access: &AccessControl, pairs: Pairs) {
-        access.set_pairs(self.fixed.iter().cloned().chain(pairs).collect(), self.databases.clone());
+        let pairs = self.fixed.iter().cloned().chain(pairs).collect();
+        access.set_pairs_with_admins(pairs, self.admins.clone(), self.databases.clone());
     }
 }
 

@@ -1,6 +1,7 @@
-//! The listener: TLS, HTTP/2 and all services of a process on one port.
+//! The listener: TLS, HTTP/2 and all services of a process on one port. An optional web listener serves the HTTP front
+//! ends on a second port, within the same limits.
 //!
-//! It owns the socket, the accept loop and one task per connection. It does not know any service: each process passes
+//! It owns the sockets, the accept loops and one task per connection. It does not know any service: each process passes
 //! its own as [`Routes`]. A failed connection does not affect the others, and only binding can fail as a whole.
 //! [`Handle::drain`] stops the server within a time limit.
 
@@ -16,6 +17,7 @@ mod metrics;
 mod middleware;
 mod outcomes;
 mod plain;
+mod port;
 mod registry;
 
 use std::net::{SocketAddr, TcpListener};
@@ -23,6 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
+use futures_util::future::join_all;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime::Builder;
 use tokio_util::sync::CancellationToken;
@@ -31,16 +34,18 @@ use tonic::service::Routes;
 
 use crate::audit::Audit;
 use crate::auth::AccessControl;
+use crate::front_end::FrontEnds;
 use crate::process::runtime::{self, SideRuntime};
 use crate::process::tasks::Tasks;
 use crate::telemetry::metrics::definitions::{CONNECTION_BUFFERS, CONNECTIONS, READY};
 use crate::telemetry::metrics::{Metrics, process};
-use crate::tls::TlsIdentity;
+use crate::tls::{TlsIdentity, WebTls};
 use health::{Readiness, State};
 use middleware::Middleware;
 use middleware::authenticate::Authenticator;
 use middleware::count::CallMetrics;
 use plain::Plain;
+use port::Port;
 use registry::{Capacity, Registry};
 
 pub use buffered_requests::{Backlog, BufferedRequests};
@@ -54,9 +59,12 @@ const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A bound socket that is not yet accepting connections.
 pub struct Server {
-    listener: TcpListener,
+    /// The main port, and the web listener if there is one.
+    listeners: Vec<(Port, TcpListener)>,
     local_addr: SocketAddr,
     identity: TlsIdentity,
+    web_tls: Option<WebTls>,
+    front_ends: FrontEnds,
     limits: Limits,
     readiness: Readiness,
     metrics: Metrics,
@@ -117,9 +125,11 @@ impl Server {
         raise_open_file_limit();
         let (listener, local_addr) = bind(listen)?;
         Ok(Self {
-            listener,
+            listeners: vec![(Port::Main, listener)],
             local_addr,
             identity,
+            web_tls: None,
+            front_ends: FrontEnds::default(),
             limits,
             readiness: Readiness::new(),
             metrics: Metrics::default(),
@@ -149,7 +159,24 @@ impl Server {
         Self { buffer_bytes, ..self }
     }
 
-    /// Binds a second port that serves `/health`, `/livez`, `/readyz` and `/metrics` over plain HTTP, for probes that
+    /// Serves HTTP requests with `front_ends`. By default, there are none.
+    #[must_use]
+    pub fn with_front_ends(self, front_ends: FrontEnds) -> Self {
+        Self { front_ends, ..self }
+    }
+
+    /// Binds the web listener, which serves the front ends and the health checks, and never asks for a client
+    /// certificate. Without `tls`, it serves plain HTTP/1.1 on any address. Also returns its address.
+    ///
+    /// # Errors
+    /// [`Code::Config`] if the address is in use or not local.
+    pub fn with_web(mut self, listen: &str, tls: Option<WebTls>) -> Result<(Self, SocketAddr), Error> {
+        let (listener, address) = bind(listen)?;
+        self.listeners.push((tls.clone().map_or(Port::WebPlain, Port::WebTls), listener));
+        Ok((Self { web_tls: tls, ..self }, address))
+    }
+
+    /// Binds a further port that serves `/health`, `/livez`, `/readyz` and `/metrics` over plain HTTP, for probes that
     /// do not support TLS. Also returns its address.
     ///
     /// # Errors
@@ -193,12 +220,10 @@ impl Server {
     /// # Errors
     /// [`Code::Internal`] if the socket cannot be registered with the runtime.
     pub fn serve(mut self, services: Routes) -> Result<Handle, Error> {
-        let listener = tokio::net::TcpListener::from_std(self.listener.try_clone().map_err(internal)?)
-            .map_err(internal)?;
-        let plain = self.plain.take();
+        let (listeners, plain) = (std::mem::take(&mut self.listeners), self.plain.take());
         let (shared, handle) = self.share(services);
         shared.serve_plain(plain)?;
-        shared.tasks.spawn("listener", shared.accept(listener));
+        shared.tasks.spawn("listener", shared.accept(&listeners)?);
         Ok(handle)
     }
 
@@ -208,14 +233,10 @@ impl Server {
     /// # Errors
     /// [`Code::Internal`] if a thread or runtime cannot be started.
     pub fn serve_on_threads(mut self, services: Routes, threads: usize) -> Result<Handle, Error> {
-        let listeners = (0..threads.max(1))
-            .map(|_| self.listener.try_clone())
-            .collect::<Result<Vec<_>, _>>()
-            .map_err(internal)?;
-        let mut plain = self.plain.take();
+        let (listeners, mut plain) = (std::mem::take(&mut self.listeners), self.plain.take());
         let (shared, handle) = self.share(services);
-        for (number, listener) in listeners.into_iter().enumerate() {
-            shared.start_thread(number, listener, plain.take())?;
+        for number in 0..threads.max(1) {
+            shared.start_thread(number, &listeners, plain.take())?;
         }
         Ok(handle)
     }
@@ -232,7 +253,7 @@ impl Server {
             .merge(metrics::routes(self.metrics.clone()));
         let (running, tasks, stop) = (TaskTracker::new(), Tasks::default(), CancellationToken::new());
         let registry = Registry::new(self.capacity(), Arc::default());
-        let call_metrics = CallMetrics::new();
+        let call_metrics = CallMetrics::new(&self.front_ends);
         let authenticator = Arc::new(Authenticator::new(self.access.clone()));
         self.record(&registry, &call_metrics, &authenticator);
         let shared = Shared {
@@ -244,6 +265,7 @@ impl Server {
                 call_metrics,
                 authenticator,
                 self.audit,
+                self.front_ends,
             ),
             access: self.access,
             bulk: self.bulk,
@@ -283,13 +305,14 @@ impl Server {
         process::add(&self.metrics);
         let (registry, call_metrics) = (registry.clone(), call_metrics.clone());
         let (identity, serving) = (self.identity.clone(), self.readiness.serving());
-        let (authenticator, audit) = (authenticator.clone(), self.audit.clone());
+        let (authenticator, audit, web_tls) =
+            (authenticator.clone(), self.audit.clone(), self.web_tls.clone());
         self.metrics.add(move |report| {
             report.record(&READY, &[], u8::from(*serving.borrow()));
             report.record(&CONNECTIONS, &[], registry.connections());
             report.record(&CONNECTION_BUFFERS, &[], registry.buffered());
             registry.cutoffs.record(report);
-            identity.record(report);
+            identity.record(report, web_tls.as_ref());
             call_metrics.record(report);
             authenticator.record(report);
             audit.record(report);
@@ -298,14 +321,30 @@ impl Server {
 }
 
 impl Shared {
-    /// The accept loop of the TLS port.
+    /// The accept loops of `listeners`, for the current runtime.
     fn accept(
         self: &Arc<Self>,
+        listeners: &[(Port, TcpListener)],
+    ) -> Result<impl Future<Output = ()> + Send + use<>, Error> {
+        let mut loops = Vec::new();
+        for (port, listener) in listeners {
+            let listener =
+                listener.try_clone().and_then(tokio::net::TcpListener::from_std).map_err(internal)?;
+            loops.push(self.accept_on(port.clone(), listener));
+        }
+        Ok(async move {
+            join_all(loops).await;
+        })
+    }
+
+    fn accept_on(
+        self: &Arc<Self>,
+        port: Port,
         listener: tokio::net::TcpListener,
     ) -> impl Future<Output = ()> + Send + use<> {
         let shared = self.clone();
         let each = move |stream, peer, slot| {
-            shared.running.track_future(connection::run(stream, peer, slot, shared.clone()))
+            shared.running.track_future(connection::run(stream, peer, port.clone(), slot, shared.clone()))
         };
         accept::run(listener, self.registry.clone(), self.stop.clone(), each)
     }
@@ -320,14 +359,14 @@ impl Shared {
     fn start_thread(
         self: &Arc<Self>,
         number: usize,
-        listener: TcpListener,
+        listeners: &[(Port, TcpListener)],
         plain: Option<Plain>,
     ) -> Result<(), Error> {
         let runtime = runtime::start(&mut Builder::new_current_thread()).map_err(internal)?;
         let accept = {
             let _inside = runtime.enter();
             self.serve_plain(plain)?;
-            self.accept(tokio::net::TcpListener::from_std(listener).map_err(internal)?)
+            self.accept(listeners)?
         };
         let vital = self.tasks.vital("serving thread");
         std::thread::Builder::new()

@@ -3,12 +3,13 @@
 //! Only TLS 1.3 is supported, with the ring provider. A server requests a client certificate and verifies it if one is
 //! presented. Whether a call requires one is decided per call ([`crate::auth`]), so health checks work without. When
 //! any file changes, all settings are rebuilt, so the trusted CAs rotate too. Files that fail validation are never
-//! used.
+//! used. The web listener has a separate certificate, a [`WebTls`].
 
 #[cfg(feature = "ca")]
 pub mod authority;
 pub mod certificate;
 mod private_key;
+mod web;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -29,6 +30,8 @@ use crate::auth::identity::Identity;
 use crate::telemetry::metrics::definitions::{CERTIFICATE_END, RELOADS_FAILED};
 use crate::telemetry::metrics::{Counter, Report};
 use certificate::Facts;
+
+pub use web::WebTls;
 
 /// An ALPN alias of HTTP/2 that marks a connection for segment transfers. The client also offers `h2`, for servers and
 /// proxies that do not know the alias.
@@ -117,16 +120,7 @@ impl TlsIdentity {
 
     /// Reloads every `interval` until dropped, and logs the result. Run it as a task.
     pub async fn watch(self, interval: Duration) {
-        loop {
-            tokio::time::sleep(interval).await;
-            match self.reload() {
-                Ok(true) => tracing::info!("certificates reloaded"),
-                Ok(false) => {}
-                Err(error) => {
-                    tracing::error!(%error, "cannot reload certificates; the previous ones remain in use")
-                }
-            }
-        }
+        keep_reloading("certificates", interval, move || self.reload()).await;
     }
 
     /// The names and expiry of the process's certificate, if it has one.
@@ -141,13 +135,18 @@ impl TlsIdentity {
         self.0.current.load().identity.clone()
     }
 
-    pub(crate) fn record(&self, report: &mut Report) {
+    /// Records the metrics of all certificates of a server, including that of its `web` listener.
+    pub(crate) fn record(&self, report: &mut Report, web: Option<&WebTls>) {
         let current = self.0.current.load();
         if let Some(own) = &current.facts {
             report.record(&CERTIFICATE_END, &["own"], own.not_after_s);
         }
         report.record(&CERTIFICATE_END, &["ca"], current.ca_end_s);
-        report.record(&RELOADS_FAILED, &[], self.0.failed_reloads.get());
+        if let Some(web) = web {
+            report.record(&CERTIFICATE_END, &["web"], web.facts().not_after_s);
+        }
+        let failed = self.0.failed_reloads.get() + web.map_or(0, WebTls::failed_reloads);
+        report.record(&RELOADS_FAILED, &[], failed);
     }
 
     /// The settings for a new connection. Reloads the files first, because an application has no task that watches
@@ -171,6 +170,18 @@ impl TlsIdentity {
             _ => Err(Error::new(Code::Config, "the server certificate has no cluster identity").hint(
                 "issue one with `annals cert node`, or add the DNS name ID.node.CLUSTER.annals.internal",
             )),
+        }
+    }
+}
+
+/// Calls `reload` every `interval`, and logs the result for the files called `what`.
+async fn keep_reloading(what: &str, interval: Duration, reload: impl Fn() -> Result<bool, Error>) {
+    loop {
+        tokio::time::sleep(interval).await;
+        match reload() {
+            Ok(true) => tracing::info!("{what} reloaded"),
+            Ok(false) => {}
+            Err(error) => tracing::error!(%error, "cannot reload {what}; the previous ones remain in use"),
         }
     }
 }
@@ -211,13 +222,17 @@ fn read(path: &Path) -> Result<Text, Error> {
 
 impl Texts {
     fn digest(&self) -> blake3::Hash {
-        let mut hasher = blake3::Hasher::new();
-        let own = self.own.iter().flat_map(|(cert, key)| [&cert.bytes, &key.bytes]);
-        for text in [&self.ca.bytes].into_iter().chain(own) {
-            hasher.update(&(text.len() as u64).to_le_bytes()).update(text);
-        }
-        hasher.finalize()
+        let own = self.own.iter().flat_map(|(cert, key)| [cert, key]);
+        digest([&self.ca].into_iter().chain(own))
     }
+}
+
+fn digest<'a>(texts: impl IntoIterator<Item = &'a Text>) -> blake3::Hash {
+    let mut hasher = blake3::Hasher::new();
+    for Text { bytes, .. } in texts {
+        hasher.update(&(bytes.len() as u64).to_le_bytes()).update(bytes);
+    }
+    hasher.finalize()
 }
 
 fn bad(path: &Path, what: impl std::fmt::Display) -> Error {

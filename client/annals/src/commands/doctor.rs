@@ -59,6 +59,7 @@ pub async fn run(arguments: &ProcessSettings) -> Outcome {
     );
     findings.extend(host::check(&examined));
     let identity = certificate::check(&examined, &mut findings);
+    findings.extend(certificate::check_web(&examined));
     if let Some(identity) = identity {
         network::check(&examined, &identity, &mut findings).await;
     }

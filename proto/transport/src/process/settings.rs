@@ -200,7 +200,7 @@ impl Settings {
         let mut merged = Value::from(toml::Value::Table(table));
         for (key, (value, _)) in &self.overrides {
             // A key pair contains a comma, so whitespace separates them.
-            match key == "auth.pairs" && !value.trim_start().starts_with('[') {
+            match key.ends_with("pairs") && !value.trim_start().starts_with('[') {
                 true => {
                     merged.put(key, &toml::Value::from(Vec::from_iter(value.split_whitespace())).to_string())
                 }

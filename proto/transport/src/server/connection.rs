@@ -1,8 +1,10 @@
 //! One connection: handshake, HTTP, age, end.
 //!
-//! [`socket`] limits how long a write may block. [`request`] and [`response`] charge the buffers of each call to the
-//! connection, and detect requests that stall and streams that are reset in a loop.
+//! [`socket`] limits how long a write may block, and [`idle`] how long HTTP/1 waits for a request. [`request`] and
+//! [`response`] charge the buffers of each call to the connection, and detect requests that stall and streams that are
+//! reset in a loop.
 
+mod idle;
 mod request;
 mod response;
 mod socket;
@@ -12,31 +14,35 @@ use std::error::Error as _;
 use std::hash::{BuildHasher, RandomState};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use http::{Request, Response};
+use http::{Request, Response, Version};
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tower::Service as _;
 
 use super::Shared;
 use super::cutoffs::Reason;
+use super::port::{Port, reject};
 use super::registry::{Slot, Usage};
 use crate::auth::identity::Principal;
+use crate::front_end::Listener;
 use crate::server::middleware::Middleware;
 use crate::server::middleware::stalled_streams::StreamMonitor;
 use crate::tls::BULK_PROTOCOL;
 use crate::tls::certificate::{Facts, serial_number};
+use idle::HeaderTimer;
 use request::{Call, RequestBody};
 use response::{Progress, Responding, ResponseBody};
-use socket::Socket;
+use socket::{Socket, Stream};
 
 /// The first bytes that an HTTP/2 client sends.
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -75,23 +81,30 @@ macro_rules! until_end {
 
 /// A connection whose handshake has finished.
 struct Established {
-    /// Boxed, because every future that passes it on would otherwise reserve its size again.
-    tls: Box<TlsStream<TcpStream>>,
+    stream: Stream,
+    listener: Listener,
     principal: Option<Arc<Principal>>,
     is_http2: bool,
+    is_bulk: bool,
 }
 
 /// Serves one connection until the client ends it, it reaches its age or a limit, or the server stops.
-pub(super) async fn run(stream: TcpStream, peer: SocketAddr, slot: Slot, shared: Arc<Shared>) {
+pub(super) async fn run(stream: TcpStream, peer: SocketAddr, port: Port, slot: Slot, shared: Arc<Shared>) {
     tokio::select! {
-        () = establish_and_serve(stream, peer, &slot, shared) => {}
+        () = establish_and_serve(stream, peer, port, &slot, shared) => {}
         () = slot.closed() => {}
     }
 }
 
-async fn establish_and_serve(stream: TcpStream, peer: SocketAddr, slot: &Slot, shared: Arc<Shared>) {
+async fn establish_and_serve(
+    stream: TcpStream,
+    peer: SocketAddr,
+    port: Port,
+    slot: &Slot,
+    shared: Arc<Shared>,
+) {
     // Each phase is boxed, so that a connection holds the memory of only one.
-    let handshake = Box::pin(handshake(stream, slot, &shared));
+    let handshake = Box::pin(handshake(stream, port, slot, &shared));
     let established = match tokio::time::timeout(shared.limits.handshake_timeout, handshake).await {
         Ok(Ok(established)) => established,
         Ok(Err(error)) => return tracing::debug!(%peer, %error, "handshake failed"),
@@ -103,7 +116,7 @@ async fn establish_and_serve(stream: TcpStream, peer: SocketAddr, slot: &Slot, s
     // A revoked certificate counts as none.
     let valid = established.principal.as_ref().filter(|principal| shared.access.renew(principal).is_ok());
     let Some(usage) = slot.establish(valid.map(Arc::as_ref)) else { return };
-    let is_bulk = established.tls.get_ref().1.alpn_protocol() == Some(BULK_PROTOCOL);
+    let is_bulk = established.is_bulk;
     let served = Box::pin(serve(established, usage, peer, shared.clone()));
     match shared.bulk.as_ref().filter(|_| is_bulk) {
         Some(runtime) => drop(AbortOnDropHandle::new(runtime.spawn(served)).await),
@@ -111,17 +124,34 @@ async fn establish_and_serve(stream: TcpStream, peer: SocketAddr, slot: &Slot, s
     }
 }
 
-/// The TLS handshake with the current certificates, and the HTTP/2 preface, for which hyper has no timeout.
+/// The TLS handshake with the current certificates, and the HTTP/2 preface, for which hyper has no timeout. For a plain
+/// connection, it is the wait for the first byte.
 async fn handshake(
     stream: TcpStream,
+    port: Port,
     slot: &Slot,
     shared: &Shared,
 ) -> Result<Established, Box<dyn std::error::Error + Send + Sync>> {
     stream.set_nodelay(true)?;
-    let (config, cluster) = shared.identity.server_config()?;
+    if let Some(explanation) = port.mismatch(&stream).await? {
+        // A client that has given up needs no explanation.
+        let _ = reject(stream, explanation).await;
+        slot.close(Reason::ProtocolError);
+        return Err(explanation.into());
+    }
+    let (listener, (config, cluster)) = match port {
+        Port::Main => (Listener::Main, shared.identity.server_config()?),
+        // There is no client certificate whose cluster would matter.
+        Port::WebTls(tls) => (Listener::Web, (tls.server_config(), String::new())),
+        Port::WebPlain => {
+            let (stream, listener) = (Stream::Right(stream), Listener::Web);
+            return Ok(Established { stream, listener, principal: None, is_http2: false, is_bulk: false });
+        }
+    };
     let mut tls = Box::new(TlsAcceptor::from(config).accept(stream).await?);
     let (_, session) = tls.get_ref();
-    let is_http2 = matches!(session.alpn_protocol(), Some(b"h2" | BULK_PROTOCOL));
+    let is_bulk = session.alpn_protocol() == Some(BULK_PROTOCOL);
+    let is_http2 = is_bulk || matches!(session.alpn_protocol(), Some(b"h2"));
     let principal = session
         .peer_certificates()
         .and_then(|chain| chain.first())
@@ -137,26 +167,29 @@ async fn handshake(
             return Err("invalid HTTP/2 preface".into());
         }
     }
-    Ok(Established { tls, principal, is_http2 })
+    Ok(Established { stream: Stream::Left(tls), listener, principal, is_http2, is_bulk })
 }
 
 async fn serve(established: Established, usage: Arc<Usage>, peer: SocketAddr, shared: Arc<Shared>) {
-    let Established { tls, principal, is_http2 } = established;
+    let Established { stream, listener, principal, is_http2, .. } = established;
     let stall_timeout = shared.limits.stream_stall_timeout;
     let monitor = Arc::new(StreamMonitor::new(stall_timeout, shared.registry.cutoffs.clone()));
+    let replay: &[u8] = if is_http2 { PREFACE } else { &[] };
+    let socket = Socket::new(stream, replay, usage.clone(), stall_timeout);
     let calls = Calls {
         shared: shared.clone(),
+        listener,
+        is_http10: socket.is_http10.clone(),
         principal,
         peer: RemoteAddr(peer),
         monitor: monitor.clone(),
         usage: usage.clone(),
     };
-    let replay: &[u8] = if is_http2 { PREFACE } else { &[] };
-    let io = TokioIo::new(Socket::new(tls, replay, usage.clone(), stall_timeout));
+    let io = TokioIo::new(socket);
     let connection = async {
         match is_http2 {
             true => until_end!(http2(&shared).serve_connection(io, calls), shared, usage),
-            false => until_end!(http1(&shared).serve_connection(io, calls), shared, usage),
+            false => until_end!(http1(&shared, &usage).serve_connection(io, calls), shared, usage),
         }
     };
     let result = tokio::select! {
@@ -227,10 +260,10 @@ fn http2(shared: &Shared) -> http2::Builder<TokioExecutor> {
     builder
 }
 
-fn http1(shared: &Shared) -> http1::Builder {
+fn http1(shared: &Shared, usage: &Arc<Usage>) -> http1::Builder {
     let mut builder = http1::Builder::new();
     builder
-        .timer(TokioTimer::new())
+        .timer(HeaderTimer(usage.clone()))
         .header_read_timeout(shared.limits.header_read_timeout)
         .max_buf_size(64 << 10);
     builder
@@ -239,6 +272,9 @@ fn http1(shared: &Shared) -> http1::Builder {
 /// The calls of one connection.
 struct Calls {
     shared: Arc<Shared>,
+    listener: Listener,
+    /// Shared with the [`Socket`].
+    is_http10: Arc<AtomicBool>,
     /// The principal of its certificate.
     principal: Option<Arc<Principal>>,
     peer: RemoteAddr,
@@ -252,6 +288,12 @@ impl hyper::service::Service<Request<Incoming>> for Calls {
     type Future = Responding<<Middleware as tower::Service<Request<RequestBody>>>::Future>;
 
     fn call(&self, mut request: Request<Incoming>) -> Self::Future {
+        if self.listener == Listener::Web {
+            request.extensions_mut().insert(Listener::Web);
+        }
+        if request.version() == Version::HTTP_10 {
+            self.is_http10.store(true, Relaxed);
+        }
         request.extensions_mut().insert(self.peer);
         request.extensions_mut().insert(self.monitor.clone());
         if let Some(principal) = &self.principal {

@@ -14,6 +14,7 @@ const SUPPORTED: &str = "use an ECDSA P-256 or P-384 key, an Ed25519 key, or an 
 /// # Errors
 /// [`Code::Config`] if there is no key, or one that is encrypted or of an unsupported format or algorithm.
 pub(crate) fn parse(path: &Path, pem: &[u8]) -> Result<PrivateKeyDer<'static>, Error> {
+    let pem = pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(pem);
     let error = |problem: &str, hint: &str| {
         Error::new(Code::Config, format!("{}: {problem}", path.display()))
             .hint(hint)

@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use annals_transport::TlsIdentity;
 use annals_transport::auth::identity::Principal;
+use annals_transport::tls::certificate::Facts;
 
 use super::examined::ExaminedProcess;
 use super::{Finding, human_duration};
@@ -25,16 +26,7 @@ pub fn check(examined: &ExaminedProcess, findings: &mut Vec<Finding>) -> Option<
         }
     };
     let facts = identity.facts()?;
-    let left = facts.remaining(SystemTime::now());
-    let message = format!("matches the key and the CA, and expires in {}", human_duration(left));
-    findings.push(match left < EXPIRY_WARNING {
-        true => Finding::warning(
-            "certificate",
-            message,
-            "renew the certificate; a running process reloads the files automatically",
-        ),
-        false => Finding::ok("certificate", message),
-    });
+    findings.push(expiry("certificate", "the key and the CA", &facts));
     let own = identity.identity();
     let cluster = examined.cluster.as_deref().or(own.as_ref().map(|own| own.cluster.as_str()));
     let principal = Principal::new(cluster.unwrap_or_default(), &facts.uris, &facts.hosts);
@@ -51,6 +43,31 @@ pub fn check(examined: &ExaminedProcess, findings: &mut Vec<Finding>) -> Option<
         });
     }
     Some(identity)
+}
+
+/// Checks the certificate of the web listener, if there is one.
+pub fn check_web(examined: &ExaminedProcess) -> Option<Finding> {
+    Some(match examined.web.tls().transpose()? {
+        Ok(tls) => expiry("web certificate", "the key", &tls.facts()),
+        Err(error) => Finding::failure(
+            "web certificate",
+            error.message(),
+            "set web.cert to a current certificate and its intermediate ones, and web.key to its key",
+        ),
+    })
+}
+
+fn expiry(check: &'static str, matched: &str, facts: &Facts) -> Finding {
+    let left = facts.remaining(SystemTime::now());
+    let message = format!("matches {matched}, and expires in {}", human_duration(left));
+    match left < EXPIRY_WARNING {
+        true => Finding::warning(
+            check,
+            message,
+            "renew the certificate; a running process reloads the files automatically",
+        ),
+        false => Finding::ok(check, message),
+    }
 }
 
 /// Checks the CA of a client that has an access key, or no credential.

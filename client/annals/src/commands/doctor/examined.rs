@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use annals_client::{Bearer, Profile};
 use annals_edn::Error;
+use annals_peer_server::config::Web;
 use annals_transport::process::settings::Kind;
 use annals_transport::{Settings, TlsFiles};
 
@@ -22,6 +23,8 @@ pub struct ExaminedProcess {
     /// A client without a certificate has only `ca`.
     pub tls: TlsFiles,
     pub bearer: Option<Bearer>,
+    /// Only a peer server can have a web listener.
+    pub web: Web,
     pub data_dir: Option<PathBuf>,
     /// The addresses that it connects to.
     pub others: Vec<String>,
@@ -51,6 +54,7 @@ fn transactor(config: annals_transactor::config::Config) -> ExaminedProcess {
         address,
         tls: config.tls_files(),
         bearer: None,
+        web: Web::default(),
         others: others.into_iter().map(|member| member.addr.clone()).chain(config.join.clone()).collect(),
         round_trip: Duration::from_millis(config.raft.resolved().0),
         data_dir: config.data_dir,
@@ -61,6 +65,7 @@ fn peer_server(config: annals_peer_server::Config) -> ExaminedProcess {
     ExaminedProcess {
         tls: config.tls_files(),
         bearer: None,
+        web: config.web,
         cluster: Some(config.cluster_id),
         id: Some(config.id),
         address: config.advertise,
@@ -77,6 +82,7 @@ fn client(profile: Profile) -> Result<ExaminedProcess, Error> {
     let only_peers = cert.as_os_str().is_empty() && !endpoints.is_empty();
     Ok(ExaminedProcess {
         cluster: None,
+        web: Web::default(),
         id: None,
         address: None,
         tls: TlsFiles { ca, cert, key },

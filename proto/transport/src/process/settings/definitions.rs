@@ -376,6 +376,12 @@ pub(super) const PEER_SERVER: &[Table] = &[
     table("slow_queries", "The [slow-query log](slow-queries.md).", SLOW_QUERIES),
     table("auth", "[Authentication](access.md) in addition to certificates, access keys and JWTs.", AUTH),
     JWT,
+    table(
+        "web",
+        "The [web listener](web-listener.md), which serves only HTTP and never asks for a client certificate.",
+        WEB,
+    ),
+    table("http", "The [HTTP protocols](http.md), on the main port and on the web listener.", HTTP),
     AUDIT,
     TLS,
     TRACING,
@@ -442,6 +448,8 @@ const AUTH: &[Definition] = &[
         "A file with one `key,secret` per line, and comment lines that start with `#`. Changes take effect within a \
          second. An invalid line is an error at startup, and is ignored on reload. Deleting the file removes its pairs",
     ),
+    optional("admin_pairs", "Key pairs that are admins on the served databases. `annals dev` sets one")
+        .default("[]"),
     optional(
         "stale_after_ms",
         "The time without contact with the cluster after which access keys, JWTs and callers with a policy are rejected",
@@ -451,7 +459,43 @@ const AUTH: &[Definition] = &[
     .exceeded("[ACCESS_STALE](errors/ACCESS_STALE.md)"),
     optional("disabled", "Treat every caller without a credential as an administrator. Only for development")
         .default("false"),
-    optional("allow_remote", "Allow `disabled` even if `listen` is not a loopback address").default("false"),
+    optional("allow_remote", "Allow `disabled` even if `listen` or `web.listen` is not a loopback address")
+        .default("false"),
+];
+
+const WEB: &[Definition] = &[
+    optional("listen", "The address to listen on. Without one, there is no web listener"),
+    optional(
+        "cert",
+        "The PEM file of its certificate, from any CA, followed by any intermediate certificates. Without one, it \
+         serves plain HTTP",
+    ),
+    optional("key", "The PEM file of the private key"),
+    optional(
+        "allow_plaintext",
+        "Allow plain HTTP even if `listen` is not a loopback address, for use behind a proxy",
+    )
+    .default("false"),
+];
+
+const HTTP: &[Definition] = &[
+    optional("cors_origins", "The origins whose pages may call the API, such as `https://app.example`, or `*` for all").default("[]"),
+    optional(
+        "cors_origin_patterns",
+        "Regular expressions for further origins. Each must match the whole origin. In a variable or a flag, write a \
+         TOML array if one contains a comma",
+    )
+    .default("[]"),
+    optional(
+        "cache_max_age_seconds",
+        "How long a cache may reuse a response whose URL fixes the database value. A cached response can outlive an \
+         excision or a revocation by this long",
+    )
+    .default("0")
+    .unit("s"),
+    optional("cache_public", "Let shared caches store responses, separately for each credential").default("false"),
+    optional("datahike_at_root", "Also serve Datahike's routes without the prefix `/datahike` on the web listener")
+        .default("false"),
 ];
 
 const SLOW_QUERIES: &[Definition] = &[

@@ -1,0 +1,51 @@
+//! The HTTP side of a peer server: its front ends, and the optional web listener.
+
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+
+use annals_transport::Server;
+use annals_transport::front_end::FrontEnds;
+use annals_transport::tls::WebTls;
+
+use crate::Result;
+use crate::api::Api;
+use crate::config::{Auth, Config, Http};
+
+/// The settings of the front ends, and the bound web listener. By default, there is no such listener.
+#[derive(Default)]
+pub(super) struct Web {
+    http: Http,
+    auth: Auth,
+    pub(super) address: Option<SocketAddr>,
+    pub(super) tls: Option<WebTls>,
+}
+
+impl Web {
+    /// Adds the web listener to `server`, if `config` has one.
+    pub(super) fn bind(server: Server, config: &Config) -> Result<(Server, Web)> {
+        let (http, auth) = (config.http.clone(), config.auth.clone());
+        let web = Web { http, auth, address: None, tls: config.web.tls()? };
+        let Some(listen) = &config.web.listen else { return Ok((server, web)) };
+        let (server, address) =
+            server.with_web(listen, web.tls.clone()).map_err(|error| error.with("field", "web.listen"))?;
+        config.web.check_listener(address, &config.auth)?;
+        Ok((server, Web { address: Some(address), ..web }))
+    }
+
+    pub(super) fn front_ends(&self, api: Arc<Api>) -> Result<FrontEnds> {
+        FrontEnds::new(crate::http::front_ends(api, &self.http), &self.http.options(&self.auth))
+    }
+
+    /// The URL at which this host reaches the web listener.
+    pub(super) fn url(&self) -> Option<String> {
+        let mut address = self.address?;
+        if address.ip().is_unspecified() {
+            address.set_ip(if address.is_ipv4() {
+                Ipv4Addr::LOCALHOST.into()
+            } else {
+                Ipv6Addr::LOCALHOST.into()
+            });
+        }
+        Some(format!("{}://{address}", if self.tls.is_some() { "https" } else { "http" }))
+    }
+}
