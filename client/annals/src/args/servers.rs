@@ -5,6 +5,9 @@ use std::path::PathBuf;
 use annals_peer_server::flags::{AuthFlags, Flags};
 use clap::{Args, Subcommand, ValueEnum};
 
+/// The default listen address of `annals dev`.
+pub const DEV_LISTEN: &str = "127.0.0.1:7070";
+
 /// The configuration sources of a process other than its environment.
 #[derive(Args)]
 pub struct ProcessSettings {
@@ -38,12 +41,16 @@ pub struct DevArguments {
     /// The data directory
     #[arg(long, value_name = "DIR", default_value = ".annals")]
     pub data: PathBuf,
-    /// Keep data in memory; only certificates and the profile are written to disk
+    /// Keep data in memory; only settings, credentials and the audit log are written to disk
     #[arg(long)]
     pub memory: bool,
     /// The listen address of the peer server; port 0 selects a free port
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7070")]
+    #[arg(long, value_name = "HOST:PORT", default_value = DEV_LISTEN)]
     pub listen: String,
+    /// The address of the web listener, which serves plain HTTP [default: 127.0.0.1:7090, or a free port if that is in
+    /// use or --listen is changed]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub web: Option<String>,
     /// Load a small music catalogue into a database named 'sample'
     #[arg(long)]
     pub sample: bool,
@@ -59,6 +66,31 @@ pub struct DevArguments {
     pub set: Vec<String>,
     #[command(flatten)]
     pub auth: AuthFlags,
+}
+
+#[derive(Args)]
+pub struct DatahikeArguments {
+    /// The EDN file, with :port, :host, :token, :dev-mode, :level, :access-control-allow-origin and :cache
+    #[arg(value_name = "CONFIG")]
+    pub config: PathBuf,
+    /// The data directory
+    #[arg(long, value_name = "DIR", default_value = ".annals")]
+    pub data: PathBuf,
+    /// Serve HTTPS with this certificate chain, in PEM format
+    #[arg(long, value_name = "FILE", requires = "key")]
+    pub cert: Option<PathBuf>,
+    /// The private key of the certificate, in PEM format
+    #[arg(long, value_name = "FILE", requires = "cert")]
+    pub key: Option<PathBuf>,
+    /// Permit plain HTTP on a :host other than loopback
+    #[arg(long)]
+    pub allow_plaintext: bool,
+    /// Permit :dev-mode on a :host other than loopback, which gives every host full access
+    #[arg(long)]
+    pub allow_remote: bool,
+    /// Set a configuration key, as for 'annals dev'; may be repeated
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub set: Vec<String>,
 }
 
 #[derive(Subcommand)]

@@ -1,6 +1,7 @@
 //! `annals dev`: a local development cluster. By default, one process runs a transactor and a peer server, with the
 //! same code as in production. With `--nodes` or `--peers`, each server runs in a child process.
 
+mod banner;
 pub mod children;
 mod config;
 mod layout;
@@ -8,11 +9,12 @@ mod overrides;
 mod parts;
 mod sample;
 pub mod transient;
+mod web;
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use annals_client::Profile;
 use annals_edn::{Code, Error};
 use annals_transport::NonBlockingWriter;
 use annals_transport::process::Signals;
@@ -20,20 +22,79 @@ use annals_transport::process::Signals;
 use crate::args::DevArguments;
 use crate::commands::{Outcome, internal};
 use crate::failure::Failure;
-use crate::output::shell;
 use layout::Layout;
 use overrides::Overrides;
+use web::Web;
 
 /// How long to wait for the cluster to report its leader during shutdown.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// A local cluster. The fields mean the same as the flags of `annals dev`.
+pub struct Options {
+    pub data: PathBuf,
+    pub memory: bool,
+    pub listen: String,
+    pub web: Option<String>,
+    pub sample: bool,
+    pub nodes: u16,
+    pub peers: u16,
+    pub sets: Vec<String>,
+    /// The admin's `key,secret`. The default is generated once, and stored in the data directory.
+    pub admin_pair: Option<String>,
+}
+
+/// How to reach a cluster that has started.
+pub struct Ready {
+    pub profile_file: PathBuf,
+    /// The addresses of the peer servers.
+    pub endpoints: Vec<String>,
+    /// The URLs of their web listeners.
+    pub urls: Vec<String>,
+    /// The admin pair as a bearer credential.
+    pub key: String,
+    /// How long the start took.
+    pub elapsed: Duration,
+}
+
+impl Default for Options {
+    fn default() -> Options {
+        Options {
+            data: ".annals".into(),
+            memory: false,
+            listen: "127.0.0.1:0".to_owned(),
+            web: None,
+            sample: false,
+            nodes: 1,
+            peers: 1,
+            sets: Vec::new(),
+            admin_pair: None,
+        }
+    }
+}
+
 pub async fn run(arguments: DevArguments) -> Outcome {
-    let started = Instant::now();
     let auth = arguments.auth.sets()?.into_iter().map(|set| format!("peer-server.{set}"));
-    let overrides = Overrides::parse(&arguments.set.iter().cloned().chain(auth).collect::<Vec<_>>())?;
-    let layout = Layout::open(&arguments.data)?;
-    let many = arguments.nodes > 1 || arguments.peers > 1;
-    if many && arguments.memory {
+    let options = Options {
+        data: arguments.data.clone(),
+        memory: arguments.memory,
+        listen: arguments.listen.clone(),
+        web: arguments.web.clone(),
+        sample: arguments.sample,
+        nodes: arguments.nodes,
+        peers: arguments.peers,
+        sets: arguments.set.iter().cloned().chain(auth).collect(),
+        admin_pair: None,
+    };
+    serve(&options, |ready| banner::banner(&arguments, ready)).await
+}
+
+/// Starts the cluster, prints `banner` when it is ready, and drains it after a signal.
+pub async fn serve(options: &Options, banner: impl FnOnce(&Ready) -> String) -> Outcome {
+    let started = Instant::now();
+    let overrides = Overrides::parse(&options.sets)?;
+    let layout = Layout::open(&options.data)?;
+    let many = options.nodes > 1 || options.peers > 1;
+    if many && options.memory {
         return Err(Error::new(
             Code::Unsupported,
             "--memory is not supported with more than one transactor or peer server",
@@ -41,14 +102,20 @@ pub async fn run(arguments: DevArguments) -> Outcome {
         .hint("omit either --memory, or --nodes and --peers")
         .into());
     }
+    let web = Web::prepare(&layout, options)?;
     let mut signals = Signals::listen().map_err(internal)?;
     let mut running = if many {
-        Running::Children(children::start(&layout, &arguments, &overrides)?)
+        Running::Children(children::start(&layout, options, &overrides, &web)?)
     } else {
-        Running::Here(parts::start(&layout, &arguments, &overrides).await?)
+        Running::Here(parts::start(&layout, options, &overrides, &web).await?)
+    };
+    let served = async {
+        let ready = finish_start(&layout, options, &web, &mut running, started).await?;
+        NonBlockingWriter::stdout().send(banner(&ready).as_bytes());
+        Err::<(), Failure>(running.failed().await.into())
     };
     let outcome = tokio::select! {
-        outcome = serve(&layout, &arguments, &mut running, started) => outcome,
+        outcome = served => outcome,
         () = signals.received() => Ok(()),
     };
     running.stop(&layout).await;
@@ -76,6 +143,14 @@ impl Running {
         match self {
             Running::Here(parts) => parts.endpoints(),
             Running::Children(children) => children.endpoints(),
+        }
+    }
+
+    /// The URLs of the web listeners.
+    fn urls(&self) -> Vec<String> {
+        match self {
+            Running::Here(parts) => parts.urls(),
+            Running::Children(children) => children.urls.clone(),
         }
     }
 
@@ -108,52 +183,21 @@ async fn leader(layout: &Layout, (endpoints, transactors): (Vec<String>, Vec<Str
     Some(leader.endpoint.clone())
 }
 
-/// Announces the servers once they are ready, loads the sample, and waits for a failure.
-async fn serve(
+/// Waits until the servers are ready, writes the files that describe them, and loads the sample.
+async fn finish_start(
     layout: &Layout,
-    arguments: &DevArguments,
+    options: &Options,
+    web: &Web,
     running: &mut Running,
     started: Instant,
-) -> Result<(), Failure> {
+) -> Result<Ready, Failure> {
     running.ready().await?;
-    let (endpoints, transactors) = running.endpoints();
-    let profile = layout.profile(endpoints, transactors);
-    profile.save(&layout.profile_file())?;
-    if arguments.sample {
-        sample::load(&layout.client(profile.endpoints.clone(), profile.transactors.clone())?).await?;
+    let ((endpoints, transactors), urls) = (running.endpoints(), running.urls());
+    let profile_file = layout.profile_file();
+    web.publish(layout, &urls)?;
+    layout.profile(endpoints.clone(), transactors.clone()).save(&profile_file)?;
+    if options.sample {
+        sample::load(&layout.client(endpoints.clone(), transactors)?).await?;
     }
-    NonBlockingWriter::stdout().send(announcement(layout, arguments, &profile, started).as_bytes());
-    Err(running.failed().await.into())
-}
-
-fn announcement(layout: &Layout, arguments: &DevArguments, profile: &Profile, started: Instant) -> String {
-    let file = layout.profile_file();
-    let mut annals = shell::program();
-    if file.as_path() != std::path::Path::new(annals_client::profile::DEFAULT_PROFILE) {
-        annals.push_str(&format!(" --profile {}", shell::word(&file.to_string_lossy())));
-    }
-    let kept = if arguments.memory {
-        "in memory only (--memory)".to_string()
-    } else {
-        layout.data().display().to_string()
-    };
-    let commands = if arguments.sample {
-        format!(
-            "  {annals} query sample '[:find ?title ?year :where [?r :release/title ?title] [?r :release/year ?year]]'\n  \
-             {annals} pull sample '[* {{:release/artists [:artist/name]}}]' '[:release/code \"BK-117\"]'\n  \
-             {annals} log sample\n"
-        )
-    } else {
-        format!(
-            "  {annals} db create notes\n  \
-             echo '[{{:db/ident :note/text :db/valueType :db.type/string :db/cardinality :db.cardinality/one}}] [{{:note/text \"hello\"}}]' | {annals} transact notes\n  \
-             {annals} query notes '[:find ?text :where [_ :note/text ?text]]'\n"
-        )
-    };
-    format!(
-        "annals is ready after {:.2} s\n\n  endpoint  {}\n  data      {kept}\n  profile   {}\n\nTry these commands in another terminal, from this directory:\n\n{commands}\nPress Ctrl-C to stop.\n",
-        started.elapsed().as_secs_f64(),
-        profile.endpoints.join(", "),
-        file.display(),
-    )
+    Ok(Ready { profile_file, endpoints, urls, key: web.bearer(), elapsed: started.elapsed() })
 }

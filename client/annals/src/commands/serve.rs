@@ -5,12 +5,13 @@ use std::net::SocketAddr;
 use std::process::ExitCode;
 
 use annals_edn::Error;
+use annals_peer_server::PeerServer;
 use annals_transport::process::Signals;
 use annals_transport::process::settings::Kind;
 use annals_transport::telemetry::traces;
 use annals_transport::{NonBlockingWriter, Settings};
 
-use super::dev::children::READY_PREFIX;
+use super::dev::children::{READY_PREFIX, WEB_PREFIX};
 use super::dev::transient;
 use crate::args::{PeerServerArguments, ProcessSettings, ServerArguments};
 use crate::commands::{Outcome, internal};
@@ -32,7 +33,7 @@ pub async fn peer_server(PeerServerArguments { server, flags }: &PeerServerArgum
     }
     let config = annals_peer_server::Config::of(&settings)?;
     let _last_spans = traces::start(&config.tracing, "annals-peer-server")?;
-    annals_peer_server::run_as(config, stop, announce_ready).await?;
+    annals_peer_server::server::run_with(config, stop, announce_peer_server).await?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -45,6 +46,11 @@ fn settings(kind: Kind, arguments: &ProcessSettings) -> Result<Settings, Error> 
 
 fn announce_ready(address: SocketAddr) {
     NonBlockingWriter::stdout().send(format!("{READY_PREFIX}{address}\n").as_bytes());
+}
+
+fn announce_peer_server(server: &PeerServer) {
+    let web = server.web_url().map(|url| format!("{WEB_PREFIX}{url}\n")).unwrap_or_default();
+    NonBlockingWriter::stdout().send(format!("{READY_PREFIX}{}\n{web}", server.local_addr()).as_bytes());
 }
 
 /// Waits for a signal or, if `with_input` is set, for the end of standard input.

@@ -15,10 +15,11 @@ use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::sync::watch;
 
+use super::Options;
 use super::config::{self, Member};
 use super::layout::Layout;
 use super::overrides::Overrides;
-use crate::args::DevArguments;
+use super::web::Web;
 
 /// How long a child may take to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -28,24 +29,35 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 const THREADS: &str = "TOKIO_WORKER_THREADS";
 /// The prefix of the line in which a child reports that it is ready, followed by its address.
 pub const READY_PREFIX: &str = "ready at ";
+/// The prefix of the next line of a peer server that has a web listener, followed by its URL.
+pub const WEB_PREFIX: &str = "web at ";
 
 /// The child processes of a development cluster.
 pub struct Children {
     transactors: Vec<Process>,
     peers: Vec<Process>,
+    /// The URLs of the web listeners, once they are ready.
+    pub urls: Vec<String>,
 }
 
 /// Starts the transactors, then the peer servers, without waiting for readiness. Each kind gets half of the memory
 /// budget.
-pub fn start(layout: &Layout, arguments: &DevArguments, overrides: &Overrides) -> Result<Children, Error> {
-    let members = config::transactors(layout, arguments.nodes)?;
+pub fn start(
+    layout: &Layout,
+    options: &Options,
+    overrides: &Overrides,
+    web: &Web,
+) -> Result<Children, Error> {
+    let members = config::transactors(layout, options.nodes)?;
     let addresses: Vec<String> = members.iter().map(|member| member.address.clone()).collect();
-    let peers = config::peers(layout, arguments.peers, &arguments.listen, &addresses)?;
+    let peers = config::peers(layout, options.peers, &options.listen, &addresses)?;
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let spawn = |members: Vec<Member>, kind, threads: usize| -> Result<Vec<Process>, Error> {
+    let spawn = |members: Vec<Member>, kind: Kind, threads: usize| -> Result<Vec<Process>, Error> {
         let share_bytes = overrides.budget_bytes / 2 / members.len() as u64;
-        let spawn = |member: Member| {
-            let (settings, flags) = overrides.apply(kind, &member.config, share_bytes)?;
+        let spawn = |(index, member): (usize, Member)| {
+            let managed =
+                if kind == Kind::PeerServer { web.flags(index, &member.config)? } else { Vec::new() };
+            let (settings, flags) = overrides.apply(kind, &member.config, share_bytes, managed)?;
             // Validating here reports a mistake to the user instead of the child's log.
             let command = match kind {
                 Kind::Transactor => annals_transactor::config::Config::of(&settings).map(|_| "transactor")?,
@@ -53,18 +65,21 @@ pub fn start(layout: &Layout, arguments: &DevArguments, overrides: &Overrides) -
             };
             Process::spawn(layout, member, command, &flags, threads)
         };
-        members.into_iter().map(spawn).collect()
+        members.into_iter().enumerate().map(spawn).collect()
     };
     // All transactors are busy at the same time, so they share the cores.
     let transactors = spawn(members, Kind::Transactor, (cores / addresses.len().max(1)).max(1))?;
-    Ok(Children { transactors, peers: spawn(peers, Kind::PeerServer, cores)? })
+    Ok(Children { transactors, peers: spawn(peers, Kind::PeerServer, cores)?, urls: Vec::new() })
 }
 
 impl Children {
     /// Waits until every process has reported that it is ready.
     pub async fn ready(&mut self) -> Result<(), Error> {
         for process in self.transactors.iter_mut().chain(&mut self.peers) {
-            process.ready().await?;
+            process.member.address = process.report(READY_PREFIX).await?;
+        }
+        for process in &mut self.peers {
+            self.urls.push(process.report(WEB_PREFIX).await?);
         }
         Ok(())
     }
@@ -155,8 +170,8 @@ impl Process {
         process.arg(command).arg("--config").arg(&member.config);
         for flag in flags {
             // Other users can read the arguments of a process, but not its environment.
-            match flag.strip_prefix("auth.pairs=") {
-                Some(pairs) => process.env(variable("auth.pairs"), pairs),
+            match flag.split_once('=').filter(|(key, _)| key.ends_with("pairs")) {
+                Some((key, pairs)) => process.env(variable(key), pairs),
                 None => process.args(["--set", flag]),
             };
         }
@@ -178,7 +193,8 @@ impl Process {
         Ok(Process { member, input, output: BufReader::new(output).lines(), ended, kill })
     }
 
-    async fn ready(&mut self) -> Result<(), Error> {
+    /// Waits for a line of output that starts with `prefix`, and returns the rest of it.
+    async fn report(&mut self, prefix: &str) -> Result<String, Error> {
         let name = &self.member.name;
         let failed = |why: &str| {
             Error::new(Code::Unreachable, format!("{name} {why}"))
@@ -188,9 +204,8 @@ impl Process {
             let line = tokio::time::timeout(READY_TIMEOUT, self.output.next_line()).await;
             match line.map_err(|_| failed("did not become ready in time"))? {
                 Ok(Some(line)) => {
-                    if let Some(address) = line.strip_prefix(READY_PREFIX) {
-                        self.member.address = address.to_string();
-                        return Ok(());
+                    if let Some(rest) = line.strip_prefix(prefix) {
+                        return Ok(rest.to_owned());
                     }
                 }
                 _ => return Err(failed("exited before it was ready")),

@@ -169,6 +169,14 @@ fn write(file: &Path, text: &str) -> Result<(), Error> {
         .map_err(|error| Error::new(Code::Storage, format!("{} cannot be written: {error}", file.display())))
 }
 
+/// Rejects an address that is in use, before anything is started. `flag` changes it.
+pub fn check_free(listen: &str, flag: &str) -> Result<(), Error> {
+    TcpListener::bind(listen).map(drop).map_err(|error| {
+        Error::new(Code::Config, format!("cannot listen on {listen}: {error}"))
+            .hint(format!("choose another address with {flag} HOST:PORT; port 0 selects a free port"))
+    })
+}
+
 /// An address that is currently free. If another process binds it first, the child reports the error.
 fn free_address() -> Result<String, Error> {
     TcpListener::bind("127.0.0.1:0")

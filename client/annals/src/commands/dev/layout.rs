@@ -3,6 +3,9 @@
 //! ```text
 //! DIR/lock             held while running
 //! DIR/profile.toml     exists while the servers are ready
+//! DIR/web.json         likewise: the URLs of the web listeners, and a credential for them
+//! DIR/admin-pair       that credential, as `key,secret`
+//! DIR/audit.log        the audit log of a single process
 //! DIR/pki/             the CA and the certificates
 //! DIR/store/           segments and roots, shared by all processes
 //! DIR/NAME.toml        configuration of a process
@@ -11,7 +14,7 @@
 //! ```
 
 use std::fs::{File, TryLockError};
-use std::io;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use annals_client::{Client, Profile};
@@ -21,6 +24,9 @@ use annals_transport::{Authority, Identity, TlsFiles};
 
 /// The cluster id of every development cluster.
 pub const CLUSTER: &str = "annals-dev";
+
+/// The file that describes the web listeners.
+pub const WEB_FILE: &str = "web.json";
 
 /// A locked data directory.
 pub struct Layout {
@@ -62,14 +68,20 @@ impl Layout {
         Ok(layout)
     }
 
-    /// The directory itself.
-    pub fn data(&self) -> &Path {
-        &self.data
-    }
-
-    /// A path inside it.
+    /// A path inside the directory.
     pub fn at(&self, name: &str) -> PathBuf {
         self.data.join(name)
+    }
+
+    /// Replaces a file atomically with one that only this user can read.
+    pub fn write_private(&self, name: &str, text: &str) -> Result<(), Error> {
+        let path = self.at(name);
+        let written = tempfile::NamedTempFile::new_in(&self.data).and_then(|mut file| {
+            file.write_all(text.as_bytes())?;
+            file.persist(&path).map(drop).map_err(|error| error.error)
+        });
+        written
+            .map_err(|error| Error::new(Code::Storage, format!("cannot write {}: {error}", path.display())))
     }
 
     /// The certificate of a process, issued or renewed if necessary.
@@ -117,8 +129,9 @@ impl Layout {
         Client::new(&Profile { endpoints, transactors, ca, cert, key })
     }
 
-    /// Removes the profile, to indicate that the servers are not ready.
+    /// Removes the profile and the list of URLs, to indicate that the servers are not ready.
     pub fn remove_profile(&self) {
         let _ = std::fs::remove_file(self.profile_file());
+        let _ = std::fs::remove_file(self.at(WEB_FILE));
     }
 }

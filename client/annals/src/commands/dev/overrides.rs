@@ -14,7 +14,8 @@ use annals_transport::process::settings::{Kind, keys, nearest};
 const MEMORY_LIMIT: &str = "memory.limit";
 const SERVERS: [(Kind, &str); 2] = [(Kind::Transactor, "transactor."), (Kind::PeerServer, "peer-server.")];
 /// The keys that connect the servers, which `annals dev` manages.
-const MANAGED: [&str; 6] = ["cluster_id", "id", "listen", "members", "node_id", "transactors"];
+const MANAGED: [&str; 8] =
+    ["auth.admin_pairs", "cluster_id", "id", "listen", "members", "node_id", "transactors", "web.listen"];
 /// The default budget is half of the machine's memory, but a small machine contributes all of it up to this size.
 const SMALL_MACHINE_BYTES: u64 = 2 << 30;
 
@@ -44,17 +45,23 @@ impl Overrides {
         Ok(overrides)
     }
 
-    /// The settings of a server and the flags that produce them. Its memory limit is `share_bytes`, unless a flag or
-    /// its file sets one.
+    /// The settings of a server and the flags that produce them, which end with `managed`. Its memory limit is
+    /// `share_bytes`, unless a flag or its file sets one.
     ///
     /// # Errors
     /// `FILE_NOT_FOUND`; `CONFIG` if the file is not valid TOML.
-    pub fn apply(&self, kind: Kind, file: &Path, share_bytes: u64) -> Result<(Settings, Vec<String>), Error> {
+    pub fn apply(
+        &self,
+        kind: Kind,
+        file: &Path,
+        share_bytes: u64,
+        managed: Vec<String>,
+    ) -> Result<(Settings, Vec<String>), Error> {
         let settings = Settings::file(file)?;
         let share = format!("{MEMORY_LIMIT}={}", share_bytes.max(MIN_MEMORY_BYTES));
         let share = settings.lookup(MEMORY_LIMIT)?.is_none().then_some(share);
         let own = self.flags.iter().filter(|(of, _)| *of == kind).map(|(_, flag)| flag.clone());
-        let flags: Vec<String> = share.into_iter().chain(own).collect();
+        let flags: Vec<String> = share.into_iter().chain(own).chain(managed).collect();
         Ok((settings.with_flags(kind, &flags)?, flags))
     }
 }
@@ -76,7 +83,7 @@ fn route(set: &str) -> Result<Vec<(Kind, String)>, Error> {
     let invalid = |message: String| Error::new(Code::Config, message).with("field", key);
     if MANAGED.contains(&key) {
         let error = invalid(format!("{key} cannot be set, because 'annals dev' manages it"));
-        return Err(error.hint("use --listen, --nodes and --peers to change addresses and servers"));
+        return Err(error.hint("use --listen, --web, --nodes and --peers to change addresses and servers"));
     }
     if prefixed.is_none() && ["health_listen", "advertise"].contains(&key) {
         let error = invalid(format!("the servers cannot share one {key} address"));
@@ -113,7 +120,7 @@ mod tests {
         let overrides = parse(&sets).unwrap();
         assert_eq!(overrides.budget_bytes, 3 << 30);
         let file = tempfile::NamedTempFile::new().unwrap();
-        let flags = |kind| overrides.apply(kind, file.path(), 1 << 30).unwrap().1;
+        let flags = |kind| overrides.apply(kind, file.path(), 1 << 30, Vec::new()).unwrap().1;
         assert_eq!(flags(Kind::Transactor), ["memory.limit=1073741824", "cache.disk=1", "health_listen=a:1"]);
         std::fs::write(file.path(), "memory.limit = '2GiB'").unwrap();
         assert_eq!(flags(Kind::PeerServer), ["cache.disk=1", "limits.rows=2"], "the file's limit applies");

@@ -1,18 +1,19 @@
 //! Runs a transactor and a peer server in this process. They communicate over loopback as separate processes would.
 
-use annals_edn::{Code, Error};
+use annals_edn::Error;
 use annals_peer_server::PeerServer;
 use annals_store::cache::SharedCache;
 use annals_transactor::config::Config;
 use annals_transactor::engine::db::DbEngine;
 use annals_transactor::node::{Node, process};
+use annals_transport::AuditConfig;
 use annals_transport::process::settings::Kind;
 use annals_transport::telemetry::traces::{self, LastSpans};
 
-use super::config;
 use super::layout::Layout;
 use super::overrides::Overrides;
-use crate::args::DevArguments;
+use super::web::Web;
+use super::{Options, config};
 
 /// The two servers.
 pub struct Parts {
@@ -25,17 +26,30 @@ pub struct Parts {
 ///
 /// They share one segment cache. The transactor sizes its buffers for half of the budget, because the peer server holds
 /// the same novelty. The peer server compares its limit with the memory of the whole process, so it gets all of it.
-pub async fn start(layout: &Layout, arguments: &DevArguments, overrides: &Overrides) -> Result<Parts, Error> {
-    check_free(&arguments.listen)?;
+pub async fn start(
+    layout: &Layout,
+    options: &Options,
+    overrides: &Overrides,
+    web: &Web,
+) -> Result<Parts, Error> {
+    config::check_free(&options.listen, "--listen")?;
     let (member, budget) = (config::transactors(layout, 1)?.remove(0), overrides.budget_bytes);
-    let mut transactor = Config::of(&overrides.apply(Kind::Transactor, &member.config, budget / 2)?.0)?;
-    if arguments.memory {
+    let (settings, _) = overrides.apply(Kind::Transactor, &member.config, budget / 2, Vec::new())?;
+    let mut transactor = Config::of(&settings)?;
+    if options.memory {
         transactor.data_dir = None;
         transactor.store = None;
     }
-    let peer = config::peers(layout, 1, &arguments.listen, &[member.address])?.remove(0);
-    let mut peer =
-        annals_peer_server::Config::of(&overrides.apply(Kind::PeerServer, &peer.config, budget)?.0)?;
+    let peer = config::peers(layout, 1, &options.listen, &[member.address])?.remove(0);
+    let (settings, _) =
+        overrides.apply(Kind::PeerServer, &peer.config, budget, web.flags(0, &peer.config)?)?;
+    let mut peer = annals_peer_server::Config::of(&settings)?;
+    // The log of this process is the user's terminal, which is no place for records that were not asked for.
+    for audit in [&mut transactor.audit, &mut peer.audit] {
+        if *audit == AuditConfig::default() {
+            audit.file = Some(layout.at("audit.log"));
+        }
+    }
     peer.cache.memory = peer.cache.memory.or(transactor.cache.memory);
     let _shared = SharedCache::new(peer.caches().memory_bytes);
     let _last_spans = traces::start(&peer.tracing, "annals-dev")?;
@@ -44,14 +58,6 @@ pub async fn start(layout: &Layout, arguments: &DevArguments, overrides: &Overri
     peer.transactors = vec![transactor.local_addr().to_string()];
     let server = PeerServer::start(peer).await?;
     Ok(Parts { transactor, server, _last_spans })
-}
-
-/// Rejects an address that is in use before anything is started or written.
-fn check_free(listen: &str) -> Result<(), Error> {
-    std::net::TcpListener::bind(listen).map(drop).map_err(|error| {
-        Error::new(Code::Config, format!("cannot listen on {listen}: {error}"))
-            .hint("choose another address with --listen HOST:PORT; port 0 selects a free port")
-    })
 }
 
 impl Parts {
@@ -64,6 +70,11 @@ impl Parts {
     /// The addresses of the peer server and of the transactor.
     pub fn endpoints(&self) -> (Vec<String>, Vec<String>) {
         (vec![self.server.local_addr().to_string()], vec![self.transactor.local_addr().to_string()])
+    }
+
+    /// The URL of the web listener.
+    pub fn urls(&self) -> Vec<String> {
+        Vec::from_iter(self.server.web_url())
     }
 
     /// Waits until the peer server fails.

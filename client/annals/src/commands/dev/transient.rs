@@ -4,11 +4,11 @@
 //! If the settings name a certificate, both servers use it. Otherwise the certificates and the profile are kept in
 //! `.annals`, as by `annals dev`, whose configuration files and data are neither read nor written.
 
-use std::net::SocketAddr;
 use std::path::Path;
 
 use annals_client::{Client, Profile};
 use annals_edn::{Code, Error};
+use annals_peer_server::PeerServer;
 use annals_store::cache::SharedCache;
 use annals_transactor::config::{Config as TransactorConfig, MIN_MEMORY_BYTES};
 use annals_transactor::node::process;
@@ -50,8 +50,8 @@ pub async fn serve(settings: Settings, stop: impl Future<Output = ()>) -> Result
         transactor.ready().await;
         peer.transactors = vec![transactor.local_addr().to_string()];
         create_databases(&peer).await?;
-        let ready = |address| announce(&peer, address, generated.as_ref());
-        annals_peer_server::run_as(peer.clone(), stop, ready).await
+        let ready = |server: &PeerServer| announce(&peer, server, generated.as_ref());
+        annals_peer_server::server::run_with(peer.clone(), stop, ready).await
     };
     let outcome = tokio::select! {
         outcome = served => outcome,
@@ -138,7 +138,9 @@ async fn create_databases(peer: &annals_peer_server::Config) -> Result<(), Error
 }
 
 /// Writes the profile, if the certificates are generated, and prints how to connect.
-fn announce(peer: &annals_peer_server::Config, address: SocketAddr, generated: Option<&Generated>) {
+fn announce(peer: &annals_peer_server::Config, server: &PeerServer, generated: Option<&Generated>) {
+    let address = server.local_addr();
+    let web = server.web_url().map(|url| format!("  web        {url}\n")).unwrap_or_default();
     let endpoint = format!("{}:{}", host_of(&peer.listen), address.port());
     let databases = peer.databases.as_deref().unwrap_or_default();
     let (ca, mut annals) = (shell::word(&peer.tls.ca.to_string_lossy()), shell::program());
@@ -157,7 +159,7 @@ fn announce(peer: &annals_peer_server::Config, address: SocketAddr, generated: O
     let has_pairs = !peer.auth.pairs.is_empty() || peer.auth.pairs_file.is_some();
     let credential = if has_pairs { "ANNALS_ACCESS_KEY=KEY:SECRET " } else { "" };
     let text = format!(
-        "{READY_PREFIX}{address}\n\n  endpoint   {endpoint}\n  CA         {ca}\n  databases  {} (in memory only)\n\n\
+        "{READY_PREFIX}{address}\n\n  endpoint   {endpoint}\n{web}  CA         {ca}\n  databases  {} (in memory only)\n\n\
          Try this command in another terminal, from this directory:\n\n  \
          {credential}{annals} query {} '[:find ?ident :where [_ :db/ident ?ident]]'\n\nPress Ctrl-C to stop.\n",
         databases.join(", "),
