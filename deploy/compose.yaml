@@ -11,6 +11,9 @@
 #   docker compose up --detach --wait
 #   docker compose exec peer-1 annals status
 #
+# The HTTP API is at http://127.0.0.1:7090 and 7091, in plain text and only for this host. It needs an access key, which
+# `docker compose exec peer-1 annals access key create me --role admin` prints.
+#
 # All containers share one volume of keys, including the CA's key. They are configured through environment variables,
 # because Compose cannot write files into a read-only container.
 name: annals
@@ -42,6 +45,8 @@ x-peer: &peer
   ANNALS_LISTEN: 0.0.0.0:7071
   ANNALS_ADVERTISE: "{host}:7071"
   ANNALS_TRANSACTORS: transactor-1:7101,transactor-2:7101,transactor-3:7101
+  ANNALS_WEB__LISTEN: 0.0.0.0:7090
+  ANNALS_WEB__ALLOW_PLAINTEXT: "true"
   ANNALS_QUERIES__SPILL_DIR: /data
   ANNALS_TLS__CA: /pki/ca.pem
   # The profile for `annals` commands run in this container.
@@ -104,7 +109,7 @@ services:
       ANNALS_TLS__KEY: /pki/node-peer-1.key
     healthcheck: *healthcheck
     volumes: ["pki:/pki:ro", "spill-1:/data"]
-    ports: ["127.0.0.1:7071:7071"]
+    ports: ["127.0.0.1:7071:7071", "127.0.0.1:7090:7090"]
   peer-2:
     <<: *service
     hostname: peer-2
@@ -115,7 +120,7 @@ services:
       ANNALS_TLS__KEY: /pki/node-peer-2.key
     healthcheck: *healthcheck
     volumes: ["pki:/pki:ro", "spill-2:/data"]
-    ports: ["127.0.0.1:7072:7071"]
+    ports: ["127.0.0.1:7072:7071", "127.0.0.1:7091:7090"]
 
 volumes:
   pki:

@@ -44,6 +44,8 @@ CASES: dict[str, Object] = {
     "cache-volume": {"peer": {"cache": {"size": "5Gi", "volume": "ephemeral", "storageClass": "fast"}}},
     "pod-monitor": {"monitoring": {"podMonitor": {"enabled": True}}},
     "gateway": {"peer": {"hostNames": ["db.example.com"], "route": {"parentRefs": [{"name": "edge"}]}}},
+    "http-route": {"web": {"enabled": True, "hostNames": ["db.example.com"], "route": {"parentRefs": [{"name": "a"}]}}},
+    "web-balancer": {"web": {"enabled": True, "tlsSecret": "public", "service": {"type": "LoadBalancer"}}},
     "restore": {"backup": {"enabled": True}, "job": {"args": ["restore", "/backups", "shop"], "member": "a-0"}},
     "workload-identity": {
         "store": {"url": "gs://annals/db"},
@@ -81,6 +83,8 @@ CASES: dict[str, Object] = {
         "auth": {"pairsSecret": "pairs", "staleAfterSeconds": 60},
         "jwt": {"issuer": "https://login.example/", "audience": "annals", "caConfigMap": "login"},
         "audit": {"level": "writes"},
+        "web": {"enabled": True, "hostNames": ["db.example.com"], "ingress": {"enabled": True, "tlsSecret": "public"}},
+        "http": {"corsOrigins": ["https://app.example.com"], "cacheMaxAgeSeconds": 60},
         "tracing": {"endpoint": "http://collector.monitoring:4318", "sampleRatio": 0.5},
         "networkPolicy": {"clients": [{"podSelector": {}}], "egress": [{"ports": [{"port": 443}]}]},
         "commonLabels": {"team": "data"},

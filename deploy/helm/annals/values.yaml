@@ -147,6 +147,57 @@ peer:
   # @schema {"minimum": 20}
   terminationGracePeriodSeconds: 60
 
+web:
+  # -- Open the web listener on the peer servers, and the Service `RELEASE-web` on port 7090. It serves only the HTTP
+  # API, and never asks for a client certificate (docs/web-listener.md)
+  enabled: false
+  # -- Secret with `tls.crt` and `tls.key` for the web listener, from any CA. If empty, it serves plain HTTP, for an
+  # Ingress or a gateway that terminates TLS
+  tlsSecret: ""
+  # -- Host names of the Ingress or the HTTPRoute
+  # @schema {"items": {"type": "string", "pattern": "^(\\*\\.)?[a-z0-9]([a-z0-9.-]*[a-z0-9])?$"}}
+  hostNames: []
+  service:
+    # -- Type of the Service. `LoadBalancer` requires `web.tlsSecret`
+    # @schema {"enum": ["ClusterIP", "LoadBalancer", "NodePort"]}
+    type: ClusterIP
+    # -- Annotations for the Service
+    annotations: {}
+  ingress:
+    # -- Create an Ingress for `web.hostNames`
+    enabled: false
+    # -- Ingress class. If empty, the cluster's default is used
+    className: ""
+    # -- Annotations for the Ingress, such as the controller's settings for buffering, timeouts and the body size
+    annotations: {}
+    # -- Secret with the certificate that the ingress controller presents
+    tlsSecret: ""
+  route:
+    # -- Gateway API listeners that terminate TLS, such as `[{name: edge, namespace: gateways, sectionName: https}]`. If
+    # set, an HTTPRoute routes `web.hostNames` to the web listener
+    # @schema {"items": {"type": "object", "required": ["name"]}}
+    parentRefs: []
+    # -- Request timeout of the HTTPRoute. `0s` disables it, so that it does not end change feeds and large results. If
+    # empty, the gateway's default applies
+    # @schema {"pattern": "^([0-9]{1,5}(h|m|s|ms)){0,4}$"}
+    timeout: 0s
+
+http:
+  # -- Origins whose pages may call the HTTP API, such as `[https://app.example.com]`: in lowercase, without a path or a
+  # trailing slash. `"*"` allows all
+  # @schema {"items": {"type": "string", "pattern": "^(\\*|[a-z0-9+.-]+://[a-z0-9_.:\\[\\]-]+)$"}}
+  corsOrigins: []
+  # -- Regular expressions for further origins. Each must match the whole origin
+  # @schema {"items": {"type": "string"}}
+  corsOriginPatterns: []
+  # -- Seconds for which a cache may reuse a response whose URL fixes the database value (docs/http.md)
+  # @schema {"minimum": 0, "maximum": 4294967295}
+  cacheMaxAgeSeconds: 0
+  # -- Let shared caches store responses, separately for each credential
+  cachePublic: false
+  # -- Also serve Datahike's routes without the prefix `/datahike` on the web listener
+  datahikeAtRoot: false
+
 tls:
   # -- Source of the certificates. `generated`: the chart creates them once and preserves them across upgrades; this
   # requires `helm install`, because tools that only render the chart would regenerate them every time. `certManager`:
@@ -314,6 +365,9 @@ networkPolicy:
   # -- Sources that can connect to the peer servers, in the `from` format of a NetworkPolicy. If empty, any source can
   # connect, but it still needs a credential
   clients: []
+  # -- Sources that can connect to the web listener, such as the ingress controller, in the same format. If empty, any
+  # source can connect, whatever `networkPolicy.clients` lists
+  web: []
   # -- Sources outside this release that can connect to the transactors, for example to run `annals cluster`
   operators: []
   # -- Sources that can connect to the metrics and probe port. If empty, the policy allows none

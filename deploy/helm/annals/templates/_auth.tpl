@@ -5,6 +5,9 @@
 {{- if or (.Values.peer.config.auth).pairs (hasKey .Values.peer.config "auth.pairs") }}
 {{- fail "peer.config.auth.pairs would put secrets in a ConfigMap; use auth.pairsSecret" }}
 {{- end }}
+{{- if or (.Values.peer.config.auth).admin_pairs (hasKey .Values.peer.config "auth.admin_pairs") }}
+{{- fail "peer.config.auth.admin_pairs would put secrets in a ConfigMap; use an access key with the role admin" }}
+{{- end }}
 {{- $auth := dict }}
 {{- if (.Values.auth).pairsSecret }}{{ $_ := set $auth "pairs_file" "pairs" }}{{ end }}
 {{- $seconds := (.Values.auth).staleAfterSeconds | default 30 | int }}

@@ -59,7 +59,8 @@
 {{- /* Reserve 20% for file system overhead, because a pod that exceeds its emptyDir limit is evicted. */}}
 {{- $_ := set $own "cache" (dict "folder" "/cache/segments" "disk" (div (mul (include "annals.bytes" .) 4) 5)) }}
 {{- end }}
-{{- include "annals.toml" (mergeOverwrite (include "annals.server" . | fromJson) $own (include "annals.auth.settings" . | fromJson) (deepCopy .Values.peer.config)) }}
+{{- include "annals.toml" (mergeOverwrite (include "annals.server" . | fromJson) $own (include "annals.auth.settings" . | fromJson)
+  (include "annals.web.settings" . | fromJson) (deepCopy .Values.peer.config)) }}
 {{- end }}
 
 {{/* The client profile. */}}

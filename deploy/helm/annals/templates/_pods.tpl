@@ -159,7 +159,7 @@ readinessProbe:
       - configMap:
           name: {{ include "annals.fullname" $.root }}-{{ . }}
       {{- end }}
-      {{- with and (eq .identity "peer") (include "annals.auth.sources" .root) }}
+      {{- with and (eq .identity "peer") (print (include "annals.auth.sources" .root) (include "annals.web.sources" .root)) }}
       {{- trim . | nindent 6 }}
       {{- end }}
       {{- with .root.Values.store.caConfigMap }}

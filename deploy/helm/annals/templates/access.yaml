@@ -44,6 +44,13 @@ spec:
       from:
         {{- toYaml (concat (list $own) .) | nindent 8 }}
       {{- end }}
+    {{- if ($.Values.web).enabled }}
+    - ports: [{port: web}]
+      {{- with .web }}
+      from:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+    {{- end }}
     {{- with .monitoring }}
     - ports: [{port: health}]
       from:

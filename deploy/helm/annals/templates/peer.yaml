@@ -75,6 +75,9 @@ spec:
           ports:
             - {name: grpc, containerPort: 7071}
             - {name: health, containerPort: 7080}
+            {{- if (.Values.web).enabled }}
+            - {name: web, containerPort: 7090}
+            {{- end }}
           resources:
             {{- toYaml (include "annals.peer.storage" . | fromJson).resources | nindent 12 }}
           {{- include "annals.probes" . | nindent 10 }}
