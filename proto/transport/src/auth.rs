@@ -23,6 +23,8 @@ pub mod routes;
 mod scope;
 mod version;
 
+#[cfg(feature = "server")]
+pub(crate) use caller::missing_caller;
 pub use caller::{CALLER_HEADER, Caller};
 pub use changes::{check_change, serial_of};
 pub use claims::{Claims, parse_claims};

@@ -1,4 +1,4 @@
-//! The transport of the gRPC API, and the process support that all Annals binaries share.
+//! The transport of the gRPC and HTTP APIs, and the process support that all Annals binaries share.
 //!
 //! This crate does not know any service or database. A process passes its services to a [`Server`] as [`Routes`], and a
 //! client gets a [`Channel`] from [`connect()`].
@@ -14,6 +14,7 @@
 //! | [`audit`], [`jwt`] | The configuration of the audit log; the verification of JWTs |
 //! | [`tls`] | Certificates, keys and the built-in CA |
 //! | [`client`] | Channels, retry backoff, multiplexed transactions and segment fetches |
+//! | [`front_end`] | The interface between the listener and the HTTP protocols of a process |
 //! | [`server`] | The listener, its middleware and health checks |
 //!
 //! The default features `server` and `ca` enable the server half and the built-in CA. The thin client turns both off.
@@ -27,6 +28,8 @@ pub mod auth;
 pub mod client;
 mod compat;
 pub mod context;
+#[cfg(feature = "server")]
+pub mod front_end;
 #[cfg(feature = "server")]
 pub mod jwt;
 pub mod process;

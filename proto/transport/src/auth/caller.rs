@@ -159,6 +159,12 @@ impl Caller {
         request
     }
 
+    /// Authorizes the same principal and request for another route.
+    pub(super) fn on_route(&self, route: &Route) -> Result<Self, Error> {
+        let caller = Self::authorize(self.principal.clone(), route)?;
+        Ok(Self { access: self.access.clone(), request_id: self.request_id, ..caller })
+    }
+
     /// Authorizes `principal` for the same request.
     pub(super) fn replaced_by(&self, principal: Arc<Principal>) -> Result<Self, Error> {
         let Self { role, rule, request_id, .. } = *self;
@@ -184,7 +190,7 @@ fn current_request_id() -> RequestId {
     RequestId::current().unwrap_or_else(RequestId::random)
 }
 
-pub(super) fn missing_caller() -> Error {
+pub(crate) fn missing_caller() -> Error {
     Error::new(Code::Unauthenticated, "the request has no authenticated caller")
 }
 

@@ -169,7 +169,17 @@ impl AccessControl {
     /// Replaces the pairs of key and secret. Each is a writer on `databases`, or on all if that is `None`. The open
     /// calls of a removed pair then end.
     pub fn set_pairs(&self, pairs: Vec<(String, String)>, databases: Option<Vec<String>>) {
-        self.0.pairs.store(Arc::new(Pairs::new(pairs, databases.as_deref())));
+        self.set_pairs_with_admins(pairs, Vec::new(), databases);
+    }
+
+    /// Like [`AccessControl::set_pairs`], with further pairs that are admins on `databases`.
+    pub fn set_pairs_with_admins(
+        &self,
+        pairs: Vec<(String, String)>,
+        admins: Vec<(String, String)>,
+        databases: Option<Vec<String>>,
+    ) {
+        self.0.pairs.store(Arc::new(Pairs::new(pairs, admins, databases.as_deref())));
     }
 
     /// Accepts the JWTs that `verifier` accepts.
@@ -181,6 +191,18 @@ impl AccessControl {
     /// Treats requests without a credential as those of `anonymous`, an admin.
     pub fn allow_anonymous(&self) {
         self.0.anonymous.get_or_init(|| Arc::new(Principal::anonymous()));
+    }
+
+    /// Whether requests without a credential are allowed.
+    #[must_use]
+    pub fn allows_anonymous(&self) -> bool {
+        self.0.anonymous.get().is_some()
+    }
+
+    /// Whether some pair has this key.
+    #[must_use]
+    pub fn has_pair(&self, key: &str) -> bool {
+        self.0.pairs.load().has_key(key)
     }
 
     /// The principal with the id `principal`, as if it had authenticated with `claims`. For a key, they default to its
@@ -215,6 +237,19 @@ impl AccessControl {
             self.verify(bearer, attempt)?
         };
         principal.map(|principal| self.current(principal)).transpose()
+    }
+
+    /// The principal of the pair with this key whose secret `verify` accepts. Some clients always sign, so where no
+    /// credential is required, one with an invalid signature is anonymous.
+    pub(crate) fn authenticate_signature(
+        &self,
+        key: &str,
+        verify: impl Fn(&str) -> bool,
+    ) -> Result<Arc<Principal>, Error> {
+        match self.0.pairs.load().authenticate_signature(key, verify) {
+            Ok(principal) => self.current(principal),
+            Err(error) => self.anonymous().ok_or(error),
+        }
     }
 
     /// Like [`AccessControl::authenticate`], but refreshes the signing keys if necessary.

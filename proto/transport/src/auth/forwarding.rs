@@ -16,7 +16,7 @@ use bytes::Bytes;
 
 use super::claims::{self, Claims, parse_claims};
 use super::identity::{Identity, Role, encode_identities};
-use super::principal::{ANONYMOUS, Credential, Principal};
+use super::principal::{ADMIN_PAIR, ANONYMOUS, Credential, Principal};
 
 const PREFIX: &str = "caller:";
 const SERIAL_PREFIX: &str = "serial:";
@@ -99,7 +99,7 @@ fn decode_message(text: &str) -> Option<Principal> {
             let token = Credential::Token { expires_ms: message.expires_ms, generation: None };
             Some(Principal::with_id(id, token, parse_claims(&message.claims).ok()?))
         }
-        Some(("pair", _)) => {
+        Some(("pair" | ADMIN_PAIR, _)) => {
             let databases = Some(message.databases.as_slice()).filter(|databases| !databases.is_empty());
             Some(Principal::of_pair(id, None, databases))
         }

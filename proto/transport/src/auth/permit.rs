@@ -67,6 +67,12 @@ impl Permit {
         })
     }
 
+    /// Authorizes the same principal for `route`, in place of the route of this permit.
+    pub(crate) fn rerouted(&self, route: &Route) -> Result<Self, Error> {
+        let caller = self.caller.on_route(route)?;
+        Ok(Self { caller, can_change: route.can_change(), ..self.clone() })
+    }
+
     pub(crate) fn caller(&self) -> &Caller {
         &self.caller
     }

@@ -12,6 +12,8 @@ use crate::context::Party;
 
 /// The id of the caller that has no credential, where that is allowed.
 pub(super) const ANONYMOUS: &str = "anonymous";
+/// The part before the colon in the id of a key pair that is an admin.
+pub(super) const ADMIN_PAIR: &str = "admin-pair";
 
 /// An authenticated party. The principal of a request's own credential is in its extensions as `Arc<Principal>`. For a
 /// forwarded request, [`Caller`](super::Caller) has the original client instead.
@@ -176,11 +178,13 @@ impl Principal {
         }
     }
 
-    /// The holder of a key pair: a writer on `databases`, or on all if that is `None`.
+    /// The holder of a key pair: a writer or, if its id says so, an admin on `databases`, or on all if that is `None`.
     pub(super) fn of_pair(id: &str, digest: Option<Fingerprint>, databases: Option<&[String]>) -> Self {
+        let is_admin = matches!(id.split_once(':'), Some((ADMIN_PAIR, _)));
+        let role = if is_admin { Role::Admin } else { Role::Writer };
         let grant = match databases {
             Some([]) => None,
-            _ => Some(Grant::built_in(id, Role::Writer, databases.unwrap_or_default())),
+            _ => Some(Grant::built_in(id, role, databases.unwrap_or_default())),
         };
         Self::with_id(id, Credential::Pair { digest }, Claims::default()).with_built_in(Vec::from_iter(grant))
     }
@@ -199,7 +203,7 @@ impl Principal {
         Self { rights: Arc::new(Rights::new(grants)), ..self }
     }
 
-    /// `cert:NAME`, `key:NAME`, `jwt:SUBJECT`, `pair:KEY`, `node:ID` or `anonymous`.
+    /// `cert:NAME`, `key:NAME`, `jwt:SUBJECT`, `pair:KEY`, `admin-pair:KEY`, `node:ID` or `anonymous`.
     #[must_use]
     pub fn id(&self) -> &Arc<str> {
         &self.id
@@ -215,6 +219,11 @@ impl Principal {
     #[must_use]
     pub fn is_certificate(&self) -> bool {
         matches!(self.credential, Credential::Certificate { .. })
+    }
+
+    /// Whether it is the caller without a credential.
+    pub(crate) fn is_anonymous(&self) -> bool {
+        matches!(self.credential, Credential::None)
     }
 
     /// Whether it has `role` or a higher one, for at least one database.

@@ -1,6 +1,6 @@
 //! The route table: the required role, scope rule, protocol and lifetime of every request path.
 //!
-//! A request for a path that is not listed here never reaches a service.
+//! A request for a path that is not listed here never reaches a service. HTTP front ends define their own routes.
 
 use self::Access::{Needs, Open};
 use self::Lifetime::{Bounded, Monitoring, Unbounded};
@@ -16,7 +16,7 @@ pub(super) const UPDATE_ACCESS_PATH: &str = "/annals.v1.AccessService/UpdateAcce
 /// The rules for one request path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Route {
-    /// The exact path, without a query string.
+    /// The exact path, without a query string. For the route of a front end, the name of the operation.
     pub path: &'static str,
     /// The role that the caller needs.
     pub access: Access,
@@ -29,6 +29,12 @@ pub struct Route {
 }
 
 impl Route {
+    /// A route for plain HTTP requests.
+    #[must_use]
+    pub const fn http(name: &'static str, access: Access, scope: ScopeRule, lifetime: Lifetime) -> Self {
+        Self { path: name, access, scope, protocol: Protocol::Http, lifetime }
+    }
+
     /// Whether a client's request can change data, the rules or the cluster.
     pub(super) fn can_change(&self) -> bool {
         const READS: [&str; 4] = ["/ListAccess", "/CheckAccess", "/Fetch", "/ReadTail"];
@@ -81,7 +87,8 @@ pub enum Lifetime {
     Bounded,
     /// Limited by the server's maximum timeout, but served during a drain, so that the shutdown can be observed.
     Monitoring,
-    /// Limited only by the client's own deadline. A drain neither rejects these requests nor waits for them.
+    /// Limited only by the client's own deadline. A drain does not wait for these requests. It lets gRPC calls
+    /// continue, and rejects or aborts the others.
     Unbounded,
 }
 
@@ -151,10 +158,10 @@ pub const ROUTES: &[Route] = &[
     grpc("/annals.v1.RaftService/Greet", Needs(Node), Cluster, Unbounded),
     grpc("/annals.v1.RaftService/Admit", Needs(Node), Cluster, Unbounded),
     // Health, metrics and reflection.
-    http("/health", Open, Cluster, Monitoring),
-    http("/livez", Open, Cluster, Monitoring),
-    http("/readyz", Open, Cluster, Monitoring),
-    http(METRICS_PATH, Needs(Reader), Cluster, Monitoring),
+    Route::http("/health", Open, Cluster, Monitoring),
+    Route::http("/livez", Open, Cluster, Monitoring),
+    Route::http("/readyz", Open, Cluster, Monitoring),
+    Route::http(METRICS_PATH, Needs(Reader), Cluster, Monitoring),
     grpc("/grpc.health.v1.Health/Check", Open, Cluster, Monitoring),
     grpc("/grpc.health.v1.Health/Watch", Open, Cluster, Monitoring),
     grpc("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", Needs(Reader), Databases, Bounded),
@@ -169,10 +176,6 @@ pub fn find(path: &str) -> Option<&'static Route> {
 
 const fn grpc(path: &'static str, access: Access, scope: ScopeRule, lifetime: Lifetime) -> Route {
     Route { path, access, scope, protocol: Protocol::Grpc, lifetime }
-}
-
-const fn http(path: &'static str, access: Access, scope: ScopeRule, lifetime: Lifetime) -> Route {
-    Route { path, access, scope, protocol: Protocol::Http, lifetime }
 }
 
 #[cfg(test)]

@@ -116,7 +116,8 @@ pub(super) fn remedy(principal: &Principal, role: Role, database: Option<&str>) 
     match principal.credential {
         _ if role == Role::Node => "only transactors and peer servers can make this request".to_owned(),
         Credential::Pair { .. } => {
-            "a key pair is a writer on the served databases; use an access key or a certificate".to_owned()
+            "a key pair has a fixed role on the served databases; use an access key or a certificate"
+                .to_owned()
         }
         Credential::Certificate { .. } if !principal.has_policy() => {
             "use a certificate with that role; create one with `annals cert client NAME --role ROLE`"

@@ -1,46 +1,60 @@
-//! The middleware that every call passes through, from the outermost layer to the innermost.
+//! The middleware that every call passes through, whether it is a gRPC call or a request for an HTTP front end. From
+//! the outermost layer to the innermost:
 //!
-//! 1. [`trace`] assigns the request id and the span, so that every error and log line has the id.
-//! 2. [`count`] records metrics. It is outside every layer that can reject a call.
+//! 1. [`routing`] finds the protocol, the route and the credential, once for all layers.
+//! 2. [`trace`] assigns the request id and the span, so that every error and log line has the id. It converts the
+//!    errors of the inner layers to the request's protocol, and records each outcome, also in the metrics of [`count`].
 //! 3. [`authorize`] rejects unauthorized calls before any work is done, including decoding. It uses [`authenticate`].
 //! 4. [`deadline`] tracks calls for draining, rejects new ones while draining, and ends those whose deadline has passed
 //!    or whose caller's rights have changed.
-//! 5. [`statuses`] converts panics and tonic's statuses into Annals errors, next to where they arise.
-//! 6. The router dispatches to the services.
+//! 5. [`dispatch`] calls the service or the front end, and converts panics and tonic's statuses into Annals errors.
 //!
-//! Layer 4 is inside 3 so that rejected calls need no timer, and outside 5 because its statuses need no conversion.
-//! Separately, [`stalled_streams`] terminates streams whose client has stopped reading.
+//! Layer 4 is inside 3 so that rejected calls need no timer. Separately, [`stalled_streams`] terminates streams whose
+//! client has stopped reading.
 //!
 //! No layer spawns a task or moves a call to another thread.
 
 pub(crate) mod authenticate;
-pub(crate) mod authorize;
-pub(crate) mod body;
+mod authorize;
+mod body;
 pub(crate) mod count;
 pub(crate) mod deadline;
+mod dispatch;
 mod lease;
+pub(crate) mod routing;
 pub(crate) mod stalled_streams;
-pub(crate) mod statuses;
 pub(crate) mod trace;
 
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
-use axum::Router;
+use axum::body::Body;
+use axum::{BoxError, Router};
+use bytes::Bytes;
+use http::{Request, Response};
+use tower::Service;
 
 use crate::audit::Audit;
+use crate::front_end::FrontEnds;
 use crate::server::health::Readiness;
 use authenticate::Authenticator;
 use authorize::Authorize;
-use count::{CallMetrics, Count};
+use count::CallMetrics;
 use deadline::Deadlines;
-use statuses::Statuses;
-use trace::Trace;
+use trace::{Trace, TracedBody, Tracing};
 
-/// All layers. Cloned for each call, which is cheap.
-pub(crate) type Middleware = Trace<Count<Authorize<Deadlines<Statuses<Router>>>>>;
+/// All layers. Clones share them.
+#[derive(Clone)]
+pub(crate) struct Middleware(Arc<Layers>);
 
-/// Wraps `router` in the layers.
+struct Layers {
+    front_ends: FrontEnds,
+    outermost: Trace,
+}
+
+/// Wraps `router` and `front_ends` in the layers.
 pub(crate) fn build(
     router: Router,
     readiness: Readiness,
@@ -48,7 +62,27 @@ pub(crate) fn build(
     call_metrics: Arc<CallMetrics>,
     authenticator: Arc<Authenticator>,
     audit: Audit,
+    front_ends: FrontEnds,
 ) -> Middleware {
-    let deadlines = Deadlines::new(Statuses::new(router), readiness, call_timeout_max);
-    Trace::new(Count::new(Authorize::new(deadlines, authenticator), call_metrics), audit)
+    let deadlines = Deadlines::new(router, readiness, call_timeout_max);
+    let outermost = Trace::new(Authorize::new(deadlines, authenticator), call_metrics, audit);
+    Middleware(Arc::new(Layers { front_ends, outermost }))
+}
+
+impl<B> Service<Request<B>> for Middleware
+where
+    B: http_body::Body<Data = Bytes> + Send + 'static,
+    B::Error: Into<BoxError>,
+{
+    type Response = Response<TracedBody>;
+    type Error = Infallible;
+    type Future = Tracing;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<B>) -> Tracing {
+        self.0.outermost.call(routing::resolve(&self.0.front_ends, request.map(Body::new)))
+    }
 }

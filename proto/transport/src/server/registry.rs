@@ -12,6 +12,7 @@
 //! Choosing a connection to close is linear in the number of connections.
 
 mod capacity;
+mod failures;
 mod usage;
 
 use std::cmp::Reverse;

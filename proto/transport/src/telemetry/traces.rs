@@ -34,7 +34,7 @@ use export::Exporter;
 use sampler::Sampler;
 
 pub use config::TracingConfig;
-pub(crate) use server_span::Credential;
+pub(crate) use server_span::{Credential, http_span, rpc_span};
 pub use server_span::{ForwardedStream, ServerSpan, SharedCall};
 
 /// How long an exiting process waits for the collector to accept its last spans.

@@ -7,11 +7,18 @@ use annals_edn::Error;
 use subtle::ConstantTimeEq;
 
 use super::rejected;
-use crate::auth::principal::{Fingerprint, Principal, Source};
+use crate::auth::principal::{ADMIN_PAIR, Fingerprint, Principal, Source};
 
-/// The pairs, by the hash of `KEY:SECRET` and of `KEY,SECRET`. The time of a lookup depends only on that hash.
+/// What a signature is verified against if its key is unknown, so that this takes as long as for a known key.
+const NO_SECRET: &str = "no secret";
+
 #[derive(Default)]
-pub(super) struct Pairs(HashMap<Fingerprint, Pair>);
+pub(super) struct Pairs {
+    /// By the hash of `KEY:SECRET` and of `KEY,SECRET`. The time of a lookup depends only on that hash.
+    by_digest: HashMap<Fingerprint, Pair>,
+    /// The digests of each key's pairs. A key has several while its secret is rotated.
+    by_key: HashMap<String, Vec<Fingerprint>>,
+}
 
 struct Pair {
     /// As given, because Datomic's request signatures are computed from it.
@@ -20,16 +27,24 @@ struct Pair {
 }
 
 impl Pairs {
-    pub(super) fn new(given: Vec<(String, String)>, databases: Option<&[String]>) -> Self {
-        let mut pairs = HashMap::new();
-        for (key, secret) in given {
+    pub(super) fn new(
+        writers: Vec<(String, String)>,
+        admins: Vec<(String, String)>,
+        databases: Option<&[String]>,
+    ) -> Self {
+        let writers = writers.into_iter().map(|pair| ("pair", pair));
+        let given = writers.chain(admins.into_iter().map(|pair| (ADMIN_PAIR, pair)));
+        let mut pairs = Self::default();
+        for (kind, (key, secret)) in given {
             let digests = [':', ','].map(|separator| digest(&format!("{key}{separator}{secret}")));
-            let principal = Arc::new(Principal::of_pair(&format!("pair:{key}"), Some(digests[0]), databases));
-            pairs.extend(
+            let id = format!("{kind}:{key}");
+            let principal = Arc::new(Principal::of_pair(&id, Some(digests[0]), databases));
+            pairs.by_key.entry(key).or_default().push(digests[0]);
+            pairs.by_digest.extend(
                 digests.map(|digest| (digest, Pair { secret: secret.clone(), principal: principal.clone() })),
             );
         }
-        Self(pairs)
+        pairs
     }
 
     pub(super) fn authenticate(&self, bearer: &str) -> Result<Arc<Principal>, Error> {
@@ -37,12 +52,31 @@ impl Pairs {
             let given = &bearer.as_bytes()[bearer.len().saturating_sub(pair.secret.len())..];
             bool::from(given.ct_eq(pair.secret.as_bytes()))
         };
-        self.0.get(&digest(bearer)).filter(has_secret).map(|pair| pair.principal.clone()).ok_or_else(invalid)
+        let pair = self.by_digest.get(&digest(bearer)).filter(has_secret);
+        pair.map(|pair| pair.principal.clone()).ok_or_else(invalid)
+    }
+
+    pub(super) fn has_key(&self, key: &str) -> bool {
+        self.by_key.contains_key(key)
+    }
+
+    /// An unknown key and a wrong signature have the same error.
+    pub(super) fn authenticate_signature(
+        &self,
+        key: &str,
+        verify: impl Fn(&str) -> bool,
+    ) -> Result<Arc<Principal>, Error> {
+        let Some(digests) = self.by_key.get(key) else {
+            std::hint::black_box(verify(NO_SECRET));
+            return Err(invalid());
+        };
+        let mut pairs = digests.iter().filter_map(|digest| self.by_digest.get(digest));
+        pairs.find(|pair| verify(&pair.secret)).map(|pair| pair.principal.clone()).ok_or_else(invalid)
     }
 
     /// The current principal of a pair that has authenticated.
     pub(super) fn find(&self, digest: Fingerprint) -> Result<Arc<Principal>, Error> {
-        self.0.get(&digest).map(|pair| pair.principal.clone()).ok_or_else(invalid)
+        self.by_digest.get(&digest).map(|pair| pair.principal.clone()).ok_or_else(invalid)
     }
 }
 

@@ -1,4 +1,8 @@
-//! The request side of a call: charges its messages to the connection, and ends it if they stop arriving.
+//! The request side of a call: charges its messages to the connection, and ends it if they stop arriving. The
+//! body of a request that is not a gRPC call is one message.
+//!
+//! Many HTTP clients send their whole request before they read the response. If the server closed the connection on an
+//! unread body, they would get a reset instead of its 401 or 413. The rest of such a body is therefore discarded.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -11,12 +15,17 @@ use annals_edn::{Code, Error};
 use annals_wire::error::RETRY_AFTER_MS;
 use axum::BoxError;
 use bytes::Bytes;
-use http::Request;
+use http::header::EXPECT;
+use http::{Request, StatusCode, Version};
 use http_body::{Body, Frame, SizeHint};
+use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use tokio::time::{Sleep, sleep};
+use tokio::runtime::Handle;
+use tokio::time::{Sleep, sleep, timeout};
 
+use crate::front_end::with_status;
 use crate::server::cutoffs::Reason;
+use crate::server::middleware::routing::is_grpc;
 use crate::server::registry::Usage;
 
 /// The charge for a call itself: its task, headers and codec buffers.
@@ -29,6 +38,9 @@ const RETRY_DELAY_MS: u64 = 200;
 const PREFIX_BYTES: usize = 5;
 /// The only method whose client may pause between messages before the response has begun.
 const UPLOAD_PATH: &str = "/annals.v1.SegmentService/Keep";
+/// How much of an unread body is discarded. That also ends after a pause of [`DISCARD_PAUSE`], or the stall timeout.
+const DISCARD_BYTES: u64 = 64 << 20;
+const DISCARD_PAUSE: Duration = Duration::from_secs(5);
 
 /// The state that the request and the response of one call share. It is charged until both have ended.
 pub(super) struct Call {
@@ -37,13 +49,22 @@ pub(super) struct Call {
     message_bytes: AtomicUsize,
     /// Whether the client may pause between messages: the call is an upload, or its response has begun.
     pub(super) may_pause: AtomicBool,
+    pub(super) is_grpc: bool,
+    pub(super) is_http1: bool,
+    /// Whether the client may wait for `100 Continue` before it sends the body.
+    expects_continue: bool,
+    /// Set if the rest of the body may not be read, so that HTTP/1 would not find the start of the next request.
+    pub(super) must_close: AtomicBool,
 }
 
 /// A request body that is charged and has a timeout.
 pub(super) struct RequestBody {
-    body: Incoming,
+    /// Taken when it has ended.
+    body: Option<Incoming>,
     call: Arc<Call>,
     framing: Framing,
+    /// The bytes read so far, unless this is a gRPC call.
+    read: usize,
     timeout: Duration,
     /// Runs while the service waits for data.
     waiting: Option<Pin<Box<Sleep>>>,
@@ -63,8 +84,16 @@ struct Framing {
 impl Call {
     pub(super) fn begin<B>(usage: Arc<Usage>, request: &Request<B>) -> Arc<Self> {
         usage.charge(CALL_BYTES);
-        let may_pause = AtomicBool::new(request.uri().path() == UPLOAD_PATH);
-        Arc::new(Self { usage, message_bytes: AtomicUsize::new(0), may_pause })
+        let is_grpc = is_grpc(request);
+        Arc::new(Self {
+            usage,
+            message_bytes: AtomicUsize::new(0),
+            may_pause: AtomicBool::new(request.uri().path() == UPLOAD_PATH),
+            is_grpc,
+            is_http1: request.version() < Version::HTTP_2,
+            expects_continue: !is_grpc && request.headers().contains_key(EXPECT),
+            must_close: AtomicBool::new(false),
+        })
     }
 
     /// Charges a message as soon as its length is known, which is when the decoder allocates it.
@@ -86,6 +115,18 @@ impl Call {
         self.usage.charge(more);
         Ok(())
     }
+
+    /// Counts a call whose client has owed data for the whole `timeout`, and returns its error.
+    fn stalled(&self, timeout: Duration) -> Error {
+        self.usage.count(Reason::RequestStalled);
+        self.must_close.store(true, Relaxed);
+        let message = format!("the request is incomplete, and no data arrived for {timeout:?}");
+        let error = Error::new(Code::DeadlineExceeded, message);
+        match self.is_grpc {
+            true => error.hint("send the whole message, and end the request stream of a unary call"),
+            false => with_status(error.hint("send the whole body"), StatusCode::REQUEST_TIMEOUT),
+        }
+    }
 }
 
 impl Drop for Call {
@@ -96,20 +137,40 @@ impl Drop for Call {
 
 impl RequestBody {
     pub(super) fn new(body: Incoming, call: Arc<Call>, timeout: Duration) -> Self {
-        Self { body, call, framing: Framing::default(), timeout, waiting: None }
+        Self { body: Some(body), call, framing: Framing::default(), read: 0, timeout, waiting: None }
     }
 
-    /// Ready when the client has owed data for the whole timeout.
-    fn poll_stalled(&mut self, cx: &mut Context<'_>) -> Poll<Error> {
-        let may_pause = self.framing.is_between_messages() && self.call.may_pause.load(Relaxed);
-        if may_pause || self.call.usage.is_node {
-            return Poll::Pending;
+    fn poll_charged(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Frame<Bytes>>, BoxError>> {
+        let call = &self.call;
+        let failure = |error: Error| match call.is_grpc {
+            true => BoxError::from(annals_wire::to_status(&error)),
+            false => BoxError::from(error),
+        };
+        let Some(body) = &mut self.body else { return Poll::Ready(Ok(None)) };
+        if !call.is_grpc {
+            let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
+            call.reserve(self.read.saturating_add(announced)).map_err(failure)?;
         }
-        ready!(self.waiting.get_or_insert_with(|| Box::pin(sleep(self.timeout))).as_mut().poll(cx));
-        self.call.usage.count(Reason::RequestStalled);
-        let message = format!("the request is incomplete, and no data arrived for {:?}", self.timeout);
-        let hint = "send the whole message, and end the request stream of a unary call";
-        Poll::Ready(Error::new(Code::DeadlineExceeded, message).hint(hint))
+        let Poll::Ready(frame) = Pin::new(body).poll_frame(cx) else {
+            let may_pause =
+                call.is_grpc && self.framing.is_between_messages() && call.may_pause.load(Relaxed);
+            if may_pause || call.usage.is_node {
+                return Poll::Pending;
+            }
+            ready!(self.waiting.get_or_insert_with(|| Box::pin(sleep(self.timeout))).as_mut().poll(cx));
+            return Poll::Ready(Err(failure(call.stalled(self.timeout))));
+        };
+        self.waiting = None;
+        let Some(frame) = frame.transpose()? else {
+            self.body = None;
+            return Poll::Ready(Ok(None));
+        };
+        match frame.data_ref() {
+            Some(data) if call.is_grpc => call.reserve(self.framing.advance(data)).map_err(failure)?,
+            Some(data) => self.read += data.len(),
+            None => {}
+        }
+        Poll::Ready(Ok(Some(frame)))
     }
 }
 
@@ -121,27 +182,38 @@ impl Body for RequestBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
-        let this = &mut *self;
-        let status = |error: Error| BoxError::from(annals_wire::to_status(&error));
-        let Poll::Ready(frame) = Pin::new(&mut this.body).poll_frame(cx) else {
-            return this.poll_stalled(cx).map(|error| Some(Err(status(error))));
-        };
-        this.waiting = None;
-        Poll::Ready(frame.map(|frame| {
-            let frame = frame?;
-            if let Some(data) = frame.data_ref() {
-                this.call.reserve(this.framing.advance(data)).map_err(status)?;
-            }
-            Ok(frame)
-        }))
+        self.poll_charged(cx).map(Result::transpose)
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+        self.body.as_ref().is_none_or(Incoming::is_end_stream)
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
+        self.body.as_ref().map_or_else(|| SizeHint::with_exact(0), Incoming::size_hint)
+    }
+}
+
+impl Drop for RequestBody {
+    fn drop(&mut self) {
+        let Some(body) = self.body.take().filter(|body| !self.call.is_grpc && !body.is_end_stream()) else {
+            return;
+        };
+        let fits = body.size_hint().exact().is_some_and(|rest| rest <= DISCARD_BYTES);
+        self.call.must_close.fetch_or(!fits || self.call.expects_continue, Relaxed);
+        if let Ok(runtime) = Handle::try_current() {
+            runtime.spawn(timeout(self.timeout, discard(body)));
+        }
+    }
+}
+
+/// Reads the rest of a body that nobody wants. The response is sent in the meantime.
+async fn discard(mut body: Incoming) {
+    let mut bytes = 0;
+    while bytes <= DISCARD_BYTES
+        && let Ok(Some(Ok(frame))) = timeout(DISCARD_PAUSE, body.frame()).await
+    {
+        bytes += frame.data_ref().map_or(0, |data| data.len() as u64);
     }
 }
 

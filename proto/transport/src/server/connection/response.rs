@@ -2,6 +2,9 @@
 //!
 //! The HTTP/2 library limits only the streams that are reset before the server sees them. A client that waits a moment
 //! could start work without limit, because a stream that is reset no longer counts as concurrent.
+//!
+//! When a body fails, the library discards what it has not sent. The error is therefore held back until the earlier data
+//! is written, so that an HTTP client gets the status, and whatever the body says about the failure.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -12,13 +15,16 @@ use std::time::{Duration, Instant};
 
 use annals_wire::error::asks_to_reconnect;
 use bytes::{Buf, Bytes};
-use http::{HeaderMap, Response};
+use futures_util::future::BoxFuture;
+use http::header::CONNECTION;
+use http::{HeaderMap, HeaderValue, Response};
 use http_body::{Body, Frame, SizeHint};
 use pin_project_lite::pin_project;
+use tokio::sync::oneshot;
+use tokio::task::yield_now;
 
 use super::request::Call;
 use crate::server::cutoffs::Reason;
-use crate::server::middleware::body::CallBody;
 use crate::server::middleware::trace::TracedBody;
 use crate::server::registry::Usage;
 
@@ -46,8 +52,12 @@ pin_project! {
 
 /// A response body whose data is charged.
 pub(super) struct ResponseBody {
-    body: TracedBody<CallBody>,
+    body: TracedBody,
     progress: Progress,
+    /// Ends when the last data has been written. Only for HTTP/2 requests that are not gRPC calls.
+    written: Option<oneshot::Receiver<Infallible>>,
+    /// The error of the body, once it is due.
+    abort: Option<BoxFuture<'static, axum::Error>>,
 }
 
 /// Response data. HTTP drops it once it is written, which can be long after the call has ended.
@@ -55,6 +65,7 @@ pub(super) struct Unsent {
     data: Bytes,
     usage: Arc<Usage>,
     charged: usize,
+    _written: Option<oneshot::Sender<Infallible>>,
 }
 
 impl Progress {
@@ -95,20 +106,29 @@ impl Drop for Progress {
 
 impl<F> Future for Responding<F>
 where
-    F: Future<Output = Result<Response<TracedBody<CallBody>>, Infallible>>,
+    F: Future<Output = Result<Response<TracedBody>, Infallible>>,
 {
     type Output = Result<Response<ResponseBody>, Infallible>;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.project();
-        let Ok(response) = ready!(this.inner.poll(cx));
+        let Ok(mut response) = ready!(this.inner.poll(cx));
         let mut progress = this.progress.take().expect("a future is not polled after it is ready");
         progress.call.may_pause.store(true, Relaxed);
         progress.has_responded = response.body().is_end_stream();
-        if progress.has_responded && is_reconnect(response.headers()) {
-            progress.call.usage.reconnect.notify_one();
+        let (call, headers) = (&progress.call, response.headers_mut());
+        // In HTTP/2, the equivalent of `connection: close` is a GOAWAY.
+        let reconnects = match (call.is_grpc, call.is_http1) {
+            (true, _) => progress.has_responded && is_reconnect(headers),
+            (false, is_http1) => !is_http1 && headers.remove(CONNECTION).is_some(),
+        };
+        if reconnects {
+            call.usage.reconnect.notify_one();
         }
-        Poll::Ready(Ok(response.map(|body| ResponseBody { body, progress })))
+        if call.is_http1 && call.must_close.load(Relaxed) {
+            headers.insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        Poll::Ready(Ok(response.map(|body| ResponseBody { body, progress, written: None, abort: None })))
     }
 }
 
@@ -119,6 +139,33 @@ fn is_reconnect(headers: &HeaderMap) -> bool {
             .is_some_and(|status| asks_to_reconnect(&annals_wire::from_status(&status)))
 }
 
+impl ResponseBody {
+    fn unsent(&mut self, data: Bytes) -> Unsent {
+        let Call { usage, is_grpc, is_http1, .. } = &*self.progress.call;
+        let charged = usage.cost(data.len());
+        usage.charge(charged);
+        let (sender, receiver) = (!is_grpc && !is_http1).then(oneshot::channel).unzip();
+        self.written = receiver;
+        Unsent { data, usage: usage.clone(), charged, _written: sender }
+    }
+
+    /// Returns `error` once the response so far has been written.
+    fn after_flush(&mut self, error: axum::Error) -> BoxFuture<'static, axum::Error> {
+        let (call, written) = (self.progress.call.clone(), self.written.take());
+        Box::pin(async move {
+            let flushed = call.usage.flushed.notified();
+            // The connection gets a turn, in which it writes the headers and flushes.
+            yield_now().await;
+            if call.is_http1 {
+                flushed.await;
+            } else if let Some(written) = written {
+                let _ = written.await;
+            }
+            error
+        })
+    }
+}
+
 impl Body for ResponseBody {
     type Data = Unsent;
     type Error = axum::Error;
@@ -127,28 +174,31 @@ impl Body for ResponseBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Unsent>, axum::Error>>> {
-        let Self { body, progress } = &mut *self;
-        let polled = Pin::new(body).poll_frame(cx);
-        // After a frame, the body is not polled again until the client has made room for it.
-        progress.set_working(polled.is_pending());
-        progress.has_responded |= polled.is_ready();
-        polled.map_ok(|frame| frame.map_data(|data| Unsent::new(data, &progress.call.usage)))
+        let this = &mut *self;
+        loop {
+            if let Some(abort) = &mut this.abort {
+                let error = ready!(abort.as_mut().poll(cx));
+                this.abort = None;
+                return Poll::Ready(Some(Err(error)));
+            }
+            let polled = Pin::new(&mut this.body).poll_frame(cx);
+            // After a frame, the body is not polled again until the client has made room for it.
+            this.progress.set_working(polled.is_pending());
+            this.progress.has_responded |= polled.is_ready();
+            match ready!(polled) {
+                Some(Ok(frame)) => return Poll::Ready(Some(Ok(frame.map_data(|data| this.unsent(data))))),
+                Some(Err(error)) => this.abort = Some(this.after_flush(error)),
+                None => return Poll::Ready(None),
+            }
+        }
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+        self.abort.is_none() && self.body.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
         self.body.size_hint()
-    }
-}
-
-impl Unsent {
-    fn new(data: Bytes, usage: &Arc<Usage>) -> Self {
-        let charged = usage.cost(data.len());
-        usage.charge(charged);
-        Self { data, usage: usage.clone(), charged }
     }
 }
 

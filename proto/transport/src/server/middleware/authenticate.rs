@@ -1,4 +1,4 @@
-//! Finds the sender of a request: the holder of the connection's certificate, or else of the `authorization` header.
+//! Finds the sender of a request: the holder of the connection's certificate, or else of the request's credential.
 //!
 //! The result is usually known at once. A request waits only for new signing keys, for an access key that may have been
 //! created a moment ago, or because its connection has sent too many invalid credentials.
@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use annals_edn::{Code, Error};
 use futures_util::future::BoxFuture;
-use http::header::AUTHORIZATION;
 use http::{HeaderValue, Request};
 use tokio::time::sleep;
 
 use crate::auth::AccessControl;
 use crate::auth::control::{Attempt, REASON, is_key, rejected};
 use crate::auth::identity::Principal;
+use crate::auth::routes::Protocol;
+use crate::front_end::Credential;
 use crate::server::registry::Usage;
 use crate::telemetry::metrics::definitions::{ACCESS_REVISION, AUTHENTICATION_FAILURES, CLUSTER_VERSION};
 use crate::telemetry::metrics::{Counter, Report};
@@ -33,6 +34,16 @@ pub(crate) struct Authenticator {
     failures: [Counter; REASONS.len()],
 }
 
+/// The credential in a request.
+pub(super) enum Presented {
+    None,
+    /// The `authorization` header.
+    Header(HeaderValue),
+    /// What a front end has found.
+    Parsed(Credential),
+    Malformed(Error),
+}
+
 /// Who sent a request, or why that is not known.
 pub(super) enum Sender {
     Known(Result<Arc<Principal>, Error>),
@@ -47,25 +58,38 @@ enum Wait {
     Rules,
 }
 
+impl Presented {
+    pub(super) fn header(value: Option<HeaderValue>) -> Self {
+        value.map_or(Self::None, Self::Header)
+    }
+}
+
 impl Authenticator {
     pub(crate) fn new(access: AccessControl) -> Self {
         Self { access, failures: Default::default() }
     }
 
-    /// Authenticates `request`, and removes its bearer credential, so that no service can log it.
-    pub(super) fn sender<B>(&self, request: &mut Request<B>) -> Sender {
-        let header = request.headers_mut().remove(AUTHORIZATION);
+    /// Authenticates `request`, whose own credential is `presented`.
+    pub(super) fn sender<B>(&self, request: &Request<B>, presented: Presented, protocol: Protocol) -> Sender {
         // A connection provides this unless its certificate has already identified it.
         let usage = request.extensions().get::<Arc<Usage>>();
         let certificate = request.extensions().get::<Arc<Principal>>();
         let own = certificate.filter(|principal| !principal.identities.is_empty());
-        let sender = match (own, header) {
+        let sender = match (own, presented) {
             (Some(principal), _) => self.holder(principal),
-            (None, Some(header)) => return self.bearer(&header, usage),
-            (None, None) => match (self.access.anonymous(), certificate) {
+            (None, Presented::Header(header)) => match bearer_of(&header) {
+                Some(bearer) => return self.bearer(bearer, usage),
+                None => Err(malformed()),
+            },
+            (None, Presented::Parsed(Credential::Bearer(bearer))) => return self.bearer(&bearer, usage),
+            (None, Presented::Parsed(Credential::Signature { key, verify })) => {
+                return self.signature(key, verify, usage);
+            }
+            (None, Presented::Malformed(error)) => Err(error),
+            (None, Presented::None) => match (self.access.anonymous(), certificate) {
                 (Some(anonymous), _) => Ok(anonymous),
                 (None, Some(foreign)) => self.holder(foreign),
-                (None, None) => Err(missing()),
+                (None, None) => Err(missing(protocol)),
             },
         };
         Sender::Known(
@@ -95,24 +119,44 @@ impl Authenticator {
         Ok(self.access.renew(certificate)?.unwrap_or_else(|| certificate.clone()))
     }
 
-    fn bearer(&self, header: &HeaderValue, usage: Option<&Arc<Usage>>) -> Sender {
-        let Some(bearer) = bearer_of(header) else { return Sender::Known(Err(malformed())) };
-        let is_throttled = usage.is_some_and(|usage| usage.is_throttled());
+    fn bearer(&self, bearer: &str, usage: Option<&Arc<Usage>>) -> Sender {
+        let is_throttled = usage.is_some_and(|usage| usage.failures.is_throttled(bearer));
         let attempt = if is_throttled { Attempt::Throttled } else { Attempt::First };
         let may_be_new = |error: &Error| {
             error.code() == Code::Unauthenticated
                 && is_key(bearer)
-                && !usage.is_some_and(|usage| usage.has_failed_recently())
+                && !usage.is_some_and(|usage| usage.failures.has_recent(bearer))
         };
         let wait = match self.access.authenticate(bearer, attempt) {
-            Ok(Some(principal)) => return Sender::Known(noted(Ok(principal), usage)),
+            Ok(Some(principal)) => return Sender::Known(noted(Ok(principal), bearer, usage)),
             Ok(None) if is_throttled => Wait::Throttle,
             Ok(None) => Wait::SigningKeys,
             Err(error) if may_be_new(&error) => Wait::Rules,
-            Err(error) => return Sender::Known(noted(Err(error), usage)),
+            Err(error) => return Sender::Known(noted(Err(error), bearer, usage)),
         };
         let (access, bearer, usage) = (self.access.clone(), bearer.to_owned(), usage.cloned());
-        Sender::Pending(Box::pin(async move { noted(after(wait, &access, &bearer).await, usage.as_ref()) }))
+        Sender::Pending(Box::pin(async move {
+            noted(after(wait, &access, &bearer).await, &bearer, usage.as_ref())
+        }))
+    }
+
+    fn signature(
+        &self,
+        key: String,
+        verify: impl Fn(&str) -> bool + Send + 'static,
+        usage: Option<&Arc<Usage>>,
+    ) -> Sender {
+        // A signature tests the same secret as the pair's bearer form, so their failures count together.
+        let (access, usage, pair) = (self.access.clone(), usage.cloned(), format!("{key}:"));
+        let is_throttled = usage.as_ref().is_some_and(|usage| usage.failures.is_throttled(&pair));
+        let check = move || noted(access.authenticate_signature(&key, verify), &pair, usage.as_ref());
+        if !is_throttled {
+            return Sender::Known(check());
+        }
+        Sender::Pending(Box::pin(async move {
+            sleep(THROTTLE_DELAY).await;
+            check()
+        }))
     }
 }
 
@@ -133,14 +177,15 @@ async fn after(wait: Wait, access: &AccessControl, bearer: &str) -> Result<Arc<P
     access.authenticate_with_refresh(bearer).await
 }
 
-/// Tells the connection the `outcome` of a bearer credential.
+/// Tells the connection the `outcome` of `credential`.
 fn noted(
     outcome: Result<Arc<Principal>, Error>,
+    credential: &str,
     usage: Option<&Arc<Usage>>,
 ) -> Result<Arc<Principal>, Error> {
     match (&outcome, usage) {
         (Ok(principal), Some(usage)) => usage.authenticated(principal),
-        (Err(error), Some(usage)) if error.code() == Code::Unauthenticated => usage.authentication_failed(),
+        (Err(error), Some(usage)) if error.code() == Code::Unauthenticated => usage.failures.add(credential),
         _ => {}
     }
     outcome
@@ -151,12 +196,21 @@ fn bearer_of(header: &HeaderValue) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then(|| credential.trim_start())
 }
 
-fn missing() -> Error {
-    rejected("missing", "this request requires a client certificate, an access key or a JWT")
-        .hint("set access_key, or tls.cert and tls.key, in the profile")
+fn missing(protocol: Protocol) -> Error {
+    match protocol {
+        Protocol::Grpc => {
+            rejected("missing", "this request requires a client certificate, an access key or a JWT")
+                .hint("set access_key, or tls.cert and tls.key, in the profile")
+        }
+        Protocol::Http => rejected("missing", "this request requires an access key, a key pair or a JWT")
+            .hint(
+                "send the header `Authorization: Bearer KEY`; an administrator can create a key with \
+             `annals access key create`",
+            ),
+    }
 }
 
 fn malformed() -> Error {
     rejected("invalid", "the authorization header does not contain a bearer credential")
-        .hint("send `authorization: Bearer CREDENTIAL`")
+        .hint("send `Authorization: Bearer KEY`; if KEY comes from a variable, check that it is set")
 }

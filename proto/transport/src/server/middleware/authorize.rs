@@ -1,232 +1,158 @@
-//! The middleware that enforces the route table and attaches a caller to each request.
+//! The middleware that enforces the rules of a request's route, and attaches a caller to the request.
 
-use std::convert::Infallible;
 use std::future::ready;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
-use annals_edn::{Code, Error, Kind};
+use annals_edn::Error;
+use axum::body::Body;
 use futures_util::future::{BoxFuture, Either};
-use http::header::{CONTENT_TYPE, USER_AGENT, WWW_AUTHENTICATE};
-use http::{HeaderValue, Request, Response, StatusCode, Version};
-use tower::Service;
+use http::header::USER_AGENT;
+use http::{HeaderValue, Request, Response};
 
 use super::authenticate::{Authenticator, Sender};
 use super::body::CallBody;
+use super::deadline::{Deadlines, Timed};
+use super::lease::Rights;
+use super::routing::{Routed, Target};
 use crate::auth::identity::Principal;
 use crate::auth::permit::Permit;
-use crate::auth::routes::{self, Access, Protocol, Route};
+use crate::auth::routes::{Access, Protocol, Route};
 use crate::auth::{AccessControl, CALLER_HEADER, supported_version};
+use crate::front_end::HttpCall;
 
-/// The inner service's response, or else a rejection or a response that has to wait for authentication.
-type ResponseFuture<F> = Either<F, BoxFuture<'static, Result<Response<CallBody>, Infallible>>>;
+/// The inner layer's response, or else one that is known at once or has to wait for authentication.
+pub(super) type Authorizing = Either<Timed, BoxFuture<'static, Result<Response<CallBody>, Error>>>;
 
-/// Rejects requests that the route table does not permit.
+/// Rejects requests that their route does not permit.
 #[derive(Clone)]
-pub(crate) struct Authorize<S> {
-    inner: S,
+pub(super) struct Authorize {
+    inner: Deadlines,
     authenticator: Arc<Authenticator>,
 }
 
-impl<S> Authorize<S> {
-    pub(crate) fn new(inner: S, authenticator: Arc<Authenticator>) -> Self {
+impl Authorize {
+    pub(super) fn new(inner: Deadlines, authenticator: Arc<Authenticator>) -> Self {
         Self { inner, authenticator }
     }
 
-    /// Passes on a request of `sender` if its route permits that.
-    fn admit<B>(
-        &mut self,
-        mut request: Request<B>,
-        route: Option<&Route>,
-        sender: Result<Arc<Principal>, Error>,
-    ) -> ResponseFuture<S::Future>
-    where
-        S: Service<Request<B>>,
-    {
-        match sender.and_then(|sender| authorize(&self.authenticator.access, &mut request, route, sender)) {
-            Ok(()) => Either::Left(self.inner.call(request)),
-            Err(error) => {
-                self.authenticator.count(&error);
-                Either::Right(Box::pin(ready(Ok(rejection(&request, &error)))))
-            }
+    pub(super) fn call(&self, routed: Routed) -> Authorizing {
+        let Routed { request, target, credential, http } = routed;
+        let route = match target {
+            Target::Route(route) => Ok(route),
+            Target::Unknown(error) => Err(error),
+            Target::Rejected(error) => return immediate(Err(error)),
+        };
+        // A browser sends no credential with a preflight request.
+        if let Some(call) = http.as_ref().filter(|call| call.is_preflight()) {
+            return immediate(call.preflight().map(|response| response.map(CallBody::without_lease)));
         }
-    }
-}
-
-impl<S, B> Service<Request<B>> for Authorize<S>
-where
-    S: Service<Request<B>, Response = Response<CallBody>, Error = Infallible> + Clone + Send + 'static,
-    S::Future: Send,
-    B: Send + 'static,
-{
-    type Response = Response<CallBody>;
-    type Error = Infallible;
-    type Future = ResponseFuture<S::Future>;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        self.inner.poll_ready(cx)
-    }
-
-    fn call(&mut self, mut request: Request<B>) -> Self::Future {
-        let route = routes::find(request.uri().path());
-        if route.is_some_and(|route| route.access == Access::Open) {
-            return Either::Left(self.inner.call(request));
+        if let Ok(route @ Route { access: Access::Open, .. }) = route {
+            return started(self.inner.call(request, route, http.map_or(Rights::Open, Rights::Http)));
         }
-        match self.authenticator.sender(&mut request) {
-            Sender::Known(sender) => self.admit(request, route, sender),
+        let protocol = if http.is_some() { Protocol::Http } else { Protocol::Grpc };
+        match self.authenticator.sender(&request, credential, protocol) {
+            Sender::Known(sender) => started(self.admit(request, route, http, sender)),
             Sender::Pending(sender) => {
-                let mut this = self.clone();
+                let this = self.clone();
                 Either::Right(Box::pin(async move {
                     let sender = sender.await;
-                    this.admit(request, route, sender).await
+                    this.admit(request, route, http, sender)?.await
                 }))
             }
         }
     }
+
+    /// Passes on a request of `sender` if its route permits that.
+    fn admit(
+        &self,
+        mut request: Request<Body>,
+        route: Result<&'static Route, Error>,
+        http: Option<Arc<HttpCall>>,
+        sender: Result<Arc<Principal>, Error>,
+    ) -> Result<Timed, Error> {
+        let access = &self.authenticator.access;
+        let authorized = sender.and_then(|sender| {
+            let route = route?;
+            let rights = match http {
+                Some(call) => authorize_http(access, call, route, sender)?,
+                None => authorize_grpc(access, &mut request, route, sender)?,
+            };
+            Ok((route, rights))
+        });
+        let (route, rights) = authorized.inspect_err(|error| self.authenticator.count(error))?;
+        self.inner.call(request, route, rights)
+    }
 }
 
-/// Checks a request of `sender` against its route, and attaches its principal, its caller and its permit.
-fn authorize<B>(
+fn started(call: Result<Timed, Error>) -> Authorizing {
+    call.map_or_else(|error| immediate(Err(error)), Either::Left)
+}
+
+fn immediate(outcome: Result<Response<CallBody>, Error>) -> Authorizing {
+    Either::Right(Box::pin(ready(outcome)))
+}
+
+/// Checks a gRPC call of `sender` against its route, and attaches its principal and its caller.
+fn authorize_grpc<B>(
     access: &AccessControl,
     request: &mut Request<B>,
-    route: Option<&Route>,
+    route: &Route,
     sender: Arc<Principal>,
-) -> Result<(), Error> {
-    let route = route.ok_or_else(|| unlisted(request))?;
+) -> Result<Rights, Error> {
     let headers = request.headers();
     let forwarded = headers.get(CALLER_HEADER).map(|caller| access.forwarded(&sender, caller.as_bytes()));
     let version = || supported_version(headers.get(USER_AGENT).map(HeaderValue::as_bytes));
     let permit = Permit::new(access, route, sender.clone(), forwarded.transpose()?, version)?;
-    if route.protocol == Protocol::Grpc && request.version() < Version::HTTP_2 {
-        return Err(Error::new(Code::Unsupported, "gRPC requires HTTP/2"));
-    }
     let extensions = request.extensions_mut();
     match extensions.get_mut::<Arc<Principal>>() {
         Some(principal) => *principal = sender,
         None => _ = extensions.insert(sender),
     }
     extensions.insert(permit.caller().clone());
-    extensions.insert(permit);
-    Ok(())
+    Ok(Rights::Grpc(permit))
 }
 
-fn unlisted<B>(request: &Request<B>) -> Error {
-    let path = request.uri().path();
-    match protocol(request) {
-        Protocol::Grpc => Error::new(Code::Unsupported, format!("unknown service or method {path}"))
-            .hint("list the available methods with gRPC reflection; the server may be older than the client"),
-        Protocol::Http => Error::new(Code::Unsupported, format!("unknown path {path}")),
-    }
-}
-
-/// The protocol of a request's route. For an unlisted path, the content type decides.
-fn protocol<B>(request: &Request<B>) -> Protocol {
-    let content_type = request.headers().get(CONTENT_TYPE);
-    let is_grpc = content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
-    let by_content_type = if is_grpc { Protocol::Grpc } else { Protocol::Http };
-    routes::find(request.uri().path()).map_or(by_content_type, |route| route.protocol)
-}
-
-/// The response that reports `error` in the request's protocol.
-fn rejection<B>(request: &Request<B>, error: &Error) -> Response<CallBody> {
-    if protocol(request) == Protocol::Grpc {
-        return CallBody::refusal(error);
-    }
-    let status = match error.code() {
-        Code::Unauthenticated => StatusCode::UNAUTHORIZED,
-        Code::Unsupported => StatusCode::NOT_FOUND,
-        _ if error.kind() == Kind::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
-        _ => StatusCode::FORBIDDEN,
-    };
-    let mut response = CallBody::plain_refusal(status, error);
-    if status == StatusCode::UNAUTHORIZED {
-        response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"annals\""));
-    }
-    response
+/// Checks an HTTP request of `sender` against its origin and its route. Nodes forward callers only over gRPC.
+fn authorize_http(
+    access: &AccessControl,
+    call: Arc<HttpCall>,
+    route: &Route,
+    sender: Arc<Principal>,
+) -> Result<Rights, Error> {
+    call.check_origin(&sender)?;
+    call.set_permit(Permit::new(access, route, sender, None, || supported_version(None))?);
+    Ok(Rights::Http(call))
 }
 
 #[cfg(test)]
 mod tests {
+    use annals_edn::Code;
+
     use super::*;
-    use crate::auth::Caller;
+    use crate::auth::{Caller, routes};
 
     const NODE: &str = "annals://dev/node/1";
     const ADMIN: &str = "annals://dev/client/root?roles=admin";
     const CLERK: &str = "annals://dev/client/clerk?roles=admin&databases=shop";
 
-    fn request(path: &str, certificate: Option<&str>, header: Option<(&str, &str)>) -> Request<()> {
-        let mut request = Request::builder().uri(path).version(Version::HTTP_2);
-        if let Some(uri) = certificate {
-            request = request.extension(Arc::new(Principal::new("dev", &[uri.to_owned()], &[])));
-        }
-        header
-            .into_iter()
-            .fold(request, |request, (name, value)| request.header(name, value))
-            .body(())
-            .unwrap()
-    }
-
-    fn authorize(request: &mut Request<()>) -> Result<(), Error> {
-        let authenticator = Authenticator::new(AccessControl::default());
-        let Sender::Known(sender) = authenticator.sender(request) else {
-            panic!("there is nothing to wait for")
-        };
-        let route = routes::find(request.uri().path());
-        super::authorize(&authenticator.access, request, route, sender?)
-    }
-
-    #[test]
-    fn an_http_rejection_says_whether_to_authenticate_or_to_retry() {
-        let metrics = request("/metrics", None, None);
-        let unauthenticated = rejection(&metrics, &Error::new(Code::Unauthenticated, "who?"));
-        assert_eq!(unauthenticated.headers()[WWW_AUTHENTICATE], "Bearer realm=\"annals\"");
-        assert_eq!(rejection(&metrics, &Error::new(Code::AccessStale, "cut off")).status(), 503);
-    }
-
-    #[test]
-    fn every_route_that_is_not_open_needs_and_gets_a_caller() {
-        for route in routes::ROUTES.iter().filter(|route| route.access != Access::Open) {
-            assert!(authorize(&mut request(route.path, None, None)).is_err(), "{}", route.path);
-            let mut request = request(route.path, Some(NODE), None);
-            authorize(&mut request).unwrap();
-            assert!(request.extensions().get::<Caller>().is_some(), "{}", route.path);
-        }
-    }
-
-    #[test]
-    fn an_unlisted_path_is_denied_to_everyone() {
-        let paths =
-            ["/", "/v1/transact", "/health/x", "/annals.v1.QueryService/New", "/grpc.health.v1.Health/New"];
-        for path in paths {
-            for (certificate, code, status) in [
-                (None, Code::Unauthenticated, StatusCode::UNAUTHORIZED),
-                (Some(ADMIN), Code::Unsupported, StatusCode::NOT_FOUND),
-                (Some(NODE), Code::Unsupported, StatusCode::NOT_FOUND),
-            ] {
-                let mut plain = request(path, certificate, None);
-                let error = authorize(&mut plain).unwrap_err();
-                assert_eq!((error.code(), rejection(&plain, &error).status()), (code, status), "{path}");
-                let mut grpc = request(path, certificate, Some(("content-type", "application/grpc+proto")));
-                let error = authorize(&mut grpc).unwrap_err();
-                let status = tonic::Status::from_header_map(rejection(&grpc, &error).headers()).unwrap();
-                assert_eq!(annals_wire::from_status(&status).code(), code, "{path}");
-            }
-        }
+    /// The caller of a call that the holder of the certificate `sender` forwards for the clerk.
+    fn forwarded(path: &str, sender: &str) -> Result<Caller, Error> {
+        let mut request = Request::builder().header(CALLER_HEADER, CLERK).body(()).unwrap();
+        let sender = Arc::new(Principal::new("dev", &[sender.to_owned()], &[]));
+        authorize_grpc(&AccessControl::default(), &mut request, routes::find(path).unwrap(), sender)?;
+        Ok(request.extensions_mut().remove().unwrap())
     }
 
     #[test]
     fn a_forwarded_caller_is_authorized_in_place_of_the_node() {
-        let forwarded = |path, sender| request(path, Some(sender), Some((CALLER_HEADER, CLERK)));
-        let mut create = forwarded("/annals.v1.DatabaseService/CreateDatabase", NODE);
-        authorize(&mut create).unwrap();
-        let caller = create.extensions().get::<Caller>().unwrap();
+        let caller = forwarded("/annals.v1.DatabaseService/CreateDatabase", NODE).unwrap();
         assert_eq!(caller.principal().name, CLERK);
         assert!(caller.scope().includes("shop") && !caller.scope().includes("wages"));
-        for mut denied in [
+        for denied in [
             forwarded("/annals.v1.AdminService/AddMember", NODE),
             forwarded("/annals.v1.DatabaseService/CreateDatabase", ADMIN),
         ] {
-            assert_eq!(authorize(&mut denied).unwrap_err().code(), Code::RoleMissing);
+            assert_eq!(denied.unwrap_err().code(), Code::RoleMissing);
         }
     }
 }

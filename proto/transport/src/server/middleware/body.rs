@@ -7,11 +7,10 @@ use std::task::{Context, Poll};
 use annals_edn::Error;
 use axum::body::Body;
 use bytes::Bytes;
-use http::{HeaderMap, Response, StatusCode};
+use http::HeaderMap;
 use http_body::{Frame, SizeHint};
 use tokio::time::Sleep;
 
-use super::count::Counted;
 use super::lease::{Lease, deadline_exceeded};
 use super::stalled_streams::{State, Stream, StreamMonitor};
 use crate::server::health::CallGuard;
@@ -19,12 +18,11 @@ use crate::server::health::CallGuard;
 type Polled = Poll<Option<Result<Frame<Bytes>, axum::Error>>>;
 
 /// A body with a lease. Holds the call's guard, so that a call counts as running until it is sent or dropped.
-pub(crate) struct CallBody {
+pub(super) struct CallBody {
     source: Source,
     lease: Lease,
     sleep: Option<Pin<Box<Option<Sleep>>>>,
     monitor: Option<Arc<StreamMonitor>>,
-    count: Option<Counted>,
     _guard: Option<CallGuard>,
 }
 
@@ -46,42 +44,25 @@ impl CallBody {
         monitor: Option<Arc<StreamMonitor>>,
         guard: Option<CallGuard>,
     ) -> Self {
-        Self {
-            source: Source::Short { body, frames: 0 },
-            lease,
-            sleep: None,
-            monitor,
-            count: None,
-            _guard: guard,
-        }
+        Self { source: Source::Short { body, frames: 0 }, lease, sleep: None, monitor, _guard: guard }
     }
 
-    /// A complete gRPC error response.
-    pub(crate) fn refusal(error: &Error) -> Response<CallBody> {
-        let (parts, ()) = annals_wire::to_status(error).into_http::<()>().into_parts();
-        Response::from_parts(parts, CallBody::new(Body::empty(), Lease::default(), None, None))
+    /// The body of a response that the middleware has made itself.
+    pub(super) fn without_lease(body: Body) -> Self {
+        Self::new(body, Lease::default(), None, None)
     }
 
-    /// Attaches `counted`, which records the final status when the body is dropped.
-    pub(super) fn count(&mut self, counted: Counted) {
-        self.count = Some(counted);
-    }
-
-    /// An error response for a plain HTTP client.
-    pub(super) fn plain_refusal(status: StatusCode, error: &Error) -> Response<CallBody> {
-        let text = Body::from(format!("{}\n", error.message()));
-        let mut response = Response::new(CallBody::new(text, Lease::default(), None, None));
-        *response.status_mut() = status;
-        response
-    }
-
-    /// Registers the body with the connection's monitor once it turns out to be a stream: it waits, or has a second
-    /// frame of data, which flow control may block.
+    /// Registers the body with the connection's monitor once it turns out to be a stream: it waits, or has more data,
+    /// which flow control may block. A unary gRPC response has one frame of data before its trailers.
     fn monitor_if_stream(&mut self, polled: &Polled) {
         let is_data = matches!(polled, Poll::Ready(Some(Ok(frame))) if frame.is_data());
-        let is_stream = |frames: u8| polled.is_pending() || (is_data && frames > 1);
+        let is_http = self.lease.rights.http().is_some();
+        let is_stream = |body: &Body, frames: u8| {
+            let has_more = || if is_http { !http_body::Body::is_end_stream(body) } else { frames > 1 };
+            polled.is_pending() || (is_data && has_more())
+        };
         match (&mut self.source, &self.monitor) {
-            (Source::Short { body, frames }, Some(monitor)) if is_stream(*frames) => {
+            (Source::Short { body, frames }, Some(monitor)) if is_stream(body, *frames) => {
                 let stream = monitor.add(std::mem::take(body), self.lease.clone());
                 stream.note(&mut stream.state(), is_data);
                 self.source = Source::Watched(stream);
@@ -90,11 +71,14 @@ impl CallBody {
         }
     }
 
-    /// The last frame of a body that we end.
-    fn end(&mut self, reason: &Error) -> Polled {
+    /// The last frame of a body that we end. Plain HTTP clients do not see trailers, so their transfer is aborted.
+    fn end(&mut self, reason: Error) -> Polled {
         self.source = Source::Ended;
+        if self.lease.rights.http().is_some() {
+            return Poll::Ready(Some(Err(axum::Error::new(reason))));
+        }
         let mut trailers = HeaderMap::new();
-        match annals_wire::to_status(reason).add_header(&mut trailers) {
+        match annals_wire::to_status(&reason).add_header(&mut trailers) {
             Ok(()) => Poll::Ready(Some(Ok(Frame::trailers(trailers)))),
             Err(status) => Poll::Ready(Some(Err(axum::Error::new(status)))),
         }
@@ -104,8 +88,12 @@ impl CallBody {
     fn poll_in_time(&mut self, cx: &mut Context<'_>) -> Polled {
         let polled = match self.poll_source(cx) {
             Ok(polled) => polled,
-            Err(reason) => return self.end(&reason),
+            Err(reason) => return self.end(reason),
         };
+        if matches!(polled, Poll::Ready(Some(Err(_)))) {
+            // The abort waits for the client to read, and the producer should not.
+            self.source = Source::Ended;
+        }
         self.monitor_if_stream(&polled);
         if polled.is_ready() {
             return polled;
@@ -113,7 +101,7 @@ impl CallBody {
         // The timer is made at the first wait: most calls never need one.
         let sleep = self.sleep.get_or_insert_with(|| Box::pin(None));
         match self.lease.poll_end(sleep.as_mut(), cx) {
-            Poll::Ready(reason) => self.end(&reason),
+            Poll::Ready(reason) => self.end(reason),
             Poll::Pending => Poll::Pending,
         }
     }
@@ -145,13 +133,7 @@ impl http_body::Body for CallBody {
     type Error = axum::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled {
-        let polled = self.poll_in_time(cx);
-        if let (Poll::Ready(Some(Ok(frame))), Some(count)) = (&polled, &mut self.count)
-            && let Some(trailers) = frame.trailers_ref()
-        {
-            count.note(trailers);
-        }
-        polled
+        self.poll_in_time(cx)
     }
 
     fn is_end_stream(&self) -> bool {

@@ -1,22 +1,17 @@
-//! The outermost layer: counts calls by method, status and error code, and records their latency. Rejected calls are
-//! included.
+//! Counts calls by method, status and error code, and records their latency. Rejected calls are included.
 //!
-//! A call costs one path lookup and three atomic additions, and only errors are decoded. Calls outside the API, such as
-//! health checks and reflection, are not counted.
+//! A call costs one lookup and three atomic additions. The request of a front end is counted under the name of its
+//! route, with the gRPC status of its outcome, so that the labels are bounded and one query covers all protocols. Calls
+//! outside the API, such as health checks and reflection, are not counted.
 
 use std::collections::HashMap;
-use std::convert::Infallible;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
 use annals_edn::Code;
-use http::{HeaderMap, Request, Response};
-use pin_project_lite::pin_project;
-use tower::Service;
 
-use super::body::CallBody;
+use crate::auth::routes::Route;
+use crate::front_end::FrontEnds;
 use crate::telemetry::metrics::definitions::{CALL_SECONDS, CALLS, ERRORS};
 use crate::telemetry::metrics::{Counter, Durations, Report};
 
@@ -40,12 +35,10 @@ const STATUSES: [&str; 17] = [
     "DATA_LOSS",
     "UNAUTHENTICATED",
 ];
-/// The status of a call whose client disconnected before it ended.
-const CANCELLED: usize = 1;
 
 /// The call metrics of a process.
 pub(crate) struct CallMetrics {
-    /// Where each path is in `methods`.
+    /// Where the path of each route is in `methods`.
     places: HashMap<String, usize>,
     methods: Vec<Method>,
     errors: Vec<Counter>,
@@ -59,11 +52,16 @@ struct Method {
 }
 
 impl CallMetrics {
-    pub(crate) fn new() -> Arc<Self> {
-        let method = |name| Method { name, ..Method::default() };
-        let methods: Vec<Method> = annals_wire::method_names().into_iter().map(method).collect();
-        let places =
-            methods.iter().enumerate().map(|(at, method)| (format!("/{}", method.name), at)).collect();
+    pub(crate) fn new(front_ends: &FrontEnds) -> Arc<Self> {
+        let grpc = annals_wire::method_names().into_iter().map(|name| format!("/{name}"));
+        let http = front_ends.routes().into_iter().map(|route| route.path.to_owned());
+        let (mut places, mut methods) = (HashMap::new(), Vec::new());
+        for path in grpc.chain(http) {
+            places.entry(path).or_insert_with_key(|path: &String| {
+                methods.push(Method { name: path.trim_start_matches('/').to_owned(), ..Method::default() });
+                methods.len() - 1
+            });
+        }
         let errors = Code::ALL.iter().map(|_| Counter::default()).collect();
         Arc::new(Self { places, methods, errors })
     }
@@ -81,33 +79,38 @@ impl CallMetrics {
         }
     }
 
-    fn note_error(&self, headers: &HeaderMap) {
-        let code =
-            tonic::Status::from_header_map(headers).map(|status| annals_wire::from_status(&status).code());
-        if let Some(at) = code.and_then(|code| Code::ALL.iter().position(|known| *known == code)) {
-            self.errors[at].add(1);
-        }
+    /// Begins measuring a call, unless its route is not counted.
+    pub(super) fn begin(self: &Arc<Self>, route: &Route) -> Option<Counted> {
+        let at = *self.places.get(route.path)?;
+        Some(Counted {
+            call_metrics: self.clone(),
+            at,
+            begun: Instant::now(),
+            status: tonic::Code::Cancelled,
+        })
     }
 }
 
-/// A call in flight. It is counted when dropped.
-pub(crate) struct Counted {
+/// A call in flight. It is counted when dropped, as cancelled unless it has ended.
+pub(super) struct Counted {
     call_metrics: Arc<CallMetrics>,
     /// The index of its method.
     at: usize,
     begun: Instant,
-    status: usize,
+    status: tonic::Code,
 }
 
 impl Counted {
-    /// Notes the status if these headers, or trailers, have it.
-    pub(crate) fn note(&mut self, headers: &HeaderMap) {
-        let status = headers.get("grpc-status").and_then(|status| status.to_str().ok()?.parse().ok());
-        if let Some(status) = status.filter(|status| *status < STATUSES.len()) {
-            self.status = status;
-            if status != 0 {
-                self.call_metrics.note_error(headers);
-            }
+    /// Counts the call under another route.
+    pub(super) fn reroute(&mut self, route: &Route) {
+        self.at = self.call_metrics.places.get(route.path).copied().unwrap_or(self.at);
+    }
+
+    /// Notes the status that the call has ended with, and the code of its error.
+    pub(super) fn end(&mut self, status: tonic::Code, error: Option<Code>) {
+        self.status = status;
+        if let Some(at) = error.and_then(|code| Code::ALL.iter().position(|known| *known == code)) {
+            self.call_metrics.errors[at].add(1);
         }
     }
 }
@@ -115,67 +118,7 @@ impl Counted {
 impl Drop for Counted {
     fn drop(&mut self) {
         let method = &self.call_metrics.methods[self.at];
-        method.statuses[self.status].add(1);
+        method.statuses[self.status as usize].add(1);
         method.seconds.add(self.begun.elapsed());
-    }
-}
-
-/// The layer.
-#[derive(Clone)]
-pub(crate) struct Count<S> {
-    inner: S,
-    call_metrics: Arc<CallMetrics>,
-}
-
-impl<S> Count<S> {
-    pub(crate) fn new(inner: S, call_metrics: Arc<CallMetrics>) -> Self {
-        Self { inner, call_metrics }
-    }
-}
-
-impl<S, B> Service<Request<B>> for Count<S>
-where
-    S: Service<Request<B>, Response = Response<CallBody>, Error = Infallible>,
-{
-    type Response = Response<CallBody>;
-    type Error = Infallible;
-    type Future = Counting<S::Future>;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        self.inner.poll_ready(cx)
-    }
-
-    fn call(&mut self, request: Request<B>) -> Self::Future {
-        let at = self.call_metrics.places.get(request.uri().path()).copied();
-        let (call_metrics, begun) = (&self.call_metrics, Instant::now());
-        let counted =
-            at.map(|at| Counted { call_metrics: call_metrics.clone(), at, begun, status: CANCELLED });
-        Counting { inner: self.inner.call(request), counted }
-    }
-}
-
-pin_project! {
-    /// The inner response future. Its body takes over the measurement.
-    pub(crate) struct Counting<F> {
-        #[pin]
-        inner: F,
-        counted: Option<Counted>,
-    }
-}
-
-impl<F> Future for Counting<F>
-where
-    F: Future<Output = Result<Response<CallBody>, Infallible>>,
-{
-    type Output = F::Output;
-
-    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let this = self.project();
-        let Ok(mut response) = ready!(this.inner.poll(cx));
-        if let Some(mut counted) = this.counted.take() {
-            counted.note(response.headers());
-            response.body_mut().count(counted);
-        }
-        Poll::Ready(Ok(response))
     }
 }

@@ -2,27 +2,26 @@
 //!
 //! The deadline is the client's `grpc-timeout`, capped at [`crate::Limits::call_timeout_max`]. Services find it as
 //! [`Deadline`] in the request's extensions, and may apply an earlier one. It also covers the response body: a stream
-//! that exceeds it ends with DEADLINE_EXCEEDED in its trailers, and its producer is dropped. A call whose
-//! [`Permit`] lapses ends in the same way.
+//! that exceeds it ends with DEADLINE_EXCEEDED in its trailers, or is aborted if it is not a gRPC stream, and its
+//! producer is dropped. A call whose [`Lease`] ends for another reason ends in the same way.
 
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
+use axum::Router;
 use axum::body::Body;
 use http::{HeaderMap, Request, Response};
 use pin_project_lite::pin_project;
 use tokio::time::{Instant, Sleep};
-use tower::Service;
 
 use super::body::CallBody;
-use super::lease::Lease;
+use super::dispatch::{Dispatched, dispatch};
+use super::lease::{Lease, Rights, draining};
 use super::stalled_streams::StreamMonitor;
-use crate::auth::permit::Permit;
-use crate::auth::routes::{self, Lifetime};
+use crate::auth::routes::{Lifetime, Protocol, Route};
 use crate::server::health::{CallGuard, Readiness, State};
 
 const TIMEOUT_HEADER: &str = "grpc-timeout";
@@ -49,112 +48,73 @@ pub fn timed<M>(request: tonic::Request<M>, limit_ms: impl FnOnce(&mut M) -> &mu
 
 /// The layer.
 #[derive(Clone)]
-pub(crate) struct Deadlines<S> {
-    inner: S,
+pub(super) struct Deadlines {
+    router: Router,
     readiness: Readiness,
     timeout_max: Duration,
 }
 
-impl<S> Deadlines<S> {
-    pub(crate) fn new(inner: S, readiness: Readiness, timeout_max: Duration) -> Self {
-        Self { inner, readiness, timeout_max }
+impl Deadlines {
+    pub(super) fn new(router: Router, readiness: Readiness, timeout_max: Duration) -> Self {
+        Self { router, readiness, timeout_max }
     }
 
-    /// The request's deadline and drain guard, as its route's lifetime requires.
-    fn admit<B>(&self, request: &Request<B>) -> Result<(Option<Instant>, Option<CallGuard>), Error> {
-        let lifetime = routes::find(request.uri().path()).map_or(Lifetime::Bounded, |route| route.lifetime);
+    /// Starts an authorized call under the limits of its route's lifetime.
+    pub(super) fn call(
+        &self,
+        mut request: Request<Body>,
+        route: &'static Route,
+        rights: Rights,
+    ) -> Result<Timed, Error> {
         let requested = parse_timeout(request.headers())?;
-        if lifetime == Lifetime::Unbounded {
-            return Ok((requested.map(|timeout| Instant::now() + timeout), None));
+        let is_bounded = route.lifetime == Lifetime::Bounded;
+        let ends_at_drain = route.lifetime == Lifetime::Unbounded && route.protocol == Protocol::Http;
+        if (is_bounded || ends_at_drain) && self.readiness.state() == State::Draining {
+            return Err(draining());
         }
-        let is_drained = lifetime == Lifetime::Bounded;
-        if is_drained && self.readiness.state() == State::Draining {
-            return Err(Error::new(Code::Draining, "this process is shutting down")
-                .hint("retry on another endpoint, or on this one after it restarts"));
-        }
-        let timeout = requested.unwrap_or(self.timeout_max).min(self.timeout_max);
-        let guard = is_drained.then(|| self.readiness.begin_call());
-        Ok((Some(Instant::now() + timeout), guard))
-    }
-}
-
-impl<S, B> Service<Request<B>> for Deadlines<S>
-where
-    S: Service<Request<B>, Response = Response<Body>, Error = Infallible>,
-{
-    type Response = Response<CallBody>;
-    type Error = Infallible;
-    type Future = Timed<S::Future>;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        self.inner.poll_ready(cx)
-    }
-
-    fn call(&mut self, mut request: Request<B>) -> Self::Future {
-        match self.admit(&request) {
-            Err(refusal) => Timed {
-                inner: None,
-                lease: Lease::default(),
-                sleep: None,
-                monitor: None,
-                guard: None,
-                refusal: Some(refusal),
-            },
-            Ok((deadline, guard)) => {
-                if let Some(deadline) = deadline {
-                    request.extensions_mut().insert(Deadline(deadline));
-                    if request.headers().contains_key(TIMEOUT_HEADER) {
-                        request.extensions_mut().insert(ClientDeadline(deadline));
-                    }
-                }
-                let monitor = request.extensions_mut().remove::<Arc<StreamMonitor>>();
-                let lease = Lease { deadline, permit: request.extensions_mut().remove::<Permit>() };
-                let inner = Some(self.inner.call(request));
-                Timed { inner, lease, sleep: None, monitor, guard, refusal: None }
+        let guard = is_bounded.then(|| self.readiness.begin_call());
+        let limit = (route.lifetime != Lifetime::Unbounded).then_some(self.timeout_max);
+        let deadline = requested.into_iter().chain(limit).min().map(|timeout| Instant::now() + timeout);
+        if let Some(deadline) = deadline {
+            request.extensions_mut().insert(Deadline(deadline));
+            if requested.is_some() {
+                request.extensions_mut().insert(ClientDeadline(deadline));
             }
         }
+        let monitor = request.extensions_mut().remove::<Arc<StreamMonitor>>();
+        let inner = Some(dispatch(&self.router, request, route, rights.http())?);
+        let lease = Lease { deadline, rights, until_drain: ends_at_drain.then(|| self.readiness.clone()) };
+        Ok(Timed { inner, lease, sleep: None, monitor, guard })
     }
 }
 
 pin_project! {
-    /// The inner response future, a rejection, or the error that ends the lease.
-    pub(crate) struct Timed<F> {
+    /// The inner response future, or the error that ends the lease.
+    pub(super) struct Timed {
         #[pin]
-        inner: Option<F>,
+        inner: Option<Dispatched>,
         lease: Lease,
         #[pin]
         sleep: Option<Sleep>,
         monitor: Option<Arc<StreamMonitor>>,
         guard: Option<CallGuard>,
-        refusal: Option<Error>,
     }
 }
 
-impl<F> Future for Timed<F>
-where
-    F: Future<Output = Result<Response<Body>, Infallible>>,
-{
-    type Output = Result<Response<CallBody>, Infallible>;
+impl Future for Timed {
+    type Output = Result<Response<CallBody>, Error>;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let mut this = self.project();
-        let outcome = match this.inner.as_mut().as_pin_mut() {
-            None => Err(this.refusal.take().expect("a future is not polled after it is ready")),
-            Some(inner) => match this.lease.poll(|| inner.poll(cx)) {
-                Ok(Poll::Ready(Ok(response))) => Ok(response),
-                Ok(Poll::Pending) => Err(ready!(this.lease.poll_end(this.sleep, cx))),
-                Err(error) => Err(error),
-            },
+        let inner = this.inner.as_mut().as_pin_mut().expect("a future is not polled after it is ready");
+        let outcome = match this.lease.poll(|| inner.poll(cx)) {
+            Ok(Poll::Ready(outcome)) => outcome,
+            Ok(Poll::Pending) => Err(ready!(this.lease.poll_end(this.sleep, cx))),
+            Err(error) => Err(error),
         };
         this.inner.set(None);
-        Poll::Ready(Ok(match outcome {
-            Ok(response) => {
-                let (lease, monitor, guard) =
-                    (std::mem::take(this.lease), this.monitor.take(), this.guard.take());
-                response.map(|body| CallBody::new(body, lease, monitor, guard))
-            }
-            Err(error) => CallBody::refusal(&error),
-        }))
+        let (lease, monitor, guard) = (std::mem::take(this.lease), this.monitor.take(), this.guard.take());
+        Poll::Ready(outcome.map(|response| response.map(|body| CallBody::new(body, lease, monitor, guard))))
     }
 }
 

@@ -1,19 +1,34 @@
 //! How long a call may continue: until its deadline, and while its permit is valid.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use annals_edn::{Code, Error};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::auth::permit::{CHECK_INTERVAL, Permit};
+use crate::front_end::HttpCall;
+use crate::server::health::{Readiness, State};
 
 /// The conditions under which a call continues. The default has none.
 #[derive(Clone, Default)]
 pub(super) struct Lease {
     pub(super) deadline: Option<Instant>,
-    /// Not set on an open route.
-    pub(super) permit: Option<Permit>,
+    pub(super) rights: Rights,
+    /// Set for a call that ends when a drain begins.
+    pub(super) until_drain: Option<Readiness>,
+}
+
+/// Where the permit of a call is.
+#[derive(Clone, Default)]
+pub(super) enum Rights {
+    /// A gRPC call on an open route has none.
+    #[default]
+    Open,
+    Grpc(Permit),
+    /// The front end can replace the permit.
+    Http(Arc<HttpCall>),
 }
 
 impl Lease {
@@ -42,7 +57,7 @@ impl Lease {
                     return Poll::Ready(error);
                 }
             }
-            let next_check = self.permit.as_ref().map(|_| Instant::now() + CHECK_INTERVAL);
+            let next_check = (!matches!(self.rights, Rights::Open)).then(|| Instant::now() + CHECK_INTERVAL);
             let Some(due) = self.deadline.into_iter().chain(next_check).min() else { return Poll::Pending };
             sleep.set(Some(sleep_until(due)));
         }
@@ -51,6 +66,9 @@ impl Lease {
     /// Fails with the error that the call must end with.
     pub(super) fn check(&mut self) -> Result<(), Error> {
         self.check_permit()?;
+        if self.until_drain.as_ref().is_some_and(|readiness| readiness.state() == State::Draining) {
+            return Err(draining());
+        }
         if self.is_late() { Err(deadline_exceeded()) } else { Ok(()) }
     }
 
@@ -59,8 +77,28 @@ impl Lease {
     }
 
     fn check_permit(&mut self) -> Result<(), Error> {
-        self.permit.as_mut().map_or(Ok(()), Permit::check)
+        match &mut self.rights {
+            Rights::Open => Ok(()),
+            Rights::Grpc(permit) => permit.check(),
+            Rights::Http(call) => call.check_permit(),
+        }
     }
+}
+
+impl Rights {
+    /// The call, unless it is a gRPC call.
+    pub(super) fn http(&self) -> Option<&Arc<HttpCall>> {
+        match self {
+            Self::Http(call) => Some(call),
+            Self::Open | Self::Grpc(_) => None,
+        }
+    }
+}
+
+/// The error of a call that a drain rejects or ends.
+pub(super) fn draining() -> Error {
+    Error::new(Code::Draining, "this process is shutting down")
+        .hint("retry on another endpoint, or on this one after it restarts")
 }
 
 /// The error of a call whose time is up.

@@ -3,7 +3,7 @@
 //! HTTP/2 polls a body only while the client's window has space, so a stalled body cannot terminate itself. The
 //! connection monitors its streams instead. When the lease of a stream ends, or its client reads nothing for
 //! [`crate::Limits::stream_stall_timeout`], its producer is dropped immediately. If the client resumes reading, it
-//! finds the reason in the trailers.
+//! finds the reason in the trailers of a gRPC stream, and any other stream is aborted.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};

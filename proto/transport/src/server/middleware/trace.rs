@@ -1,141 +1,146 @@
-//! The outermost layer: gives each call a request id, decides whether it is traced, polls it in its context, and
-//! writes its audit record when it ends.
+//! The layer that observes a call: gives it a request id, decides whether it is traced, polls it in its context, and
+//! records its outcome in the span, the metrics and the audit log.
 //!
-//! It adds the request id to the error that ends a call, whichever layer produced it, and also after a stream has
-//! begun. A call that carries many transactions has no span, because each of them has its own. It has an audit
-//! record only if it fails as a whole.
+//! It converts the error that ends a call to the call's protocol, whichever layer produced it, and adds the request id,
+//! also after a gRPC stream has begun. A call that carries many transactions has no span, because each of them has its
+//! own. It has an audit record only if it fails as a whole.
 
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use annals_edn::Code;
-use annals_wire::error::REQUEST_ID;
-use annals_wire::from_status;
-use http::header::AUTHORIZATION;
-use http::{HeaderMap, Request, Response, StatusCode};
-use http_body::{Body, Frame, SizeHint};
+use annals_edn::{Code, Error};
+use annals_wire::error::{REQUEST_ID, grpc_code};
+use annals_wire::{from_status, to_status};
+use axum::body::Body;
+use bytes::Bytes;
+use http::header::CONTENT_LENGTH;
+use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
+use http_body::{Body as _, Frame, SizeHint};
 use pin_project_lite::pin_project;
 use tonic::Status;
-use tower::Service;
 
+use super::authenticate::Presented;
+use super::authorize::{Authorize, Authorizing};
+use super::body::CallBody;
+use super::count::{CallMetrics, Counted};
+use super::routing::Routed;
 use crate::auth::identity::Principal;
-use crate::auth::routes;
 use crate::context::{TRACEPARENT_HEADER, TraceParent};
+use crate::front_end::{HttpCall, cause, status_of};
 use crate::server::RemoteAddr;
 use crate::telemetry::audit::Audit;
-use crate::telemetry::traces::{Credential, ServerSpan, SharedCall};
+use crate::telemetry::traces::{Credential, ServerSpan, SharedCall, http_span, rpc_span};
 
 /// The layer.
-#[derive(Clone)]
-pub(crate) struct Trace<S> {
-    inner: S,
+pub(super) struct Trace {
+    inner: Authorize,
+    call_metrics: Arc<CallMetrics>,
     audit: Audit,
 }
 
 /// A call in flight.
 struct Call {
     span: ServerSpan,
+    counted: Option<Counted>,
     is_shared: bool,
+    /// Set until a call that is not a gRPC call has its outcome.
+    http: Option<Arc<HttpCall>>,
 }
 
 pin_project! {
     /// The inner response future. Its body takes over the call.
-    pub(crate) struct Tracing<F> {
+    pub(crate) struct Tracing {
         #[pin]
-        inner: F,
+        inner: Authorizing,
         call: Option<Call>,
     }
 }
 
-pin_project! {
-    /// The inner response body.
-    pub(crate) struct TracedBody<B> {
-        #[pin]
-        inner: B,
-        call: Call,
-    }
+/// The inner response body.
+pub(crate) struct TracedBody {
+    inner: CallBody,
+    call: Call,
 }
 
-impl<S> Trace<S> {
-    pub(crate) fn new(inner: S, audit: Audit) -> Self {
-        Self { inner, audit }
-    }
-}
-
-impl<S, B, R> Service<Request<B>> for Trace<S>
-where
-    S: Service<Request<B>, Response = Response<R>, Error = Infallible>,
-{
-    type Response = Response<TracedBody<R>>;
-    type Error = Infallible;
-    type Future = Tracing<S::Future>;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        self.inner.poll_ready(cx)
+impl Trace {
+    pub(super) fn new(inner: Authorize, call_metrics: Arc<CallMetrics>, audit: Audit) -> Self {
+        Self { inner, call_metrics, audit }
     }
 
-    fn call(&mut self, mut request: Request<B>) -> Self::Future {
-        let (path, parent) = (request.uri().path(), request.headers().get(TRACEPARENT_HEADER));
-        let is_shared = SharedCall::is_path(path);
+    pub(super) fn call(&self, mut routed: Routed) -> Tracing {
+        let (request, route, http) = (&routed.request, routed.target.route(), routed.http.clone());
+        let counted = route.and_then(|route| self.call_metrics.begin(route));
+        let is_shared = route.is_some_and(|route| SharedCall::is_path(route.path));
         let principal = request.extensions().get::<Arc<Principal>>();
         let record = self.audit.is_on().then(|| {
             let address = request.extensions().get::<RemoteAddr>().map(|address| address.0);
-            self.audit.begin(routes::find(path), principal.cloned(), address)
+            self.audit.begin(route, principal.cloned(), address)
         });
         let shared_record = record.as_ref().filter(|_| is_shared).cloned();
-        let credential = match principal {
+        let credential = match (principal, &routed.credential) {
             _ if is_shared => Credential::None,
-            Some(principal) => Credential::Verified(principal),
-            None if request.headers().contains_key(AUTHORIZATION) => Credential::Bearer,
-            None => Credential::None,
+            (Some(principal), _) => Credential::Verified(principal),
+            (None, Presented::None) => Credential::None,
+            (None, _) => Credential::Unverified,
         };
-        let span = ServerSpan::begin(path, parent.and_then(TraceParent::parse), credential, record);
-        if let Some(record) = shared_record {
-            request.extensions_mut().insert(record);
+        let headers = http.as_ref().map_or(request.headers(), |call| &call.head.headers);
+        let parent = headers.get(TRACEPARENT_HEADER).and_then(TraceParent::parse);
+        let mut span = ServerSpan::begin(parent, credential, record, || match &http {
+            Some(_) => http_span(route?, request),
+            None => rpc_span(route?),
+        });
+        if let Some((route, call)) = route.zip(http.as_ref()) {
+            span.set_http_route(route, &call.head.method);
         }
-        let inner = span.context().in_scope(|| self.inner.call(request));
-        Tracing { inner, call: Some(Call { span, is_shared }) }
+        if let Some(record) = shared_record {
+            routed.request.extensions_mut().insert(record);
+        }
+        let inner = span.context().in_scope(|| self.inner.call(routed));
+        Tracing { inner, call: Some(Call { span, counted, is_shared, http }) }
     }
 }
 
-impl<F, R> Future for Tracing<F>
-where
-    F: Future<Output = Result<Response<R>, Infallible>>,
-{
-    type Output = Result<Response<TracedBody<R>>, Infallible>;
+impl Future for Tracing {
+    type Output = Result<Response<TracedBody>, Infallible>;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.project();
         let context = this.call.as_ref().expect("a future is not polled after it is ready").span.context();
-        let Ok(mut response) = ready!(context.in_scope(|| this.inner.poll(cx)));
+        let outcome = ready!(context.in_scope(|| this.inner.poll(cx)));
         let mut call = this.call.take().expect("it was there before the poll");
-        match response.status() {
-            StatusCode::UNAUTHORIZED => call.span.audit(|| Err((Code::Unauthenticated, None))),
-            StatusCode::FORBIDDEN => call.span.audit(|| Err((Code::RoleMissing, None))),
-            _ => call.note(response.headers_mut()),
-        }
+        let response = match call.http.clone() {
+            Some(http) => call.respond_http(&http, outcome),
+            None => call.respond_grpc(outcome),
+        };
         Poll::Ready(Ok(response.map(|inner| TracedBody { inner, call })))
     }
 }
 
-impl<B: Body> Body for TracedBody<B> {
-    type Data = B::Data;
-    type Error = B::Error;
+impl http_body::Body for TracedBody {
+    type Data = Bytes;
+    type Error = axum::Error;
 
     fn poll_frame(
-        self: Pin<&mut Self>,
+        mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
-        let this = self.project();
-        let mut polled = this.call.span.context().in_scope(|| this.inner.poll_frame(cx));
-        if let Poll::Ready(Some(Ok(frame))) = &mut polled
-            && let Some(trailers) = frame.trailers_mut()
-        {
-            this.call.note(trailers);
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let Self { inner, call } = &mut *self;
+        let mut frame = ready!(call.span.context().in_scope(|| Pin::new(&mut *inner).poll_frame(cx)));
+        match &mut frame {
+            Some(Ok(frame)) if call.http.is_none() => {
+                if let Some(trailers) = frame.trailers_mut() {
+                    call.note(trailers);
+                }
+            }
+            Some(Ok(_)) if !inner.is_end_stream() => {}
+            Some(Ok(_)) | None => call.end_http(None),
+            Some(Err(error)) => {
+                call.end_http(Some(cause(error).unwrap_or(&Error::new(Code::Internal, "the body failed"))));
+            }
         }
-        polled
+        Poll::Ready(frame)
     }
 
     fn is_end_stream(&self) -> bool {
@@ -149,6 +154,7 @@ impl<B: Body> Body for TracedBody<B> {
 
 impl Drop for Call {
     fn drop(&mut self) {
+        self.follow_reroute();
         // Clients cancel a shared call when they no longer need it.
         if self.is_shared {
             self.span.skip_audit();
@@ -157,21 +163,100 @@ impl Drop for Call {
 }
 
 impl Call {
-    /// Records the status if these headers, or trailers, have it, and adds the request id to an error.
+    fn respond_grpc(&mut self, outcome: Result<Response<CallBody>, Error>) -> Response<CallBody> {
+        let mut response =
+            outcome.unwrap_or_else(|error| to_status(&error).into_http().map(CallBody::without_lease));
+        self.note(response.headers_mut());
+        response
+    }
+
+    fn respond_http(
+        &mut self,
+        http: &HttpCall,
+        outcome: Result<Response<CallBody>, Error>,
+    ) -> Response<CallBody> {
+        let id = self.span.context().request_id();
+        let (mut response, error) = match outcome {
+            Ok(response) => {
+                let error = error_of_status(response.status());
+                (response, error)
+            }
+            Err(error) => {
+                let rejection = self.span.context().in_scope(|| http.rejection(error.clone(), id));
+                (rejection.map(CallBody::without_lease), Some(error))
+            }
+        };
+        http.add_headers(response.headers_mut(), id);
+        if http.head.method == Method::HEAD {
+            drop_body(&mut response);
+        }
+        self.span.record_status(response.status());
+        if error.is_some() || response.body().is_end_stream() {
+            self.end_http(error.as_ref());
+        }
+        response
+    }
+
+    /// Records the outcome of a call that is not a gRPC call, unless it has one.
+    fn end_http(&mut self, error: Option<&Error>) {
+        self.follow_reroute();
+        if self.http.take().is_none() {
+            return;
+        }
+        self.span.record_http(error, error.is_some_and(|error| status_of(error).is_server_error()));
+        if let Some(counted) = &mut self.counted {
+            let code = error.map(Error::code);
+            counted.end(code.map_or(tonic::Code::Ok, grpc_code), code);
+        }
+    }
+
+    /// Records the call under the route that its front end has selected last.
+    fn follow_reroute(&mut self) {
+        let Some(http) = &self.http else { return };
+        let Some(route) = http.rerouted() else { return };
+        self.span.set_http_route(route, &http.head.method);
+        if let Some(counted) = &mut self.counted {
+            counted.reroute(route);
+        }
+    }
+
+    /// Records the gRPC status if these headers, or trailers, have it, and adds the request id to an error.
     fn note(&mut self, headers: &mut HeaderMap) {
         let Some(code) = headers.get("grpc-status") else { return };
-        let error = if code == "0" { None } else { Status::from_header_map(headers) };
+        let status = if code == "0" { None } else { Status::from_header_map(headers) };
+        let error = status.as_ref().map(from_status);
+        if let Some(counted) = &mut self.counted {
+            counted
+                .end(status.as_ref().map_or(tonic::Code::Ok, Status::code), error.as_ref().map(Error::code));
+        }
         // The rejection that ends a stream of transactions has the id of its transaction.
-        let has_id =
-            |status: &Status| from_status(status).details().iter().any(|(name, _)| name == REQUEST_ID);
-        let is_own_outcome = !self.is_shared || error.as_ref().is_some_and(|status| !has_id(status));
+        let has_id = |error: &Error| error.details().iter().any(|(name, _)| name == REQUEST_ID);
+        let is_own_outcome = !self.is_shared || error.is_some_and(|error| !has_id(&error));
         if !is_own_outcome {
             self.span.skip_audit();
         }
-        self.span.record(error.as_ref());
-        if let Some(status) = error.filter(|_| is_own_outcome) {
+        self.span.record(status.as_ref());
+        if let Some(status) = status.filter(|_| is_own_outcome) {
             // This replaces the three headers of the status. They were valid before, so it cannot fail.
             let _ = self.span.identified(status).add_header(headers);
         }
+    }
+}
+
+/// The error to record for a response that has an error status without an Annals error.
+fn error_of_status(status: StatusCode) -> Option<Error> {
+    let code = match status.as_u16() {
+        ..400 => return None,
+        400..500 => Code::InvalidArgument,
+        500.. => Code::Internal,
+    };
+    Some(Error::new(code, status.as_str()))
+}
+
+/// Makes `response` one to a `HEAD` request. The HTTP/2 library would send its body.
+fn drop_body(response: &mut Response<CallBody>) {
+    let body = std::mem::replace(response.body_mut(), CallBody::without_lease(Body::empty()));
+    if let Some(length) = body.size_hint().exact().filter(|length| *length > 0) {
+        response.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(length));
     }
 }

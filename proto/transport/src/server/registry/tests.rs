@@ -120,12 +120,3 @@ fn a_connection_that_authenticates_later_is_like_one_with_a_certificate() {
     drop((bearer, anonymous));
     assert_eq!(registry.table().accounts.len(), 0);
 }
-
-#[test]
-fn a_flood_of_failed_authentications_throttles_only_its_connection() {
-    let registry = registry(3, 1);
-    let [flooding, other] = [(); 2].map(|()| connect(&registry, "").1.unwrap());
-    (0..1_000).for_each(|_| flooding.authentication_failed());
-    (0..10).for_each(|_| other.authentication_failed());
-    assert_eq!((flooding.is_throttled(), other.is_throttled()), (true, false));
-}

@@ -8,14 +8,10 @@ use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use super::failures::Failures;
 use super::{Account, Registry};
 use crate::auth::identity::Principal;
 use crate::server::cutoffs::Reason;
-
-/// The time in which a connection is forgiven one failed authentication.
-const FAILURE_INTERVAL: Duration = Duration::from_millis(20);
-/// A connection is throttled while it has more failures than this that are not yet forgiven.
-const FAILURE_BURST: u32 = 256;
 
 /// The activity and buffers of one connection.
 pub(crate) struct Usage {
@@ -27,8 +23,7 @@ pub(crate) struct Usage {
     named: OnceLock<Arc<Account>>,
     /// The part of `buffered` that is charged to the anonymous account.
     buffered_anonymously: AtomicUsize,
-    /// When all failed authentications are forgiven, since the start of the registry.
-    forgiven_us: AtomicU64,
+    pub(crate) failures: Failures,
     /// Nodes are exempt from the limits on buffers, requests and resets, so that replication is never cut off by them.
     pub(crate) is_node: bool,
     closed: CancellationToken,
@@ -43,6 +38,8 @@ pub(crate) struct Usage {
     pub(crate) resets: AtomicUsize,
     /// Notified when the client should be asked to reconnect.
     pub(crate) reconnect: Notify,
+    /// Notifies its waiters whenever the socket has been flushed.
+    pub(crate) flushed: Notify,
 }
 
 impl Usage {
@@ -59,7 +56,7 @@ impl Usage {
             named: if account.name.is_some() { account.clone().into() } else { OnceLock::new() },
             initial: account,
             buffered_anonymously: AtomicUsize::new(0),
-            forgiven_us: AtomicU64::new(0),
+            failures: Failures::default(),
             is_node,
             closed,
             buffered: AtomicUsize::new(0),
@@ -68,6 +65,7 @@ impl Usage {
             has_sent: AtomicBool::new(false),
             resets: AtomicUsize::new(0),
             reconnect: Notify::new(),
+            flushed: Notify::new(),
         };
         usage.touch(Instant::now());
         usage
@@ -93,30 +91,6 @@ impl Usage {
             self.named.get_or_init(|| table.join(Some(principal.name.clone())));
             table.leave(&self.initial);
         }
-    }
-
-    /// Counts a credential that was not valid.
-    pub(crate) fn authentication_failed(&self) {
-        let now = Instant::now();
-        self.forgiven_us.fetch_max(self.microseconds(now), Relaxed);
-        let latest = self.microseconds(now + FAILURE_INTERVAL * FAILURE_BURST * 2);
-        let later = |forgiven_us: u64| Some(latest.min(forgiven_us + FAILURE_INTERVAL.as_micros() as u64));
-        let _ = self.forgiven_us.fetch_update(Relaxed, Relaxed, later);
-    }
-
-    /// Whether a failed authentication is not yet forgiven.
-    pub(crate) fn has_failed_recently(&self) -> bool {
-        self.has_more_failures_than(0)
-    }
-
-    /// Whether authentications fail so often that further ones should be delayed.
-    pub(crate) fn is_throttled(&self) -> bool {
-        self.has_more_failures_than(FAILURE_BURST)
-    }
-
-    fn has_more_failures_than(&self, count: u32) -> bool {
-        let forgiven_us = self.forgiven_us.load(Relaxed);
-        forgiven_us != 0 && forgiven_us > self.microseconds(Instant::now() + FAILURE_INTERVAL * count)
     }
 
     fn microseconds(&self, at: Instant) -> u64 {

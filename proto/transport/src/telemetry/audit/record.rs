@@ -5,14 +5,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use annals_edn::{Code, Edn};
-use annals_wire::from_status;
+use annals_edn::{Code, Edn, Error};
 use serde::Serialize;
-use tonic::Status;
 
 use super::{Audit, AuditLevel};
 use crate::auth::identity::{Principal, Role};
-use crate::auth::routes::{Access, Protocol, Route};
+use crate::auth::routes::{Access, Lifetime, Protocol, Route};
 use crate::context::{Notes, Party, RequestId};
 
 /// How a request ended: the code of its error, and for a failed authentication the reason, such as `expired`.
@@ -22,7 +20,7 @@ pub(crate) type Outcome = Result<(), (Code, Option<String>)>;
 #[derive(Clone)]
 pub(crate) struct Record {
     audit: Audit,
-    route: Option<&'static Route>,
+    pub(crate) route: Option<&'static Route>,
     /// The principal of the connection's certificate. For a forwarded request, this is a node.
     certificate: Option<Arc<Principal>>,
     address: Option<SocketAddr>,
@@ -143,9 +141,8 @@ impl Line<'_> {
     }
 }
 
-/// The outcome of a request that ends with `status`. Messages are not recorded, because they can quote data.
-pub(crate) fn failure(status: &Status) -> Outcome {
-    let error = from_status(status);
+/// The outcome of a request that ends with `error`. Messages are not recorded, because they can quote data.
+pub(crate) fn failure(error: &Error) -> Outcome {
     let details = if error.code() == Code::Unauthenticated { error.details() } else { &[] };
     Err((error.code(), details.iter().find(|(name, _)| name == "reason").map(|(_, reason)| reason.clone())))
 }
@@ -154,7 +151,7 @@ pub(crate) fn failure(status: &Status) -> Outcome {
 /// between nodes.
 fn level_of(route: &Route) -> Option<AuditLevel> {
     match route.access {
-        _ if route.protocol == Protocol::Http => None,
+        _ if route.lifetime == Lifetime::Monitoring => None,
         Access::Open | Access::Needs(Role::Node) => None,
         Access::Needs(Role::Admin) => Some(AuditLevel::Admin),
         Access::Needs(Role::Writer) => Some(AuditLevel::Writes),
@@ -165,11 +162,11 @@ fn level_of(route: &Route) -> Option<AuditLevel> {
 /// Whether nodes use `route` in their own work, although clients can too: segment transfers and status requests.
 fn is_routine_for_nodes(route: &Route) -> bool {
     let is_in = |service| route.path.starts_with(service);
-    is_in("/annals.v1.SegmentService/")
-        || (level_of(route) == Some(AuditLevel::All) && !is_in("/annals.v1.QueryService/"))
+    let is_grpc_read = route.protocol == Protocol::Grpc && level_of(route) == Some(AuditLevel::All);
+    is_in("/annals.v1.SegmentService/") || (is_grpc_read && !is_in("/annals.v1.QueryService/"))
 }
 
-/// The name of a gRPC method, or an HTTP path.
+/// The name of a gRPC method, or of an HTTP route.
 fn operation(route: &Route) -> &'static str {
     match route.protocol {
         Protocol::Grpc => route.path.rsplit('/').next().unwrap_or(route.path),

@@ -1,4 +1,4 @@
-//! The span of a request on the server, with the attributes of the RPC semantic conventions.
+//! The span of a request on the server, with the attributes of the semantic conventions for RPC or HTTP.
 //!
 //! A request is a call, or one transaction of a call that carries many. Each such transaction has its own id, trace
 //! and audit record.
@@ -6,15 +6,19 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
+use annals_edn::Error;
 use annals_wire::error::with_request_id;
 use annals_wire::v1::transact_stream_request::Request as Message;
 use annals_wire::{from_status, v1};
+use http::{Method, StatusCode, Version};
+use opentelemetry::trace::TraceContextExt;
 use tonic::{Code, Request, Status};
 use tracing::Span;
 use tracing::field::Empty;
+use tracing_opentelemetry::OpenTelemetrySpanExt;
 
 use crate::auth::identity::{Principal, Role};
-use crate::auth::routes::{self, Access, Protocol};
+use crate::auth::routes::{self, Access, Lifetime, Route};
 use crate::context::{Notes, RequestContext, SPAN_TARGET, TraceParent, note_t};
 use crate::telemetry::audit::{Outcome, Record, failure};
 
@@ -29,6 +33,8 @@ pub struct ServerSpan {
     audit: Option<Record>,
     /// Whether the span is still to be given its principal, which is not known until a bearer credential is verified.
     awaits_principal: bool,
+    /// The route of an HTTP request. The span gets it at the end, because a front end can change it.
+    http_route: Option<&'static str>,
 }
 
 /// The credential that a call presents.
@@ -36,8 +42,8 @@ pub struct ServerSpan {
 pub(crate) enum Credential<'a> {
     None,
     Verified(&'a Principal),
-    /// An `authorization` header that is not verified yet.
-    Bearer,
+    /// A credential in the request itself.
+    Unverified,
 }
 
 /// A call that carries many transactions.
@@ -55,28 +61,39 @@ pub struct SharedCall {
 pub struct ForwardedStream(Arc<(SharedCall, Mutex<VecDeque<ServerSpan>>)>);
 
 impl ServerSpan {
-    /// Begins a request for `path`. It is never sampled without a credential.
+    /// Begins a request. If it is sampled, which it never is without a credential, `span` creates its span.
     pub(crate) fn begin(
-        path: &str,
         parent: Option<TraceParent>,
         credential: Credential<'_>,
         audit: Option<Record>,
+        span: impl FnOnce() -> Option<Span>,
     ) -> Self {
         let mut context = match credential {
-            Credential::Verified(principal) => super::receive(
-                parent,
-                || principal.has_everywhere(Role::Node),
-                || span(path, Some(principal)),
-            ),
-            Credential::Bearer => super::receive(parent, || false, || span(path, None)),
+            Credential::Verified(principal) => {
+                let context = super::receive(parent, || principal.has_everywhere(Role::Node), span);
+                context.span.record("enduser.id", principal.name.as_str());
+                context
+            }
+            Credential::Unverified => super::receive(parent, || false, span),
             Credential::None => super::unsampled(parent),
         };
-        let awaits_principal = matches!(credential, Credential::Bearer) && !context.span.is_none();
+        let awaits_principal = matches!(credential, Credential::Unverified) && !context.span.is_none();
         context.notes = audit
             .as_ref()
             .map(|record| record.notes.clone())
             .or_else(|| awaits_principal.then(Notes::default));
-        Self { context, has_outcome: false, audit, awaits_principal }
+        Self { context, has_outcome: false, audit, awaits_principal, http_route: None }
+    }
+
+    /// Names the route of an HTTP request. The last call wins.
+    pub(crate) fn set_http_route(&mut self, route: &'static Route, method: &Method) {
+        self.http_route = Some(route.path);
+        if let Some(record) = &mut self.audit {
+            record.route = Some(route);
+        }
+        if !self.context.span.is_none() {
+            self.context.span.context().span().update_name(format!("{method} {}", route.path));
+        }
     }
 
     /// Leaves the request out of the audit log.
@@ -85,7 +102,7 @@ impl ServerSpan {
     }
 
     /// Writes the audit record, unless that has been done.
-    pub(crate) fn audit(&mut self, outcome: impl FnOnce() -> Outcome) {
+    fn audit(&mut self, outcome: impl FnOnce() -> Outcome) {
         if let Some(record) = self.audit.take() {
             record.end(self.context.request_id(), outcome());
         }
@@ -117,7 +134,7 @@ impl ServerSpan {
     /// Records the outcome. Only codes are recorded, because messages can quote data.
     pub(crate) fn record(&mut self, error: Option<&Status>) {
         self.has_outcome = true;
-        self.audit(|| error.map_or(Ok(()), failure));
+        self.audit(|| error.map_or(Ok(()), |status| failure(&from_status(status))));
         let span = self.context.span();
         if span.is_none() {
             return;
@@ -126,6 +143,19 @@ impl ServerSpan {
         span.record("rpc.status_code", name);
         span.record("error.type", error.map(|status| from_status(status).code().as_str()));
         span.record("otel.status_code", is_server_error.then_some("error"));
+    }
+
+    /// Records the status of an HTTP response.
+    pub(crate) fn record_status(&self, status: StatusCode) {
+        self.context.span.record("http.response.status_code", i64::from(status.as_u16()));
+    }
+
+    /// Records the outcome of an HTTP request, which can be an error although its status is 200.
+    pub(crate) fn record_http(&mut self, error: Option<&Error>, is_server_error: bool) {
+        self.has_outcome = true;
+        self.audit(|| error.map_or(Ok(()), failure));
+        self.context.span.record("error.type", error.map(|error| error.code().as_str()));
+        self.context.span.record("otel.status_code", is_server_error.then_some("error"));
     }
 }
 
@@ -137,8 +167,12 @@ impl Drop for ServerSpan {
             let caller = notes.lock().caller.clone();
             span.record("enduser.id", caller.as_ref().map(|caller| caller.principal_id()));
         }
+        span.record("http.route", self.http_route);
         if !self.has_outcome {
-            span.record("rpc.status_code", "CANCELLED");
+            span.record(
+                if self.http_route.is_some() { "error.type" } else { "rpc.status_code" },
+                "CANCELLED",
+            );
         }
         // An exported span ends when it was last exited.
         span.in_scope(|| ());
@@ -177,7 +211,8 @@ impl SharedCall {
     pub fn begin(&self, traceparent: &str) -> ServerSpan {
         let parent = TraceParent::parse(traceparent).or(self.parent);
         let credential = self.principal.as_deref().map_or(Credential::None, Credential::Verified);
-        ServerSpan::begin(self.path, parent, credential, self.audit.as_ref().map(Record::fork))
+        let audit = self.audit.as_ref().map(Record::fork);
+        ServerSpan::begin(parent, credential, audit, || rpc_span(routes::find(self.path)?))
     }
 }
 
@@ -231,10 +266,41 @@ impl ForwardedStream {
     }
 }
 
-/// The span of a request. Health checks, metrics and the calls that only nodes make are not traced.
-fn span(path: &str, principal: Option<&Principal>) -> Option<Span> {
-    let route = routes::find(path).filter(|route| route.protocol == Protocol::Grpc)?;
-    if matches!(route.access, Access::Open | Access::Needs(Role::Node)) {
+/// Health checks, metrics and the calls that only nodes make are not traced.
+fn is_traced(route: &Route) -> bool {
+    !matches!(route.access, Access::Open | Access::Needs(Role::Node))
+        && route.lifetime != Lifetime::Monitoring
+}
+
+/// The span of an HTTP request, if its route is traced. It omits the query string, which can contain data and secrets.
+pub(crate) fn http_span<B>(route: &Route, request: &http::Request<B>) -> Option<Span> {
+    let version = match request.version() {
+        Version::HTTP_10 => "1.0",
+        Version::HTTP_11 => "1.1",
+        _ => "2",
+    };
+    is_traced(route).then(|| {
+        tracing::info_span!(
+            target: SPAN_TARGET,
+            parent: None,
+            "http",
+            otel.kind = "server",
+            otel.status_code = Empty,
+            http.request.method = request.method().as_str(),
+            http.route = Empty,
+            http.response.status_code = Empty,
+            url.path = request.uri().path(),
+            url.scheme = request.uri().scheme_str(),
+            network.protocol.version = version,
+            "error.type" = Empty,
+            enduser.id = Empty,
+        )
+    })
+}
+
+/// The span of a gRPC call, if its route is traced.
+pub(crate) fn rpc_span(route: &Route) -> Option<Span> {
+    if !is_traced(route) {
         return None;
     }
     let method = route.path.trim_start_matches('/');
@@ -249,7 +315,7 @@ fn span(path: &str, principal: Option<&Principal>) -> Option<Span> {
         rpc.method = method,
         rpc.status_code = Empty,
         "error.type" = Empty,
-        enduser.id = principal.map(|principal| principal.name.as_str()),
+        enduser.id = Empty,
     ))
 }
 

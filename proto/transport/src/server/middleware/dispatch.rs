@@ -1,81 +1,59 @@
-//! The innermost layer: converts tonic's statuses and panics into Annals errors.
+//! The innermost layer: calls the service or the front end, and converts tonic's statuses and panics into Annals errors.
 //!
 //! tonic returns OUT_OF_RANGE for an oversized message and INTERNAL for one that cannot be decoded, and both would look
 //! like server faults. A panic in a service becomes INTERNAL instead of a broken stream.
 
 use std::convert::Infallible;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
 use annals_edn::{Code, Error};
+use axum::Router;
 use axum::body::Body;
-use http::{HeaderMap, Request, Response};
+use axum::routing::future::RouteFuture;
+use futures_util::future::BoxFuture;
+use http::{HeaderMap, Request};
 use pin_project_lite::pin_project;
 use tower::Service;
 
-/// The layer.
-#[derive(Clone)]
-pub(crate) struct Statuses<S> {
-    inner: S,
-}
-
-impl<S> Statuses<S> {
-    pub(crate) fn new(inner: S) -> Self {
-        Self { inner }
-    }
-}
-
-impl<S, B> Service<Request<B>> for Statuses<S>
-where
-    S: Service<Request<B>, Response = Response<Body>, Error = Infallible>,
-{
-    type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = Tidied<S::Future>;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        self.inner.poll_ready(cx)
-    }
-
-    fn call(&mut self, request: Request<B>) -> Self::Future {
-        Tidied { inner: self.inner.call(request) }
-    }
-}
+use crate::auth::routes::Route;
+use crate::front_end::{Exchange, HttpCall, Response, caught};
 
 pin_project! {
-    /// The inner response future, with its status converted.
-    pub(crate) struct Tidied<F> {
-        #[pin]
-        inner: F,
+    /// The response future of a service or a front end.
+    #[project = Projection]
+    pub(super) enum Dispatched {
+        Service { #[pin] inner: RouteFuture<Infallible> },
+        FrontEnd { inner: BoxFuture<'static, Result<Response, Error>> },
     }
 }
 
-impl<F> Future for Tidied<F>
-where
-    F: Future<Output = Result<Response<Body>, Infallible>>,
-{
-    type Output = F::Output;
+/// Starts an admitted call.
+pub(super) fn dispatch(
+    router: &Router,
+    request: Request<Body>,
+    route: &'static Route,
+    http: Option<&Arc<HttpCall>>,
+) -> Result<Dispatched, Error> {
+    let Some((call, front_end)) = http.and_then(|call| Some((call, call.front_end.clone()?))) else {
+        return Ok(Dispatched::Service { inner: router.clone().call(request) });
+    };
+    let exchange = Exchange::new(call.clone(), route, request.into_body());
+    Ok(Dispatched::FrontEnd { inner: caught(|| front_end.serve(exchange))? })
+}
+
+impl Future for Dispatched {
+    type Output = Result<Response, Error>;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let inner = self.project().inner;
-        match catch_unwind(AssertUnwindSafe(|| inner.poll(cx))) {
-            Ok(poll) => poll.map(|answer| answer.map(tidy)),
-            Err(_) => {
-                tracing::error!("a service panicked");
-                Poll::Ready(Ok(refusal(&Error::new(
-                    Code::Internal,
-                    "the call failed because of an internal error",
-                ))))
+        match self.project() {
+            Projection::FrontEnd { inner } => caught(|| inner.as_mut().poll(cx))?,
+            Projection::Service { inner } => {
+                let Ok(response) = ready!(caught(|| inner.poll(cx))?);
+                Poll::Ready(foreign_error(response.headers()).map_or(Ok(response), Err))
             }
         }
-    }
-}
-
-fn tidy(response: Response<Body>) -> Response<Body> {
-    match foreign_error(response.headers()) {
-        Some(error) => refusal(&error),
-        None => response,
     }
 }
 
@@ -108,8 +86,4 @@ fn foreign_error(headers: &HeaderMap) -> Option<Error> {
         ),
         _ => None,
     }
-}
-
-fn refusal(error: &Error) -> Response<Body> {
-    annals_wire::to_status(error).into_http()
 }
