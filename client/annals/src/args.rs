@@ -10,6 +10,7 @@ mod backup;
 mod certs;
 mod cluster;
 mod files;
+mod formats;
 mod repl;
 #[cfg(feature = "dev")]
 mod servers;
@@ -34,11 +35,12 @@ pub use backup::{
 pub use certs::{CertCommand, CertDirectory, CertValidity, ClientRole};
 pub use cluster::ClusterCommand;
 pub use files::{ExportArguments, FileFormat, ImportArguments};
+pub use formats::{ExportFormat, QueryFormat};
 pub use repl::ReplArguments;
 #[cfg(feature = "dev")]
 pub use servers::{
-    ConfigArguments, ConfigCommand, ConfigKind, DevArguments, PeerServerArguments, ProcessSettings,
-    ServerArguments,
+    ConfigArguments, ConfigCommand, ConfigKind, DEV_LISTEN, DatahikeArguments, DevArguments,
+    PeerServerArguments, ProcessSettings, ServerArguments,
 };
 
 const LONG_VERSION: &str = concat!(
@@ -74,6 +76,9 @@ pub enum Command {
     /// Run a local development cluster with TLS
     #[cfg(feature = "dev")]
     Dev(DevArguments),
+    /// Run a single-process server for Datahike's clients, from the config.edn of Datahike's server
+    #[cfg(feature = "dev")]
+    Server(DatahikeArguments),
     /// Run a transactor, a member of the Raft group that commits transactions
     #[cfg(feature = "dev")]
     Transactor(ServerArguments),
@@ -371,7 +376,7 @@ pub struct QueryArguments {
     pub request: QueryRequestArguments,
     /// The output format [default: table on a terminal, otherwise edn]
     #[arg(long, value_enum)]
-    pub format: Option<Format>,
+    pub format: Option<QueryFormat>,
     /// Print the row count, the elapsed time, and each plan step's clause and row counts to standard error
     #[arg(long)]
     pub stats: bool,

@@ -4,6 +4,8 @@
 //! A reference identifies its target independently of entity ids: by ident, by a unique identity, or else by a name that
 //! is local to the file. The database is streamed at one basis, entity by entity; only the set of referenced entities is
 //! held in memory.
+//!
+//! A Parquet export is for analysis instead, and keeps the entity ids: see [`snapshot`].
 
 pub mod draft;
 pub mod entities;
@@ -11,4 +13,5 @@ pub mod format;
 pub mod omissions;
 pub mod references;
 pub mod schema;
+pub mod snapshot;
 pub mod write;

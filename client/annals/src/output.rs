@@ -1,4 +1,5 @@
-//! Prints results. EDN, JSON, NDJSON and CSV are streamed as rows arrive; a table is buffered to compute column widths.
+//! Prints results. EDN, JSON, NDJSON and CSV are streamed as rows arrive; a table is buffered to compute column widths,
+//! and [`parquet`] is spooled to find the column types.
 //!
 //! Commands write to standard output through [`stdout()`], [`print()`], [`line()`] or a [`Printer`]. These [`escape`]
 //! control characters. Unlike the standard macros, which panic, they return write errors, and a closed pipe ends the
@@ -9,6 +10,7 @@ pub mod edn;
 pub mod escape;
 pub mod json;
 pub mod layout;
+pub mod parquet;
 pub mod progress;
 pub mod shell;
 pub mod steps;
@@ -101,7 +103,7 @@ impl Sequence {
 }
 
 /// The names of a result's columns.
-fn column_names(header: &v1::ResultHeader) -> Vec<String> {
+pub fn column_names(header: &v1::ResultHeader) -> Vec<String> {
     match &header.return_keys {
         Some(keys) => keys.names.clone(),
         None => header.columns.iter().map(|column| column.name.clone()).collect(),

@@ -207,7 +207,7 @@ pub struct ExportArguments {
     pub file: PathBuf,
     /// The format [default: detected from the file name, otherwise edn]
     #[arg(long, value_enum)]
-    pub format: Option<FileFormat>,
+    pub format: Option<super::ExportFormat>,
     /// Export only the attributes of this namespace, and the entities that have them; may be repeated
     #[arg(long, value_name = "NAMESPACE")]
     pub only: Vec<String>,

@@ -6,80 +6,143 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use annals_client::{Client, Edn, Read, With};
-use annals_edn::Keyword;
+use annals_edn::{Error, Keyword};
 use annals_files::Attribute;
 
-use crate::args::ExportArguments;
+use crate::args::{ExportArguments, FileFormat};
 use crate::commands::Outcome;
 use crate::export::draft::Draft;
 use crate::export::entities::Entities;
 use crate::export::omissions::Omissions;
 use crate::export::references::{References, is_system};
+use crate::export::snapshot::Snapshot;
 use crate::export::write::Writer;
 use crate::export::{format, schema};
+use crate::failure::Failure;
 use crate::interrupt::on_interrupt;
 use crate::output::escape::Escaping;
-use crate::output::note;
 use crate::output::progress::Progress;
+use crate::output::{note, parquet};
 
 /// How long to wait for the peer to catch up with the acknowledged transactions.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// An export in progress.
+struct Export<'a> {
+    client: &'a Client,
+    arguments: &'a ExportArguments,
+    /// Reads at `t`, regardless of concurrent commits.
+    read: Read,
+    t: u64,
+    /// The user-defined attributes that are exported.
+    attributes: Vec<(Attribute, Edn)>,
+    count: u64,
+}
+
 pub async fn run(client: &Client, arguments: &ExportArguments) -> Outcome {
-    let (database, format) = (&arguments.database, format::choose(arguments)?);
-    let t = client.sync(database, None, CATCH_UP_TIMEOUT).await?;
-    // Read at a fixed basis, regardless of concurrent commits.
+    let format = format::choose(arguments)?.importable();
+    let t = client.sync(&arguments.database, None, CATCH_UP_TIMEOUT).await?;
     let read = Read { with: With::new().at(t), ..Read::default() };
-    let mut attributes = schema::declared(client, database, &read).await?;
-    let is_wanted = |attribute: &Attribute| {
-        let namespace = attribute.ident.namespace();
-        arguments.only.is_empty() || arguments.only.iter().any(|wanted| namespace == Some(wanted))
-    };
-    let references = References::read(client, database, &attributes, is_wanted, &read).await?;
-    attributes.retain(|(attribute, _)| is_wanted(attribute));
+    let all = schema::declared(client, &arguments.database, &read).await?;
+    let attributes = all.iter().filter(|(attribute, _)| is_wanted(arguments, attribute)).cloned().collect();
+    let mut export = Export { client, arguments, read, t, attributes, count: 0 };
+    let (out, draft) = open(arguments, format.is_none())?;
     let is_output = arguments.file == Path::new("-");
-    let mut draft = None;
-    let out: Box<dyn Write> = if is_output {
-        Box::new(Escaping::on_terminal(std::io::stdout()))
-    } else {
-        let (file, begun) = Draft::create(&arguments.file, arguments.force)?;
-        draft = begun;
-        Box::new(Escaping::on_terminal(file))
-    };
-    if let Some(draft) = &draft {
-        let aside = draft.aside.clone();
-        on_interrupt(move || drop(std::fs::remove_file(aside)));
-    }
-    let mut writer = Writer::new(BufWriter::with_capacity(1 << 16, out), format, &attributes, &references);
-    writer.schema()?;
     let bar = (!is_output).then(|| Progress::start(None, "{spinner} {pos} entities{pace}", String::new()));
-    let (mut count, mut omissions) = (0_u64, Omissions::default());
-    for with_ident in [true, false] {
-        let mut entities =
-            Entities::read(client, database, &attributes, &references, with_ident, &mut omissions, &read)
-                .await?;
-        while let Some(entity) = entities.next().await? {
-            let is_asked_for = |(ident, _): &(Keyword, Vec<Edn>)| !is_system(ident.as_str());
-            if !entity.values.is_empty()
-                && (arguments.only.is_empty() || entity.values.iter().any(is_asked_for))
-            {
-                writer.entity(entity)?;
-                count += 1;
-                if let Some(bar) = &bar {
-                    bar.inc(1);
-                }
-            }
-        }
-    }
-    writer.end()?;
-    drop(writer);
+    let warnings = match format {
+        Some(format) => export.records(format, &all, out, bar.as_ref()).await?,
+        None => export.parquet(out, bar.as_ref()).await.map(|()| Vec::new())?,
+    };
     if let Some(draft) = draft {
         draft.finish()?;
     }
     drop(bar);
-    omissions.warnings(&attributes, format).into_iter().for_each(note);
+    warnings.into_iter().for_each(note);
     if !is_output {
-        note(format_args!("exported {count} entities as of t {t} to {}", arguments.file.display()));
+        note(format_args!("exported {} entities as of t {t} to {}", export.count, arguments.file.display()));
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn is_wanted(arguments: &ExportArguments, attribute: &Attribute) -> bool {
+    let namespace = attribute.ident.namespace();
+    arguments.only.is_empty() || arguments.only.iter().any(|wanted| namespace == Some(wanted))
+}
+
+/// Opens standard output or the file. A terminal gets escaped text, and no binary data.
+fn open(
+    arguments: &ExportArguments,
+    is_binary: bool,
+) -> Result<(Box<dyn Write + Send>, Option<Draft>), Error> {
+    if arguments.file == Path::new("-") {
+        if is_binary {
+            parquet::check_output(&std::io::stdout())?;
+        }
+        return Ok((Box::new(Escaping::on_terminal(std::io::stdout())), None));
+    }
+    let (file, draft) = Draft::create(&arguments.file, arguments.force)?;
+    if is_binary {
+        parquet::check_output(&file)?;
+    }
+    if let Some(draft) = &draft {
+        let aside = draft.aside.clone();
+        on_interrupt(move || drop(std::fs::remove_file(aside)));
+    }
+    Ok((Box::new(Escaping::on_terminal(file)), draft))
+}
+
+impl Export<'_> {
+    /// Writes a file that can be imported, and returns the warnings about what it omits.
+    async fn records(
+        &mut self,
+        format: FileFormat,
+        all: &[(Attribute, Edn)],
+        out: impl Write,
+        bar: Option<&Progress>,
+    ) -> Result<Vec<String>, Failure> {
+        let (client, arguments, attributes, read) =
+            (self.client, self.arguments, &self.attributes, &self.read);
+        let database = &arguments.database;
+        let references =
+            References::read(client, database, all, |attribute| is_wanted(arguments, attribute), read)
+                .await?;
+        let mut writer = Writer::new(BufWriter::with_capacity(1 << 16, out), format, attributes, &references);
+        writer.schema()?;
+        let mut omissions = Omissions::default();
+        for with_ident in [true, false] {
+            let mut entities =
+                Entities::read(client, database, attributes, &references, with_ident, &mut omissions, read)
+                    .await?;
+            while let Some(entity) = entities.next().await? {
+                let is_asked_for = |(ident, _): &(Keyword, Vec<Edn>)| !is_system(ident.as_str());
+                if !entity.values.is_empty()
+                    && (arguments.only.is_empty() || entity.values.iter().any(is_asked_for))
+                {
+                    writer.entity(entity)?;
+                    advance(&mut self.count, bar);
+                }
+            }
+        }
+        writer.end()?;
+        Ok(omissions.warnings(attributes, format))
+    }
+
+    async fn parquet(&mut self, out: impl Write + Send, bar: Option<&Progress>) -> Result<(), Failure> {
+        let snapshot = Snapshot {
+            database: &self.arguments.database,
+            attributes: &self.attributes,
+            is_partial: !self.arguments.only.is_empty(),
+            read: &self.read,
+            t: self.t,
+        };
+        let count = &mut self.count;
+        Ok(snapshot.table(self.client, || advance(count, bar)).await?.write(out)?)
+    }
+}
+
+fn advance(count: &mut u64, bar: Option<&Progress>) {
+    *count += 1;
+    if let Some(bar) = bar {
+        bar.inc(1);
+    }
 }

@@ -3,31 +3,34 @@
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
-use annals_client::Client;
 use annals_client::answer::Shape;
+use annals_client::{Client, Results};
+use annals_edn::Error;
 
-use crate::args::{Format, QueryArguments, QueryRequestArguments};
+use crate::args::{Format, QueryArguments, QueryFormat, QueryRequestArguments};
 use crate::commands::transact::input::Input;
 use crate::commands::{Outcome, read};
 use crate::failure::Failure;
+use crate::output::parquet::{self, Column, Table};
 use crate::{inputs, output};
 
 pub async fn run(client: &Client, arguments: &QueryArguments) -> Outcome {
     let request = &arguments.request;
+    let default = if std::io::stdout().is_terminal() { QueryFormat::Table } else { QueryFormat::Edn };
+    let format = arguments.format.unwrap_or(default).text();
+    if format.is_none() {
+        parquet::check_output(&std::io::stdout())?;
+    }
     let args = inputs_of(request)?;
     let mut read = read(client, &request.database, &request.view, Some(&request.page)).await?;
     read.options.want_stats = arguments.stats;
     let in_query = |error| Failure::in_query(error, &request.query, &args);
     let mut results =
         client.query(&request.database, &request.query, &args, &read).await.map_err(in_query)?;
-    let default = if std::io::stdout().is_terminal() { Format::Table } else { Format::Edn };
-    let mut printer = output::printer(arguments.format.unwrap_or(default), results.header());
-    let (shape, mut is_empty) = (Shape::of(results.header()), true);
-    while let Some(row) = results.next().await.map_err(in_query)? {
-        is_empty = false;
-        printer.row(&shape, row)?;
-    }
-    printer.end()?;
+    let is_empty = match format {
+        Some(format) => print(&mut results, format, in_query).await?,
+        None => write_parquet(&mut results, in_query).await?,
+    };
     if let Some(hint) = inputs::symbols(&request.args).filter(|_| is_empty) {
         output::note(hint);
     }
@@ -39,6 +42,37 @@ pub async fn run(client: &Client, arguments: &QueryArguments) -> Outcome {
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Prints the rows as they arrive. Returns whether there were none.
+async fn print(
+    results: &mut Results,
+    format: Format,
+    in_query: impl Fn(Error) -> Failure,
+) -> Result<bool, Failure> {
+    let mut printer = output::printer(format, results.header());
+    let (shape, mut is_empty) = (Shape::of(results.header()), true);
+    while let Some(row) = results.next().await.map_err(&in_query)? {
+        is_empty = false;
+        printer.row(&shape, row)?;
+    }
+    printer.end()?;
+    Ok(is_empty)
+}
+
+/// Writes the rows to standard output once all have arrived. Returns whether there were none.
+async fn write_parquet(results: &mut Results, in_query: impl Fn(Error) -> Failure) -> Result<bool, Failure> {
+    let header = results.header();
+    let columns = output::column_names(header).into_iter().zip(&header.columns);
+    let columns =
+        columns.map(|(name, column)| Column { name, value_type: column.r#type.clone(), is_many: false });
+    let (mut table, mut is_empty) = (Table::new(columns.collect(), header.basis_t)?, true);
+    while let Some(row) = results.next().await.map_err(&in_query)? {
+        is_empty = false;
+        table.push(row.into_iter().enumerate())?;
+    }
+    table.write(std::io::stdout())?;
+    Ok(is_empty)
 }
 
 /// The inputs of a query, other than its database, as EDN strings.

@@ -2,7 +2,7 @@
 
 use annals_edn::{Code, Error};
 
-use crate::args::{ExportArguments, FileFormat};
+use crate::args::{ExportArguments, ExportFormat};
 
 /// Extensions that do not indicate a format.
 const NEUTRAL: [&str; 10] = ["txt", "text", "dat", "data", "out", "dump", "export", "bak", "backup", "tmp"];
@@ -11,14 +11,15 @@ const NEUTRAL: [&str; 10] = ["txt", "text", "dat", "data", "out", "dump", "expor
 ///
 /// # Errors
 /// `INVALID_ARGUMENT` if the extension names a different format, or one that exports do not have.
-pub fn choose(arguments: &ExportArguments) -> Result<FileFormat, Error> {
+pub fn choose(arguments: &ExportArguments) -> Result<ExportFormat, Error> {
     let extension = arguments.file.extension().unwrap_or_default().to_string_lossy().to_lowercase();
     let named = match extension.as_str() {
-        "csv" => Some(FileFormat::Csv),
-        "tsv" | "tab" => Some(FileFormat::Tsv),
-        "json" => Some(FileFormat::Json),
-        "ndjson" | "jsonl" => Some(FileFormat::Ndjson),
-        "edn" => Some(FileFormat::Edn),
+        "csv" => Some(ExportFormat::Csv),
+        "tsv" | "tab" => Some(ExportFormat::Tsv),
+        "json" => Some(ExportFormat::Json),
+        "ndjson" | "jsonl" => Some(ExportFormat::Ndjson),
+        "edn" => Some(ExportFormat::Edn),
+        "parquet" => Some(ExportFormat::Parquet),
         _ => None,
     };
     // A date or a serial number after the last dot is not an extension.
@@ -33,9 +34,9 @@ pub fn choose(arguments: &ExportArguments) -> Result<FileFormat, Error> {
                 .hint("omit --format, or change the file name"))
         }
         (None, _) if !is_neutral => Err(rejected(format!("an export cannot be written as .{extension}")).hint(
-            "use .csv (which spreadsheets open), .tsv, .json, .ndjson or .edn; to compress it or to use any other \
-             name, write to standard output: annals export DATABASE --format csv | gzip > FILE.csv.gz",
+            "use .csv (which spreadsheets open), .tsv, .json, .ndjson, .edn or .parquet; to compress it or to use \
+             any other name, write to standard output: annals export DATABASE --format csv | gzip > FILE.csv.gz",
         )),
-        _ => Ok(named.or(arguments.format).unwrap_or(FileFormat::Edn)),
+        _ => Ok(named.or(arguments.format).unwrap_or(ExportFormat::Edn)),
     }
 }
