@@ -7,6 +7,7 @@ mod calls;
 mod connecting;
 mod credentials;
 mod drain;
+mod front_ends;
 mod health;
 mod misbehaving;
 mod raw;

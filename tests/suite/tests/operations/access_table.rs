@@ -1,11 +1,16 @@
 //! Every operation, with every credential, role and database scope, at a peer server and at a transactor.
 
+#[path = "access_table/http.rs"]
+mod http;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use annals_client::{Bearer, Client, Code};
 use annals_transport::Role::{Admin, Node, Reader, Writer};
-use annals_transport::{Channel, ConnectOptions, Identity, Role, TlsIdentity, Transactions, connect};
+use annals_transport::{
+    Channel, ConnectOptions, Identity, Role, TlsFiles, TlsIdentity, Transactions, connect,
+};
 use annals_wire::v1::access_change::Change;
 use annals_wire::{Message, from_status, method_names, v1};
 use base64::Engine as _;
@@ -13,13 +18,15 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use tonic::Request;
 
-use self::Needs::{Credential, Everywhere, Named, Somewhere, Unrestricted};
+use self::Needs::{Credential, Everywhere, Named, Nothing, Somewhere, Unrestricted};
 use crate::plant::{CLUSTER, Cluster, Folder, StoreKind};
 use crate::rights::{call, query, value};
 
 /// What an operation requires of its caller.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Needs {
+    /// Not even a credential.
+    Nothing,
     /// Any valid credential.
     Credential,
     /// The role, for at least one database.
@@ -49,7 +56,10 @@ type Rights = Option<(Option<Role>, Scope)>;
 struct Subject {
     label: String,
     identity: TlsIdentity,
-    bearer: Option<Bearer>,
+    /// The files of `identity`, if it has a certificate.
+    files: Option<TlsFiles>,
+    /// A key, a pair or a JWT.
+    credential: Option<String>,
     rights: Rights,
     /// Whether transactors accept its credential.
     is_replicated: bool,
@@ -59,6 +69,7 @@ struct Subject {
 const OWN: &str = "shop";
 const OTHER: &str = "wages";
 const LIST: [&str; 2] = ["shop", "shop-gone"];
+const PAIR: &str = "app:secret";
 const ISSUER_SEED: [u8; 32] = [7; 32];
 
 /// A method, what it requires, and the error that it returned.
@@ -165,9 +176,9 @@ fn request<M: Message>(bearer: Option<&Bearer>, message: M) -> Request<M> {
 
 /// The error that the access rules cause, if any.
 fn expected(rights: Rights, needs: Needs, database: &str) -> Option<Code> {
-    let Some((role, scope)) = rights else { return Some(Code::Unauthenticated) };
+    let Some((role, scope)) = rights else { return (needs != Nothing).then_some(Code::Unauthenticated) };
     let (needed, is_covered) = match needs {
-        Credential => return None,
+        Nothing | Credential => return None,
         Somewhere(needed) => (needed, true),
         Named(needed) | Unrestricted(needed) => (needed, scope == Scope::All || database == OWN),
         Everywhere(needed) => (needed, scope == Scope::All),
@@ -178,10 +189,10 @@ fn expected(rights: Rights, needs: Needs, database: &str) -> Option<Code> {
     (matches!(needs, Unrestricted(_)) && scope == Scope::Policy).then_some(Code::PolicyDenied)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_operation_is_permitted_exactly_as_the_table_says() {
-    let keys = Folder(std::env::temp_dir().join(format!("annals-access-table-keys-{}", std::process::id())));
-    let cluster = Cluster::start_with("access-table", 1, StoreKind::Own, &peer_settings(&keys)).await;
+/// Starts a cluster with both databases and every subject. The directory holds the issuer's keys.
+async fn start(test: &str) -> (Cluster, Vec<Subject>, Folder) {
+    let keys = Folder(std::env::temp_dir().join(format!("annals-{test}-keys-{}", std::process::id())));
+    let cluster = Cluster::start_with(test, 1, StoreKind::Own, &peer_settings(&keys)).await;
     let client = cluster.client();
     for name in [OWN, OTHER] {
         client.create_database(name, v1::DatabaseOptions::default(), false).await.expect("a database");
@@ -192,7 +203,12 @@ async fn every_operation_is_permitted_exactly_as_the_table_says() {
     // The feed delivers the rules before any later transaction.
     let t = client.transact(OWN, "[]").await.expect("a transaction").t;
     client.sync(OWN, Some(t), Duration::from_secs(30)).await.expect("the peer server catches up");
+    (cluster, subjects, keys)
+}
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_operation_is_permitted_exactly_as_the_table_says() {
+    let (cluster, subjects, _keys) = start("access-table").await;
     let (peer, transactors) = cluster.endpoints();
     let mut runs = tokio::task::JoinSet::new();
     for subject in subjects {
@@ -223,7 +239,8 @@ async fn every_operation_is_permitted_exactly_as_the_table_says() {
 /// Calls every operation at `endpoint`. Returns each outcome with its description and the error that `rights` cause.
 async fn run(subject: Subject, endpoint: String, rights: Rights) -> Vec<(String, Outcome, Option<Code>)> {
     let channel = connect(&endpoint, &subject.identity, &ConnectOptions::client()).expect("an endpoint");
-    let (bearer, mut all) = (subject.bearer.as_ref(), Vec::new());
+    let bearer = subject.credential.as_ref().map(|credential| Bearer::new(credential).expect("a credential"));
+    let (bearer, mut all) = (bearer.as_ref(), Vec::new());
     for (database, outcomes) in [
         (OWN, on_database(&channel, bearer, OWN).await),
         (OTHER, on_database(&channel, bearer, OTHER).await),
@@ -239,14 +256,15 @@ async fn run(subject: Subject, endpoint: String, rights: Rights) -> Vec<(String,
 async fn subjects(cluster: &Cluster, client: &Client) -> Vec<Subject> {
     let anonymous = TlsIdentity::anonymous(&cluster.admin.ca).expect("the CA");
     let bearing = |label: String, credential: &str, rights, is_replicated| {
-        let bearer = Some(Bearer::new(credential).expect("a credential"));
-        Subject { label, identity: anonymous.clone(), bearer, rights, is_replicated }
+        let credential = Some(credential.to_owned());
+        Subject { label, identity: anonymous.clone(), files: None, credential, rights, is_replicated }
     };
     let certified = |label: String, name: &str, roles: &[Role], databases: &[String], rights| {
         let identity = Identity::client(CLUSTER, name, roles).and_then(|all| all.limited_to(databases));
         let files = cluster.authority.issue(&identity.expect("a name"), &[], &cluster.folder.0, name);
-        let identity = TlsIdentity::load(files.expect("a certificate")).expect("a certificate");
-        Subject { label, identity, bearer: None, rights, is_replicated: true }
+        let files = files.expect("a certificate");
+        let identity = TlsIdentity::load(files.clone()).expect("a certificate");
+        Subject { label, identity, files: Some(files), credential: None, rights, is_replicated: true }
     };
     let (mut subjects, mut changes) = (Vec::new(), Vec::new());
     for role in [Role::Reader, Role::Writer, Role::Admin] {
@@ -275,13 +293,13 @@ async fn subjects(cluster: &Cluster, client: &Client) -> Vec<Subject> {
     client.update_access(changes).await.expect("valid changes");
     let (no_role, writer) = (Some((None, Scope::All)), Some((Some(Role::Writer), Scope::All)));
     subjects.extend([
-        bearing("pair".into(), "app:secret", writer, false),
+        bearing("pair".into(), PAIR, writer, false),
         bearing("JWT without a grant".into(), &token("stranger", "annals"), no_role, false),
         certified("certificate without a role".into(), "stranger", &[], &[], no_role),
         bearing("revoked key".into(), &revoked, None, true),
         bearing("pair with a wrong secret".into(), "app:wrong", None, false),
         bearing("JWT for another audience".into(), &token("Admin-All", "other"), None, false),
-        Subject { bearer: None, ..bearing("no credential".into(), "unused", None, true) },
+        Subject { credential: None, ..bearing("no credential".into(), "unused", None, true) },
     ]);
     subjects
 }
@@ -303,7 +321,8 @@ fn grant(principal: &str, role: Role, scope: Scope) -> v1::Grant {
     }
 }
 
-/// Writes the issuer's key set into `folder`, and returns the settings that accept its tokens and one pair.
+/// Writes the issuer's key set into `folder`, and returns the settings that accept its tokens and one pair, and
+/// that open the web listener.
 fn peer_settings(folder: &Folder) -> String {
     let (public, file) = (URL_SAFE_NO_PAD.encode(issuer().public_key()), folder.0.join("jwks.json"));
     let keys = serde_json::json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": "1", "x": public}]});
@@ -311,7 +330,8 @@ fn peer_settings(folder: &Folder) -> String {
         .and_then(|()| std::fs::write(&file, keys.to_string()))
         .expect("a file");
     format!(
-        "[auth]\npairs = ['app,secret']\n[jwt]\nissuer = 'test'\naudience = 'annals'\njwks_file = {file:?}\n"
+        "[auth]\npairs = ['app,secret']\n[jwt]\nissuer = 'test'\naudience = 'annals'\njwks_file = {file:?}\n\
+         [web]\nlisten = '127.0.0.1:0'\n"
     )
 }
 
