@@ -1,12 +1,61 @@
-//! Writes cells as EDN, exactly as `annals_edn` prints the corresponding forms.
+//! Reads EDN within the limits of the other formats. Writes cells as EDN, exactly as `annals_edn` prints the
+//! corresponding forms.
 
 use std::fmt::Write;
 
-use annals_edn::{Edn, Error, Node, instant, writer};
+use annals_edn::{Edn, Error, Node, instant, read_one, writer};
 use annals_wire::Cell;
 
+use crate::syntax::{Limits, VALUES_LIMIT};
 use crate::text::{self, Utf8, has_byte, in_memory, write_quoted};
 use crate::view::{self, Collection, Scalar, Source, TextKind, View};
+
+/// Reads the only form of `text`, like [`read_one`], but accepts at most [`VALUES_LIMIT`] values.
+///
+/// # Errors
+/// `MESSAGE_TOO_LARGE`, or a syntax error.
+pub fn read(text: &str) -> Result<Edn, Error> {
+    if text.len() > VALUES_LIMIT {
+        count_values(text.as_bytes())?;
+    }
+    read_one(text)
+}
+
+/// Counts where values begin, without building them. A tag and a discarded form count too.
+fn count_values(bytes: &[u8]) -> Result<(), Error> {
+    let mut limits = Limits::new(bytes)?;
+    let (mut at, mut in_token) = (0, false);
+    while let Some(&byte) = bytes.get(at) {
+        let (begins_value, is_token) = match byte {
+            b' ' | b'\t'..=b'\r' | b',' | b';' | b')' | b']' | b'}' => (false, false),
+            b'(' | b'[' | b'{' | b'"' => (true, false),
+            b'\\' => (true, true),
+            _ => (!in_token, true),
+        };
+        if begins_value {
+            limits.count(at)?;
+        }
+        in_token = is_token;
+        at = match byte {
+            b'"' => after_string(bytes, at + 1),
+            b';' => at + bytes[at..].iter().take_while(|byte| **byte != b'\n').count(),
+            b'\\' => at + 2,
+            _ => at + 1,
+        };
+    }
+    Ok(())
+}
+
+/// The offset after the string whose contents begin at `at`.
+fn after_string(bytes: &[u8], mut at: usize) -> usize {
+    loop {
+        match bytes.get(at) {
+            Some(b'\\') => at += 2,
+            Some(b'"') | None => return at + 1,
+            Some(_) => at += 1,
+        }
+    }
+}
 
 /// Appends a cell. Among scalars, only a string that may need escapes allocates.
 ///

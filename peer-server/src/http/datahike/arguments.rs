@@ -2,7 +2,8 @@
 //!
 //! A configuration among the arguments contains the token, so errors name the type of an argument and never quote it.
 
-use annals_edn::{Code, Edn, Error, Node, read_one};
+use annals_edn::{Code, Edn, Error, Node};
+use annals_formats::edn;
 use annals_wire::error_location::in_field;
 use annals_wire::v1;
 use annals_wire::value::{from_edn, untyped_literal, untyped_text, without_schema};
@@ -111,7 +112,7 @@ impl Strings {
     /// Parses a string as EDN, which is how JSON clients abbreviate data. Also returns how its strings are typed.
     pub fn or_edn(self, form: Edn, field: &str) -> Result<(Edn, Strings)> {
         let Some(text) = form.as_str() else { return Ok((form, self)) };
-        let parsed = read_one(text).map_err(|error| in_field(error, field, Some(text)))?;
+        let parsed = edn::read(text).map_err(|error| in_field(error, field, Some(text)))?;
         Ok((parsed, Strings::Literal))
     }
 }

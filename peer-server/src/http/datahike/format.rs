@@ -1,6 +1,6 @@
 //! The three formats of requests and responses, and the choice between them.
 
-use annals_edn::{Code, Edn, Error, read_one};
+use annals_edn::{Code, Edn, Error};
 use annals_formats::transit::{self, Encoding};
 use annals_transport::front_end::{Head, Response, with_status};
 use annals_wire::error_location::in_field;
@@ -82,7 +82,7 @@ impl Format {
     pub fn decode(self, bytes: &[u8]) -> Result<Edn> {
         let form = match self {
             Format::Json => tagged_json::read(bytes),
-            Format::Edn => text_of(bytes).and_then(read_one),
+            Format::Edn => text_of(bytes).and_then(annals_formats::edn::read),
             Format::Transit => transit::read(bytes, Encoding::Json),
         };
         form.map_err(|error| in_field(error, "arguments", str::from_utf8(bytes).ok()))

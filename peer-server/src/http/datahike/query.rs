@@ -3,7 +3,8 @@
 mod patterns;
 mod results;
 
-use annals_edn::{Code, Edn, Error, read_one};
+use annals_edn::{Code, Edn, Error};
+use annals_formats::edn;
 use annals_transport::front_end::Response;
 use annals_wire::v1;
 use annals_wire::v1::query_input::Input;
@@ -30,7 +31,7 @@ pub async fn q(mut call: Call) -> Result<Response> {
 /// `query-stats`. Its timings differ between runs, so it is never cached.
 pub async fn stats(mut call: Call) -> Result<Response> {
     let request = request(&mut call, true).await?;
-    let results = Results::with_stats(call.format, read_one(&request.query).unwrap_or_else(|_| Edn::nil()));
+    let results = Results::with_stats(call.format, edn::read(&request.query).unwrap_or_else(|_| Edn::nil()));
     let events = call.api().query(&call.caller, request).await?;
     respond(call.format.media_type(), events, results).await
 }
@@ -72,7 +73,7 @@ fn read(arguments: &mut Arguments) -> Result<(v1::QueryRequest, Option<Rewrite>)
     }
     without_schema(&mut query);
     // The server reports syntax errors, with their position.
-    let parsed = query.as_str().and_then(|text| read_one(text).ok());
+    let parsed = query.as_str().and_then(|text| edn::read(text).ok());
     let rewrite = Rewrite::of(parsed.as_ref().unwrap_or(&query));
     let query = text_of(query);
     if query.len() > QUERY_BYTES {

@@ -1,6 +1,7 @@
 //! Tests of the formats: seeded round trips, limits, error messages, and vectors from other implementations.
 
 mod cells;
+mod edn_limit;
 mod json_errors;
 mod json_round_trips;
 mod json_values;
