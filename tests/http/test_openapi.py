@@ -11,6 +11,14 @@ from cluster import ENVIRONMENT, ROOT, program
 
 FILE = ROOT / "docs/openapi.json"
 SCHEMATHESIS = """
+hooks = "hooks"
+
+[checks]
+# The schema cannot say which strings are queries, or which arrays are transactions.
+positive_data_acceptance.enabled = false
+# A timeout of 1 ms and a t in the future are valid, and end with 503 or 504.
+not_a_server_error.expected-statuses = ["2xx", "3xx", "4xx", 503, 504]
+
 [[operations]]
 exclude-operation-id = ["createDatabase", "deleteDatabase"]
 parameters = { database = "sample" }
@@ -20,9 +28,18 @@ parameters = { database = "sample" }
 include-operation-id = "changes"
 enabled = false
 
-[checks]
-# The schema cannot say which strings are queries, or which arrays are transactions.
-positive_data_acceptance.enabled = false
+# The sample must survive.
+[[operations]]
+include-operation-id = "deleteDatabase"
+parameters = { database = "scratch" }
+"""
+HOOKS = """
+import schemathesis
+
+# A value that violates the schema must not become valid EDN, as the object {} would.
+@schemathesis.serializer("application/edn")
+def edn(context, value):
+    return value.encode(errors="replace") if isinstance(value, str) else b"42"
 """
 
 
@@ -112,9 +129,11 @@ def test_the_document_is_valid_and_describes_the_responses_to_its_examples(start
 def test_schemathesis_finds_no_failure(start, tmp_path):
     command, web = program("schemathesis"), start("--memory", "--sample").web
     (tmp_path / "schemathesis.toml").write_text(SCHEMATHESIS)
+    (tmp_path / "hooks.py").write_text(HOOKS)
     arguments = ["run", f"{web.url}/v1/openapi.json", "--header", f"Authorization: Bearer {web.key}"]
     arguments += ["--max-examples", "25", "--seed", "1", "--max-redirects", "0", "--no-color"]
     environment = ENVIRONMENT | {"no_proxy": "*"}
     done = subprocess.run([command, *arguments], cwd=tmp_path, env=environment, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
+    assert web.get("/v1/databases/sample/query", params={"query": "[:find ?e :where [?e :label/name]]"}).json["result"]
     print(done.stdout)
