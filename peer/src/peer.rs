@@ -63,6 +63,7 @@ pub struct Peer {
     group: watch::Receiver<Group>,
     access: AccessControl,
     transactors: Arc<[String]>,
+    selection: Arc<Selection>,
     connections: Arc<Connections>,
     stop: CancellationToken,
     tasks: Tasks,
@@ -95,6 +96,7 @@ impl Peer {
         let (sender, group) = watch::channel(Group::default());
         let stop = CancellationToken::new();
         let transactors = config.transactors.clone().into();
+        let selection = Arc::new(config.selection.clone());
         let feed = Feed {
             config,
             identity: identity.clone(),
@@ -111,7 +113,7 @@ impl Peer {
             feed.run().await;
         });
         let task = Arc::new(tokio::sync::Mutex::new(Some(running)));
-        Ok(Peer { databases, group, access, transactors, connections, stop, tasks, task })
+        Ok(Peer { databases, group, access, transactors, selection, connections, stop, tasks, task })
     }
 
     /// A read-only peer of the databases in the store at `url`, each at its newest state. It contacts no server.
@@ -155,11 +157,21 @@ impl Peer {
             group,
             access: AccessControl::default(),
             transactors,
+            selection: Arc::new(Selection::All),
             connections,
             stop,
             tasks: Tasks::default(),
             task: Arc::default(),
         })
+    }
+
+    /// Whether its [`Selection`] includes the database `name`.
+    #[must_use]
+    pub fn selects(&self, name: &str) -> bool {
+        match &*self.selection {
+            Selection::All => true,
+            Selection::Names(names) => names.iter().any(|selected| selected == name),
+        }
     }
 
     /// Whether a cluster writes to its databases.

@@ -1,0 +1,67 @@
+//! Writes responses: `format` has the formats and small documents, `rows` streamed results, and `problem` errors.
+
+pub(super) mod format;
+pub(super) mod problem;
+pub(super) mod rows;
+
+use annals_edn::Edn;
+use annals_transport::front_end::Response;
+use http::{HeaderName, HeaderValue};
+use uuid::Uuid;
+
+/// The response header with the token of the next page.
+pub(super) const NEXT_HEADER: HeaderName = HeaderName::from_static("annals-next");
+const T_HEADER: HeaderName = HeaderName::from_static("annals-t");
+const INCARNATION_HEADER: HeaderName = HeaderName::from_static("annals-incarnation");
+
+/// The database value that a response refers to. A query without a database has none.
+#[derive(Clone, Copy)]
+pub(super) struct Basis(Option<(u64, Uuid)>);
+
+impl Basis {
+    pub(super) fn new(t: u64, incarnation: &[u8]) -> Basis {
+        Basis(Uuid::from_slice(incarnation).ok().map(|incarnation| (t, incarnation)))
+    }
+
+    /// The first fields of a response.
+    pub(super) fn fields(self) -> Vec<(&'static str, Edn)> {
+        let t = or_nil(self.0.map(|(t, _)| count(t)));
+        let incarnation = or_nil(self.0.map(|(_, incarnation)| Edn::uuid(incarnation.as_u128())));
+        vec![("t", t), ("incarnation", incarnation)]
+    }
+
+    /// Adds the headers that repeat these fields.
+    pub(super) fn apply(self, mut response: Response) -> Response {
+        if let Some((t, incarnation)) = self.0 {
+            response.headers_mut().insert(T_HEADER, t.into());
+            set_header(&mut response, INCARNATION_HEADER, incarnation.to_string());
+        }
+        response
+    }
+}
+
+/// Sets a header to printable ASCII.
+pub(super) fn set_header(response: &mut Response, name: HeaderName, value: String) {
+    if let Ok(value) = HeaderValue::try_from(value) {
+        response.headers_mut().insert(name, value);
+    }
+}
+
+/// A t, a count or an entity id.
+pub(super) fn count(number: u64) -> Edn {
+    Edn::long(i64::try_from(number).unwrap_or(i64::MAX))
+}
+
+/// A UUID, or nil unless there are 16 bytes.
+pub(super) fn uuid(bytes: &[u8]) -> Edn {
+    or_nil(Uuid::from_slice(bytes).ok().map(|uuid| Edn::uuid(uuid.as_u128())))
+}
+
+/// A string, or nil if it is empty.
+pub(super) fn text_or_nil(text: &str) -> Edn {
+    or_nil((!text.is_empty()).then(|| Edn::string(text)))
+}
+
+pub(super) fn or_nil(form: Option<Edn>) -> Edn {
+    form.unwrap_or_else(Edn::nil)
+}

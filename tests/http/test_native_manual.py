@@ -1,0 +1,43 @@
+"""Runs the curl examples of docs/http.md and README.md. In the output that they show, `…` matches anything."""
+
+import os
+import re
+import subprocess
+
+from cluster import ROOT, TIMEOUT_SECONDS, program
+
+SEPARATOR = "=== next command"
+
+
+def examples(page):
+    """The commands of the `console` blocks, each with the output that is shown."""
+    for block in re.findall(r"^```console\n(.*?)^```$", page, re.DOTALL | re.MULTILINE):
+        for example in re.split(r"^\$ ", block, flags=re.MULTILINE)[1:]:
+            command, *lines = example.splitlines(keepends=True)
+            while command.count("'") % 2 or command.endswith("\\\n"):
+                command += lines.pop(0)
+            yield command, "".join(lines)
+
+
+def check(pairs, endpoint):
+    program("curl")
+    assert not [command for command, _ in pairs if "://" in command], "an example must use the server in $URL"
+    script = "".join(f"{command}\necho '{SEPARATOR}'\n" for command, _ in pairs)
+    environment = {"PATH": os.environ["PATH"], "URL": endpoint.url, "KEY": endpoint.key}
+    done = subprocess.run(["sh", "-c", script], env=environment, capture_output=True, timeout=TIMEOUT_SECONDS)
+    outputs = done.stdout.decode().replace("\r\n", "\n").split(f"{SEPARATOR}\n")[:-1]
+    for (command, shown), printed in zip(pairs, outputs, strict=True):
+        pattern = ".*".join(map(re.escape, shown.split("…")))
+        assert re.fullmatch(pattern, printed, re.DOTALL), f"$ {command}-- shown\n{shown}-- printed\n{printed}"
+
+
+def test_the_manual_shows_what_curl_prints(server):
+    pairs = list(examples((ROOT / "docs/http.md").read_text()))
+    assert len(pairs) >= 10
+    check(pairs, server.web)
+    assert server.web.request("DELETE", "/v1/databases/shop").status == 200
+
+
+def test_the_readme_shows_what_curl_prints(server):
+    found = re.search(r"^    (curl .*?\n)    # (.*?\n)", (ROOT / "README.md").read_text(), re.DOTALL | re.MULTILINE)
+    check([(re.sub(r"http://[^/]+", "$URL", found[1]), found[2])], server.web)
