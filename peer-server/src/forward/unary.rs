@@ -90,7 +90,13 @@ impl Forward {
                 _ => client.list_databases(v1::ListDatabasesRequest {}).await,
             }
         };
-        self.call(&v1::SyncRequest::default(), deadline, send).await.map_err(error_of)
+        match self.call(&v1::SyncRequest::default(), deadline, send).await.map_err(error_of) {
+            // A read has no outcome to be unsure of.
+            Err(error) if error.code() == Code::UnknownOutcome => {
+                Err(annals_edn::Error::new(Code::Unreachable, error.message()))
+            }
+            listed => listed,
+        }
     }
 
     /// Succeeds also if an earlier attempt created the database and its response was lost.
