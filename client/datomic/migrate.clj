@@ -10,7 +10,7 @@
 
 (def omitted
   "Attributes that Annals maintains itself, that name JVM code, or that have already taken effect."
-  #{:db.install/attribute :db.install/partition :db.install/function :db.alter/attribute
+  #{:db.install/attribute :db.install/partition :db.install/function :db.alter/attribute :db/txUUID :db/system-tx
     :db/fn :db/lang :db/code :db.attr/preds :db.entity/preds
     :db/excise :db.excise/attrs :db.excise/before :db.excise/beforeT})
 
@@ -47,9 +47,10 @@
       form)))
 
 (defn bootstrap?
-  "Datomic dates the transactions that create a database at the start of 1970."
-  [{:keys [attributes]} datoms]
-  (some #(and (= :db/txInstant (:ident (attributes (:a %)))) (zero? (inst-ms (:v %)))) datoms))
+  "Whether a transaction created the database. It has only built-in entities, and no instant after the start of 1970."
+  [{:keys [attributes built-ins]} datoms]
+  (every? (fn [[e a v]] (if (= :db/txInstant (:ident (attributes a))) (zero? (inst-ms v)) (built-ins e)))
+          datoms))
 
 (defn migrate
   "Replays the log of `source` into `target`. Returns the new id of each entity."

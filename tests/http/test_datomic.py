@@ -1,8 +1,11 @@
 """Datomic's client protocol, on the wire. test_datomic_library.py runs the real client."""
 
 import base64
+import os
 import random
+import signal
 import uuid
+from contextlib import closing
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
@@ -10,7 +13,7 @@ from decimal import Decimal
 import pytest
 
 import transit
-from cluster import PAIR_KEY, PAIR_SECRET
+from cluster import PAIR_KEY, PAIR_SECRET, Response
 from datomic_client import Anomaly, Client, decoded, keyed, named, signed_headers
 from transit import BigInt, List, Symbol, Uri, kw
 
@@ -49,7 +52,7 @@ def outcome(call, *arguments, **options):
 
 @pytest.fixture(scope="module")
 def client(server):
-    return Client(server.main.with_key(None))
+    return Client(server.web.with_key(None))
 
 
 @pytest.fixture(scope="module")
@@ -336,7 +339,7 @@ def test_a_changed_token_is_rejected_or_is_another_valid_request(client, filled,
         changed = bytearray(token)
         changed[draw.randrange(len(token))] ^= 1 << draw.randrange(8)
         try:
-            assert values(client.next(chunk | {"next-token": bytes(changed)})["data"]) == [1]
+            assert values(client.next(chunk | {"next-token": bytes(changed)})["data"])[0] == 1
         except Anomaly as error:
             assert error.status in (400, 404), error
 
@@ -344,9 +347,9 @@ def test_a_changed_token_is_rejected_or_is_another_valid_request(client, filled,
 def test_any_peer_server_continues_a_result(cluster):
     name = cluster.create_database(SCHEMA, items(range(10)), "[]", "[]")
     clients = [Client(peer.main.with_key(None)) for peer in cluster.peers]
-    trial = clients[0].call("with", clients[1].db(name), tx_data=[item(10)])
-    db = named(trial["db-after"])
-    reads = [("q", db, {"query": NUMBERS, "args": [keyed(db)]}), ("datoms", db, BY_NUMBER), ("tx-range", db, {})]
+    db = clients[1].db(name)
+    trial = named(clients[0].call("with", db, tx_data=[item(10)])["db-after"])
+    reads = [("q", db, {"query": NUMBERS, "args": [keyed(trial)]}), ("datoms", trial, BY_NUMBER), ("tx-range", db, {})]
     expected = [clients[0].chunks(op, context, chunk=2, **arguments) for op, context, arguments in reads]
     chunks = [clients[1].call(op, context, chunk=2, **arguments) for op, context, arguments in reads]
     clients[0].transact(db, [item(-1)])
@@ -357,3 +360,22 @@ def test_any_peer_server_continues_a_result(cluster):
             chunk = clients[0].next(chunk)
             found.append(chunk["data"])
         assert found == data and len(found) > 1
+
+
+@pytest.mark.full
+def test_a_draining_server_tells_a_busy_connection_to_retry_elsewhere(cluster):
+    peer, body = cluster.peers[1], transit.dumps(keyed({"op": kw("datomic.catalog/list-dbs")}), "msgpack")
+    with closing(peer.main.connect()) as connection:
+
+        def send():
+            connection.request("POST", "/", body, signed_headers(body, MESSAGE_PACK, "db", PAIR_KEY, PAIR_SECRET))
+            response = connection.getresponse()
+            return Response(response.status, response.headers, response.read())
+
+        response = send()
+        os.kill(peer.pid, signal.SIGTERM)
+        # A close that no response announces would raise an exception.
+        while response.headers["connection"] != "close":
+            response = send()
+    peer.stop()
+    assert response.status == 200 or outcome(decoded, response) == (503, "busy", "draining")

@@ -145,7 +145,7 @@
   (is (= {:count trip-count} (get-in (d/db-stats db) [:attrs :trip/number]))))
 
 (deftest time-travel
-  (let [_ (Thread/sleep 5)
+  (let [;; The pauses give each transaction its own instant.
         [one two] (mapv #(do (Thread/sleep 5) (transact other [{:stop/code "t" :stop/zone %}])) [1 2])
         [t instant] [(:t (:db-after one)) (:v (first (:tx-data one)))]
         now (d/db other)]
@@ -189,6 +189,7 @@
     :db.error/not-an-entity '[:find ?v :where [_ :no/attribute ?v]]
     :db.error/too-few-inputs zone-of
     :db.error/insufficient-binding '[:find ?n :where [(> ?n 1)]])
+  (is (= :no/attribute (:entity (anomaly (transact conn [{:no/attribute 1}])))))
   (is (= :incorrect (category (anomaly (d/q '[:find [?z ...] :where [_ :stop/zone ?z]] db))))))
 
 (deftest ^:remote asynchronous
@@ -211,7 +212,7 @@
 (deftest ^:remote beyond-datomic-local
   (is (= ["c" "b" "a"] (map :c (d/q '[:find ?c :keys c :where [_ :stop/code ?c] :order-by ?c :desc] db))))
   (is (= #{[1]} (rows zone-of (d/as-of db 1000000) "a")))
-  (let [{:keys [db-after tempids]} (d/with (d/with-db conn) {:tx-data [(attribute :value/bytes :bytes)]})
+  (let [{:keys [db-after]} (d/with (d/with-db conn) {:tx-data [(attribute :value/bytes :bytes)]})
         {:keys [db-after tempids]} (d/with db-after {:tx-data [{:db/id "b" :value/bytes (byte-array [0 -1])}]})]
     (is (= [0 -1] (vec (:value/bytes (d/pull db-after [:value/bytes] (tempids "b")))))))
   (let [stale (d/connect client {:db-name (second names)})
@@ -219,11 +220,20 @@
     (is (= [t] (map :t (d/tx-range stale {:start t}))) "the log includes what the connection has not seen")))
 
 (deftest ^:remote every-status-reports-the-servers-anomaly
-  (let [create #(a/<!! (shared/-async-op (async/client config) nil :datomic.catalog/create-db {} {:db-name %}))]
+  (let [create #(a/<!! (shared/-async-op (async/client config) nil :datomic.catalog/create-db {} {:db-name %}))
+        links (for [n (range 2000)] {:db/id (str n) :stop/code (str n) :stop/next (str (mod (inc n) 2000))})
+        chain (:db-after (d/with (d/with-db conn) {:tx-data links}))
+        endless '[:find (count ?a) :with ?b ?c :where [_ :trip/number ?a] [_ :trip/number ?b] [_ :trip/number ?c]
+                  [(+ ?a ?b ?c) ?sum] [(odd? ?sum)] :timeout 20]]
     (are [expected words data] (let [found data]
                                  (and (= expected (category found)) (re-find words (:cognitect.anomalies/message found))))
       :incorrect #"^:db.error/invalid-view " (anomaly (d/pull (d/history db) '[*] (ids "a")))
       :forbidden #"^:db.error/unauthenticated " (anomaly (d/list-databases (d/client (assoc config :secret "wrong")) {}))
+      :forbidden #"^:db.error/xform-not-allowed " (anomaly (d/pull db '[(:stop/zone :xform my/function)] (ids "a")))
+      :incorrect #"^:db.error/message-too-large " (anomaly (transact conn [{:db/doc (.repeat "x" 17000000)}]))
+      :busy #"^:db.error/pull-too-deep " (anomaly (d/pull chain '[{:stop/next ...}] [:stop/code "0"]))
+      ;; The client retries after three seconds, and reports the last anomaly at its own timeout.
+      :interrupted #"^:db.error/deadline-exceeded " (anomaly (d/q {:query endless :args [db] :timeout 5000}))
       :not-found #"^:db.error/db-not-found .*absent" (anomaly (d/connect client {:db-name "absent"}))
       :conflict #"^:db.error/cas-failed " (anomaly (transact conn [[:db/cas (ids "a") :stop/zone 8 9]]))
       :unsupported #"create-db is not supported" (create "new"))))

@@ -24,6 +24,12 @@ pub(super) fn of(head: &Head, error: &Error) -> Edn {
         entries.push(("datomic/cancelled", Edn::bool(true)));
     }
     let mut details: Vec<(&str, &str)> = public_details(error).collect();
+    if error.code() == Code::NotAnEntity {
+        // Datomic reports an unknown attribute as the entity that it cannot resolve.
+        let attribute =
+            details.iter().find(|(name, _)| *name == "attribute").map(|(_, text)| ("entity", *text));
+        details.extend(attribute);
+    }
     details.sort_by_key(|(name, _)| *name);
     details.dedup_by_key(|(name, _)| *name);
     let data = details.iter().filter(|(name, _)| DATA.contains(name));

@@ -1,6 +1,7 @@
 //! The text and the inputs of a query, and the text of a pull selector.
 
-use annals_edn::{Edn, Node, read_one};
+use annals_edn::{Edn, Node};
+use annals_formats::edn;
 use annals_wire::v1;
 use annals_wire::v1::query_input::Input;
 use annals_wire::value::from_edn;
@@ -31,7 +32,7 @@ pub(super) fn selects_id(map: &Edn) -> bool {
         _ => false,
     };
     let Some(selector) = map.get("selector") else { return false };
-    let parsed = selector.as_str().and_then(|text| read_one(text).ok());
+    let parsed = selector.as_str().and_then(|text| edn::read(text).ok());
     parsed.as_ref().unwrap_or(selector).as_seq().is_some_and(|elements| elements.iter().any(is_id))
 }
 
@@ -41,7 +42,7 @@ fn text(query: &Edn) -> Result<(String, u32)> {
     let form = match query.as_str() {
         Some(text) if !text.contains(":timeout") => return Ok((text.to_owned(), 0)),
         Some(text) => {
-            parsed = read_one(text)?;
+            parsed = edn::read(text)?;
             &parsed
         }
         None => query,
