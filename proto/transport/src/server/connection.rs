@@ -39,7 +39,7 @@ use crate::server::middleware::Middleware;
 use crate::server::middleware::stalled_streams::StreamMonitor;
 use crate::tls::BULK_PROTOCOL;
 use crate::tls::certificate::{Facts, serial_number};
-use idle::HeaderTimer;
+use idle::{HeaderTimer, until_request};
 use request::{Call, RequestBody};
 use response::{Progress, Responding, ResponseBody};
 use socket::{Socket, Stream};
@@ -54,13 +54,16 @@ pub struct RemoteAddr(pub SocketAddr);
 /// Drives a connection: asks it to end at its age, on request or when the server drains, and cuts it a grace later or
 /// when the server stops. A macro because hyper's two connection types share these methods but no trait.
 macro_rules! until_end {
-    ($connection:expr, $shared:expr, $usage:expr) => {{
+    ($connection:expr, $shared:expr, $usage:expr, $is_http1:expr) => {{
         let mut connection = std::pin::pin!($connection);
         let drain = drain_begins($shared.readiness.draining());
         tokio::select! {
             result = connection.as_mut() => result,
             () = $shared.stop.cancelled() => Ok(()),
             () = reconnect_due($shared.limits.connection_age, &$usage) => {
+                if $is_http1 && let Some(result) = until_request(connection.as_mut(), &$usage).await {
+                    return result;
+                }
                 connection.as_mut().graceful_shutdown();
                 tokio::select! {
                     result = connection.as_mut() => result,
@@ -69,6 +72,9 @@ macro_rules! until_end {
                 }
             }
             () = drain => {
+                if $is_http1 && let Some(result) = until_request(connection.as_mut(), &$usage).await {
+                    return result;
+                }
                 connection.as_mut().graceful_shutdown();
                 tokio::select! {
                     result = connection.as_mut() => result,
@@ -188,8 +194,8 @@ async fn serve(established: Established, usage: Arc<Usage>, peer: SocketAddr, sh
     let io = TokioIo::new(socket);
     let connection = async {
         match is_http2 {
-            true => until_end!(http2(&shared).serve_connection(io, calls), shared, usage),
-            false => until_end!(http1(&shared, &usage).serve_connection(io, calls), shared, usage),
+            true => until_end!(http2(&shared).serve_connection(io, calls), shared, usage, false),
+            false => until_end!(http1(&shared, &usage).serve_connection(io, calls), shared, usage, true),
         }
     };
     let result = tokio::select! {
