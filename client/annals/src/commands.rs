@@ -29,6 +29,8 @@ mod query;
 mod repl;
 #[cfg(feature = "dev")]
 mod serve;
+#[cfg(feature = "dev")]
+mod server;
 mod status;
 mod transact;
 mod tx;
@@ -104,6 +106,8 @@ async fn dispatch(arguments: Arguments) -> Outcome {
         #[cfg(feature = "dev")]
         Command::Dev(command) => dev::run(command).await,
         #[cfg(feature = "dev")]
+        Command::Server(command) => server::run(&command, arguments.log_level.is_some()).await,
+        #[cfg(feature = "dev")]
         Command::Transactor(command) => serve::transactor(&command).await,
         #[cfg(feature = "dev")]
         Command::PeerServer(command) => serve::peer_server(&command).await,
@@ -156,7 +160,7 @@ async fn dispatch(arguments: Arguments) -> Outcome {
 fn serves(command: &Command) -> bool {
     match command {
         #[cfg(feature = "dev")]
-        Command::Dev(_) | Command::Transactor(_) | Command::PeerServer(_) => true,
+        Command::Dev(_) | Command::Server(_) | Command::Transactor(_) | Command::PeerServer(_) => true,
         _ => false,
     }
 }

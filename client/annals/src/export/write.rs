@@ -6,7 +6,7 @@ use annals_client::Edn;
 use annals_edn::Node;
 use annals_files::plan::{ID, NAME_TAG};
 use annals_files::{Attribute, Type, Unique, cell};
-use serde_json::Value;
+use annals_formats::csv::cell_text;
 
 use super::entities::Entity;
 use super::references::{References, SYSTEM};
@@ -46,7 +46,7 @@ impl<'a, W: Write> Writer<'a, W> {
                 system.chain(self.columns().map(|attribute| cell::write(&header(attribute)))).collect();
             // The byte order mark identifies UTF-8 to spreadsheets.
             self.out.write_all("\u{feff}".as_bytes())?;
-            return csv::line(&mut self.out, separator, names.into_iter());
+            return csv::line(&mut self.out, separator, &names);
         }
         // A database without declared types creates such attributes on first use, and rejects their declarations.
         let mut typed = attributes.iter().filter(|(attribute, _)| attribute.value_type != Type::Any);
@@ -57,7 +57,7 @@ impl<'a, W: Write> Writer<'a, W> {
     pub fn entity(&mut self, entity: Entity) -> std::io::Result<()> {
         if let Some(separator) = self.separator() {
             let cells = self.cells(&entity);
-            return csv::line(&mut self.out, separator, cells.into_iter());
+            return csv::line(&mut self.out, separator, &cells);
         }
         let name = entity.name.map(|name| (Edn::keyword(ID), name));
         let values = entity.values.into_iter().map(|(attribute, mut values)| {
@@ -90,10 +90,10 @@ impl<'a, W: Write> Writer<'a, W> {
         }
     }
 
-    fn separator(&self) -> Option<char> {
+    fn separator(&self) -> Option<u8> {
         match self.format {
-            FileFormat::Csv => Some(','),
-            FileFormat::Tsv => Some('\t'),
+            FileFormat::Csv => Some(b','),
+            FileFormat::Tsv => Some(b'\t'),
             _ => None,
         }
     }
@@ -145,40 +145,41 @@ fn header(attribute: &Attribute) -> String {
 }
 
 fn one(value: &Edn) -> String {
-    match json(value) {
-        Value::String(text) if csv::is_number(value) => text,
-        Value::String(text) => cell::write(&text),
-        Value::Null => String::new(),
-        other => other.to_string(),
-    }
+    cell_text(&for_json(value), cell::write)
 }
 
 /// A single value is written as it is, unless it would be read as a list.
 fn several(values: &[Edn]) -> String {
     match values {
         [value] if !one(value).starts_with('[') => one(value),
-        values => Value::Array(values.iter().map(json).collect()).to_string(),
+        values => to_json(&Edn::vector(values.iter().map(for_json).collect())),
     }
 }
 
-/// Converts to JSON, in which a local name is an object with only a `db/id`.
-fn json(form: &Edn) -> Value {
+fn json(form: &Edn) -> String {
+    to_json(&for_json(form))
+}
+
+/// In JSON, a local name is an object with only a `db/id`, and a key without a namespace keeps its colon.
+fn for_json(form: &Edn) -> Edn {
     let entry = |(key, value): &(Edn, Edn)| match key.as_keyword() {
-        Some(key) if key.namespace().is_none() => (format!(":{}", key.as_str()), json(value)),
-        Some(key) if key.as_str() == ID => (ID.to_owned(), name(value).unwrap_or_else(|| json(value))),
-        _ => (to_json(key).as_str().unwrap_or_default().to_owned(), json(value)),
+        Some(ident) if ident.namespace().is_none() => (Edn::string(ident.to_string()), for_json(value)),
+        Some(ident) if ident.as_str() == ID => (key.clone(), name(value).unwrap_or_else(|| for_json(value))),
+        _ => (key.clone(), for_json(value)),
     };
     match &form.node {
-        Node::Map(entries) => Value::Object(entries.iter().map(entry).collect()),
-        Node::Vector(items) | Node::Set(items) | Node::List(items) => items.iter().map(json).collect(),
+        Node::Map(entries) => Edn::map(entries.iter().map(entry).collect()),
+        Node::Vector(items) | Node::Set(items) | Node::List(items) => {
+            Edn::vector(items.iter().map(for_json).collect())
+        }
         _ => match name(form) {
-            Some(name) => Value::Object([(ID.to_owned(), name)].into_iter().collect()),
-            None => to_json(form),
+            Some(name) => Edn::map(vec![(Edn::keyword(ID), name)]),
+            None => form.clone(),
         },
     }
 }
 
-fn name(form: &Edn) -> Option<Value> {
+fn name(form: &Edn) -> Option<Edn> {
     let (tag, name) = form.as_tagged()?;
-    (tag == NAME_TAG).then(|| to_json(name))
+    (tag == NAME_TAG).then(|| name.clone())
 }

@@ -240,6 +240,35 @@ async fn forced_sampling_is_capped(client: &Client, collector: &mut Collector) {
 }
 
 #[tokio::test]
+async fn http_requests_are_traced_under_their_final_route_without_their_query_string() {
+    let (folder, mut collector) = (Folder::new("http-tracing"), Collector::start(true));
+    let endpoint = format!("--set=tracing.endpoint={}", collector.url);
+    let arguments = ["--memory", "--set=tracing.sample_ratio=0", &endpoint];
+    let (_server, _client) = dev(&folder, &arguments, &[]).await;
+    let web = std::fs::read(folder.path().join("web.json")).expect("the addresses");
+    let web: serde_json::Value = serde_json::from_slice(&web).expect("JSON");
+    let [url, key] = [&web["urls"][0], &web["key"]].map(|text| text.as_str().expect("a string"));
+    let list = r#"["^ ","~:op","~:datomic.catalog/list-dbs"]"#;
+    for (trace, line, body, name, status) in [
+        (1, "GET /v1/databases/shop/stats?canary=1", "", "GET v1/stats", "400"),
+        (2, "POST /", list, "POST datomic/list-dbs", "200"),
+    ] {
+        let mut stream = TcpStream::connect(url.trim_start_matches("http://")).expect("it listens");
+        let (parent, length) = (traceparent(trace), body.len());
+        let request = format!(
+            "{line} HTTP/1.0\r\nauthorization: Bearer {key}\r\ntraceparent: {parent}\r\n\
+             content-type: application/transit+json\r\ncontent-length: {length}\r\n\r\n{body}"
+        );
+        stream.write_all(request.as_bytes()).expect("sent");
+        let (_, route) = name.split_once(' ').expect("a method and a route");
+        let span = collector.expect(trace, 1, route.rsplit('/').next().unwrap_or_default());
+        let attributes = ["http.route", "http.response.status_code", "enduser.id"];
+        assert_eq!(attributes.map(|key| attribute(&span, key)), [route, status, "admin-pair:dev"]);
+        assert_eq!(span.name, name);
+    }
+}
+
+#[tokio::test]
 async fn a_stalled_collector_holds_up_neither_requests_nor_shutdown() {
     let (folder, mut collector) = (Folder::new("stalled-collector"), Collector::start(false));
     let url = collector.url.clone();

@@ -20,7 +20,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "proto/transport",
-        "context < auth < telemetry < process < audit < jwt < tls < client < server < compat",
+        "context < auth < telemetry < process < audit < jwt < tls < client < front_end < server < compat",
     ),
     (
         "transactor",
@@ -29,7 +29,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "peer-server",
-        "config < flags < scheduler < activity < forward < api < grpc < metrics < server < compat",
+        "config < flags < scheduler < activity < forward < api < grpc < http < metrics < server < compat",
     ),
 ];
 

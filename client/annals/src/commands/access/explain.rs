@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use annals_client::{Client, Code, Error};
+use annals_formats::instant_text;
 use annals_wire::error_location::FIELD;
 use annals_wire::v1;
 use serde_json::{Value, json};
@@ -14,24 +15,25 @@ use crate::commands::catch_up;
 use crate::commands::transact::input::Input;
 use crate::failure::Failure;
 use crate::inputs::check_entity;
-use crate::output::json::{rfc3339, to_json};
+use crate::output::json::to_json;
 use crate::output::line;
 
 pub async fn whoami(client: &Client, format: StatusFormat) -> Result<(), Failure> {
     let me = client.who_am_i().await?;
     if format == StatusFormat::Json {
-        return Ok(line(json!({
-            "principal": me.principal,
-            "credential": me.credential,
-            "expires": to_json(&time(me.expires_ms)),
-            "claims": to_json(&claims(&me.claims)),
-            "grants": grants_as_json(me.grants),
-        }))?);
+        return Ok(line(format_args!(
+            r#"{{"principal":{},"credential":{},"expires":{},"claims":{},"grants":{}}}"#,
+            json!(me.principal),
+            json!(me.credential),
+            to_json(&time(me.expires_ms)),
+            to_json(&claims(&me.claims)),
+            json!(grants_as_json(me.grants)),
+        ))?);
     }
     field("principal", &me.principal)?;
     field("credential", &me.credential)?;
     if me.expires_ms != 0 {
-        field("expires", &rfc3339(me.expires_ms))?;
+        field("expires", &instant_text(me.expires_ms))?;
     }
     if !me.claims.is_empty() {
         field("claims", &claims(&me.claims).to_string())?;

@@ -11,7 +11,6 @@ use annals_wire::v1::access_change::Change;
 use super::{grants, listing, not_found, update};
 use crate::args::KeyArguments;
 use crate::failure::Failure;
-use crate::output::json::rfc3339;
 use crate::output::{line, note};
 use crate::point::now_ms;
 
@@ -29,7 +28,7 @@ pub async fn create(client: &Client, arguments: KeyArguments) -> Result<(), Fail
     key.expires_ms = expires.unwrap_or(key.expires_ms);
     let lifetime = match key.expires_ms {
         0 => "does not expire".to_owned(),
-        ms => format!("expires at {}", rfc3339(ms)),
+        ms => format!("expires at {}", annals_formats::instant_text(ms)),
     };
     let created =
         format!("created the key {name} for {}; it {lifetime}, and is shown only once", key.principal);

@@ -66,7 +66,7 @@ metrics! {
         OPEN_FILES = Gauge "annals_open_files" [] "Open file descriptors, including connections";
         MAX_FILES = Gauge "annals_open_files_max" [] "Maximum number of open file descriptors";
         CERTIFICATE_END = Gauge "annals_certificate_end_seconds" ["certificate"]
-            "Certificate expiry time, in seconds since the Unix epoch: own for this process, ca for the earliest CA expiry";
+            "Certificate expiry time, in seconds since the Unix epoch: own for this process, web for its web listener, ca for the earliest CA expiry";
         RELOADS_FAILED = Counter "annals_certificate_reloads_failed_total" []
             "Certificate reloads that failed because the changed files were invalid";
         CONNECTIONS = Gauge "annals_connections" [] "Open connections";
@@ -81,7 +81,8 @@ metrics! {
         CLUSTER_VERSION = Gauge "annals_cluster_version" [] "The finalized cluster version, as known to this process";
         TASKS = Gauge "annals_tasks" []
             "Live tasks, mostly connections and calls, in the runtime that served this scrape";
-        CALLS = Counter "annals_calls_total" ["method", "status"] "Completed calls, by method and gRPC status";
+        CALLS = Counter "annals_calls_total" ["method", "status"]
+            "Completed calls, by gRPC method or HTTP route, and by the gRPC status of their outcome";
         CALL_SECONDS = Durations "annals_call_seconds" ["method"]
             "Call latency from the request headers to the end of the response. For streams, it includes time spent waiting for the client";
         AUDIT_DROPPED = Counter "annals_audit_dropped_total" ["reason"]
