@@ -168,7 +168,7 @@ class ResultTrailer(_message.Message):
     def __init__(self, row_count: _Optional[int] = ..., elapsed_us: _Optional[int] = ..., basis_t: _Optional[int] = ..., stats: _Optional[str] = ...) -> None: ...
 
 class StreamOptions(_message.Message):
-    __slots__ = ("timeout_ms", "chunk_bytes", "offset", "limit", "want_stats", "resume_token", "row_format", "answer_bytes")
+    __slots__ = ("timeout_ms", "chunk_bytes", "offset", "limit", "want_stats", "resume_token", "row_format", "answer_bytes", "chunk_rows")
     TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
     CHUNK_BYTES_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -177,6 +177,7 @@ class StreamOptions(_message.Message):
     RESUME_TOKEN_FIELD_NUMBER: _ClassVar[int]
     ROW_FORMAT_FIELD_NUMBER: _ClassVar[int]
     ANSWER_BYTES_FIELD_NUMBER: _ClassVar[int]
+    CHUNK_ROWS_FIELD_NUMBER: _ClassVar[int]
     timeout_ms: int
     chunk_bytes: int
     offset: int
@@ -185,7 +186,8 @@ class StreamOptions(_message.Message):
     resume_token: bytes
     row_format: int
     answer_bytes: int
-    def __init__(self, timeout_ms: _Optional[int] = ..., chunk_bytes: _Optional[int] = ..., offset: _Optional[int] = ..., limit: _Optional[int] = ..., want_stats: _Optional[bool] = ..., resume_token: _Optional[bytes] = ..., row_format: _Optional[int] = ..., answer_bytes: _Optional[int] = ...) -> None: ...
+    chunk_rows: int
+    def __init__(self, timeout_ms: _Optional[int] = ..., chunk_bytes: _Optional[int] = ..., offset: _Optional[int] = ..., limit: _Optional[int] = ..., want_stats: _Optional[bool] = ..., resume_token: _Optional[bytes] = ..., row_format: _Optional[int] = ..., answer_bytes: _Optional[int] = ..., chunk_rows: _Optional[int] = ...) -> None: ...
 
 class Tempid(_message.Message):
     __slots__ = ("name", "entity")

@@ -23,6 +23,7 @@ class DatomsMode(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     DATOMS_MODE_DATOMS: _ClassVar[DatomsMode]
     DATOMS_MODE_SEEK: _ClassVar[DatomsMode]
     DATOMS_MODE_RANGE: _ClassVar[DatomsMode]
+    DATOMS_MODE_REVERSE_SEEK: _ClassVar[DatomsMode]
 INDEX_KIND_UNSPECIFIED: IndexKind
 INDEX_KIND_EAVT: IndexKind
 INDEX_KIND_AEVT: IndexKind
@@ -32,20 +33,23 @@ DATOMS_MODE_UNSPECIFIED: DatomsMode
 DATOMS_MODE_DATOMS: DatomsMode
 DATOMS_MODE_SEEK: DatomsMode
 DATOMS_MODE_RANGE: DatomsMode
+DATOMS_MODE_REVERSE_SEEK: DatomsMode
 
 class QueryRequest(_message.Message):
-    __slots__ = ("database", "query", "args", "options", "inputs")
+    __slots__ = ("database", "query", "args", "options", "inputs", "positional")
     DATABASE_FIELD_NUMBER: _ClassVar[int]
     QUERY_FIELD_NUMBER: _ClassVar[int]
     ARGS_FIELD_NUMBER: _ClassVar[int]
     OPTIONS_FIELD_NUMBER: _ClassVar[int]
     INPUTS_FIELD_NUMBER: _ClassVar[int]
+    POSITIONAL_FIELD_NUMBER: _ClassVar[int]
     database: _common_pb2.DatabaseValue
     query: str
     args: _containers.RepeatedScalarFieldContainer[str]
     options: _common_pb2.StreamOptions
     inputs: _containers.RepeatedCompositeFieldContainer[QueryInput]
-    def __init__(self, database: _Optional[_Union[_common_pb2.DatabaseValue, _Mapping]] = ..., query: _Optional[str] = ..., args: _Optional[_Iterable[str]] = ..., options: _Optional[_Union[_common_pb2.StreamOptions, _Mapping]] = ..., inputs: _Optional[_Iterable[_Union[QueryInput, _Mapping]]] = ...) -> None: ...
+    positional: bool
+    def __init__(self, database: _Optional[_Union[_common_pb2.DatabaseValue, _Mapping]] = ..., query: _Optional[str] = ..., args: _Optional[_Iterable[str]] = ..., options: _Optional[_Union[_common_pb2.StreamOptions, _Mapping]] = ..., inputs: _Optional[_Iterable[_Union[QueryInput, _Mapping]]] = ..., positional: _Optional[bool] = ...) -> None: ...
 
 class QueryInput(_message.Message):
     __slots__ = ("value", "database", "rows", "edn")

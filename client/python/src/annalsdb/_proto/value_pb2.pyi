@@ -27,7 +27,7 @@ TEXT_KIND_BIGDEC: TextKind
 TEXT_KIND_BYTES: TextKind
 
 class Value(_message.Message):
-    __slots__ = ("string_value", "keyword_value", "symbol_value", "boolean_value", "long_value", "bigint_value", "double_value", "float_value", "bigdec_value", "instant_value", "uuid_value", "uri_value", "bytes_value", "ref_value", "tuple_value", "char_value", "list_value", "vector_value", "set_value", "map_value", "tagged_value", "edn_value", "nil_value", "number_value")
+    __slots__ = ("string_value", "keyword_value", "symbol_value", "boolean_value", "long_value", "bigint_value", "double_value", "float_value", "bigdec_value", "instant_value", "uuid_value", "uri_value", "bytes_value", "ref_value", "tuple_value", "char_value", "list_value", "vector_value", "set_value", "map_value", "tagged_value", "edn_value", "nil_value", "number_value", "text_value", "decimal_value")
     STRING_VALUE_FIELD_NUMBER: _ClassVar[int]
     KEYWORD_VALUE_FIELD_NUMBER: _ClassVar[int]
     SYMBOL_VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -52,6 +52,8 @@ class Value(_message.Message):
     EDN_VALUE_FIELD_NUMBER: _ClassVar[int]
     NIL_VALUE_FIELD_NUMBER: _ClassVar[int]
     NUMBER_VALUE_FIELD_NUMBER: _ClassVar[int]
+    TEXT_VALUE_FIELD_NUMBER: _ClassVar[int]
+    DECIMAL_VALUE_FIELD_NUMBER: _ClassVar[int]
     string_value: str
     keyword_value: str
     symbol_value: str
@@ -76,7 +78,9 @@ class Value(_message.Message):
     edn_value: str
     nil_value: bool
     number_value: float
-    def __init__(self, string_value: _Optional[str] = ..., keyword_value: _Optional[str] = ..., symbol_value: _Optional[str] = ..., boolean_value: _Optional[bool] = ..., long_value: _Optional[int] = ..., bigint_value: _Optional[str] = ..., double_value: _Optional[float] = ..., float_value: _Optional[float] = ..., bigdec_value: _Optional[str] = ..., instant_value: _Optional[int] = ..., uuid_value: _Optional[bytes] = ..., uri_value: _Optional[str] = ..., bytes_value: _Optional[bytes] = ..., ref_value: _Optional[int] = ..., tuple_value: _Optional[_Union[ValueList, _Mapping]] = ..., char_value: _Optional[int] = ..., list_value: _Optional[_Union[ValueList, _Mapping]] = ..., vector_value: _Optional[_Union[ValueList, _Mapping]] = ..., set_value: _Optional[_Union[ValueList, _Mapping]] = ..., map_value: _Optional[_Union[ValueMap, _Mapping]] = ..., tagged_value: _Optional[_Union[TaggedValue, _Mapping]] = ..., edn_value: _Optional[str] = ..., nil_value: _Optional[bool] = ..., number_value: _Optional[float] = ...) -> None: ...
+    text_value: str
+    decimal_value: str
+    def __init__(self, string_value: _Optional[str] = ..., keyword_value: _Optional[str] = ..., symbol_value: _Optional[str] = ..., boolean_value: _Optional[bool] = ..., long_value: _Optional[int] = ..., bigint_value: _Optional[str] = ..., double_value: _Optional[float] = ..., float_value: _Optional[float] = ..., bigdec_value: _Optional[str] = ..., instant_value: _Optional[int] = ..., uuid_value: _Optional[bytes] = ..., uri_value: _Optional[str] = ..., bytes_value: _Optional[bytes] = ..., ref_value: _Optional[int] = ..., tuple_value: _Optional[_Union[ValueList, _Mapping]] = ..., char_value: _Optional[int] = ..., list_value: _Optional[_Union[ValueList, _Mapping]] = ..., vector_value: _Optional[_Union[ValueList, _Mapping]] = ..., set_value: _Optional[_Union[ValueList, _Mapping]] = ..., map_value: _Optional[_Union[ValueMap, _Mapping]] = ..., tagged_value: _Optional[_Union[TaggedValue, _Mapping]] = ..., edn_value: _Optional[str] = ..., nil_value: _Optional[bool] = ..., number_value: _Optional[float] = ..., text_value: _Optional[str] = ..., decimal_value: _Optional[str] = ...) -> None: ...
 
 class ValueList(_message.Message):
     __slots__ = ("values",)

@@ -457,7 +457,7 @@ export const WhoAmIRequestSchema: GenMessage<WhoAmIRequest> = /*@__PURE__*/
  */
 export type WhoAmIResponse = Message<"annals.v1.WhoAmIResponse"> & {
   /**
-   * `cert:NAME`, `key:NAME`, `jwt:SUBJECT`, `pair:KEY`, `node:ID` or `anonymous`.
+   * `cert:NAME`, `key:NAME`, `jwt:SUBJECT`, `pair:KEY`, `admin-pair:KEY`, `node:ID` or `anonymous`.
    *
    * @generated from field: string principal = 1;
    */
