@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 from cluster import TIMEOUT_SECONDS, program
-from native import Database, attribute, ok
+from native import Database, attribute, ok, problem
 
 UUID = "f81d4fae-7dec-11d0-a765-00a0c91e6bf6"
 INSTANT = "2026-01-31T12:00:00.123Z"
@@ -93,6 +93,20 @@ def test_a_bare_number_matches_an_attribute_of_any_numeric_type(server):
     e = prices.transact([{"db/id": "e", "v/double": 2, "v/bigdec": 12.5}])["tempids"]["e"]
     query = "[:find ?e . :in $ ?x [?y ...] :where [?e :v/double ?x] [?e :v/bigdec ?y]]"
     assert prices.read("query", query=query, inputs=[2, [1, 12.5]]) == e
+    assert prices.read("query", query=query, inputs=[2, {"#set": [1, 12.5]}]) == e
+
+
+def test_a_reverse_seek_can_start_beyond_the_range_of_the_type(server):
+    counts = Database.create(server.web, [attribute("v/long", "long", index=True)], [{"v/long": 1}, {"v/long": 2}])
+    datoms = counts.read("datoms", index="avet", mode="reverse-seek", components=["v/long", 1e30], limit=2)
+    assert [datom[2] for datom in datoms] == [2, 1]
+
+
+def test_hints_describe_json(values):
+    wrong_type = problem(values.post("transact", data=[{"v/a0": 5}]), 400, "WRONG_TYPE_FOR_ATTRIBUTE")
+    assert wrong_type["hint"].startswith("send a value of the attribute's type")
+    query = "[:find ?v :in $ ?e :where [?e :v/a0 ?v]]"
+    assert "#keyword" in problem(values.post("query", query=query, inputs=["v/a0"]), 400, "NOT_A_KEYWORD")["hint"]
 
 
 def test_a_large_id_names_the_same_entity(values):

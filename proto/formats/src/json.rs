@@ -28,7 +28,7 @@ use annals_wire::value::untyped_decimal;
 
 use crate::syntax::{self, Open, Token, Tokens, span};
 pub(crate) use scanner::{Scanner, scan};
-pub use tags::{attribute_value, entity, transaction_form, value};
+pub use tags::{attribute_value, entity, input, transaction_form, value};
 pub(crate) use writer::{Bare, SAFE_INTEGERS, write_bare};
 pub use writer::{Style, to_string, write, write_cell, write_long, write_string};
 

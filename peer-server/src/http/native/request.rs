@@ -125,7 +125,7 @@ fn is_edn(head: &Head) -> Result<bool> {
     }
     let found = content_type(head).map_or_else(|| "missing".to_owned(), |found| excerpt(found).to_owned());
     let error = invalid(format!("the Content-Type must be {JSON} or {EDN}, but is {found}"))
-        .hint("use `curl --json` in place of `curl -d`, or set the Content-Type header");
+        .hint("set the Content-Type header; with curl, use `--json` in place of `-d`");
     Err(with_status(error, StatusCode::UNSUPPORTED_MEDIA_TYPE))
 }
 

@@ -37,7 +37,7 @@ const NUMBER_TAGS: [(&str, Parse); 5] = [
 /// The tags that take an array.
 const ARRAY_TAGS: [&str; 5] = ["#set", "#list", "#map", "#lookup", "#tagged"];
 
-/// Converts a value that has no attribute, such as a query input. Strings stay strings, and numbers get their natural type:
+/// Converts a value that has no attribute. Strings stay strings, and numbers get their natural type:
 /// see [`without_schema`].
 ///
 /// # Errors
@@ -47,6 +47,14 @@ pub fn value(mut form: Edn) -> Result<Edn, Error> {
         without_schema(&mut form);
     }
     nested(form, value, |_| value)
+}
+
+/// Converts a query input. As [`value`], but bare numbers stay untyped, because JavaScript cannot write `2.0`.
+///
+/// # Errors
+/// As [`value`].
+pub fn input(form: Edn) -> Result<Edn, Error> {
+    nested(form, input, |_| value)
 }
 
 /// Converts a value of an attribute, an index component or the value of a lookup ref. Strings and numbers without a tag

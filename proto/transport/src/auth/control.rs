@@ -330,7 +330,7 @@ impl AccessControl {
             let message =
                 "the credential is neither an access key nor a key pair, and this server accepts no JWTs";
             return Err(rejected("invalid", message)
-                .hint("an access key begins with annals_; JWTs need a peer server that has jwt.issuer set"));
+                .hint("an access key begins with annals_, and a pair is KEY:SECRET; JWTs need jwt.issuer"));
         };
         self.check_rules_active("JWTs")?;
         let (fingerprint, current) =

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use annals_db::identify::{keyword, slot_types};
 use annals_db::{Attribute, Cardinality, Db, EntityId, ValueType};
-use annals_edn::{Edn, Error, Keyword, Node};
+use annals_edn::{Code, Edn, Error, Keyword, Node};
 
 use crate::value::untyped::Literal;
 use crate::value::without_schema;
@@ -228,6 +228,7 @@ impl<'a> Untyped<'a> {
     fn in_entity(self, form: &mut Edn, must_exist: bool) -> Result<(), Error> {
         match Literal::of(&form.node) {
             Some(Literal::Text(text)) => {
+                self.check_unambiguous(text)?;
                 form.node =
                     self.ident(text, must_exist).map_or_else(|| Node::Str(Arc::clone(text)), Node::Keyword);
                 Ok(())
@@ -239,6 +240,16 @@ impl<'a> Untyped<'a> {
                 _ => scalars::resolve(None, form),
             },
         }
+    }
+
+    /// Rejects a tempid that is also an ident. Either reading would silently write to the wrong entity for some callers.
+    fn check_unambiguous(self, text: &str) -> Result<(), Error> {
+        let is_tempid = !text.starts_with(':') && self.tempids.is_some_and(|tempids| tempids.contains(text));
+        if is_tempid && scalars::keyword(text).is_some_and(|ident| self.is_ident(&ident)) {
+            return Err(Error::new(Code::InvalidEntityId, format!("{text:?} could be a tempid or an ident"))
+                .hint(format!("write \":{text}\" for the existing entity, or rename the tempid")));
+        }
+        Ok(())
     }
 
     /// The ident that a text in the position of an entity stands for. `None` if it is a tempid.

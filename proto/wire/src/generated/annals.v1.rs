@@ -164,7 +164,7 @@ pub struct ListAccessResponse {
 pub struct WhoAmIRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WhoAmIResponse {
-    /// `cert:NAME`, `key:NAME`, `jwt:SUBJECT`, `pair:KEY`, `node:ID` or `anonymous`.
+    /// `cert:NAME`, `key:NAME`, `jwt:SUBJECT`, `pair:KEY`, `admin-pair:KEY`, `node:ID` or `anonymous`.
     #[prost(string, tag = "1")]
     pub principal: ::prost::alloc::string::String,
     /// The credential: `certificate SERIAL`, `access key NAME`, `JWT`, `key pair` or `none`.
@@ -3682,7 +3682,8 @@ pub mod value {
         #[prost(string, tag = "25")]
         TextValue(::prost::alloc::string::String),
         /// Like `number_value`, but in JSON's decimal notation, so that no digit is lost. Without an attribute, it becomes a
-        /// double if it has a fraction or an exponent, and otherwise a long or a bigint.
+        /// long or a bigint if it has no fraction or exponent. Otherwise it becomes a double, or a bigdec if a double would
+        /// lose digits.
         #[prost(string, tag = "26")]
         DecimalValue(::prost::alloc::string::String),
     }

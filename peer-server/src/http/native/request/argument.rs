@@ -171,7 +171,11 @@ impl<'a> Argument<'a> {
     }
 
     fn must_be(&self, expected: &str) -> Error {
-        self.locate(invalid(format!("{} must be {expected}", self.field)))
+        let error = invalid(format!("{} must be {expected}", self.field));
+        self.locate(match self.kind {
+            Kind::List(_) | Kind::Transaction => error.hint("use brackets even for one element: [\"a/b\"]"),
+            _ => error,
+        })
     }
 
     /// Applies `from_json` to a JSON value.

@@ -7,7 +7,7 @@ use annals_peer::query::parse_inputs;
 use annals_wire::v1;
 use annals_wire::v1::query_input::Input as Given;
 use annals_wire::v1::read_level::Level;
-use annals_wire::value::{nil, untyped_literal};
+use annals_wire::value::nil;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
@@ -165,21 +165,11 @@ fn inputs(query: &str, given: Vec<Argument<'_>>) -> Result<Vec<v1::QueryInput>> 
             }
             Some(Input::Rules(_) | Input::Pull(..)) => Given::Edn(argument.edn()?),
             _ if argument.source.is_edn => Given::Edn(argument.written()),
-            _ => Given::Value(argument.value(input_value)?),
+            _ => Given::Value(argument.value(json::input)?),
         };
         Ok(v1::QueryInput { input: Some(input) })
     };
     given.into_iter().enumerate().map(convert).collect()
-}
-
-/// Leaves bare numbers untyped, because JavaScript cannot write `2.0`: they take the type of the attribute that their
-/// variable is a value of.
-fn input_value(form: Edn) -> Result<Edn> {
-    match form.node {
-        Node::Vector(items) => items.into_iter().map(input_value).collect::<Result<_>>().map(Edn::vector),
-        _ if untyped_literal(&form).is_some() => Ok(form),
-        _ => json::value(form),
-    }
 }
 
 /// The elements of `:in` other than `$`. Empty for an invalid query, whose error the `api` layer reports.

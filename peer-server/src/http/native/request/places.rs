@@ -2,7 +2,7 @@
 //!
 //! A position counts within the value of its field if that is a string or in the URL, and otherwise within the body.
 
-use annals_edn::{Edn, Error, Span};
+use annals_edn::{Code, Edn, Error, Span};
 use annals_wire::error_location::{FIELD, in_field};
 use bytes::Bytes;
 
@@ -52,10 +52,25 @@ impl Places {
     /// Rewrites the location of an error of the `api` layer.
     pub fn locate(&self, error: Error) -> Error {
         let Some(field) = self.field(&error) else { return error };
+        let error = self.json_hint(&field, error.code()).into_iter().fold(error, Error::hint);
         let Some(span) = self.in_body(&field, position(&error)) else {
             return without(&error, &[]).with(FIELD, field);
         };
         in_field(without(&error, &POSITION).at(span), field, std::str::from_utf8(&self.body).ok())
+    }
+
+    /// The hint for a value in JSON, in place of one that describes EDN.
+    fn json_hint(&self, field: &str, code: Code) -> Option<&'static str> {
+        let origin = self.origin(field.split('[').next()?).filter(|origin| !origin.is_edn)?;
+        match (origin.name, code) {
+            ("data", Code::WrongTypeForAttribute) if !origin.span.is_none() => Some(
+                "send a value of the attribute's type; an instant is a string such as \"2026-01-31T12:00:00Z\"",
+            ),
+            ("inputs", Code::NotAKeyword) => Some(
+                "in inputs, write an ident as {\"#keyword\":\"a/b\"} and a lookup ref as {\"#lookup\":[\"a/b\",1]}",
+            ),
+            _ => None,
+        }
     }
 
     /// Some errors give the number of their component or form only as a detail.

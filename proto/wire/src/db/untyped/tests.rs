@@ -170,9 +170,8 @@ fn values_are_resolved_in_every_position() {
 fn a_reference_is_a_tempid_if_the_transaction_defines_it() {
     check(&[
         (r#"{:m/ref #t "blue"}"#, "{:m/ref :blue}"),
-        (r#"{:m/ref #t "blue"} {:db/id #t "blue"}"#, r#"{:m/ref "blue"} {:db/id "blue"}"#),
-        (r#"{:m/ref #t "blue"} [:db/add "blue" :m/id 1]"#, r#"{:m/ref "blue"} [:db/add "blue" :m/id 1]"#),
-        (r#"{:m/ref #t ":blue" :db/id #t "blue"}"#, r#"{:m/ref :blue :db/id "blue"}"#),
+        (r#"{:m/ref #t "c/d"} [:db/add "c/d" :m/id 1]"#, r#"{:m/ref "c/d"} [:db/add "c/d" :m/id 1]"#),
+        (r#"{:m/ref #t ":blue" :db/id "blue"}"#, r#"{:m/ref :blue :db/id "blue"}"#),
         (r#"{:db/id #t ":blue" :m/ref #t "annals.tx"}"#, r#"{:db/id :blue :m/ref "annals.tx"}"#),
         (r#"{:m/refs [#t "a/b" {:db/id #t "a/b"}]}"#, r#"{:m/refs ["a/b" {:db/id "a/b"}]}"#),
         (r#"{:m/_ref #t "color/red"} {:m/_ref #t "a/b"}"#, r#"{:m/_ref :color/red} {:m/_ref "a/b"}"#),
@@ -181,6 +180,14 @@ fn a_reference_is_a_tempid_if_the_transaction_defines_it() {
         (r#"[:db/retractEntity #t "green"]"#, "[:db/retractEntity :green]"),
         (r#"[:db/retract #t "blue" :m/ref #t "blue"]"#, "[:db/retract :blue :m/ref :blue]"),
     ]);
+}
+
+#[test]
+fn a_tempid_with_the_name_of_an_ident_is_rejected() {
+    let db = db();
+    for forms in [r#"{:db/id #t "color/red" :m/id 1}"#, r#"[:db/add #t "blue" :m/id 1]"#] {
+        assert_eq!(resolved(&db, forms).unwrap_err().code(), Code::InvalidEntityId, "{forms}");
+    }
 }
 
 #[test]

@@ -8,7 +8,7 @@
 use std::ops::Bound;
 use std::sync::atomic::Ordering::Relaxed;
 
-use annals_edn::Edn;
+use annals_edn::{Edn, Node};
 use annals_peer::db::bootstrap::attr;
 use annals_peer::db::components::{NamedIndex, Selection, select};
 use annals_peer::db::{AttrId, Batch, Columns, Datom, Db, EntityId, Index, Key, Range, Value, ValueType};
@@ -53,9 +53,21 @@ pub(super) fn select_until(db: &Db, index: NamedIndex, components: &[Edn]) -> Re
     };
     match end {
         Some(end) => truncate(&mut ranges, index, end),
+        // It is greater than every value of the attribute's type.
+        None if position.len() > 1 && position.last().is_some_and(is_positive) => {
+            return select_until(db, index, &position[..position.len() - 1]);
+        }
         None => ranges.clear(),
     }
     Ok(Selection { ranges, t: None })
+}
+
+fn is_positive(form: &Edn) -> bool {
+    match &form.node {
+        Node::Double(number) => *number > 0.0,
+        Node::BigInt(_) | Node::BigDec(_) => !form.to_string().starts_with('-'),
+        _ => false,
+    }
 }
 
 /// Removes everything after `end` from the ranges of a whole index, or of a part at its beginning.
