@@ -115,7 +115,7 @@ def decode(response: Response) -> Any:
 
 
 def get(value: Any, *keys: Any) -> Any:
-    """Follows keys through maps, vectors and tagged values. A string stands for a keyword."""
+    """Follows keys through maps, vectors and tagged values. A string is treated as a keyword."""
     for key in keys:
         value = value.value if isinstance(value, Tagged) else value
         value = value[kw(key) if isinstance(key, str) and key not in value else key]

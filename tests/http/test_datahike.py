@@ -128,17 +128,26 @@ def test_a_pointer_grants_nothing(server, client):
 
 
 @pytest.mark.parametrize("format", MEDIA_TYPES)
-def test_no_response_contains_the_secrets_of_a_configuration(server, format):
+def test_only_create_database_returns_the_secrets_of_a_configuration(server, format):
     client = Client(server.web, format)
-    config = client.run("""{:store {:backend :jdbc :id new-id :password "hunter2"} :writer {:token "hunter2"}
+    config = client.run("""{:store {:backend :jdbc :id new-id :password "hunter2"} :search-cache-size 10
                             :remote-peer {:backend :datahike-server :url "http://localhost" :token "hunter2"}}""")
     created = client.send("create-database", config)
-    assert get(decode(created), "remote-peer") == edn('{:backend :datahike-server :url "http://localhost"}')
+    defaults = edn("{:branch :db :schema-flexibility :write :keep-history? true :attribute-refs? false}")
+    assert (decode(created), created.headers["cache-control"]) == (config | defaults, "no-store")
     assert client.call("connect", decode(created)) == client.call("connect", config)
     rejected = [client.send(function, config) for function in ("create-database", "db", "q", "schema")]
     assert [response.status for response in rejected] == [409, 400, 400, 400]
-    assert "hunter2" not in "".join(response.text for response in [created, *rejected]) + server.log()
+    assert "hunter2" not in "".join(response.text for response in rejected) + server.log()
     assert get(Rejected(rejected[0]).data, "type") == kw("db-already-exists")
+
+
+@pytest.mark.parametrize("function", ["q", "query-stats"])
+def test_an_error_has_no_position_in_a_rewritten_query(client, function):
+    for attribute, has_position in ((":name", True), ("?a", False)):
+        query = f"[:find ?e :where [?e {attribute}] [(unknown? ?e)]]"
+        error = Rejected(client.send(function, query, client.run("current")))
+        assert (error.code, "column" in get(error.data, "details")) == ("UNKNOWN_FUNCTION", has_position)
 
 
 def test_no_return_value(client):

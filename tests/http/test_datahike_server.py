@@ -95,6 +95,16 @@ def test_dev_mode_accepts_any_token_and_warns(tmp_path):
     assert "WARNING" in banner and "AUTHENTICATION IS DISABLED" in (tmp_path / "log").read_text()
 
 
+def test_without_authentication_a_token_is_checked_only_if_it_names_a_pair(tmp_path):
+    pair = ["--set", "peer-server.auth.pairs=datahike,a-long-enough-secret"]
+    with serve(tmp_path, b"{:port 0 :dev-mode true}", *pair) as (endpoint, _):
+        conn = Client(endpoint.with_key("any:thing"), prefix="").create()
+        for token in ("datahike:a-long-enough-secret", "datahike:wrong"):
+            client = Client(endpoint.with_key(None), prefix="")
+            sent = [client.send("db", conn, headers={"authorization": f"{s} {token}"}) for s in ("token", "Bearer")]
+            assert [response.status for response in sent] == [401 if "wrong" in token else 200] * 2
+
+
 @pytest.mark.parametrize(
     ("config", "words"),
     [

@@ -21,7 +21,7 @@ pub struct Arguments {
     pub strings: Strings,
 }
 
-/// What a string stands for.
+/// How a string is interpreted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Strings {
     /// A string.

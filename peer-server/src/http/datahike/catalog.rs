@@ -1,6 +1,6 @@
 //! The functions that create, delete and connect to the database that a configuration names.
 
-use annals_edn::{Code, Edn, Error, Kind, Node};
+use annals_edn::{Code, Edn, Error, Kind};
 use annals_formats::uuid_text;
 use annals_transport::Caller;
 use annals_transport::front_end::Response;
@@ -8,12 +8,11 @@ use annals_wire::v1;
 use annals_wire::v1::SchemaFlexibility;
 use annals_wire::value::without_schema;
 
-use super::arguments::{Arguments, Strings, expected, name_of, remove};
+use super::arguments::{Arguments, Strings, expected, is_keyword, name_of, remove};
 use super::call::Call;
-use super::pointers::{self, Commit, DB_TAG};
+use super::pointers::{self, Commit};
 use super::transact::Transaction;
 use super::views::derive;
-use super::writer::map_of;
 use crate::Result;
 use crate::api::Api;
 
@@ -101,51 +100,42 @@ impl Creation {
             v1::DatabaseOptions { schema_flexibility: flexibility.into(), keep_history: Some(keep_history) };
         Ok(Creation {
             transactions: Transaction::initial(initial, strings)?,
-            config: created(&config, &name, options),
+            config: created(config, &name, options),
             request: v1::CreateDatabaseRequest { name, options: Some(options), ..Default::default() },
         })
     }
 }
 
-/// The configuration of a new database. It has only entries that cannot be secrets.
-fn created(given: &Edn, name: &str, options: v1::DatabaseOptions) -> Edn {
-    let select = |map: Option<&Edn>, keys: &[&'static str]| -> Vec<(&'static str, Edn)> {
-        keys.iter().filter_map(|key| Some((*key, map?.get(key)?.clone()))).collect()
-    };
-    let mut store = select(given.get("store"), &["backend", "path"]);
-    store.push(("id", pointers::id_of(name)));
-    let remote = given.get("remote-peer").filter(|remote| !remote.is_nil());
+/// The caller's configuration, completed with the name and the defaults. It can contain the caller's token, which the
+/// client needs in order to connect with it, so it must never be logged.
+fn created(mut given: Edn, name: &str, options: v1::DatabaseOptions) -> Edn {
+    let store = remove(&mut given, "store").unwrap_or_else(Edn::nil);
     let is_read = options.schema_flexibility() == SchemaFlexibility::Read;
-    let mut entries = select(Some(given), &["name"]);
-    entries.extend([
-        ("store", map_of(store)),
+    let entries = vec![
+        ("store", with_entries(store, vec![("id", pointers::id_of(name))])),
         ("branch", Edn::keyword("db")),
         ("schema-flexibility", Edn::keyword(if is_read { "read" } else { "write" })),
         ("keep-history?", Edn::bool(options.keep_history())),
-        ("attribute-refs?", Edn::bool(false)),
-        (
-            "remote-peer",
-            remote.map_or_else(Edn::nil, |_| map_of(select(remote, &["backend", "url", "format"]))),
-        ),
-    ]);
-    let mut config = map_of(entries);
+        ("attribute-refs?", remove(&mut given, "attribute-refs?").unwrap_or_else(|| Edn::bool(false))),
+        ("remote-peer", remove(&mut given, "remote-peer").unwrap_or_else(Edn::nil)),
+    ];
+    let mut config = with_entries(given, entries);
     without_schema(&mut config);
-    // A client that sends its token expects to connect with the result. It adds its own `:remote-peer`, token included,
-    // to every map that has this tag, so the token does not have to be sent back.
-    match remote.and_then(|remote| remote.get("token")) {
-        Some(token) if !token.is_nil() => Edn::tagged(DB_TAG, config),
-        _ => config,
-    }
+    config
+}
+
+/// A map with these entries added or replaced.
+fn with_entries(map: Edn, entries: Vec<(&str, Edn)>) -> Edn {
+    let mut all = map.as_map().unwrap_or_default().to_vec();
+    all.retain(|(key, _)| !entries.iter().any(|(name, _)| is_keyword(key, name)));
+    all.extend(entries.into_iter().map(|(name, value)| (Edn::keyword(name), value)));
+    Edn::map(all)
 }
 
 /// The first argument as a map.
 fn configuration(arguments: &mut Arguments) -> Result<(Edn, Strings)> {
     let given = arguments.take("a configuration")?;
     let (config, strings) = arguments.strings.or_edn(given, "configuration")?;
-    let config = match config.node {
-        Node::Tagged(tag, config) if tag.as_str() == DB_TAG => *config,
-        node => Edn::new(node),
-    };
     config.as_map().ok_or_else(|| expected("a configuration map", &config))?;
     config.get("branch").map_or(Ok(()), pointers::check_branch)?;
     Ok((config, strings))

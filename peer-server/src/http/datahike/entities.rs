@@ -1,6 +1,6 @@
 //! The functions that return entities as maps.
 
-use annals_edn::{Code, Edn, Error, Node};
+use annals_edn::{Code, Edn, Error, Node, is_name};
 use annals_transport::front_end::Response;
 use annals_wire::v1;
 use annals_wire::v1::entity_ref::Ref;
@@ -78,6 +78,7 @@ fn pull_request(arguments: &mut Arguments, is_many: bool) -> Result<v1::PullRequ
     let entities = if is_many { items(entities, "a vector of entity ids")? } else { vec![entities] };
     let entity_refs =
         entities.into_iter().map(|form| identifier(form, arguments.strings)).collect::<Result<_>>()?;
+    translate_selector(&mut selector, arguments.strings);
     Ok(v1::PullRequest {
         database,
         pattern: text_of(selector),
@@ -85,6 +86,37 @@ fn pull_request(arguments: &mut Arguments, is_many: bool) -> Result<v1::PullRequ
         answer_bytes: u32::MAX,
         ..Default::default()
     })
+}
+
+/// Replaces the strings of a selector that is given as data. In Annals, they would select strings as the keys of the
+/// result. The readers limit the depth.
+fn translate_selector(selector: &mut Edn, strings: Strings) {
+    let (Node::Vector(elements) | Node::List(elements)) = &mut selector.node else { return };
+    for element in elements {
+        match &mut element.node {
+            Node::Map(entries) => entries.iter_mut().for_each(|(_, nested)| match nested.as_str() {
+                Some("...") => *nested = Edn::symbol("..."),
+                _ => translate_selector(nested, strings),
+            }),
+            Node::Str(_) => translate_name(element, strings),
+            // An attribute with options, such as `["name", "default", "none"]`.
+            Node::Vector(parts)
+                if matches!(parts.get(1).and_then(name_of), Some("as" | "default" | "limit")) =>
+            {
+                translate_name(&mut parts[0], strings);
+                parts.iter_mut().skip(1).step_by(2).for_each(|option| translate_name(option, strings));
+            }
+            _ => {}
+        }
+    }
+}
+
+fn translate_name(form: &mut Edn, strings: Strings) {
+    *form = match form.as_str().and(name_of(form)) {
+        Some("*") => Edn::symbol("*"),
+        Some(name) if strings == Strings::Untyped && is_name(name) => Edn::keyword(name),
+        _ => return,
+    };
 }
 
 /// The database value as it was given, and the request.

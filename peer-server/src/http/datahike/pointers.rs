@@ -138,7 +138,7 @@ pub fn is_database(form: &Edn) -> bool {
     matches!(form.as_tagged(), Some((CONNECTION_TAG | DB_TAG | HISTORY_TAG | AS_OF_TAG | SINCE_TAG, _)))
 }
 
-/// The request for a database value. A connection stands for its current value.
+/// The request for a database value. For a connection, that is its current value.
 pub fn database(form: &Edn) -> Result<v1::DatabaseValue> {
     match form.as_tagged() {
         Some((CONNECTION_TAG, id)) => Ok(current(&name_in(id)?)),
@@ -207,7 +207,7 @@ fn at_level(name: &str, level: Level) -> v1::DatabaseValue {
 }
 
 /// Reads an instant, or a transaction id in the numbering of either system. As in Datahike, a transaction after `basis`
-/// stands for `basis`.
+/// is treated as `basis`.
 fn time_point(form: &Edn, basis: u64) -> Result<Point> {
     let t = match (&form.node, integer(form).and_then(EntityId::from_long)) {
         (Node::Instant(millis), _) => return Ok(Point::InstantMs(*millis)),
@@ -239,6 +239,6 @@ fn narrow(bound: &mut Option<v1::TimePoint>, point: Point, tighter: fn(i64, i64)
 }
 
 fn foreign() -> Error {
-    Error::new(Code::InvalidArgument, "the pointer is damaged, or does not come from an Annals server")
+    Error::new(Code::InvalidArgument, "the pointer is corrupt, or does not come from an Annals server")
         .hint("get a new one with connect or db")
 }

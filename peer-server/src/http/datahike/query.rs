@@ -6,6 +6,7 @@ mod results;
 use annals_edn::{Code, Edn, Error};
 use annals_formats::edn;
 use annals_transport::front_end::Response;
+use annals_wire::error_location::FIELD;
 use annals_wire::v1;
 use annals_wire::v1::query_input::Input;
 use annals_wire::value::without_schema;
@@ -21,35 +22,55 @@ use crate::http::buffering::respond;
 
 /// `q`
 pub async fn q(mut call: Call) -> Result<Response> {
-    let request = AnyRead::Query(request(&mut call, false).await?);
-    let (prepared, format) = (call.api().prepare_read(&call.caller, request).await?, call.format);
-    let validator = call.validator(&prepared);
-    let read = async move { respond(format.media_type(), prepared.run().await?, Results::new(format)).await };
-    cached(validator, read).await
+    let (request, original) = request(&mut call, false).await?;
+    let response = async move {
+        let prepared = call.api().prepare_read(&call.caller, AnyRead::Query(request)).await?;
+        let (validator, format) = (call.validator(&prepared), call.format);
+        let read =
+            async move { respond(format.media_type(), prepared.run().await?, Results::new(format)).await };
+        cached(validator, read).await
+    };
+    response.await.map_err(|error| for_caller(error, original.is_some()))
 }
 
 /// `query-stats`. Its timings differ between runs, so it is never cached.
 pub async fn stats(mut call: Call) -> Result<Response> {
-    let request = request(&mut call, true).await?;
-    let results = Results::with_stats(call.format, edn::read(&request.query).unwrap_or_else(|_| Edn::nil()));
-    let events = call.api().query(&call.caller, request).await?;
-    respond(call.format.media_type(), events, results).await
+    let (request, original) = request(&mut call, true).await?;
+    let query = edn::read(original.as_ref().unwrap_or(&request.query)).unwrap_or_else(|_| Edn::nil());
+    let (api, caller, format) = (call.api(), &call.caller, call.format);
+    let response = async move {
+        let events = api.query(caller, request).await?;
+        respond(format.media_type(), events, Results::with_stats(format, query)).await
+    };
+    response.await.map_err(|error| for_caller(error, original.is_some()))
 }
 
-async fn request(call: &mut Call, want_stats: bool) -> Result<v1::QueryRequest> {
+/// Drops a position in a rewritten query, whose text the caller has never seen.
+fn for_caller(error: Error, is_rewritten: bool) -> Error {
+    if !is_rewritten || !error.details().iter().any(|(name, value)| name == FIELD && value == "query") {
+        return error;
+    }
+    let bare = error.hint_text().into_iter().fold(Error::new(error.code(), error.message()), Error::hint);
+    let details = error.details().iter().filter(|(name, _)| !matches!(&**name, "bytes" | "line" | "column"));
+    details.fold(bare, |bare, (name, value)| bare.with(name.clone(), value))
+}
+
+/// The request, and the caller's query if the request has a rewritten one.
+async fn request(call: &mut Call, want_stats: bool) -> Result<(v1::QueryRequest, Option<String>)> {
     let (mut request, rewrite) = call.arguments(read).await?;
     request.options.get_or_insert_default().want_stats = want_stats;
     call.is_in_url &= request.inputs.iter().any(|input| database_of(input).is_some());
-    let Some(rewrite) = rewrite else { return Ok(request) };
+    let Some(rewrite) = rewrite else { return Ok((request, None)) };
     let mut schemas = Vec::new();
     for at in rewrite.sources() {
         let Some(database) = request.inputs.get(at).and_then(database_of) else { continue };
         schemas.push((at, call.api().describe(&call.caller, database).await?.schema));
     }
-    if !schemas.is_empty() {
-        request.query = rewrite.apply(&schemas).to_string();
+    if schemas.is_empty() {
+        return Ok((request, None));
     }
-    Ok(request)
+    let original = std::mem::replace(&mut request.query, rewrite.apply(&schemas).to_string());
+    Ok((request, Some(original)))
 }
 
 fn read(arguments: &mut Arguments) -> Result<(v1::QueryRequest, Option<Rewrite>)> {
@@ -96,10 +117,19 @@ fn options(mut map: Edn) -> Result<v1::StreamOptions> {
         timeout_ms: number("timeout")?.map_or(0, |ms| u32::try_from(ms.max(1)).unwrap_or(u32::MAX)),
         ..v1::StreamOptions::default()
     };
+    if remove(&mut map, "stats?").is_some_and(|wanted| wanted.as_bool() != Some(false)) {
+        return Err(
+            Error::new(Code::InvalidArgument, ":stats? must be false").hint("call query-stats instead")
+        );
+    }
+    if remove(&mut map, "order-by").is_some() {
+        return Err(Error::new(Code::InvalidArgument, ":order-by is not supported next to :query")
+            .hint("put it in the query, as in [:find ?n :where [_ :name ?n] :order-by ?n :desc]"));
+    }
     let Some((key, _)) = map.as_map().and_then(<[_]>::first) else { return Ok(options) };
     let name = key.as_keyword().map_or_else(|| key.kind_name().to_owned(), ToString::to_string);
     Err(Error::new(Code::InvalidArgument, format!("{name} is not supported next to :query"))
-        .hint("use :args, :offset, :limit and :timeout; :order-by belongs in the query"))
+        .hint("use :args, :offset, :limit and :timeout"))
 }
 
 /// An input has no attribute, so a string is always a string.

@@ -27,9 +27,15 @@ const DEFINITIONS: &str = "[:find (pull ?e [:db/id :db/ident :db/doc :db/index :
     :db/tupleAttrs :db/tupleTypes :db/tupleType \
     {:db/valueType [:db/ident]} {:db/cardinality [:db/ident]} {:db/unique [:db/ident]}]) :where [?e :db/ident]]";
 
-/// Whether an entity is a schema element that no user has declared.
+/// Whether an entity is built in, or an attribute that looks as if it was created on first use. The latter counts as
+/// declared if it has a `:db/doc`, which a [`Schema`] does not record.
 pub fn is_hidden(schema: &Schema, e: EntityId) -> bool {
-    e.as_attr().is_some_and(|a| a.0 < FIRST_ELEMENT || schema.attribute(a).is_some_and(|a| is_implied(a)))
+    is_built_in(e) || e.as_attr().and_then(|a| schema.attribute(a)).is_some_and(|a| is_implied(a))
+}
+
+/// Whether an entity is in the range of the built-in schema.
+pub fn is_built_in(e: EntityId) -> bool {
+    e.as_attr().is_some_and(|a| a.0 < FIRST_ELEMENT)
 }
 
 fn is_implied(attribute: &Attribute) -> bool {
@@ -101,7 +107,8 @@ async fn collect(mut events: Events, schema: &Schema) -> Result<Vec<(Edn, Edn)>>
 /// The ident and the definition of a pulled entity, unless it is hidden.
 fn definition(mut pulled: Edn, schema: &Schema) -> Option<(Edn, Edn)> {
     let e = EntityId::from_long(pulled.get("db/id")?.as_long()?)?;
-    let ident = pulled.get("db/ident").filter(|_| !is_hidden(schema, e))?.clone();
+    let is_documented = !is_built_in(e) && pulled.get("db/doc").is_some();
+    let ident = pulled.get("db/ident").filter(|_| is_documented || !is_hidden(schema, e))?.clone();
     let Node::Map(entries) = &mut pulled.node else { return None };
     for (_, value) in entries {
         if let Some(keyword) = value.get("db/ident") {

@@ -7,8 +7,9 @@ use annals_transport::auth::AccessControl;
 use annals_transport::front_end::{Credential, Head};
 use http::header::AUTHORIZATION;
 
-/// The key of the pair. A server that has this pair checks tokens against it alone.
-const KEY: &str = "datahike";
+/// The key of the pair. A server that has this pair checks tokens against it alone, so the key must be one that no
+/// operator would choose.
+const KEY: &str = "datahike-config-token";
 
 /// The key pair, as `key,secret`, that makes a server accept `token` from Datahike's clients.
 #[must_use]
@@ -19,8 +20,12 @@ pub fn pair_of_token(token: &str) -> String {
 /// The credential in `authorization: token T` or `token: T`.
 pub(super) fn credential(head: &Head, access: &AccessControl) -> Option<Credential> {
     let token = token_of(head)?;
-    if !access.has_pair(KEY) && !access.allows_anonymous() {
-        return Some(Credential::Bearer(String::from_utf8_lossy(token).into_owned()));
+    if !access.has_pair(KEY) {
+        let text = String::from_utf8_lossy(token);
+        // Without authentication, clients may send any token, and an invalid bearer credential would be rejected.
+        if !access.allows_anonymous() || is_key_or_pair(&text, access) {
+            return Some(Credential::Bearer(text.into_owned()));
+        }
     }
     let given = hash(token);
     // Hashes are compared in constant time.
@@ -35,6 +40,11 @@ pub(super) fn reworded(error: &Error, access: &AccessControl) -> Option<Error> {
             .hint("send the :token of the server's configuration in the header `Authorization: token TOKEN`");
         error.details().iter().fold(reworded, |error, (name, value)| error.with(name.clone(), value))
     })
+}
+
+/// Whether a token is meant as an access key, or as one of the server's pairs.
+fn is_key_or_pair(token: &str, access: &AccessControl) -> bool {
+    token.starts_with("annals_") || token.split_once(':').is_some_and(|(key, _)| access.has_pair(key))
 }
 
 fn token_of(head: &Head) -> Option<&[u8]> {

@@ -55,7 +55,7 @@ impl Config {
         let config = file.config(form)?;
         if config.token.is_none() && !config.dev_mode {
             let message = format!(
-                "{} has neither :token nor :dev-mode, so nobody could use the server",
+                "{} has neither :token nor :dev-mode, so the server would reject every request",
                 path.display()
             );
             let hint = "add :token \"SECRET\", or :dev-mode true to turn authentication off";

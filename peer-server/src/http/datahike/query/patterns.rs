@@ -2,7 +2,7 @@
 //!
 //! A variable for an attribute, or for the value of a property such as `:db/valueType`, is an entity id in Annals and a
 //! keyword in Datahike. It is replaced by a new variable, which a literal table relates to the keyword. The table also
-//! binds the attribute, without which the engine would reject `[?e ?a ?v]`. Another clause excludes hidden entities.
+//! binds the attribute, without which the engine would reject `[?e ?a ?v]`. Other clauses exclude hidden entities.
 //! Only the patterns directly in `:where` are rewritten, and most queries have no such pattern.
 
 use std::collections::{BTreeSet, HashSet};
@@ -14,7 +14,7 @@ use annals_peer::db::bootstrap::{self, attr, is_reserved};
 use annals_peer::db::{EntityId, Schema};
 
 use crate::http::datahike::arguments::is_keyword;
-use crate::http::datahike::schema::{KEYWORD_PROPERTIES, is_hidden};
+use crate::http::datahike::schema::{KEYWORD_PROPERTIES, is_built_in, is_hidden};
 
 /// The maximum number of patterns that are rewritten, each of which can add a copy of the schema to the query.
 const MAX_PATTERNS: usize = 32;
@@ -125,18 +125,33 @@ impl Pattern {
         Some(Edn::vector(vec![Edn::list(vec![Edn::symbol("ground"), table]), binding]))
     }
 
-    /// Returns `(not [(contains? #{…} ?entity)])`, if the entity is not a constant.
-    fn exclude_hidden(&self, parts: &mut [Edn], schema: &Schema) -> Option<Edn> {
-        let entity = Some(&mut parts[self.entity]).filter(|entity| is_open(entity))?;
-        if is_blank(entity) {
-            *entity = Edn::symbol(format!("?annals-entity-{}", self.clause));
+    /// If the entity is not a constant, returns `(not [(contains? #{…} ?entity)])` for the built-in schema, and
+    /// `($ not [(contains? #{…} ?entity)] (not [?entity :db/doc]))` for the implied attributes.
+    fn exclude_hidden(&self, parts: &mut [Edn], schema: &Schema) -> Vec<Edn> {
+        if is_blank(&parts[self.entity]) {
+            parts[self.entity] = Edn::symbol(format!("?annals-entity-{}", self.clause));
+        }
+        let (source, entity) = (&parts[..self.entity], &parts[self.entity]);
+        if !is_open(entity) {
+            return Vec::new();
         }
         let attributes = schema.attributes().map(|attribute| attribute.id.entity());
-        let hidden: BTreeSet<EntityId> =
-            built_in().chain(attributes).filter(|e| is_hidden(schema, *e)).collect();
-        let hidden = Edn::set(hidden.into_iter().map(|e| Edn::long(e.as_long())).collect());
-        let test = Edn::list(vec![Edn::symbol("contains?"), hidden, entity.clone()]);
-        Some(Edn::list(vec![Edn::symbol("not"), Edn::vector(vec![test])]))
+        let (reserved, implied): (BTreeSet<EntityId>, BTreeSet<EntityId>) =
+            built_in().chain(attributes).filter(|e| is_hidden(schema, *e)).partition(|e| is_built_in(*e));
+        let is_among = |entities: BTreeSet<EntityId>| {
+            let set = Edn::set(entities.into_iter().map(|e| Edn::long(e.as_long())).collect());
+            Edn::vector(vec![Edn::list(vec![Edn::symbol("contains?"), set, entity.clone()])])
+        };
+        let not = || Edn::symbol("not");
+        let mut clauses = vec![Edn::list(vec![not(), is_among(reserved)])];
+        if !implied.is_empty() {
+            let has_no_doc =
+                Edn::list(vec![not(), Edn::vector(vec![entity.clone(), Edn::keyword("db/doc")])]);
+            clauses.push(Edn::list(
+                source.iter().cloned().chain([not(), is_among(implied), has_no_doc]).collect(),
+            ));
+        }
+        clauses
     }
 }
 
