@@ -138,7 +138,10 @@ impl Database for Datomic {
     }
 
     fn query(&self, source: &Source, query: &Edn, args: &[Edn]) -> Result<Edn, Error> {
-        if !source.filters.is_empty() || !is_relation(query) {
+        let has_filter = |(key, _): &(Edn, Edn)| *key == Edn::keyword("filter");
+        let is_filtered =
+            !source.filters.is_empty() || args.iter().filter_map(other_view).flatten().any(has_filter);
+        if is_filtered || !is_relation(query) {
             return self.remote.query(source, query, args);
         }
         let present = map(self.present()?).as_map().unwrap_or_default().to_vec();

@@ -37,6 +37,16 @@ impl Native {
         member(&self.call(operation, fields)?, "result", Some).cloned()
     }
 
+    /// The JSON form of the entries of `#annals/db {…}`.
+    fn database_input(&self, view: &[(Edn, Edn)]) -> Edn {
+        let entry = |(key, value): &(Edn, Edn)| match *key == Edn::keyword("filter") {
+            true => (Edn::keyword("filters"), Edn::vector(vec![text(value)])),
+            false => (key.clone(), value.clone()),
+        };
+        let name = (Edn::keyword("name"), Edn::string(&*self.remote.name));
+        Edn::map(view.iter().map(entry).chain([name]).collect())
+    }
+
     /// A valid transaction is sent as JSON. An invalid one is sent as EDN, because the schema gives a type to the bare
     /// strings and numbers of JSON, so that a value of the wrong type could be accepted.
     fn write(&self, operation: &str, tx_data: &Edn) -> Result<Committed, Error> {
@@ -102,9 +112,7 @@ impl Database for Native {
         let declared = declared_inputs(query);
         let mut is_edn = declared.iter().filter(|input| !input.is_main).map(|input| input.is_edn);
         let input = |argument: &Edn| match (is_edn.next(), other_view(argument)) {
-            (_, Some(view)) => {
-                Edn::map([&[(Edn::keyword("name"), Edn::string(&*self.remote.name))], view].concat())
-            }
+            (_, Some(view)) => self.database_input(view),
             (Some(true), _) if argument.as_str().is_none() => text(argument),
             _ => argument.clone(),
         };

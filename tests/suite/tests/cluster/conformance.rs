@@ -24,11 +24,12 @@ fn files(root: &Path) -> Vec<PathBuf> {
     files
 }
 
-fn answers_every_case(system: Arc<dyn System>) {
+/// `failing` is the file of the cases that must fail.
+fn check_cases(system: Arc<dyn System>, failing: &str) {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../conformance");
     let selection = Selection {
         only: std::env::var("ANNALS_CASE").ok(),
-        pending: Pending::read(&root.join("pending.edn")).expect("the list of pending cases"),
+        pending: Pending::read(&root.join(failing)).expect("the list of pending cases"),
         differences: Differences::read(&root.join("differences.edn")).expect("the list of differences"),
     };
     let tally = run_files(system, &files(&root), &selection).expect("the case files");
@@ -39,7 +40,7 @@ fn answers_every_case(system: Arc<dyn System>) {
 fn the_thin_client_answers_every_case() {
     let folder = Folder::new("client-cases");
     let _dev = folder.dev(&["--nodes", "1", "--peers", "2"]);
-    answers_every_case(Arc::new(Remote::new(folder.client()).expect("a runtime")));
+    check_cases(Arc::new(Remote::new(folder.client()).expect("a runtime")), "pending.edn");
 }
 
 #[test]
@@ -49,24 +50,24 @@ fn an_embedded_peer_answers_every_case() {
     let (config, identity) = folder.embedded();
     let store = folder.path().join("store").canonicalize().expect("the store is there");
     let peer = Embedded::start(folder.client(), config, identity, &format!("file://{}", store.display()));
-    answers_every_case(Arc::new(peer.expect("the peer follows the group")));
+    check_cases(Arc::new(peer.expect("the peer follows the group")), "pending.edn");
 }
 
-fn over_http(protocol: Protocol) {
+fn over_http(protocol: Protocol, failing: &str) {
     let folder = Folder::new(&format!("{protocol:?}-cases"));
     let _dev = folder.dev(&["--nodes", "1"]);
     let web = std::fs::read(folder.path().join("web.json")).expect("the web listener is described");
     let web: serde_json::Value = serde_json::from_slice(&web).expect("web.json is JSON");
     let (url, key) = (web["urls"][0].as_str().expect("a URL"), web["key"].as_str().expect("a key"));
-    answers_every_case(Arc::new(OverHttp::new(folder.client(), protocol, url, key).expect("a client")));
+    check_cases(Arc::new(OverHttp::new(folder.client(), protocol, url, key).expect("a client")), failing);
 }
 
 #[test]
 fn the_native_http_api_passes_every_case() {
-    over_http(Protocol::Native);
+    over_http(Protocol::Native, "native-http.edn");
 }
 
 #[test]
 fn the_datomic_protocol_passes_every_case() {
-    over_http(Protocol::Datomic);
+    over_http(Protocol::Datomic, "datomic-protocol.edn");
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use annals_edn::{Code, Edn, Error};
 use annals_formats::csv;
+use annals_formats::json::{self, Style};
 use annals_transport::RequestId;
 use annals_wire::v1::{ResultShape, ReturnKeyKind};
 use annals_wire::{Cell, Rows, v1};
@@ -246,12 +247,19 @@ impl RowLayout {
     }
 
     fn object(syntax: Syntax, keys: &v1::ReturnKeys) -> RowLayout {
+        // In typed JSON, only a map of keywords is an object.
+        let is_tagged = matches!(syntax, Syntax::Json(Style::Typed))
+            && matches!(keys.kind(), ReturnKeyKind::String | ReturnKeyKind::Symbol);
         let before = |(at, name): (usize, &String)| {
             let key = match keys.kind() {
                 ReturnKeyKind::String => Edn::string(name.as_str()),
                 ReturnKeyKind::Symbol => Edn::symbol(name.as_str()),
                 _ => Edn::keyword(name.as_str()),
             };
+            if is_tagged {
+                let open = if at == 0 { "{\"#map\":[[" } else { "],[" };
+                return format!("{open}{},", json::to_string(&key, Style::Typed)).into_bytes();
+            }
             let mut before = vec![if at == 0 { b'{' } else { syntax.separator() }];
             syntax.key(&mut before, &key);
             before
@@ -259,7 +267,7 @@ impl RowLayout {
         RowLayout {
             first_column: 0,
             before_cells: keys.names.iter().enumerate().map(before).collect(),
-            after: b"}",
+            after: if is_tagged { b"]]}" } else { b"}" },
         }
     }
 
