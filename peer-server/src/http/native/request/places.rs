@@ -51,8 +51,11 @@ impl Places {
 
     /// Rewrites the location of an error of the `api` layer.
     pub fn locate(&self, error: Error) -> Error {
-        let Some(field) = self.field(&error) else { return error };
-        let error = self.json_hint(&field, error.code()).into_iter().fold(error, Error::hint);
+        let field = self.field(&error);
+        // An input that fails while the query runs has no field.
+        let hint = self.json_hint(field.as_deref().unwrap_or("inputs"), error.code());
+        let error = hint.into_iter().fold(error, Error::hint);
+        let Some(field) = field else { return error };
         let Some(span) = self.in_body(&field, position(&error)) else {
             return without(&error, &[]).with(FIELD, field);
         };
