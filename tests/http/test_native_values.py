@@ -96,10 +96,18 @@ def test_a_bare_number_matches_an_attribute_of_any_numeric_type(server):
     assert prices.read("query", query=query, inputs=[2, {"#set": [1, 12.5]}]) == e
 
 
-def test_a_reverse_seek_can_start_beyond_the_range_of_the_type(server):
+def test_a_scan_can_have_bounds_beyond_the_range_of_a_long(server):
     counts = Database.create(server.web, [attribute("v/long", "long", index=True)], [{"v/long": 1}, {"v/long": 2}])
-    datoms = counts.read("datoms", index="avet", mode="reverse-seek", components=["v/long", 1e30], limit=2)
-    assert [datom[2] for datom in datoms] == [2, 1]
+    for mode, bounds, expected in [
+        ("reverse-seek", [1e30], [2, 1]),
+        ("seek", [-1e30], [1, 2]),
+        ("range", [-1e30, 1e30], [1, 2]),
+        ("range", [2, {"#double": "Infinity"}], [2]),
+        ("range", [1e30, None], []),
+        ("range", [None, -1e30], []),
+    ]:
+        datoms = counts.read("datoms", index="avet", mode=mode, components=["v/long", *bounds], limit=2)
+        assert [datom[2] for datom in datoms] == expected, (mode, bounds)
 
 
 def test_hints_describe_json(values):

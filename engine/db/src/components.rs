@@ -6,6 +6,7 @@
 
 mod numbers;
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -117,7 +118,10 @@ pub fn select_values(db: &Db, attribute: &Edn, start: &Edn, end: &Edn) -> Result
     let bound = |form: &Edn| {
         if form.is_nil() { Ok(Some(None)) } else { Ok(least_from(db, &attribute, form)?.map(Some)) }
     };
-    let (Some(start), Some(end)) = (bound(start)?, bound(end)?) else { return Ok(Selection::default()) };
+    let is_endless =
+        attribute.value_type.and_then(|ty| numbers::beyond(ty, end)).is_some_and(Ordering::is_gt);
+    let end = if is_endless { Some(None) } else { bound(end)? };
+    let (Some(start), Some(end)) = (bound(start)?, end) else { return Ok(Selection::default()) };
     if let (Some(start), Some(end)) = (&start, &end)
         && start.cmp_index(end).is_ge()
     {

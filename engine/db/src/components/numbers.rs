@@ -1,5 +1,6 @@
 //! Converts a number given as an index component to the numeric type of the attribute.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use annals_edn::{Edn, Node};
@@ -48,8 +49,22 @@ impl Number {
     }
 }
 
+/// Whether `form` is a number that is less or greater than every long. `None` unless `ty` is long.
+pub(super) fn beyond(ty: ValueType, form: &Edn) -> Option<Ordering> {
+    let number = match form.node {
+        _ if ty != ValueType::Long => return None,
+        Node::Double(double) if double.is_infinite() => return double.partial_cmp(&0.0),
+        _ => Number::of(form)?.lower_edge()?,
+    };
+    let (least, greatest) = (BigDecimal::from(i64::MIN), BigDecimal::from(i64::MAX));
+    (number < least).then_some(Ordering::Less).or((number > greatest).then_some(Ordering::Greater))
+}
+
 /// The smallest value of type `ty` that is not less than the number `form`.
 pub(super) fn least_from(ty: ValueType, form: &Edn) -> Option<Value> {
+    if beyond(ty, form) == Some(Ordering::Less) {
+        return Some(Value::Long(i64::MIN));
+    }
     let number = Number::of(form)?;
     match ty {
         ValueType::Double => Some(Value::Double(number.to_double())),
