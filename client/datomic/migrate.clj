@@ -2,7 +2,8 @@
 ;;
 ;;     java -cp CLASSPATH clojure.main migrate.clj SOURCE.edn TARGET.edn IDS.csv
 ;;
-;; Each EDN file has the argument of `datomic.client.api/client`, plus :db-name. `#file "path"` reads a file as a string.
+;; Each EDN file has the argument of `datomic.client.api/client`, plus :db-name. `#file "path"` reads a file as a
+;; string.
 (ns migrate
   (:require [clojure.edn :as edn]
             [clojure.java.io :as io]

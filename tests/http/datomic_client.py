@@ -42,7 +42,7 @@ def signed_headers(
 
 
 def keyed(entries: Mapping[str, Any]) -> dict[Keyword, Any]:
-    """A map with keywords as keys. An underscore stands for a hyphen."""
+    """A map with keywords as keys. An underscore represents a hyphen."""
     return {kw(name.replace("_", "-")): value for name, value in entries.items()}
 
 

@@ -254,7 +254,7 @@ def test_queries_take_every_form(client, filled):
     for query in [
         [find, n, where, *clauses, kw("order-by"), n, kw("desc"), kw("timeout"), 60_000],
         {where: clauses, find: [n], kw("order-by"): [[n, kw("desc")]], kw("timeout"): [60_000], kw("with"): None},
-        # What the client makes of a vector with :keys.
+        # The client converts a vector with :keys to this map.
         {find: List([n]), where: List([*clauses, kw("order-by"), n, kw("desc")])},
         "[:find ?n :where [_ :item/n ?n] [(< ?n 3)] :order-by ?n :desc :timeout 60000]",
     ]:

@@ -1,4 +1,4 @@
-"""Every value type survives a round trip through the native API, also by way of JavaScript."""
+"""Every value type survives a round trip through the native API, also through JavaScript."""
 
 import json
 import subprocess

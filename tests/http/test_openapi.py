@@ -14,7 +14,7 @@ SCHEMATHESIS = """
 hooks = "hooks"
 
 [checks]
-# The schema cannot say which strings are queries, or which arrays are transactions.
+# The schema cannot specify which strings are queries, or which arrays are transactions.
 positive_data_acceptance.enabled = false
 # A timeout of 1 ms and a t in the future are valid, and end with 503 or 504.
 not_a_server_error.expected-statuses = ["2xx", "3xx", "4xx", 503, 504]

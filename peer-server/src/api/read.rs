@@ -1,7 +1,7 @@
 //! Read operations: queries, pulls, index scans and the log.
 //!
 //! This file has the operations that stream their results, `pages` returns those results in parts, and `unary` has the
-//! operations that return one message. A read can be [`Prepared`] first, which tells whether a cached response is still
+//! operations that return one message. A read can be [`Prepared`] first, to check whether a cached response is still
 //! valid. [`request`] resolves the database values that a request names, `policy` restricts them, `context` validates
 //! the resume token, [`cursor`] produces the chunks, [`stream`] delivers them, and [`workers`] runs each read as a job.
 

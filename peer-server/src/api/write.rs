@@ -122,6 +122,6 @@ fn logged_datoms(db: &Db, t: T) -> Result<Option<v1::Chunk>> {
 fn incomplete(t: T, cause: &str) -> Error {
     let message =
         format!("the transaction was committed at t {}, but its report is incomplete: {cause}", t.0);
-    // Any other code would tell the caller that the transaction had no effect.
+    // Any other code would imply that the transaction had no effect.
     Error::new(Code::UnknownOutcome, message).with("t", t.0).hint("read its datoms from the log")
 }

@@ -91,7 +91,7 @@ impl Forward {
             }
         };
         match self.call(&v1::SyncRequest::default(), deadline, send).await.map_err(error_of) {
-            // A read has no outcome to be unsure of.
+            // An unknown outcome does not apply to a read.
             Err(error) if error.code() == Code::UnknownOutcome => {
                 Err(annals_edn::Error::new(Code::Unreachable, error.message()))
             }

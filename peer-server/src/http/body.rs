@@ -36,7 +36,7 @@ pub async fn parsed<T: Send + 'static>(
     let permit = parsers.acquire().await.map_err(|_| failed())?;
     let context = RequestContext::current();
     let parsing = tokio::task::spawn_blocking(move || {
-        // The thread keeps the permit, because it continues if the client leaves.
+        // The thread keeps the permit, because it continues if the client disconnects.
         let _permit = permit;
         context.in_scope(|| parse(body))
     });

@@ -25,7 +25,7 @@ pub struct Validator {
 
 impl Validator {
     /// `request` is everything that selects the response: the URI, the body and the format. `is_in_url` is true if a
-    /// cache can tell this request from all others by its URL and the headers in `Vary`.
+    /// cache can distinguish this request from all others by its URL and the headers in `Vary`.
     #[must_use]
     pub fn new<T>(
         shared: &Shared,

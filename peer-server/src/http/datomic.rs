@@ -6,8 +6,8 @@
 //!
 //! The modules, from the lowest layer to the highest: `fields` the entries of a request; `signature` authentication;
 //! `anomaly` errors; `token` both kinds of `:next-token`; `database` database values; `query` the text and inputs of a
-//! query; `request` the operations; `reply` the encoding of responses; `chunks`, `log` and `reports` the operations that
-//! return rows, the log and transaction reports.
+//! query; `request` the operations; `reply` the encoding of responses; `chunks`, `log` and `reports` the operations
+//! that return rows, the log and transaction reports.
 
 mod anomaly;
 mod chunks;

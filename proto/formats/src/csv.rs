@@ -123,8 +123,8 @@ fn guard(out: &mut Vec<u8>, start: usize) {
     }
 }
 
-/// True for a string that a spreadsheet would evaluate. `annals-files` has the same rule for exports, since neither crate
-/// may depend on the other; a test of the command line compares them.
+/// True for a string that a spreadsheet would evaluate. `annals-files` has the same rule for exports, since neither
+/// crate may depend on the other; a test of the command line compares them.
 fn is_formula(text: &str) -> bool {
     let trimmed = text.trim_start();
     let signed = trimmed.strip_prefix(['+', '-']);

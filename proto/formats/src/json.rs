@@ -36,8 +36,8 @@ pub use writer::{Style, to_string, write, write_cell, write_long, write_string};
 /// order. Arrays become vectors, and numbers become untyped decimals that keep their literal. Every form has a span.
 ///
 /// # Errors
-/// `INVALID_ARGUMENT` for malformed input or a duplicate key, `VALUE_OUT_OF_RANGE` for a number with too many digits or too
-/// large an exponent, and `MESSAGE_TOO_LARGE` for too many values. The message ends with the line and the column.
+/// `INVALID_ARGUMENT` for malformed input or a duplicate key, `VALUE_OUT_OF_RANGE` for a number with too many digits or
+/// too large an exponent, and `MESSAGE_TOO_LARGE` for too many values. The message ends with the line and the column.
 pub fn read(bytes: &[u8]) -> Result<Edn, Error> {
     scan(bytes, form)
 }

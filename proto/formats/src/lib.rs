@@ -3,11 +3,11 @@
 //! Readers convert bytes to EDN forms. Writers append forms and result cells to a buffer. The crate performs no I/O and
 //! does not know about HTTP or schemas.
 //!
-//! Readers are safe on hostile input. They take linear time, limit nesting and numbers as the EDN reader does, and accept
-//! at most [`VALUES_LIMIT`] values. Every error has a position.
+//! Readers are safe on hostile input. They take linear time, limit nesting and numbers as the EDN reader does, and
+//! accept at most [`VALUES_LIMIT`] values. Every error has a position.
 //!
-//! Modules: `view` (one interface to forms and cells, for all writers), `text` (scalars as text), `syntax` (tokens, and the
-//! checks that all readers share), and one module per format: [`json`], [`edn`], [`csv`] and [`transit`].
+//! Modules: `view` (one interface to forms and cells, for all writers), `text` (scalars as text), `syntax` (tokens, and
+//! the checks that all readers share), and one module per format: [`json`], [`edn`], [`csv`] and [`transit`].
 
 mod syntax;
 mod text;

@@ -128,8 +128,8 @@ pub(crate) fn invalid(what: &str, text: &str) -> Error {
     malformed(format!("invalid {what} {:?}", excerpt(text)))
 }
 
-/// Rejects a duplicate among the keys of a map or the elements of a set. As in the EDN reader, the time is linear in the
-/// size of the forms, multiplied by the nesting depth of sets and keys.
+/// Rejects a duplicate among the keys of a map or the elements of a set. As in the EDN reader, the time is linear in
+/// the size of the forms, multiplied by the nesting depth of sets and keys.
 pub(crate) fn check_distinct<'a>(
     forms: impl ExactSizeIterator<Item = &'a Edn> + Clone,
     what: &str,

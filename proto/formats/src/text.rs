@@ -54,8 +54,8 @@ pub(crate) fn write_bool(out: &mut Vec<u8>, value: bool) {
     out.extend_from_slice(if value { "true" } else { "false" }.as_bytes());
 }
 
-/// Writes the shortest digits that parse to `value`, with a point or an exponent. A value that is not finite is written as
-/// its name in JavaScript.
+/// Writes the shortest digits that parse to `value`, with a point or an exponent. A value that is not finite is written
+/// as its name in JavaScript.
 #[inline]
 pub(crate) fn write_double(out: &mut Vec<u8>, value: f64) {
     match value {

@@ -33,13 +33,13 @@ pub enum Encoding {
     MessagePack,
 }
 
-/// Parses one value. Verbose JSON is accepted too. Bytes and URIs become `#bytes` and `#uri`, a float becomes a double, and
-/// any other tag without a counterpart in EDN, such as `ratio`, becomes a tagged form. Keywords, symbols and tags must be
-/// valid in EDN, so that the printed form parses to the same value.
+/// Parses one value. Verbose JSON is accepted too. Bytes and URIs become `#bytes` and `#uri`, a float becomes a double,
+/// and any other tag without a counterpart in EDN, such as `ratio`, becomes a tagged form. Keywords, symbols and tags
+/// must be valid in EDN, so that the printed form parses to the same value.
 ///
 /// # Errors
-/// `INVALID_ARGUMENT` for malformed input, `VALUE_OUT_OF_RANGE` for a number that is too large, and `MESSAGE_TOO_LARGE` for
-/// too many values or for cache references that expand too far. The message ends with the position.
+/// `INVALID_ARGUMENT` for malformed input, `VALUE_OUT_OF_RANGE` for a number that is too large, and `MESSAGE_TOO_LARGE`
+/// for too many values or for cache references that expand too far. The message ends with the position.
 pub fn read(bytes: &[u8], encoding: Encoding) -> Result<Edn, Error> {
     match encoding {
         Encoding::Json => json::scan(bytes, |tokens| reader::read(tokens, bytes.len())),

@@ -1,5 +1,5 @@
-//! A borrowed view of the outermost level of a value, so that each writer serves forms, cells and protobuf values without
-//! converting them.
+//! A borrowed view of the outermost level of a value, so that each writer serves forms, cells and protobuf values
+//! without converting them.
 
 use std::borrow::Cow;
 

@@ -38,7 +38,7 @@ fn address(config: &Config, arguments: &DatahikeArguments) -> Result<SocketAddr,
     // Java tries IPv4 first, so its clients expect `localhost` there.
     let address = found.and_then(|found| found.min_by_key(SocketAddr::is_ipv6));
     let address = address.ok_or_else(|| {
-        invalid(format!("the :host {host:?} cannot be resolved"), "use an IP address of this machine")
+        invalid(format!("the :host {host:?} cannot be resolved"), "use an IP address of this host")
     })?;
     let is_loopback = address.ip().to_canonical().is_loopback();
     if !is_loopback && config.dev_mode && !arguments.allow_remote {
@@ -90,7 +90,7 @@ fn banner(config: &Config, arguments: &DatahikeArguments, ready: &Ready) -> Stri
             "WARNING: :dev-mode is on. Everyone who can connect can read, change and delete all data.\n",
         );
     } else if config.host.is_none() {
-        text.push_str("Only this machine can connect. To change that, set :host in the file.\n");
+        text.push_str("Only this host can connect. To change that, set :host in the file.\n");
     }
     text + "Press Ctrl-C to stop.\n"
 }

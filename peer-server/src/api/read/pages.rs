@@ -16,8 +16,8 @@ use crate::Result;
 use crate::api::Api;
 use crate::scheduler::{CANCELLED_BY, RESULT_BYTES_SETTING};
 
-/// A parked cursor that is at most this many pages behind a token skips to it. Behind a round-robin balancer, each server
-/// is behind by the number of the other servers.
+/// A parked cursor that is at most this many pages behind a token skips to it. Behind a round-robin balancer, each
+/// server is behind by the number of the other servers.
 const SKIPPED_PAGES_MAX: u64 = 32;
 /// This much of a page is read before any of it is returned, so that a parked cursor that fails can still be replaced.
 const BUFFERED_BYTES: usize = 1 << 20;
@@ -106,7 +106,7 @@ impl Api {
                 (Ok(Event::Trailer(trailer)), _) => response.trailer = Some(trailer),
                 (Ok(Event::Chunk(chunk)), None) => response.chunk = Some(chunk),
                 (Err(error), None) => return Err(error),
-                // The request for the next chunk runs into the same error.
+                // The request for the next chunk gets the same error.
                 (Err(error), Some(_)) if !is_final(&error) => break,
                 (second, Some(first)) => {
                     let rest = stream::iter([second]).chain(events).boxed();
@@ -172,7 +172,7 @@ impl PageReader {
                 self.parking.park(Some(Position { rows, ..self.start }), rest);
                 None
             }
-            // The request for the next page runs into the same error, or succeeds.
+            // The request for the next page gets the same error, or succeeds.
             Err(error) if !is_final(&error) => None,
             last => Some(last),
         }

@@ -53,8 +53,8 @@ impl<'a, R> Prepared<'a, R> {
     /// A hash of everything but the request that determines the response: the incarnation and basis of each database,
     /// the principal with its claims, and its policies with the state that they read. It is the same on every server.
     ///
-    /// `None` if the response is not repeatable: a plan, execution statistics, a speculation on the server's clock, or a
-    /// page whose token expires. `rand` and `sample` are repeatable, because the request and the basis seed them.
+    /// `None` if the response is not repeatable: a plan, execution statistics, a speculation on the server's clock, or
+    /// a page whose token expires. `rand` and `sample` are repeatable, because the request and the basis seed them.
     #[must_use]
     pub fn version(&self) -> Option<[u8; 16]> {
         if self.dependencies.is_volatile {

@@ -31,8 +31,8 @@ pub struct Description {
     pub incarnation: Bytes,
     /// The basis. A view does not change it.
     pub t: u64,
-    /// The highest id that has been allocated in the default partition. It is 0 if a policy restricts the value, because
-    /// it would reveal the number of hidden entities.
+    /// The highest id that has been allocated in the default partition. It is 0 if a policy restricts the value,
+    /// because it would reveal the number of hidden entities.
     pub max_entity: u64,
     /// The attributes and idents.
     pub schema: Arc<Schema>,
@@ -166,8 +166,8 @@ impl Api {
         self.speculate(caller, v1::SpeculateRequest { answer_bytes: u32::MAX, ..request }).await
     }
 
-    /// Prepares a job that runs `work` on a database value. It is cancelled on timeout or when the client leaves. A
-    /// response over `max_bytes` is an error with `hint`.
+    /// Prepares a job that runs `work` on a database value. It is cancelled on timeout or when the client disconnects.
+    /// A response over `max_bytes` is an error with `hint`.
     async fn prepare_unary<'a, R, W>(
         &'a self,
         caller: &'a Caller,

@@ -22,7 +22,7 @@ pub fn form_of(error: &Error) -> Edn {
     map_of([("msg", Edn::string(error.message())), ("ex-data", map_of(data))])
 }
 
-/// The entry of `ex-data` by which programs recognize the same error in Datahike.
+/// The entry of `ex-data` by which applications recognize the same error in Datahike.
 fn datahike_class(error: &Error) -> Option<(&'static str, &'static str)> {
     Some(match error.code() {
         Code::DbExists => ("type", "db-already-exists"),

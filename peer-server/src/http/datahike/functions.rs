@@ -18,7 +18,7 @@ pub struct Function {
     pub is_read: bool,
     /// The access rules, and the name in metrics and logs.
     pub route: Route,
-    /// The elements of the argument vector, for people.
+    /// The elements of the argument vector, for the documentation.
     pub arguments: &'static str,
     /// What it does, in one line.
     pub summary: &'static str,

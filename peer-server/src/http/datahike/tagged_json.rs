@@ -1,4 +1,4 @@
-//! Datahike's JSON: the keys of objects are keywords, and other types that JSON lacks are arrays `["!tag", value]`.
+//! Datahike's JSON: the keys of objects are keywords, and other non-JSON types are arrays `["!tag", value]`.
 
 use annals_edn::reader::parse_uuid;
 use annals_edn::{Code, Edn, Error, Keyword, Node, Symbol, instant, is_name};

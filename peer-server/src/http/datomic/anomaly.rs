@@ -1,7 +1,8 @@
 //! Errors as anomalies: the maps that the client throws as `ex-data`.
 //!
-//! The category determines whether the client retries. It resends any request after `busy`, three times within a second,
-//! and a transaction with the same id. It resends only reads after `unavailable` or `interrupted`, for up to a minute.
+//! The category determines whether the client retries. It resends any request after `busy`, three times within a
+//! second, and a transaction with the same id. It resends only reads after `unavailable` or `interrupted`, for up to a
+//! minute.
 
 use annals_edn::{Code, Edn, Error, Kind, read_one};
 use annals_transport::front_end::{Head, public_details};

@@ -162,8 +162,8 @@ fn relax(read: &mut AnyRead) -> bool {
     }
 }
 
-/// Adds the part of the query that an error is about. Its line and column refer to a text that the application has not
-/// seen, if it passed the query as data.
+/// Adds the part of the query that an error is about. Its line and column refer to query text that the application has
+/// not seen, if it passed the query as data.
 fn with_source(error: Error, read: &AnyRead) -> Error {
     let is_in_query = error.details().iter().any(|(name, value)| name == FIELD && value == "query");
     let (AnyRead::Query(request), Some(span), true) = (read, error.span(), is_in_query) else { return error };

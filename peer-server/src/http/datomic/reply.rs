@@ -34,7 +34,7 @@ pub(super) struct Attributes {
     seen: HashMap<String, i64>,
 }
 
-/// The entries that tell the client to ask for another chunk.
+/// The entries that indicate that another chunk follows.
 pub(super) struct Next {
     offset: u64,
     chunk: u32,

@@ -34,7 +34,7 @@ pub(super) async fn transact(
     let schema = at_least(&name, &report.incarnation, 0);
     let sent =
         Report { report, before, after, is_speculative: false }.send(api, caller, &schema, reply).await;
-    // Any other code would tell the application that the transaction had no effect.
+    // Any other code would imply that the transaction had no effect.
     sent.map_err(|error| {
         let message =
             format!("the transaction was committed at t {t}, but its report is unavailable: {error}");

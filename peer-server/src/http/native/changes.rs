@@ -34,7 +34,7 @@ use crate::api::Api;
 use crate::api::read::stream::{Event, Events};
 
 const LAST_EVENT_ID: &str = "Last-Event-ID";
-/// The longest silence, which is below the idle timeout of common proxies.
+/// The maximum interval between writes, which is below the idle timeout of common proxies.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 /// How long an idle feed waits before it checks that its database still exists. It exceeds the second after which a
 /// waiting read notices that the server is cut off.
@@ -72,7 +72,7 @@ pub(super) async fn serve(api: &Arc<Api>, mut exchange: Exchange, target: Target
     let items = Items::transactions(format.syntax, Framing::Events);
     let mut feed = Feed { api, caller, database, position: 0, reading: None, items, places };
     let basis = feed.start(after).await.map_err(|error| feed.places.locate(error))?;
-    // An id without data is no event, but a client that reconnects continues from it.
+    // An id without data is not an event, but a client that reconnects continues from it.
     let id = if after.is_none() { format!("id: {}\n", feed.position) } else { String::new() };
     let first = Bytes::from(format!(": connected\nretry: 1000\n{id}\n"));
     let rest = stream::unfold(Some(feed), Feed::advance).flat_map(stream::iter);

@@ -70,7 +70,7 @@ pub(super) fn invalid(message: impl Into<String>) -> Error {
     Error::new(Code::InvalidArgument, message)
 }
 
-/// The start of a text from the client, short enough for a message.
+/// The start of a string from the client, short enough for a message.
 fn excerpt(text: &str) -> &str {
     &text[..text.floor_char_boundary(80)]
 }

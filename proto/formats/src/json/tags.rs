@@ -137,8 +137,8 @@ fn in_entity(form: Edn) -> Result<Edn, Error> {
     })
 }
 
-/// The value of an attribute in an entity map. An attribute with cardinality many would read a lookup ref as two values, so
-/// a tagged one is put in a set, which attributes of both cardinalities accept.
+/// The value of an attribute in an entity map. An attribute with cardinality many would read a lookup ref as two
+/// values, so a tagged one is put in a set, which attributes of both cardinalities accept.
 fn entry_value(form: Edn) -> Result<Edn, Error> {
     let is_lookup_ref = matches!(form.as_map(), Some([(key, _)]) if key.as_str() == Some("#lookup"));
     let form = in_entity(form)?;
@@ -174,8 +174,8 @@ fn lookup_ref(form: Edn) -> Result<Edn, Error> {
     Ok(Edn { node: Node::Vector(vec![name(attribute)?, attribute_value(value)?]), span })
 }
 
-/// Converts the contents of an array or an object, and returns any other form unchanged. `of_key` selects the conversion
-/// of the value of a key.
+/// Converts the contents of an array or an object, and returns any other form unchanged. `of_key` selects the
+/// conversion of the value of a key.
 fn nested(form: Edn, element: Convert, of_key: fn(&str) -> Convert) -> Result<Edn, Error> {
     let node = match form.node {
         Node::Vector(items) => Node::Vector(all(items, element)?),

@@ -18,8 +18,8 @@ pub(crate) const SAFE_INTEGERS: RangeInclusive<i64> = 1 - (1 << 53)..=(1 << 53) 
 /// How to write the types that JSON does not have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Style {
-    /// Sets and lists are arrays, and other types and all keys are strings. Only a long that JavaScript would round has a
-    /// tag. With the type of its attribute, a value reads back unchanged.
+    /// Sets and lists are arrays, and other types and all keys are strings. Only a long that JavaScript would round has
+    /// a tag. With the type of its attribute, a value reads back unchanged.
     Plain,
     /// Every such value has a tag, so it reads back unchanged, even after `JSON.parse` and `JSON.stringify`.
     Typed,
@@ -167,8 +167,8 @@ fn without_exponent(bigdec: &str) -> Cow<'_, str> {
     }
 }
 
-/// Appends a value in the untagged style, but a string without its quotes and escapes. This is the text of an object key
-/// and of a CSV cell.
+/// Appends a value in the untagged style, but a string without its quotes and escapes. This is the text of an object
+/// key and of a CSV cell.
 pub(crate) fn write_bare<T: Source>(out: &mut Vec<u8>, view: View<'_, T>) -> Result<Bare, Error> {
     match view {
         View::Scalar(scalar) => {

@@ -13,8 +13,8 @@ const BASE: u8 = 44;
 const ZERO: u8 = b'0';
 const CAPACITY: usize = BASE as usize * BASE as usize;
 
-/// References may expand to this many times the size of the input, plus [`EXPANSION_ALLOWANCE_BYTES`]. A reference takes
-/// at least three bytes, so names of up to 96 bytes are never limited by this factor.
+/// References may expand to this many times the size of the input, plus [`EXPANSION_ALLOWANCE_BYTES`]. A reference
+/// takes at least three bytes, so names of up to 96 bytes are never limited by this factor.
 const EXPANSION_FACTOR: usize = 32;
 const EXPANSION_ALLOWANCE_BYTES: usize = 1 << 20;
 /// The maximum expansion of any input.

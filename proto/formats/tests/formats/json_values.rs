@@ -5,7 +5,7 @@ use annals_formats::json::{self, Style};
 
 use crate::edn;
 
-/// In the expected EDN, `#t` is an untyped text and `#d` an untyped decimal.
+/// In the expected EDN, `#t` is an untyped string and `#d` an untyped decimal.
 fn check(convert: fn(Edn) -> Result<Edn, Error>, cases: &[(&str, &str)]) {
     for (text, expected) in cases {
         let expected = edn(&expected.replace("#t ", "#annals/text ").replace("#d ", "#annals/decimal "));

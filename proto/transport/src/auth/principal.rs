@@ -178,7 +178,8 @@ impl Principal {
         }
     }
 
-    /// The holder of a key pair: a writer or, if its id says so, an admin on `databases`, or on all if that is `None`.
+    /// The holder of a key pair: a writer or, if its id specifies it, an admin on `databases`, or on all if that is
+    /// `None`.
     pub(super) fn of_pair(id: &str, digest: Option<Fingerprint>, databases: Option<&[String]>) -> Self {
         let is_admin = matches!(id.split_once(':'), Some((ADMIN_PAIR, _)));
         let role = if is_admin { Role::Admin } else { Role::Writer };

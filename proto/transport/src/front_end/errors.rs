@@ -64,7 +64,7 @@ pub fn public_details(error: &Error) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// Adds the headers that tell a client how to react to `error`.
+/// Adds the headers that specify how a client should handle `error`.
 pub(super) fn add_headers(error: &Error, headers: &mut HeaderMap) {
     if status_of(error) == StatusCode::UNAUTHORIZED {
         headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"annals\""));

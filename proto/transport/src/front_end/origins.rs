@@ -111,7 +111,7 @@ impl Origin {
     }
 }
 
-/// Fails unless the request names a host that always resolves to the local machine.
+/// Fails unless the request names a host that always resolves to a loopback address.
 pub(super) fn check_loopback(head: &Head) -> Result<(), Error> {
     let authority = authority(head).and_then(|authority| authority.parse::<Authority>().ok());
     let host = authority.map(|authority| authority.host().to_ascii_lowercase()).unwrap_or_default();

@@ -140,7 +140,7 @@ async fn handshake(
 ) -> Result<Established, Box<dyn std::error::Error + Send + Sync>> {
     stream.set_nodelay(true)?;
     if let Some(explanation) = port.mismatch(&stream).await? {
-        // A client that has given up needs no explanation.
+        // A client that has disconnected needs no explanation.
         let _ = reject(stream, explanation).await;
         slot.close(Reason::ProtocolError);
         return Err(explanation.into());

@@ -1,8 +1,8 @@
 //! Type resolution for untyped request values: numbers from languages that have only one number type, and the strings
 //! and numbers of formats such as JSON.
 //!
-//! The value of an attribute is converted to the attribute's type. A text in the position of an attribute or an
-//! operation is a keyword, and a text in the position of an entity is a tempid or an ident. Any other value gets its
+//! The value of an attribute is converted to the attribute's type. An untyped string in the position of an attribute or
+//! an operation is a keyword, and one in the position of an entity is a tempid or an ident. Any other value gets its
 //! natural type. Forms are modified in place, in linear time.
 //!
 //! Resolution reads only the schema and its idents, which no policy hides. It never reads a datom.
@@ -25,8 +25,8 @@ use tempids::Tempids;
 
 /// Resolves the types of untyped values, using the schema of a database if there is one.
 ///
-/// Every method fails with `WRONG_TYPE_FOR_ATTRIBUTE` if a text cannot be parsed as the type of its attribute, and with
-/// `VALUE_OUT_OF_RANGE` if a number overflows that type.
+/// Every method fails with `WRONG_TYPE_FOR_ATTRIBUTE` if a string cannot be parsed as the type of its attribute, and
+/// with `VALUE_OUT_OF_RANGE` if a number overflows that type.
 #[derive(Clone, Copy)]
 pub struct Untyped<'a> {
     db: Option<&'a Db>,
@@ -242,7 +242,8 @@ impl<'a> Untyped<'a> {
         }
     }
 
-    /// Rejects a tempid that is also an ident. Either reading would silently write to the wrong entity for some callers.
+    /// Rejects a tempid that is also an ident. Either reading would silently write to the wrong entity for some
+    /// callers.
     fn check_unambiguous(self, text: &str) -> Result<(), Error> {
         let is_tempid = !text.starts_with(':') && self.tempids.is_some_and(|tempids| tempids.contains(text));
         if is_tempid && scalars::keyword(text).is_some_and(|ident| self.is_ident(&ident)) {
@@ -252,7 +253,7 @@ impl<'a> Untyped<'a> {
         Ok(())
     }
 
-    /// The ident that a text in the position of an entity stands for. `None` if it is a tempid.
+    /// The ident that an untyped string in the position of an entity refers to. `None` if it is a tempid.
     fn ident(self, text: &str, must_exist: bool) -> Option<Keyword> {
         let Some(tempids) = self.tempids.filter(|_| !text.starts_with(':')) else {
             return scalars::keyword(text);

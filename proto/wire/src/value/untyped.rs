@@ -45,9 +45,9 @@ pub fn untyped_literal(form: &Edn) -> Option<&str> {
 
 /// Gives every untyped value in `form` its natural type, as if it had no attribute. Spans are preserved.
 ///
-/// A text becomes a string. A decimal becomes a long or a bigint, or a double if it has a fraction or an exponent. It
-/// becomes a bigdec if a double would lose any of its digits. An invalid or oversized decimal stays untyped, and is
-/// rejected by [`requested`](super::requested).
+/// Untyped text becomes a string. A decimal becomes a long or a bigint, or a double if it has a fraction or an
+/// exponent. It becomes a bigdec if a double would lose any of its digits. An invalid or oversized decimal stays
+/// untyped, and is rejected by [`requested`](super::requested).
 pub fn without_schema(form: &mut Edn) {
     if let Some(literal) = Literal::of(&form.node) {
         if let Some(node) = literal.natural() {

@@ -98,8 +98,8 @@ pub fn value(bytes: &[u8]) {
     }
 }
 
-/// JSON: the reader accepts no more than another parser does, every conversion ends, and a value reads back from its typed
-/// form.
+/// JSON: the reader accepts no more than another parser does, every conversion ends, and a value reads back from its
+/// typed form.
 pub fn json(bytes: &[u8]) {
     let form = match json::read(bytes) {
         Ok(form) => form,

@@ -44,7 +44,7 @@ pub async fn start(
     let (settings, _) =
         overrides.apply(Kind::PeerServer, &peer.config, budget, web.flags(0, &peer.config)?)?;
     let mut peer = annals_peer_server::Config::of(&settings)?;
-    // The log of this process is the user's terminal, which is no place for records that were not asked for.
+    // This process logs to the user's terminal, which should not show audit records by default.
     for audit in [&mut transactor.audit, &mut peer.audit] {
         if *audit == AuditConfig::default() {
             audit.file = Some(layout.at("audit.log"));

@@ -1,7 +1,7 @@
 //! One column of a row group: its values in their physical type, and their definition and repetition levels.
 //!
-//! A definition level counts the optional and repeated fields on the way to a value that are present. In a list column,
-//! 0 is a null list, 1 an empty list, 2 a null element and 3 a value. Repetition level 1 continues a list.
+//! A definition level counts the optional and repeated fields that are present on the path to a value. In a list
+//! column, 0 is a null list, 1 an empty list, 2 a null element and 3 a value. Repetition level 1 continues a list.
 
 use std::io;
 

@@ -62,7 +62,7 @@ impl Cell {
     fn tagged(value: &Edn) -> Option<Cell> {
         let (tag, form) = value.as_tagged()?;
         match (tag, &form.node) {
-            // The double stands for the float's shortest decimal form. A cast would round a second time.
+            // The double represents the float's shortest decimal form. A cast would round a second time.
             ("float", Node::Double(value)) => value.to_string().parse().ok().map(Cell::Float),
             ("uri", Node::Str(text)) => Some(Cell::Text(text.to_string())),
             ("bytes", Node::Str(text)) => Some(Cell::Bytes(text.to_string())),

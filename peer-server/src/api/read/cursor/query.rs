@@ -140,7 +140,7 @@ async fn argument(
     Ok(Argument::Form(placed(form, at)))
 }
 
-/// Queries, rules and patterns are kept with their plans. An HTTP request can be larger than they may be.
+/// Queries, rules and patterns are cached with their plans. An HTTP request can exceed their size limit.
 fn check_size(what: &str, bytes: usize) -> Result<()> {
     if bytes <= QUERY_BYTES {
         return Ok(());

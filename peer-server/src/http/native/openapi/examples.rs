@@ -1,4 +1,4 @@
-//! What the document says about each operation beyond the table: its group, its response, and a request that works on
+//! The details of each operation that are not in the table: its group, its response, and a request that works on
 //! `annals dev --sample`.
 
 use serde_json::{Value, json};

@@ -68,7 +68,7 @@ fn last_segment(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or_default()
 }
 
-/// The path without a trailing slash. The root stands for `/v1`.
+/// The path without a trailing slash. The root is an alias of `/v1`.
 fn path_of(head: &Head) -> &str {
     match head.uri.path() {
         "/" => "/v1",

@@ -142,7 +142,7 @@ impl Encoder for ResultEncoder {
         if self.format.media_type != NDJSON {
             return;
         }
-        // An unfinished transaction stays invalid JSON, so that it cannot pass for a whole one.
+        // An unfinished transaction stays invalid JSON, so that it cannot be mistaken for a complete one.
         out.extend(self.items.is_within_item().then_some(b'\n'));
         out.extend_from_slice(b"{\"#error\":");
         problem::write(out, &self.places.locate(error.clone()), Some(self.request_id));

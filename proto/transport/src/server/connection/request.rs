@@ -116,7 +116,7 @@ impl Call {
         Ok(())
     }
 
-    /// Counts a call whose client has owed data for the whole `timeout`, and returns its error.
+    /// Counts a call whose client has sent none of the expected data for the whole `timeout`, and returns its error.
     fn stalled(&self, timeout: Duration) -> Error {
         self.usage.count(Reason::RequestStalled);
         self.must_close.store(true, Relaxed);
@@ -207,7 +207,7 @@ impl Drop for RequestBody {
     }
 }
 
-/// Reads the rest of a body that nobody wants. The response is sent in the meantime.
+/// Reads and discards the rest of an unused body. The response is sent in the meantime.
 async fn discard(mut body: Incoming) {
     let mut bytes = 0;
     while bytes <= DISCARD_BYTES

@@ -3,8 +3,8 @@
 //! The HTTP/2 library limits only the streams that are reset before the server sees them. A client that waits a moment
 //! could start work without limit, because a stream that is reset no longer counts as concurrent.
 //!
-//! When a body fails, the library discards what it has not sent. The error is therefore held back until the earlier data
-//! is written, so that an HTTP client gets the status, and whatever the body says about the failure.
+//! When a body fails, the library discards what it has not sent. The error is therefore held back until the earlier
+//! data is written, so that an HTTP client gets the status, and any description of the failure in the body.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -154,7 +154,7 @@ impl ResponseBody {
         let (call, written) = (self.progress.call.clone(), self.written.take());
         Box::pin(async move {
             let flushed = call.usage.flushed.notified();
-            // The connection gets a turn, in which it writes the headers and flushes.
+            // Yield, so that the connection task writes the headers and flushes.
             yield_now().await;
             if call.is_http1 {
                 flushed.await;

@@ -66,8 +66,8 @@ impl Socket {
     }
 }
 
-/// HTTP/1.0, which nginx uses by default, ends a streamed body by closing the connection. Only a reset tells such a
-/// client that the body is incomplete.
+/// HTTP/1.0, which nginx uses by default, ends a streamed body by closing the connection. Only a reset signals to such
+/// a client that the body is incomplete.
 impl Drop for Socket {
     fn drop(&mut self) {
         if self.is_http10.load(Relaxed) && !self.is_shut_down {

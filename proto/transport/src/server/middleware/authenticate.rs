@@ -177,7 +177,7 @@ async fn after(wait: Wait, access: &AccessControl, bearer: &str) -> Result<Arc<P
     access.authenticate_with_refresh(bearer).await
 }
 
-/// Tells the connection the `outcome` of `credential`.
+/// Records the `outcome` of `credential` on the connection.
 fn noted(
     outcome: Result<Arc<Principal>, Error>,
     credential: &str,

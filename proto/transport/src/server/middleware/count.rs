@@ -106,7 +106,7 @@ impl Counted {
         self.at = self.call_metrics.places.get(route.path).copied().unwrap_or(self.at);
     }
 
-    /// Notes the status that the call has ended with, and the code of its error.
+    /// Records the status that the call has ended with, and the code of its error.
     pub(super) fn end(&mut self, status: tonic::Code, error: Option<Code>) {
         self.status = status;
         if let Some(at) = error.and_then(|code| Code::ALL.iter().position(|known| *known == code)) {

@@ -1,4 +1,5 @@
-//! The innermost layer: calls the service or the front end, and converts tonic's statuses and panics into Annals errors.
+//! The innermost layer: calls the service or the front end, and converts tonic's statuses and panics into Annals
+//! errors.
 //!
 //! tonic returns OUT_OF_RANGE for an oversized message and INTERNAL for one that cannot be decoded, and both would look
 //! like server faults. A panic in a service becomes INTERNAL instead of a broken stream.

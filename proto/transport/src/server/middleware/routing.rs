@@ -29,7 +29,7 @@ pub(super) enum Target {
     Route(&'static Route),
     /// There is no route. Only an authenticated sender learns that.
     Unknown(Error),
-    /// The request is rejected, whoever has sent it.
+    /// The request is rejected, regardless of its sender.
     Rejected(Error),
 }
 

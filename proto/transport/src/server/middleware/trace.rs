@@ -253,7 +253,7 @@ fn error_of_status(status: StatusCode) -> Option<Error> {
     Some(Error::new(code, status.as_str()))
 }
 
-/// Makes `response` one to a `HEAD` request. The HTTP/2 library would send its body.
+/// Adapts `response` to a `HEAD` request. The HTTP/2 library would otherwise send its body.
 fn drop_body(response: &mut Response<CallBody>) {
     let body = std::mem::replace(response.body_mut(), CallBody::without_lease(Body::empty()));
     if let Some(length) = body.size_hint().exact().filter(|length| *length > 0) {

@@ -1,8 +1,8 @@
 //! The failed authentications of one connection, which decide whether further ones are delayed.
 //!
 //! A connection of a proxy carries the requests of many callers. Failures are therefore counted separately for access
-//! keys, for JWTs and for the key of each pair, so that one caller's wrong secret does not delay the others. The keys of
-//! pairs are hashed to a fixed number of counters, whether they exist or not, so a delay reveals nothing about them.
+//! keys, for JWTs and for the key of each pair, so that one caller's wrong secret does not delay the others. The keys
+//! of pairs are hashed to a fixed number of counters, whether they exist or not, so a delay reveals nothing about them.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::OnceLock;

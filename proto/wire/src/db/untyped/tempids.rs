@@ -1,4 +1,4 @@
-//! Finds the tempids that a transaction defines: the strings and texts that it uses in the position of an entity.
+//! Finds the tempids that a transaction defines: the typed and untyped strings that it uses as entities.
 
 use std::collections::HashSet;
 use std::sync::Arc;

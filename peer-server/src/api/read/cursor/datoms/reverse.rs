@@ -1,9 +1,9 @@
 //! Reads an index in reverse, although the engine can only scan forward.
 //!
-//! The ranges are a stack. The last one is scanned into a buffer, which is sent in reverse. When the buffer is full, its
-//! range goes back on the stack, followed by the remainder in pieces where those can be found without a scan. Memory is
-//! bounded by one buffer, and the total time is linear. The first rows take logarithmic time, except in VAET and where
-//! AVET cannot be split: there they take one scan.
+//! The ranges are a stack. The last one is scanned into a buffer, which is sent in reverse. When the buffer is full,
+//! its range goes back on the stack, followed by the remainder in pieces where those can be found without a scan.
+//! Memory is bounded by one buffer, and the total time is linear. The first rows take logarithmic time, except in VAET
+//! and where AVET cannot be split: there they take one scan.
 
 use std::ops::Bound;
 use std::sync::atomic::Ordering::Relaxed;
@@ -44,7 +44,7 @@ pub(super) fn select_until(db: &Db, index: NamedIndex, components: &[Edn]) -> Re
     }
     let end = match select(db, index, position, false)?.ranges.pop() {
         Some(equal) => Some(equal.end),
-        // The value can lie between two values of the attribute's type.
+        // The value can fall between two values of the attribute's type.
         None => select(db, index, position, true)?
             .ranges
             .into_iter()
@@ -172,7 +172,8 @@ fn split_by_entity(range: &Range, first: EntityId, mut width: u64) -> Vec<Range>
     pieces
 }
 
-/// Whether the engine may read the whole attribute to scan any part of `range`. [`Db::split`] leaves such a range whole.
+/// Whether the engine may read the whole attribute to scan any part of `range`. [`Db::split`] leaves such a range
+/// whole.
 fn reads_whole_attribute(db: &Db, range: &Range) -> bool {
     use ValueType::{Boolean, Double, Instant, Keyword, Long, Ref, String, Uuid};
     let Some(Key { a: Some(a), .. }) = key_of(&range.start).filter(|_| range.index == Index::Avet) else {
