@@ -98,6 +98,7 @@ def test_the_server_accepts_the_settings(tmp_path: Path) -> None:
         ({"web": {"enabled": True, "ingress": {"enabled": True}}}, "web.hostNames"),
         ({"web": {"hostNames": ["a.example"], "route": {"parentRefs": [{"name": "edge"}]}}}, "web.enabled=true"),
         ({"web": {"enabled": True, "service": {"type": "LoadBalancer"}}}, "requires web.tlsSecret"),
+        ({"web": {"enabled": True, "service": {"type": "NodePort"}}}, "requires web.tlsSecret"),
         ({"web": {"hostNames": ["https://a.example"]}}, "hostNames"),
         ({"http": {"corsOrigins": ["https://app.example.com/"]}}, "corsOrigins"),
         ({"peer": {"config": {"auth": {"admin_pairs": ["a,b"]}}}}, "secrets in a ConfigMap"),

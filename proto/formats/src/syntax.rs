@@ -15,6 +15,8 @@ pub const VALUES_LIMIT: usize = 2_000_000;
 
 /// The maximum number of scalars that are compared pairwise to find a duplicate. More use a hash table.
 const PAIRWISE_LIMIT: usize = 8;
+/// The maximum depth of sets and map keys inside each other.
+const KEY_NESTING_LIMIT: usize = 8;
 
 /// The maximum number of characters of the input that a message quotes.
 const EXCERPT_CHARS: usize = 60;
@@ -128,12 +130,30 @@ pub(crate) fn invalid(what: &str, text: &str) -> Error {
     malformed(format!("invalid {what} {:?}", excerpt(text)))
 }
 
-/// Rejects a duplicate among the keys of a map or the elements of a set. As in the EDN reader, the time is linear in
-/// the size of the forms, multiplied by the nesting depth of sets and keys.
+/// Whether `form` has more than `levels` of sets and map keys inside each other.
+fn nests_keys_beyond(form: &Edn, levels: usize) -> bool {
+    let in_key = |key: &Edn| levels.checked_sub(1).is_none_or(|levels| nests_keys_beyond(key, levels));
+    match &form.node {
+        Node::Set(items) => items.iter().any(in_key),
+        Node::Map(entries) => {
+            entries.iter().any(|(key, value)| in_key(key) || nests_keys_beyond(value, levels))
+        }
+        Node::Vector(items) | Node::List(items) => items.iter().any(|item| nests_keys_beyond(item, levels)),
+        Node::Tagged(_, inner) => nests_keys_beyond(inner, levels),
+        _ => false,
+    }
+}
+
+/// Rejects a duplicate among the keys of a map or the elements of a set. Each level of nested sets and keys hashes its
+/// contents again, so their depth is limited.
 pub(crate) fn check_distinct<'a>(
     forms: impl ExactSizeIterator<Item = &'a Edn> + Clone,
     what: &str,
 ) -> Result<(), Error> {
+    if let Some(form) = forms.clone().find(|form| nests_keys_beyond(form, KEY_NESTING_LIMIT - 1)) {
+        let message = format!("sets and map keys are nested more than {KEY_NESTING_LIMIT} levels deep");
+        return Err(malformed(message).at(form.span));
+    }
     let count = forms.len();
     let repeated = if count < 2 || count <= PAIRWISE_LIMIT && forms.clone().all(|form| !form.is_collection())
     {

@@ -9,6 +9,10 @@
 {{- if and (eq $type "LoadBalancer") (not $web.tlsSecret) }}
 {{- fail "web.service.type=LoadBalancer requires web.tlsSecret, because credentials would otherwise be sent in plain text" }}
 {{- end }}
+{{- $hasProxy := or ($web.ingress).enabled ($web.route).parentRefs (.Values.networkPolicy).web }}
+{{- if and (eq $type "NodePort") (not $web.tlsSecret) (not $hasProxy) }}
+{{- fail "web.service.type=NodePort requires web.tlsSecret, or a proxy in web.ingress, web.route or networkPolicy.web" }}
+{{- end }}
 # A Service of its own, so that a load balancer for the main port never exposes plain HTTP.
 apiVersion: v1
 kind: Service

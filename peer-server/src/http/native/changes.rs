@@ -99,7 +99,7 @@ impl Feed {
                 .with(FIELD, field));
         }
         self.position = after.map_or(t, |(after, _)| after);
-        self.read(t).await?;
+        self.try_read(t).await?;
         Ok(Basis::new(t, &incarnation))
     }
 
@@ -173,8 +173,13 @@ impl Feed {
             reached => reached?,
         };
         self.check(&reached.incarnation)?;
-        match self.read(reached.t).await {
-            // Every transaction wakes all feeds at once.
+        self.try_read(reached.t).await
+    }
+
+    /// As [`Feed::read`], but only pauses if the server is overloaded, because a transaction or a restart wakes all
+    /// feeds at once.
+    async fn try_read(&mut self, t: u64) -> Result<()> {
+        match self.read(t).await {
             Err(error) if error.code() == Code::Overloaded => {
                 sleep(retry_delay(&error).unwrap_or(OVERLOAD_PAUSE)).await;
                 Ok(())

@@ -170,6 +170,13 @@ fn depth_and_the_number_of_values_are_limited() {
 }
 
 #[test]
+fn keys_that_are_hashed_again_at_every_level_are_limited() {
+    let nested = |depth| [vec![0x81; depth], vec![0; depth + 1]].concat();
+    let code = |depth| read(&nested(depth), MessagePack).err().map(|error| error.code());
+    assert_eq!((code(8), code(9)), (None, Some(Code::InvalidArgument)));
+}
+
+#[test]
 fn cache_references_share_their_string_and_cannot_amplify_the_input() {
     let repeated = |length: usize, count: usize| {
         read(format!("[\"~:{}\"{}]", "a".repeat(length), ",\"^0\"".repeat(count)).as_bytes(), Json)
