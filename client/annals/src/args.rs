@@ -76,7 +76,7 @@ pub enum Command {
     /// Run a local development cluster with TLS
     #[cfg(feature = "dev")]
     Dev(DevArguments),
-    /// Run a single-process server for Datahike's clients, from the config.edn of Datahike's server
+    /// Run a single-process server for Datahike's clients, from Datahike's config.edn
     #[cfg(feature = "dev")]
     Server(DatahikeArguments),
     /// Run a transactor, a member of the Raft group that commits transactions

@@ -51,7 +51,7 @@ fn native(Database { name, .. }: &Database) -> Vec<Row> {
             "POST @/index-pull",
             "{:index :avet :start [:db/ident] :pattern [:db/id] :limit 1}",
         ),
-        row(Named(Reader), "GET @/log?limit=1", ""),
+        row(Named(Reader), "GET @/log?end=2", ""),
         row(Unrestricted(Reader), "POST @/explain", "{:query QUERY}"),
         row(Named(Reader), "GET @/stats", ""),
         row(Named(Writer), "POST @/transact", "{:data []}"),
