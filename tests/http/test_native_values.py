@@ -88,6 +88,10 @@ def test_inputs_come_back_unchanged(values):
         assert values.read("query", query="[:find ?x . :in ?x]", inputs=[value], typed=True) == value
 
 
+def test_a_map_binds_a_relation(values):
+    assert values.read("query", query="[:find ?k ?v :in [[?k ?v]]]", inputs=[{"#map": [["a", 1]]}]) == [["a", 1]]
+
+
 def test_a_bare_number_matches_an_attribute_of_any_numeric_type(server):
     prices = Database.create(server.web, [attribute("v/double", "double"), attribute("v/bigdec", "bigdec")])
     e = prices.transact([{"db/id": "e", "v/double": 2, "v/bigdec": 12.5}])["tempids"]["e"]

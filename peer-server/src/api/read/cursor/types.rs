@@ -9,6 +9,7 @@ use annals_peer::query::ast::{Binding, Clause, FindElem, Input, Pattern, SourceI
 use annals_peer::query::functions::Aggregate;
 use annals_peer::query::{Argument, CheckedQuery};
 use annals_wire::db::Untyped;
+use annals_wire::value::without_schema;
 
 use crate::Result;
 
@@ -29,6 +30,8 @@ pub(super) fn settle(checked: &CheckedQuery, arguments: &mut [Argument]) -> Resu
             _ => types.in_value(None, form),
         };
         resolved.map_err(|error| error.at(form.span))?;
+        // What the binding did not reach, such as the entries of a map.
+        without_schema(form);
     }
     Ok(())
 }
