@@ -6,9 +6,11 @@
 //! novelty cannot fail.
 
 mod actor;
+mod edges;
 mod excised;
 mod filter;
 mod filtered_scan;
+mod maintenance;
 mod open;
 mod point;
 mod probe;

@@ -13,6 +13,7 @@ mod level_endings;
 pub(crate) mod merge;
 pub(crate) mod run_cursor;
 mod split;
+pub(crate) mod stepwise;
 pub(crate) mod transaction_table;
 pub(crate) mod tree;
 pub(crate) mod trees;

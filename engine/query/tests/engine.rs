@@ -20,10 +20,14 @@ mod explain;
 mod few;
 #[path = "engine/governed.rs"]
 mod governed;
+#[path = "engine/graphs.rs"]
+mod graphs;
 #[path = "engine/higher_order.rs"]
 mod higher_order;
 #[path = "engine/large.rs"]
 mod large;
+#[path = "engine/lookups.rs"]
+mod lookups;
 #[path = "engine/money.rs"]
 mod money;
 #[path = "engine/names.rs"]
@@ -32,6 +36,8 @@ mod names;
 mod nested;
 #[path = "engine/orders.rs"]
 mod orders;
+#[path = "engine/pages.rs"]
+mod pages;
 #[path = "engine/plans.rs"]
 mod plans;
 #[path = "engine/policies.rs"]
@@ -42,6 +48,10 @@ mod policy_model;
 mod random;
 #[path = "engine/refusals.rs"]
 mod refusals;
+#[path = "engine/reports.rs"]
+mod reports;
+#[path = "engine/rewrites.rs"]
+mod rewrites;
 #[path = "engine/rules.rs"]
 mod rules;
 #[path = "engine/samples.rs"]

@@ -110,6 +110,13 @@ impl<'a> VariableNames<'a> {
                 };
                 format!("look up by {by} {}", self.pattern(&lookup.pattern))
             }
+            StepKind::Intersect(edges) => {
+                let sides = joined(edges.sides.iter().map(|side| self.pattern(&side.pattern)));
+                format!("{} {sides}", if edges.sides.len() == 1 { "test edge" } else { "intersect" })
+            }
+            StepKind::Range(range) => {
+                format!("range join {} {}", self.pattern(&range.pattern), self.bounds(range.bounds))
+            }
             StepKind::Rows(rows) => format!("join input {}", rows.input + 1),
             StepKind::Hash(hash) => match hash.keys.is_empty() {
                 true => "hash join on nothing: every row with every other".to_owned(),
@@ -197,27 +204,27 @@ impl<'a> VariableNames<'a> {
     }
 
     fn bounded(&self, a: &str, scan: &ScanStep) -> String {
-        let low = match scan.bounds.0 {
-            Bound::Included(var) => Some(format!(">= {}", self.of(var))),
-            Bound::Excluded(var) => Some(format!("> {}", self.of(var))),
-            Bound::Unbounded => None,
-        };
-        let high = match scan.bounds.1 {
-            Bound::Included(var) => Some(format!("<= {}", self.of(var))),
-            Bound::Excluded(var) => Some(format!("< {}", self.of(var))),
-            Bound::Unbounded => None,
-        };
-        let bounds: Vec<String> = low.into_iter().chain(high).collect();
+        let bounds = self.bounds(scan.bounds);
         match scan.index == Index::Avet && !bounds.is_empty() {
-            true => format!("{a} {}", bounds.join(" and ")),
+            true => format!("{a} {bounds}"),
             false => format!("all of {a}"),
         }
+    }
+
+    fn bounds(&self, (low, high): (Bound<VarId>, Bound<VarId>)) -> String {
+        let side = |bound: Bound<VarId>, sign: char| match bound {
+            Bound::Included(var) => Some(format!("{sign}= {}", self.of(var))),
+            Bound::Excluded(var) => Some(format!("{sign} {}", self.of(var))),
+            Bound::Unbounded => None,
+        };
+        side(low, '>').into_iter().chain(side(high, '<')).collect::<Vec<_>>().join(" and ")
     }
 
     /// The join keys of a step.
     pub(crate) fn keys(&self, step: &Step) -> Vec<String> {
         match &step.kind {
             StepKind::Lookup(lookup) => self.all([lookup.key]),
+            StepKind::Intersect(edges) => self.all(edges.sides.iter().map(|side| side.key)),
             StepKind::Hash(hash) => self.all(hash.keys.iter().copied()),
             StepKind::Not(not) => self.all(not.join.iter().copied()),
             StepKind::Extremum(step) => self.all(step.join.iter().copied().chain([step.test.outer])),
@@ -254,6 +261,8 @@ fn vars(kind: &StepKind) -> Vec<VarId> {
             ScanPattern::Tuple(pattern) => pattern.terms.iter().flatten().copied().collect(),
         },
         StepKind::Lookup(lookup) => lookup.pattern.vars().collect(),
+        StepKind::Intersect(edges) => vec![edges.var],
+        StepKind::Range(range) => range.pattern.vars().collect(),
         StepKind::Rows(rows) => rows.slots.iter().flatten().copied().collect(),
         StepKind::Hash(hash) => hash.keys.iter().chain(&hash.outs).copied().collect(),
         StepKind::Same(x, y) => vec![*x, *y],
@@ -280,6 +289,8 @@ pub(crate) fn kind(kind: &StepKind) -> &'static str {
     match kind {
         StepKind::Scan(_) => "scan",
         StepKind::Lookup(_) => "look-up",
+        StepKind::Intersect(_) => "intersect",
+        StepKind::Range(_) => "range-join",
         StepKind::Rows(_) => "input",
         StepKind::Hash(_) => "hash-join",
         StepKind::Same(..) => "same",

@@ -83,6 +83,10 @@ pub(crate) enum StepKind {
     Scan(Arc<ScanStep>),
     /// joins by looking up the bound variables in the source
     Lookup(Arc<LookupStep>),
+    /// joins with the values that several edge patterns have in common, or tests edges whose ends are both bound
+    Intersect(Arc<IntersectStep>),
+    /// joins with a range of an index whose bounds are in the row
+    Range(Arc<RangeStep>),
     /// joins with the rows of an input
     Rows(Arc<InputPattern>),
     /// joins with the rows of another pipeline on their common variables
@@ -142,6 +146,27 @@ pub(crate) struct LookupStep {
     pub key: VarId,
     /// one key may match very many rows
     pub many: bool,
+}
+
+/// Patterns on reference attributes that connect one variable to bound variables. None of them has a transaction or an
+/// operation term, or reads a history view.
+#[derive(Clone, Debug)]
+pub(crate) struct IntersectStep {
+    /// the variable opposite the key in every side; if it is already bound, the step only tests the edges
+    pub var: VarId,
+    /// the patterns, each keyed by its entity or its value
+    pub sides: Vec<LookupStep>,
+    /// bounds of `var` that later predicates also enforce
+    pub bounds: (Bound<VarId>, Bound<VarId>),
+}
+
+/// A pattern on an attribute in AVET, none of whose variables is bound.
+#[derive(Clone, Debug)]
+pub(crate) struct RangeStep {
+    /// the pattern to read
+    pub pattern: DataPattern,
+    /// bounds of the value that later predicates also enforce; at least one differs between rows
+    pub bounds: (Bound<VarId>, Bound<VarId>),
 }
 
 /// The key position of a lookup.

@@ -21,10 +21,12 @@ use crate::run::context::{Execution, RunContext};
 use crate::run::exists::extremum::ExtremumJoin;
 use crate::run::exists::{AntiJoin, SemiJoin};
 use crate::run::fixpoint::FixpointJoin;
+use crate::run::intersection::IntersectJoin;
 use crate::run::join::{HashJoin, InputJoin, TableJoin};
 use crate::run::lookup::LookupJoin;
 use crate::run::lookup::few_keys::FewKeysLookup;
 use crate::run::paced::{self, GatheredRows};
+use crate::run::range_join::RangeJoin;
 use crate::run::regrouping::Regrouping;
 use crate::run::row_steps::{BindResults, DistinctRows, FilterRows, UnifyVariables};
 use crate::run::union::UnionJoin;
@@ -532,6 +534,8 @@ fn operator(step: &Step) -> Box<dyn BatchOperator> {
     match &step.kind {
         StepKind::Scan(_) => Box::new(MisplacedScan),
         StepKind::Lookup(lookup) => Box::new(LookupJoin::new(step.id, lookup.clone())),
+        StepKind::Intersect(edges) => Box::new(IntersectJoin::new(step.id, edges.clone())),
+        StepKind::Range(range) => Box::new(RangeJoin::new(step.id, range.clone())),
         StepKind::Rows(input) => Box::new(InputJoin::new(input.clone())),
         StepKind::Hash(hash) => Box::new(HashJoin::new(step.id, hash.clone())),
         StepKind::Table(read) => Box::new(TableJoin::new(read.clone())),

@@ -1,0 +1,1 @@
+//! Tests for individual edges of a reference attribute.

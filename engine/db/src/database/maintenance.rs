@@ -1,0 +1,1 @@
+//! Background maintenance of the structures that reads use.

@@ -1,0 +1,1 @@
+//! Reads a range in growing pieces, from either end.

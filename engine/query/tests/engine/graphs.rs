@@ -1,0 +1,1 @@
+//! Cyclic patterns, edge tests and range joins.

@@ -1,0 +1,1 @@
+//! Lookups of few and of many keys, in segments and novelty.

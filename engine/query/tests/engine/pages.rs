@@ -1,0 +1,1 @@
+//! Queries with a limit: first pages and keyset pages.

@@ -1,0 +1,1 @@
+//! Shapes of analytical queries.

@@ -1,0 +1,1 @@
+//! Rewrites of the logical form: derived bounds and constants.
