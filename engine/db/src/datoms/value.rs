@@ -296,6 +296,15 @@ impl<'a> ValueRef<'a> {
         }
     }
 
+    /// True for a decimal and for a tuple that contains one. Identical values of other scales sort next to it.
+    pub(crate) fn has_scale(&self) -> bool {
+        match self {
+            ValueRef::BigDec(_) => true,
+            ValueRef::Tuple(slots) => slots.iter().flatten().any(|slot| slot.as_ref().has_scale()),
+            _ => false,
+        }
+    }
+
     /// Index order: by type rank, then by value.
     #[must_use]
     pub fn cmp_index(&self, other: &ValueRef<'_>) -> Ordering {

@@ -13,8 +13,9 @@ use crate::Result;
 use crate::attribute_columns::{FactEvent, FactHistory, Window};
 use crate::datoms::datom::DatomRef;
 use crate::datoms::gallop::gallop;
+use crate::datoms::order::Index;
 use crate::datoms::range::{BATCH_ROWS, Columns, Key, PackedBatch, Range};
-use crate::datoms::value::{Value, ValueType};
+use crate::datoms::value::ValueType;
 use crate::segment::zone::Zone;
 use crate::segment::{Leaf, Span, Tree};
 
@@ -257,19 +258,15 @@ fn shows_nothing(role: TreeRole, window: &Window, span: &Span) -> bool {
         || (role == TreeRole::History && span.ended_max.0 <= window.hi)
 }
 
-/// Widens a range with a decimal or tuple bound by dropping the value. Trees sort equal decimals of different scales
-/// separately, but a range must match all of them.
+/// The part of a tree to read for a range with a decimal in a bound; `None` for other ranges. AVET sorts equal decimals
+/// by scale before entity, so the entity of such a bound is dropped, and the reader checks the rows at both ends.
 pub(crate) fn widened(range: &Range) -> Option<Range> {
-    let scaled = |key: &Key| {
-        key.v.as_ref().is_some_and(|v| matches!(v.value_type(), ValueType::BigDec | ValueType::Tuple))
-    };
-    let wide = |bound: &Bound<Key>| match bound {
-        Bound::Included(key) | Bound::Excluded(key) if scaled(key) => {
-            let v: Option<Value> = None;
-            let e = key.e.filter(|_| range.index != crate::Index::Avet);
-            Some(Bound::Included(Key { v, e, a: key.a }))
-        }
-        _ => None,
+    let wide = |bound: &Bound<Key>| {
+        let (Bound::Included(key) | Bound::Excluded(key)) = bound else { return None };
+        key.v.as_ref().is_some_and(|v| v.as_ref().has_scale()).then(|| match (range.index, key.e) {
+            (Index::Avet, Some(_)) => Bound::Included(Key { e: None, ..key.clone() }),
+            _ => bound.clone(),
+        })
     };
     let (start, end) = (wide(&range.start), wide(&range.end));
     if start.is_none() && end.is_none() {

@@ -33,7 +33,7 @@ use crate::datoms::gallop::{gallop, search};
 use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::order::Index;
 use crate::datoms::packed_column::PackedColumn;
-use crate::datoms::range::{Batch, Columns, Key, PackedBatch, Range};
+use crate::datoms::range::{Batch, Columns, PackedBatch, Range};
 use crate::datoms::value::{ValueRef, ValueType};
 pub(crate) use columns::LeafColumns;
 
@@ -220,17 +220,19 @@ impl Leaf {
             (Index::Eavt, ..) | (_, None, _) => 0..self.len,
             (_, Some(a), _) => self.attr_rows(a),
         };
-        search(rows, |i| match self.cmp_prefix(i, edge.key) {
+        search(rows, |i| match self.cmp_prefix(i, edge) {
             Ordering::Equal => edge.after,
             order => order.is_lt(),
         })
     }
 
     /// Compares row `i` with a key prefix, decoding only the components needed.
-    fn cmp_prefix(&self, i: usize, key: &Key) -> Ordering {
+    fn cmp_prefix(&self, i: usize, edge: &Edge<'_>) -> Ordering {
+        let key = edge.key;
+        let cmp = if edge.ignores_scale(self.index) { ValueRef::cmp_class } else { ValueRef::cmp_index };
         let e = || key.e.map(|e| self.e(i).cmp(&e));
         let a = || key.a.map(|a| self.a(i).cmp(&a));
-        let v = || key.v.as_ref().map(|v| self.v(i).cmp_index(&v.as_ref()));
+        let v = || key.v.as_ref().map(|v| cmp(&self.v(i), &v.as_ref()));
         let end = || Ordering::Equal;
         match self.index {
             Index::Eavt => by(e(), || by(a(), || by(v(), end))),

@@ -20,6 +20,8 @@ pub(crate) enum SeparatorPart<'a> {
     E(u64),
     A(u32),
     V(ValueRef<'a>),
+    /// the last component of an edge: a value in all its scales
+    AnyScale(ValueRef<'a>),
 }
 
 impl SeparatorPart<'_> {
@@ -28,6 +30,7 @@ impl SeparatorPart<'_> {
             (SeparatorPart::E(x), SeparatorPart::E(y)) => x.cmp(y),
             (SeparatorPart::A(x), SeparatorPart::A(y)) => x.cmp(y),
             (SeparatorPart::V(x), SeparatorPart::V(y)) => x.cmp_index(y),
+            (SeparatorPart::V(x), SeparatorPart::AnyScale(y)) => x.cmp_class(y),
             _ => unreachable!("the same place in an index holds the same component"),
         }
     }
@@ -64,7 +67,8 @@ fn cmp_common(x: &SeparatorParts<'_>, y: &SeparatorParts<'_>) -> Ordering {
     Ordering::Equal
 }
 
-/// A position between rows: before all rows with the key's prefix or, if `after` is set, after them.
+/// A position between rows: before all rows with the key's prefix or, if `after` is set, after them. A value that
+/// ends the prefix stands for all identical values, whatever the scale of their decimals.
 #[derive(Clone, Debug)]
 pub struct Edge<'a> {
     /// the prefix
@@ -92,7 +96,17 @@ impl<'a> Edge<'a> {
 
     pub(crate) fn parts(&self, index: Index) -> SeparatorParts<'a> {
         let key = self.key;
-        parts(index, key.e.map(|e| e.0), key.a.map(|a| a.0), key.v.as_ref().map(Value::as_ref))
+        let v = key.v.as_ref().map(Value::as_ref);
+        let mut parts = parts(index, key.e.map(|e| e.0), key.a.map(|a| a.0), v);
+        if let Some(v) = v.filter(|v| v.has_scale() && self.ignores_scale(index)) {
+            parts[if index == Index::Avet { 1 } else { 2 }] = Some(SeparatorPart::AnyScale(v));
+        }
+        parts
+    }
+
+    /// True if no component follows the value.
+    pub(crate) fn ignores_scale(&self, index: Index) -> bool {
+        index != Index::Avet || self.key.e.is_none()
     }
 }
 
@@ -130,7 +144,12 @@ impl Sep {
         let own = self.parts(index);
         match cmp_common(&own, edge_parts) {
             Ordering::Equal if edge.after => true,
-            Ordering::Equal => depth(&own) <= depth(edge_parts) && !self.shared,
+            Ordering::Equal => {
+                let (own, last) = (depth(&own), depth(edge_parts));
+                // The previous leaf may end with the same value in a smaller scale.
+                let scaled = || matches!(edge_parts[..last].last(), Some(Some(SeparatorPart::AnyScale(_))));
+                !self.shared && (own < last || (own == last && !scaled()))
+            }
             order => order == Ordering::Less,
         }
     }

@@ -92,7 +92,12 @@ pub(crate) fn any_range(index: Index) -> impl Strategy<Value = Range> {
 fn cmp(index: Index, datom: &Datom, key: &Key) -> Ordering {
     let e = || key.e.map(|e| datom.e.cmp(&e));
     let a = || key.a.map(|a| datom.a.cmp(&a));
-    let v = || key.v.as_ref().map(|v| datom.v.cmp_index(v));
+    let v = || {
+        key.v.as_ref().map(|v| match (index, key.e) {
+            (Index::Avet, Some(_)) => datom.v.cmp_index(v),
+            _ => datom.v.as_ref().cmp_class(&v.as_ref()),
+        })
+    };
     let order: [Option<Ordering>; 3] = match index {
         Index::Eavt => [e(), a(), v()],
         Index::Aevt => [a(), e(), v()],

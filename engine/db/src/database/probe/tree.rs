@@ -13,7 +13,6 @@ use crate::attribute_columns::{EndedFacts, Window};
 use crate::datoms::gallop::gallop;
 use crate::datoms::id::{AttrId, EntityId};
 use crate::datoms::range::{Key, PackedProbe};
-use crate::datoms::value::ValueType;
 use crate::scan::SOURCE_ROWS;
 use crate::scan::tree::TreeRole;
 use crate::segment::{Edge, Leaf, Tree};
@@ -166,7 +165,7 @@ impl<'a> TreeSource<'a> {
 
     /// The leaf where a key starts.
     fn leaf_of(&self, key: &LookupKey<'_>) -> usize {
-        let key = Key { a: Some(self.a), e: key.e.map(EntityId), v: search_value(key) };
+        let key = Key { a: Some(self.a), e: key.e.map(EntityId), v: key.v.map(|v| v.to_value()) };
         self.tree.leaf_at(&Edge { key: &key, after: false })
     }
 
@@ -237,7 +236,7 @@ impl<'a> TreeSource<'a> {
     /// Finds the leaf where the key starts.
     fn descend(&mut self, key: &LookupKey<'_>) -> Result<()> {
         self.leaves.clear();
-        let key = Key { a: Some(self.a), e: key.e.map(EntityId), v: search_value(key) };
+        let key = Key { a: Some(self.a), e: key.e.map(EntityId), v: key.v.map(|v| v.to_value()) };
         match self.tree.leaf_for(&key)? {
             Some((at, leaf)) => {
                 self.first = at;
@@ -283,10 +282,4 @@ fn order(leaf: &Leaf, i: usize, key: &LookupKey<'_>) -> Ordering {
         (None, Some(v)) => leaf.v(i).cmp_class(&v),
         (None, None) => Ordering::Equal,
     }
-}
-
-/// The value to descend by. `None` for decimals and tuples, where equal values of other scales may sort earlier.
-fn search_value(key: &LookupKey<'_>) -> Option<crate::Value> {
-    let v = key.v.filter(|v| !matches!(v.value_type(), ValueType::BigDec | ValueType::Tuple))?;
-    Some(v.to_value())
 }
