@@ -28,7 +28,7 @@ use annals_edn::{Code, Error};
 use crate::Result;
 use crate::datoms::id::T;
 pub use crate::datoms::identity::{Incarnation, Options, Point, View};
-use crate::datoms::range::{Columns, Range};
+use crate::datoms::range::{BATCH_ROWS, Columns, Direction, Range};
 use crate::novelty::Tuning;
 pub use crate::scan::whole_attribute::{VisibleAttribute, VisibleAttribute as Dense};
 use crate::schema::{Attribute, Schema};
@@ -165,7 +165,21 @@ impl Db {
     /// (`:annals.tx/id`) are included only if the range specifies that attribute.
     #[must_use]
     pub fn scan(&self, range: &Range, columns: Columns) -> Scan<'_> {
-        Scan::new(self, range, columns)
+        self.scan_from(range, columns, Direction::Forward, BATCH_ROWS)
+    }
+
+    /// Scans the same rows as [`Db::scan`] from either end of `range`, for a reader that may stop early. The first batch
+    /// has about `first_rows` rows, and batches grow about fourfold up to [`BATCH_ROWS`]. The work is proportional to
+    /// the stored rows passed, except for an AVET range of an attribute that is not in AVET, which is sorted first.
+    #[must_use]
+    pub fn scan_from(
+        &self,
+        range: &Range,
+        columns: Columns,
+        direction: Direction,
+        first_rows: usize,
+    ) -> Scan<'_> {
+        Scan::new(self, range, columns, direction, first_rows)
     }
 
     /// Splits `range` into consecutive ranges of about `rows` rows or more. Only a range within one attribute of AEVT

@@ -49,7 +49,7 @@ pub use id::{AttrId, EntityId, Partition, T};
 pub use lineage::Lineage;
 pub use novelty::fold_cache::limit_column_caches;
 pub use order::Index;
-pub use range::{Batch, Columns, Key, PackedBatch, PackedProbe, Probe, Range};
+pub use range::{Batch, Columns, Direction, Key, PackedBatch, PackedProbe, Probe, Range};
 pub use schema::{Attribute, Cardinality, Schema, Unique};
 pub use transaction::{TxBody, TxHead};
 pub use tx::{Call, Context, Fuel, Function, Functions, Guard, Limits, NoFunctions, transact, transact_as};

@@ -7,17 +7,37 @@ use super::restriction::{Restriction, keep_public, may_be_public};
 use crate::Result;
 use crate::datoms::order::Index;
 use crate::datoms::packed_column::PackedColumn;
-use crate::datoms::range::{Batch, Columns, PackedBatch, Range};
+use crate::datoms::range::{BATCH_ROWS, Batch, Columns, Direction, PackedBatch, Range};
 use crate::datoms::value::Value;
 use crate::scan::ViewScan;
+use crate::scan::stepwise::StepwiseScan;
 use crate::segment::zone::Zone;
 
 /// Rows of a range, a batch at a time.
 pub struct Scan<'a> {
-    rows: ViewScan<'a>,
+    rows: VisibleScan<'a>,
     check: RowCheck<'a>,
     /// the requested columns; the check may need more
     columns: Columns,
+}
+
+/// The rows that are visible in the view.
+#[allow(
+    clippy::large_enum_variant,
+    reason = "a plain scan is opened for every small read and must not allocate"
+)]
+enum VisibleScan<'a> {
+    Plain(ViewScan<'a>),
+    Stepwise(Box<StepwiseScan<'a>>),
+}
+
+impl VisibleScan<'_> {
+    fn next(&mut self, batch: &mut PackedBatch) -> Result<bool> {
+        match self {
+            VisibleScan::Plain(rows) => rows.next(batch),
+            VisibleScan::Stepwise(rows) => rows.next(batch),
+        }
+    }
 }
 
 /// How a scan finds the rows to hide.
@@ -29,7 +49,13 @@ enum RowCheck<'a> {
 }
 
 impl<'a> Scan<'a> {
-    pub(super) fn new(db: &'a Db, range: &Range, columns: Columns) -> Scan<'a> {
+    pub(super) fn new(
+        db: &'a Db,
+        range: &Range,
+        columns: Columns,
+        direction: Direction,
+        first_rows: usize,
+    ) -> Scan<'a> {
         let (check, needed) = match db.entity_restriction() {
             Some(restriction) => {
                 let attribute = range.attribute().filter(|_| range.index != Index::Eavt);
@@ -39,10 +65,19 @@ impl<'a> Scan<'a> {
             None if db.hides() => (RowCheck::Datoms(db), db.checked_columns()),
             None => (RowCheck::None, Columns::NONE),
         };
-        Scan { rows: ViewScan::new(&db.sources, range, columns.with(needed)), check, columns }
+        let (sources, read) = (&db.sources, columns.with(needed));
+        let rows = match direction {
+            Direction::Forward if first_rows >= BATCH_ROWS => {
+                VisibleScan::Plain(ViewScan::new(sources, range, read))
+            }
+            _ => VisibleScan::Stepwise(Box::new(StepwiseScan::new(
+                sources, range, read, direction, first_rows,
+            ))),
+        };
+        Scan { rows, check, columns }
     }
 
-    /// Clears `batch` and fills it with at most [`crate::range::BATCH_ROWS`] rows. For a filtered or restricted value,
+    /// Clears `batch` and fills it with at most [`BATCH_ROWS`] rows. For a filtered or restricted value,
     /// a batch may be empty. Returns false at the end.
     ///
     /// # Errors
@@ -90,7 +125,11 @@ impl<'a> Scan<'a> {
     /// Hints that the reader discards values outside `wanted`, so that leaves with only such values can be skipped.
     #[must_use]
     pub fn wanting(mut self, wanted: (Bound<Value>, Bound<Value>)) -> Scan<'a> {
-        self.rows.wanted = Zone::between(&wanted.0, &wanted.1);
+        let zone = Zone::between(&wanted.0, &wanted.1);
+        match &mut self.rows {
+            VisibleScan::Plain(rows) => rows.wanted = zone,
+            VisibleScan::Stepwise(rows) => rows.wanted = zone,
+        }
         self
     }
 }

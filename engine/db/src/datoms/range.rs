@@ -112,6 +112,15 @@ impl Range {
     }
 }
 
+/// The order in which a scan returns the rows of a range.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Direction {
+    /// index order
+    Forward,
+    /// the exact reverse of index order
+    Backward,
+}
+
 /// Which columns a scan fills; the rest stay empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Columns(u8);
@@ -219,6 +228,22 @@ impl PackedBatch {
         drop_rows(&mut self.t, dropped);
         drop_rows(&mut self.added, dropped);
         self.v.drop_rows(dropped);
+    }
+
+    /// Moves the rows into a new batch, and keeps the type of the value column.
+    pub(crate) fn take(&mut self) -> PackedBatch {
+        let empty = Batch::of(self.v.gather(&[]));
+        std::mem::replace(self, empty)
+    }
+
+    /// Reverses the order of the rows.
+    pub(crate) fn reverse(&mut self) {
+        self.e.reverse();
+        self.a.reverse();
+        self.t.reverse();
+        self.added.reverse();
+        let rows: Vec<u32> = (0..self.v.len() as u32).rev().collect();
+        self.v = self.v.gather(&rows);
     }
 
     /// As [`Batch::clear`].
