@@ -19,6 +19,8 @@ use crate::schema::Cardinality;
 
 /// The number of positions sampled in a run.
 const PLACES: usize = 256;
+/// The most leaves that a sample of values reads.
+const SAMPLED_LEAVES: usize = 8;
 /// Novelty represents an attribute if it has at least one datom for this many in the trees.
 const STANDS_FOR: u64 = 4;
 
@@ -40,6 +42,15 @@ impl Db {
     /// If the store fails.
     pub fn count(&self, range: &Range) -> Result<u64> {
         if self.is_restricted() { self.assumed_count(range) } else { self.sources.count(range) }
+    }
+
+    /// Like [`Db::count`], but reads up to two leaves of each tree, at the ends of `range`. The count for one value, one
+    /// entity or two bounds is then nearly exact instead of an average or an interpolation. O(log n).
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub fn count_closely(&self, range: &Range) -> Result<u64> {
+        if self.is_restricted() { self.assumed_count(range) } else { self.sources.count_closely(range) }
     }
 
     /// The estimate of a restricted value, from the shape of `range` and not from its entities and values.
@@ -136,9 +147,57 @@ impl Db {
     #[must_use]
     pub fn some_values(&self, a: AttrId, count: usize) -> Vec<Value> {
         let rows = self.rows_in_runs(Index::Aevt, a);
-        let in_trees = self.base().and_then(|base| base.stats.attribute(a)).map_or(0, |stats| stats.datoms);
+        if self.is_restricted() || rows.saturating_mul(STANDS_FOR) < self.rows_in_trees(a) {
+            return Vec::new();
+        }
+        self.sample_runs(a, rows, count)
+    }
+
+    /// Samples the values of about `count` datoms of `a`, from novelty and from the trees in proportion to their sizes.
+    /// Reads at most eight leaves, spread across the attribute's entities. The result is the same on every call, and is
+    /// empty if this value is restricted. It may include values that have been retracted or that the view hides.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub fn sample_values(&self, a: AttrId, count: usize) -> Result<Vec<Value>> {
+        if self.is_restricted() {
+            return Ok(Vec::new());
+        }
+        let (in_runs, in_trees) = (self.rows_in_runs(Index::Aevt, a), self.rows_in_trees(a));
+        let all = in_runs + in_trees;
+        let count = all.min(count as u64);
+        let from_runs = (count * in_runs + all / 2) / all.max(1);
+        let mut values = self.sample_trees(a, (count - from_runs) as usize)?;
+        values.extend(self.sample_runs(a, in_runs, from_runs as usize));
+        Ok(values)
+    }
+
+    fn sample_trees(&self, a: AttrId, count: usize) -> Result<Vec<Value>> {
+        let Some(base) = self.base().filter(|_| count > 0) else { return Ok(Vec::new()) };
+        let range = Range::attr(a);
+        let trees = base.levels.iter().map(|level| level.current(Index::Aevt));
+        let all: Vec<_> = trees.flat_map(|tree| tree.leaf_range(&range).map(move |at| (tree, at))).collect();
+        let picks = all.len().min(SAMPLED_LEAVES);
+        let picked = (0..picks).map(|i| all[(2 * i + 1) * all.len() / (2 * picks)]);
+        let leaves = picked.map(|(tree, at)| tree.leaf(at)).collect::<Result<Vec<_>>>()?;
+        let rows: usize = leaves.iter().map(|leaf| leaf.attr_rows(a).len()).sum();
+        let count = count.min(rows);
+        let mut places = (0..count).map(|i| scattered(i, rows, count)).peekable();
+        let (mut values, mut passed) = (Vec::with_capacity(count), 0);
+        for leaf in &leaves {
+            let here = leaf.attr_rows(a);
+            while let Some(place) = places.next_if(|place| *place < passed + here.len()) {
+                values.push(leaf.v(here.start + place - passed).to_value());
+            }
+            passed += here.len();
+        }
+        Ok(values)
+    }
+
+    /// Samples about `count` of the `rows` events of `a` in novelty, and keeps the asserted values.
+    fn sample_runs(&self, a: AttrId, rows: u64, count: usize) -> Vec<Value> {
         let mut values = Vec::new();
-        if self.is_restricted() || rows == 0 || rows.saturating_mul(STANDS_FOR) < in_trees {
+        if rows == 0 {
             return values;
         }
         for held in &self.sources.layers {
@@ -166,6 +225,10 @@ impl Db {
             );
         }
         found.into_iter()
+    }
+
+    fn rows_in_trees(&self, a: AttrId) -> u64 {
+        self.base().and_then(|base| base.stats.attribute(a)).map_or(0, |stats| stats.datoms)
     }
 
     fn rows_in_runs(&self, index: Index, a: AttrId) -> u64 {

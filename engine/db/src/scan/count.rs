@@ -12,6 +12,7 @@ use crate::attribute_columns::{LayerWindow, Window};
 use crate::datoms::order::Index;
 use crate::datoms::range::{Key, Range};
 use crate::novelty::SortedRun;
+use crate::segment::{Stats, Tree};
 use crate::sources::Sources;
 
 /// A partly visible run is counted exactly up to this many rows, and sampled evenly beyond that.
@@ -22,6 +23,20 @@ const SAMPLED_ROWS: usize = 64;
 impl Sources {
     /// Estimates the rows of `range` in the current view; see [`crate::Db::count`]. O(log n).
     pub(crate) fn count(&self, range: &Range) -> Result<u64> {
+        self.count_with(range, |tree, role, stats, range| Ok(trees::estimate(tree, role, stats, range)))
+    }
+
+    /// Like `count`, but reads the leaves at the ends of the range; see [`crate::Db::count_closely`].
+    pub(crate) fn count_closely(&self, range: &Range) -> Result<u64> {
+        self.count_with(range, trees::count_closely)
+    }
+
+    /// Counts `range` in novelty and in the transaction table, and in each tree with `in_tree`.
+    fn count_with(
+        &self,
+        range: &Range,
+        in_tree: impl Fn(&Tree, TreeRole, &Stats, &Range) -> Result<u64>,
+    ) -> Result<u64> {
         let hi = self.view.as_of.map_or(self.basis.0, |t| t.0.min(self.basis.0));
         let window = Window { lo: 0, hi, history: false, read: hi, careful: false };
         let range = self.countable(range);
@@ -41,11 +56,11 @@ impl Sources {
         let present = Window { hi: self.basis.0, read: self.basis.0, ..window };
         // Oldest level first: a level can retract at most the facts in the levels below it.
         let mut live = 0;
-        for (tree, role) in self.trees(range.index, &present).into_iter().rev() {
-            live = match (role, self.base()) {
-                (TreeRole::Current, Some(base)) => live + trees::count(tree, &base.stats, &range) as i64,
-                _ => live - live.min(tree.count(&range) as i64),
-            };
+        if let Some(base) = self.base() {
+            for (tree, role) in self.trees(range.index, &present).into_iter().rev() {
+                let rows = in_tree(tree, role, &base.stats, &range)? as i64;
+                live += if role == TreeRole::Current { rows } else { -live.min(rows) };
+            }
         }
         net += live;
         for column in TableColumn::ALL {

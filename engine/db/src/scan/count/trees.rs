@@ -1,4 +1,5 @@
-//! Estimates the rows of a tree range from the directory and the root's statistics, without reading a leaf.
+//! Estimates the rows of a tree range from the directory and the root's statistics, or counts them in the leaves at
+//! its ends.
 //!
 //! Whole leaves are counted exactly. For a range within one or two leaves, the directory is too coarse, so the
 //! statistics are used: the exact count for an attribute, the average for one value or entity, and interpolation
@@ -8,19 +9,43 @@ use std::ops::Bound;
 
 use bigdecimal::ToPrimitive;
 
+use crate::Result;
 use crate::datoms::id::AttrId;
 use crate::datoms::order::Index;
 use crate::datoms::range::{Key, Range};
 use crate::datoms::value::{Value, ValueRef};
+use crate::scan::tree::TreeRole;
 use crate::segment::{AttrStats, Stats, Tree};
 
 /// For this few leaves, the statistics give a better estimate than the directory.
 const FEW_LEAVES: usize = 2;
 /// The default selectivity of a value range about which nothing is known.
 const UNKNOWN_PART: f64 = 0.3;
+/// For more leaves than this, the directory alone is accurate to a few percent.
+const MANY_LEAVES: usize = 32;
 
-/// Estimates the rows of `range` in a current tree.
-pub(super) fn count(tree: &Tree, stats: &Stats, range: &Range) -> u64 {
+/// Counts the rows of `range` by reading the first and the last of its leaves, unless an estimate is about as accurate.
+pub(super) fn count_closely(tree: &Tree, role: TreeRole, stats: &Stats, range: &Range) -> Result<u64> {
+    if range.index != Index::Eavt && matches!(prefix(range), Some(Key { e: None, v: None, .. })) {
+        return Ok(estimate(tree, role, stats, range));
+    }
+    let leaves = tree.leaf_range(range);
+    if leaves.len() > MANY_LEAVES {
+        return Ok(tree.count(range));
+    }
+    let rows_in = |at: usize| match at == leaves.start || at + 1 == leaves.end {
+        true => tree.leaf(at).map(|leaf| leaf.rows(range).len() as u64),
+        false => Ok(tree.entries()[at].count),
+    };
+    leaves.clone().map(rows_in).sum()
+}
+
+/// Estimates the rows of `range` without reading a leaf. The statistics describe only current facts.
+pub(super) fn estimate(tree: &Tree, role: TreeRole, stats: &Stats, range: &Range) -> u64 {
+    if role == TreeRole::Current { estimate_current(tree, stats, range) } else { tree.count(range) }
+}
+
+fn estimate_current(tree: &Tree, stats: &Stats, range: &Range) -> u64 {
     let leaves = tree.leaf_range(range);
     let most: u64 = tree.entries()[leaves.clone()].iter().map(|entry| entry.count).sum();
     let few = leaves.len() <= FEW_LEAVES;
