@@ -1,10 +1,11 @@
 //! Bulk operations on values: row batches, keyed tables and sorting.
 //!
 //! Reading order: [`frame`] (batches), [`key_table`] (rows by key, built on [`int_map`] and [`sharded_table`]),
-//! [`text_places`] (strings by address), [`radix_sort`] (sorting by one word), [`sort`] (sorting by several columns)
-//! and [`pace`] (cancellation checks).
+//! [`identity`] (comparing columns), [`text_places`] (strings by address), [`radix_sort`] (sorting by one word),
+//! [`sort`] (sorting by several columns) and [`pace`] (cancellation checks).
 
 pub(crate) mod frame;
+pub(crate) mod identity;
 pub(crate) mod int_map;
 pub(crate) mod key_table;
 pub(crate) mod pace;

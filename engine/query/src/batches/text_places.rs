@@ -29,6 +29,15 @@ pub(crate) fn texts(col: &FrameColumn) -> Option<&TextColumn> {
     }
 }
 
+/// Applies `test` to each row. If strings repeat, it is called only once per address.
+pub(crate) fn test_by_place(texts: &TextColumn, mut test: impl FnMut(usize) -> bool) -> Vec<bool> {
+    let Some(TextPlaces { numbers, first }) = TextPlaces::of(texts, 0..texts.len() as u32) else {
+        return (0..texts.len()).map(test).collect();
+    };
+    let truths: Vec<bool> = first.iter().map(|row| test(*row as usize)).collect();
+    numbers.iter().map(|number| truths[*number as usize]).collect()
+}
+
 impl TextPlaces {
     /// Numbers `rows` by the address of their string. `None` if the rows are few, rarely repeat, or their strings are
     /// owned by the column. Two numbers may denote the same string.

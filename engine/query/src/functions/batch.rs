@@ -157,7 +157,9 @@ fn by_row(function: Function, operands: &[Operand<'_>], rows: usize, nested: &dy
             Ok(datum @ Datum::Value(Value::Tuple(_))) => {
                 Evaluated { column: DatumColumn::Any(vec![datum; rows]), errors }
             }
-            Ok(datum) => Evaluated { column: DatumColumn::from_data(vec![datum; rows]), errors },
+            Ok(datum) => {
+                Evaluated { column: DatumColumn::from_data(vec![datum]).gather(&vec![0; rows]), errors }
+            }
             Err(error) => {
                 let errors = (0..rows as u32).map(|row| (row, error.clone())).collect();
                 Evaluated { column: DatumColumn::Any(vec![Datum::Nil; rows]), errors }

@@ -6,12 +6,13 @@
 mod numbers;
 mod texts;
 
-use annals_db::{Column, Decimal, PackedColumn, ValueRef};
+use annals_db::{Column, Decimal, PackedColumn, Value, ValueRef};
 use annals_edn::instant::civil_from_days;
 
 use super::methods::DAY_MS;
 use super::{Function, Operand};
 use crate::batches::frame::FrameColumn;
+use crate::batches::text_places::test_by_place;
 use crate::values::compare::equal_values;
 use crate::values::datum::{Datum, DatumColumn};
 
@@ -71,6 +72,11 @@ impl Function {
                 truths.iter_mut().for_each(|truth| *truth ^= self == Function::NotEqual);
                 Column::Boolean(truths)
             }
+            (Function::Scalar(_), [Const(Datum::Set(items)), Stored(column)])
+                if self.name() == "contains?" =>
+            {
+                Column::Boolean(members(items, column)?)
+            }
             (Function::Scalar(_), [Stored(Column::Instant(instants))]) => of_instants(self.name(), instants)?,
             (Function::Scalar(_), [Stored(Column::String(all)), more @ ..]) => {
                 texts::eval(self.name(), all, more)?
@@ -101,6 +107,31 @@ fn pairs(
     test: impl Fn(&ValueRef<'_>, &ValueRef<'_>) -> bool,
 ) -> Option<Vec<bool>> {
     (0..rows).map(|row| Some(test(&x.value(row)?, &y.value(row)?))).collect()
+}
+
+/// Whether each value of `column` is one of `items`.
+fn members(items: &[Datum], column: &Column) -> Option<Vec<bool>> {
+    let values = items.iter().filter_map(Datum::value).map(Value::as_ref);
+    let integers = || {
+        let mut integers: Vec<i64> = values.clone().filter_map(|value| value.as_integer()).collect();
+        integers.sort_unstable();
+        integers
+    };
+    Some(match column {
+        Column::Long(all) => {
+            let integers = integers();
+            all.iter().map(|x| integers.binary_search(x).is_ok()).collect()
+        }
+        Column::Ref(all) => {
+            let integers = integers();
+            all.iter().map(|x| integers.binary_search(&(*x as i64)).is_ok()).collect()
+        }
+        Column::Keyword(texts) | Column::String(texts) => test_by_place(texts, |row| {
+            let wanted = column.get(row);
+            values.clone().any(|value| value.identical(&wanted))
+        }),
+        _ => return None,
+    })
 }
 
 fn of_instants(function: &str, instants: &[i64]) -> Option<Column> {

@@ -1,12 +1,13 @@
 //! Existence tests: steps that keep or drop each row depending on whether a body has a match for it.
 
+mod conditions;
 pub(crate) mod extremum;
 
 use std::sync::Arc;
 
 use annals_edn::Error;
 
-use crate::batches::frame::{DataFrame, SOUND};
+use crate::batches::frame::{DataFrame, SOUND, selected};
 use crate::plan::steps::{ExistsStep, NotStep, Pipeline};
 use crate::run::context::Execution;
 use crate::run::pipeline::{BatchOperator, RunningPipeline};
@@ -38,12 +39,25 @@ impl SolutionFound {
     }
 }
 
-/// The test to run for each seed.
+/// The test to run for each row.
 #[derive(Clone, Copy)]
 struct ExistsRequest<'q> {
     bodies: &'q [Pipeline],
+    join: &'q [VarId],
+    /// holds the number of each seed row
+    seed: VarId,
     /// one solution without a failure decides, even if others fail
     enough: bool,
+    /// true to keep the rows that have a solution, false to keep the others
+    wanted: bool,
+}
+
+/// The state of an existence test across batches.
+struct ExistenceTest {
+    /// the bodies are evaluated directly on the batch, until that is impossible for one
+    direct: bool,
+    /// created on first use
+    remembered: Option<RememberedSolutions>,
 }
 
 /// Memoizes the outcome for each seed. A seed is evaluated once per run, as long as seeds keep repeating.
@@ -53,11 +67,44 @@ struct RememberedSolutions {
     found: Vec<SolutionFound>,
     /// rows seen since the cache was last cleared
     met: usize,
+    /// while seeds arrive in ascending order and so cannot repeat: the least that may come next
+    next: Option<u64>,
+}
+
+impl ExistenceTest {
+    fn new(bodies: &[Pipeline]) -> ExistenceTest {
+        ExistenceTest { direct: conditions::are_conditions(bodies), remembered: None }
+    }
+
+    fn apply(
+        &mut self,
+        run: Execution<'_, '_>,
+        asked: ExistsRequest<'_>,
+        mut frame: DataFrame,
+        keep: &VarSet,
+    ) -> Result<DataFrame, Error> {
+        if self.direct
+            && let Some(truths) = conditions::evaluate(run, asked.bodies, asked.join, &frame)?
+        {
+            return Ok(frame.select(&selected(truths.into_iter().map(|holds| holds == asked.wanted)), keep));
+        }
+        self.direct = false;
+        let remembered = self.remembered.get_or_insert_with(|| RememberedSolutions::new(asked));
+        let found = remembered.of(run, asked, &frame)?;
+        for (row, found) in found.iter().enumerate() {
+            if let SolutionFound::Failed(call) = found {
+                frame.mark(row, *call);
+            }
+        }
+        let stops = if asked.wanted { SolutionFound::Nothing } else { SolutionFound::Something };
+        Ok(frame.select(&selected(found.iter().map(|found| *found != stops)), keep))
+    }
 }
 
 impl RememberedSolutions {
-    fn new(join: &[VarId], seed: VarId) -> RememberedSolutions {
-        RememberedSolutions { seeds: CorrelationKeys::new(join, seed), found: Vec::new(), met: 0 }
+    fn new(asked: ExistsRequest<'_>) -> RememberedSolutions {
+        let seeds = CorrelationKeys::new(asked.join, asked.seed);
+        RememberedSolutions { seeds, found: Vec::new(), met: 0, next: Some(0) }
     }
 
     /// The outcome for each row of `frame`.
@@ -67,6 +114,13 @@ impl RememberedSolutions {
         asked: ExistsRequest<'_>,
         frame: &DataFrame,
     ) -> Result<Vec<SolutionFound>, Error> {
+        self.next = self.next.and_then(|next| {
+            let (first, last) = self.seeds.ascending(frame)?;
+            last.checked_add(1).filter(|_| first >= next)
+        });
+        if self.next.is_some() {
+            return solve(run, asked, self.seeds.each_row(run, frame));
+        }
         let seldom_repeat = self.found.len() > KEPT && self.found.len() > self.met / 2;
         if seldom_repeat || !run.budget.may_keep(self.seeds.bytes()) {
             (self.met, self.found) = (0, Vec::new());
@@ -75,105 +129,97 @@ impl RememberedSolutions {
         self.met += frame.rows;
         let (of_row, new) = self.seeds.number(run, frame)?;
         if let Some(new) = new {
-            self.ask(run, asked, &new)?;
+            self.found.extend(solve(run, asked, new)?);
             run.budget.check_bytes(self.seeds.bytes() + self.found.len() * size_of::<SolutionFound>())?;
         }
         Ok(of_row.into_iter().map(|seed| self.found[seed as usize]).collect())
     }
+}
 
-    /// Evaluates the `new` seeds. If one solution is enough, each body runs only on the seeds that have none yet.
-    fn ask(
-        &mut self,
-        run: Execution<'_, '_>,
-        asked: ExistsRequest<'_>,
-        new: &DataFrame,
-    ) -> Result<(), Error> {
-        let (from, seed) = (self.found.len(), self.seeds.seed());
-        self.found.resize(from + new.rows, SolutionFound::Nothing);
-        let (found, mut open) = (&mut self.found[from..], new.rows);
-        for body in asked.bodies {
-            let seeds = if open < new.rows { without_solution(new, found) } else { new.clone() };
-            let mut solutions = RunningPipeline::new(body, seeds, None);
-            while open > 0
-                && let Some(solved) = solutions.next(run)?
-            {
-                let ids = seeds_of(&solved, seed)?;
-                for row in 0..solved.rows {
-                    let known = &mut found[ids.get(row) as usize];
-                    let now = known.and(solved.marks.get(row).copied().unwrap_or(SOUND), asked.enough);
-                    open -= usize::from(asked.enough && now == SolutionFound::Something && *known != now);
-                    *known = now;
-                }
+/// The outcome for each of `seeds`. If one solution is enough, each body runs only on the seeds that have none yet.
+fn solve(
+    run: Execution<'_, '_>,
+    asked: ExistsRequest<'_>,
+    mut seeds: DataFrame,
+) -> Result<Vec<SolutionFound>, Error> {
+    let (mut found, mut open) = (vec![SolutionFound::Nothing; seeds.rows], seeds.rows);
+    for (at, body) in asked.bodies.iter().enumerate() {
+        let unsolved = match open {
+            0 => break,
+            _ if open < seeds.rows => without_solution(&seeds, &found),
+            _ if at + 1 == asked.bodies.len() => std::mem::replace(&mut seeds, DataFrame::empty(0)),
+            _ => seeds.clone(),
+        };
+        let mut solutions = RunningPipeline::new(body, unsolved, None);
+        while open > 0
+            && let Some(solved) = solutions.next(run)?
+        {
+            let ids = seeds_of(&solved, asked.seed)?;
+            for row in 0..solved.rows {
+                let known = &mut found[ids.get(row) as usize];
+                let now = known.and(solved.marks.get(row).copied().unwrap_or(SOUND), asked.enough);
+                open -= usize::from(asked.enough && now == SolutionFound::Something && *known != now);
+                *known = now;
             }
         }
-        Ok(())
     }
+    Ok(found)
 }
 
 fn without_solution(seeds: &DataFrame, found: &[SolutionFound]) -> DataFrame {
-    let open = (0..seeds.rows as u32).filter(|seed| found[*seed as usize] != SolutionFound::Something);
-    seeds.gather(&open.collect::<Vec<u32>>(), &(0..seeds.cols.len() as u32).map(VarId).collect())
-}
-
-/// The rows of `frame` whose outcome is not `stops`.
-fn passing(mut frame: DataFrame, found: &[SolutionFound], stops: SolutionFound, keep: &VarSet) -> DataFrame {
-    let rows: Vec<u32> = (0..frame.rows as u32).filter(|row| found[*row as usize] != stops).collect();
-    for row in &rows {
-        if let SolutionFound::Failed(call) = found[*row as usize] {
-            frame.mark(*row as usize, call);
-        }
-    }
-    frame.select(&rows, keep)
+    seeds.gather_all(&selected(found.iter().map(|found| *found != SolutionFound::Something)))
 }
 
 /// Keeps the rows for which the body has no solution.
 pub(crate) struct AntiJoin {
     not: Arc<NotStep>,
-    verdicts: RememberedSolutions,
+    test: ExistenceTest,
 }
 
 impl AntiJoin {
     /// Creates the operator for a `not` step.
     pub(crate) fn new(not: Arc<NotStep>) -> AntiJoin {
-        let verdicts = RememberedSolutions::new(&not.join, not.seed);
-        AntiJoin { not, verdicts }
+        AntiJoin { test: ExistenceTest::new(std::slice::from_ref(&not.body)), not }
     }
 }
 
 impl BatchOperator for AntiJoin {
     fn apply(&mut self, run: Execution<'_, '_>, frame: DataFrame, keep: &VarSet) -> Result<DataFrame, Error> {
-        let asked = ExistsRequest { bodies: std::slice::from_ref(&self.not.body), enough: true };
-        let found = self.verdicts.of(run, asked, &frame)?;
-        Ok(passing(frame, &found, SolutionFound::Something, keep))
+        let (not, bodies) = (&*self.not, std::slice::from_ref(&self.not.body));
+        let asked = ExistsRequest { bodies, join: &not.join, seed: not.seed, enough: true, wanted: false };
+        self.test.apply(run, asked, frame, keep)
     }
 
     fn joins(&self) -> (Vec<VarId>, Vec<VarId>) {
-        (self.verdicts.seeds.vars().to_vec(), Vec::new())
+        (self.not.join.clone(), Vec::new())
     }
 }
 
 /// Keeps the rows for which at least one body has a solution.
 pub(crate) struct SemiJoin {
     exists: Arc<ExistsStep>,
-    verdicts: RememberedSolutions,
+    test: ExistenceTest,
 }
 
 impl SemiJoin {
     /// Creates the operator for an `exists` step.
     pub(crate) fn new(exists: Arc<ExistsStep>) -> SemiJoin {
-        let verdicts = RememberedSolutions::new(&exists.join, exists.seed);
-        SemiJoin { exists, verdicts }
+        SemiJoin { test: ExistenceTest::new(&exists.bodies), exists }
     }
 }
 
 impl BatchOperator for SemiJoin {
     fn apply(&mut self, run: Execution<'_, '_>, frame: DataFrame, keep: &VarSet) -> Result<DataFrame, Error> {
-        let asked = ExistsRequest { bodies: &self.exists.bodies, enough: self.exists.sure };
-        let found = self.verdicts.of(run, asked, &frame)?;
-        Ok(passing(frame, &found, SolutionFound::Nothing, keep))
+        let ExistsStep { join, seed, bodies, sure, .. } = &*self.exists;
+        self.test.apply(
+            run,
+            ExistsRequest { bodies, join, seed: *seed, enough: *sure, wanted: true },
+            frame,
+            keep,
+        )
     }
 
     fn joins(&self) -> (Vec<VarId>, Vec<VarId>) {
-        (self.verdicts.seeds.vars().to_vec(), Vec::new())
+        (self.exists.join.clone(), Vec::new())
     }
 }

@@ -1,20 +1,18 @@
 //! The `or` step, and the deduplicated seed rows on which nested pipelines run.
 
-use std::hash::BuildHasher;
 use std::sync::Arc;
 
-use annals_db::{Column, Value};
+use annals_db::Column;
 use annals_edn::{Code, Error};
-use rustc_hash::FxBuildHasher;
 
-use crate::batches::frame::{DataFrame, FrameColumn};
-use crate::batches::key_table::{self, IntegerColumn, KeyTable, RowGroups};
+use crate::batches::frame::{DataFrame, FrameColumn, selected};
+use crate::batches::key_table::{self, IntegerColumn, KeyTable, NONE, RowGroups};
+use crate::batches::{identity, radix_sort};
 use crate::plan::steps::UnionStep;
 use crate::run::context::Execution;
 use crate::run::join::paired;
 use crate::run::paced::{self, RowPairs};
 use crate::run::pipeline::{BatchOperator, collect};
-use crate::values::datum::Datum;
 use crate::values::variable::{VarId, VarSet};
 
 /// The distinct values of some variables, numbered in order of first occurrence. They seed a step's nested pipelines.
@@ -55,21 +53,27 @@ impl CorrelationKeys {
             if self.scaled.is_some() || cols.iter().any(|col| col.may_have_decimals()) {
                 let scaled = self.scaled.get_or_insert_with(|| without_scales(before));
                 let ids = Column::Ref(of_row.iter().copied().map(u64::from).collect());
-                let of = |row| cols.iter().fold(0, |code, col| with_scales(code, &col.get(row)));
-                let scales = Column::Ref((0..frame.rows).map(of).collect());
-                new = numbered(scaled, &[&ids.into(), &scales.into()], &mut of_row);
+                let scales = identity::scales(&cols, frame.rows);
+                new = numbered(scaled, &[&ids.into(), &scales], &mut of_row);
             }
         }
-        if new.is_empty() {
-            return Ok((of_row, None));
-        }
-        let mut base = run.context.constants.clone();
-        base.rows = new.len();
-        for var in &self.vars {
-            base.set(*var, frame.col(*var).gather(&new));
-        }
-        base.set(self.seed, FrameColumn::Data(Column::Ref((0..new.len() as u64).collect()).into()));
-        Ok((of_row, Some(base)))
+        let gathered = |var: &VarId| (*var, frame.col(*var).gather(&new));
+        let seeds = || seed_rows(run, self.vars.iter().map(gathered), self.seed, new.len());
+        Ok((of_row, (!new.is_empty()).then(seeds)))
+    }
+
+    /// The first and last value of a key variable that is strictly ascending in `frame`, which proves that the keys
+    /// are distinct.
+    pub(crate) fn ascending(&self, frame: &DataFrame) -> Option<(u64, u64)> {
+        self.vars.iter().find_map(|var| match key_table::ints(frame.col(*var))? {
+            IntegerColumn::Refs(ids) if radix_sort::ascend(ids, 1) => Some((*ids.first()?, *ids.last()?)),
+            _ => None,
+        })
+    }
+
+    /// One seed for each row of `frame`, numbered from 0. The keys are not recorded.
+    pub(crate) fn each_row(&self, run: Execution<'_, '_>, frame: &DataFrame) -> DataFrame {
+        seed_rows(run, self.vars.iter().map(|var| (*var, frame.col(*var).clone())), self.seed, frame.rows)
     }
 
     /// Forgets all seeds, so that each is returned as new again.
@@ -93,6 +97,19 @@ impl CorrelationKeys {
     }
 }
 
+/// The constants with the columns `cols`, and the row numbers in `seed`.
+fn seed_rows(
+    run: Execution<'_, '_>,
+    cols: impl Iterator<Item = (VarId, FrameColumn)>,
+    seed: VarId,
+    rows: usize,
+) -> DataFrame {
+    let mut seeds = DataFrame { rows, ..run.context.constants.clone() };
+    cols.for_each(|(var, col)| seeds.set(var, col));
+    seeds.set(seed, Column::Ref((0..rows as u64).collect()).into());
+    seeds
+}
+
 /// Stores the number of each row's key in `of_row`, and returns the rows whose keys are new.
 fn numbered(table: &mut KeyTable, cols: &[&FrameColumn], of_row: &mut [u32]) -> Vec<u32> {
     let mut new = Vec::new();
@@ -109,14 +126,6 @@ fn without_scales(seeds: usize) -> KeyTable {
     let mut table = KeyTable::new(2);
     table.insert(&[&ids.into(), &scales.into()], 0..seeds, |_, _, _| {});
     table
-}
-
-/// Folds the scales of the decimals in `datum` into the hash `code`, which stays 0 if there are none.
-fn with_scales(code: u64, datum: &Datum) -> u64 {
-    match datum {
-        Datum::Value(Value::BigDec(x)) => FxBuildHasher.hash_one((code, x.fractional_digit_count())),
-        _ => datum.items().unwrap_or_default().iter().fold(code, with_scales),
-    }
 }
 
 /// The number of each row's seed.
@@ -146,7 +155,11 @@ impl UnionJoin {
 impl BatchOperator for UnionJoin {
     fn apply(&mut self, run: Execution<'_, '_>, frame: DataFrame, keep: &VarSet) -> Result<DataFrame, Error> {
         let union = &*self.union;
-        let (of_row, seeds) = CorrelationKeys::new(&union.bound, union.seed).number(run, &frame)?;
+        let mut keys = CorrelationKeys::new(&union.bound, union.seed);
+        let (of_row, seeds) = match keys.ascending(&frame) {
+            Some(_) => ((0..frame.rows as u32).collect(), Some(keys.each_row(run, &frame))),
+            None => keys.number(run, &frame)?,
+        };
         let seeds = seeds.unwrap_or_else(|| DataFrame::empty(frame.cols.len()));
         let count = seeds.rows;
         let mut outs: VarSet = union.outs.iter().copied().collect();
@@ -158,6 +171,18 @@ impl BatchOperator for UnionJoin {
                 spread_outs(&mut found, &outs);
                 all.append(found);
             }
+        }
+        if let Some(only) = only_rows(seeds_of(&all, union.seed)?, all.rows, count) {
+            let left = selected(of_row.iter().map(|seed| only[*seed as usize] != NONE));
+            let right = left.iter().map(|row| only[of_row[*row as usize] as usize]).collect();
+            return paired(
+                run,
+                &frame,
+                &all,
+                &RowPairs { left, right, ..RowPairs::default() },
+                &union.outs,
+                keep,
+            );
         }
         let mut vars = vec![union.seed];
         vars.extend(&union.outs);
@@ -177,6 +202,13 @@ impl BatchOperator for UnionJoin {
     fn joins(&self) -> (Vec<VarId>, Vec<VarId>) {
         (self.union.bound.clone(), self.union.outs.clone())
     }
+}
+
+/// The row of each of `count` seeds or [`NONE`], if no seed has several. There are then no duplicates to remove.
+fn only_rows(seeds: IntegerColumn<'_>, rows: usize, count: usize) -> Option<Vec<u32>> {
+    let mut only = vec![NONE; count];
+    let is_first = |row: usize| std::mem::replace(&mut only[seeds.get(row) as usize], row as u32) == NONE;
+    (0..rows).all(is_first).then_some(only)
 }
 
 /// Materializes the constant columns in `outs`, since another branch may have other values, and drops all others.

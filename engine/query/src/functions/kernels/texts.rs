@@ -5,6 +5,7 @@ use annals_edn::instant;
 use memchr::memmem;
 
 use super::TypedOperand::{self, Const, Stored};
+use crate::batches::text_places::test_by_place;
 use crate::functions::regexes;
 use crate::values::datum::Datum;
 
@@ -42,17 +43,16 @@ pub(super) fn matching(function: &str, pattern: &Datum, texts: &TextColumn) -> O
         _ => return None,
     };
     let pattern = regexes::pattern(function, pattern).ok()?;
-    regexes::compiled(pattern, whole, |regex| {
-        (0..texts.len()).map(|row| regex.is_match(texts.get(row))).collect()
-    })
-    .ok()
+    regexes::compiled(pattern, whole, |regex| test_by_place(texts, |row| regex.is_match(texts.get(row)))).ok()
 }
 
 /// `=` between a string or keyword column and a constant of the same type.
 pub(super) fn equal(x: TypedOperand<'_>, y: TypedOperand<'_>) -> Option<Vec<bool>> {
     let (texts, one) = match (x, y) {
         (Stored(Column::String(texts)), Const(Datum::Value(Value::String(one)))) => (texts, &**one),
-        (Stored(Column::Keyword(texts)), Const(Datum::Value(Value::Keyword(one)))) => (texts, one.as_str()),
+        (Stored(Column::Keyword(texts)), Const(Datum::Value(Value::Keyword(one)))) => {
+            return Some(test_by_place(texts, |row| texts.bytes(row) == one.as_str().as_bytes()));
+        }
         (Const(_), Stored(_)) => return equal(y, x),
         _ => return None,
     };
