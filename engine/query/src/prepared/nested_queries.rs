@@ -2,11 +2,12 @@
 //!
 //! Each distinct argument tuple of a call is numbered and evaluated once per run. New tuples are evaluated in one batch
 //! ([`at_once`]) if that gives the same results ([`value_places`]). A batch that fails is bisected until the failing
-//! tuple is found.
+//! tuple is found. Results are cached ([`cache`]) in columns ([`answers`]).
 
 mod allowance;
 mod answers;
 mod at_once;
+mod cache;
 mod value_places;
 
 use std::cell::{Cell, RefCell};
@@ -14,18 +15,23 @@ use std::sync::{Arc, OnceLock};
 
 use annals_edn::{Code, Edn, Error};
 
+use crate::batches::frame::{DataFrame, FrameColumn};
+use crate::batches::identity::packed;
 use crate::functions::{Evaluated, Nested, Operand, stops};
 use crate::prepared::Prepared;
 use crate::prepared::prepared_cell::{PreparedCell, PreparedWithNote};
-use crate::result::rows::{RowBatch, Rows};
+use crate::result::rows::Rows;
 use crate::run::budget::{Budget, Counters, QueryCtx};
-use crate::run::nested::{NestedQueries, NestedRun};
+use crate::run::nested::{NestedQueries, NestedRows, NestedRun};
+use crate::run::paced::{self, RowPairs};
 use crate::run::resources::Resources;
+use crate::syntax::ast::Binding;
 use crate::values::argument::Argument;
 use crate::values::datum::{Datum, DatumColumn};
 use allowance::Allowance;
-use answers::{NumberedAnswers, SHARE, columns, taken_apart};
-use at_once::{AtOnce, split};
+use answers::{AnswerForm, Answers, FoundRows};
+use at_once::AtOnce;
+use cache::{CallCache, SHARE, columns};
 
 /// The maximum nesting depth of queries.
 const MAX_NESTED: usize = 16;
@@ -55,7 +61,7 @@ pub(crate) struct NestedQueryRunner<'a> {
     prepared: Arc<NestedCell>,
     resources: Option<Arc<Resources>>,
     /// the cached results of each call
-    known: RefCell<Vec<NumberedAnswers>>,
+    known: RefCell<Vec<CallCache>>,
     /// recorded only in a measured run
     runs: RefCell<Vec<NestedRun>>,
     /// rows read and produced: all nested queries of a run share its budgets
@@ -106,6 +112,20 @@ impl<'a> NestedQueryRunner<'a> {
 }
 
 impl NestedQueries for NestedQueryRunner<'_> {
+    fn join_each(
+        &self,
+        budget: &Budget<'_>,
+        query: &Edn,
+        args: &[Operand<'_>],
+        rows: usize,
+        binding: &Binding,
+    ) -> Result<Option<NestedRows>, Error> {
+        let prepared = self.prepared(query, &arguments(args, 0)).ok();
+        let form = prepared.and_then(|kept| AnswerForm::rows_for(&kept.prepared.checked().query, binding));
+        let join = |cache: &CallCache, of_row: &[u32]| joined(budget, cache, of_row, binding);
+        form.map(|form| self.with_answers(query, args, rows, form, join)).transpose()
+    }
+
     fn spent(&self) -> (u64, u64) {
         self.spent.get()
     }
@@ -131,31 +151,59 @@ impl Nested for NestedQueryRunner<'_> {
     }
 
     fn run(&self, query: &Edn, args: &[Operand<'_>]) -> Result<Datum, Error> {
-        self.single(query, &arguments(args, 0))
+        let answers = self.single(query, &arguments(args, 0), AnswerForm::Values)?;
+        Ok(answers.column(0).map_or(Datum::Nil, |values| values.get(0)))
     }
 
     fn run_each(&self, query: &Edn, args: &[Operand<'_>], rows: usize) -> Evaluated {
-        let mut known = self.known.borrow_mut();
-        let at = known.iter().position(|known| known.are_of(query, args));
-        let mut answers = at.map_or_else(|| NumberedAnswers::new(query, args), |at| known.swap_remove(at));
-        // Queries nested in this one have their own runner.
-        drop(known);
-        let asked = answers.number(args, rows, self.ctx.limits.bytes);
-        let budget = self.budget();
-        let mut allowance = Allowance::new(&budget);
-        answers.add(self.answer(&DistinctArguments { query, args, rows: &asked.new }, &mut allowance));
-        let alone = |row| allowance.ask(|| self.single(query, &arguments(args, row as usize)));
-        let evaluated = answers.of(&asked, alone);
-        let mut known = self.known.borrow_mut();
-        known.push(answers);
-        let is_much = |known: &[NumberedAnswers]| {
-            known.iter().map(NumberedAnswers::bytes).sum::<usize>() > self.ctx.limits.bytes / SHARE
-        };
-        while known.len() > CALLS || (known.len() > 1 && is_much(&known)) {
-            known.remove(0);
-        }
-        evaluated
+        self.with_answers(query, args, rows, AnswerForm::Values, |cache, of_row| {
+            let values = cache.answers.column(0).unwrap_or(&FrameColumn::Absent);
+            let values = of_row.iter().map(|number| values.get(*number as usize)).collect();
+            Evaluated { column: DatumColumn::from_computed(values), errors: cache.errors(of_row) }
+        })
     }
+}
+
+/// Pairs each row with the rows of its result, whose number is in `of_row`.
+fn joined(
+    budget: &Budget<'_>,
+    cache: &CallCache,
+    of_row: &[u32],
+    binding: &Binding,
+) -> Result<NestedRows, Error> {
+    let (answers, mut pairs) = (&cache.answers, RowPairs::default());
+    let total = of_row.iter().map(|number| answers.rows_of(*number).len()).sum();
+    budget.check_size(total, binding.vars().count())?;
+    // A scalar binding rejects nil.
+    let untyped = match (binding, answers.column(0)) {
+        (Binding::Scalar(_), Some(FrameColumn::Data(DatumColumn::Any(values)))) => values.as_slice(),
+        _ => &[],
+    };
+    for (row, number) in (0..).zip(of_row) {
+        let rows = answers.rows_of(*number);
+        if !matches!(untyped.get(rows.start as usize), Some(Datum::Nil)) {
+            pairs.add_range(budget, row, rows.start, rows.end)?;
+        }
+    }
+    let positions: Vec<usize> = match binding {
+        Binding::Tuple(slots) | Binding::Relation(slots) => {
+            (0..slots.len()).filter(|at| slots[*at].is_some()).collect()
+        }
+        _ => binding.vars().map(|_| 0).collect(),
+    };
+    let mut columns = Vec::with_capacity(positions.len());
+    for at in positions {
+        columns.push(
+            match answers.column(at).map(|col| paced::frame_column(budget, col, &pairs.right)).transpose()? {
+                Some(FrameColumn::Data(DatumColumn::Any(values))) => {
+                    packed(DatumColumn::from_computed(values))
+                }
+                Some(typed) => typed,
+                None => FrameColumn::Data(DatumColumn::empty()),
+            },
+        );
+    }
+    Ok(NestedRows { rows: pairs.left, columns, errors: cache.errors(of_row) })
 }
 
 /// Rows that pass distinct argument tuples to a query.
@@ -167,26 +215,73 @@ struct DistinctArguments<'q> {
 }
 
 impl NestedQueryRunner<'_> {
-    /// Evaluates all argument tuples, until `allowance` is exhausted.
+    /// Evaluates the argument tuples that are not cached. Calls `read` with the cache and the result number of each row.
+    fn with_answers<R>(
+        &self,
+        query: &Edn,
+        args: &[Operand<'_>],
+        rows: usize,
+        form: AnswerForm,
+        read: impl FnOnce(&CallCache, &[u32]) -> R,
+    ) -> R {
+        let share = self.ctx.limits.bytes / SHARE;
+        let mut known = self.known.borrow_mut();
+        let cache =
+            known.iter().position(|known| known.is_of(query, args, form)).map(|at| known.swap_remove(at));
+        // Queries nested in this one have their own runner.
+        drop(known);
+        let cache = cache.filter(|cache| cache.bytes() <= share);
+        let mut cache = cache.unwrap_or_else(|| CallCache::new(query, args, form));
+        let (numbered, budget) = (cache.number(args, rows), self.budget());
+        let (batched, alone) = numbered.new.split_at(numbered.batched);
+        let mut allowance = Allowance::new(&budget);
+        self.answer(&DistinctArguments { query, args, rows: batched }, &mut allowance, &mut cache.answers);
+        self.answer_singly(
+            &DistinctArguments { query, args, rows: alone },
+            &mut allowance,
+            &mut cache.answers,
+        );
+        let result = read(&cache, &numbered.of_row);
+        let mut known = self.known.borrow_mut();
+        known.push(cache);
+        while known.len() > CALLS
+            || (known.len() > 1 && known.iter().map(CallCache::bytes).sum::<usize>() > share)
+        {
+            known.remove(0);
+        }
+        result
+    }
+
+    /// Appends the results of all argument tuples to `answers`. They fail once `allowance` is exhausted.
     fn answer(
         &self,
         asked: &DistinctArguments<'_>,
         allowance: &mut Allowance<'_, '_>,
-    ) -> Vec<Result<Datum, Error>> {
-        match allowance.check().and_then(|()| self.at_once(asked)) {
-            Ok(Some(answers)) => answers.into_iter().map(|answer| allowance.ask(|| Ok(answer))).collect(),
-            Ok(None) => {
-                let single = |row: &u32| self.single(asked.query, &arguments(asked.args, *row as usize));
-                asked.rows.iter().map(|row| allowance.ask(|| single(row))).collect()
-            }
+        answers: &mut Answers,
+    ) {
+        match allowance.check().and_then(|()| self.at_once(asked, answers.form())).transpose() {
+            None => self.answer_singly(asked, allowance, answers),
             // Bisect: one tuple may have failed, or the whole batch may not fit in memory.
-            Err(error) if !stops(&error) && allowance.check().is_ok() => {
+            Some(Err(error)) if !stops(&error) && allowance.check().is_ok() => {
                 let (first, second) = asked.rows.split_at(asked.rows.len() / 2);
-                let mut answers = self.answer(&DistinctArguments { rows: first, ..*asked }, allowance);
-                answers.extend(self.answer(&DistinctArguments { rows: second, ..*asked }, allowance));
-                answers
+                self.answer(&DistinctArguments { rows: first, ..*asked }, allowance, answers);
+                self.answer(&DistinctArguments { rows: second, ..*asked }, allowance, answers);
             }
-            Err(error) => asked.rows.iter().map(|_| allowance.ask(|| Err(error.clone()))).collect(),
+            Some(found) => answers.append(allowance.ask(|| found), asked.rows.len()),
+        }
+    }
+
+    /// As [`Self::answer`], with one run per tuple.
+    fn answer_singly(
+        &self,
+        asked: &DistinctArguments<'_>,
+        allowance: &mut Allowance<'_, '_>,
+        answers: &mut Answers,
+    ) {
+        let form = answers.form();
+        for row in asked.rows {
+            let single = || self.single(asked.query, &arguments(asked.args, *row as usize), form);
+            answers.append(allowance.ask(single), 1);
         }
     }
 
@@ -197,7 +292,7 @@ impl NestedQueryRunner<'_> {
 
     /// Evaluates all tuples in one run. `None` if they must be evaluated individually, or that is estimated to be
     /// faster.
-    fn at_once(&self, asked: &DistinctArguments<'_>) -> Result<Option<Vec<Datum>>, Error> {
+    fn at_once(&self, asked: &DistinctArguments<'_>, form: AnswerForm) -> Result<Option<Answers>, Error> {
         let Some(first) = asked.rows.first().filter(|_| asked.rows.len() > 1) else { return Ok(None) };
         let _level = NestingGuard::enter()?;
         let args = arguments(asked.args, *first as usize);
@@ -209,28 +304,23 @@ impl NestedQueryRunner<'_> {
         let new = || AtOnce::new(asked.query, asked.args, &args, self.resources.clone());
         let (known, other) = (kept.note.at_once.get_or_init(new), OnceLock::new());
         let at_once = if known.is_for(asked.args) { known } else { other.get_or_init(new) };
-        let questions: Vec<DatumColumn> =
-            columns(asked.args).map(|column| column.gather(asked.rows)).collect();
+        let questions = at_once.input(columns(asked.args).map(|column| column.gather(asked.rows)).collect());
         let take = |rows: Rows<'_>| self.taken(asked.query, rows, true);
         let found = match at_once.run(&questions, &args, self.left(), singly, take)? {
             Some(Err(error)) if error.code() == Code::RowsBudgetExceeded => return Ok(None),
             Some(found) => found?,
             None => return Ok(None),
         };
-        let (found, groups) = split(&questions, found, &self.budget().pace())?;
-        let shown = |at: u32| at_once.shown(groups.of(at));
-        let groups: Vec<&[u32]> = (0..asked.rows.len() as u32).map(shown).collect();
-        taken_apart(&kept.prepared, &args, self.ctx.cancel, &found, &groups).map(Some)
+        let found = at_once.split(&questions, found, &self.budget().pace())?;
+        Answers::of(form, &kept.prepared, &args, self.ctx.cancel, found).map(Some)
     }
 
-    fn single(&self, query: &Edn, args: &[Argument]) -> Result<Datum, Error> {
+    fn single(&self, query: &Edn, args: &[Argument], form: AnswerForm) -> Result<Answers, Error> {
         let _level = NestingGuard::enter()?;
         let kept = self.prepared(query, args)?;
-        let rows = kept.prepared.run(args, self.left())?;
-        let found = self.taken(query, rows, false)?;
-        let all: Vec<u32> = (0..found.rows as u32).collect();
-        let mut answers = taken_apart(&kept.prepared, args, self.ctx.cancel, &found, &[&all])?;
-        Ok(answers.pop().unwrap_or(Datum::Nil))
+        let frame = self.taken(query, kept.prepared.run(args, self.left())?, false)?;
+        let found = FoundRows { ends: vec![frame.rows as u32], frame, order: None };
+        Answers::of(form, &kept.prepared, args, self.ctx.cancel, found)
     }
 
     fn prepared(&self, query: &Edn, args: &[Argument]) -> Result<Arc<PreparedWithNote<NestedQuery>>, Error> {
@@ -251,21 +341,8 @@ impl NestedQueryRunner<'_> {
 
     /// Collects all rows of a run and charges its usage, unless it fails and, with `tried`, will be retried another
     /// way.
-    fn taken(&self, query: &Edn, mut rows: Rows<'_>, tried: bool) -> Result<RowBatch, Error> {
-        let (mut all, budget) = (RowBatch::default(), self.budget());
-        let end = loop {
-            match rows.next() {
-                Ok(Some(batch)) => {
-                    all.append(batch);
-                    if let Err(error) = budget.check_bytes(all.rows * all.columns.len() * size_of::<Datum>())
-                    {
-                        break Err(error);
-                    }
-                }
-                Ok(None) => break Ok(all),
-                Err(error) => break Err(error),
-            }
-        };
+    fn taken(&self, query: &Edn, mut rows: Rows<'_>, tried: bool) -> Result<DataFrame, Error> {
+        let end = all_rows(&self.budget(), &mut rows);
         if self.ctx.reads.is_some() {
             rows.as_nested(query.clone()).add_to(&mut self.runs.borrow_mut());
         }
@@ -277,6 +354,17 @@ impl NestedQueryRunner<'_> {
         }
         end
     }
+}
+
+/// All rows of a result, by find element.
+fn all_rows(budget: &Budget<'_>, rows: &mut Rows<'_>) -> Result<DataFrame, Error> {
+    let mut all = DataFrame::empty(0);
+    while let Some(batch) = rows.next()? {
+        let cols = batch.columns.into_iter().map(packed).collect();
+        all.append(DataFrame { rows: batch.rows, cols, marks: Vec::new() });
+        budget.check_bytes(all.rows * all.cols.len() * size_of::<Datum>())?;
+    }
+    Ok(all)
 }
 
 /// The arguments of a nested query for one row.

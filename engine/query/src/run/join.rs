@@ -5,6 +5,7 @@ use std::sync::Arc;
 use annals_edn::{Code, Error};
 
 use crate::batches::frame::{DataFrame, FrameColumn, SOUND, selected};
+use crate::batches::identity::packed;
 use crate::batches::key_table::{KeyTable, NONE, RowGroups};
 use crate::batches::pace;
 use crate::plan::logical::{InputPattern, TableDelta};
@@ -202,7 +203,7 @@ fn indexed(
     let vars = input.slots.iter().copied().chain(input.resolved.iter().map(|(_, _, var)| Some(*var)));
     for (var, col) in vars.zip(&rows.cols) {
         if let Some(var) = var {
-            held.set(var, FrameColumn::Data(col.clone()));
+            held.set(var, packed(col.clone()));
         }
     }
     let bound = |var: &VarId| !matches!(frame.col(*var), FrameColumn::Absent);

@@ -1,12 +1,15 @@
 //! Steps that use only the values already in a row: equalities, predicates, functions and deduplication.
 
+mod subquery;
+
 use std::sync::Arc;
 
 use annals_edn::{Code, Error};
 use smallvec::SmallVec;
 
-use crate::batches::frame::{DataFrame, FrameColumn, selected};
-use crate::batches::key_table::{self, KeyTable};
+use crate::batches::frame::{DataFrame, FrameColumn, is_identity, selected};
+use crate::batches::identity::identical_rows;
+use crate::batches::key_table::KeyTable;
 use crate::functions::kernels::TypedOperand;
 use crate::functions::{Evaluated, Operand};
 use crate::plan::logical::{Call, CallArg};
@@ -17,6 +20,7 @@ use crate::run::pipeline::BatchOperator;
 use crate::syntax::ast::Binding;
 use crate::values::datum::{Datum, DatumColumn};
 use crate::values::variable::{VarId, VarSet};
+use subquery::SubqueryJoin;
 
 /// Tests that two variables are identical, or binds one to the other's value.
 pub(crate) struct UnifyVariables {
@@ -52,11 +56,7 @@ impl BatchOperator for UnifyVariables {
                 frame.set(y, col);
             }
             (left, right) => {
-                let same = |i: &u32| {
-                    let i = *i as usize;
-                    left.failed(i) || right.failed(i) || key_table::identical(left, i, right, i)
-                };
-                let rows: Vec<u32> = (0..frame.rows as u32).filter(same).collect();
+                let rows = selected(identical_rows(left, right, frame.rows).into_iter());
                 return Ok(frame.select(&rows, keep));
             }
         }
@@ -214,12 +214,13 @@ fn narrow(frame: &DataFrame, arg: &CallArg, good: Option<&[u32]>) -> Option<Datu
 /// Evaluates a function and binds its result.
 pub(crate) struct BindResults {
     step: Arc<BindStep>,
+    subquery: SubqueryJoin,
 }
 
 impl BindResults {
     /// Creates the operator for a bind step.
     pub(crate) fn new(step: Arc<BindStep>) -> BindResults {
-        BindResults { step }
+        BindResults { step, subquery: SubqueryJoin::default() }
     }
 }
 
@@ -240,6 +241,9 @@ impl BatchOperator for BindResults {
             frame.keep(keep);
             run.budget.check_bytes(frame.bytes())?;
             return Ok(frame);
+        }
+        if let Some(joined) = self.subquery.apply(run, &self.step, &mut frame, keep)? {
+            return run.budget.check_bytes(joined.bytes()).map(|()| joined);
         }
         let calls = CallableRows::new(call, &frame);
         let Evaluated { column, errors } = calls.with(run.context, &frame, |operands, rows| {
@@ -292,34 +296,41 @@ impl BindResults {
                 spread.finish()
             }
         };
-        if rows.len() > frame.rows {
-            paced::check_copies(run.budget, &frame, rows.len())?;
-        }
-        Ok(unify(frame, &rows, columns, keep))
+        let columns = columns.into_iter().map(|(var, column)| (var, FrameColumn::Data(column))).collect();
+        unify(run, frame, &rows, columns, keep)
     }
 }
 
-/// Sets the columns. If a variable is already bound, keeps only the rows with the same value.
-fn unify(frame: DataFrame, rows: &[u32], columns: Vec<(VarId, DatumColumn)>, keep: &VarSet) -> DataFrame {
-    let identity = rows.len() == frame.rows && rows.iter().enumerate().all(|(i, row)| i == *row as usize);
-    let mut wide = if identity { frame } else { frame.gather_all(rows) };
-    let mut tests = Vec::new();
-    for (var, column) in columns {
-        let column = FrameColumn::Data(column);
-        match wide.col(var) {
-            FrameColumn::Absent => wide.set(var, column),
-            _ => tests.push((var, column)),
+/// Adds `columns` to the `rows` of `frame`. If a variable is already bound, keeps only the rows with the same value.
+fn unify(
+    run: Execution<'_, '_>,
+    frame: DataFrame,
+    rows: &[u32],
+    columns: Vec<(VarId, FrameColumn)>,
+    keep: &VarSet,
+) -> Result<DataFrame, Error> {
+    let mut wide = match rows.len() == frame.rows && is_identity(rows) {
+        true => frame,
+        false => {
+            let needed = keep.iter().chain(columns.iter().map(|(var, _)| *var)).collect();
+            paced::gather(run.budget, &frame, rows, &needed)?
         }
-    }
-    let same = |row: &u32| {
-        let row = *row as usize;
-        tests.iter().all(|(var, col)| {
-            let held = wide.col(*var);
-            col.failed(row) || held.failed(row) || key_table::identical(held, row, col, row)
-        })
     };
-    let rows: Vec<u32> = (0..wide.rows as u32).filter(same).collect();
-    wide.select(&rows, keep)
+    let mut passed: Option<Vec<bool>> = None;
+    for (var, column) in columns {
+        if matches!(wide.col(var), FrameColumn::Absent) {
+            wide.set(var, column);
+            continue;
+        }
+        let same = identical_rows(wide.col(var), &column, wide.rows);
+        let passed = passed.get_or_insert_with(|| vec![true; same.len()]);
+        passed.iter_mut().zip(same).for_each(|(passed, same)| *passed &= same);
+    }
+    let Some(passed) = passed else {
+        wide.keep(keep);
+        return Ok(wide);
+    };
+    Ok(wide.select(&selected(passed.into_iter()), keep))
 }
 
 /// Scatters the results of the good rows over all rows, and marks the others as failed.

@@ -2,23 +2,22 @@
 
 use annals_edn::Error;
 
-use super::answers::parts;
+use super::answers::Answers;
 use crate::functions::stops;
 use crate::run::budget::Budget;
-use crate::values::datum::Datum;
 
 /// Permits evaluations until the outer query is stopped or the results exceed its memory limit.
 pub(super) struct Allowance<'b, 'a> {
     budget: &'b Budget<'a>,
-    /// the approximate number of values in the results so far
-    parts: usize,
+    /// the approximate size of the results so far
+    bytes: usize,
     ended: Option<Error>,
 }
 
 impl<'b, 'a> Allowance<'b, 'a> {
     /// Creates an allowance within `budget`.
     pub(super) fn new(budget: &'b Budget<'a>) -> Allowance<'b, 'a> {
-        Allowance { budget, parts: 0, ended: None }
+        Allowance { budget, bytes: 0, ended: None }
     }
 
     /// Checks that evaluation may continue.
@@ -33,13 +32,13 @@ impl<'b, 'a> Allowance<'b, 'a> {
     ///
     /// # Errors
     /// Errors of `ask`, and the error that exhausted the allowance.
-    pub(super) fn ask(&mut self, ask: impl FnOnce() -> Result<Datum, Error>) -> Result<Datum, Error> {
+    pub(super) fn ask(&mut self, ask: impl FnOnce() -> Result<Answers, Error>) -> Result<Answers, Error> {
         self.check()?;
         let answer = ask();
         self.ended = match &answer {
             Ok(answer) => {
-                self.parts += parts(answer);
-                self.budget.check_bytes(self.parts * size_of::<Datum>()).err()
+                self.bytes += answer.bytes();
+                self.budget.check_bytes(self.bytes).err()
             }
             Err(error) => Some(error.clone()).filter(stops),
         };

@@ -1,23 +1,30 @@
 //! Evaluates a nested query for many argument tuples in one run. `[:find (max ?t) . :in $ ?g :where …]` becomes `[:find
 //! ?g (max ?t) :in $ [[?g]] :where …]`. The varying arguments become an input relation that the planner can join
 //! anywhere. They are returned with the result, which is then partitioned by them.
+//!
+//! Decimals of different scales are identical, so they cannot partition the result, and a pattern could replace one with
+//! another. If an argument has decimals or tuples, the result is partitioned by row numbers instead, and patterns join
+//! on a copy of the argument.
 
 use std::sync::Arc;
 
-use annals_edn::{Code, Edn, Error};
+use annals_db::Column;
+use annals_edn::{Code, Edn, Error, Symbol};
 
+use super::answers::FoundRows;
+use super::cache::has_scales;
 use super::value_places::join_alike;
-use crate::batches::frame::FrameColumn;
+use crate::batches::frame::{DataFrame, FrameColumn, is_identity};
 use crate::batches::key_table::{KeyTable, NONE, RowGroups};
 use crate::batches::pace::Check;
 use crate::functions::Operand;
 use crate::prepared::{Parsed, Prepared, bind, parsed};
 use crate::result::group::is_random;
-use crate::result::rows::{RowBatch, Rows};
+use crate::result::rows::Rows;
 use crate::result::shape::{Mode, ShapedPlan};
 use crate::run::budget::QueryCtx;
 use crate::run::resources::Resources;
-use crate::syntax::ast::{At, Binding, FindElem, FindShape, Input, Query, VarId};
+use crate::syntax::ast::{At, Binding, Clause, FindElem, FindShape, Input, Query, Term, Var, VarId};
 use crate::values::argument::Argument;
 use crate::values::datum::{Datum, DatumColumn};
 
@@ -27,6 +34,8 @@ pub(super) struct AtOnce {
     prepared: Option<Prepared>,
     /// the indexes of the varying arguments
     varying: Vec<usize>,
+    /// the indexes into `varying` of those that have scales
+    scaled: Vec<usize>,
     part: AnswerPart,
 }
 
@@ -45,21 +54,32 @@ impl AtOnce {
         args: &[Argument],
         resources: Option<Arc<Resources>>,
     ) -> AtOnce {
-        let varying: Vec<usize> = varying(operands).collect();
+        let (varying, scaled): (Vec<usize>, Vec<usize>) =
+            (varying(operands).collect(), scaled(operands).collect());
         // Errors are reported when the query runs for a single row.
-        let prepared = Prepared::over_rows(query, &without(args, &varying), &varying);
+        let prepared = Prepared::over_scaled_rows(query, &without(args, &varying), &varying, &scaled);
         let (prepared, part) = prepared.ok().flatten().unzip();
         let prepared = prepared.map(|prepared| Prepared { resources, ..prepared });
-        AtOnce { prepared, varying, part: part.unwrap_or_default() }
+        AtOnce { prepared, varying, scaled, part: part.unwrap_or_default() }
     }
 
     /// True if the same arguments vary in `operands`.
     pub(super) fn is_for(&self, operands: &[Operand<'_>]) -> bool {
-        varying(operands).eq(self.varying.iter().copied())
+        varying(operands).eq(self.varying.iter().copied()) && scaled(operands).eq(self.scaled.iter().copied())
     }
 
-    /// Runs the query for all `questions`. `None` if its estimated cost exceeds `most` nanoseconds or each tuple must
-    /// be evaluated individually. `args` are the arguments of one row.
+    /// The columns of the input relation, given the values of the varying arguments.
+    pub(super) fn input(&self, mut questions: Vec<DatumColumn>) -> Vec<DatumColumn> {
+        if !self.scaled.is_empty() {
+            let copies: Vec<DatumColumn> = self.scaled.iter().map(|slot| questions[*slot].clone()).collect();
+            let numbers = Column::Long((0..questions[0].len() as i64).collect());
+            questions.extend(copies.into_iter().chain([numbers.into()]));
+        }
+        questions
+    }
+
+    /// Runs the query for the input relation `questions`. `None` if its estimated cost exceeds `most` nanoseconds or
+    /// each tuple must be evaluated individually. `args` are the arguments of one row.
     pub(super) fn run<R>(
         &self,
         questions: &[DatumColumn],
@@ -69,7 +89,7 @@ impl AtOnce {
         take: impl FnOnce(Rows<'_>) -> R,
     ) -> Result<Option<R>, Error> {
         let (Some(prepared), Some(input)) = (&self.prepared, self.varying.first()) else { return Ok(None) };
-        if !join_alike(&prepared.logic, *input, questions) {
+        if !join_alike(&prepared.logic, *input, questions, &self.scaled) {
             return Ok(None);
         }
         let args = without(args, &self.varying);
@@ -79,12 +99,30 @@ impl AtOnce {
         Ok(worth_it.then(|| take(prepared.rows(plan, bound, &args, ctx, None))))
     }
 
-    /// Applies the offset and limit to the rows of one result.
-    pub(super) fn shown<'r>(&self, rows: &'r [u32]) -> &'r [u32] {
-        let AnswerPart { skip, most } = self.part;
-        let rows = &rows[skip.min(rows.len())..];
-        &rows[..most.min(rows.len())]
+    /// Divides the result for the input relation `questions` by input row, and applies the offset and limit to each.
+    pub(super) fn split(
+        &self,
+        questions: &[DatumColumn],
+        mut frame: DataFrame,
+        check: Check<'_>,
+    ) -> Result<FoundRows, Error> {
+        let keys = if self.scaled.is_empty() { questions } else { &questions[questions.len() - 1..] };
+        let count = keys[0].len();
+        let groups = RowGroups::new(&question_numbers(keys, &mut frame)?, count, check)?;
+        let (mut order, mut ends) = (Vec::with_capacity(frame.rows), Vec::with_capacity(count));
+        for number in 0..count as u32 {
+            order.extend(groups.of(number).iter().skip(self.part.skip).take(self.part.most));
+            ends.push(order.len() as u32);
+        }
+        let order = Some(order).filter(|order| order.len() < frame.rows || !is_identity(order));
+        Ok(FoundRows { frame, order, ends })
     }
+}
+
+/// Among the varying arguments, the indexes of those that have scales.
+fn scaled(operands: &[Operand<'_>]) -> impl Iterator<Item = usize> {
+    let has = |at: usize| matches!(operands[at], Operand::Column(column) if has_scales(column));
+    varying(operands).enumerate().filter(move |(_, at)| has(*at)).map(|(slot, _)| slot)
 }
 
 /// The indexes of the arguments that differ from row to row.
@@ -99,28 +137,21 @@ fn without(args: &[Argument], varying: &[usize]) -> Vec<Argument> {
     args
 }
 
-/// Removes the argument columns from `found`, and groups its rows by the tuple in `questions` that they belong to.
-pub(super) fn split(
-    questions: &[DatumColumn],
-    mut found: RowBatch,
-    check: Check<'_>,
-) -> Result<(RowBatch, RowGroups), Error> {
-    let asked: Vec<FrameColumn> = questions.iter().cloned().map(FrameColumn::Data).collect();
-    let count = questions.first().map_or(0, DatumColumn::len);
+/// Removes the key columns from `found`, and returns the row of `keys` that each of its rows belongs to.
+fn question_numbers(keys: &[DatumColumn], found: &mut DataFrame) -> Result<Vec<u32>, Error> {
+    if found.rows == 0 {
+        return Ok(Vec::new());
+    }
+    let asked: Vec<FrameColumn> = keys.iter().cloned().map(FrameColumn::Data).collect();
     let mut numbers = KeyTable::new(asked.len());
-    numbers.insert(&asked.iter().collect::<Vec<_>>(), 0..count, |_, _, _| {});
-    let mut ids = Vec::new();
-    if found.rows > 0 {
-        let answered: Vec<FrameColumn> = found.columns.drain(..asked.len()).map(FrameColumn::Data).collect();
-        ids = numbers.find(&answered.iter().collect::<Vec<_>>(), found.rows);
-    }
+    numbers.insert(&asked.iter().collect::<Vec<_>>(), 0..keys[0].len(), |_, _, _| {});
+    let answered: Vec<FrameColumn> = found.cols.drain(..asked.len()).collect();
+    let ids = numbers.find(&answered.iter().collect::<Vec<_>>(), found.rows);
     if ids.contains(&NONE) {
-        return Err(Error::new(
-            Code::Internal,
-            "a nested query returned a result for arguments that it was not given",
-        ));
+        let message = "a nested query returned a result for arguments that it was not given";
+        return Err(Error::new(Code::Internal, message));
     }
-    Ok((found, RowGroups::new(&ids, count, check)?))
+    Ok(ids)
 }
 
 impl Prepared {
@@ -135,12 +166,22 @@ impl Prepared {
         args: &[Argument],
         varying: &[usize],
     ) -> Result<Option<(Prepared, AnswerPart)>, Error> {
+        Prepared::over_scaled_rows(query, args, varying, &[])
+    }
+
+    /// As [`Prepared::over_rows`], where the arguments at the indexes `scaled` of `varying` have scales.
+    fn over_scaled_rows(
+        query: &Edn,
+        args: &[Argument],
+        varying: &[usize],
+        scaled: &[usize],
+    ) -> Result<Option<(Prepared, AnswerPart)>, Error> {
         let Parsed { query, rules, stored } = parsed(query, args)?;
         let once = matches!(query.find.shape, FindShape::Scalar | FindShape::Tuple);
         let most = query.limit.unwrap_or(u64::MAX).min(if once { 1 } else { u64::MAX });
         let count = |rows: u64| usize::try_from(rows).unwrap_or(usize::MAX);
         let part = AnswerPart { skip: count(query.offset), most: count(most) };
-        let Some(query) = taking_rows(query, varying) else { return Ok(None) };
+        let Some(query) = taking_rows(query, varying, scaled) else { return Ok(None) };
         let prepared = Prepared::of(Parsed { query, rules, stored }, args)?;
         Ok(Some((prepared, part)))
     }
@@ -162,7 +203,7 @@ impl Prepared {
 }
 
 /// `query` with the inputs at `varying` as one relation, whose columns come first in the result.
-fn taking_rows(mut query: Query, varying: &[usize]) -> Option<Query> {
+fn taking_rows(mut query: Query, varying: &[usize], scaled: &[usize]) -> Option<Query> {
     // The random seed depends on all arguments, so batching would change the result.
     if query.find.elements.iter().any(is_random) {
         return None;
@@ -171,8 +212,10 @@ fn taking_rows(mut query: Query, varying: &[usize]) -> Option<Query> {
         Some(Input::Binding(Binding::Scalar(var), _)) => Some(*var),
         _ => None,
     };
-    let vars: Vec<VarId> = varying.iter().map(var).collect::<Option<_>>()?;
-    let mut rows = Some(Binding::Relation(vars.iter().copied().map(Some).collect()));
+    let mut slots: Vec<VarId> = varying.iter().map(var).collect::<Option<_>>()?;
+    let vars =
+        if scaled.is_empty() { slots.clone() } else { vec![keep_scales(&mut query, &mut slots, scaled)] };
+    let mut rows = Some(Binding::Relation(slots.into_iter().map(Some).collect()));
     for at in varying {
         if let Input::Binding(binding, _) = &mut query.inputs[*at] {
             *binding = rows.take().unwrap_or(Binding::Blank);
@@ -183,4 +226,25 @@ fn taking_rows(mut query: Query, varying: &[usize]) -> Option<Query> {
     query.order_by.iter_mut().for_each(|key| key.column += vars.len());
     (query.return_map, query.limit, query.offset) = (None, None, 0);
     Some(query)
+}
+
+/// Adds a copy of each of the `scaled` slots, for patterns to join on, and a slot for the row number, which it returns.
+fn keep_scales(query: &mut Query, slots: &mut Vec<VarId>, scaled: &[usize]) -> VarId {
+    const VALUE: usize = 2;
+    for slot in scaled {
+        let (var, copy) = (slots[*slot], VarId(query.vars.len() as u32));
+        query.vars.push(query.vars[var.0 as usize].clone());
+        for clause in &mut query.clauses {
+            if let Clause::Pattern(pattern) = clause
+                && pattern.term(VALUE) == Term::Var(var)
+            {
+                pattern.terms[VALUE] = Term::Var(copy);
+            }
+        }
+        slots.push(copy);
+    }
+    let number = VarId(query.vars.len() as u32);
+    query.vars.push(Var { name: Symbol::new("?row") });
+    slots.push(number);
+    number
 }

@@ -11,13 +11,22 @@ use crate::plan::logical::{AttributeTerm, LogicalPlan, Node};
 use crate::values::datum::DatumColumn;
 use crate::values::variable::VarId;
 
-/// True if a join with `questions`, the columns of input `input`, gives the same results as one run per row.
-pub(super) fn join_alike(logic: &LogicalPlan, input: usize, questions: &[DatumColumn]) -> bool {
+/// True if a join with `questions`, the columns of input `input`, gives the same results as one run per row. The
+/// values in the slots `scaled` have scales.
+pub(super) fn join_alike(
+    logic: &LogicalPlan,
+    input: usize,
+    questions: &[DatumColumn],
+    scaled: &[usize],
+) -> bool {
     let rows = logic.main.iter().find_map(|node| match node {
         Node::Rows(rows) if rows.input == input => Some(rows),
         _ => None,
     });
     let Some(rows) = rows else { return true };
+    if scaled.iter().filter_map(|slot| rows.slots[*slot]).any(|var| is_bound_elsewhere(logic, input, var)) {
+        return false;
+    }
     let mut places = Vec::new();
     add_places(&logic.main, &mut places);
     questions.iter().enumerate().all(|(slot, questions)| {
@@ -26,6 +35,13 @@ pub(super) fn join_alike(logic: &LogicalPlan, input: usize, questions: &[DatumCo
         let attributes = places.iter().filter(|(var, _)| is_it(*var)).map(|(_, attribute)| *attribute);
         are_taken_as_they_are(attributes, questions)
     })
+}
+
+/// True if a clause other than `input` could bind `var`, possibly to a decimal of another scale.
+fn is_bound_elsewhere(logic: &LogicalPlan, input: usize, var: VarId) -> bool {
+    let mut others =
+        logic.main.iter().filter(|node| !matches!(node, Node::Rows(rows) if rows.input == input));
+    others.any(|node| node.vars().has(var) && !node.needs().has(var))
 }
 
 /// Collects the variables in the value position of patterns, with their attributes.

@@ -1,0 +1,87 @@
+//! Binds the result of a nested query as a join with its columns, without creating a collection for each call.
+
+use annals_edn::Error;
+
+use super::{CallableRows, unify};
+use crate::batches::frame::DataFrame;
+use crate::functions::{Function, Operand};
+use crate::plan::steps::BindStep;
+use crate::run::context::Execution;
+use crate::run::join::JoinTable;
+use crate::run::nested::NestedRows;
+use crate::values::variable::{VarId, VarSet};
+
+/// Joins rows with the results of a nested query.
+#[derive(Default)]
+pub(super) struct SubqueryJoin {
+    /// the result of a query with constant arguments, indexed by the variables that are already bound, and the other
+    /// variables
+    table: Option<(JoinTable, Vec<VarId>)>,
+}
+
+impl SubqueryJoin {
+    /// Applies `step`, taking the rows out of `frame`. `None` if the results must be created and destructured as values.
+    pub(super) fn apply(
+        &mut self,
+        run: Execution<'_, '_>,
+        step: &BindStep,
+        frame: &mut DataFrame,
+        keep: &VarSet,
+    ) -> Result<Option<DataFrame>, Error> {
+        let call = &step.call;
+        if call.function != Function::Query || !frame.marks.is_empty() {
+            return Ok(None);
+        }
+        let take = |frame: &mut DataFrame| std::mem::replace(frame, DataFrame::empty(0));
+        if self.table.is_none() {
+            self.table = indexed(run, step, frame)?;
+        }
+        if let Some((table, outs)) = &self.table {
+            return table.join(run, take(frame), outs, keep).map(Some);
+        }
+        let Some(found) = results(run, step, frame, frame.rows)? else { return Ok(None) };
+        for (row, error) in found.errors {
+            run.context.fail(call.number, error.at(call.at));
+            frame.mark(row as usize, call.number);
+        }
+        unify(run, take(frame), &found.rows, step.binding.vars().zip(found.columns).collect(), keep).map(Some)
+    }
+}
+
+/// The results for the first `rows` rows of `frame`.
+fn results(
+    run: Execution<'_, '_>,
+    step: &BindStep,
+    frame: &DataFrame,
+    rows: usize,
+) -> Result<Option<NestedRows>, Error> {
+    CallableRows::new(&step.call, frame).with(run.context, frame, |operands, _| match operands {
+        [Operand::Form(query), args @ ..] => {
+            run.context.nested.join_each(run.budget, query, args, rows, &step.binding)
+        }
+        _ => Ok(None),
+    })?
+}
+
+/// The build side of a hash join, if the result is the same for all rows and must match some of their variables.
+fn indexed(
+    run: Execution<'_, '_>,
+    step: &BindStep,
+    frame: &DataFrame,
+) -> Result<Option<(JoinTable, Vec<VarId>)>, Error> {
+    if !step.call.vars().all(|var| run.context.constants.constant(var).is_some()) {
+        return Ok(None);
+    }
+    let (keys, outs): (Vec<VarId>, Vec<VarId>) =
+        step.binding.vars().partition(|var| frame.bound(*var).is_ok());
+    let distinct = step.binding.vars().collect::<VarSet>().iter().count();
+    if keys.is_empty() || distinct < keys.len() + outs.len() {
+        return Ok(None);
+    }
+    let found =
+        results(run, step, frame, 1)?.filter(|found| found.errors.is_empty() && !found.rows.is_empty());
+    let Some(found) = found else { return Ok(None) };
+    let mut rows = DataFrame { rows: found.rows.len(), ..DataFrame::empty(frame.cols.len()) };
+    step.binding.vars().zip(found.columns).for_each(|(var, col)| rows.set(var, col));
+    Ok(Some((JoinTable::new(run, rows, keys)?, outs)))
+}
