@@ -9,9 +9,12 @@
 //! [`inner`] (directories), [`tree`] (an open tree) and [`port`] (the source of segments).
 
 pub mod base;
+pub(crate) mod boundary;
+mod decimals;
 pub mod envelope;
 pub mod hash;
 pub mod inner;
+pub(crate) mod key_index;
 pub mod leaf;
 pub(crate) mod leaf_writer;
 pub mod log_leaf;
@@ -20,6 +23,7 @@ pub(crate) mod packed;
 pub mod port;
 pub mod root;
 pub mod schema_segment;
+pub(crate) mod selection;
 pub mod sep;
 pub(crate) mod sketch;
 pub mod stats;
@@ -77,7 +81,7 @@ impl Segment {
     pub fn decode(hash: &Hash, stored: &[u8]) -> Result<Segment> {
         let opened = envelope::open(hash, stored)?;
         let segment = match opened.kind {
-            Kind::Leaf => Leaf::read(opened.payload).map(|leaf| Segment::Leaf(Arc::new(leaf))),
+            Kind::Leaf => Leaf::read(&opened.payload).map(|leaf| Segment::Leaf(Arc::new(leaf))),
             Kind::Inner => Inner::read(&opened.payload).map(Segment::Inner),
             Kind::LogLeaf => LogLeaf::read(opened.payload).map(|leaf| Segment::LogLeaf(Arc::new(leaf))),
             Kind::Schema => SchemaSegment::read(&opened.payload).map(Segment::Schema),

@@ -129,23 +129,27 @@ fn symbols_that_an_earlier_version_indexed_are_in_todays_order() {
 }
 
 #[test]
-fn a_leaf_that_is_read_often_weighs_more_in_the_cache() {
+fn the_cache_counts_decimals_packed_until_they_are_borrowed() {
+    const ROWS: u64 = 2000;
     let (_dir, store) = store();
-    let mut db = with(&Db::empty(INCARNATION, Options::default()), SCHEMA);
-    for n in 0..100 {
-        db = with(&db, &format!("[{{:n/text \"text {n}\"}}]"));
-    }
-    let root = indexed(&store, &db, 1);
-    let opened = Db::open(store.open_root(INCARNATION, root).unwrap().0);
-    let a = opened.schema().attribute_of(&annals_edn::Keyword::new("n/text")).unwrap().id;
-    let mut weights = Vec::new();
+    let schema = "[{:db/ident :n/amount :db/valueType :db.type/bigdec :db/cardinality :db.cardinality/one}]";
+    let amounts: String = (0..ROWS).map(|n| format!("{{:n/amount {n}.25M}}")).collect();
+    let db = with(&with(&Db::empty(INCARNATION, Options::default()), schema), &format!("[{amounts}]"));
+    let base = store.open_root(INCARNATION, indexed(&store, &db, 1)).unwrap().0;
+    let opened = Db::open(base.clone());
+    let a = opened.schema().attribute_of(&annals_edn::Keyword::new("n/amount")).unwrap().id;
+    let range = annals_db::Range::attr(a);
+    let tree = base.base_level().current(annals_db::Index::Aevt);
+    let (leaf, rows) = tree.leaves(&range).next().unwrap().unwrap();
+    let (loaded, packed) = (store.cache_weight(), leaf.weight());
     for _ in 0..6 {
-        let mut rows = annals_db::Batch::new(Some(annals_db::ValueType::String));
-        assert!(opened.scan(&annals_db::Range::attr(a), annals_db::Columns::ALL).next(&mut rows).unwrap());
-        assert_eq!(rows.rows, 100);
-        weights.push(store.cache_weight());
+        let mut batch = annals_db::Batch::new(None);
+        assert!(opened.scan(&range, annals_db::Columns::ALL).next(&mut batch).unwrap());
+        assert_eq!(batch.rows as u64, ROWS);
     }
-    assert!(weights[5] > weights[0] + 100 * 20, "columns of a hundred rows were made: {weights:?}");
+    assert_eq!(leaf.weight(), packed, "scans leave the leaf packed");
+    assert!(rows.map(|row| leaf.v(row)).all(|v| v.value_type() == annals_db::ValueType::BigDec));
+    assert!(store.cache_weight() > loaded + ROWS * 64);
 }
 
 #[test]

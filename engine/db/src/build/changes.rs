@@ -32,12 +32,11 @@ pub(crate) struct FactChange {
 impl FactChange {
     /// Row `row` of a leaf.
     pub(crate) fn row(leaf: &Leaf, row: usize) -> FactChange {
-        let datom = leaf.row(row);
         FactChange {
-            e: datom.e.0,
-            a: datom.a,
-            v: datom.v.to_value(),
-            live: Some(datom.t.0),
+            e: leaf.e(row).0,
+            a: leaf.a(row),
+            v: leaf.value(row),
+            live: Some(leaf.t(row).0),
             ended: leaf.ended(row).map_or(0, |t| t.0),
             known: false,
         }

@@ -17,7 +17,6 @@ use crate::datoms::id::{AttrId, T};
 use crate::datoms::order::Index;
 use crate::datoms::range::{Batch, Columns, Key, Range};
 use crate::excision::Excision;
-use crate::scan::tree::widened;
 use crate::segment::{Base, Stats, Tree};
 use crate::transaction::TxBody;
 
@@ -49,9 +48,10 @@ impl AffectedNodes {
     }
 
     fn mark(&mut self, tree: &Tree, fact: &DatomRef<'_>) {
-        let key = Key { e: Some(fact.e), a: Some(fact.a), v: Some(fact.v.to_value()) };
-        let range = Range::prefix(tree.index(), key);
-        let leaves = tree.leaf_range(&widened(&range).unwrap_or(range));
+        // AVET sorts equal decimals by scale before entity.
+        let e = Some(fact.e).filter(|_| tree.index() != Index::Avet || !fact.v.has_scale());
+        let key = Key { e, a: Some(fact.a), v: Some(fact.v.to_value()) };
+        let leaves = tree.leaf_range(&Range::prefix(tree.index(), key));
         // The last separator before the fact may have been derived from it, or be a prefix of the current boundary.
         for at in leaves {
             self.leaves[at] = true;

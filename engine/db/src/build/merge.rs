@@ -100,7 +100,8 @@ fn rewrite(
 ) -> Result<()> {
     let (index, history) = (changes.index, changes.history);
     for row in 0..leaf.len() {
-        let datom = leaf.row(row);
+        let row = OwnedRow::of(leaf, row);
+        let datom = row.datom();
         let mut replaced = false;
         while let Some(change) = changes.peek() {
             let order = match history {
@@ -120,7 +121,7 @@ fn rewrite(
             writer.excised(datom.a);
             continue;
         }
-        leaves.push(writer, OwnedRow::of(leaf, row))?;
+        leaves.push(writer, row)?;
     }
     Ok(())
 }

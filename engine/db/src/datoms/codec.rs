@@ -8,7 +8,7 @@ use bigdecimal::BigDecimal;
 use bigdecimal::num_bigint::BigInt;
 
 use crate::Result;
-use crate::datoms::decimal::{Decimal, DecimalColumn};
+use crate::datoms::decimal::Decimal;
 use crate::datoms::id::EntityId;
 use crate::datoms::value::{Value, ValueRef, ValueType};
 
@@ -147,24 +147,21 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads `count` values if all are decimals that fit in a word; otherwise consumes nothing.
-    pub(crate) fn decimals(&mut self, count: usize) -> Option<DecimalColumn> {
-        let mut ahead = Reader { buf: self.buf, at: self.at };
-        let decimals = (0..count).map(|_| ahead.decimal()).collect::<Option<_>>()?;
-        self.at = ahead.at;
-        Some(decimals)
-    }
-
-    #[inline]
-    fn decimal(&mut self) -> Option<Decimal> {
-        // The scale, in zigzag form, and the length of the digits take a byte each.
-        let [tag, scale, len @ 1..=8, ref rest @ ..] = self.buf[self.at..] else { return None };
-        if tag != ValueType::BigDec as u8 || scale % 2 == 1 {
-            return None;
+    pub(crate) fn decimals(&mut self, count: usize) -> Option<Vec<Decimal>> {
+        let (mut decimals, mut at) = (vec![Decimal::default(); count], self.at);
+        for decimal in &mut decimals {
+            // The scale, in zigzag form, and the length of the digits take a byte each.
+            let [tag, scale, len @ 1..=8, ref rest @ ..] = *self.buf.get(at..)? else { return None };
+            let word = rest.first_chunk().copied().unwrap_or_else(|| padded(rest));
+            let unused = 64 - 8 * u32::from(len);
+            *decimal = Decimal::new(i64::from_le_bytes(word) << unused >> unused, u32::from(scale / 2))?;
+            if tag != ValueType::BigDec as u8 || scale % 2 == 1 {
+                return None;
+            }
+            at += 3 + usize::from(len);
         }
-        let (highest, lower) = rest.get(..usize::from(len))?.split_last()?;
-        self.at += 3 + usize::from(len);
-        let digits = lower.iter().rfold(i64::from(*highest as i8), |all, byte| all << 8 | i64::from(*byte));
-        Decimal::new(digits, u32::from(scale / 2))
+        self.take(at - self.at).ok()?;
+        Some(decimals)
     }
 
     fn big_int(&mut self) -> Result<BigInt> {
@@ -181,6 +178,12 @@ impl<'a> Reader<'a> {
         }
         Ok(slots.into())
     }
+}
+
+/// Fewer than eight bytes, followed by zeros.
+#[cold]
+fn padded(bytes: &[u8]) -> [u8; 8] {
+    std::array::from_fn(|i| bytes.get(i).copied().unwrap_or(0))
 }
 
 pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {

@@ -48,10 +48,10 @@ impl SharedBytes {
 
 /// The location of one string. `buffer` 0 is the column's own buffer, and `n` is the n-th shared buffer.
 #[derive(Clone, Copy, Debug)]
-struct TextView {
-    buffer: u32,
-    start: u32,
-    len: u32,
+pub(crate) struct TextView {
+    pub(crate) buffer: u32,
+    pub(crate) start: u32,
+    pub(crate) len: u32,
 }
 
 impl TextView {
@@ -101,15 +101,13 @@ impl TextColumn {
         Some(TextColumn { buffers: vec![SharedBytes::Text(text.into())], own: String::new(), views })
     }
 
-    /// A column of views into one string.
-    pub(crate) fn of_views(text: Arc<str>, views: impl Iterator<Item = Range<u32>>) -> TextColumn {
-        let view =
-            |range: Range<u32>| TextView { buffer: 1, start: range.start, len: range.end - range.start };
-        TextColumn {
-            buffers: vec![SharedBytes::Text(text)],
-            own: String::new(),
-            views: views.map(view).collect(),
+    /// Registers `text` unless it is the last buffer, and returns its number and the views to append to.
+    #[inline]
+    pub(crate) fn share_text(&mut self, text: &Arc<str>) -> (u32, &mut Vec<TextView>) {
+        if !matches!(self.buffers.last(), Some(SharedBytes::Text(last)) if Arc::ptr_eq(last, text)) {
+            self.buffers.push(SharedBytes::Text(text.clone()));
         }
+        (self.buffers.len() as u32, &mut self.views)
     }
 
     fn weight(&self) -> usize {
@@ -117,7 +115,7 @@ impl TextColumn {
         self.views.len() * size_of::<TextView>() + self.own.len() + shared
     }
 
-    /// The string in row `i`. O(1), or O(len) for a segment's strings, which are validated.
+    /// The string in row `i`. O(1), or O(len) for a buffer of bytes, which is validated.
     #[inline]
     #[must_use]
     pub fn get(&self, i: usize) -> &str {

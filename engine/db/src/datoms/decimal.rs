@@ -33,6 +33,21 @@ pub struct DecimalColumn {
 type BoxedRows = OnceLock<Box<[Value]>>;
 
 impl Decimal {
+    /// The number of low bits of a word that hold the scale.
+    pub(crate) const SCALE_BITS: u32 = SCALE_BITS;
+
+    /// The inverse of [`Decimal::word`].
+    #[inline]
+    pub(crate) fn from_word(word: i64) -> Decimal {
+        Decimal(word)
+    }
+
+    /// The digits and the scale in one word.
+    #[inline]
+    pub(crate) fn word(self) -> i64 {
+        self.0
+    }
+
     /// `digits` / 10^`scale`, if that fits.
     #[inline]
     #[must_use]
@@ -218,7 +233,7 @@ mod tests {
             assert_eq!(Decimal::of(&column.get(i)), Some(*x));
             let mut bytes = Vec::new();
             put_value(&mut bytes, column.get(i));
-            assert_eq!(Reader::new(&bytes).decimals(1).unwrap().rows(), [*x]);
+            assert_eq!(Reader::new(&bytes).decimals(1).unwrap(), [*x]);
             for (j, y) in all.iter().enumerate() {
                 assert_eq!(x.cmp_index(*y), column.get(i).cmp_index(&column.get(j)));
                 assert_eq!(x.normalized() == y.normalized(), column.get(i).identical(&column.get(j)));

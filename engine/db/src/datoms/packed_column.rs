@@ -118,6 +118,13 @@ impl PackedColumn {
         }
     }
 
+    pub(crate) fn reserve(&mut self, more: usize) {
+        match self {
+            Plain(column) => column.reserve(more),
+            Decimals(decimals) => decimals.rows_mut().reserve(more),
+        }
+    }
+
     #[inline]
     pub(crate) fn clear(&mut self) {
         match self {

@@ -1,13 +1,11 @@
 //! A tree as a sorted source: reads leaves in order, selects the rows that are visible in the window, and copies them
 //! by column.
 
-use std::cmp::Ordering;
-use std::collections::VecDeque;
 use std::ops::{Bound, Range as Rows};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use super::by_value::contains;
-use super::fill;
+use smallvec::SmallVec;
+
 use super::level_endings::LevelEndings;
 use crate::Result;
 use crate::attribute_columns::{FactEvent, FactHistory, Window};
@@ -15,7 +13,8 @@ use crate::datoms::datom::DatomRef;
 use crate::datoms::gallop::gallop;
 use crate::datoms::order::Index;
 use crate::datoms::range::{BATCH_ROWS, Columns, Key, PackedBatch, Range};
-use crate::datoms::value::ValueType;
+use crate::datoms::value::{Value, ValueType};
+use crate::segment::selection::Selection;
 use crate::segment::zone::Zone;
 use crate::segment::{Leaf, Span, Tree};
 
@@ -36,14 +35,12 @@ pub(crate) struct TreeCursor {
     role: TreeRole,
     window: Window,
     range: Range,
-    /// the requested range, if `range` had to be widened
-    asked: Option<Range>,
     /// the values that the reader needs
     wanted: Option<Zone>,
     /// leaves not yet read
     leaves: Rows<usize>,
     /// the loaded rows of the range, head first; no part is empty
-    parts: VecDeque<LeafRows>,
+    parts: SmallVec<[LeafRows; 1]>,
 }
 
 struct LeafRows {
@@ -51,20 +48,21 @@ struct LeafRows {
     rows: Rows<usize>,
     /// every row is visible as stored
     clear: bool,
+    /// the value of the first row, if it is a decimal and has been borrowed
+    boxed: OnceLock<Value>,
 }
 
 impl LeafRows {
-    /// The first of `rows` that is visible on its own; `rows.end` if there is none.
-    fn next_shown(&self, role: TreeRole, window: &Window, mut rows: Rows<usize>) -> usize {
-        let end = rows.end;
-        let found = match self.leaf.ready() {
-            Some(dense) => dense.seen(window, self.clear).and_then(|seen| rows.find(|&row| seen.shows(row))),
-            None => rows.find(|&row| is_shown(role, window, &self.leaf, row)),
-        };
-        found.unwrap_or(end)
+    fn skip_to(&mut self, row: usize) {
+        if row != self.rows.start {
+            self.rows.start = row;
+            self.boxed.take();
+        }
     }
 }
 
+/// Up to this many rows are tested for visibility individually instead of by column.
+const FEW_ROWS: usize = 8;
 /// The number of leaves that a scan prefetches.
 const PREFETCH_LEAVES: usize = 8;
 
@@ -76,20 +74,15 @@ impl TreeCursor {
         range: &Range,
         wanted: Option<Zone>,
     ) -> Option<TreeCursor> {
-        let wide = widened(range);
-        let asked = wide.is_some().then(|| range.clone());
-        let range = wide.unwrap_or_else(|| range.clone());
-        let leaves = tree.leaf_range(&range);
-        let (tree, window) = (tree.clone(), *window);
+        let leaves = tree.leaf_range(range);
         (!leaves.is_empty()).then(|| TreeCursor {
-            tree,
+            tree: tree.clone(),
             role,
-            window,
-            range,
-            asked,
+            window: *window,
+            range: range.clone(),
             wanted,
             leaves,
-            parts: VecDeque::new(),
+            parts: SmallVec::new(),
         })
     }
 
@@ -129,21 +122,21 @@ impl TreeCursor {
 
     fn drop_unshown(&mut self) {
         let skips = self.skips();
-        while let Some(part) = self.parts.front_mut() {
+        while let Some(part) = self.parts.first_mut() {
             if skips && !part.clear {
-                part.rows.start = part.next_shown(self.role, &self.window, part.rows.clone());
+                let shown = part.rows.clone().find(|row| part.leaf.is_shown(*row, &self.window));
+                part.skip_to(shown.unwrap_or(part.rows.end));
             }
             if !part.rows.is_empty() {
                 return;
             }
-            self.parts.pop_front();
+            self.parts.remove(0);
         }
     }
 
     fn head_fills_parts(&self) -> bool {
-        let (Some(head), Some(last)) = (self.head(), self.parts.back()) else { return false };
-        let last = last.leaf.row(last.rows.end - 1);
-        self.tree.index().cmp_eav(&head, &last) == Ordering::Equal
+        let (Some(head), Some(last)) = (self.head(), self.parts.last()) else { return false };
+        last.leaf.cmp_row(last.rows.end - 1, &head).is_eq()
     }
 
     fn read_leaf(&mut self) -> Result<()> {
@@ -155,61 +148,40 @@ impl TreeCursor {
         if !self.leaves.is_empty() && at % PREFETCH_LEAVES == 0 {
             self.tree.prefetch(self.leaves.start..self.leaves.end.min(self.leaves.start + PREFETCH_LEAVES));
         }
-        let span = self.tree.entries()[at].span;
-        if self.skips() && shows_nothing(self.role, &self.window, &span) {
+        let clear = self.role == TreeRole::Current && self.tree.covers(at, &self.window);
+        if !clear && self.skips() && shows_nothing(self.role, &self.window, &self.tree.entries()[at].span) {
             return Ok(());
         }
         let leaf = self.tree.leaf(at)?;
         if wanted.is_some() {
             self.tree.note_zone(at, &leaf);
         }
-        let mut rows = leaf.rows(&self.range);
-        if let Some(asked) = &self.asked {
-            let inside = |i: &usize| contains(asked, &leaf.row(*i));
-            let start = rows.clone().find(inside).unwrap_or(rows.end);
-            rows = start..rows.clone().rev().find(inside).map_or(start, |last| last + 1);
-        }
+        let rows = leaf.rows(&self.range);
         if !rows.is_empty() {
-            let clear = self.role == TreeRole::Current && self.tree.covers(at, &self.window);
-            self.tree.dense(at, &leaf, rows.len());
-            self.parts.push_back(LeafRows { leaf, rows, clear });
+            self.parts.push(LeafRows { leaf, rows, clear, boxed: OnceLock::new() });
         }
         Ok(())
     }
 
     pub(crate) fn head(&self) -> Option<DatomRef<'_>> {
-        self.parts.front().map(|part| part.leaf.row(part.rows.start))
+        self.parts.first().map(|part| part.leaf.row_in(part.rows.start, &part.boxed))
     }
 
-    /// Emits the visible rows of the first leaf that come before `bound`, until the batch is full.
+    /// Emits visible rows of the first leaf that come before `bound`, at most until the batch is full.
     pub(crate) fn emit(&mut self, bound: Option<&DatomRef<'_>>, columns: Columns, batch: &mut PackedBatch) {
-        let Some(part) = self.parts.front_mut() else { return };
-        let index = self.tree.index();
-        let before = |bound: &DatomRef<'_>| {
-            gallop(part.rows.clone(), |i| index.cmp_eav(&part.leaf.row(i), bound) == Ordering::Less)
-        };
-        let to = bound.map_or(part.rows.end, before);
-        if let Some(dense) = part.leaf.ready() {
-            part.rows.start = match dense.seen(&self.window, part.clear) {
-                Some(seen) => fill::lines_shown(seen, dense.base, part.rows.start..to, columns, batch),
-                None => to,
-            };
-            return;
+        let Some(part) = self.parts.first_mut() else { return };
+        let leaf = &*part.leaf;
+        let mut rows = part.rows.start..part.rows.end.min(part.rows.start + BATCH_ROWS - batch.rows);
+        if let Some(bound) = bound {
+            rows.end = gallop(rows.clone(), |i| leaf.cmp_row(i, bound).is_lt());
         }
+        let end = rows.end;
         if part.clear {
-            let end = to.min(part.rows.start + BATCH_ROWS - batch.rows);
-            part.leaf.slice_packed(part.rows.start..end, columns, batch);
-            part.rows.start = end;
-            return;
+            leaf.slice_packed(rows, columns, batch);
+        } else {
+            emit_shown(leaf, rows, &self.window, columns, batch);
         }
-        let shown = |i: usize| is_shown(self.role, &self.window, &part.leaf, i);
-        while part.rows.start < to && batch.rows < BATCH_ROWS {
-            let start = part.rows.start;
-            let most = to.min(start + BATCH_ROWS - batch.rows);
-            let end = (start..most).find(|&i| !shown(i)).unwrap_or(most);
-            part.leaf.slice_packed(start..end, columns, batch);
-            part.rows.start = (end..to).find(|&i| shown(i)).unwrap_or(to);
-        }
+        part.skip_to(end);
     }
 
     /// Appends the events of the head's fact, and returns the number of rows that they span. All those rows are loaded.
@@ -218,7 +190,7 @@ impl TreeCursor {
         let rows = self.parts.iter().flat_map(|part| part.rows.clone().map(move |i| (&part.leaf, i)));
         let mut count = 0;
         for (leaf, i) in rows {
-            if count > 0 && self.tree.index().cmp_eav(&leaf.row(i), &head) != Ordering::Equal {
+            if count > 0 && leaf.cmp_row(i, &head).is_ne() {
                 break;
             }
             push_marks(leaf, i, marks);
@@ -228,14 +200,14 @@ impl TreeCursor {
     }
 
     pub(crate) fn advance(&mut self, mut rows: usize) {
-        while let Some(part) = self.parts.front_mut() {
+        while let Some(part) = self.parts.first_mut() {
             let passed = rows.min(part.rows.len());
-            part.rows.start += passed;
+            part.skip_to(part.rows.start + passed);
             rows -= passed;
             if !part.rows.is_empty() {
                 return;
             }
-            self.parts.pop_front();
+            self.parts.remove(0);
         }
     }
 }
@@ -247,9 +219,17 @@ pub(crate) fn push_marks(leaf: &Leaf, i: usize, marks: &mut FactHistory) {
     marks.extend(leaf.ended(i).map(|t| mark(t.0, false)));
 }
 
-/// True if row `i` is visible without regard to other rows of its fact.
-fn is_shown(role: TreeRole, window: &Window, leaf: &Leaf, i: usize) -> bool {
-    window.shows(leaf.t(i).0) && (role == TreeRole::Current || leaf.ended(i).is_some_and(|t| t.0 > window.hi))
+/// Emits those of `rows` that are visible without regard to other rows of their facts.
+fn emit_shown(leaf: &Leaf, rows: Rows<usize>, window: &Window, columns: Columns, batch: &mut PackedBatch) {
+    if rows.len() <= FEW_ROWS {
+        let shown: SmallVec<[u32; FEW_ROWS]> =
+            rows.filter(|row| leaf.is_shown(*row, window)).map(|row| row as u32).collect();
+        return leaf.select_into(&Selection::list(&shown), columns, batch);
+    }
+    let mut shown = Vec::with_capacity(rows.len());
+    leaf.shown_rows(rows.clone(), window, &mut shown);
+    let selection = if shown.len() == rows.len() { Selection::Range(rows) } else { Selection::list(&shown) };
+    leaf.select_into(&selection, columns, batch);
 }
 
 fn shows_nothing(role: TreeRole, window: &Window, span: &Span) -> bool {

@@ -2,7 +2,7 @@
 
 use smallvec::SmallVec;
 
-use super::tree::{TreeRole, push_marks, widened};
+use super::tree::{TreeRole, push_marks};
 use crate::Result;
 use crate::attribute_columns::{FactHistory, Window};
 use crate::datoms::id::EntityId;
@@ -39,7 +39,7 @@ impl<'a> TreeRow<'a> {
     pub(crate) fn value(&self) -> Value {
         match self {
             TreeRow::Event(event) => event.value(),
-            TreeRow::Leaf(leaf, i) => leaf.v(*i).to_value(),
+            TreeRow::Leaf(leaf, i) => leaf.value(*i),
         }
     }
 }
@@ -69,16 +69,11 @@ impl Sources {
         range: &Range,
         mut visit: impl FnMut(TreeRow<'_>, &FactHistory),
     ) -> Result<()> {
-        let wide = widened(range);
-        let read = wide.as_ref().unwrap_or(range);
         let mut marks = FactHistory::new();
         for (tree, _) in self.trees(range.index, window) {
-            for at in tree.leaf_range(read) {
+            for at in tree.leaf_range(range) {
                 let leaf = tree.leaf(at)?;
-                for i in leaf.rows(read) {
-                    if wide.is_some() && !super::by_value::contains(range, &leaf.row(i)) {
-                        continue;
-                    }
+                for i in leaf.rows(range) {
                     marks.clear();
                     push_marks(&leaf, i, &mut marks);
                     visit(TreeRow::Leaf(&leaf, i), &marks);

@@ -13,8 +13,6 @@
 //! 40     payload
 //! ```
 
-use std::sync::Arc;
-
 use annals_edn::{Code, Error};
 use lz4::block::CompressionMode;
 
@@ -76,7 +74,7 @@ pub(crate) struct Opened {
     pub(crate) version: u8,
     pub(crate) kind: Kind,
     pub(crate) build: Build,
-    pub(crate) payload: Arc<[u8]>,
+    pub(crate) payload: Box<[u8]>,
 }
 
 /// Wraps a payload in its envelope, compressed if that saves at least an eighth. Deterministic.
@@ -140,7 +138,7 @@ fn kind(tag: u8) -> Result<Kind> {
     kinds.into_iter().find(|kind| *kind as u8 == tag).ok_or_else(|| damaged("unknown segment kind"))
 }
 
-fn decode(codec: u8, body: &[u8], decoded: usize) -> Result<Arc<[u8]>> {
+fn decode(codec: u8, body: &[u8], decoded: usize) -> Result<Box<[u8]>> {
     match codec {
         CODEC_NONE if body.len() == decoded => Ok(body.into()),
         CODEC_LZ4 if decoded / LZ4_MAX_RATIO <= body.len() => {

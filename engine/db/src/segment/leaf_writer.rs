@@ -37,9 +37,8 @@ pub(crate) struct OwnedRow {
 impl OwnedRow {
     /// Row `at` of a leaf.
     pub(crate) fn of(leaf: &Leaf, at: usize) -> OwnedRow {
-        let datom = leaf.row(at);
         let ended = leaf.ended(at).map_or(0, |t| t.0);
-        OwnedRow { e: datom.e.0, a: datom.a, v: datom.v.to_value(), t: datom.t.0, ended }
+        OwnedRow { e: leaf.e(at).0, a: leaf.a(at), v: leaf.value(at), t: leaf.t(at).0, ended }
     }
 
     pub(crate) fn datom(&self) -> DatomRef<'_> {

@@ -14,18 +14,17 @@
 //! ```
 //! Named tempids are read from the body.
 
-use std::sync::Arc;
-
 use super::packed::{PADDING, PackedIntegers, put_packed};
 use crate::Result;
 use crate::datoms::codec::{Reader, damaged};
+use crate::datoms::gallop::search;
 use crate::datoms::id::T;
 use crate::transaction::TxBody;
 
 /// Consecutive transactions.
 #[derive(Debug)]
 pub struct LogLeaf {
-    payload: Arc<[u8]>,
+    payload: Box<[u8]>,
     len: usize,
     first: T,
     instants: PackedIntegers,
@@ -85,19 +84,19 @@ impl LogLeaf {
     /// `:db/txInstant` of row `i`. O(1).
     #[must_use]
     pub fn instant(&self, i: usize) -> i64 {
-        self.instants.get(&self.payload, i)
+        self.instants.get(i)
     }
 
     /// The entity counter after row `i`. O(1).
     #[must_use]
     pub fn next_counter(&self, i: usize) -> u64 {
-        self.counters.get(&self.payload, i) as u64
+        self.counters.get(i) as u64
     }
 
     /// The id that the client chose for row `i`. O(1).
     #[must_use]
     pub fn client_id(&self, i: usize) -> Option<u128> {
-        (self.chosen.get(&self.payload, i) != 0).then(|| u128::from_le_bytes(self.raw(self.client_ids, i)))
+        (self.chosen.get(i) != 0).then(|| u128::from_le_bytes(self.raw(self.client_ids, i)))
     }
 
     /// Hash of the request bytes of row `i`. O(1).
@@ -115,7 +114,7 @@ impl LogLeaf {
     /// The encoded body of row `i`, as in the Raft log and the feed. O(1).
     #[must_use]
     pub fn body_bytes(&self, i: usize) -> &[u8] {
-        let offset = |i| self.bodies + self.offsets.get(&self.payload, i) as usize;
+        let offset = |i| self.bodies + self.offsets.get(i) as usize;
         &self.payload[offset(i)..offset(i + 1)]
     }
 
@@ -130,12 +129,12 @@ impl LogLeaf {
     /// How many rows have an instant not after `instant`. O(log n): instants never go backwards.
     #[must_use]
     pub fn rows_until(&self, instant: i64) -> usize {
-        self.instants.partition(&self.payload, 0..self.len, |x| x <= instant)
+        search(0..self.len, |i| self.instant(i) <= instant)
     }
 
     /// Appends the instants of `rows`.
     pub fn instants_into(&self, rows: std::ops::Range<usize>, out: &mut Vec<i64>) {
-        self.instants.each(&self.payload, rows, |instant| out.push(instant));
+        self.instants.chunks(rows, |instants| out.extend_from_slice(instants));
     }
 
     fn raw<const N: usize>(&self, start: usize, i: usize) -> [u8; N] {
@@ -160,7 +159,7 @@ impl LogLeaf {
         })
     }
 
-    pub(crate) fn read(payload: Arc<[u8]>) -> Result<LogLeaf> {
+    pub(crate) fn read(payload: Box<[u8]>) -> Result<LogLeaf> {
         let mut reader = Reader::new(&payload);
         let len = reader.u32()? as usize;
         let first = T(reader.u64()?);
@@ -179,12 +178,7 @@ impl LogLeaf {
         let bytes = reader.u32()? as usize;
         let bodies = reader.position();
         reader.take(bytes)?;
-        let (mut ordered, mut last) = (true, 0);
-        offsets.each(&payload, 0..len + 1, |offset| {
-            ordered &= (last..=bytes as i64).contains(&offset);
-            last = offset;
-        });
-        if !ordered || reader.left() != PADDING {
+        if !offsets.are_offsets(len + 1, bytes, |_| true) || reader.left() != PADDING {
             return Err(damaged("transaction offsets are outside the log leaf"));
         }
         Ok(LogLeaf {
@@ -198,7 +192,7 @@ impl LogLeaf {
             digests,
             offsets,
             bodies,
-            payload: payload.clone(),
+            payload,
         })
     }
 

@@ -11,6 +11,9 @@
 //! A number is base + its bits, wrapping. Widths are 0–56 and 64, so that eight bytes always hold one number; a payload
 //! ends with eight zero bytes, so that loading them never leaves it.
 
+use std::ops::Range;
+
+use super::selection::Selection;
 use crate::Result;
 use crate::datoms::codec::{Reader, damaged};
 
@@ -19,130 +22,179 @@ pub(crate) const BLOCK: usize = 128;
 /// Zero bytes at the end of every payload that holds packed numbers.
 pub(crate) const PADDING: usize = 8;
 const MAX_WIDTH: u32 = 56;
+/// Numbers are unpacked in groups of this size, each of which starts at a byte boundary.
+const GROUP: usize = 8;
+/// Zero bytes after the bits in memory, so that an incomplete last group can be unpacked.
+const GROUP_PADDING: usize = GROUP * 8 + PADDING;
 
-/// A column of integers; its bits stay in the payload.
+/// The lowest `width` bits, by width.
+static MASKS: [u64; 256] = {
+    let (mut masks, mut width) = ([u64::MAX; 256], 0);
+    while width < 64 {
+        masks[width] = (1 << width) - 1;
+        width += 1;
+    }
+    masks
+};
+
+/// A column of integers.
 #[derive(Debug)]
 pub(crate) struct PackedIntegers {
-    len: usize,
-    form: PackedForm,
+    /// empty if every number is `constant`
+    blocks: Box<[MiniBlock]>,
+    bits: Box<[u8]>,
+    constant: i64,
 }
 
-#[derive(Debug)]
-enum PackedForm {
-    Constant(i64),
-    Blocks(Box<[MiniBlock]>),
-}
-
-/// One mini-block: `at` is the offset of its bits in the payload.
+/// One mini-block: `at` is the offset of its bits, in bytes.
 #[derive(Clone, Copy, Debug)]
 struct MiniBlock {
     base: i64,
     at: u32,
-    width: u32,
-}
-
-impl MiniBlock {
-    fn mask(self) -> u64 {
-        u64::MAX.checked_shr(64 - self.width).unwrap_or(0)
-    }
-
-    #[inline]
-    fn get(self, mask: u64, payload: &[u8], k: usize) -> i64 {
-        let bit = k * self.width as usize;
-        let byte = self.at as usize + bit / 8;
-        let word: [u8; 8] = payload[byte..byte + 8].try_into().expect("a slice of eight bytes");
-        let bits = u64::from_le_bytes(word) >> (bit % 8) & mask;
-        self.base.wrapping_add(bits as i64)
-    }
+    width: u8,
 }
 
 impl PackedIntegers {
-    /// Number `i`. O(1); panics past the end like a slice.
+    /// Packs `numbers`.
+    pub(crate) fn of(numbers: &[i64]) -> PackedIntegers {
+        let mut encoded = Vec::with_capacity(numbers.len() * 4);
+        put_packed(&mut encoded, numbers);
+        encoded.extend_from_slice(&[0; PADDING]);
+        PackedIntegers::read(&mut Reader::new(&encoded), numbers.len()).expect("it was just encoded")
+    }
+
+    /// Number `i`, which must exist. O(1).
     #[inline]
-    pub(crate) fn get(&self, payload: &[u8], i: usize) -> i64 {
-        debug_assert!(i < self.len);
-        match &self.form {
-            PackedForm::Constant(value) => *value,
-            PackedForm::Blocks(blocks) => {
-                let block = blocks[i / BLOCK];
-                block.get(block.mask(), payload, i % BLOCK)
-            }
+    pub(crate) fn get(&self, i: usize) -> i64 {
+        let Some(block) = self.blocks.get(i / BLOCK) else { return self.constant };
+        let bit = i % BLOCK * usize::from(block.width);
+        let bits = load(&self.bits, block.at as usize + bit / 8) >> (bit % 8);
+        block.base.wrapping_add((bits & MASKS[usize::from(block.width)]) as i64)
+    }
+
+    /// Calls `sink` with the numbers of `rows`, in order, one mini-block at a time. Under 0.5 ns per number.
+    #[inline]
+    pub(crate) fn chunks(&self, rows: Range<usize>, mut sink: impl FnMut(&[i64])) {
+        let (mut numbers, mut row) = ([0; BLOCK], rows.start);
+        while row < rows.end {
+            let start = row % BLOCK;
+            let end = BLOCK.min(start + rows.end - row);
+            self.unpack(row / BLOCK, start / GROUP..end.div_ceil(GROUP), &mut numbers);
+            sink(&numbers[start..end]);
+            row += end - start;
         }
     }
 
-    /// Calls `sink` with the numbers of `rows`, in order. About 1 ns each.
+    /// Appends the converted numbers of `rows` to `out`.
     #[inline]
-    pub(crate) fn each(&self, payload: &[u8], rows: std::ops::Range<usize>, mut sink: impl FnMut(i64)) {
-        match &self.form {
-            PackedForm::Constant(value) => rows.for_each(|_| sink(*value)),
-            PackedForm::Blocks(blocks) => {
-                let mut i = rows.start;
-                while i < rows.end {
-                    let block = blocks[i / BLOCK];
-                    let (mask, end) = (block.mask(), rows.end.min((i / BLOCK + 1) * BLOCK));
-                    (i..end).for_each(|i| sink(block.get(mask, payload, i % BLOCK)));
-                    i = end;
-                }
-            }
-        }
-    }
-
-    /// The first row of `rows` whose number is not `before`, by binary search. `before` must hold for a prefix.
-    pub(crate) fn partition(
+    pub(crate) fn map_into<T>(
         &self,
-        payload: &[u8],
-        rows: std::ops::Range<usize>,
-        mut before: impl FnMut(i64) -> bool,
-    ) -> usize {
-        let (mut low, mut high) = (rows.start, rows.end);
-        while low < high {
-            let middle = (low + high) / 2;
-            if before(self.get(payload, middle)) { low = middle + 1 } else { high = middle }
+        rows: &Selection<'_>,
+        out: &mut Vec<T>,
+        convert: impl Fn(i64) -> T + Copy,
+    ) {
+        match rows {
+            Selection::Range(rows) if rows.len() > GROUP => {
+                out.reserve(rows.len());
+                self.chunks(rows.clone(), |chunk| {
+                    out.extend(chunk.iter().map(move |number| convert(*number)))
+                });
+            }
+            _ => rows.map_into(out, move |row| convert(self.get(row))),
         }
-        low
+    }
+
+    /// Writes the numbers of some groups of a mini-block to their positions in `numbers`.
+    fn unpack(&self, block: usize, groups: Range<usize>, numbers: &mut [i64; BLOCK]) {
+        let out = &mut numbers.as_chunks_mut::<GROUP>().0[groups.clone()];
+        let Some(&MiniBlock { base, at, width }) = self.blocks.get(block) else {
+            return out.fill([self.constant; GROUP]);
+        };
+        let bits = &self.bits[at as usize + groups.start * usize::from(width)..];
+        macro_rules! by_width {
+            ($($width:literal)*) => {
+                match width {
+                    0 => out.fill([base; GROUP]),
+                    $($width => unpack::<$width>(bits, base, out),)*
+                    _ => unpack::<64>(bits, base, out),
+                }
+            };
+        }
+        by_width!(
+            1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28
+            29 30 31 32 33 34 35 36 37 38 39 40 41 42 43 44 45 46 47 48 49 50 51 52 53 54 55 56
+        );
+    }
+
+    /// True if the first `len` numbers ascend within `0..=greatest`, and each satisfies `is_valid`.
+    pub(crate) fn are_offsets(&self, len: usize, greatest: usize, is_valid: impl Fn(usize) -> bool) -> bool {
+        let (mut valid, mut last) = (true, 0);
+        self.chunks(0..len, |offsets| {
+            for &offset in offsets {
+                valid &= (last..=greatest as i64).contains(&offset) && is_valid(offset as usize);
+                last = offset;
+            }
+        });
+        valid
     }
 
     /// Bytes on the heap.
     pub(crate) fn heap_bytes(&self) -> usize {
-        match &self.form {
-            PackedForm::Constant(_) => 0,
-            PackedForm::Blocks(blocks) => blocks.len() * size_of::<MiniBlock>(),
-        }
+        size_of_val(&*self.blocks) + self.bits.len()
     }
 
     /// Reads a column of `len` numbers. `reader` runs over the whole payload, padding included.
     pub(crate) fn read(reader: &mut Reader<'_>, len: usize) -> Result<PackedIntegers> {
-        let form = match reader.u8()? {
-            0 => PackedForm::Constant(reader.i64()?),
-            1 => PackedForm::Blocks(read_blocks(reader, len)?),
-            _ => return Err(damaged("unknown column encoding")),
-        };
-        Ok(PackedIntegers { len, form })
+        match reader.u8()? {
+            0 => Ok(PackedIntegers { blocks: Box::default(), bits: Box::default(), constant: reader.i64()? }),
+            1 => read_blocks(reader, len),
+            _ => Err(damaged("unknown column encoding")),
+        }
     }
 }
 
-fn read_blocks(reader: &mut Reader<'_>, len: usize) -> Result<Box<[MiniBlock]>> {
+#[inline]
+fn load(bits: &[u8], byte: usize) -> u64 {
+    u64::from_le_bytes(bits[byte..byte + 8].try_into().expect("a slice of eight bytes"))
+}
+
+/// With a constant width, every offset, shift and mask within a group is a constant too.
+#[inline(never)]
+fn unpack<const WIDTH: usize>(bits: &[u8], base: i64, out: &mut [[i64; GROUP]]) {
+    let mask = u64::MAX >> (64 - WIDTH);
+    for (group, numbers) in out.iter_mut().enumerate() {
+        let bits = &bits[group * WIDTH..][..WIDTH + PADDING];
+        for (k, number) in numbers.iter_mut().enumerate() {
+            let bit = k * WIDTH;
+            // A narrow group fits in one word.
+            let word = if WIDTH <= 8 { load(bits, 0) >> bit } else { load(bits, bit / 8) >> (bit % 8) };
+            *number = base.wrapping_add((word & mask) as i64);
+        }
+    }
+}
+
+fn read_blocks(reader: &mut Reader<'_>, len: usize) -> Result<PackedIntegers> {
     let bits_len = reader.u32()? as usize;
     let count = len.div_ceil(BLOCK);
     if count.saturating_mul(12) > reader.left() {
         return Err(damaged("column directory is truncated"));
     }
-    let start = reader.position() + count * 12;
     let mut blocks = Vec::with_capacity(count);
     for k in 0..count {
         let (base, packed) = (reader.i64()?, reader.u32()?);
-        let (at, width) = ((packed >> 8) as usize, packed & 0xff);
+        let (at, width) = (packed >> 8, packed & 0xff);
         let rows = BLOCK.min(len - k * BLOCK);
-        if (width > MAX_WIDTH && width != 64) || at + (rows * width as usize).div_ceil(8) > bits_len {
+        if (width > MAX_WIDTH && width != 64) || at as usize + (rows * width as usize).div_ceil(8) > bits_len
+        {
             return Err(damaged("mini-block is outside its column"));
         }
-        blocks.push(MiniBlock { base, at: (start + at) as u32, width });
+        blocks.push(MiniBlock { base, at, width: width as u8 });
     }
-    reader.take(bits_len)?;
+    let bits = [reader.take(bits_len)?, &[0; GROUP_PADDING]].concat();
     if reader.left() < PADDING {
         return Err(damaged("padding is missing"));
     }
-    Ok(blocks.into())
+    Ok(PackedIntegers { blocks: blocks.into(), bits: bits.into(), constant: 0 })
 }
 
 /// Writes what [`PackedIntegers::read`] reads.
@@ -153,10 +205,10 @@ pub(crate) fn put_packed(out: &mut Vec<u8>, numbers: &[i64]) {
         out.extend_from_slice(&first.to_le_bytes());
         return;
     }
-    let (mut directory, mut bits) = (Vec::new(), Vec::new());
+    let (mut directory, mut bits) = (Vec::new(), Vec::with_capacity(numbers.len() * 4));
     for block in numbers.chunks(BLOCK) {
         let base = block.iter().copied().min().expect("a chunk is never empty");
-        let spread = block.iter().map(|&number| number.wrapping_sub(base) as u64).max().unwrap_or(0);
+        let spread = block.iter().fold(0, |all, &number| all | number.wrapping_sub(base) as u64);
         let width = match 64 - spread.leading_zeros() {
             width if width > MAX_WIDTH => 64,
             width => width,
@@ -172,19 +224,18 @@ pub(crate) fn put_packed(out: &mut Vec<u8>, numbers: &[i64]) {
 }
 
 fn put_bits(out: &mut Vec<u8>, block: &[i64], base: i64, width: u32) {
-    let (mut held, mut filled) = (0_u128, 0);
+    let (mut held, mut filled) = (0_u64, 0);
     for &number in block {
-        held |= u128::from(number.wrapping_sub(base) as u64) << filled;
+        let bits = number.wrapping_sub(base) as u64;
+        held |= bits << filled;
         filled += width;
-        while filled >= 8 {
-            out.push(held as u8);
-            held >>= 8;
-            filled -= 8;
+        if filled >= 64 {
+            out.extend_from_slice(&held.to_le_bytes());
+            filled -= 64;
+            held = bits.checked_shr(width - filled).unwrap_or(0);
         }
     }
-    if filled > 0 {
-        out.push(held as u8);
-    }
+    out.extend_from_slice(&held.to_le_bytes()[..filled.div_ceil(8) as usize]);
 }
 
 #[cfg(test)]
@@ -193,42 +244,33 @@ mod tests {
 
     use super::*;
 
-    fn packed(numbers: &[i64]) -> (Vec<u8>, PackedIntegers) {
-        let mut out = Vec::new();
-        put_packed(&mut out, numbers);
-        out.extend_from_slice(&[0; PADDING]);
-        let packed = PackedIntegers::read(&mut Reader::new(&out), numbers.len()).unwrap();
-        (out, packed)
+    #[test]
+    fn numbers_of_every_width_come_back() {
+        let seed = |i: i64| (i * i + 1).wrapping_mul(0x2545_F491_4F6C_DD1D);
+        for (shift, len) in (0..64).flat_map(|shift| [0, 1, 9, 128, 300].map(|len| (shift, len))) {
+            // The second mini-block is constant.
+            let numbers: Vec<i64> =
+                (0..len).map(|i| seed(if i / 128 == 1 { 0 } else { i }) >> shift).collect();
+            let column = PackedIntegers::of(&numbers);
+            assert_eq!(Vec::from_iter((0..numbers.len()).map(|i| column.get(i))), numbers);
+            for rows in [0..numbers.len(), numbers.len() / 3..numbers.len() * 9 / 10] {
+                let mut read = Vec::new();
+                column.map_into(&Selection::Range(rows.clone()), &mut read, |number| number);
+                assert_eq!(read, numbers[rows]);
+            }
+        }
     }
 
     proptest! {
-        #[test]
-        fn numbers_come_back(shift in 0_u32..64, seeds in prop::collection::vec(any::<i64>(), 0..500)) {
-            let numbers: Vec<i64> = seeds.iter().map(|seed| seed >> shift).collect();
-            let (payload, column) = packed(&numbers);
-            for (i, number) in numbers.iter().enumerate() {
-                prop_assert_eq!(column.get(&payload, i), *number);
-            }
-            let middle = numbers.len() / 3..numbers.len();
-            let mut read = Vec::new();
-            column.each(&payload, middle.clone(), |number| read.push(number));
-            prop_assert_eq!(&read, &numbers[middle]);
-        }
-
         #[test]
         fn garbage_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..200), len in 0_usize..300) {
             let mut bytes = bytes;
             if let Some(form) = bytes.first_mut() { *form &= 1; }
             if let Ok(column) = PackedIntegers::read(&mut Reader::new(&bytes), len) {
-                (0..len).for_each(|i| { column.get(&bytes, i); });
+                let mut read = Vec::new();
+                column.chunks(0..len, |chunk| read.extend_from_slice(chunk));
+                prop_assert_eq!(read, Vec::from_iter((0..len).map(|i| column.get(i))));
             }
         }
-    }
-
-    #[test]
-    fn search_finds_the_border() {
-        let numbers: Vec<i64> = (0..1000).map(|i| i / 3).collect();
-        let (payload, column) = packed(&numbers);
-        assert_eq!(column.partition(&payload, 0..1000, |x| x < 100), 300);
     }
 }

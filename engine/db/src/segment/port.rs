@@ -22,8 +22,15 @@ pub trait SegmentPort: Send + Sync {
     /// Hints that these segments will be requested soon.
     fn prefetch(&self, _hashes: &[Hash]) {}
 
-    /// Reports that a segment has grown in memory since it was returned, so that a cache can update its weight.
+    /// Reports that a segment has grown in memory since it was returned, so that a cache can update its weight. The
+    /// engine does not call this: a cache observes a leaf with [`super::Leaf::on_growth`].
     fn grown(&self, _hash: &Hash) {}
+
+    /// A number that a cache changes when it needs to know which segments are still in use. A tree holds weak references
+    /// to its leaves, and requests a leaf again on its first use in each epoch.
+    fn epoch(&self) -> u32 {
+        0
+    }
 }
 
 /// Segments in memory: for tests, for in-process databases, and for staging.

@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 use std::ops::Bound;
 
+use super::boundary::Boundary;
 use crate::Result;
 use crate::datoms::codec::{Reader, damaged, put_value, put_varint};
 use crate::datoms::datom::DatomRef;
@@ -51,12 +52,12 @@ pub(crate) fn parts<'a>(
     }
 }
 
-fn depth(parts: &SeparatorParts<'_>) -> usize {
+pub(crate) fn depth(parts: &SeparatorParts<'_>) -> usize {
     parts.iter().take_while(|part| part.is_some()).count()
 }
 
 /// Compares the components that both have.
-fn cmp_common(x: &SeparatorParts<'_>, y: &SeparatorParts<'_>) -> Ordering {
+pub(crate) fn cmp_common(x: &SeparatorParts<'_>, y: &SeparatorParts<'_>) -> Ordering {
     for (x, y) in x.iter().zip(y) {
         let (Some(x), Some(y)) = (x, y) else { return Ordering::Equal };
         match x.cmp(y) {
@@ -94,19 +95,11 @@ impl<'a> Edge<'a> {
         (start, end)
     }
 
-    pub(crate) fn parts(&self, index: Index) -> SeparatorParts<'a> {
-        let key = self.key;
-        let v = key.v.as_ref().map(Value::as_ref);
-        let mut parts = parts(index, key.e.map(|e| e.0), key.a.map(|a| a.0), v);
-        if let Some(v) = v.filter(|v| v.has_scale() && self.ignores_scale(index)) {
-            parts[if index == Index::Avet { 1 } else { 2 }] = Some(SeparatorPart::AnyScale(v));
-        }
-        parts
-    }
-
-    /// True if no component follows the value.
-    pub(crate) fn ignores_scale(&self, index: Index) -> bool {
-        index != Index::Avet || self.key.e.is_none()
+    #[inline]
+    pub(crate) fn boundary(&self, index: Index) -> Boundary<'a> {
+        let Key { e, a, v } = self.key;
+        let v = v.as_ref().map(Value::as_ref);
+        Boundary { index, e: e.map(|e| e.0), a: a.map(|a| a.0), v, after: self.after }
     }
 }
 
@@ -125,42 +118,13 @@ pub struct Sep {
 }
 
 impl Sep {
-    fn parts(&self, index: Index) -> SeparatorParts<'_> {
+    pub(crate) fn parts(&self, index: Index) -> SeparatorParts<'_> {
         parts(index, self.e.map(|e| e.0), self.a.map(|a| a.0), self.v.as_ref().map(Value::as_ref))
     }
 
     /// True for the start of the index.
     pub(crate) fn is_start(&self) -> bool {
         self.e.is_none() && self.a.is_none() && self.v.is_none()
-    }
-
-    /// True if every row of the leaves before this separator sorts before the edge.
-    pub(crate) fn at_or_before(
-        &self,
-        index: Index,
-        edge: &Edge<'_>,
-        edge_parts: &SeparatorParts<'_>,
-    ) -> bool {
-        let own = self.parts(index);
-        match cmp_common(&own, edge_parts) {
-            Ordering::Equal if edge.after => true,
-            Ordering::Equal => {
-                let (own, last) = (depth(&own), depth(edge_parts));
-                // The previous leaf may end with the same value in a smaller scale.
-                let scaled = || matches!(edge_parts[..last].last(), Some(Some(SeparatorPart::AnyScale(_))));
-                !self.shared && (own < last || (own == last && !scaled()))
-            }
-            order => order == Ordering::Less,
-        }
-    }
-
-    /// True if rows after this separator can sort before the edge.
-    pub(crate) fn before(&self, index: Index, edge: &Edge<'_>, edge_parts: &SeparatorParts<'_>) -> bool {
-        let own = self.parts(index);
-        match cmp_common(&own, edge_parts) {
-            Ordering::Equal => edge.after || depth(&own) < depth(edge_parts),
-            order => order == Ordering::Less,
-        }
     }
 
     /// True if the row belongs after this separator.

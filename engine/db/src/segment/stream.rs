@@ -8,14 +8,17 @@
 //! Booleans, longs, refs and instants are packed; floats 4, doubles 8, uuids 16 bytes; keywords, symbols, strings, uris
 //! and bytes are texts; the others, and streams of several types, are encoded and decoded once at load.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
+use super::decimals::PackedDecimals;
 use super::packed::{PackedIntegers, put_packed};
+use super::selection::Selection;
 use super::texts::{TextPlaces, put_texts};
 use crate::Result;
 use crate::datoms::codec::{Reader, damaged, put_value};
-use crate::datoms::column::{Column, TextColumn};
-use crate::datoms::decimal::DecimalColumn;
+use crate::datoms::column::Column;
+use crate::datoms::decimal::Decimal;
 use crate::datoms::id::EntityId;
 use crate::datoms::packed_column::PackedColumn;
 use crate::datoms::value::{Value, ValueRef, ValueType};
@@ -27,107 +30,117 @@ const RAW_16: u8 = 3;
 const TEXTS: u8 = 4;
 const VALUES: u8 = 5;
 
-/// A stream; what is not decoded stays in the payload.
+/// The overhead of a reference-counted allocation, in bytes.
+const ALLOCATION_BYTES: usize = 24;
+
+/// A stream in memory. Only encoded values other than small decimals are much larger than they are stored.
 #[derive(Debug)]
 pub(crate) enum ValueStream {
     Boolean(PackedIntegers),
     Long(PackedIntegers),
     Ref(PackedIntegers),
     Instant(PackedIntegers),
-    /// offset in the payload
-    Float(usize),
-    Double(usize),
-    Uuid(usize),
-    Text(ValueType, TextPlaces),
-    Decimals(DecimalColumn),
+    Float(Box<[f32]>),
+    Double(Box<[f64]>),
+    Uuid(Box<[u128]>),
+    Text(ValueType, TextPlaces, Arc<str>),
+    Bytes(TextPlaces, Box<[u8]>),
+    Decimals(PackedDecimals),
     Values(Box<[Value]>),
 }
 
-fn fixed<const N: usize>(payload: &[u8], start: usize, i: usize) -> [u8; N] {
-    payload[start + i * N..start + (i + 1) * N].try_into().expect("a slice of N bytes")
-}
-
-fn text<'a>(payload: &'a [u8], texts: &TextPlaces, i: usize) -> &'a str {
-    std::str::from_utf8(&payload[texts.range(payload, i)]).expect("checked when the segment was read")
-}
-
 impl ValueStream {
-    /// Value `i`. O(1).
+    /// Value `i`. O(1). A decimal is boxed for as long as the stream exists; `grown` is called if the weight increases.
     #[inline]
-    pub(crate) fn get<'a>(&'a self, payload: &'a [u8], i: usize) -> ValueRef<'a> {
+    pub(crate) fn get(&self, i: usize, grown: impl FnOnce()) -> ValueRef<'_> {
         match self {
-            ValueStream::Boolean(x) => ValueRef::Boolean(x.get(payload, i) != 0),
-            ValueStream::Long(x) => ValueRef::Long(x.get(payload, i)),
-            ValueStream::Ref(x) => ValueRef::Ref(EntityId(x.get(payload, i) as u64)),
-            ValueStream::Instant(x) => ValueRef::Instant(x.get(payload, i)),
-            ValueStream::Float(at) => ValueRef::Float(f32::from_le_bytes(fixed(payload, *at, i))),
-            ValueStream::Double(at) => ValueRef::Double(f64::from_le_bytes(fixed(payload, *at, i))),
-            ValueStream::Uuid(at) => ValueRef::Uuid(u128::from_le_bytes(fixed(payload, *at, i)).into()),
-            ValueStream::Text(ValueType::Bytes, x) => ValueRef::Bytes(&payload[x.range(payload, i)]),
-            ValueStream::Text(ValueType::Keyword, x) => ValueRef::Keyword(text(payload, x, i)),
-            ValueStream::Text(ValueType::Symbol, x) => ValueRef::Symbol(text(payload, x, i)),
-            ValueStream::Text(ValueType::Uri, x) => ValueRef::Uri(text(payload, x, i)),
-            ValueStream::Text(_, x) => ValueRef::String(text(payload, x, i)),
-            ValueStream::Decimals(x) => x.get(i),
+            ValueStream::Boolean(x) => ValueRef::Boolean(x.get(i) != 0),
+            ValueStream::Long(x) => ValueRef::Long(x.get(i)),
+            ValueStream::Ref(x) => ValueRef::Ref(EntityId(x.get(i) as u64)),
+            ValueStream::Instant(x) => ValueRef::Instant(x.get(i)),
+            ValueStream::Float(x) => ValueRef::Float(x[i]),
+            ValueStream::Double(x) => ValueRef::Double(x[i]),
+            ValueStream::Uuid(x) => ValueRef::Uuid(x[i].into()),
+            ValueStream::Text(ty, places, text) => {
+                let text = &text[places.range(i)];
+                match ty {
+                    ValueType::Keyword => ValueRef::Keyword(text),
+                    ValueType::Symbol => ValueRef::Symbol(text),
+                    ValueType::Uri => ValueRef::Uri(text),
+                    _ => ValueRef::String(text),
+                }
+            }
+            ValueStream::Bytes(places, bytes) => ValueRef::Bytes(&bytes[places.range(i)]),
+            ValueStream::Decimals(x) => x.borrow(i, grown),
             ValueStream::Values(x) => x[i].as_ref(),
         }
     }
 
-    /// Appends the values `rows` to `column`: without boxing where the column has the stream's type.
-    pub(crate) fn copy_into(
-        &self,
-        payload: &Arc<[u8]>,
-        rows: std::ops::Range<usize>,
-        column: &mut PackedColumn,
-    ) {
-        match (self, column) {
-            (ValueStream::Decimals(x), out) => out.extend_decimals(x.rows()[rows].iter().copied()),
-            (_, PackedColumn::Plain(out)) => self.copy_plain(payload, rows, out),
-            (_, out) => rows.for_each(|i| out.push(self.get(payload, i))),
-        }
-    }
-
-    fn copy_plain(&self, payload: &Arc<[u8]>, rows: std::ops::Range<usize>, column: &mut Column) {
-        column.reserve(rows.len());
-        match (self, column) {
-            (ValueStream::Boolean(x), Column::Boolean(out)) => x.each(payload, rows, |n| out.push(n != 0)),
-            (ValueStream::Long(x), Column::Long(out)) => x.each(payload, rows, |n| out.push(n)),
-            (ValueStream::Instant(x), Column::Instant(out)) => x.each(payload, rows, |n| out.push(n)),
-            (ValueStream::Ref(x), Column::Ref(out)) => x.each(payload, rows, |n| out.push(n as u64)),
-            (ValueStream::Double(at), Column::Double(out)) => {
-                out.extend(rows.map(|i| f64::from_le_bytes(fixed(payload, *at, i))));
-            }
-            (ValueStream::Uuid(at), Column::Uuid(out)) => {
-                out.extend(rows.map(|i| u128::from_le_bytes(fixed(payload, *at, i))));
-            }
-            (ValueStream::Text(ValueType::Keyword, x), Column::Keyword(out))
-            | (ValueStream::Text(ValueType::String, x), Column::String(out)) => share(x, payload, rows, out),
-            (_, out) => rows.for_each(|i| out.push(self.get(payload, i))),
-        }
-    }
-
-    /// All its values as a column. Strings are copied to a separate buffer that is known to be valid UTF-8.
-    pub(crate) fn dense(&self, payload: &Arc<[u8]>, rows: usize) -> PackedColumn {
-        let texts = |texts: &TextPlaces| {
-            let (text, start) = texts.text(payload);
-            let views = (0..rows).map(|i| {
-                let range = texts.range(payload, i);
-                (range.start - start) as u32..(range.end - start) as u32
-            });
-            TextColumn::of_views(text.into(), views)
-        };
+    /// Value `i`, owned.
+    pub(crate) fn value(&self, i: usize) -> Value {
         match self {
-            ValueStream::Text(ValueType::Keyword, x) => Column::Keyword(texts(x)).into(),
-            ValueStream::Text(ValueType::String, x) => Column::String(texts(x)).into(),
-            _ => {
-                let mixed = matches!(self, ValueStream::Values(_));
-                let mut column = PackedColumn::of(self.value_type().filter(|_| !mixed));
-                self.copy_into(payload, 0..rows, &mut column);
-                column
-            }
+            ValueStream::Decimals(x) => x.get(i).to_value(),
+            ValueStream::Values(x) => x[i].clone(),
+            _ => self.get(i, || ()).to_value(),
         }
     }
 
+    /// Compares value `i` with `v` in index order.
+    #[inline]
+    pub(crate) fn cmp_value(&self, i: usize, v: &ValueRef<'_>, ignore_scale: bool) -> Ordering {
+        let cmp = |own: ValueRef<'_>| if ignore_scale { own.cmp_class(v) } else { own.cmp_index(v) };
+        match (self, v) {
+            (ValueStream::Text(ValueType::String, places, text), ValueRef::String(v)) => {
+                text.as_bytes()[places.range(i)].cmp(v.as_bytes())
+            }
+            (ValueStream::Decimals(x), _) => match Decimal::of(v) {
+                Some(v) if ignore_scale => x.get(i).cmp_value(v),
+                Some(v) => x.get(i).cmp_index(v),
+                None => cmp(x.get(i).to_value().as_ref()),
+            },
+            _ => cmp(self.get(i, || ())),
+        }
+    }
+
+    /// Appends the values of `rows` to `column`: without boxing where the column has the stream's type.
+    pub(crate) fn copy_into(&self, rows: &Selection<'_>, column: &mut PackedColumn) {
+        match (self, column) {
+            (ValueStream::Decimals(x), PackedColumn::Decimals(out)) => x.copy_into(rows, out.rows_mut()),
+            (_, PackedColumn::Plain(out)) => self.copy_plain(rows, out),
+            (_, out) => rows.for_each(|i| out.push(self.value(i).as_ref())),
+        }
+    }
+
+    fn copy_plain(&self, rows: &Selection<'_>, column: &mut Column) {
+        match (self, column) {
+            (ValueStream::Boolean(x), Column::Boolean(out)) => x.map_into(rows, out, |n| n != 0),
+            (ValueStream::Long(x), Column::Long(out)) | (ValueStream::Instant(x), Column::Instant(out)) => {
+                x.map_into(rows, out, |n| n);
+            }
+            (ValueStream::Ref(x), Column::Ref(out)) => x.map_into(rows, out, |n| n as u64),
+            (ValueStream::Double(x), Column::Double(out)) => rows.copy_into(x, out),
+            (ValueStream::Uuid(x), Column::Uuid(out)) => rows.copy_into(x, out),
+            (ValueStream::Text(ValueType::Keyword, places, text), Column::Keyword(out))
+            | (ValueStream::Text(ValueType::String, places, text), Column::String(out)) => {
+                places.share(text, rows, out);
+            }
+            (_, Column::Mixed(out)) => rows.map_into(out, |i| self.value(i)),
+            (_, out) => rows.for_each(|i| out.push(self.value(i).as_ref())),
+        }
+    }
+
+    /// The type and the numbers of a stream of longs, references or instants.
+    #[inline]
+    pub(crate) fn integers(&self) -> Option<(ValueType, &PackedIntegers)> {
+        match self {
+            ValueStream::Long(x) => Some((ValueType::Long, x)),
+            ValueStream::Ref(x) => Some((ValueType::Ref, x)),
+            ValueStream::Instant(x) => Some((ValueType::Instant, x)),
+            _ => None,
+        }
+    }
+
+    /// The type of the values; `None` if they have several.
     pub(crate) fn value_type(&self) -> Option<ValueType> {
         match self {
             ValueStream::Boolean(_) => Some(ValueType::Boolean),
@@ -137,51 +150,64 @@ impl ValueStream {
             ValueStream::Float(_) => Some(ValueType::Float),
             ValueStream::Double(_) => Some(ValueType::Double),
             ValueStream::Uuid(_) => Some(ValueType::Uuid),
-            ValueStream::Text(ty, _) => Some(*ty),
+            ValueStream::Text(ty, ..) => Some(*ty),
+            ValueStream::Bytes(..) => Some(ValueType::Bytes),
             ValueStream::Decimals(_) => Some(ValueType::BigDec),
-            ValueStream::Values(values) => values.first().map(Value::value_type),
+            ValueStream::Values(values) => values
+                .first()
+                .map(Value::value_type)
+                .filter(|ty| values.iter().all(|v| v.value_type() == *ty)),
         }
     }
 
+    /// Bytes on the heap. O(rows) for encoded values.
     pub(crate) fn heap_bytes(&self) -> usize {
         match self {
             ValueStream::Boolean(x)
             | ValueStream::Long(x)
             | ValueStream::Ref(x)
             | ValueStream::Instant(x) => x.heap_bytes(),
-            ValueStream::Float(_) | ValueStream::Double(_) | ValueStream::Uuid(_) => 0,
-            ValueStream::Text(_, texts) => texts.heap_bytes(),
-            // Big numbers and tuples own additional heap memory; an estimate is enough for the cache.
-            ValueStream::Values(values) => values.len() * 64,
-            // Any reader may box them without notifying the cache.
-            ValueStream::Decimals(decimals) => decimals.rows().len() * 64,
+            ValueStream::Float(x) => size_of_val(&**x),
+            ValueStream::Double(x) => size_of_val(&**x),
+            ValueStream::Uuid(x) => size_of_val(&**x),
+            ValueStream::Text(_, places, text) => places.heap_bytes() + text.len(),
+            ValueStream::Bytes(places, bytes) => places.heap_bytes() + bytes.len(),
+            ValueStream::Decimals(decimals) => decimals.heap_bytes(),
+            ValueStream::Values(values) => {
+                size_of_val(&**values) + values.iter().map(owned_bytes).sum::<usize>()
+            }
         }
     }
 
     /// Reads a stream of `rows` values.
-    pub(crate) fn read(reader: &mut Reader<'_>, payload: &[u8], rows: usize) -> Result<ValueStream> {
+    pub(crate) fn read(reader: &mut Reader<'_>, rows: usize) -> Result<ValueStream> {
         let (encoding, tag) = (reader.u8()?, reader.u8()?);
         let ty = ValueType::from_tag(tag);
         match (encoding, ty) {
             (PACKED, Some(ty)) => read_packed(reader, ty, rows),
-            (RAW_4, Some(ValueType::Float)) => Ok(ValueStream::Float(raw(reader, rows, 4)?)),
-            (RAW_8, Some(ValueType::Double)) => Ok(ValueStream::Double(raw(reader, rows, 8)?)),
-            (RAW_16, Some(ValueType::Uuid)) => Ok(ValueStream::Uuid(raw(reader, rows, 16)?)),
-            (TEXTS, Some(ty)) if is_text(ty) => {
-                Ok(ValueStream::Text(ty, TextPlaces::read(reader, payload, rows, ty != ValueType::Bytes)?))
+            (RAW_4, Some(ValueType::Float)) => raw(reader, rows, f32::from_le_bytes).map(ValueStream::Float),
+            (RAW_8, Some(ValueType::Double)) => {
+                raw(reader, rows, f64::from_le_bytes).map(ValueStream::Double)
             }
+            (RAW_16, Some(ValueType::Uuid)) => raw(reader, rows, u128::from_le_bytes).map(ValueStream::Uuid),
+            (TEXTS, Some(ty)) if is_text(ty) => read_texts(reader, ty, rows),
             (VALUES, None) if tag == 0 => read_values(reader, rows),
             _ => Err(damaged("unknown value stream encoding")),
         }
     }
 }
 
-fn share(texts: &TextPlaces, payload: &Arc<[u8]>, rows: std::ops::Range<usize>, out: &mut TextColumn) {
-    let buffer = out.share(payload);
-    for i in rows {
-        let range = texts.range(payload, i);
-        out.push_shared(buffer, range.start as u32, range.len() as u32);
-    }
+/// The approximate number of bytes that `value` owns on the heap.
+fn owned_bytes(value: &Value) -> usize {
+    let content = match value.as_ref() {
+        ValueRef::Keyword(x) | ValueRef::Symbol(x) | ValueRef::String(x) | ValueRef::Uri(x) => x.len(),
+        ValueRef::Bytes(x) => x.len(),
+        ValueRef::BigInt(x) => size_of_val(&**x) + x.bits() as usize / 8,
+        ValueRef::BigDec(x) => size_of_val(&**x) + x.as_bigint_and_scale().0.bits() as usize / 8,
+        ValueRef::Tuple(slots) => size_of_val(slots) + slots.iter().flatten().map(owned_bytes).sum::<usize>(),
+        _ => return 0,
+    };
+    ALLOCATION_BYTES + content
 }
 
 fn is_text(ty: ValueType) -> bool {
@@ -200,10 +226,21 @@ fn read_packed(reader: &mut Reader<'_>, ty: ValueType, rows: usize) -> Result<Va
     }
 }
 
-fn raw(reader: &mut Reader<'_>, rows: usize, width: usize) -> Result<usize> {
-    let start = reader.position();
-    reader.take(rows * width)?;
-    Ok(start)
+fn raw<const N: usize, T>(
+    reader: &mut Reader<'_>,
+    rows: usize,
+    convert: impl Fn([u8; N]) -> T,
+) -> Result<Box<[T]>> {
+    Ok(reader.take(rows * N)?.as_chunks().0.iter().map(|bytes| convert(*bytes)).collect())
+}
+
+fn read_texts(reader: &mut Reader<'_>, ty: ValueType, rows: usize) -> Result<ValueStream> {
+    let (places, bytes) = TextPlaces::read(reader, rows, ty != ValueType::Bytes)?;
+    if ty == ValueType::Bytes {
+        return Ok(ValueStream::Bytes(places, bytes.into()));
+    }
+    let text = std::str::from_utf8(bytes).map_err(|_| damaged("string is not valid UTF-8"))?;
+    Ok(ValueStream::Text(ty, places, text.into()))
 }
 
 fn read_values(reader: &mut Reader<'_>, rows: usize) -> Result<ValueStream> {
@@ -211,7 +248,7 @@ fn read_values(reader: &mut Reader<'_>, rows: usize) -> Result<ValueStream> {
         return Err(damaged("value stream is truncated"));
     }
     if let Some(decimals) = reader.decimals(rows) {
-        return Ok(ValueStream::Decimals(decimals));
+        return Ok(ValueStream::Decimals(PackedDecimals::new(&decimals)));
     }
     Ok(ValueStream::Values((0..rows).map(|_| reader.value()).collect::<Result<_>>()?))
 }

@@ -126,7 +126,7 @@ fn sort_stretch(
         let mut entry = tree.entries()[at].clone();
         let to = from + entry.count as usize;
         let own: Vec<LeafRow<'_>> = rows[from..to].iter().map(OwnedRow::row).collect();
-        let leaf = Leaf::read(encode_leaf(index, history, &own).into())?;
+        let leaf = Leaf::read(&encode_leaf(index, history, &own))?;
         entry.span = span(&own, history);
         if at > stretch.start {
             entry.sep = Sep::between(index, &rows[from - 1].datom(), &rows[from].datom());

@@ -8,49 +8,76 @@
 //! ```
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use super::packed::{PackedIntegers, put_packed};
+use super::selection::Selection;
 use crate::Result;
 use crate::datoms::codec::{Reader, damaged};
+use crate::datoms::column::{TextColumn, TextView};
 
-/// The locations of a column's strings in the payload.
+/// The locations of a column's strings in its buffer.
 #[derive(Debug)]
-pub(crate) struct TextPlaces {
-    offsets: PackedIntegers,
-    /// offset of the first byte in the payload
-    start: u32,
-    /// total length, in bytes
-    len: u32,
-    codes: Option<PackedIntegers>,
+pub(crate) enum TextPlaces {
+    /// the offset of each row, then the end
+    Rows(PackedIntegers),
+    /// the offset of each entry, then the end; the entry of each row
+    Dictionary { offsets: Box<[u32]>, codes: PackedIntegers },
 }
 
 impl TextPlaces {
-    /// The bytes of row `i` as a range of the payload. O(1).
+    /// The bytes of row `i` as a range of the buffer. O(1).
     #[inline]
-    pub(crate) fn range(&self, payload: &[u8], i: usize) -> Range<usize> {
-        let entry = self.codes.as_ref().map_or(i, |codes| codes.get(payload, i) as usize);
-        let start = self.start as usize;
-        start + self.offsets.get(payload, entry) as usize
-            ..start + self.offsets.get(payload, entry + 1) as usize
+    pub(crate) fn range(&self, i: usize) -> Range<usize> {
+        match self {
+            TextPlaces::Rows(offsets) => offsets.get(i) as usize..offsets.get(i + 1) as usize,
+            TextPlaces::Dictionary { offsets, codes } => {
+                let entry = codes.get(i) as usize;
+                offsets[entry] as usize..offsets[entry + 1] as usize
+            }
+        }
     }
 
-    /// All strings concatenated, and their offset in the payload.
-    pub(crate) fn text<'a>(&self, payload: &'a [u8]) -> (&'a str, usize) {
-        let bytes = &payload[self.start as usize..][..self.len as usize];
-        (std::str::from_utf8(bytes).expect("checked when the segment was read"), self.start as usize)
+    /// Appends the strings of `rows` to `out` as views of `text`, which is the buffer.
+    pub(crate) fn share(&self, text: &Arc<str>, rows: &Selection<'_>, out: &mut TextColumn) {
+        let (buffer, views) = out.share_text(text);
+        let view = move |start: u32, end: u32| TextView { buffer, start, len: end - start };
+        match (self, rows) {
+            (TextPlaces::Dictionary { offsets, codes }, _) => {
+                let offsets = &**offsets;
+                codes.map_into(rows, views, move |code| {
+                    view(offsets[code as usize], offsets[code as usize + 1])
+                });
+            }
+            (TextPlaces::Rows(offsets), Selection::Range(rows)) if rows.len() > 1 => {
+                let mut start = offsets.get(rows.start) as u32;
+                views.reserve(rows.len());
+                offsets.chunks(rows.start + 1..rows.end + 1, |ends| {
+                    views.push(view(start, ends[0] as u32));
+                    views.extend(ends.windows(2).map(|pair| view(pair[0] as u32, pair[1] as u32)));
+                    start = ends[ends.len() - 1] as u32;
+                });
+            }
+            (TextPlaces::Rows(offsets), _) => {
+                rows.map_into(views, |row| view(offsets.get(row) as u32, offsets.get(row + 1) as u32));
+            }
+        }
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
-        self.offsets.heap_bytes() + self.codes.as_ref().map_or(0, PackedIntegers::heap_bytes)
+        match self {
+            TextPlaces::Rows(offsets) => offsets.heap_bytes(),
+            TextPlaces::Dictionary { offsets, codes } => size_of_val(&**offsets) + codes.heap_bytes(),
+        }
     }
 
-    /// Reads the strings of `rows` rows; with `utf8`, each must be valid UTF-8.
-    pub(crate) fn read(
-        reader: &mut Reader<'_>,
-        payload: &[u8],
+    /// Reads the strings of `rows` rows, and returns their buffer too. With `utf8`, no string may start inside a
+    /// character; the caller validates the buffer as a whole.
+    pub(crate) fn read<'a>(
+        reader: &mut Reader<'a>,
         rows: usize,
         utf8: bool,
-    ) -> Result<TextPlaces> {
+    ) -> Result<(TextPlaces, &'a [u8])> {
         let dictionary = match reader.u8()? {
             0 => None,
             1 => Some(reader.u32()? as usize),
@@ -60,51 +87,32 @@ impl TextPlaces {
         if entries > rows {
             return Err(damaged("dictionary is larger than its column"));
         }
-        let offsets = PackedIntegers::read(reader, entries + 1)?;
+        let packed = PackedIntegers::read(reader, entries + 1)?;
         let len = reader.u32()? as usize;
-        let start = reader.position();
-        check_offsets(&offsets, payload, entries, reader.take(len)?, utf8)?;
-        let codes = dictionary.map(|entries| read_codes(reader, payload, rows, entries)).transpose()?;
-        Ok(TextPlaces { offsets, start: start as u32, len: len as u32, codes })
+        let bytes = reader.take(len)?;
+        let is_border = |offset: usize| !utf8 || bytes.get(offset).is_none_or(|byte| byte & 0xc0 != 0x80);
+        if !packed.are_offsets(entries + 1, len, is_border) {
+            return Err(damaged("string offset is outside its column"));
+        }
+        if dictionary.is_none() {
+            return Ok((TextPlaces::Rows(packed), bytes));
+        }
+        let codes = PackedIntegers::read(reader, rows)?;
+        check_codes(&codes, rows, entries)?;
+        let mut offsets = Vec::with_capacity(entries + 1);
+        packed.map_into(&Selection::Range(0..entries + 1), &mut offsets, |offset| offset as u32);
+        Ok((TextPlaces::Dictionary { offsets: offsets.into(), codes }, bytes))
     }
 }
 
-fn read_codes(
-    reader: &mut Reader<'_>,
-    payload: &[u8],
-    rows: usize,
-    entries: usize,
-) -> Result<PackedIntegers> {
-    let codes = PackedIntegers::read(reader, rows)?;
-    check_codes(&codes, payload, rows, entries)?;
-    Ok(codes)
-}
-
 /// Every code must name an entry, or lookups would panic later.
-pub(crate) fn check_codes(codes: &PackedIntegers, payload: &[u8], rows: usize, entries: usize) -> Result<()> {
-    let mut known = true;
-    codes.each(payload, 0..rows, |code| known &= (0..entries as i64).contains(&code));
-    if known { Ok(()) } else { Err(damaged("dictionary code is out of range")) }
-}
-
-fn check_offsets(
-    offsets: &PackedIntegers,
-    payload: &[u8],
-    entries: usize,
-    bytes: &[u8],
-    utf8: bool,
-) -> Result<()> {
-    let text = match utf8 {
-        true => Some(std::str::from_utf8(bytes).map_err(|_| damaged("string is not valid UTF-8"))?),
-        false => None,
-    };
-    let (mut ordered, mut last) = (true, 0);
-    offsets.each(payload, 0..entries + 1, |offset| {
-        let inside = (last..=bytes.len() as i64).contains(&offset);
-        ordered &= inside && text.is_none_or(|text| text.is_char_boundary(offset as usize));
-        last = offset;
+pub(crate) fn check_codes(codes: &PackedIntegers, rows: usize, entries: usize) -> Result<()> {
+    // The sign bit is set by a code that is negative or too large.
+    let (last, mut signs) = (entries as i64 - 1, 0);
+    codes.chunks(0..rows, |codes| {
+        signs |= codes.iter().fold(0, |all, code| all | code | last.wrapping_sub(*code))
     });
-    if ordered { Ok(()) } else { Err(damaged("string offset is outside its column")) }
+    if signs >= 0 { Ok(()) } else { Err(damaged("dictionary code is out of range")) }
 }
 
 /// Writes what [`TextPlaces::read`] reads. Uses a dictionary, in order of first use, if at least half the rows repeat.
@@ -152,9 +160,9 @@ mod tests {
         put_texts(&mut out, &texts.iter().map(|text| text.as_bytes()).collect::<Vec<_>>());
         let len = out.len();
         out.extend_from_slice(&[0; PADDING]);
-        let read = TextPlaces::read(&mut Reader::new(&out), &out, texts.len(), true).unwrap();
+        let (read, bytes) = TextPlaces::read(&mut Reader::new(&out), texts.len(), true).unwrap();
         for (i, text) in texts.iter().enumerate() {
-            assert_eq!(&out[read.range(&out, i)], text.as_bytes());
+            assert_eq!(&bytes[read.range(i)], text.as_bytes());
         }
         len
     }
@@ -174,6 +182,6 @@ mod tests {
         out.extend_from_slice(&2_u32.to_le_bytes());
         out.extend_from_slice("é".as_bytes());
         out.extend_from_slice(&[0; PADDING]);
-        assert!(TextPlaces::read(&mut Reader::new(&out), &out, 2, true).is_err());
+        assert!(TextPlaces::read(&mut Reader::new(&out), 2, true).is_err());
     }
 }

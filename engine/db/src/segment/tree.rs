@@ -1,54 +1,63 @@
 //! One tree of one index, opened for reading. The whole directory is in memory, and leaves are read through the port.
 //!
 //! Inner nodes are read once, when the tree is opened, and kept as a flat list of leaf entries (about 130 bytes per
-//! leaf of 8,192 datoms), so that every descent is one binary search. Clones share the list.
+//! leaf of 8,192 datoms), so that every descent is one binary search, in a dense array of abbreviated separators.
+//! Clones share the list.
 
 use std::ops::Range as Rows;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, Weak};
 
 use super::Segment;
+use super::boundary::Boundary;
 use super::hash::Hash;
 use super::inner::{Entry, Span};
-use super::leaf::{Leaf, LeafColumns};
+use super::leaf::Leaf;
 use super::port::SegmentPort;
 use super::sep::{Edge, Sep};
 use super::zone::Zone;
 use crate::Result;
 use crate::attribute_columns::Window;
 use crate::datoms::codec::{Reader, damaged, put_varint};
+use crate::datoms::gallop::{gallop, search, seek};
 use crate::datoms::order::Index;
 use crate::datoms::range::{Key, Range};
 
 /// Maximum tree height. With 512 children per node, no tree reaches it.
 const MAX_HEIGHT: u8 = 8;
 
-/// A weak reference to a leaf, valid while others hold the leaf. A cache lookup by hash takes 250 ns; this takes a
-/// twentieth of that.
+/// A weak reference to a leaf, valid while others hold the leaf. It saves a cache lookup by hash, and its lock.
 #[derive(Default)]
 struct RememberedLeaf {
     /// an in-memory replacement for the stored leaf
     remade: Option<Arc<Leaf>>,
     leaf: RwLock<Weak<Leaf>>,
+    /// the uses since the leaf was requested from the port; concurrent ones may be counted once
     uses: AtomicU32,
-    zone: OnceLock<Option<Zone>>,
+    /// the port's epoch at that request
+    epoch: AtomicU32,
 }
 
-/// One in this many uses of a leaf goes through the port, so that the cache knows that the leaf is in use.
-const USES_PER_ASKING: u32 = 64;
+/// At least one in this many uses of a leaf goes through the port, so that a cache knows that the leaf is in use.
+const USES_PER_REQUEST: u32 = 64;
 
 impl RememberedLeaf {
-    fn known(&self) -> Option<Arc<Leaf>> {
+    #[inline]
+    fn known(&self, epoch: u32) -> Option<Arc<Leaf>> {
         if self.remade.is_some() {
             return self.remade.clone();
         }
-        if self.uses.fetch_add(1, Ordering::Relaxed) % USES_PER_ASKING == USES_PER_ASKING - 1 {
+        let uses = self.uses.load(Ordering::Relaxed) + 1;
+        if uses >= USES_PER_REQUEST || self.epoch.load(Ordering::Relaxed) != epoch {
             return None;
         }
+        self.uses.store(uses, Ordering::Relaxed);
         self.leaf.read().unwrap_or_else(PoisonError::into_inner).upgrade()
     }
 
-    fn keep(&self, leaf: &Arc<Leaf>) {
+    fn keep(&self, leaf: &Arc<Leaf>, epoch: u32) {
+        self.uses.store(0, Ordering::Relaxed);
+        self.epoch.store(epoch, Ordering::Relaxed);
         let mut held = self.leaf.write().unwrap_or_else(PoisonError::into_inner);
         if !std::ptr::eq(held.as_ptr(), Arc::as_ptr(leaf)) {
             *held = Arc::downgrade(leaf);
@@ -126,12 +135,40 @@ pub(crate) fn read_levels(port: &dyn SegmentPort, top: &TreeRef) -> Result<Vec<N
 #[derive(Clone)]
 pub struct Tree {
     index: Index,
-    port: Arc<dyn SegmentPort>,
-    entries: Arc<[Entry]>,
-    leaves: Arc<[RememberedLeaf]>,
-    /// the number of rows before each leaf, then the total
-    before: Arc<[u64]>,
     span: Span,
+    directory: Arc<LeafDirectory>,
+}
+
+/// The leaves of a tree, in parallel arrays.
+struct LeafDirectory {
+    port: Arc<dyn SegmentPort>,
+    entries: Box<[Entry]>,
+    /// the [`Boundary::sort_key`] of each separator
+    sort_keys: Box<[u128]>,
+    leaves: Box<[RememberedLeaf]>,
+    zones: Box<[OnceLock<Option<Zone>>]>,
+    /// the number of rows before each leaf, then the total
+    before: Box<[u64]>,
+}
+
+impl LeafDirectory {
+    fn new(index: Index, entries: Vec<Entry>, port: &Arc<dyn SegmentPort>) -> LeafDirectory {
+        let sums = entries.iter().scan(0_u64, |sum, entry| {
+            *sum = sum.saturating_add(entry.count);
+            Some(*sum)
+        });
+        LeafDirectory {
+            port: port.clone(),
+            sort_keys: entries
+                .iter()
+                .map(|entry| Boundary::of_separator(index, &entry.sep).sort_key())
+                .collect(),
+            leaves: entries.iter().map(|_| RememberedLeaf::default()).collect(),
+            zones: entries.iter().map(|_| OnceLock::new()).collect(),
+            before: std::iter::once(0).chain(sums).collect(),
+            entries: entries.into(),
+        }
+    }
 }
 
 impl Tree {
@@ -144,37 +181,22 @@ impl Tree {
             Some(top) => read_levels(&**port, top)?.swap_remove(0).entries,
             None => Vec::new(),
         };
-        let mut before = Vec::with_capacity(entries.len() + 1);
-        before.push(0);
-        before.extend(entries.iter().scan(0_u64, |sum, entry| {
-            *sum = sum.saturating_add(entry.count);
-            Some(*sum)
-        }));
-        let leaves = entries.iter().map(|_| RememberedLeaf::default()).collect();
-        Ok(Tree {
-            index,
-            port: port.clone(),
-            entries: entries.into(),
-            leaves,
-            before: before.into(),
-            span: top.map_or(Span::EMPTY, |top| top.span),
-        })
+        let directory = Arc::new(LeafDirectory::new(index, entries, port));
+        Ok(Tree { index, span: top.map_or(Span::EMPTY, |top| top.span), directory })
     }
 
     /// Replaces stored leaves with in-memory ones, each given as position, entry and leaf.
     pub(crate) fn remake(&mut self, remade: Vec<(usize, Entry, Arc<Leaf>)>) {
-        let (mut entries, mut leaves) = (self.entries.to_vec(), Vec::new());
-        leaves.resize_with(entries.len(), RememberedLeaf::default);
-        for (at, entry, leaf) in remade {
-            entries[at] = entry;
-            leaves[at].remade = Some(leaf);
-        }
-        (self.entries, self.leaves) = (entries.into(), leaves.into());
+        let mut entries = self.entries().to_vec();
+        remade.iter().for_each(|(at, entry, _)| entries[*at] = entry.clone());
+        let mut directory = LeafDirectory::new(self.index, entries, self.port());
+        remade.into_iter().for_each(|(at, _, leaf)| directory.leaves[at].remade = Some(leaf));
+        self.directory = Arc::new(directory);
     }
 
     /// Whether leaf number `at` is in memory only.
     pub(crate) fn is_remade(&self, at: usize) -> bool {
-        self.leaves[at].remade.is_some()
+        self.directory.leaves[at].remade.is_some()
     }
 
     /// The index.
@@ -190,13 +212,13 @@ impl Tree {
 
     /// The port that provides its segments.
     pub(crate) fn port(&self) -> &Arc<dyn SegmentPort> {
-        &self.port
+        &self.directory.port
     }
 
     /// The total number of rows.
     #[must_use]
     pub fn len(&self) -> u64 {
-        self.before[self.entries.len()]
+        self.directory.before[self.entries().len()]
     }
 
     /// True if there are no rows.
@@ -206,15 +228,16 @@ impl Tree {
     }
 
     /// Leaf entries, in order.
+    #[inline]
     #[must_use]
     pub fn entries(&self) -> &[Entry] {
-        &self.entries
+        &self.directory.entries
     }
 
     /// The stored size of all leaves, in bytes.
     #[must_use]
     pub fn stored_bytes(&self) -> u64 {
-        self.entries.iter().map(|entry| entry.stored).sum()
+        self.entries().iter().map(|entry| entry.stored).sum()
     }
 
     /// The leaves that can hold rows of `range`, as positions among [`Tree::entries`]. O(log leaves).
@@ -223,63 +246,83 @@ impl Tree {
         debug_assert_eq!(range.index, self.index);
         let (start, end) = Edge::of(range);
         let start = start.map_or(0, |edge| self.leaf_at(&edge));
-        let end = end.map_or(self.entries.len(), |edge| {
-            let parts = edge.parts(self.index);
-            self.entries.partition_point(|entry| entry.sep.before(self.index, &edge, &parts))
+        let count = self.entries().len();
+        let end = end.map_or(count, |edge| {
+            let boundary = edge.boundary(self.index);
+            seek(start..count, |at| self.starts_before(at, &boundary))
         });
-        start..end.max(start)
+        start..end
     }
 
     pub(crate) fn leaf_at(&self, edge: &Edge<'_>) -> usize {
-        let parts = edge.parts(self.index);
-        self.entries
-            .partition_point(|entry| entry.sep.at_or_before(self.index, edge, &parts))
-            .saturating_sub(1)
+        self.leaf_from(0, &edge.boundary(self.index))
+    }
+
+    /// The first leaf that can hold rows after `boundary`, or `from` if that is greater. `from` must be a leaf, or zero.
+    #[inline]
+    pub(crate) fn leaf_from(&self, from: usize, boundary: &Boundary<'_>) -> usize {
+        let (keys, key) = (&*self.directory.sort_keys, boundary.sort_key());
+        if keys.get(from + 1).is_none_or(|next| *next > key) {
+            return from;
+        }
+        let tie = from + 1 + keys[from + 1..].partition_point(|other| *other < key);
+        let ties = tie..gallop(tie..keys.len(), |at| keys[at] == key);
+        search(ties, |at| boundary.is_at_or_after(&self.entries()[at].sep)) - 1
+    }
+
+    /// True if leaf `at` exists, and can hold rows before `boundary`.
+    #[inline]
+    pub(crate) fn starts_before(&self, at: usize, boundary: &Boundary<'_>) -> bool {
+        let (own, key) = (self.directory.sort_keys.get(at), boundary.sort_key());
+        own.is_some_and(|own| *own < key || (*own == key && boundary.is_after(&self.entries()[at].sep)))
+    }
+
+    /// True if leaf `at` is not the last, and all its rows are before `boundary`.
+    #[inline]
+    pub(crate) fn ends_before(&self, at: usize, boundary: &Boundary<'_>) -> bool {
+        let (next, key) = (self.directory.sort_keys.get(at + 1), boundary.sort_key());
+        next.is_some_and(|next| {
+            *next < key || (*next == key && boundary.is_at_or_after(&self.entries()[at + 1].sep))
+        })
     }
 
     /// Leaf number `at` of [`Tree::entries`].
     ///
     /// # Errors
     /// `SEGMENT_UNAVAILABLE`, `DATA_LOSS` from the port.
+    #[inline]
     pub fn leaf(&self, at: usize) -> Result<Arc<Leaf>> {
-        let slot = &self.leaves[at];
-        if let Some(leaf) = slot.known() {
-            return Ok(leaf);
-        }
-        let leaf = leaf(&*self.port, self.index, &self.entries[at])?;
-        slot.keep(&leaf);
-        Ok(leaf)
+        let epoch = self.port().epoch();
+        self.directory.leaves[at].known(epoch).map_or_else(|| self.request(at, epoch), Ok)
     }
 
-    /// The leaf as columns, if it has been read often enough to justify building them (see [`Leaf::dense`]).
-    pub(crate) fn dense<'l>(&self, at: usize, leaf: &'l Leaf, reading: usize) -> Option<&'l LeafColumns> {
-        let (dense, grown) = leaf.dense(reading);
-        if grown {
-            self.port.grown(&self.entries[at].hash);
-        }
-        dense
+    #[cold]
+    fn request(&self, at: usize, epoch: u32) -> Result<Arc<Leaf>> {
+        let leaf = leaf(&**self.port(), self.index, &self.entries()[at])?;
+        self.directory.leaves[at].keep(&leaf, epoch);
+        Ok(leaf)
     }
 
     /// True if leaf `at` is known to have no value in `wanted`.
     pub(crate) fn misses(&self, at: usize, wanted: &Zone) -> bool {
-        matches!(self.leaves[at].zone.get(), Some(Some(zone)) if zone.misses(wanted))
+        matches!(self.directory.zones[at].get(), Some(Some(zone)) if zone.misses(wanted))
     }
 
     /// Records the zone of `leaf`, whose index is `at`.
     pub(crate) fn note_zone(&self, at: usize, leaf: &Leaf) {
-        self.leaves[at].zone.get_or_init(|| Zone::of(leaf));
+        self.directory.zones[at].get_or_init(|| Zone::of(leaf));
     }
 
     /// True if every row of leaf `at` of a current tree is visible in `window`.
     pub(crate) fn covers(&self, at: usize, window: &Window) -> bool {
-        let span = self.entries[at].span;
-        window.lo <= span.added_min.0 && span.added_max.0 <= window.hi
+        let covers = |span: &Span| window.lo <= span.added_min.0 && span.added_max.0 <= window.hi;
+        covers(&self.span) || covers(&self.entries()[at].span)
     }
 
     /// Hints to the port that these leaves will be requested.
     pub fn prefetch(&self, leaves: Rows<usize>) {
-        let hashes: Vec<Hash> = self.entries[leaves].iter().map(|entry| entry.hash).collect();
-        self.port.prefetch(&hashes);
+        let hashes: Vec<Hash> = self.entries()[leaves].iter().map(|entry| entry.hash).collect();
+        self.port().prefetch(&hashes);
     }
 
     /// The position and content of the leaf in which rows with the prefix `key` start; `None` if the tree is empty. The
@@ -288,7 +331,7 @@ impl Tree {
     /// # Errors
     /// `SEGMENT_UNAVAILABLE`, `DATA_LOSS` from the port.
     pub fn leaf_for(&self, key: &Key) -> Result<Option<(usize, Arc<Leaf>)>> {
-        if self.entries.is_empty() {
+        if self.entries().is_empty() {
             return Ok(None);
         }
         let at = self.leaf_at(&Edge { key, after: false });
@@ -305,18 +348,18 @@ impl Tree {
     #[must_use]
     pub fn count(&self, range: &Range) -> u64 {
         let leaves = self.leaf_range(range);
-        let all = self.before[leaves.end] - self.before[leaves.start];
-        let edge = |at: usize, cut: bool| if cut { self.entries[at].count / 2 } else { 0 };
+        let all = self.directory.before[leaves.end] - self.directory.before[leaves.start];
+        let edge = |at: usize, cut: bool| if cut { self.entries()[at].count / 2 } else { 0 };
         match leaves.len() {
             0 => 0,
-            1 if leaves.end == self.entries.len() && leaves.start == 0 && is_whole(range) => all,
+            1 if leaves.end == self.entries().len() && leaves.start == 0 && is_whole(range) => all,
             // A single leaf gives little information about a prefix within it; assume that longer prefixes are more
             // selective.
             1 => (all / estimate_divisor(range)).max(1),
             _ => {
                 let (start, end) = Edge::of(range);
                 all - edge(leaves.start, start.is_some() && leaves.start > 0)
-                    - edge(leaves.end - 1, end.is_some() && leaves.end < self.entries.len())
+                    - edge(leaves.end - 1, end.is_some() && leaves.end < self.entries().len())
             }
         }
     }
@@ -330,7 +373,10 @@ fn is_whole(range: &Range) -> bool {
 fn estimate_divisor(range: &Range) -> u64 {
     let (start, end) = Edge::of(range);
     let depth = |edge: Option<Edge<'_>>| {
-        edge.map_or(0, |edge| edge.parts(range.index).iter().flatten().count() as u32)
+        edge.map_or(0, |edge| {
+            let Key { e, a, v } = edge.key;
+            u32::from(e.is_some()) + u32::from(a.is_some()) + u32::from(v.is_some())
+        })
     };
     match (depth(start), depth(end)) {
         (0, 0) => 1,

@@ -49,7 +49,7 @@ fn as_written_then(tree: &Tree) -> Tree {
         let own = &rows[from..from + entry.count as usize];
         let refs: Vec<LeafRow<'_>> = own.iter().map(OwnedRow::row).collect();
         let history = tree.leaf(at).unwrap().is_history();
-        let leaf = Leaf::read(encode_leaf(tree.index(), history, &refs).into()).unwrap();
+        let leaf = Leaf::read(&encode_leaf(tree.index(), history, &refs)).unwrap();
         let sep = match from {
             0 => Sep::default(),
             _ => Sep::between(tree.index(), &rows[from - 1].datom(), &own[0].datom()),

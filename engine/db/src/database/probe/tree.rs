@@ -1,57 +1,34 @@
-//! Batched lookups in a tree: leaf by leaf, using the columns of frequently read leaves, or key by key where several
-//! sources must be merged.
+//! Batched lookups in a tree: leaf by leaf, or key by key where several sources must be merged.
 
-use std::cmp::Ordering;
 use std::ops::Range as Rows;
 use std::sync::Arc;
 
 use smallvec::SmallVec;
 
-use super::source::{LookupKey, LookupKeys, find_lines};
+use super::source::{LookupKey, LookupKeys};
 use crate::Result;
 use crate::attribute_columns::{EndedFacts, Window};
-use crate::datoms::gallop::gallop;
-use crate::datoms::id::{AttrId, EntityId};
-use crate::datoms::range::{Key, PackedProbe};
-use crate::scan::SOURCE_ROWS;
+use crate::datoms::column::Column;
+use crate::datoms::gallop::{gallop, seek};
+use crate::datoms::id::AttrId;
+use crate::datoms::range::PackedProbe;
+use crate::datoms::value::ValueType;
 use crate::scan::tree::TreeRole;
-use crate::segment::{Edge, Leaf, Tree};
+use crate::segment::boundary::Boundary;
+use crate::segment::selection::Selection;
+use crate::segment::{Leaf, Tree};
 
-/// Rows of leaf number `at`.
-struct FoundLeaf<'a> {
-    at: usize,
-    leaf: &'a Leaf,
-    rows: Rows<usize>,
-}
-
-impl FoundLeaf<'_> {
-    /// Searches the packed columns for `keys[some]`, and calls `visit` with the key index and row of each match.
-    fn each_row(&self, keys: &LookupKeys<'_>, mut some: Rows<usize>, mut visit: impl FnMut(usize, usize)) {
-        let (leaf, mut rows) = (self.leaf, self.rows.clone());
-        while let Some(i) = some.next() {
-            let key = keys.wanted(i);
-            rows.start = gallop(rows.clone(), |row| order(leaf, row, &key).is_lt());
-            if rows.is_empty() {
-                return;
-            }
-            rows.clone().take_while(|&row| order(leaf, row, &key).is_eq()).for_each(|row| visit(i, row));
-            some.start = gallop(some.clone(), |i| order(leaf, rows.start, &keys.wanted(i)).is_gt());
-        }
-    }
-}
+/// With up to this many keys in a leaf, each is found by binary search instead of from the previous one.
+const FEW_KEYS: usize = 4;
 
 /// The rows of one attribute in one tree. Only the leaves of the current key are held.
 pub(super) struct TreeSource<'a> {
     tree: &'a Tree,
     a: AttrId,
-    /// the index in the tree of the first leaf held
+    /// the position in the tree of the first leaf held
     first: usize,
-    /// the leaves that the current key spans, each with its rows of the attribute
-    leaves: SmallVec<[(Arc<Leaf>, Rows<usize>); 1]>,
-    /// the rows of the key, leaf by leaf
-    hits: SmallVec<[Rows<usize>; 1]>,
-    /// there is no row at or after the key
-    ended: bool,
+    /// the leaves that the current key spans, each with the rows of the key
+    hits: SmallVec<[(Arc<Leaf>, Rows<usize>); 1]>,
     pub(super) clear: bool,
     /// the visibility of a row depends only on that row
     pub(super) simple: bool,
@@ -67,18 +44,7 @@ impl<'a> TreeSource<'a> {
         let clear = role == TreeRole::Current && !window.careful && shown;
         let closes = role == TreeRole::Closing && !window.careful && span.ended_max.0 <= window.hi;
         let simple = closes || (role != TreeRole::Closing && !window.careful);
-        TreeSource {
-            tree,
-            a,
-            first: 0,
-            leaves: SmallVec::new(),
-            hits: SmallVec::new(),
-            ended: false,
-            clear,
-            simple,
-            closes,
-            window: *window,
-        }
+        TreeSource { tree, a, first: 0, hits: SmallVec::new(), clear, simple, closes, window: *window }
     }
 
     /// Looks up all keys in a simple tree, one leaf at a time.
@@ -92,15 +58,45 @@ impl<'a> TreeSource<'a> {
             return Ok(());
         }
         // Duplicate keys that span two leaves are returned in leaf order, not key order.
-        let mut in_order = true;
-        self.each_leaf(keys, |found, some| {
+        let (mut in_order, mut buffer, mut shown) = (true, Vec::new(), Vec::new());
+        self.each_leaf(keys, |at, leaf, some| {
             in_order &= probe.input.last().is_none_or(|last| *last as usize <= some.start);
-            self.find_in(found, keys, some, with_t, probe);
+            if some.start == 0 && some.end < keys.len() {
+                reserve(keys, probe);
+            }
+            let mut rows = self.find_in(leaf, keys, some, &mut probe.input, &mut buffer);
+            if !self.clear && (leaf.is_history() || !self.tree.covers(at, &self.window)) {
+                self.keep_shown(leaf, &rows, &mut probe.input, &mut shown);
+                rows = Selection::list(&shown);
+            }
+            if rows.len() == 0 {
+                return;
+            }
+            match keys {
+                LookupKeys::Entities(_) => leaf.values_into(&rows, &mut probe.v),
+                LookupKeys::Values(_) => leaf.entities_into(&rows, &mut probe.e),
+            }
+            if with_t {
+                leaf.times_into(&rows, &mut probe.t);
+            }
         })?;
         if !in_order {
             probe.sort();
         }
         Ok(())
+    }
+
+    /// Overwrites `shown` with the visible ones of `rows`, and removes the others from the end of `numbers`.
+    fn keep_shown(&self, leaf: &Leaf, rows: &Selection<'_>, numbers: &mut Vec<u32>, shown: &mut Vec<u32>) {
+        let (first, mut read, mut count) = (numbers.len() - rows.len(), 0, 0);
+        shown.resize(rows.len(), 0);
+        rows.for_each(|row| {
+            (numbers[first + count], shown[count]) = (numbers[first + read], row as u32);
+            read += 1;
+            count += usize::from(leaf.is_shown(row, &self.window));
+        });
+        numbers.truncate(first + count);
+        shown.truncate(count);
     }
 
     /// Collects the facts of `keys` that a closing tree retracts, and returns the key index of each.
@@ -123,163 +119,141 @@ impl<'a> TreeSource<'a> {
         keys: &LookupKeys<'_>,
         mut visit: impl FnMut(u32, &Leaf, usize),
     ) -> Result<()> {
-        self.each_leaf(keys, |found, some| {
-            found.each_row(keys, some, |key, row| visit(key as u32, found.leaf, row))
+        let (mut numbers, mut buffer) = (Vec::new(), Vec::new());
+        self.each_leaf(keys, |_, leaf, some| {
+            numbers.clear();
+            let mut next = 0;
+            self.find_in(leaf, keys, some, &mut numbers, &mut buffer).for_each(|row| {
+                visit(numbers[next], leaf, row);
+                next += 1;
+            });
         })
     }
 
-    /// Calls `visit` for each leaf, with the keys that it may contain.
+    /// Calls `visit` with the position of each leaf that may contain some of `keys`, the leaf, and those keys.
+    #[inline]
     fn each_leaf(
         &self,
         keys: &LookupKeys<'_>,
-        mut visit: impl FnMut(&FoundLeaf<'_>, Rows<usize>),
+        mut visit: impl FnMut(usize, &Leaf, Rows<usize>),
     ) -> Result<()> {
-        let (mut key, mut least) = (0, 0);
-        while key < keys.len() {
-            let at = self.leaf_of(&keys.wanted(key)).max(least);
-            if at >= self.tree.entries().len() {
-                return Ok(());
-            }
-            let leaf = self.tree.leaf(at)?;
-            let rows = leaf.attr_rows(self.a);
-            let Some(last) = rows.clone().next_back() else {
-                // The attribute starts in the next leaf, or the leaf is beyond it.
-                if leaf.attributes().next().is_none_or(|a| a > self.a) {
-                    return Ok(());
-                }
-                least = at + 1;
-                continue;
-            };
-            // Keys greater than the last row can only be in later leaves; a key equal to it may continue there.
-            let behind = gallop(key..keys.len(), |i| order(&leaf, last, &keys.wanted(i)).is_ge());
-            if behind > key {
-                visit(&FoundLeaf { at, leaf: &leaf, rows }, key..behind);
-            }
-            // Keys may be duplicated.
-            let same = |i: &usize| order(&leaf, last, &keys.wanted(*i)).is_eq();
-            key = (key..behind).rev().take_while(same).last().unwrap_or(behind);
-            least = at + 1;
+        let (tree, count) = (self.tree, keys.len());
+        let start = |i: usize| self.start_of(&keys.wanted(i));
+        let (mut key, mut from) = (0, 0);
+        while key < count && from < tree.entries().len() {
+            let at = tree.leaf_from(from, &start(key));
+            // The keys from `next` to `end` are in this leaf and may continue in the next one.
+            let next = seek(key..count, |i| !tree.starts_before(at + 1, &start(i).end()));
+            let end = gallop(next..count, |i| !tree.ends_before(at, &start(i)));
+            visit(at, &*tree.leaf(at)?, key..end);
+            (key, from) = (next, at + 1);
         }
         Ok(())
     }
 
-    /// The leaf where a key starts.
-    fn leaf_of(&self, key: &LookupKey<'_>) -> usize {
-        let key = Key { a: Some(self.a), e: key.e.map(EntityId), v: key.v.map(|v| v.to_value()) };
-        self.tree.leaf_at(&Edge { key: &key, after: false })
+    /// The position before the rows of `key`.
+    #[inline]
+    fn start_of<'k>(&self, key: &LookupKey<'k>) -> Boundary<'k> {
+        Boundary { index: self.tree.index(), e: key.e, a: Some(self.a.0), v: key.v, after: false }
     }
 
-    /// Looks up `keys[some]` in one leaf.
-    fn find_in(
+    /// Returns the rows of `keys[some]` in `leaf`, and appends the key index of each to `numbers`. Overwrites `buffer`.
+    #[inline]
+    fn find_in<'b>(
         &self,
-        found: &FoundLeaf<'_>,
+        leaf: &Leaf,
         keys: &LookupKeys<'_>,
         some: Rows<usize>,
-        with_t: bool,
-        probe: &mut PackedProbe,
-    ) {
-        let FoundLeaf { at, leaf, ref rows } = *found;
-        if let Some(dense) = self.tree.dense(at, leaf, (some.len() * SOURCE_ROWS).min(rows.len())) {
-            let covered = !leaf.is_history() && self.tree.covers(at, &self.window);
-            if let (Some(seen), Some(of)) = (dense.seen(&self.window, covered), dense.lines.of(self.a.0)) {
-                find_lines(seen, of, dense.base, keys, some, with_t, probe);
-            }
-            return;
+        numbers: &mut Vec<u32>,
+        buffer: &'b mut Vec<u32>,
+    ) -> Selection<'b> {
+        let first = some.start as u32;
+        let (sorted, unsigned, signed): (_, &[u64], &[i64]) = match keys {
+            LookupKeys::Entities(keys) => (leaf.sorted_entities(self.a), keys, &[]),
+            LookupKeys::Values(values) => match &**values {
+                Column::Ref(keys) => (leaf.sorted_values(self.a, ValueType::Ref), keys, &[]),
+                Column::Long(keys) => (leaf.sorted_values(self.a, ValueType::Long), &[], keys),
+                Column::Instant(keys) => (leaf.sorted_values(self.a, ValueType::Instant), &[], keys),
+                _ => (None, &[], &[]),
+            },
+        };
+        match sorted {
+            Some(sorted) if signed.is_empty() => sorted.find(&unsigned[some], first, numbers, buffer),
+            Some(sorted) => sorted.find(&signed[some], first, numbers, buffer),
+            None => self.search_in(leaf, keys, some, numbers, buffer),
         }
-        found.each_row(keys, some, |key, row| {
-            let t = leaf.t(row).0;
-            if !self.window.shows(t) || leaf.ended(row).is_some_and(|ended| ended.0 <= self.window.hi) {
-                return;
-            }
-            probe.input.push(key as u32);
-            probe.t.extend(with_t.then_some(t));
-            match keys {
-                LookupKeys::Entities(_) => leaf.v_into(row, &mut probe.v),
-                LookupKeys::Values(_) => probe.e.push(leaf.e(row).0),
-            }
-        });
     }
 
+    /// As [`TreeSource::find_in`], for keys that the leaf has no index for.
+    fn search_in<'b>(
+        &self,
+        leaf: &Leaf,
+        keys: &LookupKeys<'_>,
+        mut some: Rows<usize>,
+        numbers: &mut Vec<u32>,
+        buffer: &'b mut Vec<u32>,
+    ) -> Selection<'b> {
+        let start = |i: usize| self.start_of(&keys.wanted(i));
+        let (mut from, is_single) = ((some.len() > FEW_KEYS).then_some(0), some.len() == 1);
+        buffer.clear();
+        while let Some(i) = some.next() {
+            let rows = leaf.prefix_rows(from, &start(i));
+            numbers.extend(std::iter::repeat_n(i as u32, rows.len()));
+            if is_single {
+                return Selection::Range(rows);
+            }
+            if rows.start == leaf.len() {
+                break;
+            }
+            if rows.is_empty() {
+                // A newer level has few rows relative to the number of keys.
+                some.start = gallop(some.clone(), |i| leaf.cmp_prefix(rows.start, &start(i)).is_gt());
+            }
+            from = from.and(Some(rows.start));
+            buffer.extend(rows.map(|row| row as u32));
+        }
+        Selection::list(buffer)
+    }
+
+    /// Advances to the rows of `key`, which must not be less than the previous key, and returns their count.
     pub(super) fn seek(&mut self, key: &LookupKey<'_>) -> Result<usize> {
-        self.hits.clear();
-        if self.ended {
+        if self.tree.entries().is_empty() {
             return Ok(0);
         }
-        // Skip the held leaves that end before this key.
-        let order = |leaf: &Leaf, i: usize| order(leaf, i, key);
-        let within =
-            |(leaf, rows): &(Arc<Leaf>, Rows<usize>)| !rows.is_empty() && order(leaf, rows.end - 1).is_ge();
-        match self.leaves.iter().position(within) {
-            Some(at) => {
-                self.leaves.drain(..at);
-                self.first += at;
-            }
-            None => self.descend(key)?,
-        }
-        let mut count = 0;
-        for at in 0.. {
-            if at == self.leaves.len() && !self.go_on(key)? {
-                break;
-            }
-            let (leaf, rows) = &mut self.leaves[at];
-            rows.start = gallop(rows.clone(), |i| order(leaf, i) == Ordering::Less);
-            let same = gallop(rows.clone(), |i| order(leaf, i) != Ordering::Greater);
-            self.hits.push(rows.start..same);
-            count += same - rows.start;
-            if same < rows.end {
-                break;
-            }
+        let start = self.start_of(key);
+        let first = self.tree.leaf_from(self.first, &start);
+        let mut held = std::mem::take(&mut self.hits).into_iter().nth(first - self.first);
+        self.first = first;
+        let (mut at, mut count) = (first, 0);
+        while at == first || self.tree.starts_before(at, &start.end()) {
+            let (leaf, from) = match held.take() {
+                Some((leaf, rows)) => (leaf, Some(rows.start)),
+                None => (self.tree.leaf(at)?, None),
+            };
+            let rows = leaf.prefix_rows(from, &start);
+            count += rows.len();
+            self.hits.push((leaf, rows));
+            at += 1;
         }
         Ok(count)
     }
 
-    /// Finds the leaf where the key starts.
-    fn descend(&mut self, key: &LookupKey<'_>) -> Result<()> {
-        self.leaves.clear();
-        let key = Key { a: Some(self.a), e: key.e.map(EntityId), v: key.v.map(|v| v.to_value()) };
-        match self.tree.leaf_for(&key)? {
-            Some((at, leaf)) => {
-                self.first = at;
-                let rows = leaf.attr_rows(self.a);
-                self.leaves.push((leaf, rows));
-            }
-            None => self.ended = true,
-        }
-        Ok(())
-    }
-
-    /// Also loads the next leaf, if the key may continue there; false at the end of the attribute.
-    fn go_on(&mut self, key: &LookupKey<'_>) -> Result<bool> {
-        let next = self.first + self.leaves.len();
-        if self.leaves.is_empty() || next >= self.tree.entries().len() {
-            return Ok(false);
-        }
-        let leaf = self.tree.leaf(next)?;
-        let rows = leaf.attr_rows(self.a);
-        let goes_on = !rows.is_empty() && order(&leaf, rows.start, key).is_le();
-        // A leaf that starts after this key may still contain a later key.
-        if !rows.is_empty() || self.leaves.iter().all(|(_, rows)| rows.is_empty()) {
-            self.leaves.push((leaf, rows));
-        }
-        Ok(goes_on)
-    }
-
     pub(super) fn row(&self, mut i: usize) -> (&Leaf, usize) {
-        for ((leaf, _), hits) in self.leaves.iter().zip(&self.hits) {
-            if i < hits.len() {
-                return (leaf, hits.start + i);
+        for (leaf, rows) in &self.hits {
+            if i < rows.len() {
+                return (leaf, rows.start + i);
             }
-            i -= hits.len();
+            i -= rows.len();
         }
         unreachable!("only rows that were counted are asked for")
     }
 }
 
-/// Compares row `i` with the key.
-fn order(leaf: &Leaf, i: usize, key: &LookupKey<'_>) -> Ordering {
-    match (key.e, key.v) {
-        (Some(e), _) => leaf.e(i).0.cmp(&e),
-        (None, Some(v)) => leaf.v(i).cmp_class(&v),
-        (None, None) => Ordering::Equal,
+/// Reserves one match per key, for a result that is collected from several leaves.
+fn reserve(keys: &LookupKeys<'_>, probe: &mut PackedProbe) {
+    probe.input.reserve(keys.len());
+    match keys {
+        LookupKeys::Entities(_) => probe.v.reserve(keys.len()),
+        LookupKeys::Values(_) => probe.e.reserve(keys.len()),
     }
 }

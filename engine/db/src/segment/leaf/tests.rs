@@ -9,7 +9,7 @@ use super::super::leaf_writer::{LeafRow, encode_leaf};
 use super::*;
 use crate::datoms::column::Column;
 use crate::datoms::datom::Datom;
-use crate::datoms::range::Key;
+use crate::datoms::range::{Batch, Columns, Key, Range};
 use crate::segment::testing::{any_datom, any_range};
 
 fn encode(index: Index, datoms: &[Datom]) -> Leaf {
@@ -17,7 +17,7 @@ fn encode(index: Index, datoms: &[Datom]) -> Leaf {
         .iter()
         .map(|d| LeafRow { e: d.e.0, a: d.a.0, v: d.v.as_ref(), t: d.t.0, ended: d.t.0 + 1 })
         .collect();
-    Leaf::read(encode_leaf(index, true, &rows).into()).unwrap()
+    Leaf::read(&encode_leaf(index, true, &rows)).unwrap()
 }
 
 fn sorted(index: Index, mut datoms: Vec<Datom>) -> Vec<Datom> {
@@ -67,7 +67,7 @@ proptest! {
             let at = usize::from(at) % payload.len();
             payload[at] = byte;
         }
-        if let Ok(leaf) = Leaf::read(payload.into()) {
+        if let Ok(leaf) = Leaf::read(&payload) {
             assert!((0..leaf.len()).all(|i| leaf.row(i).added));
             let mut batch = Batch::new(None);
             leaf.slice_into(0..leaf.len(), Columns::ALL, &mut batch);

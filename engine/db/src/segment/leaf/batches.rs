@@ -1,0 +1,116 @@
+//! Reads many rows of a leaf at a time, one column after the other.
+
+use std::ops::Range as Rows;
+
+use super::{Leaf, RowPlaces};
+use crate::attribute_columns::Window;
+use crate::datoms::packed_column::PackedColumn;
+use crate::datoms::range::{Batch, Columns, PackedBatch};
+use crate::segment::packed::BLOCK;
+use crate::segment::selection::Selection;
+
+impl Leaf {
+    /// Appends the requested columns of `rows` to `batch`, all marked as added. Values go into a typed column without
+    /// boxing, and strings share this leaf's bytes.
+    pub fn slice_into(&self, rows: Rows<usize>, columns: Columns, batch: &mut Batch) {
+        batch.as_packed(|batch| self.slice_packed(rows, columns, batch));
+    }
+
+    pub(crate) fn slice_packed(&self, rows: Rows<usize>, columns: Columns, batch: &mut PackedBatch) {
+        self.select_into(&Selection::Range(rows), columns, batch);
+    }
+
+    /// Appends the requested columns of `rows` to `batch`, all marked as added.
+    pub(crate) fn select_into(&self, rows: &Selection<'_>, columns: Columns, batch: &mut PackedBatch) {
+        batch.rows += rows.len();
+        if columns.has(Columns::E) {
+            self.entities_into(rows, &mut batch.e);
+        }
+        if columns.has(Columns::A) {
+            self.each_stream(rows, |code, rows| batch.a.resize(batch.a.len() + rows.len(), self.ids[code].0));
+        }
+        if columns.has(Columns::V) {
+            self.values_into(rows, &mut batch.v);
+        }
+        if columns.has(Columns::T) {
+            self.times_into(rows, &mut batch.t);
+        }
+        if columns.has(Columns::ADDED) {
+            batch.added.resize(batch.added.len() + rows.len(), true);
+        }
+    }
+
+    /// Appends the entities of `rows`.
+    pub(crate) fn entities_into(&self, rows: &Selection<'_>, out: &mut Vec<u64>) {
+        self.e.map_into(rows, out, |e| e as u64);
+    }
+
+    /// Appends the values of `rows`.
+    pub(crate) fn values_into(&self, rows: &Selection<'_>, out: &mut PackedColumn) {
+        self.each_stream(rows, |code, rows| self.attributes[code].values.copy_into(rows, out));
+    }
+
+    /// Appends the value of row `i` to `column`.
+    pub(crate) fn v_into(&self, i: usize, column: &mut PackedColumn) {
+        self.values_into(&Selection::Range(i..i + 1), column);
+    }
+
+    /// Appends the t added of `rows`.
+    pub(crate) fn times_into(&self, rows: &Selection<'_>, out: &mut Vec<u64>) {
+        self.t.map_into(rows, out, |t| t as u64);
+    }
+
+    /// Appends the t ended of `rows`; nothing in a current tree.
+    pub fn ended_into(&self, rows: Rows<usize>, out: &mut Vec<u64>) {
+        if let Some(ended) = &self.ended {
+            ended.map_into(&Selection::Range(rows), out, |t| t as u64);
+        }
+    }
+
+    /// Splits `rows` into parts of one attribute, and calls `visit` with its code and the positions in its stream.
+    #[inline]
+    fn each_stream(&self, rows: &Selection<'_>, mut visit: impl FnMut(usize, &Selection<'_>)) {
+        match self.places {
+            RowPlaces::One => visit(0, rows),
+            RowPlaces::Runs => {
+                let mut rest = rows.clone();
+                while let Some(first) = rest.first() {
+                    let (code, _) = self.place(first);
+                    let of_attribute = self.attributes[code].rows();
+                    let (own, later) = rest.split_at(of_attribute.end);
+                    visit(code, &own.relative_to(of_attribute.start));
+                    rest = later;
+                }
+            }
+            RowPlaces::Scattered { .. } => rows.for_each(|row| {
+                let (code, position) = self.place(row);
+                visit(code, &Selection::Range(position..position + 1));
+            }),
+        }
+    }
+
+    /// True if row `i` was added within `window`, and has not ended by the end of it.
+    #[inline]
+    pub(crate) fn is_shown(&self, i: usize, window: &Window) -> bool {
+        window.shows(self.t(i).0) && self.ended(i).is_none_or(|t| t.0 > window.hi)
+    }
+
+    /// Appends those of `rows` for which [`Leaf::is_shown`] holds.
+    pub(crate) fn shown_rows(&self, rows: Rows<usize>, window: &Window, out: &mut Vec<u32>) {
+        let (mut row, mut ended, mut shown) = (rows.start, [-1; BLOCK], [0; BLOCK]);
+        let Window { lo, hi, .. } = *window;
+        self.t.chunks(rows, |added| {
+            if let Some(column) = &self.ended {
+                column.chunks(row..row + added.len(), |chunk| ended[..chunk.len()].copy_from_slice(chunk));
+            }
+            let (is_current, mut count) = (self.ended.is_none(), 0);
+            for (i, (added, ended)) in added.iter().zip(&ended).enumerate() {
+                let (added, ended) = (*added as u64, *ended as u64);
+                shown[count % BLOCK] = (row + i) as u32;
+                count += usize::from((lo <= added) & (added <= hi) & (is_current | (hi < ended)));
+            }
+            out.extend_from_slice(&shown[..count]);
+            row += added.len();
+        });
+    }
+}
