@@ -182,13 +182,7 @@ impl DataFrame {
 
     /// Makes room for `more` rows.
     pub(crate) fn reserve(&mut self, more: usize) {
-        for col in &mut self.cols {
-            match col {
-                FrameColumn::Data(data) => data.reserve(more),
-                FrameColumn::Decimals(decimals) => decimals.rows_mut().reserve(more),
-                FrameColumn::Absent | FrameColumn::Const(_) => {}
-            }
-        }
+        self.cols.iter_mut().for_each(|col| col.reserve(more));
     }
 
     /// The approximate size of the rows in bytes.
@@ -270,6 +264,15 @@ impl FrameColumn {
             FrameColumn::Data(data) => FrameColumn::Data(gather(data, rows)),
             FrameColumn::Decimals(decimals) => FrameColumn::Decimals(decimals.gather(rows)),
             other => other.clone(),
+        }
+    }
+
+    /// Makes room for `more` rows.
+    pub(crate) fn reserve(&mut self, more: usize) {
+        match self {
+            FrameColumn::Data(data) => data.reserve(more),
+            FrameColumn::Decimals(decimals) => decimals.rows_mut().reserve(more),
+            FrameColumn::Absent | FrameColumn::Const(_) => {}
         }
     }
 

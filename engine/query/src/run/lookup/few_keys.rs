@@ -1,9 +1,11 @@
 //! Lookups for small batches, as in a query about one entity. Each key is searched individually in the one structure
 //! that holds the attribute, and matches are written directly to a column. Sorting keys and matching results back to
-//! rows pays off for thousands of lookups, but would dominate the cost here.
+//! rows pays off for thousands of lookups, but would dominate the cost here. If the attribute is in several sources, a
+//! single key with at most one match is probed directly.
 
+use annals_db::bootstrap::attr;
 use annals_db::database::Restriction;
-use annals_db::{Column, Dense, Index, Value, ValueType};
+use annals_db::{Attribute, Cardinality, Column, Db, Dense, Index, Value, ValueType};
 use smallvec::SmallVec;
 
 use crate::batches::frame::{DataFrame, FrameColumn};
@@ -11,7 +13,6 @@ use crate::plan::logical::{AttributeTerm, DataPattern};
 use crate::plan::steps::{LookupBy, LookupStep, ScanPattern, ScanStep};
 use crate::run::context::Execution;
 use crate::sources::database::keys::value_of;
-use crate::values::datum::DatumColumn;
 use crate::values::variable::{VarId, VarSet};
 
 /// The maximum number of rows that are looked up individually.
@@ -26,7 +27,7 @@ pub(crate) struct FewKeysLookup {
     /// the number of datoms read; in a semi-join it can exceed the number of output rows
     read: usize,
     /// the variable that the matches bind, and its values
-    out: Option<(VarId, DatumColumn)>,
+    out: Option<(VarId, FrameColumn)>,
 }
 
 impl FewKeysLookup {
@@ -72,7 +73,7 @@ impl FewKeysLookup {
             frame = frame.gather(&self.rows, keep);
         }
         if let Some((var, col)) = self.out {
-            frame.set(var, FrameColumn::Data(col));
+            frame.set(var, col);
         }
         frame
     }
@@ -106,11 +107,7 @@ fn sought(
         true => db.dense_unchecked(index, a.id, |dense, restriction| sought.seek(dense, Some(restriction))),
         false => db.dense(index, a.id, |dense| sought.seek(dense, None)),
     };
-    if found.is_none() && matches!(keys, FrameColumn::Const(_)) && by == LookupBy::Entity {
-        // A scan of one entity does not count as a read of the attribute, so record one here.
-        db.warm(index, a.id);
-    }
-    found?
+    found.unwrap_or_else(|| sought.probe(db, a))
 }
 
 /// The keys of a lookup in one attribute, and the variable for its matches.
@@ -123,6 +120,28 @@ struct SoughtKeys<'a> {
 }
 
 impl SoughtKeys<'_> {
+    /// Probes all sources for a single key that has few matches. `None` leaves the lookup to the general path, which
+    /// also reports errors.
+    fn probe(&self, db: &Db, attribute: &Attribute) -> Option<FewKeysLookup> {
+        let key = (self.rows == 1 && !db.view().history).then(|| self.keys.get_ref(0))??;
+        let (read, values): (usize, FrameColumn) = match self.index {
+            Index::Avet if is_sought_directly(db, attribute) => {
+                let mut keys = Column::of(self.ty);
+                keys.push(value_of(key, self.ty)?);
+                let probe = db.probe_values(attribute.id, &keys, false).ok()?;
+                (probe.input.len(), Column::Ref(probe.e).into())
+            }
+            Index::Aevt if attribute.cardinality == Cardinality::One => {
+                let entity = u64::try_from(key.as_integer()?).ok()?;
+                let probe = db.probe_entities_packed(attribute.id, &[entity], false).ok()?;
+                (probe.input.len(), probe.v.into())
+            }
+            _ => return None,
+        };
+        let rows = SmallVec::from_elem(0, if self.out.is_some() { read } else { read.min(1) });
+        Some(FewKeysLookup { rows, read, out: self.out.map(|var| (var, values)) })
+    }
+
     /// Finds the matches in `dense` whose entities `restriction` keeps. `None` leaves the lookup to the general path.
     fn seek(&self, dense: &Dense<'_>, restriction: Option<&dyn Restriction>) -> Option<FewKeysLookup> {
         let SoughtKeys { index, ty, keys, rows, out } = *self;
@@ -165,4 +184,13 @@ impl SoughtKeys<'_> {
         found.out = out.map(|var| (var, col.into()));
         Some(found)
     }
+}
+
+/// True if a value of `attribute` has few entities, and a probe finds them with one search per source. Equal decimals
+/// and tuples are not always adjacent in the index, and client ids are not in it.
+fn is_sought_directly(db: &Db, attribute: &Attribute) -> bool {
+    attribute.unique.is_some()
+        && !matches!(attribute.value_type, Some(ValueType::BigDec | ValueType::Tuple))
+        && attribute.id != attr::TX_ID
+        && db.avet_is_whole(attribute.id)
 }

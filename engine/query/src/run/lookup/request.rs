@@ -1,0 +1,133 @@
+//! Reads the matches of sorted keys from a source.
+
+use std::ops::Bound;
+
+use annals_db::Index;
+use annals_edn::{Code, Error};
+use smallvec::SmallVec;
+
+use crate::batches::frame::{DataFrame, FrameColumn};
+use crate::batches::pace::BULK;
+use crate::plan::steps::{LookupBy, LookupStep};
+use crate::run::budget::Budget;
+use crate::run::pipeline::positions;
+use crate::sources::{self, FoundRows, ScanRequest, Source};
+use crate::values::datum::DatumColumn;
+use crate::values::variable::{VarId, VarSet};
+
+/// For up to this many keys, the number of matches is estimated before the lookup.
+const FEW_KEYS: usize = 16;
+/// The maximum estimated number of matches for a single lookup call.
+const HEAVY: u64 = 1 << 17;
+
+/// Positions of a pattern, each with its variable.
+type Positions = SmallVec<[(usize, VarId); 2]>;
+
+/// A request to the source, and how to use the returned columns.
+pub(super) struct LookupRequest {
+    pub(super) scan: ScanRequest,
+    /// the key position
+    pub(super) by: usize,
+    /// positions that become variables
+    pub(super) outs: Positions,
+    /// positions that must equal a variable that is bound per row
+    pub(super) tests: Positions,
+}
+
+impl LookupRequest {
+    /// The request of `lookup` for the rows of `frame`.
+    pub(super) fn new(frame: &DataFrame, lookup: &LookupStep, keep: &VarSet) -> LookupRequest {
+        let (attribute, terms) = positions(&lookup.pattern);
+        let by = match lookup.by {
+            LookupBy::Entity => sources::E,
+            LookupBy::Attribute => sources::A,
+            LookupBy::Value => sources::V,
+            LookupBy::Transaction => sources::TX,
+        };
+        let mut fixed = sources::none(terms.len());
+        let (mut outs, mut tests) = (Positions::new(), Positions::new());
+        for (i, term) in terms.iter().enumerate() {
+            let Some(var) = term.filter(|_| i != by) else { continue };
+            match frame.col(var) {
+                FrameColumn::Const(datum) => fixed[i] = Some(datum.clone()),
+                FrameColumn::Data(_) | FrameColumn::Decimals(_) => tests.push((i, var)),
+                FrameColumn::Absent if keep.has(var) => outs.push((i, var)),
+                FrameColumn::Absent => {}
+            }
+        }
+        let mut wanted = sources::none(terms.len());
+        outs.iter().chain(&tests).for_each(|(i, _)| wanted[*i] = true);
+        let scan = ScanRequest {
+            attribute,
+            fixed,
+            wanted,
+            index: Index::Aevt,
+            bounds: (Bound::Unbounded, Bound::Unbounded),
+            identity: false,
+            start: None,
+            part: None,
+        };
+        LookupRequest { scan, by, outs, tests }
+    }
+
+    /// Looks up `keys`, which are distinct and ascending. Very many keys or matches are read in pieces.
+    pub(super) fn find(
+        &self,
+        budget: &Budget<'_>,
+        source: &dyn Source<'_>,
+        keys: &DatumColumn,
+        may_be_many: bool,
+    ) -> Result<FoundRows, Error> {
+        if may_be_many && keys.len() <= FEW_KEYS && source.weight(&self.scan, self.by, keys)? > HEAVY {
+            return self.scan_each(budget, source, keys);
+        }
+        if keys.len() <= BULK {
+            return self.look_up(source, keys);
+        }
+        let mut all = FoundRows::default();
+        for first in (0..keys.len()).step_by(BULK) {
+            let piece: Vec<u32> = (first as u32..keys.len().min(first + BULK) as u32).collect();
+            let found = self.look_up(source, &keys.gather(&piece))?;
+            budget.moved(piece.len())?;
+            budget.check_size(all.input.len() + found.input.len(), 0)?;
+            if !found.input.is_empty() {
+                all.input.extend(found.input.iter().map(|key| first as u32 + key));
+                all.fields.append(found.fields);
+            }
+        }
+        Ok(all)
+    }
+
+    fn look_up(&self, source: &dyn Source<'_>, keys: &DatumColumn) -> Result<FoundRows, Error> {
+        let found = source.lookup(&self.scan, self.by, keys)?;
+        found.ok_or_else(|| Error::new(Code::Internal, "the data source does not support this lookup"))
+    }
+
+    /// Scans the matches of each key, and checks the budget between batches.
+    fn scan_each(
+        &self,
+        budget: &Budget<'_>,
+        source: &dyn Source<'_>,
+        keys: &DatumColumn,
+    ) -> Result<FoundRows, Error> {
+        let (mut found, mut request) = (FoundRows::default(), self.scan.clone());
+        request.identity = self.by == sources::V;
+        for i in 0..keys.len() {
+            request.fixed[self.by] = Some(keys.get(i));
+            let mut cursor = source.scan(&request)?;
+            // A semi-join can stop after the first batch.
+            let enough = |found: &FoundRows| {
+                self.outs.is_empty() && self.tests.is_empty() && found.input.last() == Some(&(i as u32))
+            };
+            while !enough(&found)
+                && let Some(fields) = cursor.next()?
+            {
+                budget.moved(fields.rows)?;
+                budget.check_size(found.input.len() + fields.rows, self.outs.len())?;
+                found.input.extend(std::iter::repeat_n(i as u32, fields.rows));
+                found.fields.append(fields);
+            }
+        }
+        Ok(found)
+    }
+}
