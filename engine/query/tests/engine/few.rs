@@ -3,7 +3,7 @@
 use annals_db::{Db, Incarnation, Options, T};
 use annals_query::QueryCtx;
 
-use crate::support::{all, apply, arguments, by_every_plan, counted, people, prepared};
+use crate::support::{all, answer, apply, arguments, by_every_plan, counted, index, people, prepared};
 
 const QUESTIONS: &[(&str, &str)] = &[
     ("[:find ?v :in $ ?m :where [?e :p/email ?m] [?e :p/name ?v]]", "\"7@x\""),
@@ -51,6 +51,31 @@ fn what_is_asked_often_is_answered_alike() {
     ask_often(&changed.as_of(db.basis()));
     ask_often(&changed.since(T(db.basis().0 - 1)));
     ask_often(&db);
+}
+
+#[test]
+fn point_queries_on_segments_and_novelty_agree_with_novelty_alone() {
+    let change = "[{:p/email \"7@x\" :p/name \"New\" :p/boss [:p/email \"8@x\"]}
+                   [:db/retract [:p/email \"6@x\"] :p/name] [:db/retractEntity [:p/email \"40@x\"]]]";
+    let before = people(300);
+    let (plain, stored) = (apply(&before, change), apply(&index(&before), change));
+    let views: [fn(&Db, T) -> Db; 4] = [|db, _| db.clone(), Db::as_of, Db::since, |db, _| db.history()];
+    for ((query, args), view) in QUESTIONS.iter().flat_map(|question| views.map(|view| (question, view))) {
+        let on = |db: &Db| answer(&view(db, before.basis()), query, args).map_err(|error| error.code());
+        assert_eq!(on(&stored), on(&plain), "{query}");
+    }
+}
+
+#[test]
+fn a_cached_plan_is_replaced_after_many_changes() {
+    let query = "[:find ?e :where [?e :p/size 3] [?e :p/name \"Zed\"]]";
+    let db = people(2000);
+    let cached = prepared(query, &arguments(&db, ""));
+    assert_eq!(counted(&cached, &arguments(&db, "")).datoms, 0);
+    let added = (0..1500).map(|i| format!("{{:p/email \"{i}@y\" :p/name \"Zed\"}}"));
+    let args = arguments(&apply(&db, &format!("[{}]", added.collect::<Vec<_>>().join(" "))), "");
+    assert_eq!(counted(&cached, &args), counted(&prepared(query, &args), &args));
+    assert!(counted(&cached, &args).datoms < 200);
 }
 
 #[test]

@@ -22,8 +22,10 @@ pub(super) const MANY_KEYS: usize = 256;
 const ROWS_PER_KEY: usize = 8;
 /// Ascending keys that are more rows apart than this miss the CPU caches as unordered keys do.
 const SPARSE_ROWS: f64 = 32.0;
-/// An attribute with more rows has so many leaves that they should not be read repeatedly.
-const LARGE_ROWS: usize = 1 << 19;
+/// An attribute with fewer rows has so few leaves that large batches save nothing.
+const LARGE_ROWS: usize = 1 << 17;
+/// The leaves of an attribute with more rows may not stay cached, so even dense keys should not read them again.
+const HUGE_ROWS: usize = 1 << 21;
 /// The number of adjacent keys, and of evenly spaced keys, from which the order of a batch is judged.
 const SAMPLED_KEYS: usize = 32;
 /// A sample that descends more often is unordered. Consecutive ascending sequences descend once each.
@@ -86,7 +88,7 @@ impl SharedLookup {
             Some(rows) => rows,
             None => *progress.rows.insert(batch.matching_rows(db, attribute)?),
         };
-        if rows < LARGE_ROWS && covered * (rows as f64) < SPARSE_ROWS * batch.keys.len() as f64 {
+        if rows < HUGE_ROWS && covered * (rows as f64) < SPARSE_ROWS * batch.keys.len() as f64 {
             return Ok(Strategy::Index);
         }
         progress.scattered += batch.keys.len();
