@@ -6,7 +6,6 @@
 //! novelty cannot fail.
 
 mod actor;
-mod edges;
 mod excised;
 mod filter;
 mod filtered_scan;

@@ -149,7 +149,8 @@ pub(crate) fn blamed(
     id: usize,
 ) -> Option<FailedStep> {
     let names = VariableNames::new(&checked.query, logic);
-    let mut open: Vec<&Pipeline> = vec![&plan.root];
+    let plans = std::iter::successors(Some(plan), |plan| plan.fallback.as_deref());
+    let mut open: Vec<&Pipeline> = plans.map(|plan| &plan.root).collect();
     while let Some(pipeline) = open.pop() {
         for step in &pipeline.steps {
             if step.id == id {
@@ -227,7 +228,7 @@ impl<'a> Explain<'a> {
     /// Builds the complete explanation.
     pub(crate) fn explanation(&self) -> Explanation {
         let (plan, query) = (self.plan, &self.checked.query);
-        let streams = self.lead().map(|lead| self.names.of(lead));
+        let streams = plan.lead.map(|lead| self.names.of(lead));
         Explanation {
             steps: plan.steps,
             rows: plan.root.rows,
@@ -253,9 +254,23 @@ impl<'a> Explain<'a> {
         }
     }
 
-    /// The sort variable, if the result is streamed.
-    fn lead(&self) -> Option<VarId> {
-        crate::plan::result_order::streamed_lead(self.checked, self.logic, self.plan)
+    /// The fallbacks that took over in the measured run.
+    fn fallbacks(&self) -> impl Iterator<Item = Operator> {
+        let has_run = |plan: &&Plan| {
+            let mut actual =
+                plan.root.steps.iter().filter_map(|step| Some(Actual::of(self.measured?, step.id)));
+            actual.any(|actual| actual.rows_out > 0)
+        };
+        let plans = std::iter::successors(self.plan.fallback.as_deref(), |plan| plan.fallback.as_deref());
+        plans.filter(has_run).map(|plan| Operator {
+            kind: "fallback",
+            text: "too few rows found; continued with another plan".to_owned(),
+            inner: vec![Inner {
+                label: "plan".to_owned(),
+                operators: self.pipeline(&plan.root, VarSet::default()),
+            }],
+            ..Operator::default()
+        })
     }
 
     fn pipeline(&self, pipeline: &Pipeline, mut bound: VarSet) -> Vec<Operator> {
@@ -327,6 +342,7 @@ impl<'a> Explain<'a> {
             None => ("sort", format!("sort all rows{}{repeats}", self.sorted_by(query))),
         };
         let mut result = vec![Operator { kind, text, actual, ..Operator::default() }];
+        result.extend(self.fallbacks());
         if query.limit.is_some() || query.offset > 0 {
             let limit = query.limit.map_or_else(String::new, |limit| format!(" {limit}"));
             let offset = if query.offset > 0 { format!(" after {}", query.offset) } else { String::new() };

@@ -19,7 +19,7 @@ use crate::explain::{Actual, Explain, Explanation, Inner, Planned};
 use crate::plan::logical::lower::lower;
 use crate::plan::logical::point_query::is_point;
 use crate::plan::logical::{Call, CallArg, LogicalPlan};
-use crate::plan::result_order::wanted_lead;
+use crate::plan::result_order::wanted_order;
 use crate::plan::search::{self, SeededChoices};
 use crate::plan::statistics::Statistics;
 use crate::plan::steps::Plan;
@@ -297,14 +297,13 @@ impl Prepared {
     }
 
     fn shaped(&self, plan: Plan) -> ShapedPlan {
-        ShapedPlan::new(&self.checked, &self.logic, plan)
+        ShapedPlan::new(&self.checked, plan)
     }
 
     fn search(&self, statistics: &mut Statistics<'_>, dice: Option<SeededChoices>) -> Result<Plan, Error> {
         let basis = self.checked.query.basis();
         let out: VarSet = basis.iter().copied().collect();
-        let lead = wanted_lead(&self.checked, &self.logic);
-        search::plan(&self.logic, statistics, &out, lead, dice)
+        search::plan(&self.logic, statistics, &out, wanted_order(&self.checked, &self.logic), dice)
     }
 }
 

@@ -20,6 +20,7 @@ pub(crate) mod parallel;
 pub(crate) mod pipeline;
 pub(crate) mod range_join;
 mod regrouping;
+mod reorder;
 pub(crate) mod resources;
 pub(crate) mod row_steps;
 pub(crate) mod shared_tables;

@@ -8,7 +8,7 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use annals_db::{Attribute, Db, Index, Range, Value};
+use annals_db::{Attribute, Db, Direction, Index, Range, Value};
 use annals_edn::{Code, Error};
 use smallvec::SmallVec;
 
@@ -103,6 +103,16 @@ pub(crate) trait Cursor {
 pub(crate) trait Source<'a> {
     /// All rows that match `request`, in the order of its index.
     fn scan(&self, request: &ScanRequest) -> Result<Box<dyn Cursor + Send + 'a>, Error>;
+
+    /// As [`Source::scan`], in `direction` and in growing batches, the first of which has about `first_rows` rows.
+    fn scan_from(
+        &self,
+        _: &ScanRequest,
+        _: Direction,
+        _first_rows: usize,
+    ) -> Result<Box<dyn Cursor + Send + 'a>, Error> {
+        Err(Error::new(Code::Internal, "the data source has no order"))
+    }
 
     /// The rows that have one of `keys` (distinct, ascending in index order) in position `by`; `None` if this source
     /// does not support the lookup.

@@ -95,7 +95,11 @@ impl<'a> VariableNames<'a> {
     pub(crate) fn step(&self, step: &Step) -> String {
         match &step.kind {
             StepKind::Scan(scan) => match &scan.pattern {
-                ScanPattern::Data(pattern) => format!("scan {} {}", index(scan.index), self.pattern(pattern)),
+                ScanPattern::Data(pattern) => {
+                    let backward =
+                        if scan.page.is_some_and(|page| page.descending) { " backward" } else { "" };
+                    format!("scan {}{backward} {}", index(scan.index), self.pattern(pattern))
+                }
                 ScanPattern::Tuple(pattern) => {
                     let terms = joined(pattern.terms.iter().map(|term| self.term(*term)));
                     format!("scan relation [{terms}]")
@@ -129,6 +133,11 @@ impl<'a> VariableNames<'a> {
                 format!("bind {} from {}", self.list(&vars), self.call(&bind.call))
             }
             StepKind::Distinct(vars) => format!("distinct {}", self.list(vars)),
+            StepKind::Sort(key) => format!("sort by {}", self.of(*key)),
+            StepKind::Order(page) => {
+                let descending = if page.descending { " descending" } else { "" };
+                format!("order by {}{descending}, keep the first {}", self.of(page.key), page.most)
+            }
             StepKind::Not(not) => format!("not, on {}", self.list(&not.join)),
             StepKind::Extremum(extremum) => {
                 let test = &extremum.test;
@@ -271,7 +280,7 @@ fn vars(kind: &StepKind) -> Vec<VarId> {
         StepKind::Fixpoint(fix) => fix.args.clone(),
         StepKind::Closure(closure) => vec![closure.from, closure.to],
         StepKind::Table(table) => table.args.clone(),
-        StepKind::Filter(_) | StepKind::Distinct(_) => Vec::new(),
+        StepKind::Filter(_) | StepKind::Distinct(_) | StepKind::Sort(_) | StepKind::Order(_) => Vec::new(),
         StepKind::Not(_) | StepKind::Exists(_) | StepKind::Extremum(_) => Vec::new(),
     }
 }
@@ -297,6 +306,8 @@ pub(crate) fn kind(kind: &StepKind) -> &'static str {
         StepKind::Filter(_) => "filter",
         StepKind::Bind(..) => "function",
         StepKind::Distinct(_) => "distinct",
+        StepKind::Sort(_) => "sort-by-entity",
+        StepKind::Order(_) => "order",
         StepKind::Not(_) => "not",
         StepKind::Exists(_) => "exists",
         StepKind::Extremum(step) => {

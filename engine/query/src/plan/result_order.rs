@@ -1,50 +1,62 @@
 //! Determines the required order of the result, and whether a scan can produce it.
 
-use annals_db::ValueType;
+use annals_db::schema::TupleKind;
+use annals_db::{Attribute, Schema, ValueType};
 
-use crate::plan::logical::{AttributeTerm, LogicalPlan, Node};
-use crate::plan::steps::Plan;
-use crate::syntax::ast::{OrderKey, Query};
+use crate::plan::logical::LogicalPlan;
+use crate::syntax::ast::FindShape;
 use crate::syntax::check::CheckedQuery;
 use crate::values::variable::VarId;
 
-/// The result's first sort variable, if a scan could produce that order.
-pub(crate) fn wanted_lead(checked: &CheckedQuery, logic: &LogicalPlan) -> Option<VarId> {
-    let fixed = |var: &VarId| logic.fixed.iter().any(|(fixed, _)| fixed == var);
-    if checked.query.aggregates() {
+/// What the result requires of the order of rows.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WantedOrder {
+    /// the first sort variable
+    pub lead: VarId,
+    /// greatest first
+    pub descending: bool,
+    /// the sort order of `:order-by` instead of index order
+    pub compared: bool,
+    /// the offset plus the limit
+    pub rows: Option<u64>,
+}
+
+/// The order of the result; `None` if rows are aggregated, or all have the same sort keys.
+pub(crate) fn wanted_order(checked: &CheckedQuery, logic: &LogicalPlan) -> Option<WantedOrder> {
+    let query = &checked.query;
+    if query.aggregates() {
         return None;
     }
-    if let Some(key) = checked.query.order_by.first() {
-        return scanned(&checked.query, logic, key).filter(|var| !fixed(var));
+    let once = matches!(query.find.shape, FindShape::Scalar | FindShape::Tuple);
+    let rows = if once { Some(1) } else { query.limit }.map(|limit| limit.saturating_add(query.offset));
+    let asked = query.order_by.iter().map(|key| {
+        let lead = match query.find.elements.get(key.column) {
+            Some(elem) => elem.var(),
+            None => query.with[key.column - query.find.elements.len()],
+        };
+        WantedOrder { lead, descending: key.descending, compared: true, rows }
+    });
+    let basis = query.basis();
+    let canonical = checked.canonical.iter().map(|key| basis[key.column]);
+    let canonical = canonical.map(|lead| WantedOrder { lead, descending: false, compared: false, rows });
+    asked.chain(canonical).find(|order| logic.fixed.iter().all(|(fixed, _)| *fixed != order.lead))
+}
+
+/// True if two values of this type are identical whenever they tie in any order.
+pub(crate) fn has_no_ties(ty: Option<ValueType>) -> bool {
+    !matches!(ty, None | Some(ValueType::Double | ValueType::Float | ValueType::BigDec | ValueType::Tuple))
+}
+
+/// True if the index order of the attribute's values is also their sort order, with ties adjacent.
+pub(crate) fn is_indexed_as_sorted(schema: &Schema, attribute: &Attribute) -> bool {
+    // The two zeros tie in the sort order, so a later slot decides. In the index, it does not.
+    let slot = |ty: Option<ValueType>| has_no_ties(ty) || ty == Some(ValueType::BigDec);
+    match &attribute.tuple {
+        None => slot(attribute.value_type) || attribute.value_type == Some(ValueType::Double),
+        Some(TupleKind::Homogeneous(ty)) => slot(Some(*ty)),
+        Some(TupleKind::Heterogeneous(types)) => types.iter().all(|ty| slot(Some(*ty))),
+        Some(TupleKind::Composite(parts)) => {
+            parts.iter().all(|part| schema.attribute(*part).is_some_and(|part| slot(part.value_type)))
+        }
     }
-    let basis = checked.query.basis();
-    let vars = checked.canonical.iter().map(|key| basis[key.column]);
-    vars.into_iter().find(|var| !fixed(var))
-}
-
-/// The sort variable, if rows can be streamed in its order as they are produced.
-pub(crate) fn streamed_lead(checked: &CheckedQuery, logic: &LogicalPlan, plan: &Plan) -> Option<VarId> {
-    let ascends = checked.query.order_by.first().is_none_or(|key| !key.descending);
-    wanted_lead(checked, logic).filter(|var| ascends && plan.lead == Some(*var))
-}
-
-/// The variable of `key`, if the query has a limit and a scan by value produces the requested order.
-fn scanned(query: &Query, logic: &LogicalPlan, key: &OrderKey) -> Option<VarId> {
-    query.limit?;
-    let var = match query.find.elements.get(key.column) {
-        Some(elem) => elem.var(),
-        None => query.with[key.column - query.find.elements.len()],
-    };
-    let delivers = |node: &Node| match node {
-        Node::Data(pattern) if pattern.v == Some(var) => match &pattern.a {
-            AttributeTerm::Known(attribute) if attribute.kept_in_avet() => match attribute.value_type {
-                Some(ValueType::Long | ValueType::Instant) => true,
-                Some(ValueType::String) => !key.descending,
-                _ => false,
-            },
-            _ => false,
-        },
-        _ => false,
-    };
-    logic.main.iter().any(delivers).then_some(var)
 }

@@ -4,24 +4,31 @@
 //! each set of nodes, and only the most promising orders of each length. This is exact dynamic programming for up to
 //! about eight patterns, a beam search for more, and a greedy search beyond 64 nodes. The written order of the clauses
 //! only breaks ties. A scan that produces the result order avoids a sort, and its cost reflects that. Given a seed, the
-//! search chooses randomly among all valid plans. Tests run such plans and expect identical output.
+//! search chooses randomly among all valid plans. Tests run such plans and expect identical output. [`pages`]
+//! searches again for a query with a limit.
 
 pub(crate) mod cost;
+mod pages;
 mod partial_order;
 mod semi_joins;
 
+use std::borrow::Cow;
 use std::collections::hash_map::Entry;
+use std::sync::Arc;
 
 use annals_edn::{Code, Error};
 use rustc_hash::FxHashMap;
 
 use super::logical::{Fixed, LogicalPlan, Node};
+use super::result_order::{WantedOrder, has_no_ties};
 use super::statistics::Statistics;
-use super::steps::{Pipeline, Plan};
+use super::steps::{BuiltPipeline, Page, Pipeline, Plan};
 use annals_db::split_mix;
 
 use crate::values::variable::{VarId, VarSet};
-use cost::{AccessMethod, PricedPath, PricedTest, Pricing, RangeBounds};
+use cost::{PricedPath, PricedTest, Pricing, RangeBounds};
+pub(crate) use pages::PageMethod;
+use pages::PageSearch;
 use partial_order::{OrderProgress, OrderSearch, PartialOrder, SemiJoinGroup};
 use semi_joins::SemiJoinCandidate;
 
@@ -101,6 +108,8 @@ pub(crate) struct SearchInput<'n> {
     pub out: &'n VarSet,
     /// the variable that the result is sorted by
     pub lead: Option<VarId>,
+    /// set if only the first rows are needed
+    pub page: Option<PageSearch>,
 }
 
 impl SearchInput<'_> {
@@ -121,16 +130,13 @@ pub(crate) struct JoinOrder {
     pub total: f64,
     /// the output cardinality
     pub rows: f64,
+    /// the rows are in result order
+    pub sorted: bool,
+    /// set for a page plan
+    pub page: Option<(PageMethod, Page)>,
 }
 
-impl JoinOrder {
-    /// The variable that rows are sorted by.
-    pub(crate) fn lead(&self) -> Option<VarId> {
-        self.picks.iter().find(|pick| pick.choice != AccessMethod::Plain).and_then(|pick| pick.lead)
-    }
-}
-
-/// Plans a whole query. `out` holds the output variables, and `lead` is the result's first sort variable.
+/// Plans a whole query. `out` holds the output variables.
 ///
 /// # Errors
 /// Store errors, and `INSUFFICIENT_BINDING` if no order binds every variable.
@@ -138,7 +144,7 @@ pub(crate) fn plan(
     logic: &LogicalPlan,
     statistics: &mut Statistics<'_>,
     out: &VarSet,
-    lead: Option<VarId>,
+    wanted: Option<WantedOrder>,
     dice: Option<SeededChoices>,
 ) -> Result<Plan, Error> {
     let fixed = logic.fixed.iter().map(|(var, _)| *var).collect();
@@ -148,27 +154,42 @@ pub(crate) fn plan(
     });
     let ends = ends.collect();
     let mut search = Search { statistics, fixed, ends, width: logic.width as u32, steps: 0, dice };
-    let built = search.pipeline(&logic.main, Seeds::unit(), out, lead)?;
-    Ok(Plan {
-        root: built.pipeline,
-        lead: built.lead,
-        distinct: built.distinct,
-        single: built.single,
-        width: search.width as usize,
-        steps: search.steps,
-    })
-}
-
-/// A pipeline and the known properties of its output.
-pub(crate) struct BuiltPipeline {
-    /// the steps
-    pub pipeline: Pipeline,
-    /// the variable that rows are sorted by
-    pub lead: Option<VarId>,
-    /// rows are distinct on the output variables
-    pub distinct: bool,
-    /// rows are distinct on `lead` alone
-    pub single: bool,
+    let bounds = cost::bounds(&logic.main, &search.fixed, &search.ends);
+    let (seeds, lead) = (Seeds::unit(), wanted.filter(|order| !order.compared).map(|order| order.lead));
+    let input = SearchInput {
+        nodes: &logic.main,
+        groups: &[],
+        bounds: &bounds,
+        seeds: &seeds,
+        out,
+        lead,
+        page: None,
+    };
+    let (nodes, complete) = search.order(input, true)?;
+    let mut orders = match wanted {
+        Some(wanted) => search.pages(&logic.main, &bounds, out, wanted, &complete)?,
+        None => Vec::new(),
+    };
+    orders.push(complete);
+    let built = orders.iter().map(|order| search.emit(&nodes, &bounds, order, &seeds, out));
+    let built = built.collect::<Result<Vec<BuiltPipeline>, Error>>()?;
+    let mut plan = None;
+    for (order, built) in orders.iter().zip(built).rev() {
+        let lead = wanted.filter(|_| order.sorted).map(|order| order.lead);
+        let scan = lead.and_then(|lead| built.ordering_scan(lead));
+        let is_exact = scan.is_some_and(|ty| has_no_ties(ty) || wanted.is_some_and(|order| !order.compared));
+        plan = Some(Plan {
+            lead,
+            resumable: is_exact && wanted.is_some_and(|order| !order.descending),
+            distinct: built.rows.proven(out),
+            single: is_exact && built.rows.proven(&lead.into_iter().collect()),
+            root: built.pipeline,
+            width: search.width as usize,
+            steps: search.steps,
+            fallback: plan.map(Arc::new),
+        });
+    }
+    plan.ok_or_else(stuck)
 }
 
 impl Search<'_, '_> {
@@ -184,38 +205,43 @@ impl Search<'_, '_> {
         self.steps - 1
     }
 
-    /// Searches for the best order of `nodes` and converts it to steps.
-    pub(crate) fn pipeline(
-        &mut self,
-        nodes: &[Node],
-        seeds: Seeds,
-        out: &VarSet,
-        lead: Option<VarId>,
-    ) -> Result<BuiltPipeline, Error> {
+    /// Searches for the best order of the `nodes` of a nested pipeline, and converts it to steps.
+    pub(crate) fn pipeline(&mut self, nodes: &[Node], seeds: Seeds, out: &VarSet) -> Result<Pipeline, Error> {
         let bounds = cost::bounds(nodes, &self.fixed, &self.ends);
-        let input = SearchInput { nodes, groups: &[], bounds: &bounds, seeds: &seeds, out, lead };
+        let input =
+            SearchInput { nodes, groups: &[], bounds: &bounds, seeds: &seeds, out, lead: None, page: None };
+        // With seed rows, including those of groups, a second search would multiply the work at each level.
+        let (nodes, order) = self.order(input, seeds.unit)?;
+        Ok(self.emit(&nodes, &bounds, &order, &seeds, out)?.pipeline)
+    }
+
+    /// The best order, and the nodes that it refers to. With `may_group`, these can include semi-join groups.
+    fn order<'n>(
+        &mut self,
+        input: SearchInput<'n>,
+        may_group: bool,
+    ) -> Result<(Cow<'n, [Node]>, JoinOrder), Error> {
+        let SearchInput { nodes, bounds, seeds, out, .. } = input;
         let order = self.best(input, f64::INFINITY)?.ok_or_else(stuck)?;
         let worth_it = match &mut self.dice {
             None => order.total > WORTH_IT * (nodes.len() * nodes.len()) as f64,
             Some(dice) => dice.roll(2) == 0,
         };
-        // In nested pipelines, including those of groups, a second search would multiply the work at each level.
-        if !worth_it || !seeds.unit {
-            return self.emit(nodes, &bounds, &order, seeds, out);
+        if !worth_it || !may_group {
+            return Ok((nodes.into(), order));
         }
         let mut asked = out.clone();
         asked.join(&seeds.bound);
         let candidates = semi_joins::groups(nodes, &asked, &self.fixed);
         if candidates.is_empty() {
-            return self.emit(nodes, &bounds, &order, seeds, out);
+            return Ok((nodes.into(), order));
         }
         let mut all = nodes.to_vec();
         all.extend(candidates.iter().map(|group| group.node(nodes)));
-        let groups = candidates.into_iter().map(|group| self.priced(nodes, &bounds, group));
+        let groups = candidates.into_iter().map(|group| self.priced(nodes, bounds, group));
         let groups = groups.collect::<Result<Vec<SemiJoinGroup>, Error>>()?;
-        let input = SearchInput { nodes: &all, groups: &groups, bounds: &bounds, seeds: &seeds, out, lead };
-        let found = self.best(input, order.total)?;
-        self.emit(&all, &bounds, &found.unwrap_or(order), seeds, out)
+        let found = self.best(SearchInput { nodes: &all, groups: &groups, ..input }, order.total)?;
+        Ok((all.into(), found.unwrap_or(order)))
     }
 
     /// The access paths for running a group of `nodes` as one semi-join.
@@ -234,8 +260,15 @@ impl Search<'_, '_> {
         let key: VarSet = [group.key].into_iter().collect();
         let mut asked = |values: f64| -> Result<PricedTest, Error> {
             let seeds = Seeds::rows(key.clone(), values);
-            let input =
-                SearchInput { nodes: &body, groups: &[], bounds, seeds: &seeds, out: &key, lead: None };
+            let input = SearchInput {
+                nodes: &body,
+                groups: &[],
+                bounds,
+                seeds: &seeds,
+                out: &key,
+                lead: None,
+                page: None,
+            };
             let order = self.best(input, f64::INFINITY)?.ok_or_else(stuck)?;
             Ok(PricedTest { values, order })
         };
@@ -247,14 +280,17 @@ impl Search<'_, '_> {
 
     /// The best order found that costs less than `limit`.
     fn best(&mut self, input: SearchInput<'_>, limit: f64) -> Result<Option<JoinOrder>, Error> {
-        let single = input.single();
-        let private = private(&input.nodes[..single], input.out);
-        let (fixed, bounds) = (&self.fixed, input.bounds);
-        let mut pricing = Pricing { statistics: self.statistics, fixed, bounds, private: &private };
-        let mut orders = OrderSearch::new(input, fixed);
+        let (single, fixed, bounds) = (input.single(), &self.fixed, input.bounds);
+        let nodes = &input.nodes[..single];
+        let private = &private(nodes, input.out);
+        let compared = input.page.is_some_and(|page| page.order.compared);
+        let mut pricing = Pricing { statistics: self.statistics, fixed, bounds, private, nodes, compared };
+        let mut orders = OrderSearch::new(input, fixed, self.dice.is_some());
         let start = orders.start();
+        let is_wanted = |partial: &PartialOrder| partial.tally.sorted || input.page.is_none();
         if let Some(dice) = &mut self.dice {
-            return random(dice, &mut pricing, &mut orders, start).map(Some);
+            let found = random(dice, &mut pricing, &mut orders, start)?;
+            return Ok(found.filter(is_wanted).map(|partial| orders.order(&partial)));
         }
         let width = BEAMS.iter().find(|(most, _)| single <= *most).map_or(1, |(_, width)| *width);
         let width = if input.seeds.unit { width } else { width.min(INNER_BEAM) };
@@ -265,7 +301,7 @@ impl Search<'_, '_> {
             for (from, partial) in front.iter().enumerate() {
                 let limit = best.as_ref().map_or(limit, |best| best.tally.total());
                 if partial.tally.left == 0 {
-                    if partial.tally.total() < limit {
+                    if partial.tally.total() < limit && is_wanted(partial) {
                         best = Some(partial.clone());
                     }
                     continue;
@@ -295,22 +331,22 @@ fn private(nodes: &[Node], out: &VarSet) -> VarSet {
     seen.without(&shared)
 }
 
-/// Completes an order by choosing each node at random.
+/// Completes an order by choosing each node at random; `None` if no node can follow.
 fn random(
     dice: &mut SeededChoices,
     pricing: &mut Pricing<'_, '_>,
     orders: &mut OrderSearch<'_>,
     mut partial: PartialOrder,
-) -> Result<JoinOrder, Error> {
+) -> Result<Option<PartialOrder>, Error> {
     while partial.tally.left > 0 {
         let mut picks = Vec::new();
         orders.open(pricing, &partial, |pick, _| picks.push(pick))?;
         if picks.is_empty() {
-            return Err(stuck());
+            return Ok(None);
         }
         partial = orders.follow(pricing, &partial, picks[dice.roll(picks.len())])?;
     }
-    Ok(orders.order(&partial))
+    Ok(Some(partial))
 }
 
 /// A partial order with one more node.

@@ -1,4 +1,4 @@
-//! Cardinality estimates for patterns. Index ranges are counted in O(log n) without reading leaves. The numbers of
+//! Cardinality estimates for patterns. Index ranges are counted in O(log n), from at most two leaves. The numbers of
 //! distinct entities and values of an attribute come from the root's statistics and from evenly spaced samples of
 //! novelty. For an attribute that is not in AVET, the selectivity of a value or range is estimated from a sample
 //! ([`value_sample`]).
@@ -190,9 +190,13 @@ impl<'a> Statistics<'a> {
         }
         let datoms = self.attribute(source, attribute)?;
         let db = self.db(source);
-        let sample = db.map(|db| db.some_values(attribute.id, SAMPLE)).unwrap_or_default();
-        let distinct = db.filter(|_| sample.is_empty()).and_then(|db| db.distinct_values(attribute.id));
-        let value_sample = Arc::new(ValueSample::new(sample, datoms, distinct.unwrap_or_default()));
+        let mut sample = db.map(|db| db.some_values(attribute.id, SAMPLE)).unwrap_or_default();
+        let mut distinct = None;
+        if let Some(db) = db.filter(|_| sample.is_empty()) {
+            sample = db.sample_values(attribute.id, SAMPLE)?;
+            distinct = Some(db.distinct_values(attribute.id).unwrap_or_default());
+        }
+        let value_sample = Arc::new(ValueSample::new(sample, datoms, distinct));
         self.value_samples.insert(key, value_sample.clone());
         Ok(value_sample)
     }
@@ -290,7 +294,7 @@ impl<'a> Statistics<'a> {
             },
             (None, None) => Range::all(Index::Eavt),
         };
-        let count = db.count(&range)? as f64;
+        let count = if key.has_parameter() { db.count_closely(&range)? } else { db.count(&range)? } as f64;
         Ok(attribute.map_or(count, |a| self.share(db, &a, key, count)))
     }
 

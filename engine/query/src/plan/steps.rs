@@ -1,14 +1,15 @@
 //! The physical plan: pipelines of steps that process batches of rows.
 //!
-//! A pipeline passes seed rows through its steps. For the whole query, the seed is one row of constants. Every step
-//! preserves the order of its input, so the order of the first scan is the order of the output. Steps can contain
+//! A pipeline passes seed rows through its steps. For the whole query, the seed is one row of constants. Except for
+//! sort and order steps, every step preserves the order of its input, so the first scan orders the output. Steps can contain
 //! pipelines: the build side of a hash join, the body of a `not`, the branches of an `or` and the rules of a fixpoint.
 //!
-//! Reading order: [`build`] (steps from an order of nodes), [`distinctness`] (proofs that rows are distinct), and
-//! [`magic_sets`] and [`tail_recursion`] (recursive rules).
+//! Reading order: [`build`] (steps from an order of nodes), [`intersections`] (cyclic patterns), [`distinctness`]
+//! (proofs that rows are distinct), and [`magic_sets`] and [`tail_recursion`] (recursive rules).
 
 mod build;
 mod distinctness;
+mod intersections;
 mod magic_sets;
 mod tail_recursion;
 
@@ -22,14 +23,20 @@ use super::logical::{AttributeTerm, Call, ClauseId, DataPattern, InputPattern, T
 use crate::plan::logical::TableDelta;
 use crate::syntax::ast::Binding;
 use crate::values::variable::{VarId, VarSet};
+pub(crate) use build::BuiltPipeline;
+
+/// The number of rows that a sort step sorts at once.
+pub(crate) const SORTED_ROWS: usize = 1 << 19;
 
 /// The physical plan of a query.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     /// the top-level pipeline
     pub root: Pipeline,
-    /// the variable by which the rows arrive in ascending index order
+    /// the result's first sort variable, if the rows arrive in its order
     pub lead: Option<VarId>,
+    /// the scan is ascending in `lead`, so it can start at any of its values
+    pub resumable: bool,
     /// rows are distinct on the output variables
     pub distinct: bool,
     /// rows are distinct on `lead` alone
@@ -38,13 +45,24 @@ pub(crate) struct Plan {
     pub width: usize,
     /// the number of steps, including those of nested pipelines; each has its own counters
     pub steps: usize,
+    /// for a page plan: the plan that takes over if this one does not find enough rows
+    pub fallback: Option<Arc<Plan>>,
 }
 
 impl Plan {
     /// The plan of a query with an empty result.
     pub(crate) fn nothing() -> Plan {
         let root = Pipeline::default();
-        Plan { root, lead: None, distinct: true, single: false, width: 0, steps: 0 }
+        Plan {
+            root,
+            lead: None,
+            resumable: false,
+            distinct: true,
+            single: false,
+            width: 0,
+            steps: 0,
+            fallback: None,
+        }
     }
 }
 
@@ -99,6 +117,10 @@ pub(crate) enum StepKind {
     Bind(Arc<BindStep>),
     /// removes rows that are duplicates on these variables
     Distinct(Arc<[VarId]>),
+    /// sorts rows by an entity, for the lookups that follow
+    Sort(VarId),
+    /// keeps the first rows in result order
+    Order(Page),
     /// keeps rows for which the body has no solution
     Not(Arc<NotStep>),
     /// keeps rows for which one of several bodies has a solution
@@ -124,6 +146,21 @@ pub(crate) struct ScanStep {
     pub index: Index,
     /// bounds of the value, as variables that are fixed
     pub bounds: (Bound<VarId>, Bound<VarId>),
+    /// set if the scan produces the rows of a page
+    pub page: Option<Page>,
+}
+
+/// The order and the batch sizes in which a page plan produces rows.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Page {
+    /// the result's first sort variable
+    pub key: VarId,
+    /// greatest first
+    pub descending: bool,
+    /// the size of the first batch
+    pub first: usize,
+    /// the number of rows after which the fallback takes over
+    pub most: usize,
 }
 
 /// A pattern on either kind of source.
@@ -146,6 +183,8 @@ pub(crate) struct LookupStep {
     pub key: VarId,
     /// one key may match very many rows
     pub many: bool,
+    /// the estimated number of input rows
+    pub keys: f64,
 }
 
 /// Patterns on reference attributes that connect one variable to bound variables. None of them has a transaction or an

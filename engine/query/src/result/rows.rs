@@ -1,24 +1,25 @@
 //! The result of a query: batches of rows in canonical order, computed on demand.
 //!
-//! If the driving scan produces the result order, rows are streamed before the scan ends. Rows with the same lead value
+//! If the plan produces the result order, rows are streamed before it has found them all. Rows with the same lead value
 //! are sorted and deduplicated together, unless each lead value has only one row. Otherwise the [`whole`] result is
-//! materialized. Offset and limit are applied last.
+//! materialized. Offset and limit are applied last. A page plan that finds too few rows gives way to its [`fallback`].
 
+mod fallback;
 mod whole;
 
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use annals_edn::{Edn, Error};
+use annals_edn::{Code, Edn, Error};
 
 use crate::batches::frame::{self, DataFrame, FrameColumn};
-use crate::batches::key_table;
+use crate::batches::pace::BULK;
+use crate::batches::sort::{self, SortKey};
 use crate::explain::{self, Explain, Explanation, FailedStep, Inner};
 use crate::plan::logical::{Call, CallArg, LogicalPlan};
 use crate::plan::steps::Plan;
 use crate::result::builder::{OrderedRows, ResultBuilder, SortedRows, pick};
 use crate::result::early_distinct::EarlyDistinct;
-use crate::result::greatest_rows::GreatestRows;
 use crate::result::group;
 use crate::result::on_disk::external_sort::MergedRuns;
 use crate::result::shape::{Mode, ResultShape, ShapedPlan};
@@ -83,6 +84,8 @@ pub struct Rows<'a> {
     checked: Arc<CheckedQuery>,
     logic: Arc<LogicalPlan>,
     plan: Arc<Plan>,
+    /// `plan`, or the fallback that has taken over
+    running: Arc<Plan>,
     budget: Budget<'a>,
     context: RunContext<'a>,
     /// set if the result is streamed
@@ -93,7 +96,6 @@ pub struct Rows<'a> {
     /// the seed for random aggregates
     seed: u64,
     repeats: EarlyDistinct,
-    top: Option<GreatestRows>,
     state: ResultState,
     /// rows still to be skipped
     skip: u64,
@@ -134,14 +136,10 @@ impl<'a> Rows<'a> {
         let query = &checked.query;
         let random = shape.aggregates && shape.elements.iter().any(group::is_random);
         let seed = if random { group::seed(checked, args) } else { 0 };
-        let top = GreatestRows::new(checked, logic, &plan);
         let once = matches!(query.find.shape, FindShape::Scalar | FindShape::Tuple);
         let limit = query.limit.unwrap_or(u64::MAX).min(if once { 1 } else { u64::MAX });
         let position = position.cloned().unwrap_or_default();
-        let start = match shape.mode {
-            Mode::Whole => None,
-            _ => position.lead.clone(),
-        };
+        let start = position.lead.clone().filter(|_| plan.resumable);
         let skip = match &start {
             Some(_) => position.with_lead,
             None => query.offset + position.rows,
@@ -167,6 +165,7 @@ impl<'a> Rows<'a> {
         Rows {
             checked,
             logic,
+            running: plan.clone(),
             plan,
             budget,
             context,
@@ -175,7 +174,6 @@ impl<'a> Rows<'a> {
             shape,
             seed,
             repeats,
-            top,
             state,
             skip,
             left,
@@ -250,6 +248,23 @@ impl<'a> Rows<'a> {
         }
     }
 
+    /// The next rows by find element, if they are already sorted in memory. Unlike [`Rows::next`], it does not box
+    /// decimals.
+    pub(crate) fn next_sorted(&mut self) -> Option<DataFrame> {
+        let ResultState::Sorted(SortedRows { cols, order }, at) = &mut self.state else { return None };
+        let rows = (order.len() - *at).min(BULK).min(usize::try_from(self.left).unwrap_or(usize::MAX));
+        if rows == 0 || self.skip > 0 {
+            return None;
+        }
+        let basis = |i: usize| if self.shape.aggregates { i } else { self.shape.find[i] };
+        let cols =
+            (0..self.shape.find.len()).map(|i| cols[basis(i)].gather(&order[*at..*at + rows])).collect();
+        *at += rows;
+        self.left -= rows as u64;
+        self.position.rows += rows as u64;
+        Some(DataFrame { rows, cols, marks: Vec::new() })
+    }
+
     /// The current position in the result.
     #[must_use]
     pub fn position(&self) -> &Position {
@@ -304,7 +319,21 @@ impl<'a> Rows<'a> {
             self.state = self.whole()?;
             return Ok(None);
         }
+        match self.stream() {
+            Err(error) if error.code() == Code::MemoryBudgetExceeded && self.fall_back() => Ok(None),
+            streamed => streamed,
+        }
+    }
+
+    /// As [`Rows::pull`], for a plan that produces the result order.
+    fn stream(&mut self) -> Result<Option<OrderedRows>, Error> {
         let next = self.found()?;
+        if next.is_none()
+            && self.pipe.as_ref().is_some_and(RunningPipeline::has_dropped_rows)
+            && self.fall_back()
+        {
+            return Ok(None);
+        }
         let ResultState::Pulling(pending) = &mut self.state else { return Ok(None) };
         let mut frame = std::mem::replace(pending, DataFrame::empty(0));
         // The rows held back all have the same lead value.
@@ -317,7 +346,7 @@ impl<'a> Rows<'a> {
             return Ok(None);
         }
         let cut = match self.shape.mode {
-            Mode::ByLead(lead) if !ended => last_change(frame.col(self.shape.basis[lead]), held, frame.rows),
+            Mode::ByLead(lead) if !ended => last_change(&frame, &self.lead_key(lead), held),
             _ => frame.rows,
         };
         if cut == 0 {
@@ -349,12 +378,26 @@ impl<'a> Rows<'a> {
         while let Some(pipe) = &mut self.pipe
             && let Some(frame) = pipe.next(run)?
         {
-            let frame = self.repeats.leave_out(&self.budget, &self.shape.basis, frame)?;
+            let mut frame = self.repeats.leave_out(&self.budget, &self.shape.basis, frame)?;
+            // Failed rows bypass steps, and arrive at the end of their batch.
+            if let (Mode::Pass(lead) | Mode::ByLead(lead), false) = (self.shape.mode, frame.marks.is_empty())
+            {
+                let order =
+                    sort::sorted(&frame.cols, frame.rows, &self.lead_key(lead), false, &self.budget.pace())?;
+                frame = frame.gather_all(&order);
+            }
             if frame.rows > 0 {
                 return Ok(Some(frame));
             }
         }
         Ok(None)
+    }
+
+    /// The sort key of basis column `lead`, for the frames of the pipeline.
+    fn lead_key(&self, lead: usize) -> [SortKey; 1] {
+        let key =
+            self.shape.keys.iter().find(|key| key.column == lead).copied().unwrap_or(SortKey::index(lead));
+        [SortKey { column: self.shape.basis[lead].0 as usize, ..key }]
     }
 
     fn builder(&self) -> ResultBuilder<'_, 'a> {
@@ -372,8 +415,8 @@ impl<'a> Rows<'a> {
     fn cut(&mut self, settled: OrderedRows) -> Result<Option<RowBatch>, Error> {
         let OrderedRows { mut cols, rows, marks } = settled;
         let lead = match self.shape.mode {
-            Mode::Whole => None,
-            Mode::Pass(lead) | Mode::ByLead(lead) => Some(lead),
+            Mode::Pass(lead) | Mode::ByLead(lead) if self.running.resumable => Some(lead),
+            _ => None,
         };
         let begin = match (lead, &self.start) {
             (Some(lead), Some(start)) => first_not_before(&cols[lead], rows, start),
@@ -444,9 +487,10 @@ fn inner(seen: &NestedRun) -> Inner {
     Inner { label: format!("query, run {} times for {rows} rows", seen.runs), operators }
 }
 
-/// The start of the last run of identical values. The first `same` rows are known to be identical.
-fn last_change(col: &FrameColumn, same: usize, rows: usize) -> usize {
-    (same.max(1)..rows).rev().find(|&i| !key_table::identical(col, i, col, i - 1)).unwrap_or(0)
+/// The start of the last run of rows that tie in `key`. The first `same` rows are known to tie.
+fn last_change(frame: &DataFrame, key: &[SortKey], same: usize) -> usize {
+    let changes = |row: &usize| sort::compare_rows(&frame.cols, key, *row as u32 - 1, *row as u32).is_ne();
+    (same.max(1)..frame.rows).rev().find(changes).unwrap_or(0)
 }
 
 /// The first row whose value is not before `start` in index order.

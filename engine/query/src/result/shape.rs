@@ -4,8 +4,6 @@ use std::sync::Arc;
 
 use crate::batches::frame::DataFrame;
 use crate::batches::sort::SortKey;
-use crate::plan::logical::LogicalPlan;
-use crate::plan::result_order::streamed_lead;
 use crate::plan::steps::Plan;
 use crate::syntax::ast::FindElem;
 use crate::syntax::check::CheckedQuery;
@@ -20,14 +18,14 @@ pub(crate) struct ShapedPlan {
 
 impl ShapedPlan {
     /// Derives the result shape for `plan`.
-    pub(crate) fn new(checked: &CheckedQuery, logic: &LogicalPlan, plan: Plan) -> ShapedPlan {
-        let shape = Arc::new(ResultShape::new(checked, logic, &plan));
+    pub(crate) fn new(checked: &CheckedQuery, plan: Plan) -> ShapedPlan {
+        let shape = Arc::new(ResultShape::new(checked, &plan));
         ShapedPlan { plan: Arc::new(plan), shape }
     }
 }
 
 /// How rows become the result.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ResultShape {
     pub basis: Vec<VarId>,
     /// the sort keys of the basis
@@ -42,14 +40,16 @@ pub(crate) struct ResultShape {
     pub aggregates: bool,
     pub distinct: bool,
     pub mode: Mode,
+    /// for a batched nested query: only this many rows are needed for each value of this many leading find elements
+    pub group_limit: Option<(usize, usize)>,
 }
 
 /// How the result order is produced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
-    /// the scan is sorted by this lead column, with one row per value
+    /// rows arrive sorted by this lead column, with one row per value
     Pass(usize),
-    /// the scan is sorted by this lead column, and rows with equal lead values are sorted afterwards
+    /// rows arrive sorted by this lead column, and rows with equal lead values are sorted afterwards
     ByLead(usize),
     /// all rows are materialized and sorted
     Whole,
@@ -57,7 +57,7 @@ pub(crate) enum Mode {
 
 impl ResultShape {
     /// Derives the result shape for `plan`.
-    fn new(checked: &CheckedQuery, logic: &LogicalPlan, plan: &Plan) -> ResultShape {
+    pub(super) fn new(checked: &CheckedQuery, plan: &Plan) -> ResultShape {
         let query = &checked.query;
         let basis = query.basis();
         let at = |var: VarId| basis.iter().position(|known| *known == var).unwrap_or(0);
@@ -75,7 +75,7 @@ impl ResultShape {
         }
         let canonical: Vec<usize> = checked.canonical.iter().map(|key| key.column).collect();
         keys.extend(canonical.iter().map(|column| SortKey::index(*column)));
-        let mode = match streamed_lead(checked, logic, plan) {
+        let mode = match plan.lead {
             Some(lead) if plan.single => Mode::Pass(at(lead)),
             Some(lead) => Mode::ByLead(at(lead)),
             None => Mode::Whole,
@@ -104,6 +104,7 @@ impl ResultShape {
             aggregates,
             distinct: plan.distinct,
             mode,
+            group_limit: None,
         }
     }
 

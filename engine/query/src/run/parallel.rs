@@ -29,6 +29,8 @@ const FEWEST_PARTS: usize = 4;
 const SLICES: usize = 16;
 /// Slightly more than the planner's cost, in nanoseconds, of a row that a scan reads and discards.
 const SCANNED_ROW: f64 = 30.0;
+/// The share of a pipeline's cost below which its first steps are cheap.
+const CHEAP_START: f64 = 0.3;
 const STACK_BYTES: usize = 8 << 20;
 
 /// The destination of one thread's rows.
@@ -106,7 +108,12 @@ fn morsels(
     if steps.is_empty() || !is_worth(rows_from(0)) {
         return Ok(None);
     }
-    let last_alone = steps.iter().rposition(|step| runs_alone(step)).unwrap_or(0);
+    // A sort step works best on all rows, which is worth giving up the other threads for a cheap start.
+    let is_early_sort = |at: usize| {
+        let before: f64 = steps[..at].iter().map(|step| step.cost).sum();
+        matches!(steps[at].kind, StepKind::Sort(_)) && before < pipeline.cost * CHEAP_START
+    };
+    let last_alone = (0..steps.len()).rfind(|at| runs_alone(&steps[*at]) || is_early_sort(*at)).unwrap_or(0);
     if let (0, StepKind::Scan(scan)) = (last_alone, &steps[0].kind) {
         let parts = pipeline::split(run.context, scan, part_rows)?;
         if parts.len() >= FEWEST_PARTS {

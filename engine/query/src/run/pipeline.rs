@@ -1,38 +1,38 @@
 //! Executes a pipeline. Batches are pulled from its scan and pushed through the other steps, one at a time.
 //!
-//! A pipeline has at most one step, its scan, that produces several batches from one. Every other step maps one batch
-//! to one batch and preserves its order. Execution is therefore a loop without recursion, regardless of the length of
-//! the plan.
+//! A pipeline has at most one step, its [`scan`], that produces several batches from one. Every other step maps one batch
+//! to one batch, or holds rows back until its input ends. Execution is therefore a loop without recursion, regardless of
+//! the length of the plan.
 
-use std::ops::Bound;
+mod scan;
+
 use std::sync::Arc;
 
-use annals_db::{Db, Range, Value};
+use annals_db::Range;
 use annals_edn::{Code, Error};
 use smallvec::SmallVec;
 
 use crate::batches::frame::{DataFrame, FrameColumn};
 use crate::functions::Function;
-use crate::plan::logical::{AttributeTerm, DataPattern};
-use crate::plan::steps::{Pipeline, ScanPattern, ScanStep, Step, StepKind};
+use crate::plan::steps::{Pipeline, Step, StepKind};
 use crate::run::budget::{Budget, STEP};
 use crate::run::closure::ClosureJoin;
-use crate::run::context::{Execution, RunContext};
+use crate::run::context::Execution;
 use crate::run::exists::extremum::ExtremumJoin;
 use crate::run::exists::{AntiJoin, SemiJoin};
 use crate::run::fixpoint::FixpointJoin;
 use crate::run::intersection::IntersectJoin;
 use crate::run::join::{HashJoin, InputJoin, TableJoin};
 use crate::run::lookup::LookupJoin;
-use crate::run::lookup::few_keys::FewKeysLookup;
-use crate::run::paced::{self, GatheredRows};
+use crate::run::paced::GatheredRows;
 use crate::run::range_join::RangeJoin;
-use crate::run::regrouping::Regrouping;
+use crate::run::reorder::{FirstRows, SortByEntity};
 use crate::run::row_steps::{BindResults, DistinctRows, FilterRows, UnifyVariables};
 use crate::run::union::UnionJoin;
-use crate::sources::{self, Cursor, Fields, ScanRequest, Source};
 use crate::values::datum::{Datum, DatumColumn};
 use crate::values::variable::{VarId, VarSet};
+use scan::PipelineScan;
+pub(crate) use scan::{positions, split};
 
 /// An operator that maps one batch to one batch.
 pub(crate) trait BatchOperator: Send {
@@ -42,6 +42,21 @@ pub(crate) trait BatchOperator: Send {
     /// The join variables and the variables that it binds. Rows with a failed join value bypass the operator.
     fn joins(&self) -> (Vec<VarId>, Vec<VarId>) {
         (Vec::new(), Vec::new())
+    }
+
+    /// True if it holds back rows of earlier batches.
+    fn holds_rows(&self) -> bool {
+        false
+    }
+
+    /// Returns some of the rows that it holds back. Called once its input has ended.
+    fn release(&mut self, _: Execution<'_, '_>, _keep: &VarSet) -> Result<DataFrame, Error> {
+        Ok(DataFrame::empty(0))
+    }
+
+    /// True if it has dropped rows that belong to the result, because they come after a page.
+    fn has_dropped_rows(&self) -> bool {
+        false
     }
 }
 
@@ -68,15 +83,6 @@ struct WaitingRows {
     enough: usize,
 }
 
-/// The scan that a pipeline pulls from.
-struct PipelineScan<'a> {
-    step: Arc<Step>,
-    scan: Arc<ScanStep>,
-    open: Option<OpenScan<'a>>,
-    /// if set, the only range that it reads
-    part: Option<Box<Range>>,
-}
-
 /// A frame that is too large for one step and is processed in pieces.
 struct PendingRows {
     step: usize,
@@ -97,16 +103,6 @@ const GROWTH: usize = 4;
 /// The estimated fan-out above which a step starts with small pieces.
 const MULTIPLIES: f64 = 8.0;
 
-/// A scan in progress.
-struct OpenScan<'a> {
-    left: DataFrame,
-    cursor: Box<dyn Cursor + Send + 'a>,
-    /// the position and variable of each output column
-    outs: Vec<(usize, VarId)>,
-    /// set for a restricted database
-    regrouping: Option<Regrouping>,
-}
-
 impl<'a> RunningPipeline<'a> {
     /// Starts a pipeline from `seeds`. With `start`, rows whose leading value is before it may be skipped.
     pub(crate) fn new(pipeline: &Pipeline, seeds: DataFrame, start: Option<Datum>) -> RunningPipeline<'a> {
@@ -126,12 +122,7 @@ impl<'a> RunningPipeline<'a> {
             seeded: seeds.rows,
             seeds: Some(seeds),
             before: operators(&pipeline.steps[..before]),
-            scan: scan.map(|(_, step, scan)| PipelineScan {
-                step: step.clone(),
-                scan: scan.clone(),
-                open: None,
-                part: None,
-            }),
+            scan: scan.map(|(_, step, scan)| PipelineScan::new(step, scan)),
             after: operators(&pipeline.steps[after..]),
             pending: Vec::new(),
             start,
@@ -160,9 +151,8 @@ impl<'a> RunningPipeline<'a> {
         loop {
             let (mut at, mut frame, mut last) = match self.piece(run)? {
                 Some((at, frame)) => (at, frame, false),
-                // The input is exhausted, so flush the first non-empty buffer.
-                None => match self.waiting.iter_mut().find(|waiting| !waiting.held.is_empty()) {
-                    Some(waiting) => (waiting.step, DataFrame::empty(0), true),
+                None => match self.flush(run)? {
+                    Some(flushed) => flushed,
                     None => return Ok(None),
                 },
             };
@@ -195,6 +185,28 @@ impl<'a> RunningPipeline<'a> {
                 return Ok(Some(frame));
             }
         }
+    }
+
+    /// True if the pipeline has ended without producing all rows. Only a page plan does that.
+    pub(crate) fn has_dropped_rows(&self) -> bool {
+        self.scan.as_ref().is_some_and(PipelineScan::is_abandoned)
+            || self.after.iter().any(|(_, operator)| operator.has_dropped_rows())
+    }
+
+    /// Once the input has ended: the first rows that are held back, the index of the step at which they resume, and
+    /// whether they are in that step's buffer.
+    fn flush(&mut self, run: Execution<'_, 'a>) -> Result<Option<(usize, DataFrame, bool)>, Error> {
+        let buffered =
+            self.waiting.iter().find(|waiting| !waiting.held.is_empty()).map(|waiting| waiting.step);
+        let earlier = &self.after[..buffered.unwrap_or(self.after.len())];
+        let Some(at) = earlier.iter().position(|(_, operator)| operator.holds_rows()) else {
+            return Ok(buffered.map(|at| (at, DataFrame::empty(0), true)));
+        };
+        let (step, operator) = &mut self.after[at];
+        let released = run.budget.measure(step.id, || operator.release(run, &step.keep));
+        let frame = released.map_err(|error| blame(error, Some(step.id)))?;
+        run.budget.count(step.id, 0, frame.rows)?;
+        Ok(Some((at + 1, frame, false)))
     }
 
     /// The next rows, and the index of the step at which they resume.
@@ -243,13 +255,8 @@ impl<'a> RunningPipeline<'a> {
             let start = self.start.take();
             return run.budget.measure(scan.step.id, || scan.begin(run, frame, start));
         }
-        let Some(PipelineScan { step, open, .. }) = &mut self.scan else { return Ok(None) };
-        let Some(scan) = open else { return Ok(None) };
-        let frame = run.budget.measure(step.id, || scan.next(run.budget, step))?;
-        if frame.is_none() {
-            *open = None;
-        }
-        Ok(frame)
+        let Some(scan) = &mut self.scan else { return Ok(None) };
+        run.budget.measure(scan.step.id, || scan.next(run.budget))
     }
 }
 
@@ -276,33 +283,6 @@ pub(crate) fn is_nested(step: &Step) -> bool {
     }
 }
 
-impl<'a> PipelineScan<'a> {
-    /// Opens the scan and returns its first rows, joined with `left`.
-    fn begin(
-        &mut self,
-        run: Execution<'_, 'a>,
-        left: DataFrame,
-        start: Option<Datum>,
-    ) -> Result<Option<DataFrame>, Error> {
-        let (step, scan) = (&*self.step, &*self.scan);
-        if start.is_none()
-            && self.part.is_none()
-            && let Some(few) = FewKeysLookup::scan(run, &left, scan, &step.keep)
-        {
-            let frame = few.join(run, left, &step.keep);
-            run.budget.count(step.id, 0, frame.rows)?;
-            return Ok(Some(frame));
-        }
-        let (request, outs) = request(&left, scan, start, |var| step.keep.has(var))?;
-        let request = ScanRequest { part: self.part.take(), ..request };
-        let cursor = ask_source(run.context, scan, |source| source.scan(&request))?;
-        let is_restricted = matches!(&scan.pattern, ScanPattern::Data(pattern)
-            if run.context.sources.database(pattern.source).is_some_and(Db::is_restricted));
-        let regrouping = is_restricted.then(Regrouping::new);
-        self.open.insert(OpenScan { left, cursor, outs, regrouping }).next(run.budget, step)
-    }
-}
-
 /// Runs a pipeline to its end.
 ///
 /// # Errors
@@ -319,158 +299,6 @@ pub(crate) fn collect<'a>(
         all.add(run.budget, frame)?;
     }
     Ok(all.whole(run.budget)?.unwrap_or_else(|| DataFrame::empty(width)))
-}
-
-impl OpenScan<'_> {
-    fn next(&mut self, budget: &Budget<'_>, step: &Step) -> Result<Option<DataFrame>, Error> {
-        let Some(mut regrouping) = self.regrouping.take() else { return self.read(budget, step) };
-        let frame = regrouping.next(|| budget.check().and_then(|()| self.read(budget, step)));
-        self.regrouping = Some(regrouping);
-        frame
-    }
-
-    fn read(&mut self, budget: &Budget<'_>, step: &Step) -> Result<Option<DataFrame>, Error> {
-        let Some(fields) = self.cursor.next()? else { return Ok(None) };
-        budget.read(fields.rows);
-        budget.count(step.id, 0, fields.rows)?;
-        let rows = self.left.rows * fields.rows;
-        paced::check_copies(budget, &self.left, rows)?;
-        if self.left.rows > 1 {
-            budget.check_size(rows, 0)?;
-        }
-        self.frame(fields).map(Some)
-    }
-
-    fn frame(&self, mut fields: Fields) -> Result<DataFrame, Error> {
-        let mut frame = match self.left.rows {
-            1 => repeat(&self.left, fields.rows),
-            _ => return self.cross(fields),
-        };
-        for (position, var) in &self.outs {
-            frame.set(*var, fields.take(*position)?);
-        }
-        Ok(frame)
-    }
-
-    fn cross(&self, mut fields: Fields) -> Result<DataFrame, Error> {
-        let column = |(position, var): &(usize, VarId)| Ok((*var, fields.take(*position)?));
-        let outs: Vec<(VarId, FrameColumn)> = self.outs.iter().map(column).collect::<Result<_, Error>>()?;
-        let mut all = DataFrame::empty(self.left.cols.len());
-        for row in 0..self.left.rows {
-            let mut frame = repeat(&self.left.slice(row..row + 1), fields.rows);
-            outs.iter().for_each(|(var, col)| frame.set(*var, col.clone()));
-            all.append(frame);
-        }
-        Ok(all)
-    }
-}
-
-/// The one row of `left`, `rows` times.
-fn repeat(left: &DataFrame, rows: usize) -> DataFrame {
-    let repeated = |col: &FrameColumn| match col {
-        col if col.is_data() => col.gather(&vec![0; rows]),
-        other => other.clone(),
-    };
-    let marks = if left.marks.is_empty() { Vec::new() } else { vec![left.marks[0]; rows] };
-    DataFrame { rows, cols: left.cols.iter().map(repeated).collect(), marks }
-}
-
-/// Splits a scan that depends only on constants into parts of about `rows` rows. Empty if it cannot be split.
-pub(crate) fn split(context: &RunContext<'_>, scan: &ScanStep, rows: usize) -> Result<Vec<Range>, Error> {
-    let (request, _) = request(&context.constants, scan, None, |_| false)?;
-    ask_source(context, scan, |source| source.split(&request, rows))
-}
-
-fn ask_source<'a, R>(
-    context: &RunContext<'a>,
-    scan: &ScanStep,
-    ask: impl FnOnce(&dyn Source<'a>) -> Result<R, Error>,
-) -> Result<R, Error> {
-    let (source, at) = match &scan.pattern {
-        ScanPattern::Data(pattern) => (pattern.source, pattern.at),
-        ScanPattern::Tuple(pattern) => (pattern.source, pattern.at),
-    };
-    let source = context
-        .sources
-        .get(source)
-        .ok_or_else(|| Error::new(Code::InvalidDataSource, "unknown data source"))?;
-    ask(source).map_err(|error| error.at(at))
-}
-
-/// The request that a scan sends to its source, and the positions that it binds.
-fn request(
-    left: &DataFrame,
-    scan: &ScanStep,
-    start: Option<Datum>,
-    keep: impl Fn(VarId) -> bool,
-) -> Result<(ScanRequest, Vec<(usize, VarId)>), Error> {
-    let held;
-    let (attribute, terms) = match &scan.pattern {
-        ScanPattern::Tuple(pattern) => (None, pattern.terms.as_slice()),
-        ScanPattern::Data(pattern) => {
-            held = positions(pattern);
-            (held.0, held.1.as_slice())
-        }
-    };
-    let mut fixed = sources::none(terms.len());
-    let mut outs = Vec::new();
-    for (i, term) in terms.iter().enumerate() {
-        let Some(var) = *term else { continue };
-        match left.col(var) {
-            FrameColumn::Const(datum) => fixed[i] = Some(datum.clone()),
-            FrameColumn::Data(_) | FrameColumn::Decimals(_) => {
-                return Err(Error::new(Code::Internal, "a scan binds a variable that is already bound"));
-            }
-            FrameColumn::Absent if keep(var) => outs.push((i, var)),
-            FrameColumn::Absent => {}
-        }
-    }
-    let mut wanted = sources::none(terms.len());
-    outs.iter().for_each(|(i, _)| wanted[*i] = true);
-    let bound = |bound: &Bound<VarId>| match bound {
-        Bound::Included(var) => value_of(left, *var).map_or(Bound::Unbounded, Bound::Included),
-        Bound::Excluded(var) => value_of(left, *var).map_or(Bound::Unbounded, Bound::Excluded),
-        Bound::Unbounded => Bound::Unbounded,
-    };
-    let bounds = (bound(&scan.bounds.0), bound(&scan.bounds.1));
-    Ok((
-        ScanRequest {
-            attribute,
-            fixed,
-            wanted,
-            index: scan.index,
-            bounds,
-            identity: false,
-            start,
-            part: None,
-        },
-        outs,
-    ))
-}
-
-fn value_of(left: &DataFrame, var: VarId) -> Option<Value> {
-    match left.col(var) {
-        FrameColumn::Const(datum) => datum.value().cloned(),
-        _ => None,
-    }
-}
-
-/// The attribute of a pattern where it is known, and its terms by position.
-pub(crate) fn positions(pattern: &DataPattern) -> (Option<Arc<annals_db::Attribute>>, [Option<VarId>; 5]) {
-    let mut terms = [None; 5];
-    terms[sources::E] = pattern.e;
-    terms[sources::V] = pattern.v;
-    terms[sources::TX] = pattern.tx;
-    terms[sources::OP] = pattern.op;
-    let known = match &pattern.a {
-        AttributeTerm::Known(attribute) => Some(attribute.clone()),
-        AttributeTerm::Var(var) => {
-            terms[sources::A] = Some(*var);
-            None
-        }
-        AttributeTerm::Blank => None,
-    };
-    (known, terms)
 }
 
 /// Adds the running step to a budget or cancellation error. For nested steps, the innermost one is reported.
@@ -543,6 +371,8 @@ fn operator(step: &Step) -> Box<dyn BatchOperator> {
         StepKind::Filter(call) => Box::new(FilterRows::new(call.clone())),
         StepKind::Bind(bind) => Box::new(BindResults::new(bind.clone())),
         StepKind::Distinct(vars) => Box::new(DistinctRows::new(vars.clone())),
+        StepKind::Sort(key) => Box::new(SortByEntity::new(*key)),
+        StepKind::Order(page) => Box::new(FirstRows::new(*page)),
         StepKind::Not(not) => Box::new(AntiJoin::new(not.clone())),
         StepKind::Extremum(extremum) => Box::new(ExtremumJoin::new(step.id, extremum.clone())),
         StepKind::Exists(exists) => Box::new(SemiJoin::new(exists.clone())),

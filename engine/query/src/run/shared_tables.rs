@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use annals_edn::Error;
 use rustc_hash::FxHashMap;
 
+use crate::run::intersection::adjacency::AdjacencyLists;
 use crate::run::join::JoinTable;
 use crate::run::lookup::entity_table::EntityTable;
 
@@ -15,6 +16,8 @@ pub(crate) struct SharedTables {
     pub joins: BuiltOnce<JoinTable>,
     /// attributes that are probed with unsorted keys
     pub entities: BuiltOnce<EntityTable>,
+    /// reference attributes that are intersected, by attribute and direction
+    pub edges: BuiltOnce<AdjacencyLists>,
 }
 
 /// Tables by step number; `None` if the step's table could not be built.

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use annals_db::bootstrap::attr;
 use annals_db::range::{Batch, Key};
 use annals_db::{
-    AttrId, Attribute, Column, Columns, Db, EntityId, Index, PackedColumn, PackedProbe, Probe, Range, T,
-    Value, ValueType,
+    AttrId, Attribute, Column, Columns, Db, Direction, EntityId, Index, PackedColumn, PackedProbe, Probe,
+    Range, T, Value, ValueType,
 };
 use annals_edn::Error;
 use smallvec::{SmallVec, smallvec};
@@ -60,6 +60,17 @@ impl<'a> Source<'a> for Database<'a> {
             return Ok(Box::new(SingleBatch(Some(found))));
         }
         Ok(Box::new(DatabaseCursor::new(self.0, request, parts, residual)))
+    }
+
+    fn scan_from(
+        &self,
+        request: &ScanRequest,
+        direction: Direction,
+        first_rows: usize,
+    ) -> Result<Box<dyn Cursor + Send + 'a>, Error> {
+        // A scan that has an order has one range.
+        let (parts, residual) = self.parts(request)?.unwrap_or_default();
+        Ok(Box::new(DatabaseCursor::new(self.0, request, parts, residual).starting(direction, first_rows)))
     }
 
     fn lookup(
@@ -212,6 +223,9 @@ impl Database<'_> {
         let ty = attribute.value_type;
         let by_value = is_found_by_value(attribute);
         let range = match (entity, &value) {
+            (Some(e), Some(value)) if is_adjacent(attribute) => {
+                Range::prefix(Index::Eavt, Key { e: Some(e), a: Some(a), v: Some(value.clone()) })
+            }
             (Some(e), _) => Range::entity_attr(e, a),
             (None, Some(value)) if by_value => {
                 let range = Range::attr_value(a, value.clone());
@@ -420,11 +434,15 @@ fn unless_unidentified<T>(found: Result<Option<T>, Error>) -> Result<Option<T>, 
     }
 }
 
-/// True if equal values are adjacent in AVET. Equal decimals of different scales are not always, and untyped attributes
-/// can contain decimals too, so these are compared row by row.
+/// True if a range of AVET holds the entities with one value, in order.
 fn is_found_by_value(attribute: &Attribute) -> bool {
-    use ValueType::{BigDec, Tuple};
-    attribute.kept_in_avet() && !matches!(attribute.value_type, None | Some(BigDec | Tuple))
+    attribute.kept_in_avet() && is_adjacent(attribute)
+}
+
+/// True if equal values are adjacent in an index. Equal decimals of different scales are not always, and untyped
+/// attributes can contain decimals too, so these are compared row by row.
+fn is_adjacent(attribute: &Attribute) -> bool {
+    !matches!(attribute.value_type, None | Some(ValueType::BigDec | ValueType::Tuple))
 }
 
 /// The range without the entities before the request's start.

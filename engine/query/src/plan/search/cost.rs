@@ -4,7 +4,9 @@
 //! are bound, and on whether its value comes from the same attribute, so a node is costed once for all orders that
 //! agree in these respects. Unit costs are nanoseconds measured on the executor. Only their ratios matter.
 
+mod access_path;
 mod range_bounds;
+mod row_bounds;
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -15,14 +17,20 @@ use rustc_hash::FxHashMap;
 
 use super::JoinOrder;
 use crate::functions::Function;
-use crate::plan::logical::{AttributeTerm, Call, DataPattern, Node, OrNode, TableDelta, TuplePattern};
+use crate::plan::logical::{
+    AttributeTerm, Call, CallArg, DataPattern, Node, OrNode, TableDelta, TuplePattern,
+};
+use crate::plan::result_order::is_indexed_as_sorted;
 use crate::plan::statistics::Statistics;
 use crate::plan::steps::LookupBy;
 use crate::syntax::ast::SourceId;
 use crate::values::variable::{VarId, VarSet};
+pub(crate) use access_path::{AccessMethod, AccessPath, PricedPath};
 pub(crate) use range_bounds::{RangeBounds, bounds, value_bounds};
+pub(crate) use row_bounds::{comparisons, row_bounds};
 
-const SEEK: f64 = 500.0;
+/// Opening a scan or a lookup.
+pub(crate) const SEEK: f64 = 500.0;
 const SCAN_ROW: f64 = 10.0;
 const GALLOP: f64 = 60.0;
 /// Matching one key during a merge pass over all rows.
@@ -33,15 +41,6 @@ const SINGLE: f64 = 5.0;
 /// A fixed cost that rules out the full-batch rate for few keys.
 const FULL_BATCHES: f64 = 300_000.0;
 const VALUE_PROBE: f64 = 150.0;
-/// The extra cost of a lookup that misses the CPU caches.
-const MISS: f64 = 80.0;
-/// Cache misses per key: in a lookup by value, for the path to the leaf, its rows and their entities; in a table, where
-/// many misses overlap.
-const VALUE_MISSES: f64 = 4.0;
-const TABLE_MISSES: f64 = 0.6;
-/// Row counts that fit in the CPU caches entirely, and effectively not at all.
-const CACHED_ROWS: f64 = 65_536.0;
-const UNCACHED_ROWS: f64 = 2_097_152.0;
 /// One key in a history view, which needs its own scan.
 const HISTORY_KEY: f64 = 2500.0;
 /// The assumed number of facts that a transaction asserts.
@@ -57,115 +56,26 @@ const CALL_ROW: f64 = 20.0;
 const QUERY_ROW: f64 = 2_000.0;
 /// Sorting one row into the canonical order.
 pub(crate) const SORT_ROW: f64 = 40.0;
+/// Comparing one row with the last row of a page.
+pub(crate) const ORDER_ROW: f64 = 8.0;
+/// Testing one edge whose ends are both bound.
+const EDGE_TEST: f64 = 80.0;
+/// With this many values per entity, testing an edge is faster than reading them all.
+const LONG_LIST: f64 = 6.0;
+/// The least selectivity of a pattern whose entity and value are both bound. Such variables are rarely independent.
+const CORRELATED: f64 = 0.01;
+/// Opening the range of one row.
+const RANGE_KEY: f64 = 1_000.0;
+/// The assumed selectivity of a range with one bound from the row, and with two.
+const RANGE_PARTS: [f64; 2] = [0.5, 0.001];
+/// Range joins are considered for up to this many nodes.
+pub(crate) const MOST_RANGE_NODES: usize = 64;
 /// The cap on cardinality estimates, which keeps the cost of a long order finite.
 pub(crate) const MOST_ROWS: f64 = 1e60;
 /// Checking one row for duplicates.
 pub(crate) const DISTINCT_ROW: f64 = 30.0;
 /// The assumed cost of one row in all later steps.
 pub(crate) const CARRY_ROW: f64 = 60.0;
-
-/// How a node would be run.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum AccessMethod {
-    /// a scan of this index, at the start of its pipeline
-    Scan(Index),
-    /// a batched lookup
-    Lookup(LookupBy),
-    /// a hash join with a scan of this index
-    Hash(Index),
-    /// the only way this node runs
-    Plain,
-}
-
-/// One way to run a node, independent of its input cardinality.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct AccessPath {
-    /// the access method
-    pub choice: AccessMethod,
-    /// output rows independent of the input
-    pub rows: f64,
-    /// output rows per input row
-    pub ratio: f64,
-    /// the startup cost in nanoseconds
-    pub once: f64,
-    /// nanoseconds per input row
-    pub each: f64,
-    /// for a scan, the variable that its rows are sorted by; for a lookup, the key, if sorted keys are faster
-    pub lead: Option<VarId>,
-    /// extra nanoseconds per input row if the input is not sorted by `lead`
-    pub astray: f64,
-}
-
-impl AccessPath {
-    /// A path that produces `ratio` rows per input row.
-    fn each(choice: AccessMethod, ratio: f64, once: f64, each: f64) -> AccessPath {
-        AccessPath { choice, rows: 0.0, ratio, once, each, lead: None, astray: 0.0 }
-    }
-
-    /// Adds the cost of cache misses when searching `rows` rows by `key`.
-    fn among(self, rows: f64, key: Option<VarId>) -> AccessPath {
-        let astray = miss(rows);
-        match self.choice {
-            AccessMethod::Lookup(LookupBy::Value) => {
-                AccessPath { lead: key, astray: astray * VALUE_MISSES, ..self }
-            }
-            AccessMethod::Lookup(_) if self.each <= SINGLE => {
-                AccessPath { lead: key, astray: astray * TABLE_MISSES, ..self }
-            }
-            AccessMethod::Lookup(_) => AccessPath { lead: key, astray, ..self },
-            // A hash table does not benefit from sorted input.
-            AccessMethod::Hash(_) => {
-                AccessPath { once: self.once + rows * astray, each: self.each + astray, ..self }
-            }
-            _ => self,
-        }
-    }
-
-    /// A scan that starts a pipeline.
-    fn first(index: Index, rows: f64, cost: f64, lead: Option<VarId>) -> AccessPath {
-        let choice = AccessMethod::Scan(index);
-        AccessPath { choice, rows, ratio: 0.0, once: cost, each: 0.0, lead, astray: 0.0 }
-    }
-
-    /// Caps the fan-out at `most` and adds the cost of the output rows. A lookup pays for all matches, even those above
-    /// the cap.
-    fn priced(self, most: f64) -> AccessPath {
-        let ratio = self.ratio.min(most);
-        let made = if matches!(self.choice, AccessMethod::Lookup(_)) { self.ratio } else { ratio };
-        AccessPath { ratio, once: self.once + self.rows * OUT_ROW, each: self.each + made * OUT_ROW, ..self }
-    }
-
-    /// Costs this path for `node`, given `rows` input rows sorted by `sorted`.
-    pub(crate) fn after(&self, rows: f64, node: usize, sorted: Option<VarId>) -> PricedPath {
-        let is_scan = matches!(self.choice, AccessMethod::Scan(_));
-        let astray = if is_scan || self.lead == sorted { 0.0 } else { self.astray };
-        PricedPath {
-            node,
-            choice: self.choice,
-            rows: self.rows + rows * self.ratio,
-            distinct: f64::INFINITY,
-            cost: self.once + rows * (self.each + astray),
-            lead: self.lead.filter(|_| is_scan),
-        }
-    }
-}
-
-/// An access path costed for a specific input.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct PricedPath {
-    /// which node
-    pub node: usize,
-    /// the access method
-    pub choice: AccessMethod,
-    /// the output cardinality
-    pub rows: f64,
-    /// an upper bound on the rows that are distinct on the variables needed later
-    pub distinct: f64,
-    /// nanoseconds
-    pub cost: f64,
-    /// the variable its rows are sorted by, if it is a scan
-    pub lead: Option<VarId>,
-}
 
 /// The state of the plan where a node would run.
 #[derive(Clone, Copy, Debug)]
@@ -188,6 +98,10 @@ pub(crate) struct Pricing<'s, 'a> {
     pub bounds: &'s RangeBounds,
     /// variables that occur in only one node and are not in the output
     pub private: &'s VarSet,
+    /// the nodes of the pipeline
+    pub nodes: &'s [Node],
+    /// the result is in the sort order of `:order-by`, instead of index order
+    pub compared: bool,
 }
 
 impl Pricing<'_, '_> {
@@ -224,6 +138,11 @@ impl Pricing<'_, '_> {
                 }
                 _ => plain(1.0, CALL_ROW),
             },
+            Node::Not(_) | Node::Or(_) if let Some(calls) = predicates(node, bound) => {
+                // If the node implies bounds, they have removed most of the rows that it rejects.
+                let is_bounding = node.vars().iter().any(|var| self.bounds.contains_key(&var));
+                plain(if is_bounding { 0.9 } else { 0.5 }, CALL_ROW * calls as f64)
+            }
             Node::Not(not) => plain(0.5, 300.0 * not.body.len() as f64),
             Node::Or(or) => vec![self.or(or, before, most)?],
             Node::Rule(rule) => {
@@ -268,7 +187,8 @@ impl Pricing<'_, '_> {
     fn guess(&mut self, body: &[Node], before: PathContext<'_>) -> Result<f64, Error> {
         let bounds = bounds(body, self.fixed, &FxHashMap::default());
         let (fixed, private) = (self.fixed, self.private);
-        let mut inner = Pricing { statistics: self.statistics, fixed, bounds: &bounds, private };
+        let statistics = &mut *self.statistics;
+        let mut inner = Pricing { statistics, fixed, bounds: &bounds, private, nodes: body, compared: false };
         let mut least = f64::INFINITY;
         for node in body {
             let Node::Data(pattern) = node else { continue };
@@ -313,7 +233,10 @@ impl Pricing<'_, '_> {
                 let ways = self.known(pattern, attribute, &shape, before)?;
                 let datoms = self.statistics.attribute(pattern.source, attribute)?;
                 let key = if shape.e { pattern.e } else { pattern.v };
-                Ok(ways.into_iter().map(|way| way.among(datoms, key).priced(most)).collect())
+                Ok(ways
+                    .into_iter()
+                    .map(|way| way.among(datoms, key, shape.e || attribute.is_ref()).priced(most))
+                    .collect())
             }
             _ => self.any_attribute(pattern, &shape, before.unit, most),
         }
@@ -337,15 +260,14 @@ impl Pricing<'_, '_> {
         let once = SEEK + (read - held) * SCAN_ROW + held * BUILD_ROW;
         if !shape.e && !shape.v {
             if before.unit {
-                return Ok(scans(pattern, attribute, shape, matching, datoms));
+                let by_value = pattern.v.filter(|_| self.is_scanned_in_order(pattern, attribute));
+                return Ok(scans(pattern, avet, shape, by_value, (matching, datoms)));
             }
             let hash =
                 AccessPath::each(AccessMethod::Hash(scan_index(shape, avet)), matching, once, PROBE_ROW);
-            return Ok(if shape.tx {
-                vec![by_transaction(matching.min(ASSERTED)), hash]
-            } else {
-                vec![hash]
-            });
+            let by_transaction = shape.tx.then(|| by_transaction(matching.min(ASSERTED)));
+            let range = self.range(pattern, attribute, before.bound, matching);
+            return Ok([by_transaction, Some(hash), range].into_iter().flatten().collect());
         }
         // The bounds of an already bound value were accounted for where it was bound.
         let share = if shape.v { 1.0 } else { (matching / datoms.max(1.0)).min(1.0) };
@@ -356,8 +278,18 @@ impl Pricing<'_, '_> {
         };
         let history = self.is_history(pattern.source);
         if shape.e {
-            let both = if shape.v { 0.3f64.min(1.0 / per_value.max(1.0) + 0.01) } else { 1.0 };
-            let ratio = per_entity * share.max(1e-9) * both;
+            let ratio = match shape.v {
+                true => (per_entity * per_value / datoms.max(1.0)).clamp(CORRELATED, 1.0),
+                false => per_entity * share.max(1e-9),
+            };
+            let has_value = shape.v || shape.fixed_v.is_some();
+            if has_value
+                && per_entity > 1.0
+                && (shape.v || per_entity > LONG_LIST)
+                && is_edge(self.statistics, pattern)
+            {
+                return Ok(vec![AccessPath::each(AccessMethod::Edge, ratio, SEEK, EDGE_TEST), hash(ratio)]);
+            }
             let look_up = |once, each| {
                 AccessPath::each(AccessMethod::Lookup(LookupBy::Entity), ratio, SEEK + once, each)
             };
@@ -375,17 +307,51 @@ impl Pricing<'_, '_> {
                 false => by_id(look_up, datoms, hash(ratio)),
             });
         }
-        let narrowed = if shape.fixed_e.is_some() { 0.5 } else { per_value };
-        let ratio = narrowed.min(matching.max(0.01));
+        if shape.fixed_e.is_some() {
+            let ratio = (matching * per_value / datoms.max(1.0)).clamp(CORRELATED, 0.5);
+            let edge = AccessPath::each(AccessMethod::Edge, ratio, SEEK, EDGE_TEST);
+            return Ok([hash(ratio)]
+                .into_iter()
+                .chain(is_edge(self.statistics, pattern).then_some(edge))
+                .collect());
+        }
+        let ratio = per_value.min(matching.max(0.01));
         let look_up =
             |once, each| AccessPath::each(AccessMethod::Lookup(LookupBy::Value), ratio, SEEK + once, each);
-        Ok(match avet && shape.fixed_e.is_none() {
+        Ok(match avet {
             false => vec![hash(ratio)],
             true if history => vec![look_up(0.0, HISTORY_KEY), hash(ratio)],
             // Lookups by reference cost the same as lookups by entity.
             true if attribute.is_ref() => by_id(look_up, datoms, hash(ratio)),
             true => vec![look_up(0.0, VALUE_PROBE), hash(ratio)],
         })
+    }
+
+    /// True if a scan by value produces the order that the result needs.
+    fn is_scanned_in_order(&self, pattern: &DataPattern, attribute: &Attribute) -> bool {
+        match self.statistics.db(pattern.source) {
+            Some(db) if self.compared => is_indexed_as_sorted(db.schema(), attribute),
+            // Equal decimals are not always adjacent, and each may be a separate result row.
+            _ => !matches!(attribute.value_type, None | Some(ValueType::BigDec | ValueType::Tuple)),
+        }
+    }
+
+    /// A range join, if only the row bounds the pattern's value.
+    fn range(
+        &self,
+        pattern: &DataPattern,
+        attribute: &Attribute,
+        bound: &VarSet,
+        matching: f64,
+    ) -> Option<AccessPath> {
+        let is_open = pattern.vars().all(|var| !bound.has(var));
+        let v = pattern
+            .v
+            .filter(|_| is_open && attribute.kept_in_avet() && self.nodes.len() <= MOST_RANGE_NODES)?;
+        let (start, end) = row_bounds(self.nodes, v, |var| bound.has(var) && !self.fixed.has(var));
+        let sides = [start, end].iter().filter(|side| **side != Bound::Unbounded).count();
+        let ratio = matching * RANGE_PARTS[sides.checked_sub(1)?];
+        Some(AccessPath::each(AccessMethod::Range, ratio, SEEK, RANGE_KEY + ratio * SCAN_ROW))
     }
 
     /// The number of datoms per entity and per value. Samples are taken only if a lookup's fan-out depends on them.
@@ -476,12 +442,6 @@ pub(crate) fn semi_join_paths(few: &PricedTest, many: &PricedTest, values: f64) 
     ]
 }
 
-/// The extra cost of cache misses when finding one of `rows` rows.
-fn miss(rows: f64) -> f64 {
-    let part = (rows / CACHED_ROWS).log2() / (UNCACHED_ROWS / CACHED_ROWS).log2();
-    MISS * part.clamp(0.0, 1.0)
-}
-
 /// The access paths by id: galloping search for few ids, a merge pass for many, or a hash join.
 fn by_id(look_up: impl Fn(f64, f64) -> AccessPath, datoms: f64, hash: AccessPath) -> Vec<AccessPath> {
     vec![look_up(0.0, GALLOP), look_up(datoms * SCAN_ROW, MERGE), hash]
@@ -492,18 +452,15 @@ fn by_transaction(ratio: f64) -> AccessPath {
 }
 
 /// The scans by entity and by value that can start a pipeline, for an attribute with `matching` of `datoms` datoms.
+/// `by_value` is the value variable, if a scan by value sorts the rows by it.
 fn scans(
     pattern: &DataPattern,
-    attribute: &Attribute,
+    avet: bool,
     shape: &PatternShape,
-    matching: f64,
-    datoms: f64,
+    by_value: Option<VarId>,
+    (matching, datoms): (f64, f64),
 ) -> Vec<AccessPath> {
     let scan = |index, read: f64, lead| AccessPath::first(index, matching, SEEK + read * SCAN_ROW, lead);
-    let avet = attribute.kept_in_avet();
-    // Equal decimals are not always adjacent, and each may be a separate result row.
-    let apart = matches!(attribute.value_type, None | Some(ValueType::BigDec | ValueType::Tuple));
-    let by_value = pattern.v.filter(|_| !apart);
     match (shape.fixed_e, shape.fixed_v) {
         (Some(_), _) => vec![scan(Index::Eavt, matching, by_value)],
         (None, Some(_)) if avet => vec![scan(Index::Avet, matching, pattern.e)],
@@ -555,4 +512,27 @@ pub(crate) fn passing(call: &Call, fixed: &VarSet, bounds: &RangeBounds) -> f64 
 /// True for attributes whose values are the ids of entities.
 pub(crate) fn is_reference(pattern: &DataPattern) -> bool {
     matches!(&pattern.a, AttributeTerm::Known(attribute) if attribute.is_ref())
+}
+
+/// True for a pattern between two entities that matches each edge once.
+pub(crate) fn is_edge(statistics: &Statistics<'_>, pattern: &DataPattern) -> bool {
+    is_reference(pattern)
+        && (pattern.tx, pattern.op) == (None, None)
+        && statistics.db(pattern.source).is_some_and(|db| !db.view().history)
+}
+
+/// The number of calls in `node`, if it reads no data and all of its shared variables are `bound`.
+fn predicates(node: &Node, bound: &VarSet) -> Option<usize> {
+    fn calls(node: &Node) -> Option<usize> {
+        match node {
+            Node::Filter(call) | Node::Bind(call, _) => {
+                call.args.iter().all(|arg| matches!(arg, CallArg::Var(_))).then_some(1)
+            }
+            Node::Same(..) => Some(1),
+            Node::Not(not) => not.body.iter().map(calls).sum(),
+            Node::Or(or) => or.branches.iter().flatten().map(calls).sum(),
+            _ => None,
+        }
+    }
+    calls(node).filter(|_| bound.covers(&node.vars()))
 }

@@ -14,9 +14,10 @@ use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
 use super::cost::{
-    self, AccessMethod, AccessPath, CARRY_ROW, DISTINCT_ROW, MOST_ROWS, PathContext, PricedPath, Pricing,
-    SORT_ROW,
+    self, AccessMethod, AccessPath, CARRY_ROW, DISTINCT_ROW, MOST_ROWS, ORDER_ROW, PathContext, PricedPath,
+    Pricing, SORT_ROW,
 };
+use super::pages::PageMethod;
 use super::{JoinOrder, SearchInput};
 use crate::functions::Function;
 use crate::plan::logical::{AttributeTerm, DataPattern, Node};
@@ -74,9 +75,14 @@ impl OrderProgress {
             rows: pick.rows.clamp(FEWEST, MOST_ROWS),
             taken: self.taken ^ weight.hash,
             sorted: self.sorted || (begins && lead.is_some() && pick.lead == lead),
-            run: self.run.or(pick.lead.filter(|_| begins && pick.rows > LONG_RUN)),
+            run: pick.sorts.or(self.run).or(pick.lead.filter(|_| begins && pick.rows > LONG_RUN)),
             begun: self.begun || begins,
         }
+    }
+
+    /// The totals after an order step that passes `rows` rows.
+    fn ordered(self, rows: f64) -> OrderProgress {
+        OrderProgress { cost: self.cost + self.rows * ORDER_ROW, rows, sorted: true, run: None, ..self }
     }
 
     /// The cost so far plus the final sort.
@@ -124,6 +130,10 @@ pub(crate) struct OrderSearch<'n> {
     fixed: &'n VarSet,
     /// the variables of each node, excluding fixed ones
     vars: Vec<NodeVariables>,
+    /// by node: the variables that its value is compared with, excluding fixed ones
+    limits: Vec<NodeVariables>,
+    /// sort steps are offered for any number of rows, for tests
+    sorts_always: bool,
     /// the variables that each free node requires, excluding fixed ones
     needs: Vec<Option<NodeVariables>>,
     /// the estimated selectivity of each free node
@@ -160,7 +170,7 @@ struct PricedPaths {
 
 impl<'n> OrderSearch<'n> {
     /// Creates the search state for `input`.
-    pub(crate) fn new(input: SearchInput<'n>, fixed: &'n VarSet) -> OrderSearch<'n> {
+    pub(crate) fn new(input: SearchInput<'n>, fixed: &'n VarSet, sorts_always: bool) -> OrderSearch<'n> {
         let SearchInput { nodes, bounds, .. } = input;
         let mut free: FxHashMap<VarId, SmallVec<[usize; 4]>> = FxHashMap::default();
         let open = |vars: VarSet| -> NodeVariables { vars.iter().filter(|var| !fixed.has(*var)).collect() };
@@ -176,7 +186,27 @@ impl<'n> OrderSearch<'n> {
         });
         let (passing, twins) = (passing.collect(), twins(nodes, fixed));
         let (scratch, trail) = (Scratch::default(), Vec::with_capacity(nodes.len()));
-        OrderSearch { input, fixed, vars, needs, passing, twins, free, scratch, known, trail }
+        let limits = nodes.iter().map(|node| match node {
+            Node::Data(DataPattern { v: Some(v), .. }) if nodes.len() <= cost::MOST_RANGE_NODES => {
+                open(cost::comparisons(nodes, *v).map(|(_, other)| other).collect())
+            }
+            _ => NodeVariables::new(),
+        });
+        let limits = limits.collect();
+        OrderSearch {
+            input,
+            fixed,
+            vars,
+            limits,
+            sorts_always,
+            needs,
+            passing,
+            twins,
+            free,
+            scratch,
+            known,
+            trail,
+        }
     }
 
     /// The group that `node` represents, if any.
@@ -203,7 +233,8 @@ impl<'n> OrderSearch<'n> {
 
     /// `tally` with one more node.
     fn added(&self, tally: OrderProgress, pick: &PricedPath) -> OrderProgress {
-        tally.add(pick, self.weight(pick.node), self.input.lead)
+        let scanned = self.input.page.filter(|page| page.method == PageMethod::Scan);
+        tally.add(pick, self.weight(pick.node), self.input.lead.or(scanned.map(|page| page.order.lead)))
     }
 
     /// The initial order, which contains only the free nodes whose inputs are already bound.
@@ -239,15 +270,50 @@ impl<'n> OrderSearch<'n> {
             }
             let freed = self.freed(partial, node);
             for way in &self.known[node][at].ways {
-                let pick = way.after(partial.tally.rows, node, partial.tally.run);
-                let mut tally = self.added(partial.tally, &pick);
-                for node in &freed {
-                    tally = self.added(tally, &self.free_pick(*node, &tally));
+                for pick in self.picks(way, node, &partial.tally).into_iter().flatten() {
+                    let mut tally = self.added(partial.tally, &pick);
+                    for node in &freed {
+                        tally = self.added(tally, &self.free_pick(*node, &tally));
+                    }
+                    each(pick, tally);
+                    if let Some(rows) = self.ordered_rows(partial, node, &freed, &tally) {
+                        each(PricedPath { page_rows: Some(rows), ..pick }, tally.ordered(rows));
+                    }
                 }
-                each(pick, tally);
             }
         }
         Ok(())
+    }
+
+    /// The ways to follow `way`: directly, and after sorting the rows by its key.
+    fn picks(&self, way: &AccessPath, node: usize, tally: &OrderProgress) -> [Option<PricedPath>; 2] {
+        let pick = way.after(tally.rows, node, tally.run);
+        if let Some(page) = self.input.page.filter(|page| page.method == PageMethod::Scan && !tally.begun) {
+            let rows = page.needed(pick.rows);
+            let cost = cost::SEEK + (pick.cost - cost::SEEK) * rows / pick.rows.max(FEWEST);
+            let scan = PricedPath { rows, cost, page_rows: Some(rows), ..pick };
+            return [(pick.lead == Some(page.order.lead)).then_some(scan), None];
+        }
+        // A sort would destroy the result order. Nested pipelines see too few rows at a time.
+        let may_sort = !tally.sorted && self.input.seeds.unit && way.lead != tally.run;
+        [Some(pick), way.after_sort(tally.rows, node, self.sorts_always).filter(|_| may_sort)]
+    }
+
+    /// The rows that an order step would pass on, if one can follow `node` and the nodes that it has `freed`.
+    fn ordered_rows(
+        &self,
+        partial: &PartialOrder,
+        node: usize,
+        freed: &[usize],
+        tally: &OrderProgress,
+    ) -> Option<f64> {
+        let page = self
+            .input
+            .page
+            .filter(|page| page.method == PageMethod::Order && !tally.sorted && tally.left > 0)?;
+        let binds = |node: &usize| self.vars[*node].contains(&page.order.lead);
+        let is_bound = partial.bound.has(page.order.lead) || binds(&node) || freed.iter().any(binds);
+        is_bound.then(|| page.needed(tally.rows))
     }
 
     /// Extends `partial` with one node and the free nodes that it enables. Duplicates are removed before the next node
@@ -263,12 +329,17 @@ impl<'n> OrderSearch<'n> {
     ) -> Result<PartialOrder, Error> {
         let freed = self.freed(partial, pick.node);
         let mut longer = partial.clone();
-        self.take(&mut longer, pick);
+        let is_ordering = self.input.page.is_some_and(|page| page.method == PageMethod::Order);
+        let ordered = pick.page_rows.filter(|_| is_ordering);
+        self.take(&mut longer, if is_ordering { PricedPath { page_rows: None, ..pick } } else { pick });
         for node in freed {
             let pick = self.free_pick(node, &longer.tally);
             self.take(&mut longer, pick);
         }
-        if let Some(last) = longer
+        if let Some((last, rows)) = longer.last.zip(ordered) {
+            longer.tally = longer.tally.ordered(rows);
+            self.trail[last].0.page_rows = ordered;
+        } else if let Some(last) = longer
             .last
             .filter(|_| longer.tally.left > 0 && longer.tally.rows > SOME && self.input.single() <= MANY)
         {
@@ -315,7 +386,8 @@ impl<'n> OrderSearch<'n> {
         let steps = std::iter::successors(partial.last, |at| self.trail[*at].1);
         let mut picks: Vec<PricedPath> = steps.map(|at| self.trail[at].0).collect();
         picks.reverse();
-        JoinOrder { picks, cost: partial.tally.cost, total: partial.tally.total(), rows: partial.tally.rows }
+        let OrderProgress { cost, rows, sorted, .. } = partial.tally;
+        JoinOrder { picks, cost, total: partial.tally.total(), rows, sorted, page: None }
     }
 
     fn take(&mut self, partial: &mut PartialOrder, pick: PricedPath) {
@@ -348,10 +420,10 @@ impl<'n> OrderSearch<'n> {
         partial: &PartialOrder,
         node: usize,
     ) -> Result<usize, Error> {
-        let vars = &self.vars[node];
+        let (vars, limits) = (&self.vars[node], &self.limits[node]);
         let bit = |(i, var): (usize, &VarId)| u64::from(partial.bound.has(*var)) << i;
-        let bound =
-            (vars.len() <= 64).then(|| vars.iter().enumerate().map(bit).fold(0, |all, bit| all | bit));
+        let bound = (vars.len() + limits.len() <= 64)
+            .then(|| vars.iter().chain(limits).enumerate().map(bit).fold(0, |all, bit| all | bit));
         let skewed =
             self.twins.get(&node).is_some_and(|twins| twins.iter().any(|twin| self.is_taken(partial, *twin)));
         let is_it = |known: &PricedPaths| {
@@ -377,7 +449,7 @@ impl<'n> OrderSearch<'n> {
     /// Costs a free node for the rows in `tally`.
     fn free_pick(&self, node: usize, tally: &OrderProgress) -> PricedPath {
         let (rows, cost) = (tally.rows * self.passing[node], tally.rows * FREE_ROW);
-        PricedPath { node, choice: AccessMethod::Plain, rows, distinct: f64::INFINITY, cost, lead: None }
+        PricedPath::new(node, AccessMethod::Plain, rows, cost)
     }
 
     /// The free nodes that become runnable when `node` is added to `partial`.

@@ -17,15 +17,17 @@ const LEAST_PART: f64 = 0.002;
 pub(crate) struct ValueSample {
     /// ascending
     sample: Vec<Value>,
+    /// the sample comes from a few leaves, so it misses most ranges of values that grow with the entity id
+    clustered: bool,
     datoms: f64,
     distinct: f64,
     datoms_per_shared_value: f64,
 }
 
 impl ValueSample {
-    /// Builds the estimates from an evenly spaced `sample` of `datoms` datoms. If the sample is empty, `distinct` is
-    /// used as the number of distinct values.
-    pub(crate) fn new(mut sample: Vec<Value>, datoms: f64, distinct: u64) -> ValueSample {
+    /// Builds the estimates from a `sample` of `datoms` datoms. A sample of novelty is evenly spaced. For one of trees,
+    /// their statistics give the number of `distinct` values.
+    pub(crate) fn new(mut sample: Vec<Value>, datoms: f64, distinct: Option<u64>) -> ValueSample {
         sample.sort_unstable_by(Value::cmp_index);
         let (mut met, mut once, mut twice, mut pairs) = (0.0, 0.0, 0.0, 0.0);
         for same in sample.chunk_by(|x, y| x.cmp_index(y).is_eq()) {
@@ -35,15 +37,16 @@ impl ValueSample {
             pairs += (same.len() * (same.len() - 1)) as f64;
         }
         let n = sample.len() as f64;
-        let distinct = match sample.is_empty() {
-            true => distinct as f64,
-            false if n >= datoms => met,
+        let clustered = distinct.is_some();
+        let distinct = match distinct {
+            Some(distinct) => distinct as f64,
+            None if n >= datoms => met,
             // The Chao estimator: infer the number of unseen values from those seen once and twice.
-            false => met + once * (once - 1.0) / (2.0 * (twice + 1.0)),
+            None => met + once * (once - 1.0) / (2.0 * (twice + 1.0)),
         };
         let distinct = distinct.clamp(1.0, datoms.max(1.0));
         let datoms_per_shared_value = (datoms * pairs / (n * (n - 1.0)).max(1.0)).max(datoms / distinct);
-        ValueSample { sample, datoms, distinct, datoms_per_shared_value }
+        ValueSample { sample, clustered, datoms, distinct, datoms_per_shared_value }
     }
 
     /// The number of datoms when the sample was taken.
@@ -76,7 +79,7 @@ impl ValueSample {
         }
     }
 
-    /// As [`ValueSample::between`] if there is no sample, using the minimum and maximum in the index.
+    /// As [`ValueSample::between`] for a sample of trees, using the minimum and maximum in the index.
     pub(crate) fn between_in_index(
         &self,
         db: &Db,
@@ -88,7 +91,7 @@ impl ValueSample {
             Bound::Included(value) | Bound::Excluded(value) => Some(value),
             Bound::Unbounded => None,
         });
-        let part = db.part_between(a, start, end).filter(|_| self.sample.is_empty())?;
+        let part = db.part_between(a, start, end).filter(|_| self.clustered)?;
         Some((self.datoms * part.max(LEAST_PART)).max(self.average()))
     }
 
@@ -126,7 +129,7 @@ mod tests {
     fn skewed(values: i64) -> ValueSample {
         let any = |i: i64| i.wrapping_mul(0x5851_F42D_4C95_7F2D).unsigned_abs() >> 33;
         let value = |i: i64| if i % 2 == 0 { 0 } else { 1 + any(i) as i64 % (values - 1) };
-        ValueSample::new((0..10_000).step_by(77).map(|i| Value::Long(value(i))).collect(), 1e4, 1)
+        ValueSample::new((0..10_000).step_by(77).map(|i| Value::Long(value(i))).collect(), 1e4, None)
     }
 
     fn near(found: f64, expected: f64) {
@@ -148,8 +151,8 @@ mod tests {
 
     #[test]
     fn without_a_sample_the_average_counts() {
-        let sample = ValueSample::new(Vec::new(), 1e4, 500);
+        let sample = ValueSample::new(Vec::new(), 1e4, Some(500));
         assert_eq!((sample.equal(&Value::Long(1)), sample.datoms_per_shared_value()), (20.0, 20.0));
-        assert_eq!(ValueSample::new(Vec::new(), 0.0, 0).equal(&Value::Long(1)), 0.0);
+        assert_eq!(ValueSample::new(Vec::new(), 0.0, Some(0)).equal(&Value::Long(1)), 0.0);
     }
 }

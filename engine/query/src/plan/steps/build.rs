@@ -5,13 +5,15 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use annals_db::range::BATCH_ROWS;
-use annals_db::{Cardinality, Index};
+use annals_db::{Cardinality, Index, ValueType};
 use annals_edn::{Code, Error};
 
 use super::distinctness::{Distinctness, FactRepetition};
+use super::intersections::side;
 use super::{
-    BindStep, ClosureStep, Edge, EdgeBody, ExistsStep, ExtremumStep, FixpointStep, HashStep, LookupBy,
-    LookupStep, NotStep, Pipeline, ScanPattern, ScanStep, Step, StepKind, TableStep, UnionStep,
+    BindStep, ClosureStep, Edge, EdgeBody, ExistsStep, ExtremumStep, FixpointStep, HashStep, IntersectStep,
+    LookupBy, LookupStep, NotStep, Page, Pipeline, RangeStep, ScanPattern, ScanStep, Step, StepKind,
+    TableStep, UnionStep,
 };
 use crate::plan::logical::extremum::{extremum, is_plain};
 use crate::plan::logical::transitive_closure::{self, Closure};
@@ -19,9 +21,9 @@ use crate::plan::logical::{
     AttributeTerm, ClauseId, Conjunction, DataPattern, Node, NotNode, OrNode, RuleNode, TuplePattern,
 };
 use crate::plan::search::cost::{
-    self, AccessMethod, BUILD_ROW, DISTINCT_ROW, MOST_ROWS, RangeBounds, is_reference,
+    self, AccessMethod, BUILD_ROW, DISTINCT_ROW, MOST_ROWS, ORDER_ROW, PricedPath, RangeBounds, is_reference,
 };
-use crate::plan::search::{BuiltPipeline, JoinOrder, Search, Seeds};
+use crate::plan::search::{JoinOrder, PageMethod, Search, Seeds};
 use crate::values::variable::{VarId, VarSet};
 
 /// Duplicates are removed before a step whose fan-out exceeds this.
@@ -32,8 +34,34 @@ const VERY_MANY: f64 = 1024.0;
 /// In an attribute with fewer datoms, no key is treated as having very many matches.
 const MANY: f64 = 131_072.0;
 
+/// A pipeline and the known properties of its output.
+pub(crate) struct BuiltPipeline {
+    /// the steps
+    pub pipeline: Pipeline,
+    /// the variables on which its rows are distinct
+    pub rows: Distinctness,
+}
+
+impl BuiltPipeline {
+    /// The type of `lead`, if the scan orders the rows by it and not an order step.
+    pub(crate) fn ordering_scan(&self, lead: VarId) -> Option<Option<ValueType>> {
+        self.pipeline.steps.iter().rev().find_map(|step| match &step.kind {
+            StepKind::Order(_) => Some(None),
+            StepKind::Scan(scan) => Some(match &scan.pattern {
+                ScanPattern::Data(DataPattern { a: AttributeTerm::Known(a), v, .. }) if *v == Some(lead) => {
+                    Some(a.value_type)
+                }
+                _ => Some(Some(ValueType::Ref)),
+            }),
+            _ => None,
+        })?
+    }
+}
+
 /// A pipeline under construction.
 struct PipelineDraft<'n> {
+    /// all nodes of the pipeline
+    nodes: &'n [Node],
     /// the nodes already converted to steps
     done: Vec<&'n Node>,
     /// the variables bound per row
@@ -41,6 +69,10 @@ struct PipelineDraft<'n> {
     rows: f64,
     steps: Vec<Arc<Step>>,
     distinct: Distinctness,
+    /// set in a page plan
+    page: Option<Page>,
+    /// the scan produces the page, instead of an order step
+    scans_page: bool,
 }
 
 impl Search<'_, '_> {
@@ -50,40 +82,83 @@ impl Search<'_, '_> {
         nodes: &[Node],
         bounds: &RangeBounds,
         order: &JoinOrder,
-        seeds: Seeds,
+        seeds: &Seeds,
         out: &VarSet,
     ) -> Result<BuiltPipeline, Error> {
-        let needed = needed(nodes, order, out);
+        let picks = self.with_intersections(nodes, &order.picks, &seeds.bound);
+        let needed = needed(nodes, &picks, out);
         let mut at = PipelineDraft {
-            done: Vec::with_capacity(order.picks.len()),
+            nodes,
+            done: Vec::with_capacity(picks.len()),
             bound: seeds.bound.clone(),
             rows: seeds.rows,
-            steps: Vec::with_capacity(order.picks.len()),
+            steps: Vec::with_capacity(picks.len()),
             distinct: Distinctness::new(&self.fixed, &seeds.bound, self.width),
+            page: order.page.map(|(_, page)| page),
+            scans_page: matches!(order.page, Some((PageMethod::Scan, _))),
         };
-        for (i, pick) in order.picks.iter().enumerate() {
-            let node = &nodes[pick.node];
-            let distinct = if i == 0 { f64::INFINITY } else { order.picks[i - 1].distinct };
-            let worth_it = at.rows > FEW || pick.rows > VERY_MANY;
-            if distinct < at.rows || (i > 0 && worth_it && pick.rows > at.rows * MULTIPLIES) {
+        let mut i = 0;
+        for joined in picks.chunk_by(|_, next| next.choice == AccessMethod::Side) {
+            let distinct = if i == 0 { f64::INFINITY } else { picks[i - 1].distinct };
+            let worth_it = at.rows > FEW || joined[0].rows > VERY_MANY;
+            if distinct < at.rows || (i > 0 && worth_it && joined[0].rows > at.rows * MULTIPLIES) {
                 self.drop_repeats(&mut at, &needed[i], distinct);
             }
-            let kind = self.kind(node, pick.choice, bounds, &at, &needed[i + 1])?;
-            match self.is_test(node, pick.choice, &at.bound, &needed[i + 1]) {
+            if let Some(key) = joined[0].sorts.filter(|_| joined.len() == 1) {
+                self.push(&mut at, StepKind::Sort(key), needed[i].clone(), 0.0, ClauseId::NONE);
+            }
+            i += joined.len();
+            self.join(&mut at, joined, bounds, &needed[i])?;
+        }
+        let pipeline = Pipeline { steps: at.steps, rows: order.rows, cost: order.cost };
+        Ok(BuiltPipeline { pipeline, rows: at.distinct })
+    }
+
+    /// Adds the step for one pick, or for the sides of an intersection.
+    fn join(
+        &mut self,
+        at: &mut PipelineDraft<'_>,
+        picks: &[PricedPath],
+        bounds: &RangeBounds,
+        needed: &VarSet,
+    ) -> Result<(), Error> {
+        let (pick, nodes) = (&picks[0], at.nodes);
+        let (node, last) = (&nodes[pick.node], &picks[picks.len() - 1]);
+        let kind = match picks.len() {
+            1 => self.kind(node, pick.choice, bounds, at, needed)?,
+            _ => self.intersection(picks, at)?,
+        };
+        let is_test = self.is_test(node, pick.choice, &at.bound, needed);
+        for node in picks.iter().map(|pick| &nodes[pick.node]) {
+            match is_test {
                 true => at.distinct.add_test(node, self.facts(node)),
                 false => at.distinct.add(node, self.facts(node)),
             }
             at.done.push(node);
             at.bound.join(&node.vars());
-            at.bound = at.bound.without(&self.fixed);
-            at.rows = pick.rows.min(MOST_ROWS);
-            self.push(&mut at, kind, needed[i + 1].clone(), pick.cost, node.origin());
         }
-        let lead = if seeds.unit { order.lead() } else { None };
-        let distinct = at.distinct.proven(out);
-        let single = lead.is_some_and(|lead| at.distinct.proven(&[lead].into_iter().collect()));
-        let pipeline = Pipeline { steps: at.steps, rows: order.rows, cost: order.cost };
-        Ok(BuiltPipeline { pipeline, lead, distinct, single })
+        at.bound = at.bound.without(&self.fixed);
+        at.rows = last.rows.min(MOST_ROWS);
+        self.push(at, kind, needed.clone(), pick.cost, node.origin());
+        if let Some((page, rows)) = at.page.filter(|_| !at.scans_page).zip(last.page_rows) {
+            let cost = at.rows * ORDER_ROW;
+            at.rows = rows;
+            self.push(at, StepKind::Order(page), needed.clone(), cost, ClauseId::NONE);
+        }
+        Ok(())
+    }
+
+    /// The intersection of the edges in `picks`, which have one unbound variable in common.
+    fn intersection(&self, picks: &[PricedPath], at: &PipelineDraft<'_>) -> Result<StepKind, Error> {
+        let is_bound = |var: VarId| at.bound.has(var) || self.fixed.has(var);
+        let var = at.nodes[picks[0].node].vars().iter().find(|var| !is_bound(*var)).ok_or_else(no_key)?;
+        let sides = picks.iter().map(|pick| match &at.nodes[pick.node] {
+            Node::Data(pattern) => side(pattern, var).map(|side| LookupStep { keys: at.rows, ..side }),
+            _ => None,
+        });
+        let sides = sides.collect::<Option<_>>().ok_or_else(no_key)?;
+        let bounds = cost::row_bounds(at.nodes, var, is_bound);
+        Ok(StepKind::Intersect(Arc::new(IntersectStep { var, sides, bounds })))
     }
 
     fn push(
@@ -170,20 +245,45 @@ impl Search<'_, '_> {
         needed: &VarSet,
     ) -> Result<StepKind, Error> {
         let value_bounds = cost::value_bounds(self.statistics, bounds, pattern);
-        let scan =
-            |index| ScanStep { pattern: ScanPattern::Data(pattern.clone()), index, bounds: value_bounds };
+        let scan = |index| ScanStep {
+            pattern: ScanPattern::Data(pattern.clone()),
+            index,
+            bounds: value_bounds,
+            page: None,
+        };
         Ok(match choice {
             AccessMethod::Lookup(by) => {
-                let many = self.may_be_many(pattern, by);
-                let key = by.key(pattern);
-                let key = key.ok_or_else(|| Error::new(Code::Internal, "a lookup has no key"))?;
-                StepKind::Lookup(Arc::new(LookupStep { pattern: pattern.clone(), by, key, many }))
+                let (many, key) = (self.may_be_many(pattern, by), by.key(pattern).ok_or_else(no_key)?);
+                StepKind::Lookup(Arc::new(LookupStep {
+                    pattern: pattern.clone(),
+                    by,
+                    key,
+                    many,
+                    keys: at.rows,
+                }))
+            }
+            AccessMethod::Edge | AccessMethod::Side => {
+                // A constant is the key, so that its list is read only once.
+                let var = if pattern.v.is_some_and(|v| self.fixed.has(v)) { pattern.e } else { pattern.v };
+                let (var, side) = var.and_then(|var| Some((var, side(pattern, var)?))).ok_or_else(no_key)?;
+                let (sides, bounds) =
+                    (vec![LookupStep { keys: at.rows, ..side }], (Bound::Unbounded, Bound::Unbounded));
+                StepKind::Intersect(Arc::new(IntersectStep { var, sides, bounds }))
+            }
+            AccessMethod::Range => {
+                let (start, end) =
+                    cost::row_bounds(at.nodes, pattern.v.ok_or_else(no_key)?, |var| at.bound.has(var));
+                let either = |row, fixed| if row == Bound::Unbounded { fixed } else { row };
+                let bounds = (either(start, value_bounds.0), either(end, value_bounds.1));
+                StepKind::Range(Arc::new(RangeStep { pattern: pattern.clone(), bounds }))
             }
             AccessMethod::Hash(index) => {
                 let vars: Vec<VarId> = pattern.vars().filter(|var| !self.fixed.has(*var)).collect();
                 self.hash(scan(index), &vars, at, needed)
             }
-            AccessMethod::Scan(index) => StepKind::Scan(Arc::new(scan(index))),
+            AccessMethod::Scan(index) => {
+                StepKind::Scan(Arc::new(ScanStep { page: at.page.filter(|_| at.scans_page), ..scan(index) }))
+            }
             AccessMethod::Plain => StepKind::Scan(Arc::new(scan(Index::Eavt))),
         })
     }
@@ -201,8 +301,12 @@ impl Search<'_, '_> {
 
     fn tuple(&mut self, pattern: &TuplePattern, choice: AccessMethod, at: &PipelineDraft<'_>) -> StepKind {
         let open = (Bound::Unbounded, Bound::Unbounded);
-        let scan =
-            ScanStep { pattern: ScanPattern::Tuple(pattern.clone()), index: Index::Eavt, bounds: open };
+        let scan = ScanStep {
+            pattern: ScanPattern::Tuple(pattern.clone()),
+            index: Index::Eavt,
+            bounds: open,
+            page: None,
+        };
         if matches!(choice, AccessMethod::Scan(_)) {
             return StepKind::Scan(Arc::new(scan));
         }
@@ -286,7 +390,7 @@ impl Search<'_, '_> {
         let mut out = out.clone();
         out.add(seed);
         let rows = self.seeds(join, at)?;
-        Ok(self.pipeline(nodes, Seeds::rows(bound, rows), &out, None)?.pipeline)
+        self.pipeline(nodes, Seeds::rows(bound, rows), &out)
     }
 
     /// A union, or a semi-join if no variable that the branches bind is needed later.
@@ -309,7 +413,7 @@ impl Search<'_, '_> {
         let mut branches = Vec::with_capacity(or.branches.len());
         for branch in &or.branches {
             let seeds = Seeds { bound: seeded.clone(), rows, unit };
-            branches.push(self.pipeline(branch, seeds, &out, None)?.pipeline);
+            branches.push(self.pipeline(branch, seeds, &out)?);
         }
         Ok(match outs.is_empty() {
             true => {
@@ -350,10 +454,10 @@ impl Search<'_, '_> {
         let out: VarSet = [first, second].into_iter().collect();
         let mut from = |end: VarId| -> Result<Pipeline, Error> {
             let seeds = Seeds::rows([end].into_iter().collect(), 10.0);
-            Ok(self.pipeline(&closure.body, seeds, &out, None)?.pipeline)
+            self.pipeline(&closure.body, seeds, &out)
         };
         let (forward, backward) = (from(first)?, from(second)?);
-        let whole = self.pipeline(&closure.body, Seeds::unit(), &out, None)?.pipeline;
+        let whole = self.pipeline(&closure.body, Seeds::unit(), &out)?;
         let body = EdgeBody { ends: closure.ends, forward, backward, whole };
         let edge = Edge::Body(Box::new(body));
         Ok(ClosureStep { from: args[0], to: args[1], bound: (bound[0], bound[1]), edge })
@@ -361,13 +465,17 @@ impl Search<'_, '_> {
 }
 
 /// The variables needed at or after each position of the order, plus a final entry for the output.
-fn needed(nodes: &[Node], order: &JoinOrder, out: &VarSet) -> Vec<VarSet> {
+fn needed(nodes: &[Node], picks: &[PricedPath], out: &VarSet) -> Vec<VarSet> {
     let mut sets = vec![out.clone()];
-    for pick in order.picks.iter().rev() {
+    for pick in picks.iter().rev() {
         let mut set = sets.last().expect("it starts with one").clone();
         set.join(&nodes[pick.node].vars());
         sets.push(set);
     }
     sets.reverse();
     sets
+}
+
+fn no_key() -> Error {
+    Error::new(Code::Internal, "a lookup has no key")
 }

@@ -145,7 +145,7 @@ impl Search<'_, '_> {
         let reads: Vec<usize> = draft.body.iter().enumerate().filter(is_table).map(|(i, _)| i).collect();
         let out: VarSet = draft.head.iter().copied().collect();
         if reads.is_empty() {
-            let body = self.pipeline(&draft.body, Seeds::unit(), &out, None)?.pipeline;
+            let body = self.pipeline(&draft.body, Seeds::unit(), &out)?;
             rules.push(FixpointRule { table: draft.table, head: draft.head, body, delta: None });
             return Ok(());
         }
@@ -163,7 +163,7 @@ impl Search<'_, '_> {
                     newest = Some(node.pred);
                 }
             }
-            let body = self.pipeline(&body, Seeds::unit(), &out, None)?.pipeline;
+            let body = self.pipeline(&body, Seeds::unit(), &out)?;
             rules.push(FixpointRule { table: draft.table, head: draft.head.clone(), body, delta: newest });
         }
         Ok(())

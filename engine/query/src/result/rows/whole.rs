@@ -6,12 +6,10 @@ use annals_edn::{Code, Error};
 use super::{ResultState, Rows};
 use crate::result::builder::SortedRows;
 use crate::result::collector::Collector;
-use crate::result::greatest_rows;
 use crate::run::budget::Counters;
 use crate::run::context::Execution;
 use crate::run::parallel::{self, Sink};
 use crate::run::pipeline::RunningPipeline;
-use crate::values::datum::Datum;
 
 impl<'a> Rows<'a> {
     /// Materializes and sorts all requested rows.
@@ -26,7 +24,7 @@ impl<'a> Rows<'a> {
         };
         self.context.tolerates_repeats = true;
         self.count_anew();
-        let on_disk = self.builder().on_disk(self.pipeline(None), space);
+        let on_disk = self.builder().on_disk(self.pipeline(), space);
         self.on_disk = Some(Box::new(on_disk.map_err(|error| self.spill_failure(error, &refusal))?));
         Ok(ResultState::Sorted(SortedRows::default(), 0))
     }
@@ -57,19 +55,7 @@ impl<'a> Rows<'a> {
         Ok(ResultState::Sorted(SortedRows { order: (0..frame.rows as u32).collect(), cols: frame.cols }, 0))
     }
 
-    /// Sorts in memory. A descending top-n query reads only as much of the index as it needs, if the scan allows.
     fn in_memory(&self) -> Result<SortedRows, Error> {
-        let wanted = self.skip.saturating_add(self.left);
-        let mut most = wanted;
-        while let Some(top) = &self.top
-            && let Some(start) = top.start(&self.context, most)?
-        {
-            let found = self.on_one_thread(Some(start))?;
-            if found.order.len() as u64 >= wanted {
-                return Ok(found);
-            }
-            most = most.saturating_mul(greatest_rows::GROWTH);
-        }
         match self.on_free_cores() {
             Ok(Some(sorted)) => return Ok(sorted),
             Ok(None) => {}
@@ -80,11 +66,11 @@ impl<'a> Rows<'a> {
             }
             Err(error) => return Err(error),
         }
-        self.on_one_thread(None)
+        self.on_one_thread()
     }
 
     fn on_free_cores(&self) -> Result<Option<SortedRows>, Error> {
-        let Some(mut sinks) = parallel::run(self.execution(), &self.plan.root, &self.collectors())? else {
+        let Some(mut sinks) = parallel::run(self.execution(), &self.running.root, &self.collectors())? else {
             return Ok(None);
         };
         sinks.iter_mut().find_map(|sink| sink.refusal.take()).map_or(Ok(()), Err)?;
@@ -93,8 +79,8 @@ impl<'a> Rows<'a> {
         self.builder().whole(all, self.skip, self.left).map(Some)
     }
 
-    fn on_one_thread(&self, start: Option<Datum>) -> Result<SortedRows, Error> {
-        let (mut pipe, mut all) = (self.pipeline(start), self.collectors()());
+    fn on_one_thread(&self) -> Result<SortedRows, Error> {
+        let (mut pipe, mut all) = (self.pipeline(), self.collectors()());
         while let Some(frame) = pipe.next(self.execution())? {
             self.budget.measure(self.plan.steps, || all.add(&self.budget, frame))?;
         }
@@ -108,8 +94,8 @@ impl<'a> Rows<'a> {
         move || Collector::new(shape, wanted, has_disk)
     }
 
-    fn pipeline(&self, start: Option<Datum>) -> RunningPipeline<'a> {
-        RunningPipeline::new(&self.plan.root, self.context.constants.clone(), start).patient()
+    fn pipeline(&self) -> RunningPipeline<'a> {
+        RunningPipeline::new(&self.running.root, self.context.constants.clone(), None).patient()
     }
 
     fn execution(&self) -> Execution<'_, 'a> {

@@ -5,7 +5,7 @@ use std::ops::Bound;
 use annals_db::PackedColumn::Plain;
 use annals_db::range::PackedBatch;
 use annals_db::{
-    AttrId, Column, Columns, Db, Decimal, EntityId, Index, PackedColumn, Scan, T, Value, ValueRef,
+    AttrId, Column, Columns, Db, Decimal, Direction, EntityId, Index, PackedColumn, Scan, T, Value, ValueRef,
 };
 use annals_edn::Error;
 
@@ -31,6 +31,8 @@ pub(crate) struct DatabaseCursor<'a> {
     columns: Columns,
     /// the bounds of the values that later steps keep; an AEVT scan uses them to skip leaves
     bounds: (Bound<Value>, Bound<Value>),
+    /// the direction and the size of the first batch, for a scan that is likely to stop early
+    start: Option<(Direction, usize)>,
 }
 
 /// A cursor over one precomputed batch.
@@ -59,7 +61,21 @@ impl<'a> DatabaseCursor<'a> {
             (Index::Aevt, _) => request.bounds.clone(),
             _ => (Bound::Unbounded, Bound::Unbounded),
         };
-        DatabaseCursor { db, parts: parts.into_iter(), bounds, open: None, residual, wanted, columns }
+        DatabaseCursor {
+            db,
+            parts: parts.into_iter(),
+            bounds,
+            open: None,
+            residual,
+            wanted,
+            columns,
+            start: None,
+        }
+    }
+
+    /// Reads in `direction`, starting with a batch of about `first_rows` rows.
+    pub(crate) fn starting(self, direction: Direction, first_rows: usize) -> DatabaseCursor<'a> {
+        DatabaseCursor { start: Some((direction, first_rows)), ..self }
     }
 }
 
@@ -70,7 +86,13 @@ impl Cursor for DatabaseCursor<'_> {
                 Some((scan, value, batch)) => (scan, value, batch),
                 None => {
                     let Some(part) = self.parts.next() else { return Ok(None) };
-                    let scan = self.db.scan(&part.range, self.columns).wanting(self.bounds.clone());
+                    let scan = match self.start {
+                        Some((direction, rows)) => {
+                            self.db.scan_from(&part.range, self.columns, direction, rows)
+                        }
+                        None => self.db.scan(&part.range, self.columns),
+                    };
+                    let scan = scan.wanting(self.bounds.clone());
                     self.open = Some((scan, part.value, PackedBatch::of_type(part.ty)));
                     continue;
                 }

@@ -1,1 +1,0 @@
-//! Tests for individual edges of a reference attribute.
