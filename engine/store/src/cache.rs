@@ -1,5 +1,8 @@
 //! The port of a store: a cache of decoded segments, bounded in bytes. Concurrent reads of a segment share one fetch.
 
+mod memory;
+mod policy;
+
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -10,16 +13,16 @@ use annals_db::segment::{Base, Hash, Segment, SegmentPort};
 use annals_db::{Db, Incarnation, Lineage, T};
 use annals_edn::{Code, Error};
 use bytes::Bytes;
-use moka::sync::Cache;
 
 use crate::Result;
 use crate::backend::Backend;
 use crate::backend::remote::is_outage;
+use crate::disk::CachedFiles;
 pub use crate::disk::DiskCache;
-use crate::disk::{CachedFiles, weights};
 use crate::remote_segments::{self, RemoteSegments};
 use crate::spans::FetchSpan;
-use crate::traffic::{Event, Origin, Tier, Wait, came, happened, removed};
+use crate::traffic::{Event, Origin, Wait, came, happened};
+use memory::MemoryCache;
 
 /// The default size of the memory cache, in bytes.
 pub const DEFAULT_CACHE_BYTES: u64 = 512 << 20;
@@ -60,8 +63,6 @@ struct CacheTiers {
     lacking: AtomicBool,
 }
 
-type MemoryCache = Cache<Hash, Arc<Segment>>;
-
 /// One memory cache for several servers in a process. Every port that is opened while it, or a port that uses it,
 /// exists uses it instead of a cache of its own.
 pub struct SharedCache {
@@ -74,16 +75,10 @@ impl SharedCache {
     /// Creates the shared cache, with a capacity of `bytes`.
     #[must_use]
     pub fn new(bytes: u64) -> SharedCache {
-        let cache = memory_cache(bytes);
+        let cache = MemoryCache::new(bytes);
         *SHARED.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(&cache);
         SharedCache { _cache: cache }
     }
-}
-
-fn memory_cache(bytes: u64) -> Arc<MemoryCache> {
-    let weigh = |_: &Hash, segment: &Arc<Segment>| u32::try_from(segment.weight()).unwrap_or(u32::MAX);
-    let cache = Cache::builder().max_capacity(bytes).weigher(weigh);
-    Arc::new(cache.eviction_listener(|_, _, cause| removed(Tier::Memory, cause)).build())
 }
 
 /// The caches of this process, for its metrics.
@@ -97,7 +92,7 @@ pub fn sizes() -> [(&'static str, [u64; 2]); 2] {
     let add = |[x, y]: [u64; 2], [held, most]: [u64; 2]| [x + held, y.saturating_add(most)];
     let mut seen = HashSet::new();
     let distinct = all.iter().filter(|shelf| seen.insert(Arc::as_ptr(&shelf.cache)));
-    let memory = distinct.map(|shelf| weights(&shelf.cache));
+    let memory = distinct.map(|shelf| shelf.cache.bytes());
     let disk = all.iter().filter_map(|shelf| shelf.disk.as_ref().map(CachedFiles::bytes));
     [("memory", memory.fold([0; 2], add)), ("disk", disk.fold([0; 2], add))]
 }
@@ -118,7 +113,7 @@ impl CachedPort {
         caches: &Caches,
     ) -> Result<CachedPort> {
         let shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
-        let cache = shared.unwrap_or_else(|| memory_cache(caches.memory_bytes));
+        let cache = shared.unwrap_or_else(|| MemoryCache::new(caches.memory_bytes));
         let is_near = backend.as_ref().is_some_and(|backend| !backend.is_afar());
         let disk = caches.disk.as_ref().filter(|_| !is_near).map(CachedFiles::open).transpose()?;
         let shelf = Arc::new(CacheTiers { backend, disk, others, cache, lacking: AtomicBool::new(false) });
@@ -147,10 +142,10 @@ impl CachedPort {
         &self.shelf.lacking
     }
 
-    /// The size of the cached segments in bytes, as last measured.
+    /// The size of the cached segments in bytes.
     #[cfg(test)]
     pub(crate) fn weight(&self) -> u64 {
-        weights(&self.shelf.cache)[0]
+        self.shelf.cache.bytes()[0]
     }
 }
 
@@ -179,7 +174,7 @@ impl CacheTiers {
             return Ok(known);
         }
         let _span = FetchSpan::begin();
-        self.cache.try_get_with(*hash, || self.fetch(hash)).map_err(|error: Arc<Error>| (*error).clone())
+        self.cache.load(hash, || self.fetch(hash))
     }
 
     fn fetch(&self, hash: &Hash) -> Result<Arc<Segment>> {
@@ -217,9 +212,8 @@ impl CacheTiers {
 
     /// Fetches those of `hashes` that are remote and not cached, in one batch.
     fn fetch_many(&self, hashes: &[Hash]) -> Result<HashMap<Hash, Arc<Segment>>> {
-        let is_at_hand = |hash: &Hash| {
-            self.cache.contains_key(hash) || self.disk.as_ref().is_some_and(|disk| disk.has(hash))
-        };
+        let is_at_hand =
+            |hash: &Hash| self.cache.contains(hash) || self.disk.as_ref().is_some_and(|disk| disk.has(hash));
         let mut wanted: Vec<Hash> = hashes.iter().filter(|hash| !is_at_hand(hash)).copied().collect();
         let _span = (wanted.len() > 1).then(FetchSpan::begin);
         let (mut stored, _waiting) = (Vec::new(), (wanted.len() > 1).then(|| Wait::Fetch.begin()));
@@ -252,7 +246,7 @@ impl CacheTiers {
         }
         let taken = stored.into_iter().map(|(hash, stored, origin)| {
             let segment = Arc::new(self.take(&hash, &stored, origin)?);
-            self.cache.insert(hash, segment.clone());
+            self.cache.insert(hash, &segment);
             Ok((hash, segment))
         });
         taken.collect()
@@ -272,17 +266,18 @@ impl SegmentPort for CachedPort {
 
     fn prefetch(&self, hashes: &[Hash]) {
         let Some(ahead) = &self.ahead else { return };
-        for hash in hashes.iter().filter(|hash| !self.shelf.cache.contains_key(*hash)) {
+        for hash in hashes.iter().filter(|hash| !self.shelf.cache.contains(hash)) {
             // If the queue is full, the reader fetches the segment itself.
             let _ = ahead.try_send(*hash);
         }
     }
 
     fn grown(&self, hash: &Hash) {
-        // Reinserting it makes the cache recompute its weight.
-        if let Some(segment) = self.shelf.cache.get(hash) {
-            self.shelf.cache.insert(*hash, segment);
-        }
+        self.shelf.cache.update_weight(hash);
+    }
+
+    fn epoch(&self) -> u32 {
+        self.shelf.cache.epoch()
     }
 }
 

@@ -17,7 +17,7 @@ use moka::sync::Cache;
 
 use crate::Result;
 use crate::backend::files::trouble;
-use crate::traffic::{Origin, Tier, came, removed};
+use crate::traffic::{Origin, Tier, came, evicted};
 
 /// The prefix of temporary files, followed by a number.
 const DRAFT: &str = "draft-";
@@ -53,7 +53,7 @@ impl CachedFiles {
             .max_capacity(config.bytes >> 10)
             .weigher(|_: &Hash, size: &u32| *size)
             .eviction_listener(move |hash, _, cause| {
-                removed(Tier::Disk, cause);
+                evicted(Tier::Disk, usize::from(cause == RemovalCause::Size));
                 // Two readers that fetch a segment concurrently both insert it; the file then belongs to the second
                 // entry.
                 if cause != RemovalCause::Replaced {
@@ -76,7 +76,8 @@ impl CachedFiles {
 
     /// Its size and capacity, in bytes.
     pub(crate) fn bytes(&self) -> [u64; 2] {
-        weights(&self.sizes).map(|kib| kib << 10)
+        self.sizes.run_pending_tasks();
+        [self.sizes.weighted_size(), self.sizes.policy().max_capacity().unwrap_or(0)].map(|kib| kib << 10)
     }
 
     pub(crate) fn has(&self, hash: &Hash) -> bool {
@@ -116,12 +117,6 @@ impl CachedFiles {
             Err(_) => fs::remove_file(&draft).unwrap_or_default(),
         }
     }
-}
-
-/// The size and capacity of a cache.
-pub(crate) fn weights<V: Clone + Send + Sync + 'static>(cache: &Cache<Hash, V>) -> [u64; 2] {
-    cache.run_pending_tasks();
-    [cache.weighted_size(), cache.policy().max_capacity().unwrap_or(0)]
 }
 
 /// The database incarnation in a segment's header; see docs/format.md.

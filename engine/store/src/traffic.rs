@@ -3,8 +3,6 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use moka::notification::RemovalCause;
-
 /// Where a segment that was read came from.
 #[derive(Clone, Copy)]
 pub(crate) enum Origin {
@@ -83,11 +81,9 @@ pub(crate) fn happened(event: Event, segments: usize) {
     EVENTS[event as usize].fetch_add(segments as u64, Ordering::Relaxed);
 }
 
-/// Counts a segment that left a cache, if it left for lack of space.
-pub(crate) fn removed(tier: Tier, cause: RemovalCause) {
-    if cause == RemovalCause::Size {
-        EVICTIONS[tier as usize].fetch_add(1, Ordering::Relaxed);
-    }
+/// Counts segments that left a cache for lack of space.
+pub(crate) fn evicted(tier: Tier, segments: usize) {
+    EVICTIONS[tier as usize].fetch_add(segments as u64, Ordering::Relaxed);
 }
 
 pub(crate) fn retried() {

@@ -1,0 +1,108 @@
+//! The memory cache of decoded segments, bounded in bytes. Concurrent reads of a missing segment share one fetch.
+//!
+//! Trees reach cached leaves through weak references, without this cache's lock. To learn which leaves are in use, the
+//! cache starts a new epoch whenever it has loaded a fraction of its capacity; see
+//! [`annals_db::segment::SegmentPort::epoch`].
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use annals_db::segment::{Hash, Segment};
+
+use super::policy::Residents;
+use crate::Result;
+use crate::traffic::{Tier, evicted};
+
+/// The number of epochs in which the cache loads as many bytes as it holds.
+const EPOCHS_PER_CAPACITY: u64 = 32;
+
+/// The outcome of a fetch, for the threads that wait for it.
+type SharedFetch = Arc<OnceLock<Result<Arc<Segment>>>>;
+
+pub(crate) struct MemoryCache {
+    capacity: u64,
+    residents: Mutex<Residents<Hash, Arc<Segment>>>,
+    fetches: Mutex<HashMap<Hash, SharedFetch>>,
+    /// the weight of all segments loaded so far
+    loaded: AtomicU64,
+    epoch: AtomicU32,
+}
+
+impl MemoryCache {
+    pub(crate) fn new(capacity: u64) -> Arc<MemoryCache> {
+        Arc::new(MemoryCache {
+            capacity,
+            residents: Mutex::new(Residents::new(capacity)),
+            fetches: Mutex::default(),
+            loaded: AtomicU64::new(0),
+            epoch: AtomicU32::new(0),
+        })
+    }
+
+    /// Its size and capacity, in bytes.
+    pub(crate) fn bytes(&self) -> [u64; 2] {
+        [self.residents().weight(), self.capacity]
+    }
+
+    #[inline]
+    pub(crate) fn epoch(&self) -> u32 {
+        self.epoch.load(Ordering::Relaxed)
+    }
+
+    /// True if the segment is cached. Does not count as a use.
+    pub(crate) fn contains(&self, hash: &Hash) -> bool {
+        self.residents().peek(hash).is_some()
+    }
+
+    pub(crate) fn get(&self, hash: &Hash) -> Option<Arc<Segment>> {
+        self.residents().get(hash).cloned()
+    }
+
+    /// Calls `fetch` and caches its segment. If another thread is fetching the segment, waits for its result instead.
+    pub(crate) fn load(
+        self: &Arc<Self>,
+        hash: &Hash,
+        fetch: impl FnOnce() -> Result<Arc<Segment>>,
+    ) -> Result<Arc<Segment>> {
+        let fetches = || self.fetches.lock().unwrap_or_else(PoisonError::into_inner);
+        let shared = fetches().entry(*hash).or_default().clone();
+        let outcome = shared.get_or_init(|| {
+            // Another fetch may have completed since the caller missed the segment.
+            let cached = self.get(hash);
+            let outcome = cached.map_or_else(|| fetch().inspect(|segment| self.insert(*hash, segment)), Ok);
+            fetches().remove(hash);
+            outcome
+        });
+        outcome.clone()
+    }
+
+    pub(crate) fn insert(self: &Arc<Self>, hash: Hash, segment: &Arc<Segment>) {
+        if let Segment::Leaf(leaf) = &**segment {
+            let cache = Arc::downgrade(self);
+            leaf.on_growth(move || cache.upgrade().iter().for_each(|cache| cache.update_weight(&hash)));
+        }
+        let weight = segment.weight() as u64;
+        // The evicted segments are freed after the lock is released.
+        let removed = self.residents().insert(hash, segment.clone(), weight);
+        evicted(Tier::Memory, removed.len());
+        let loaded = self.loaded.fetch_add(weight, Ordering::Relaxed);
+        let epoch_bytes = (self.capacity / EPOCHS_PER_CAPACITY).max(1);
+        if loaded % epoch_bytes + weight >= epoch_bytes {
+            self.epoch.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Weighs a cached segment again.
+    pub(crate) fn update_weight(&self, hash: &Hash) {
+        let mut residents = self.residents();
+        let Some(weight) = residents.peek(hash).map(|segment| segment.weight()) else { return };
+        let removed = residents.set_weight(hash, weight as u64);
+        drop(residents);
+        evicted(Tier::Memory, removed.len());
+    }
+
+    fn residents(&self) -> MutexGuard<'_, Residents<Hash, Arc<Segment>>> {
+        self.residents.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
