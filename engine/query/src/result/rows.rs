@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use annals_edn::{Code, Edn, Error};
 
-use crate::batches::frame::{self, DataFrame, FrameColumn};
+use crate::batches::frame::{DataFrame, FrameColumn};
 use crate::batches::pace::BULK;
 use crate::batches::sort::{self, SortKey};
 use crate::explain::{self, Explain, Explanation, FailedStep, Inner};
@@ -47,16 +47,6 @@ pub struct RowBatch {
 }
 
 impl RowBatch {
-    /// Appends the rows of `other`, which must come from the same query.
-    pub(crate) fn append(&mut self, other: RowBatch) {
-        if self.rows == 0 {
-            *self = other;
-            return;
-        }
-        self.rows += other.rows;
-        self.columns.iter_mut().zip(&other.columns).for_each(|(mine, theirs)| frame::append(mine, theirs));
-    }
-
     /// The first `most` rows.
     pub(crate) fn first(self, most: u64) -> RowBatch {
         if self.rows as u64 <= most {
