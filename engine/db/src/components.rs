@@ -18,7 +18,7 @@ use crate::database::Db;
 use crate::datoms::datom::Datom;
 use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::order::Index;
-use crate::datoms::range::{Batch, Columns, Key, Range};
+use crate::datoms::range::{Batch, Columns, Direction, Key, Range};
 use crate::datoms::value::{Value, ValueType};
 use crate::identify::{attribute_named, entid, lookup_value, show};
 use crate::schema::bootstrap::attr;
@@ -71,7 +71,7 @@ impl Selection {
     pub fn collect(&self, db: &Db, limit: usize) -> Result<Vec<Datom>> {
         let mut found = Vec::new();
         for range in &self.ranges {
-            let mut scan = db.scan(range, Columns::ALL);
+            let mut scan = db.scan_from(range, Columns::ALL, Direction::Forward, limit);
             let mut batch = Batch::new(None);
             while found.len() < limit && scan.next(&mut batch)? {
                 let datoms = (0..batch.rows).map(|row| datom(&batch, row));

@@ -5,7 +5,8 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use annals_db::{
-    Attribute, Batch, Cardinality, Columns, Db, EntityId, Index, Key, Range, Scan, Value, ValueRef, ValueType,
+    Attribute, Batch, Cardinality, Columns, Db, Direction, EntityId, Index, Key, Range, Scan, Value,
+    ValueRef, ValueType,
 };
 use annals_edn::{Code, Edn, Error};
 
@@ -127,20 +128,10 @@ impl IndexPull {
         }
         let columns = if self.index == Index::Avet { Columns::E } else { Columns::V };
         let batch = Batch::new((self.index == Index::Aevt).then_some(ValueType::Ref));
-        let scan = db.scan(&self.range(), columns);
-        let left = self.limit.unwrap_or(usize::MAX);
-        let mut walk = Walk {
-            scan: Some(scan),
-            batch,
-            index: self.index,
-            found: VecDeque::new(),
-            skip: self.offset,
-            left,
-        };
-        if self.reverse {
-            walk.turn()?;
-        }
-        Ok(walk)
+        let direction = if self.reverse { Direction::Backward } else { Direction::Forward };
+        let (skip, left) = (self.offset, self.limit.unwrap_or(usize::MAX));
+        let scan = db.scan_from(&self.range(), columns, direction, skip.saturating_add(left));
+        Ok(Walk { scan: Some(scan), batch, index: self.index, found: VecDeque::new(), skip, left })
     }
 
     fn range(&self) -> Range {
@@ -208,17 +199,6 @@ impl Walk<'_> {
             })),
         }
         Ok(true)
-    }
-
-    /// Reads to the end and reverses the order, retaining only the last entities that are needed.
-    fn turn(&mut self) -> Result<(), Error> {
-        let wanted = self.left.saturating_add(self.skip);
-        while self.read()? {
-            let over = self.found.len().saturating_sub(wanted);
-            self.found.drain(..over);
-        }
-        self.found.make_contiguous().reverse();
-        Ok(())
     }
 }
 
