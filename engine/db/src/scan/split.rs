@@ -5,7 +5,6 @@ use std::ops::Bound;
 use super::by_value::contains;
 use super::run_cursor::RunCursor;
 use crate::attribute_columns::LayerWindow;
-use crate::datoms::column::Column;
 use crate::datoms::datom::DatomRef;
 use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::order::Index;
@@ -19,8 +18,7 @@ impl Sources {
         let is_cut = |a: &AttrId| match range.index {
             Index::Eavt => false,
             Index::Aevt => true,
-            // A decimal or tuple bound would cause the whole attribute to be read.
-            Index::Avet => self.avet_is_whole(*a) && self.value_type(*a).is_some_and(Column::is_typed),
+            Index::Avet => self.avet_is_whole(*a),
         };
         let Some(a) = range.attribute().filter(is_cut) else { return vec![range.clone()] };
         let mut borders = self.borders(range, a, rows.max(1));
