@@ -9,11 +9,12 @@ use super::transaction_table::{TableColumn, TableCursor};
 use super::tree::TreeRole;
 use crate::Result;
 use crate::attribute_columns::{LayerWindow, Window};
+use crate::datoms::id::T;
 use crate::datoms::order::Index;
 use crate::datoms::range::{Key, Range};
 use crate::novelty::SortedRun;
-use crate::segment::{Stats, Tree};
 use crate::sources::Sources;
+use trees::LevelTree;
 
 /// A partly visible run is counted exactly up to this many rows, and sampled evenly beyond that.
 const COUNTED_ROWS: usize = 256;
@@ -23,19 +24,19 @@ const SAMPLED_ROWS: usize = 64;
 impl Sources {
     /// Estimates the rows of `range` in the current view; see [`crate::Db::count`]. O(log n).
     pub(crate) fn count(&self, range: &Range) -> Result<u64> {
-        self.count_with(range, |tree, role, stats, range| Ok(trees::estimate(tree, role, stats, range)))
+        self.count_with(range, |tree, range| Ok(tree.estimate(range)))
     }
 
     /// Like `count`, but reads the leaves at the ends of the range; see [`crate::Db::count_closely`].
     pub(crate) fn count_closely(&self, range: &Range) -> Result<u64> {
-        self.count_with(range, trees::count_closely)
+        self.count_with(range, |tree, range| tree.count_closely(range))
     }
 
     /// Counts `range` in novelty and in the transaction table, and in each tree with `in_tree`.
     fn count_with(
         &self,
         range: &Range,
-        in_tree: impl Fn(&Tree, TreeRole, &Stats, &Range) -> Result<u64>,
+        in_tree: impl Fn(&LevelTree<'_>, &Range) -> Result<u64>,
     ) -> Result<u64> {
         let hi = self.view.as_of.map_or(self.basis.0, |t| t.0.min(self.basis.0));
         let window = Window { lo: 0, hi, history: false, read: hi, careful: false };
@@ -55,11 +56,15 @@ impl Sources {
         }
         let present = Window { hi: self.basis.0, read: self.basis.0, ..window };
         // Oldest level first: a level can retract at most the facts in the levels below it.
-        let mut live = 0;
+        let (mut live, mut older) = (0, T(0));
         if let Some(base) = self.base() {
             for (tree, role) in self.trees(range.index, &present).into_iter().rev() {
-                let rows = in_tree(tree, role, &base.stats, &range)? as i64;
-                live += if role == TreeRole::Current { rows } else { -live.min(rows) };
+                let rows = in_tree(&LevelTree { tree, role, stats: &base.stats, older }, &range)? as i64;
+                if role == TreeRole::Current {
+                    (live, older) = (live + rows, older.max(tree.span().added_max));
+                } else {
+                    live -= live.min(rows);
+                }
             }
         }
         net += live;

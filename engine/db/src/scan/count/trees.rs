@@ -5,17 +5,17 @@
 //! statistics are used: the exact count for an attribute, the average for one value or entity, and interpolation
 //! between the surrounding numbers for two bounds.
 
-use std::ops::Bound;
+use std::ops::{Bound, Range as Rows};
 
 use bigdecimal::ToPrimitive;
 
 use crate::Result;
-use crate::datoms::id::AttrId;
+use crate::datoms::id::{AttrId, T};
 use crate::datoms::order::Index;
 use crate::datoms::range::{Key, Range};
 use crate::datoms::value::{Value, ValueRef};
 use crate::scan::tree::TreeRole;
-use crate::segment::{AttrStats, Stats, Tree};
+use crate::segment::{AttrStats, Leaf, Stats, Tree};
 
 /// For this few leaves, the statistics give a better estimate than the directory.
 const FEW_LEAVES: usize = 2;
@@ -23,26 +23,61 @@ const FEW_LEAVES: usize = 2;
 const UNKNOWN_PART: f64 = 0.3;
 /// For more leaves than this, the directory alone is accurate to a few percent.
 const MANY_LEAVES: usize = 32;
+/// The number of closed intervals per leaf that are examined for the level in which they began.
+const SAMPLED_INTERVALS: usize = 16;
 
-/// Counts the rows of `range` by reading the first and the last of its leaves, unless an estimate is about as accurate.
-pub(super) fn count_closely(tree: &Tree, role: TreeRole, stats: &Stats, range: &Range) -> Result<u64> {
-    if range.index != Index::Eavt && matches!(prefix(range), Some(Key { e: None, v: None, .. })) {
-        return Ok(estimate(tree, role, stats, range));
-    }
-    let leaves = tree.leaf_range(range);
-    if leaves.len() > MANY_LEAVES {
-        return Ok(tree.count(range));
-    }
-    let rows_in = |at: usize| match at == leaves.start || at + 1 == leaves.end {
-        true => tree.leaf(at).map(|leaf| leaf.rows(range).len() as u64),
-        false => Ok(tree.entries()[at].count),
-    };
-    leaves.clone().map(rows_in).sum()
+/// A tree of one level, which adds facts to those of the older levels or retracts some of them.
+pub(super) struct LevelTree<'a> {
+    pub(super) tree: &'a Tree,
+    pub(super) role: TreeRole,
+    /// the root's statistics, which describe only current facts
+    pub(super) stats: &'a Stats,
+    /// the last t at which a fact of an older level was added
+    pub(super) older: T,
 }
 
-/// Estimates the rows of `range` without reading a leaf. The statistics describe only current facts.
-pub(super) fn estimate(tree: &Tree, role: TreeRole, stats: &Stats, range: &Range) -> u64 {
-    if role == TreeRole::Current { estimate_current(tree, stats, range) } else { tree.count(range) }
+impl LevelTree<'_> {
+    /// Estimates the facts of `range` that the tree adds or retracts, without reading a leaf.
+    pub(super) fn estimate(&self, range: &Range) -> u64 {
+        match self.role {
+            TreeRole::Current => estimate_current(self.tree, self.stats, range),
+            TreeRole::History | TreeRole::Closing => self.tree.count(range),
+        }
+    }
+
+    /// Counts them by reading the first and the last leaf of `range`, unless an estimate is about as accurate.
+    pub(super) fn count_closely(&self, range: &Range) -> Result<u64> {
+        if range.index != Index::Eavt && matches!(prefix(range), Some(Key { e: None, v: None, .. })) {
+            return Ok(self.estimate(range));
+        }
+        let leaves = self.tree.leaf_range(range);
+        if leaves.len() > MANY_LEAVES {
+            return Ok(self.tree.count(range));
+        }
+        // The leaves in between are assumed to have the same share of counted rows as those at the ends.
+        let (mut between, mut at_ends, mut counted) = (0, 0, 0);
+        for at in leaves.clone() {
+            if at == leaves.start || at + 1 == leaves.end {
+                let leaf = self.tree.leaf(at)?;
+                let rows = leaf.rows(range);
+                at_ends += rows.len() as u64;
+                counted += self.counted(&leaf, rows) as u64;
+            } else {
+                between += self.tree.entries()[at].count;
+            }
+        }
+        Ok(counted + (between * counted).checked_div(at_ends).unwrap_or(between))
+    }
+
+    /// How many of `rows` change the count. An interval that began in this level retracts nothing from older ones.
+    fn counted(&self, leaf: &Leaf, rows: Rows<usize>) -> usize {
+        if self.role == TreeRole::Current || rows.is_empty() {
+            return rows.len();
+        }
+        let places = rows.len().min(SAMPLED_INTERVALS);
+        let is_older = |i: &usize| leaf.t(rows.start + i * rows.len() / places) <= self.older;
+        (0..places).filter(is_older).count() * rows.len() / places
+    }
 }
 
 fn estimate_current(tree: &Tree, stats: &Stats, range: &Range) -> u64 {
