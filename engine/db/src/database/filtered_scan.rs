@@ -133,3 +133,6 @@ impl<'a> Scan<'a> {
         self
     }
 }
+
+#[cfg(test)]
+pub(super) mod tests;

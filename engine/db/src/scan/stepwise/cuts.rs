@@ -7,7 +7,7 @@ use crate::attribute_columns::{LayerWindow, Window};
 use crate::datoms::datom::{Datom, DatomRef};
 use crate::datoms::id::{EntityId, T};
 use crate::datoms::order::Index;
-use crate::datoms::range::{Direction, Key, Range};
+use crate::datoms::range::{BATCH_ROWS, Direction, Key, Range};
 use crate::datoms::value::ValueRef;
 use crate::scan::by_value::contains;
 use crate::scan::run_cursor::RunCursor;
@@ -15,6 +15,9 @@ use crate::scan::transaction_table::{TableColumn, TableCursor};
 use crate::scan::tree::TreeRole;
 use crate::segment::{Span, Tree};
 use crate::sources::Sources;
+
+/// The number of leaves that a long backward scan prefetches.
+const PREFETCH_LEAVES: usize = 8;
 
 /// A key within `range` such that no source has more than `rows` facts between the end at which reading starts and
 /// that key, inclusive. `None` if the whole range is that small. Reads one or two leaves of each tree.
@@ -81,6 +84,10 @@ impl CutSearch<'_> {
         while let Some(at) = if is_forward { leaves.next() } else { leaves.next_back() } {
             if self.is_skipped(role, &tree.entries()[at].span) {
                 continue;
+            }
+            // The scan of a piece prefetches only within that piece.
+            if !is_forward && self.rows > BATCH_ROWS && at % PREFETCH_LEAVES == 0 && !leaves.is_empty() {
+                tree.prefetch(leaves.start.max(at.saturating_sub(PREFETCH_LEAVES))..at);
             }
             let leaf = tree.leaf(at)?;
             let rows = leaf.rows(self.range);
