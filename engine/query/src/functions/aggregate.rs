@@ -3,10 +3,12 @@
 //! Sums of doubles are exact until the final rounding ([`exact`]), so the result does not depend on row order. If
 //! values compare equal but print differently, the least in index order is returned.
 
+pub(crate) mod batch_sums;
 mod exact;
 mod fixed;
 mod group_distinct;
 mod group_extremes;
+mod group_medians;
 mod group_sums;
 pub(crate) mod grouped;
 mod sums;

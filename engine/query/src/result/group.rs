@@ -13,6 +13,7 @@ use crate::batches::frame::{DataFrame, FrameColumn};
 use crate::batches::key_table::{KeyTable, first_rows};
 use crate::batches::pace::{self, Check};
 use crate::functions::Aggregate;
+use crate::functions::aggregate::batch_sums;
 use crate::functions::aggregate::grouped::{Accumulator, GroupedRows, OfOneGroup};
 use crate::result::shape::ResultShape;
 use crate::syntax::ast::FindElem;
@@ -74,6 +75,10 @@ impl<'s> GroupTable<'s> {
         self.counts.resize(self.counts.len() + new.len(), 0);
         match &mut self.counts[..] {
             [only] => *only += basis.rows as u64,
+            counts if batch_sums::are_few(counts.len(), ids.len()) => {
+                let more = batch_sums::wrapping(&ids, &ids, counts.len(), |_| [1]);
+                counts.iter_mut().zip(more).for_each(|(count, [more])| *count += more as u64);
+            }
             counts => ids.iter().for_each(|group| counts[*group as usize] += 1),
         }
         let rows = GroupedRows { ids: &ids, new: &new, groups: self.counts.len() };

@@ -81,16 +81,6 @@ impl CorrelationKeys {
         *self = CorrelationKeys::new(&self.vars, self.seed);
     }
 
-    /// The key variables.
-    pub(crate) fn vars(&self) -> &[VarId] {
-        &self.vars
-    }
-
-    /// The variable that holds the seed numbers.
-    pub(crate) fn seed(&self) -> VarId {
-        self.seed
-    }
-
     /// The approximate size in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.known.bytes() + self.scaled.as_ref().map_or(0, KeyTable::bytes)

@@ -145,6 +145,78 @@ fn what_a_value_stands_for_is_found_for_many_as_for_one() {
 }
 
 #[test]
+fn decimals_and_tuples_are_batched_and_keep_their_scales() {
+    let schema = "[{:db/ident :amount :db/valueType :db.type/bigdec :db/cardinality :db.cardinality/one}
+                   {:db/ident :pair :db/valueType :db.type/tuple :db/tupleTypes [:db.type/bigdec :db.type/long]
+                    :db/cardinality :db.cardinality/one}]";
+    let mut random = Random(38);
+    let mut amount = || format!("{}.5{}M", random.below(40), random.pick(&["", "0", "00"]));
+    let rows: Vec<String> =
+        (0..300).map(|_| format!("{{:amount {} :pair [{} 1]}}", amount(), amount())).collect();
+    let db = Argument::Db(apply(&apply(&people(1), schema), &format!("[{}]", rows.join(" "))));
+    let dbs = [db.clone(), db];
+    for (attribute, found, body, is_batched) in [
+        (":amount", "(count ?e) .", "[?e :amount ?a]", true),
+        (":amount", "(sum ?a) . :with ?e", "[?e :amount ?a]", true),
+        (":amount", "[?s ...]", "[?e :amount ?a] [(str ?a) ?s]", true),
+        (":amount", "?s .", "[?e :amount ?a] (or-join [?a ?s] [(str ?a) ?s] [(ground \"z\") ?s])", true),
+        (":amount", "[?s ...]", "(or [?e :amount ?a] [?e :pair ?a]) [(str ?a) ?s]", false),
+        (":pair", "[(count ?e) (max ?a)]", "[?e :pair ?a]", true),
+    ] {
+        let given = format!("[?b {attribute} ?a]");
+        let call = format!("[(q [:find {found} :in $ ?a :where {body}] $o ?a) ?found]");
+        let whole = format!("[:find ?a ?b ?found :in $ $o :where {given} {call}]");
+        let (rows, errors) = one_by_one(&given, &call, &dbs);
+        assert!(rows.len() == 300 && errors.is_empty(), "{errors:?}: {whole}");
+        assert_eq!(shown(run(&whole, &dbs, QueryCtx::default()).expect("it runs")), rows, "{whole}");
+        let read = counted(&prepared(&whole, &dbs), &dbs).datoms;
+        assert!(!is_batched || read <= 4 * 300, "{read} rows read: {whole}");
+    }
+}
+
+#[test]
+fn a_result_bound_in_columns_equals_its_destructured_value() {
+    let db = Argument::Db(people(120));
+    let (dbs, mut random, mut answered) = ([db.clone(), db], Random(38), 0);
+    let forms = [
+        ("?x ?y", "", "[[?u ?v]]"),
+        ("?y (count ?e) (max ?x)", "", "[[?u _ ?v]]"),
+        ("?x ?y", "", "[[?u ?b]]"),
+        ("?x ?x", "", "[[?u ?u]]"),
+        ("?e ?x", ":order-by [[?x :desc]] :limit 2", "[[?v ?u]]"),
+        ("?x ?y", ":order-by [[?x :asc]] :limit 1 :offset 1", "[[?u]]"),
+        ("[(sum ?x) (count ?e)]", "", "[?u ?v]"),
+        ("[?x ...]", "", "[?u ...]"),
+    ];
+    for _ in 0..80 {
+        let (given, body) = (random.pick(GIVEN), random.pick(BODIES));
+        let (found, rest, binding) = forms[random.below(forms.len())];
+        let call = format!("(q [:find {found} :in $ ?a ?b :where {body} {rest}] $o ?a ?b)");
+        let columns = if binding.contains("?v") { "?u ?v" } else { "?u" };
+        let result = |clauses: String| {
+            let query = format!("[:find ?a ?b {columns} :in $ $o :where {given} {clauses}]");
+            run(&query, &dbs, QueryCtx::default()).map(shown).ok()
+        };
+        let expected = result(format!("[{call} ?all] [(identity ?all) {binding}]"));
+        assert_eq!(result(format!("[{call} {binding}]")), expected, "{given} [{call} {binding}]");
+        answered += usize::from(expected.is_some_and(|rows| !rows.is_empty()));
+    }
+    assert!(answered > 20, "{answered} had rows");
+}
+
+#[test]
+fn two_grouped_subqueries_are_joined_by_key() {
+    let query = "[:find (sum ?n) (sum ?m) :with ?k :where
+                  [(q [:find ?k (count ?e) :where [?e :p/boss ?k]] $) [[?k ?n]]]
+                  [(q [:find ?k (count ?f) :where [?k :p/nick ?f]] $) [[?k ?m]]]]";
+    let args = arguments(&people(3000), "");
+    // All pairs would exceed this limit.
+    let limits = QueryLimits { rows: 50_000, ..QueryLimits::default() };
+    let rows = run(query, &args, QueryCtx { limits, ..QueryCtx::default() });
+    assert_eq!(rows.expect("it runs"), [[Datum::long(3000), Datum::long(2000)]]);
+}
+
+#[test]
 fn rules_that_differ_from_row_to_row_are_not_taken_for_each_other() {
     let query = "[:find ?k ?x :in $ [[?k ?rules]]
                   :where [(q [:find [?n ...] :in $ % :where (r ?n)] $ ?rules) ?x]]";

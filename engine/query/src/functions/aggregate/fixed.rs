@@ -1,6 +1,7 @@
 //! Exact sums of doubles of similar magnitude, as 128-bit multiples of one small power of two. [`super::exact`] handles
 //! all other cases.
 
+use super::batch_sums;
 use super::exact::{self, Exact};
 
 /// The number of exponents that one fixed-point format covers.
@@ -43,25 +44,40 @@ impl FixedPoint {
             .then(|| i128::from((mantissa ^ sign) - sign) * i128::from(1_i64 << shift))
     }
 
-    /// The sum of [`FixedPoint::number`] over `all`, unless a value is too large or not representable. Several times
-    /// faster: adding a large constant rounds a double to an integer in its low bits, which vectorizes.
-    pub(super) fn sum(self, all: &[f64]) -> Option<i128> {
+    /// The sum of [`FixedPoint::number`] over `all` for each of a few groups, unless a value is too large or not
+    /// representable. Several times faster: adding a large constant rounds a double to an integer in its low bits,
+    /// which vectorizes.
+    pub(super) fn sums(self, all: &[f64], ids: &[u32], groups: usize) -> Option<Vec<i128>> {
         /// The width of each of the two integers that a double is split into.
         const BITS: i64 = 51;
+        /// This many of those integers can be added without overflow.
+        const ROWS: usize = 1 << (62 - BITS);
         let rounding = |exponent: i64| f64::from_bits((exponent as u64) << 52 | 1 << 51);
         let (coarse, fine) = (rounding(self.least + BITS), rounding(self.least));
-        all.chunks(1 << (62 - BITS)).try_fold(0_i128, |sum, some| {
-            let (mut high, mut low, mut lost) = (0_u64, 0_u64, 0);
-            for x in some {
+        let (mut totals, mut lost) = (vec![0_i128; groups], 0);
+        let mut parts = Vec::with_capacity(all.len().min(ROWS));
+        for (some, ids) in all.chunks(ROWS).zip(ids.chunks(ROWS)) {
+            let mut split = |x: f64| {
                 let first = x + coarse;
                 let rest = x - (first - coarse);
                 let second = rest + fine;
-                high = high.wrapping_add(first.to_bits().wrapping_sub(coarse.to_bits()));
-                low = low.wrapping_add(second.to_bits().wrapping_sub(fine.to_bits()));
                 lost |= (first.to_bits() ^ coarse.to_bits()) >> 52 | (rest - (second - fine)).to_bits() << 1;
+                let high = first.to_bits().wrapping_sub(coarse.to_bits());
+                [high as i64, second.to_bits().wrapping_sub(fine.to_bits()) as i64]
+            };
+            let sums = if groups == 1 {
+                batch_sums::wrapping(some, ids, groups, split)
+            } else {
+                // Splitting vectorizes only in a loop of its own.
+                parts.resize(some.len(), [0; 2]);
+                parts.iter_mut().zip(some).for_each(|(parts, x)| *parts = split(*x));
+                batch_sums::wrapping(&parts, ids, groups, |parts| parts)
+            };
+            for (total, [high, low]) in totals.iter_mut().zip(sums) {
+                *total = total.checked_add((i128::from(high) << BITS) + i128::from(low))?;
             }
-            sum.checked_add((i128::from(high as i64) << BITS) + i128::from(low as i64)).filter(|_| lost == 0)
-        })
+        }
+        (lost == 0).then_some(totals)
     }
 
     /// `sum` / `count`, rounded once.

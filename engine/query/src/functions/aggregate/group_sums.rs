@@ -8,6 +8,7 @@ use annals_edn::Error;
 use bigdecimal::BigDecimal;
 use rustc_hash::FxHashMap;
 
+use super::batch_sums;
 use super::exact::{self, Exact};
 use super::fixed::FixedPoint;
 use super::grouped::GroupedRows;
@@ -24,6 +25,8 @@ pub(super) struct GroupSums {
     words: Vec<i128>,
     /// for decimals: the largest scale so far, which is the scale of the word
     scales: Vec<u8>,
+    /// the scale of all groups, as long as they have the same
+    common_scale: Option<u8>,
     others: FxHashMap<u32, Sums>,
     /// some of `others` contain doubles, which makes them large
     other_doubles: bool,
@@ -43,7 +46,8 @@ impl GroupSums {
     /// # Errors
     /// `FUNCTION_FAILED` if a value is not a number.
     pub(super) fn add(&mut self, values: &FrameColumn, rows: GroupedRows<'_>) -> Result<(), Error> {
-        self.grow(rows.groups);
+        let scale = if let FrameColumn::Decimals(x) = values { x.common_scale() } else { None };
+        self.grow(rows.groups, scale.map(|scale| scale as u8));
         self.unit = self.unit.or_else(|| match values {
             FrameColumn::Data(Stored(Column::Long(_))) => Some(Unit::Long),
             FrameColumn::Data(Stored(Column::Double(x))) => Some(Unit::Double(FixedPoint::near(x))),
@@ -52,28 +56,22 @@ impl GroupSums {
         });
         let left = match (self.unit, values) {
             (Some(Unit::Long), FrameColumn::Data(Stored(Column::Long(x)))) => {
-                self.add_words(x, rows, |x| Some(x.into()))
+                self.add_integers(x, rows, |x| x)
             }
             (Some(Unit::Double(point)), FrameColumn::Data(Stored(Column::Double(x)))) => {
-                if let [only] = &mut self.words[..]
-                    && let Some(sum) = point.sum(x).and_then(|sum| sum.checked_add(*only))
+                if batch_sums::are_few(rows.groups, x.len())
+                    && point.sums(x, rows.ids, rows.groups).is_some_and(|sums| self.add_to_all(&sums))
                 {
-                    *only = sum;
                     return Ok(());
                 }
                 self.add_words(x, rows, |x| point.number(x))
             }
-            (Some(Unit::Decimal), FrameColumn::Decimals(x)) => match x.common_scale() {
-                Some(scale)
-                    if rows.groups <= rows.ids.len()
-                        && self.scales.iter().all(|known| *known == scale as u8) =>
-                {
-                    self.add_words(x.rows(), rows, |x| Some(x.digits().into()))
-                }
-                _ => self.add_decimals(x.rows().iter().copied().map(Some), rows),
+            (Some(Unit::Decimal), FrameColumn::Decimals(x)) => match self.common_scale {
+                Some(_) => self.add_integers(x.rows(), rows, Decimal::digits),
+                None => self.add_decimals(x.rows(), rows),
             },
             (Some(Unit::Decimal), FrameColumn::Data(Stored(Column::Mixed(x)))) => {
-                self.add_decimals(x.iter().map(|x| Decimal::of(&x.as_ref())), rows)
+                self.add_each_decimal(x.iter().map(|x| Decimal::of(&x.as_ref())), rows)
             }
             _ => (0..rows.ids.len()).collect(),
         };
@@ -88,7 +86,7 @@ impl GroupSums {
 
     /// Merges the sums of another thread, whose groups map to `rows` here and have `counts` rows.
     pub(super) fn merge(&mut self, mut other: GroupSums, counts: &[u64], rows: GroupedRows<'_>) {
-        self.grow(rows.groups);
+        self.grow(rows.groups, None);
         self.unit = self.unit.or(other.unit);
         for (theirs, &mine) in rows.ids.iter().enumerate() {
             let is_word = self.unit == other.unit && !other.others.contains_key(&(theirs as u32));
@@ -126,9 +124,45 @@ impl GroupSums {
         self.words.len() * (size_of::<i128>() + 1) + self.others.len() * other
     }
 
-    fn grow(&mut self, groups: usize) {
+    /// Adds groups up to `groups`, before values are added. `scale` is set if they are all decimals of that scale.
+    fn grow(&mut self, groups: usize, scale: Option<u8>) {
+        self.common_scale = scale.filter(|_| self.words.is_empty() || self.common_scale == scale);
         self.words.resize(groups, 0);
-        self.scales.resize(groups, 0);
+        self.scales.resize(groups, self.common_scale.unwrap_or(0));
+    }
+
+    /// Adds one number to each group, or none at all if a sum would overflow.
+    fn add_to_all<T: Copy + Into<i128>>(&mut self, more: &[T]) -> bool {
+        let fits = self.words.iter().zip(more).all(|(word, more)| word.checked_add((*more).into()).is_some());
+        if fits {
+            self.words.iter_mut().zip(more).for_each(|(word, more)| *word += (*more).into());
+        }
+        fits
+    }
+
+    /// Returns the rows that it could not add.
+    fn add_integers<T: Copy>(
+        &mut self,
+        values: &[T],
+        rows: GroupedRows<'_>,
+        word: impl Fn(T) -> i64,
+    ) -> Vec<usize> {
+        if batch_sums::are_few(rows.groups, values.len())
+            && batch_sums::of_integers(values, rows.ids, rows.groups, &word)
+                .is_some_and(|sums| self.add_to_all(&sums))
+        {
+            return Vec::new();
+        }
+        self.add_words(values, rows, |x| Some(word(x).into()))
+    }
+
+    /// Adds decimals to sums whose scales may differ. Returns the rows that it could not add.
+    fn add_decimals(&mut self, values: &[Decimal], rows: GroupedRows<'_>) -> Vec<usize> {
+        let is_of_all = |scale: u32| self.scales.iter().all(|known| u32::from(*known) == scale);
+        match rows.groups <= values.len() && Decimal::common_scale(values).is_some_and(is_of_all) {
+            true => self.add_integers(values, rows, Decimal::digits),
+            false => self.add_each_decimal(values.iter().copied().map(Some), rows),
+        }
     }
 
     /// Returns the rows that it could not add.
@@ -157,7 +191,7 @@ impl GroupSums {
     }
 
     /// Returns the rows that it could not add.
-    fn add_decimals(
+    fn add_each_decimal(
         &mut self,
         values: impl Iterator<Item = Option<Decimal>>,
         rows: GroupedRows<'_>,

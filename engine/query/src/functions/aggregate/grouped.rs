@@ -5,13 +5,14 @@
 
 use std::cmp::Ordering;
 
-use annals_db::{Column, Decimal, Value};
+use annals_db::Column;
 use annals_edn::Error;
 
+use super::Group;
 use super::group_distinct::GroupDistinct;
 use super::group_extremes::improve;
+use super::group_medians::medians;
 use super::group_sums::GroupSums;
-use super::{Group, between};
 use crate::batches::frame::{FrameColumn, append_col};
 use crate::batches::key_table::RowGroups;
 use crate::batches::pace::Check;
@@ -180,6 +181,11 @@ impl HeldValues {
         of_one: OfOneGroup<'_>,
         check: Check<'_>,
     ) -> Result<DatumColumn, Error> {
+        if aggregate == Aggregate::Median
+            && let Some(medians) = medians(&self.values, &self.ids, groups, check)?
+        {
+            return Ok(DatumColumn::from_data(medians));
+        }
         let rows = RowGroups::new(&self.ids, groups, check)?;
         let by_itself = |rows: &[u32]| match &self.values {
             FrameColumn::Data(values) => of_one(aggregate, Group { values, rows, check }),
@@ -192,15 +198,6 @@ impl HeldValues {
             let rows = rows.of(group);
             check(rows.len())?;
             match (aggregate, &self.values) {
-                (Aggregate::Median, FrameColumn::Data(DatumColumn::Stored(Column::Long(x)))) => {
-                    median(x, rows, i64::cmp, Value::Long)
-                }
-                (Aggregate::Median, FrameColumn::Data(DatumColumn::Stored(Column::Double(x)))) => {
-                    median(x, rows, |x, y| x.is_nan().cmp(&y.is_nan()).then(x.total_cmp(y)), Value::Double)
-                }
-                (Aggregate::Median, FrameColumn::Decimals(x)) => {
-                    median(x.rows(), rows, |x, y| x.cmp_index(*y), Decimal::to_value)
-                }
                 (Aggregate::MinN(n) | Aggregate::MaxN(n), values) if rows.len() as u64 > n => {
                     let key =
                         SortKey { column: 0, descending: aggregate == Aggregate::MaxN(n), compared: true };
@@ -212,20 +209,5 @@ impl HeldValues {
             }
         };
         Ok(DatumColumn::from_data((0..groups as u32).map(answer).collect::<Result<_, _>>()?))
-    }
-}
-
-/// The median, by selection instead of sorting. O(n).
-fn median<T: Copy>(
-    all: &[T],
-    rows: &[u32],
-    order: impl Fn(&T, &T) -> Ordering,
-    value: fn(T) -> Value,
-) -> Result<Datum, Error> {
-    let mut group: Vec<T> = rows.iter().map(|row| all[*row as usize]).collect();
-    let (less, middle, _) = group.select_nth_unstable_by(rows.len() / 2, &order);
-    match less.iter().copied().max_by(&order).filter(|_| rows.len().is_multiple_of(2)) {
-        Some(before) => between(&value(before).into(), &value(*middle).into()),
-        None => Ok(value(*middle).into()),
     }
 }
