@@ -5,10 +5,18 @@
 //! No clause order may take much more work than another. One query in a hundred is exempt, to allow for several
 //! recursive rules at once.
 //!
-//! `ANNALS_ROUNDS=n` runs n databases (default 20), and `ANNALS_SEED=s` starts at seed s.
+//! One test asks arbitrary queries of tiny databases, and the other asks the typical queries of applications of larger,
+//! skewed ones. Both check that the operators that they are meant for have run.
+//!
+//! `ANNALS_ROUNDS=n` runs n databases, `ANNALS_SEED=s` starts at seed s, and `ANNALS_ENTITIES=n` sets the size of the
+//! larger databases.
 
 #![allow(clippy::print_stdout)]
 
+#[path = "differential/application.rs"]
+mod application;
+#[path = "differential/coverage.rs"]
+mod coverage;
 #[path = "differential/data.rs"]
 mod data;
 #[path = "differential/disk.rs"]
@@ -24,7 +32,8 @@ use annals_db::{Db, Value};
 use annals_edn::{Code, Error, read_one};
 use annals_query::{Argument, Datum, Position, Prepared, QueryCtx, QueryLimits, Resources, Rows};
 
-use data::{Seen, is_no_identifier};
+use coverage::Coverage;
+use data::{Domain, Seen, is_no_identifier};
 use random::Random;
 
 /// The rows of a query.
@@ -53,6 +62,7 @@ struct Counts {
     ordered: usize,
     /// of which some order took much more work than another
     uneven: usize,
+    operators: Coverage,
 }
 
 fn setting(name: &str, default: u64) -> u64 {
@@ -64,6 +74,14 @@ const MAX_PRODUCED: u64 = 300_000;
 
 fn taken(rows: Result<Rows<'_>, Error>) -> Answer {
     rest(&mut rows?)
+}
+
+/// As [`taken`], and records the operators that ran.
+fn covered(rows: Result<Rows<'_>, Error>, operators: &mut Coverage) -> Answer {
+    let mut rows = rows?;
+    let found = rest(&mut rows)?;
+    operators.add(&rows);
+    Ok(found)
 }
 
 fn rest(rows: &mut Rows<'_>) -> Answer {
@@ -128,16 +146,26 @@ fn on_threads_and_disk(form: &annals_edn::Edn, args: &[Argument]) -> Vec<Answer>
     (8..16).map(|bits| within(1 << bits)).find(fits).into_iter().chain([within(1 << 30)]).collect()
 }
 
-/// What plans find of a query that is too large for nested loops is the same.
-fn check_plans(prepared: &Prepared, args: &[Argument], text: &str) {
+/// For a query that the naive evaluator cannot answer, compares the runs that succeed with each other.
+fn check_plans(seen: &Seen, prepared: &Prepared, asked: &queries::Asked) {
     let limits = QueryLimits { rows: MAX_PRODUCED, ..QueryLimits::default() };
-    let ctx = QueryCtx { limits, ..QueryCtx::default() };
-    let Ok(expected) = taken(prepared.run(args, ctx)) else { return };
+    let (ctx, args) = (QueryCtx { limits, ..QueryCtx::default() }, arguments(&seen.db, asked));
+    let Ok(expected) = taken(prepared.run(&args, ctx)) else { return };
+    let same = |answer: Answer, how: &str| match answer {
+        Ok(found) => assert_eq!(found, expected, "{how}: {}", describe(seen, asked)),
+        Err(error) => assert_ne!(error.code(), Code::Internal, "{error:?}: {how}: {}", describe(seen, asked)),
+    };
     for seed in 0..PLANS {
-        if let Ok(found) = taken(prepared.run_any_plan(args, ctx, seed)) {
-            assert_eq!(found, expected, "plan {seed}: {text}");
-        }
+        same(taken(prepared.run_any_plan(&args, ctx, seed)), &format!("plan {seed}"));
     }
+    for (how, other) in seen.others.iter().filter(|_| !asked.asks_attributes) {
+        same(answer(other, asked, &asked.text()), how);
+    }
+}
+
+fn describe(seen: &Seen, asked: &queries::Asked) -> String {
+    let filter = seen.filtered.as_ref().map_or("all", |(text, _)| text);
+    format!("{} with {:?} on {:?}, {filter}", asked.text(), &asked.args[1..], seen.db.view())
 }
 
 /// Asks one query in every way; true if it was a legal one that is not too large.
@@ -152,12 +180,11 @@ fn ask(
     let form = read_one(&asked.text()).expect("generated queries are EDN");
     let Ok(prepared) = Prepared::new(&form, &args) else { return false };
     let Some(wanted) = naive::answer(prepared.checked(), db, known, &args) else {
-        check_plans(&prepared, &args, &asked.text());
+        check_plans(seen, &prepared, asked);
         return false;
     };
-    let filtered = seen.filtered.as_ref().map_or("all", |(text, _)| text);
-    let what = || format!("{} with {:?} on {:?}, {filtered}", asked.text(), &asked.args[1..], db.view());
-    let found = taken(prepared.run(&args, QueryCtx::default()));
+    let what = || describe(seen, asked);
+    let found = covered(prepared.run(&args, QueryCtx::default()), &mut counts.operators);
     let found = match found {
         Ok(found) => found,
         // What identifies no entity, such as text, is refused where an entity is asked for.
@@ -175,9 +202,13 @@ fn ask(
             what()
         ),
     };
-    for seed in 0..PLANS {
+    let first_plan = random.below(1000) as u64;
+    for seed in first_plan..first_plan + PLANS {
         let ctx = QueryCtx { limits, ..QueryCtx::default() };
-        same(taken(prepared.run_any_plan(&args, ctx, seed)), &format!("plan {seed}"));
+        same(
+            covered(prepared.run_any_plan(&args, ctx, seed), &mut counts.operators),
+            &format!("plan {seed}"),
+        );
     }
     for answer in on_threads_and_disk(&form, &args) {
         same(answer, "on threads and a disk");
@@ -188,7 +219,7 @@ fn ask(
         same(resumed(&prepared, asked, &args, (first, seed)), &format!("resumed after {first}, {seed:?}"));
     }
     for (how, other) in &seen.others {
-        if *how == data::FLIPPED && asked.asks_attributes() {
+        if *how == data::FLIPPED && asked.asks_attributes {
             continue;
         }
         same(answer(other, asked, &asked.text()), how);
@@ -259,25 +290,60 @@ fn check_filter(seen: &Seen) {
     }
 }
 
-#[test]
-fn random_queries_are_answered_as_by_nested_loops() {
-    let (rounds, first) = (setting("ANNALS_ROUNDS", 20), setting("ANNALS_SEED", 1));
-    let mut counts = Counts::default();
-    for seed in first..first + rounds {
+/// Asks generated queries of `rounds` databases. With the default seeds, each of `operators` must produce a row.
+fn ask_all(
+    entities: usize,
+    rounds: u64,
+    generate: fn(Domain, &mut Random) -> queries::Asked,
+    operators: &[&'static str],
+) {
+    let (first, mut counts) = (setting("ANNALS_SEED", 1), Counts::default());
+    let seeds = first..first + setting("ANNALS_ROUNDS", rounds);
+    for seed in seeds.clone() {
+        println!("seed {seed}");
         let mut random = Random(seed);
-        let world = data::world(&mut random);
+        let world = data::world(entities, &mut random);
         for seen in data::views(&world, &mut random) {
             check_filter(&seen);
             let mut known = naive::Known::new(&seen.db);
             for _ in 0..QUERIES {
-                let query = queries::query(&mut random);
+                let query = generate(world.domain, &mut random);
                 counts.legal += usize::from(ask(&seen, &mut known, &query, &mut random, &mut counts));
                 counts.asked += 1;
             }
         }
     }
-    let Counts { asked, legal, ordered, uneven } = counts;
+    let Counts { asked, legal, ordered, uneven, operators: coverage } = counts;
+    println!("{legal} of {asked} queries were compared, {ordered} in other clause orders: {coverage:?}");
     assert!(legal * 3 > asked, "only {legal} of {asked} generated queries are legal");
     assert!(uneven * 100 <= ordered, "of {ordered} queries {uneven} depend on the order of their clauses");
-    println!("{legal} of {asked} generated queries were legal and answered alike, {ordered} in other orders");
+    let missing = coverage.missing(operators);
+    assert!(seeds != (1..1 + rounds) || missing.is_empty(), "no query has run {missing:?}");
+}
+
+#[test]
+fn random_queries_are_answered_as_by_nested_loops() {
+    let operators = [
+        "scan",
+        "look-up",
+        "input",
+        "hash-join",
+        "same",
+        "filter",
+        "function",
+        "distinct",
+        "not",
+        "exists",
+        "or",
+        "fixpoint",
+        "closure",
+        "table",
+    ];
+    ask_all(data::ENTITIES, 20, |_, random| queries::query(random), &operators);
+}
+
+#[test]
+fn application_queries_match_the_naive_evaluator() {
+    let operators = ["beside"];
+    ask_all(setting("ANNALS_ENTITIES", 48) as usize, 6, application::query, &operators);
 }

@@ -1,4 +1,4 @@
-//! Small random databases with history: random schemas, and the same facts in several representations.
+//! Random databases with history: random schemas, and the same facts in several representations.
 
 use std::sync::Arc;
 
@@ -28,6 +28,15 @@ const ATTRIBUTES: [(&str, &str, bool); 11] = [
     ("p", "tuple :db/tupleTypes [:db.type/bigdec :db.type/long]", false),
 ];
 
+/// The further attributes of a large database. `o` always has many values.
+const MORE_ATTRIBUTES: [(&str, &str, bool); 5] = [
+    ("o", "ref", true),
+    ("q", "tuple :db/tupleTypes [:db.type/long :db.type/string]", false),
+    ("g", "uuid", false),
+    ("n", "bigint", false),
+    ("f", "float", false),
+];
+
 const PREDICATES: &str = "
  {:db/ident :f/quiet? :db/fn {:params [?e] :where [(not [?e :l 1])]}}
  {:db/ident :f/near? :db/fn {:params [?e ?of]
@@ -41,8 +50,20 @@ const FILTERS: [&str; 5] = ["(not= ?v 2)", "f/quiet?", "(f/near? ?e [:u 3])", "f
 /// The name of a world whose attributes are declared in another way.
 pub const FLIPPED: &str = "with other indexes";
 
+/// The entities and values of a database. One with more than [`ENTITIES`] entities is large: it has more attributes and
+/// values, and some entities are hubs.
+#[derive(Clone, Copy)]
+pub struct Domain {
+    /// the number of entities
+    pub entities: usize,
+    /// the id of the first entity, once it exists
+    pub first_id: u64,
+}
+
 /// One past, told in several ways that no query can tell apart.
 pub struct World {
+    /// what its facts are made of
+    pub domain: Domain,
     /// the value after each transaction, all in novelty; the place is the t
     pub at: Vec<Db>,
     /// read from an index of a part of it, and novelty
@@ -63,21 +84,65 @@ pub struct Seen {
     pub filtered: Option<(&'static str, Db)>,
 }
 
-fn schema(random: &mut Random, flip: &[bool]) -> (String, Vec<bool>) {
+impl Domain {
+    fn is_large(self) -> bool {
+        self.entities > ENTITIES
+    }
+
+    fn attributes(self) -> impl Iterator<Item = (&'static str, &'static str, bool)> {
+        ATTRIBUTES.into_iter().chain(MORE_ATTRIBUTES.into_iter().filter(move |_| self.is_large()))
+    }
+
+    /// A value of an attribute. In a large database, a few values are frequent and many are rare.
+    pub fn value(self, attribute: &str, random: &mut Random) -> String {
+        if !self.is_large() || random.chance(40) {
+            return value(attribute, random);
+        }
+        let (number, any) = (random.below(self.entities) as i64 / 2 - 5, random.below(self.entities));
+        match attribute {
+            "u" => any.to_string(),
+            "r" | "m" | "o" => format!("[:u {any}]"),
+            "l" | "i" => number.to_string(),
+            "s" => format!("\"{}{number}\"", random.pick(&["a", "b", "a common prefix "])),
+            "k" => format!(":{}k{}", random.pick(&["", "a/", "a.b/"]), any % 7),
+            "d" if any == 0 => random.pick(&["##Inf", "##-Inf"]).to_owned(),
+            "d" | "f" => format!("{number}.{}", random.pick(&["0", "5"])),
+            "t" => format!("#inst \"{}\"", 1960 + any % 90),
+            "c" => format!("{number}{}M", random.pick(&["", ".0", ".5", ".50"])),
+            "p" => format!("[{number}{}M {}]", random.pick(&["", ".0"]), random.pick(&["0", "1", "nil"])),
+            "n" => format!("{}N", i128::from(number) << (32 * random.below(3))),
+            _ => value(attribute, random),
+        }
+    }
+
+    /// Assertions about entity `u`.
+    fn facts(self, u: usize, random: &mut Random) -> Vec<String> {
+        let mut forms = Vec::new();
+        for (attribute, ..) in self.attributes() {
+            let tries = if attribute == "o" { 2 + self.entities / (4 * u + 4) } else { 1 };
+            for _ in 0..tries {
+                if random.chance(30) {
+                    forms.push(format!("[:db/add [:u {u}] :{attribute} {}]", self.value(attribute, random)));
+                }
+            }
+        }
+        forms
+    }
+}
+
+fn schema(domain: Domain, random: &mut Random, flip: bool) -> String {
     let mut forms = vec![
         "{:db/ident :u :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}"
             .to_owned(),
     ];
-    let mut indexed = Vec::new();
-    for (at, (name, ty, may_be_many)) in ATTRIBUTES.iter().enumerate() {
-        let cardinality = if *may_be_many && random.chance(60) { "many" } else { "one" };
-        let index = random.chance(50) != flip.get(at).copied().unwrap_or(false);
-        indexed.push(index);
+    for (name, ty, may_be_many) in domain.attributes() {
+        let cardinality = if name == "o" || (may_be_many && random.chance(60)) { "many" } else { "one" };
+        let index = random.chance(50) != flip;
         forms.push(format!(
             "{{:db/ident :{name} :db/valueType :db.type/{ty} :db/cardinality :db.cardinality/{cardinality} :db/index {index}}}"
         ));
     }
-    (format!("[{} {PREDICATES}]", forms.join(" ")), indexed)
+    format!("[{} {PREDICATES}]", forms.join(" "))
 }
 
 fn decided(db: &Db, text: &str, now: i64) -> Result<Arc<TxBody>, Error> {
@@ -93,24 +158,17 @@ fn commit(db: &Db, text: &str, now: i64) -> Db {
 }
 
 /// The transactions after the schema, as text.
-fn transactions(random: &mut Random) -> Vec<String> {
-    let all: Vec<String> = (0..ENTITIES).map(|u| format!("{{:u {u}}}")).collect();
+fn transactions(domain: Domain, random: &mut Random) -> Vec<String> {
+    let all: Vec<String> = (0..domain.entities).map(|u| format!("{{:u {u}}}")).collect();
     let mut texts = vec![format!("[{}]", all.join(" "))];
     for _ in 0..2 + random.below(4) {
-        let mut forms: Vec<String> = Vec::new();
-        for u in 0..ENTITIES {
-            for (attribute, ..) in ATTRIBUTES {
-                if random.chance(30) {
-                    forms.push(format!("[:db/add [:u {u}] :{attribute} {}]", value(attribute, random)));
-                }
-            }
-        }
+        let forms: Vec<String> = (0..domain.entities).flat_map(|u| domain.facts(u, random)).collect();
         texts.push(format!("[{}]", forms.join(" ")));
-        let gone: Vec<String> = (0..3)
+        let gone: Vec<String> = (0..domain.entities / 3)
             .map(|_| {
                 format!(
                     "[:db/retract [:u {}] :{}]",
-                    random.below(ENTITIES),
+                    random.below(domain.entities),
                     random.pick(&["l", "i", "s", "m"])
                 )
             })
@@ -124,14 +182,15 @@ fn transactions(random: &mut Random) -> Vec<String> {
     texts
 }
 
-/// A database of nine entities after some transactions that add, replace and retract.
-pub fn world(random: &mut Random) -> World {
+/// A database of `entities` entities after some transactions that add, replace and retract.
+pub fn world(entities: usize, random: &mut Random) -> World {
+    let domain = Domain { entities, first_id: 0 };
     let empty = Db::empty(Incarnation(7), Options::default());
     let mut same = Random(random.0);
-    let (text, _) = schema(random, &[]);
-    let (other, _) = schema(&mut same, &[true; ATTRIBUTES.len()]);
+    let text = schema(domain, random, false);
+    let other = schema(domain, &mut same, true);
     let (mut at, mut flipped) = (vec![empty.clone(), commit(&empty, &text, 1)], commit(&empty, &other, 1));
-    for (now, text) in (2..).zip(transactions(random)) {
+    for (now, text) in (2..).zip(transactions(domain, random)) {
         at.push(commit(&at[at.len() - 1], &text, now));
         flipped = commit(&flipped, &text, now);
     }
@@ -141,7 +200,9 @@ pub fn world(random: &mut Random) -> World {
     for body in at[last].log(T(middle as u64 + 1), T(u64::MAX), usize::MAX).expect("the log reads") {
         partly = partly.apply(&body).expect("what follows applies");
     }
-    World { partly, wholly: indexed(&at[last]), flipped, at }
+    let first = annals_db::identify::entid(&at[last], &read_one("[:u 0]").expect("it is EDN"));
+    let domain = Domain { first_id: first.ok().flatten().expect("the first entity exists").0, ..domain };
+    World { domain, partly, wholly: indexed(&at[last]), flipped, at }
 }
 
 /// The value read from an index of all that it holds.
@@ -170,6 +231,12 @@ pub fn value(attribute: &str, random: &mut Random) -> String {
         "t" => format!("#inst \"202{}\"", random.below(4)),
         "p" => format!("[{} {}]", random.pick(&["1M", "1.0M", "nil"]), random.below(2)),
         "c" => random.pick(&["1M", "1.0M", "2.5M", "3M"]).to_owned(),
+        "q" => {
+            format!("[{} {}]", random.pick(&["0", "1", "2", "nil"]), random.pick(&["\"a\"", "\"b\"", "nil"]))
+        }
+        "g" => format!("#uuid \"{:x}0000000-0000-0000-0000-000000000001\"", random.below(16)),
+        "n" => format!("{}N", random.below(5)),
+        "f" => random.pick(&["0.0", "-0.0", "0.1", "2.5"]).to_owned(),
         "b" => random.pick(&["true", "false"]).to_owned(),
         _ => format!("[:u {}]", random.below(ENTITIES)),
     }

@@ -273,7 +273,19 @@ impl Naive<'_> {
     }
 
     fn pattern(&self, pattern: &Pattern, row: &Row) -> Vec<Row> {
-        self.datoms.iter().filter_map(|datom| self.matches(&pattern.terms, datom, row)).collect()
+        // Rejecting most datoms before the row is copied only saves time.
+        let known = |(at, term): (usize, &Term)| match term {
+            Term::Var(var) => Some((at, row.get(var)?.clone())),
+            Term::Const(id) if at == 1 => {
+                let attribute = self.db.schema().entid(self.query.constant(*id).as_keyword()?)?;
+                Some((at, Datum::Value(Value::Ref(attribute))))
+            }
+            _ => None,
+        };
+        let known: Vec<(usize, Datum)> = pattern.terms.iter().enumerate().filter_map(known).collect();
+        let candidates =
+            self.datoms.iter().filter(|datom| known.iter().all(|(at, value)| datom[*at] == *value));
+        candidates.filter_map(|datom| self.matches(&pattern.terms, datom, row)).collect()
     }
 
     fn matches(&self, terms: &[Term], values: &[Datum], row: &Row) -> Option<Row> {
@@ -327,6 +339,7 @@ impl Naive<'_> {
         let first = |row: Vec<Datum>| row.into_iter().next();
         Ok(match prepared.checked().query.find.shape {
             FindShape::Scalar => rows.into_iter().next().and_then(first).unwrap_or(Datum::Nil),
+            FindShape::Relation => Datum::vector(rows.into_iter().map(Datum::vector).collect()),
             _ => Datum::vector(rows.into_iter().filter_map(first).collect()),
         })
     }
@@ -372,7 +385,8 @@ fn project(checked: &CheckedQuery, rows: &[Row]) -> Option<Vec<Vec<Datum>>> {
     let mut groups: Vec<(Vec<Datum>, Vec<Row>)> = Vec::new();
     for row in tuples {
         let key: Vec<Datum> = elements.iter().filter(is_plain).map(|elem| row[&elem.var()].clone()).collect();
-        match groups.iter_mut().find(|(known, _)| *known == key && query.aggregates()) {
+        let candidates = if query.aggregates() { &mut groups[..] } else { &mut [][..] };
+        match candidates.iter_mut().find(|(known, _)| *known == key) {
             Some((_, rows)) => rows.push(row),
             None => groups.push((key, vec![row])),
         }

@@ -6,7 +6,7 @@ use super::random::Random;
 /// A query with the arguments after the database.
 pub struct Asked {
     /// up to `:where`, without the limit
-    head: String,
+    pub head: String,
     /// how many rows it wants
     pub limit: Option<usize>,
     /// whether it says in which order
@@ -14,6 +14,8 @@ pub struct Asked {
     /// behind it
     pub clauses: Vec<String>,
     pub args: Vec<String>,
+    /// a pattern may have a variable attribute, so the result may show how attributes are declared
+    pub asks_attributes: bool,
 }
 
 const VARS: [&str; 6] = ["?a", "?b", "?c", "?d", "?e", "?f"];
@@ -69,7 +71,22 @@ pub fn query(random: &mut Random) -> Asked {
         _ => find.join(" "),
     };
     let head = format!("[:find {find} {with} :in {} {order} {offset}", inputs.join(" "));
-    Asked { head, limit, ordered: !order.is_empty(), clauses, args }
+    Asked {
+        head,
+        limit,
+        ordered: !order.is_empty(),
+        asks_attributes: asks_attributes(&clauses),
+        clauses,
+        args,
+    }
+}
+
+fn asks_attributes(clauses: &[String]) -> bool {
+    let begins = |var: &str| {
+        let before = VARS.iter().map(|entity| format!("[{entity} {var}"));
+        before.chain([format!("[_ {var}"), format!("] {var}")]).collect::<Vec<_>>()
+    };
+    clauses.iter().any(|clause| VARS.iter().any(|var| begins(var).iter().any(|at| clause.contains(at))))
 }
 
 /// One or two columns to sort by.
@@ -140,17 +157,6 @@ impl Asked {
 
     fn head(&self, limit: Option<usize>) -> String {
         limit.map_or_else(|| self.head.clone(), |limit| format!("{} :limit {limit}", self.head))
-    }
-
-    /// True when some pattern may have a variable for its attribute: then it may tell how attributes are declared.
-    pub fn asks_attributes(&self) -> bool {
-        let begins = |var: &str| {
-            let before = VARS.iter().map(|entity| format!("[{entity} {var}"));
-            before.chain([format!("[_ {var}"), format!("] {var}")]).collect::<Vec<_>>()
-        };
-        self.clauses
-            .iter()
-            .any(|clause| VARS.iter().any(|var| begins(var).iter().any(|at| clause.contains(at))))
     }
 
     /// The same with its clauses in another order.
