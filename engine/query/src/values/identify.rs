@@ -1,13 +1,16 @@
 //! Resolves constants and inputs against a database: entity and attribute identifiers, and values of an attribute's
 //! type.
 
+mod bounds;
+
 use std::ops::Bound;
 use std::sync::Arc;
 
-use annals_db::{AttrId, Attribute, Db, EntityId, Keyword, Value, ValueType, nearest_double};
+use annals_db::schema::TupleKind;
+use annals_db::{AttrId, Attribute, Db, EntityId, Keyword, Value, ValueType};
 use annals_edn::suggest::nearest;
 use annals_edn::{Code, Error};
-use bigdecimal::{BigDecimal, ToPrimitive};
+use bigdecimal::ToPrimitive;
 
 use crate::values::datum::{Datum, show};
 
@@ -217,30 +220,14 @@ pub fn value(db: &Db, attribute: &Attribute, datum: &Datum) -> Result<Option<Val
 /// Converts a comparison bound to an index bound on the values of `attribute`. It may admit an extra value where equal
 /// numbers differ in the index, and is unbounded if the index cannot be used.
 pub(crate) fn bound(attribute: &Attribute, bound: Bound<Value>, is_start: bool) -> Bound<Value> {
-    use Value::{BigDec, Double, Instant, Long, String};
-    let (Bound::Included(value) | Bound::Excluded(value)) = &bound else { return bound };
-    // Everything that rounds to a double lies strictly between its neighbours, and so do both zeros.
-    let outward = |x: f64| if is_start { x.next_down() } else { x.next_up() };
-    let double = |x: f64| Bound::Included(Double(outward(x)));
-    // Equal decimals can differ in scale, so widen the bound by one unit in the last place.
-    let decimal = |x: BigDecimal| {
-        let least = BigDecimal::new(1.into(), x.fractional_digit_count());
-        Bound::Included(BigDec(Arc::new(if is_start { x - least } else { x + least })))
-    };
-    match (attribute.value_type, value) {
-        (Some(ValueType::Long), Long(_))
-        | (Some(ValueType::Instant), Instant(_))
-        | (Some(ValueType::String), String(_)) => bound,
-        (Some(ValueType::Long), Double(x)) if x.is_finite() => {
-            let x = if x.abs() < (1_u64 << f64::MANTISSA_DIGITS) as f64 { *x } else { outward(*x) };
-            Bound::Included(Long(if is_start { x.floor() } else { x.ceil() } as i64))
+    match (attribute.value_type, &attribute.tuple) {
+        (_, Some(TupleKind::Homogeneous(ty))) => bounds::of_tuple(&|_| Some(*ty), bound, is_start),
+        (_, Some(TupleKind::Heterogeneous(types))) => {
+            bounds::of_tuple(&|slot| types.get(slot).copied(), bound, is_start)
         }
-        (Some(ValueType::Double), Double(x)) => double(*x),
-        (Some(ValueType::Double), Long(x)) => double(*x as f64),
-        (Some(ValueType::Double), BigDec(x)) => double(nearest_double(x)),
-        (Some(ValueType::BigDec), BigDec(x)) => decimal(BigDecimal::clone(x)),
-        (Some(ValueType::BigDec), Long(x)) => decimal((*x).into()),
-        _ => Bound::Unbounded,
+        (_, Some(TupleKind::Composite(_))) => bounds::of_tuple(&|_| None, bound, is_start),
+        (Some(ty), None) => bounds::of_scalar(ty, bound, is_start),
+        (None, None) => Bound::Unbounded,
     }
 }
 
