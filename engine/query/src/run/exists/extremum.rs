@@ -2,17 +2,22 @@
 
 use std::sync::Arc;
 
-use annals_db::ValueRef;
+use annals_db::{Column, Value, ValueRef};
 use annals_edn::Error;
 
-use crate::batches::frame::DataFrame;
+use crate::batches::frame::{DataFrame, FrameColumn, selected};
+use crate::batches::key_table::{self, IntegerColumn};
 use crate::functions::Comparison;
 use crate::plan::steps::ExtremumStep;
 use crate::run::context::Execution;
 use crate::run::pipeline::{BatchOperator, collect};
 use crate::run::union::{CorrelationKeys, seeds_of};
-use crate::values::datum::Datum;
+use crate::values::datum::{Datum, DatumColumn};
 use crate::values::variable::{VarId, VarSet};
+
+/// The kinds of values that are held as words.
+const INTEGERS: usize = 0;
+const INSTANTS: usize = 1;
 
 /// Filters rows by the maximum or minimum solution of a body. The body runs once per seed in a run, even if the join is
 /// opened several times.
@@ -27,7 +32,9 @@ pub(crate) struct FarthestSolutions {
     seeds: CorrelationKeys,
     /// the number of seeds evaluated
     count: usize,
-    /// The extreme solution by seed: first among exact values, then among doubles and floats. Comparisons round only
+    /// the extreme solution by seed among those in typed columns, for each kind of word
+    words: [Vec<Option<i64>>; 2],
+    /// The same for the other solutions: first among exact values, then among doubles and floats. Comparisons round only
     /// between the two kinds, so the extremum of one kind cannot replace that of the other.
     farthest: [Vec<Option<Datum>>; 2],
 }
@@ -44,6 +51,7 @@ impl FarthestSolutions {
         FarthestSolutions {
             seeds: CorrelationKeys::new(&step.join, step.seed),
             count: 0,
+            words: Default::default(),
             farthest: Default::default(),
         }
     }
@@ -71,6 +79,17 @@ impl FarthestSolutions {
         self.count += count;
         let (ids, test) = (seeds_of(found, step.seed)?, step.test);
         let inner = found.bound(test.inner)?;
+        if let Some((kind, words)) = words(inner) {
+            let held = &mut self.words[kind];
+            held.resize(self.count, None);
+            for row in 0..found.rows {
+                let (held, word) = (&mut held[from + ids.get(row) as usize], words.get(row) as i64);
+                *held = Some(
+                    held.map_or(word, |held| if test.is_least() { held.min(word) } else { held.max(word) }),
+                );
+            }
+            return Ok(());
+        }
         for row in 0..found.rows {
             let value = inner.get_ref(row);
             let is_floating = matches!(value, Some(ValueRef::Double(_) | ValueRef::Float(_)));
@@ -79,11 +98,7 @@ impl FarthestSolutions {
                 of_kind.resize(self.count, None);
             }
             let held = &mut of_kind[from + ids.get(row) as usize];
-            let is_beyond = |held: &Datum| match (value, held.value()) {
-                (Some(value), Some(held)) => test.comparison.holds_of_values(&value, &held.as_ref()),
-                _ => test.comparison.holds_of(&inner.get(row), held),
-            };
-            if held.as_ref().is_none_or(is_beyond) {
+            if held.as_ref().is_none_or(|held| holds(test.comparison.flipped(), held, inner, row)) {
                 let value = inner.get(row);
                 // A value that does not compare with itself, such as NaN, is never an extremum.
                 if Comparison::LessOrEqual.holds_of(&value, &value) {
@@ -93,27 +108,58 @@ impl FarthestSolutions {
         }
         Ok(())
     }
+
+    /// The rows of `outer` for which the existence of a solution beyond their value is as `step` wants it.
+    fn passing(&self, step: &ExtremumStep, seeds: &[u32], outer: &FrameColumn) -> Vec<u32> {
+        let comparison = step.test.comparison;
+        let word = |kind: usize, seed: u32| self.words[kind].get(seed as usize).copied().flatten();
+        let seeds = seeds.iter().copied().enumerate();
+        if let Some((kind, words)) = words(outer)
+            && self.words[1 - kind].is_empty()
+            && self.farthest.iter().all(Vec::is_empty)
+        {
+            return selected(seeds.map(|(row, seed)| {
+                word(kind, seed).is_some_and(|far| comparison.holds(far.cmp(&(words.get(row) as i64))))
+                    == step.wanted
+            }));
+        }
+        selected(seeds.map(|(row, seed)| {
+            let is_beyond = |far: &Datum| holds(comparison, far, outer, row);
+            let mut others = self.farthest.iter().filter_map(|of_kind| of_kind.get(seed as usize)?.as_ref());
+            let found = others.any(is_beyond)
+                || word(INTEGERS, seed).is_some_and(|far| is_beyond(&Datum::long(far)))
+                || word(INSTANTS, seed).is_some_and(|far| is_beyond(&Value::Instant(far).into()));
+            found == step.wanted
+        }))
+    }
+}
+
+/// The kind of a column of integers or instants, and its values.
+fn words(col: &FrameColumn) -> Option<(usize, IntegerColumn<'_>)> {
+    match col {
+        FrameColumn::Data(DatumColumn::Stored(Column::Instant(instants))) => {
+            Some((INSTANTS, IntegerColumn::Longs(instants)))
+        }
+        _ => key_table::ints(col).map(|integers| (INTEGERS, integers)),
+    }
+}
+
+/// Whether `left` and one row of `right` satisfy `comparison`.
+fn holds(comparison: Comparison, left: &Datum, right: &FrameColumn, row: usize) -> bool {
+    match (left.value(), right.get_ref(row)) {
+        (Some(left), Some(right)) => comparison.holds_of_values(&left.as_ref(), &right),
+        _ => comparison.holds_of(left, &right.get(row)),
+    }
 }
 
 impl BatchOperator for ExtremumJoin {
     fn apply(&mut self, run: Execution<'_, '_>, frame: DataFrame, keep: &VarSet) -> Result<DataFrame, Error> {
-        let (step, test) = (&*self.step, self.step.test);
+        let step = &*self.step;
         // Release the borrow of the shared map before running the body, which may contain an extremum step too.
         let known = run.context.farthest.borrow_mut().remove(&self.id);
         let mut solutions = known.unwrap_or_else(|| FarthestSolutions::new(step));
         let seeds = solutions.seeds(run, step, &frame)?;
-        let outer = frame.bound(test.outer)?;
-        let has_solution = |row: usize| {
-            let farthest = solutions.farthest.iter();
-            farthest.filter_map(|of_kind| of_kind.get(seeds[row] as usize)?.as_ref()).any(|far| {
-                match (far.value(), outer.get_ref(row)) {
-                    (Some(far), Some(value)) => test.comparison.holds_of_values(&far.as_ref(), &value),
-                    _ => test.comparison.holds_of(far, &outer.get(row)),
-                }
-            })
-        };
-        let rows: Vec<u32> =
-            (0..frame.rows as u32).filter(|row| has_solution(*row as usize) == step.wanted).collect();
+        let rows = solutions.passing(step, &seeds, frame.bound(step.test.outer)?);
         run.context.farthest.borrow_mut().insert(self.id, solutions);
         Ok(frame.select(&rows, keep))
     }
