@@ -2,16 +2,18 @@
 //!
 //! [`lower`] builds it from a validated query. Constants become variables whose values are supplied at bind time,
 //! non-recursive rules are inlined, and attributes are resolved against the schema. No literals remain, so one logical
-//! form serves all queries of the same shape. [`equality_joins`] and [`extremum`] rewrite it. [`point_query`] and
+//! form serves all queries of the same shape. [`rewrite`] optimizes it, and may add [`computed`] values. [`point_query`] and
 //! [`transitive_closure`] recognize forms that have specialized plans.
 
+pub(crate) mod computed;
 pub(crate) mod equality_joins;
 pub(crate) mod extremum;
 pub(crate) mod lower;
 pub(crate) mod point_query;
+mod rewrite;
 pub(crate) mod transitive_closure;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use annals_db::{Attribute, ValueType};
 use annals_edn::{Edn, Span, Symbol};
@@ -21,6 +23,7 @@ use crate::functions::Function;
 use crate::syntax::ast::{Binding, Clause, ConstId, SourceId};
 use crate::values::identify::Role;
 use crate::values::variable::{VarId, VarSet};
+use computed::Computed;
 
 /// A part of a table in semi-naive iteration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +45,12 @@ pub(crate) struct LogicalPlan {
     pub width: usize,
     /// variables that are constant for the whole run, with the source of each value
     pub fixed: Vec<(VarId, Fixed)>,
+    /// the definitions of [`Fixed::Computed`] variables
+    pub computed: Vec<Computed>,
+    /// the types that rewrites have assumed fixed variables to have
+    pub assumed_types: Vec<(VarId, ValueType)>,
+    /// the same query without computed values and assumed types, lowered when a run first needs it
+    pub fallback: OnceLock<Arc<LogicalPlan>>,
     /// the original clauses, by clause id
     pub written: Vec<WrittenClause>,
     /// maps each variable introduced by lowering to the original variable
@@ -81,6 +90,8 @@ pub(crate) enum Fixed {
     Typed(VarId, ValueType),
     /// the exclusive upper bound of the strings prefixed by another fixed variable's value; nil if there is none
     After(VarId),
+    /// a value that is computed from earlier ones: an index into [`LogicalPlan::computed`]
+    Computed(usize),
 }
 
 /// Conditions that must all hold, in written order. The planner uses that order to break ties.

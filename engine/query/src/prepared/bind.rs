@@ -1,15 +1,19 @@
 //! Binds arguments for a run: data sources, the values of fixed variables, and the rows of inputs.
 
+mod computed;
+
 use std::sync::Arc;
 
-use annals_db::{Db, Value};
+use annals_db::{Column, Db, Value, ValueType};
 use annals_edn::{Code, Error, Node};
 use rustc_hash::FxHashSet;
 
 use crate::batches::frame::{DataFrame, FrameColumn};
+use crate::plan::logical::lower::lower_fallback;
 use crate::plan::logical::{Fixed, InputPattern, LogicalPlan, Node as LogicNode};
 use crate::run::context::BoundArguments;
 use crate::run::context::{InputList, InputRows};
+use crate::sources::database::keys::value_of;
 use crate::sources::log::{Events, Transactions};
 use crate::sources::{Database, QuerySources, Relation, SourceKind};
 use crate::syntax::ast::{Binding, Clause, Input, Pattern, Query, SourceId, Term};
@@ -17,6 +21,8 @@ use crate::syntax::check::{CheckedQuery, Given, Identifier, Role};
 use crate::values::argument::Argument;
 use crate::values::datum::{Datum, DatumColumn};
 use crate::values::identify;
+use crate::values::variable::VarId;
+use computed::{Evaluator, Outcome};
 
 /// The databases among the sources of a query, by source number.
 pub(crate) fn databases<'a>(query: &crate::syntax::ast::Query, args: &'a [Argument]) -> Vec<Option<&'a Db>> {
@@ -100,7 +106,9 @@ fn bound<'a>(
     let sources = QuerySources { kinds };
     constants(query, &sources)?;
     let mut binder = Binder { checked, args, sources: &sources, sketch, beside };
-    let fixed = binder.fixed(logic)?;
+    let Some((fixed, has_result)) = binder.fixed(logic)? else {
+        return bound(checked, fallback(checked, logic, args)?, args, beside);
+    };
     let mut inputs = InputList::from_elem(None, query.inputs.len());
     for node in &logic.main {
         if let LogicNode::Rows(rows) = node {
@@ -110,8 +118,21 @@ fn bound<'a>(
     }
     let is_empty = |input: &Arc<InputRows>| input.rows == 0 && !sketch;
     binder.check_blanks()?;
-    let nothing = inputs.iter().flatten().any(is_empty);
+    let nothing = !has_result || inputs.iter().flatten().any(is_empty);
     Ok(BoundArguments { sources, fixed, inputs, nothing })
+}
+
+/// The form of `logic` that makes no assumptions about the arguments.
+fn fallback<'l>(
+    checked: &CheckedQuery,
+    logic: &'l LogicalPlan,
+    args: &[Argument],
+) -> Result<&'l LogicalPlan, Error> {
+    if let Some(lowered) = logic.fallback.get() {
+        return Ok(lowered);
+    }
+    let lowered = lower_fallback(checked, &databases(&checked.query, args))?;
+    Ok(logic.fallback.get_or_init(|| Arc::new(lowered)))
 }
 
 /// Rejects pattern constants that are invalid in their position, even if the plan never reads them.
@@ -231,46 +252,69 @@ impl Binder<'_, '_> {
         self.sketch && matches!(self.args.get(input), Some(Argument::Data(Datum::Nil)))
     }
 
-    fn fixed(&mut self, logic: &LogicalPlan) -> Result<DataFrame, Error> {
+    /// The values of the fixed variables, and whether the query can have a result. `None` if an assumption of `logic`
+    /// does not hold for them.
+    fn fixed(&self, logic: &LogicalPlan) -> Result<Option<(DataFrame, bool)>, Error> {
         let mut values = DataFrame::unit(logic.width);
         for (var, from) in &logic.fixed {
-            let value = match from {
-                Fixed::Input(input, _) if self.unknown(*input) => continue,
-                Fixed::Given(at)
-                    if self.sketch && values.constant(self.checked.given[*at].given).is_none() =>
-                {
-                    continue;
-                }
-                Fixed::Typed(var, _) | Fixed::Identifier(var, _) | Fixed::After(var)
-                    if self.sketch && values.constant(*var).is_none() =>
-                {
-                    continue;
-                }
-                Fixed::Const(id) => Datum::from_edn(self.checked.query.constant(*id))?,
-                Fixed::Identifier(var, at) => {
-                    let value = values.constant(*var).cloned().unwrap_or(Datum::Nil);
-                    let Identifier { source, role, .. } = self.checked.identifiers[*at];
-                    self.resolve(source, role, &value)?.map_or(value, Datum::Value)
-                }
-                Fixed::Typed(var, ty) => {
-                    let value = values.constant(*var).and_then(Datum::value);
-                    value.and_then(|value| identify::integer_or_same(*ty, value)).into()
-                }
-                Fixed::After(var) => after(values.constant(*var).and_then(Datum::value)).into(),
-                Fixed::Input(input, slot) => {
-                    self.input(*input, *slot).map_err(|error| self.at_input(error, *input))?
-                }
-                Fixed::Given(at) => {
-                    let given = &self.checked.given[*at];
-                    let value = values.constant(given.given).cloned().unwrap_or(Datum::Nil);
-                    // An unresolved identifier becomes nil, which matches nothing. It is not dropped, because a `not`
-                    // must keep its row.
-                    self.resolve(given.source, given.role, &value)?.into()
-                }
+            if self.sketch && self.depends_on_unknown(logic, *from, &values) {
+                continue;
+            }
+            let value = match self.value(logic, *from, &values)? {
+                Outcome::Value(value) => value,
+                // An explanation shows the plan for arguments that do have a result.
+                Outcome::NoSolution if self.sketch => continue,
+                Outcome::NoSolution => return Ok(Some((values, false))),
+                Outcome::Unavailable => return Ok(None),
             };
+            let has_type = |ty| value.value().is_some_and(|value| value_of(value.as_ref(), ty).is_some());
+            if !logic.assumed_types.iter().all(|(assumed, ty)| assumed != var || has_type(*ty)) {
+                return Ok(None);
+            }
             values.set(*var, FrameColumn::Const(value));
         }
-        Ok(values)
+        Ok(Some((values, true)))
+    }
+
+    fn depends_on_unknown(&self, logic: &LogicalPlan, from: Fixed, values: &DataFrame) -> bool {
+        let is_unknown = |var: VarId| values.constant(var).is_none();
+        match from {
+            Fixed::Const(_) => false,
+            Fixed::Input(input, _) => self.unknown(input),
+            Fixed::Given(at) => is_unknown(self.checked.given[at].given),
+            Fixed::Typed(var, _) | Fixed::Identifier(var, _) | Fixed::After(var) => is_unknown(var),
+            Fixed::Computed(at) => logic.computed[at].inputs().into_iter().any(is_unknown),
+        }
+    }
+
+    /// The value of one fixed variable, given the `values` of the earlier ones.
+    fn value(&self, logic: &LogicalPlan, from: Fixed, values: &DataFrame) -> Result<Outcome, Error> {
+        Ok(Outcome::Value(match from {
+            Fixed::Const(id) => Datum::from_edn(self.checked.query.constant(id))?,
+            Fixed::Identifier(var, at) => {
+                let value = values.constant(var).cloned().unwrap_or(Datum::Nil);
+                let Identifier { source, role, .. } = self.checked.identifiers[at];
+                self.resolve(source, role, &value)?.map_or(value, Datum::Value)
+            }
+            Fixed::Typed(var, ty) => {
+                let value = values.constant(var).and_then(Datum::value);
+                value.and_then(|value| identify::integer_or_same(ty, value)).into()
+            }
+            Fixed::After(var) => after(values.constant(var).and_then(Datum::value)).into(),
+            Fixed::Input(input, slot) => {
+                self.input(input, slot).map_err(|error| self.at_input(error, input))?
+            }
+            Fixed::Given(at) => {
+                let given = &self.checked.given[at];
+                let value = values.constant(given.given).cloned().unwrap_or(Datum::Nil);
+                // An unresolved identifier becomes nil, which matches nothing. It is not dropped, because a `not` must
+                // keep its row.
+                self.resolve(given.source, given.role, &value)?.into()
+            }
+            Fixed::Computed(at) => {
+                return Ok(Evaluator { sources: self.sources, values }.evaluate(&logic.computed[at]));
+            }
+        }))
     }
 
     /// The argument of an input, or one slot of its tuple.
@@ -343,10 +387,30 @@ impl Binder<'_, '_> {
         let (rows, mut cols) = (columns.first().map_or(0, DatumColumn::len), columns.to_vec());
         for (slot, given, _) in &form.resolved {
             let Given { source, role, .. } = self.checked.given[*given];
+            if self.is_resolved(source, role, &columns[*slot]) {
+                cols.push(columns[*slot].clone());
+                continue;
+            }
             let resolve = |row| self.resolve(source, role, &columns[*slot].get(row)).map(Datum::from);
             cols.push(DatumColumn::from_data((0..rows).map(resolve).collect::<Result<_, Error>>()?));
         }
         Ok(InputRows { rows, cols })
+    }
+
+    /// True if every value of `column` resolves to itself.
+    fn is_resolved(&self, source: SourceId, role: Role, column: &DatumColumn) -> bool {
+        let (Some(db), DatumColumn::Stored(column)) = (self.sources.database(source), column) else {
+            return false;
+        };
+        let ty = match role {
+            Role::Entity => Some(ValueType::Ref),
+            Role::ValueOf(a) => db.schema().attribute(a).and_then(|attribute| attribute.value_type),
+            Role::Attribute => None,
+        };
+        matches!(
+            (ty, column),
+            (Some(ValueType::Ref), Column::Ref(_)) | (Some(ValueType::Long), Column::Long(_))
+        )
     }
 
     /// Appends the resolved forms to a row, with nil for unresolved identifiers.

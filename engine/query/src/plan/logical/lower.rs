@@ -14,7 +14,7 @@ use rustc_hash::FxHashMap;
 use super::{
     AttributeTerm, Call, CallArg, ClauseId, Conjunction, DataPattern, Fixed, InputPattern, LogicalPlan, Node,
     NotNode, OrNode, RecursiveRule, RuleBranch, RuleComponent, RuleNode, RuleParam, TableDelta, TableNode,
-    TuplePattern, WrittenClause, equality_joins, extremum,
+    TuplePattern, WrittenClause, rewrite,
 };
 use crate::functions::Function;
 use crate::syntax::ast::{self, Arg, Binding, Clause, ConstId, Query, RuleCall, SourceId, Term};
@@ -32,6 +32,25 @@ const MAX_EXPANDED_CLAUSES: usize = 10_000;
 /// # Errors
 /// `NOT_AN_ENTITY` for unknown attributes, `QUERY_TOO_COMPLEX` if rules expand to too many clauses.
 pub(crate) fn lower(checked: &CheckedQuery, databases: &[Option<&Db>]) -> Result<LogicalPlan, Error> {
+    lower_with(checked, databases, false)
+}
+
+/// As [`lower`], without assumptions about the arguments: the form for [`LogicalPlan::fallback`].
+///
+/// # Errors
+/// As [`lower`].
+pub(crate) fn lower_fallback(
+    checked: &CheckedQuery,
+    databases: &[Option<&Db>],
+) -> Result<LogicalPlan, Error> {
+    lower_with(checked, databases, false)
+}
+
+fn lower_with(
+    checked: &CheckedQuery,
+    databases: &[Option<&Db>],
+    optimistic: bool,
+) -> Result<LogicalPlan, Error> {
     let query = &checked.query;
     let mut lowering = Lowering {
         query,
@@ -58,10 +77,10 @@ pub(crate) fn lower(checked: &CheckedQuery, databases: &[Option<&Db>]) -> Result
     }
     lowering.resolve_names(&mut main, &OuterNames::default());
     let Lowering { width, fixed, written, names, .. } = lowering;
-    let mut logic = LogicalPlan { main, width: width as usize, fixed, written, names };
-    equality_joins::join(&mut logic);
-    let fixed = logic.fixed.iter().map(|(var, _)| *var).collect();
-    extremum::isolate(&mut logic.main, &query.basis().into_iter().collect(), &fixed);
+    let (computed, assumed_types, fallback) = Default::default();
+    let mut logic =
+        LogicalPlan { main, width: width as usize, fixed, computed, assumed_types, fallback, written, names };
+    rewrite::rewrite(&mut logic, query, databases, optimistic);
     Ok(logic)
 }
 
