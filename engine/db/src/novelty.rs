@@ -7,8 +7,11 @@
 
 pub(crate) mod event;
 pub(crate) mod fold_cache;
+pub(crate) mod fold_changes;
+pub(crate) mod key_filter;
 pub(crate) mod layer;
 pub(crate) mod layer_view;
+pub(crate) mod maintainer;
 pub(crate) mod newest;
 pub(crate) mod prefix;
 pub(crate) mod run;
@@ -16,6 +19,7 @@ pub(crate) mod run_columns;
 pub(crate) mod sorted;
 
 pub(crate) use event::{Event, EventFlags, SeekKey};
+pub(crate) use key_filter::KeyHash;
 pub(crate) use layer::Layer;
 pub(crate) use layer_view::LayerView;
 pub(crate) use run::SortedRun;

@@ -8,16 +8,17 @@ pub(crate) mod by_value;
 mod count;
 pub(crate) mod cursor;
 pub(crate) mod fill;
-mod fold;
+pub(crate) mod fold;
 mod level_endings;
 pub(crate) mod merge;
+mod patch;
 pub(crate) mod run_cursor;
 mod split;
 pub(crate) mod stepwise;
 pub(crate) mod transaction_table;
 pub(crate) mod tree;
 pub(crate) mod trees;
-pub(crate) mod weave;
+mod weave;
 pub(crate) mod whole_attribute;
 
 use std::ops::Bound;
@@ -26,22 +27,24 @@ use std::sync::Arc;
 use smallvec::{SmallVec, smallvec};
 
 use crate::Result;
-use crate::attribute_columns::{EndedFacts, LayerWindow, RowOrder, Window};
+use crate::attribute_columns::{LayerWindow, RowOrder, Window};
 use crate::datoms::id::AttrId;
 use crate::datoms::order::Index;
 use crate::datoms::range::{Columns, Key, PackedBatch, Range};
+use crate::novelty::LayerView;
 use crate::novelty::fold_cache::FoldEntry;
 use crate::segment::zone::Zone;
 use crate::sources::Sources;
 use by_value::ByValue;
 use cursor::Cursor;
-use level_endings::LevelEndings;
+use fold::UsableFold;
 use merge::Merge;
+use patch::{Patch, ScannedAttribute};
 use run_cursor::RunCursor;
 use transaction_table::{TableColumn, TableCursor};
 use tree::TreeCursor;
-use weave::{Ended, Weave};
-use whole_attribute::{BestSource, WholeAttributeScan};
+use weave::Weave;
+use whole_attribute::{BestSource, WholeAttribute, WholeAttributeScan};
 
 /// The cost of searching one source, in rows scanned.
 pub(crate) const SOURCE_ROWS: usize = 8;
@@ -68,8 +71,10 @@ enum RangePart {
 enum OpenScan {
     Nothing,
     Merge(Merge),
-    /// several sources of one attribute
+    /// several trees of one attribute
     Weave(Weave),
+    /// a run of novelty on top of older sources of one attribute
+    Patch(Box<Patch>),
     Whole(WholeAttributeScan),
     ByValue(ByValue),
 }
@@ -79,12 +84,18 @@ impl OpenScan {
     fn fill(&mut self, columns: Columns, batch: &mut PackedBatch) -> Result<()> {
         match self {
             OpenScan::Nothing => {}
-            OpenScan::Merge(merge) => merge.fill(batch)?,
-            OpenScan::Weave(weave) => weave.fill(batch)?,
+            OpenScan::Merge(merge) => merge.fill(columns, batch)?,
+            OpenScan::Weave(weave) => weave.fill(columns, batch)?,
+            OpenScan::Patch(patch) => patch.fill(columns, batch)?,
             OpenScan::Whole(lines) => lines.fill(columns, batch),
             OpenScan::ByValue(rows) => rows.fill(columns, batch),
         }
         Ok(())
+    }
+
+    /// This scan with the changes of a newer run.
+    fn patched(self, attribute: ScannedAttribute, run: RunCursor) -> OpenScan {
+        OpenScan::Patch(Box::new(Patch::new(attribute, self, run)))
     }
 }
 
@@ -112,7 +123,7 @@ impl<'a> ViewScan<'a> {
             }
             let Some(part) = self.parts.pop() else { return Ok(batch.rows > 0) };
             (self.open, self.fold) = match part {
-                RangePart::Merge(range) => open(self.sources, &range, self.columns, self.wanted)?,
+                RangePart::Merge(range) => open(self.sources, &range, self.wanted)?,
                 RangePart::ByValue(a, range) => (OpenScan::ByValue(by_value(self.sources, a, &range)?), None),
             };
         }
@@ -123,16 +134,19 @@ impl<'a> ViewScan<'a> {
 fn open(
     sources: &Sources,
     range: &Range,
-    columns: Columns,
     wanted: Option<Zone>,
 ) -> Result<(OpenScan, Option<Arc<FoldEntry>>)> {
     let window = sources.window();
-    let woven = woven(range, &window);
+    let attribute = scanned_attribute(sources, range, &window);
     let mut fold = None;
-    if let Some((a, _)) = woven {
+    if let Some(attribute @ ScannedAttribute { a, .. }) = attribute {
         match sources.best_source(range.index, a, &window) {
             BestSource::Whole(whole) => {
                 return Ok((OpenScan::Whole(WholeAttributeScan::new(whole, a, range)), None));
+            }
+            BestSource::Patched(usable, entry) => {
+                entry.warm(SOURCE_ROWS);
+                return Ok((from_fold(sources, range, attribute, usable), Some(entry)));
             }
             BestSource::Several(could) => {
                 // However few rows there are, every source is searched.
@@ -142,66 +156,81 @@ fn open(
             }
         }
     }
-    Ok((every_source(sources, range, woven, &window, columns, wanted)?, fold))
+    Ok((every_source(sources, range, attribute, &window, wanted)?, fold))
 }
 
-/// Merges every source that has rows in `range`; `woven` is the result of [`woven`] for the range.
+/// Reads `range` from a fold and the changes since.
+fn from_fold(sources: &Sources, range: &Range, attribute: ScannedAttribute, usable: UsableFold) -> OpenScan {
+    let lines =
+        OpenScan::Whole(WholeAttributeScan::new(WholeAttribute::Fold(usable.fold), attribute.a, range));
+    let layer = &sources.committed().layer;
+    match usable.changes.and_then(|(run, span)| RunCursor::open(layer, &run, span, range, false)) {
+        Some(changes) => lines.patched(attribute, changes),
+        None => lines,
+    }
+}
+
+/// Merges every source that has rows in `range`; `attribute` is the result of [`scanned_attribute`] for the range.
 fn every_source(
     sources: &Sources,
     range: &Range,
-    woven: Option<(AttrId, RowOrder)>,
+    attribute: Option<ScannedAttribute>,
     window: &Window,
-    columns: Columns,
     wanted: Option<Zone>,
 ) -> Result<OpenScan> {
-    let mut cursors = Vec::new();
-    for held in &sources.layers {
-        let Some(span) = LayerWindow::of(window, held) else { continue };
-        let levels = held.layer.sorted_runs(range.index, held.end);
-        let runs = levels
-            .runs()
-            .filter_map(|run| RunCursor::open(&held.layer, run, span, range, window.history))
-            .map(|mut part| {
-                if !window.history {
-                    part.warm(window.careful);
-                }
-                Cursor::SortedRun(part)
-            });
-        cursors.extend(runs);
-    }
+    // The bootstrap datoms are also in the trees, so they are merged with them rather than applied to them.
+    let (bootstrap, novelty) = sources.layers.split_at(1);
+    let mut cursors: Vec<Cursor> =
+        open_runs(bootstrap, range, window).into_iter().map(Cursor::SortedRun).collect();
     for (tree, role) in sources.trees(range.index, window) {
         cursors.extend(TreeCursor::open(tree, role, window, range, wanted).map(Cursor::Tree));
     }
     for column in TableColumn::ALL {
         cursors.extend(TableCursor::open(sources, column, window, range)?.map(Cursor::Table));
     }
-    if let Some((a, order)) = woven.filter(|_| cursors.len() > 1)
-        && cursors.iter().all(Cursor::nets_alone)
-    {
-        let ty = sources.value_type(a);
-        let mut ended_facts = EndedFacts::new(ty);
-        cursors.iter().for_each(|cursor| cursor.ended_facts(&mut ended_facts));
-        ended_facts.sort(order);
-        let sources = cursors.len();
-        let mut level_endings: Vec<LevelEndings> =
-            cursors.iter_mut().filter_map(|cursor| cursor.take_endings(ty, sources)).collect();
-        for (number, _) in cursors.iter().enumerate().filter(|(_, cursor)| cursor.is_past_levels()) {
-            level_endings.iter_mut().for_each(|endings| endings.end(number));
-        }
-        let ended = Ended { facts: ended_facts, level_endings };
-        return Ok(OpenScan::Weave(Weave::new(order, *window, columns, ty, cursors, ended)));
+    let mut runs = open_runs(novelty, range, window).into_iter();
+    let Some(attribute) = attribute.filter(|_| cursors.iter().all(Cursor::nets_alone)) else {
+        cursors.extend(runs.map(Cursor::SortedRun));
+        return Ok(OpenScan::Merge(Merge::new(range.index, *window, cursors)));
+    };
+    if cursors.is_empty() {
+        cursors.extend(runs.next().map(Cursor::SortedRun));
     }
-    Ok(OpenScan::Merge(Merge::new(range.index, *window, columns, cursors)))
+    let oldest = match cursors.len() {
+        0 | 1 => OpenScan::Merge(Merge::new(range.index, *window, cursors)),
+        _ => OpenScan::Weave(Weave::new(attribute, cursors)),
+    };
+    Ok(runs.fold(oldest, |older, run| older.patched(attribute, run)))
 }
 
-/// The attribute and row order of a range whose sources can be interleaved. Not possible for decimal bounds, since
-/// scales sort separately in trees, or for views with history or hidden intervals, which are resolved per fact.
-fn woven(range: &Range, window: &Window) -> Option<(AttrId, RowOrder)> {
-    if window.history || window.careful || range.index == Index::Eavt || tree::widened(range).is_some() {
+/// The runs of `layers` that have rows in `range`, from oldest to newest.
+fn open_runs(layers: &[LayerView], range: &Range, window: &Window) -> Vec<RunCursor> {
+    let mut cursors = Vec::new();
+    for held in layers {
+        let Some(span) = LayerWindow::of(window, held) else { continue };
+        let levels = held.layer.sorted_runs(range.index, held.end);
+        let open = |run| RunCursor::open(&held.layer, run, span, range, window.history);
+        cursors.extend(levels.runs().rev().filter_map(open));
+    }
+    if !window.history {
+        cursors.iter_mut().for_each(|cursor| cursor.warm(window.careful));
+    }
+    cursors
+}
+
+/// The attribute of a range whose sources can be combined by comparing columns. Not possible for one decimal value,
+/// whose scales sort separately, or for views with history or hidden intervals, which are resolved per fact.
+fn scanned_attribute(sources: &Sources, range: &Range, window: &Window) -> Option<ScannedAttribute> {
+    if window.history || window.careful || range.index == Index::Eavt {
         return None;
     }
-    let one_value = range.index == Index::Avet && range.common(|key| key.v.as_ref()).is_some();
-    Some((range.attribute()?, RowOrder::of(range.index, one_value)))
+    let a = range.attribute()?;
+    let value = range.common(|key| key.v.as_ref()).filter(|_| range.index == Index::Avet);
+    if value.is_some_and(|v| v.as_ref().has_scale()) {
+        return None;
+    }
+    let order = RowOrder::of(range.index, value.is_some());
+    Some(ScannedAttribute { a, ty: sources.value_type(a), order, window: *window })
 }
 
 fn by_value(sources: &Sources, a: AttrId, range: &Range) -> Result<ByValue> {

@@ -55,7 +55,15 @@ impl Db {
         let schemas = Arc::new(self.sources.schemas.rebased(&base));
         let options = self.options();
         let indexed = Arc::new(IndexedState { incarnation: self.incarnation(), options, base: Some(base) });
-        Ok(self.regenerated(indexed, schemas))
+        let adopted = self.regenerated(indexed, schemas);
+        let (old, new) = (self.sources.committed(), adopted.sources.committed());
+        if old.layer.maintainer.is_attached() {
+            // Neither the remaining readers of the old generation nor the first of the new one have to sort.
+            old.layer.sort(old.end);
+            new.layer.sort(new.end);
+            old.layer.maintainer.move_to(&new.layer.maintainer);
+        }
+        Ok(adopted)
     }
 
     /// Returns this value with a port that counts reads. Only measured queries use it, so other queries have no

@@ -12,7 +12,7 @@ use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::order::Index;
 use crate::datoms::range::{Batch, Columns, Key, Range};
 use crate::datoms::value::{Value, ValueRef, ValueType};
-use crate::novelty::{LayerView, SeekKey};
+use crate::novelty::{KeyHash, LayerView, SeekKey};
 use crate::scan::transaction_table::TableColumn;
 use crate::scan::trees::TreeRow;
 use crate::schema::Cardinality;
@@ -298,10 +298,12 @@ impl Db {
         seek: &SeekKey<'_>,
         mut visit: impl FnMut(TreeRow<'_>, FactEvent),
     ) {
+        let key = KeyHash::of_prefix(index, seek);
         for held in &self.sources.layers {
             let Some(span) = LayerWindow::of(window, held) else { continue };
-            let events = held.layer.events();
-            for run in held.layer.sorted_runs(index, held.end).runs() {
+            let (events, levels) = (held.layer.events(), held.layer.sorted_runs(index, held.end));
+            for run in levels.runs().filter(|run| key.is_none_or(|key| run.may_have(key))) {
+                let run = run.for_view(&span, window.history);
                 let start = run.lower(events, seek);
                 for &at in &run.positions[start..] {
                     let event = &events[at as usize];

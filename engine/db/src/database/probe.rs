@@ -1,5 +1,6 @@
 //! Batched lookups: many keys of one attribute in one forward pass. Joins are built on these.
 
+mod run;
 mod source;
 mod tree;
 
@@ -19,16 +20,21 @@ use crate::datoms::id::{AttrId, EntityId};
 use crate::datoms::order::Index;
 use crate::datoms::packed_column::PackedColumn;
 use crate::datoms::range::{Batch, Columns, PackedProbe, Probe, Range};
-use crate::datoms::value::{ValueRef, ValueType};
+use crate::datoms::value::ValueRef;
 use crate::scan::SOURCE_ROWS;
+use crate::scan::fold::UsableFold;
 use crate::scan::transaction_table::TableColumn;
 use crate::scan::trees::TreeRow;
 use crate::scan::whole_attribute::{BestSource, WholeAttribute};
-use source::{LookupKey, LookupKeys, ProbeSource, RunSource, find_lines};
+use run::RunSource;
+use source::{LookupKey, LookupKeys, ProbeSource, find_lines};
 use tree::TreeSource;
 
 /// Up to this many keys are looked up in EAVT, where an entity's other attributes are in the same leaf.
 const FEW_KEYS: usize = 2;
+
+/// The results of several sources.
+type Parts = SmallVec<[PackedProbe; 4]>;
 
 impl Db {
     /// Returns the values of `a` for each of `entities` (ascending), in value order. One forward pass: O(log distance)
@@ -112,6 +118,10 @@ impl Db {
     ) -> Result<PackedProbe> {
         let fold = match self.sources.best_source(index, a, window) {
             BestSource::Whole(whole) => return Ok(self.probe_whole(&whole, a, keys, with_t)),
+            BestSource::Patched(usable, entry) => {
+                entry.warm(keys.len() * SOURCE_ROWS);
+                return self.probe_fold(usable, a, keys, window, with_t);
+            }
             BestSource::Several(fold) => fold,
         };
         let mut sources = self.probe_sources(index, a, window, keys.len());
@@ -128,26 +138,9 @@ impl Db {
         }
         touched.sort_unstable();
         touched.dedup();
-        let mut parts: SmallVec<[PackedProbe; 6]> = SmallVec::new();
         let (rest, numbers) = keys.without(&touched);
-        let mut endings = Vec::new();
-        for source in sources.iter().filter(|source| source.closes()) {
-            let mut facts = EndedFacts::new(self.sources.value_type(a));
-            let keys = source.ended_facts(&rest, &mut facts)?;
-            endings.extend((!keys.is_empty()).then_some((facts, keys)));
-        }
-        for source in sources.iter_mut().filter(|source| source.is_simple()) {
-            let mut part = self.no_probe(a);
-            source.seek_all(&rest, with_t || !endings.is_empty(), &mut part)?;
-            endings.iter().for_each(|(facts, keys)| facts.take_from(keys, &mut part));
-            parts.push(part);
-        }
-        for part in &mut parts {
-            part.renumber(numbers.as_deref());
-            if !with_t {
-                part.t.clear();
-            }
-        }
+        let mut parts = self.probe_simple(a, None, &sources, &rest, with_t)?;
+        parts.iter_mut().for_each(|part| part.renumber(numbers.as_deref()));
         if !touched.is_empty() {
             let keys = keys.select(&touched);
             let mut sources = self.probe_sources(index, a, window, 0);
@@ -156,6 +149,63 @@ impl Db {
             parts.push(part);
         }
         Ok(merged(parts, self.no_probe(a)))
+    }
+
+    /// Looks up the keys in a fold and in the changes since.
+    fn probe_fold(
+        &self,
+        UsableFold { fold, changes }: UsableFold,
+        a: AttrId,
+        keys: &LookupKeys<'_>,
+        window: &Window,
+        with_t: bool,
+    ) -> Result<PackedProbe> {
+        let layer = &*self.sources.committed().layer;
+        let changes = changes.and_then(|(run, span)| RunSource::open(layer, &run, span, a.0, window, 0));
+        let (fold, changes) = (WholeAttribute::Fold(fold), changes.map(ProbeSource::SortedRun));
+        let parts = self.probe_simple(a, Some(&fold), changes.as_slice(), keys, with_t)?;
+        Ok(merged(parts, self.no_probe(a)))
+    }
+
+    /// Looks up the keys in `fold` and in the simple `sources`, and removes from each result what the others retract.
+    fn probe_simple(
+        &self,
+        a: AttrId,
+        fold: Option<&WholeAttribute>,
+        sources: &[ProbeSource<'_>],
+        keys: &LookupKeys<'_>,
+        with_t: bool,
+    ) -> Result<Parts> {
+        // Each source that may have a key, with those keys and their indexes unless they are all of `keys`.
+        let mut sought: SmallVec<[_; 4]> = SmallVec::new();
+        for source in sources.iter().filter(|source| source.is_simple()) {
+            let numbers = source.candidates(keys);
+            if numbers.as_ref().is_none_or(|numbers| !numbers.is_empty()) {
+                sought.push((source, numbers.as_deref().map(|numbers| keys.select(numbers)), numbers));
+            }
+        }
+        let mut endings = Vec::new();
+        for (source, some, numbers) in sought.iter().filter(|(source, ..)| source.closes()) {
+            let mut facts = EndedFacts::new(self.sources.value_type(a));
+            let mut found = source.ended_facts(some.as_ref().unwrap_or(keys), &mut facts)?;
+            renumber(&mut found, numbers.as_deref());
+            endings.extend((!found.is_empty()).then_some((facts, found)));
+        }
+        let needs_t = with_t || !endings.is_empty();
+        let mut parts: Parts = fold.iter().map(|fold| self.probe_whole(fold, a, keys, needs_t)).collect();
+        for (source, some, numbers) in &sought {
+            let mut part = self.no_probe(a);
+            source.find_all(some.as_ref().unwrap_or(keys), needs_t, &mut part)?;
+            part.renumber(numbers.as_deref());
+            parts.push(part);
+        }
+        for part in parts.iter_mut().filter(|part| !part.input.is_empty()) {
+            endings.iter().for_each(|(facts, keys)| facts.take_from(keys, part));
+            if !with_t {
+                part.t.clear();
+            }
+        }
+        Ok(parts)
     }
 
     fn probe_whole(
@@ -222,7 +272,8 @@ impl Db {
         for held in &self.sources.layers {
             let Some(span) = LayerWindow::of(window, held) else { continue };
             let levels = held.layer.sorted_runs(index, held.end);
-            let runs = levels.runs().filter_map(|run| RunSource::open(held, run, span, a.0, window, keys));
+            let runs =
+                levels.runs().filter_map(|run| RunSource::open(&held.layer, run, span, a.0, window, keys));
             // The bootstrap datoms are also in the trees, so duplicates must be resolved.
             let twice = held.upto == 0 && self.base().is_some();
             sources.extend(runs.map(|run| ProbeSource::SortedRun(run.or_twice(twice))));
@@ -230,6 +281,13 @@ impl Db {
         let trees = self.sources.trees(index, window).into_iter();
         sources.extend(trees.map(|(tree, role)| ProbeSource::Tree(TreeSource::open(tree, role, a, window))));
         sources
+    }
+}
+
+/// Maps indexes into a subset of the keys back to indexes into all keys.
+fn renumber(indexes: &mut [u32], subset: Option<&[u32]>) {
+    if let Some(subset) = subset {
+        indexes.iter_mut().for_each(|index| *index = subset[*index as usize]);
     }
 }
 
@@ -263,7 +321,7 @@ fn probe_key(
         }
     }
     // Equal decimals of different scales sort separately, so their entities are not in order.
-    let in_order = key.v.is_none_or(|v| !matches!(v.value_type(), ValueType::BigDec | ValueType::Tuple));
+    let in_order = key.v.is_none_or(|v| !v.has_scale());
     if let [(i, rows)] = hits[..]
         && in_order
         && sources[i].is_clear()
@@ -295,7 +353,7 @@ fn net(window: &Window, marks: impl Iterator<Item = FactEvent>) -> Option<u64> {
 }
 
 /// Merges the disjoint results of several sources, ordered by key, then by value or entity.
-fn merged(mut parts: SmallVec<[PackedProbe; 6]>, nothing: PackedProbe) -> PackedProbe {
+fn merged(mut parts: Parts, nothing: PackedProbe) -> PackedProbe {
     parts.retain(|part| !part.input.is_empty());
     if parts.len() < 2 {
         return parts.pop().unwrap_or(nothing);
@@ -335,7 +393,7 @@ impl PackedProbe {
         let start = gallop(at..rows, |row| self.input[row] < key);
         let before = |row: usize| self.cmp_row(row, other).is_lt();
         // Equal rows are emitted one at a time, which guarantees progress.
-        (start..rows).find(|row| !before(*row)).unwrap_or(rows).max(at + 1)
+        gallop(start..rows, before).max(at + 1)
     }
 
     fn extend(&mut self, from: &PackedProbe, rows: Rows<usize>) {
@@ -365,11 +423,8 @@ impl PackedProbe {
         }
     }
 
-    /// Maps indexes into a subset of the keys back to indexes into all keys.
     fn renumber(&mut self, numbers: Option<&[u32]>) {
-        if let Some(numbers) = numbers {
-            self.input.iter_mut().for_each(|number| *number = numbers[*number as usize]);
-        }
+        renumber(&mut self.input, numbers);
     }
 
     pub(super) fn push_value(&mut self, input: usize, v: ValueRef<'_>, t: u64, with_t: bool) {

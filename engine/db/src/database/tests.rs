@@ -3,6 +3,7 @@
 mod check;
 mod excisions;
 mod folds;
+mod maintenance;
 mod model;
 mod naive_build;
 pub(crate) mod random;

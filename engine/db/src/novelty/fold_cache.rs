@@ -2,15 +2,16 @@
 //!
 //! Each fold consists of dense lines for one attribute in one index, for the current view or as of one t. Folds are
 //! optional: without one, a reader uses the sources. Events are only appended, so a fold of the past is always valid,
-//! and a fold of the current view is valid until its attribute has a new event. The cache belongs to a layer, and
-//! therefore to one index root, and is dropped with it. `scan/fold.rs` builds the folds.
+//! and a fold of the current view serves later values together with the attribute's newer events, while those are few.
+//! The cache belongs to a layer, and therefore to one index root, and is dropped with it. `scan/fold.rs` builds the folds.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use rustc_hash::FxHashMap;
 
+use super::fold_changes::FoldChanges;
 use crate::attribute_columns::AttributeColumns;
 use crate::datoms::order::Index;
 
@@ -62,7 +63,11 @@ pub(crate) struct FoldKey {
 
 /// The folds of a layer.
 #[derive(Debug, Default)]
-pub(crate) struct FoldCache(ArcSwap<FxHashMap<FoldKey, Arc<FoldEntry>>>);
+pub(crate) struct FoldCache {
+    entries: ArcSwap<CachedFolds>,
+    /// the folds that the maintainer is to build, each with the last t that it must include; one per entry at most
+    requests: Mutex<Vec<(FoldKey, u64)>>,
+}
 
 /// A cache entry, whose fold may not have been built yet.
 #[derive(Debug, Default)]
@@ -83,15 +88,15 @@ pub(crate) struct Fold {
     pub(crate) base: u64,
     /// the last t included
     pub(crate) hi: u64,
-    /// the number of the attribute's events in the layer, if no source had a later event for it
-    pub(crate) events: Option<usize>,
+    /// the attribute's events after `hi`
+    pub(crate) changes: FoldChanges,
     pub(crate) _reservation: Reservation,
 }
 
 impl FoldCache {
     /// The entry of `key`, if it was requested before.
     pub(crate) fn find(&self, key: FoldKey) -> Option<Arc<FoldEntry>> {
-        self.0.load().get(&key).cloned()
+        self.entries.load().get(&key).cloned()
     }
 
     /// The entry of `key`, created if necessary. Its fold may not be built yet.
@@ -100,7 +105,7 @@ impl FoldCache {
             return fold;
         }
         let fold = Arc::new(FoldEntry::default());
-        self.0.rcu(|known| {
+        self.entries.rcu(|known| {
             let mut known = within(known, |known| known.len() < MOST_FOLDS);
             known.entry(key).or_insert_with(|| fold.clone());
             known
@@ -108,18 +113,40 @@ impl FoldCache {
         fold
     }
 
-    /// Reserves `bytes` for a new fold, after evicting this layer's folds if they are in the way. `None` if the folds
-    /// of other layers leave no room.
-    pub(crate) fn reserve(&self, bytes: usize) -> Option<Reservation> {
-        let held = |known: &CachedFolds| known.values().map(|fold| fold.bytes()).sum::<usize>();
-        let own = held(&self.0.load());
+    /// Asks the maintainer for the fold of `key` as of `t`. Returns false if it has been requested already.
+    pub(crate) fn request(&self, key: FoldKey, t: u64) -> bool {
+        let mut requests = self.requests.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_new = requests.len() < MOST_FOLDS && requests.iter().all(|(requested, _)| *requested != key);
+        if is_new {
+            requests.push((key, t));
+        }
+        is_new
+    }
+
+    /// Calls `build` for each request made so far. Requests for the same fold are ignored until it returns.
+    pub(crate) fn serve_requests(&self, mut build: impl FnMut(FoldKey, u64)) {
+        let requests = || self.requests.lock().unwrap_or_else(PoisonError::into_inner);
+        let pending = requests().clone();
+        for (key, t) in pending {
+            build(key, t);
+            requests().retain(|(requested, _)| *requested != key);
+        }
+    }
+
+    /// Reserves `bytes` for a new fold of `key`, after evicting this layer's other folds if they are in the way. `None`
+    /// if the folds of other layers leave no room.
+    pub(crate) fn reserve(&self, key: FoldKey, bytes: usize) -> Option<Reservation> {
+        let all = |known: &CachedFolds| known.values().map(|fold| fold.bytes()).sum::<usize>();
+        let held =
+            |known: &CachedFolds| all(known).saturating_sub(known.get(&key).map_or(0, |fold| fold.bytes()));
+        let own = all(&self.entries.load());
         let others = HELD_BYTES.load(Ordering::Relaxed).saturating_sub(own);
         let room = LIMIT_BYTES.load(Ordering::Relaxed).saturating_sub(others).min(MOST_BYTES);
         if bytes > room {
             return None;
         }
-        if own + bytes > room {
-            self.0.rcu(|known| within(known, |known| held(known) + bytes <= room));
+        if held(&self.entries.load()) + bytes > room {
+            self.entries.rcu(|known| within(known, |known| held(known) + bytes <= room));
         }
         HELD_BYTES.fetch_add(bytes, Ordering::Relaxed);
         Some(Reservation(bytes))
@@ -152,9 +179,14 @@ impl FoldEntry {
         self.heat.fetch_add(rows, Ordering::Relaxed);
     }
 
-    /// True if enough rows have been read since the last build.
-    pub(crate) fn is_worth_it(&self) -> bool {
-        self.heat.load(Ordering::Relaxed) >= self.worth.load(Ordering::Relaxed)
+    /// The number of rows read since the last build or request.
+    pub(crate) fn heat(&self) -> usize {
+        self.heat.load(Ordering::Relaxed)
+    }
+
+    /// Starts counting the rows read from zero.
+    pub(crate) fn cool(&self) {
+        self.heat.store(0, Ordering::Relaxed);
     }
 
     /// Builds the fold, unless another thread is doing so. It may be rebuilt after twice its length has been read.
@@ -163,7 +195,7 @@ impl FoldEntry {
             return Ok(());
         }
         let made = make();
-        self.heat.store(0, Ordering::Relaxed);
+        self.cool();
         self.making.store(false, Ordering::Release);
         let worth = match made? {
             Built::Fold(fold) => {

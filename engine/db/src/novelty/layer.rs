@@ -2,7 +2,8 @@
 //!
 //! A timeline has one layer per generation, shared by all its values and all threads. `with` and the writer's
 //! speculation add a private layer on top. Only a transaction on the newest value appends to the layer; any other value
-//! branches. Readers never block on the writer, and wait for each other only while one of them sorts new events.
+//! branches. Readers never block on the writer. Without a maintainer, they wait for each other while one of them sorts
+//! new events. With one, they never wait, and the writer keeps the number of unsorted events small.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
@@ -12,6 +13,7 @@ use rustc_hash::FxHashMap;
 use super::Events;
 use super::event::{Event, EventFlags};
 use super::fold_cache::FoldCache;
+use super::maintainer::Maintainer;
 use super::newest::ReplacedValues;
 use super::sorted::{LayerIndex, SortedRuns, Tuning};
 use crate::datoms::datom::Datom;
@@ -19,6 +21,11 @@ use crate::datoms::id::{EntityId, T};
 use crate::datoms::order::Index;
 use crate::datoms::value::Value;
 use crate::transaction::TxBody;
+
+/// With a maintainer, the writer leaves at most this fraction of a tail unsorted.
+const UNSORTED_PER_TAIL: usize = 4;
+/// If the maintainer falls behind so far that an index has more runs, the writer merges them.
+const MAX_RUNS: usize = 16;
 
 /// A row of the transaction table.
 #[derive(Debug)]
@@ -50,6 +57,7 @@ pub(crate) struct Layer {
     newest: ReplacedValues,
     sorted: [LayerIndex; 3],
     pub(crate) folds: FoldCache,
+    pub(crate) maintainer: Maintainer,
 }
 
 impl Layer {
@@ -66,6 +74,7 @@ impl Layer {
             newest: ReplacedValues::default(),
             sorted: Index::ALL.map(|index| LayerIndex::new(index, tuning)),
             folds: FoldCache::default(),
+            maintainer: Maintainer::default(),
         }
     }
 
@@ -117,7 +126,47 @@ impl Layer {
         }
         self.published.store(end, Ordering::Release);
         *tip = body.t.0;
+        drop(tip);
+        if self.maintainer.is_attached() {
+            self.limit_unsorted(start, end);
+        }
         Some(end)
+    }
+
+    /// Sorts the events below `end` if they are too many to leave to a reader. No reader needs those from `start` on yet.
+    fn limit_unsorted(&self, start: u32, end: u32) {
+        for sorted in &self.sorted {
+            if sorted.unsorted(end) > self.tuning.tail / UNSORTED_PER_TAIL {
+                // In two steps, so that readers have nothing to sort meanwhile, which would discard this work.
+                self.extend(sorted, start);
+                self.extend(sorted, end);
+                if sorted.run_count() > MAX_RUNS {
+                    sorted.merge(&self.events);
+                }
+            }
+        }
+    }
+
+    /// Sorts the events below `end`, and leaves merging to the maintainer.
+    fn extend(&self, sorted: &LayerIndex, end: u32) {
+        if sorted.extend(&self.events, end, true) {
+            self.maintainer.wake();
+        }
+    }
+
+    /// Sorts the events below `end` in every index.
+    pub(crate) fn sort(&self, end: u32) {
+        for index in Index::ALL {
+            self.sorted_runs(index, end);
+        }
+    }
+
+    /// Sorts the events below `end`, merges runs and builds requested columns. The caller becomes the maintainer.
+    pub(crate) fn maintain(&self, end: u32) {
+        self.sort(end);
+        self.maintainer.attach(None);
+        self.sorted.iter().for_each(|sorted| sorted.merge(&self.events));
+        self.sorted.iter().for_each(|sorted| sorted.build_requested_columns(&self.events));
     }
 
     fn tip(&self) -> MutexGuard<'_, u64> {
@@ -132,14 +181,27 @@ impl Layer {
         self.unkept.load(Ordering::Acquire)
     }
 
-    /// The newest event for `e` and `a`. Tracked only if a value was replaced in this layer.
+    /// The newest event for `e` and `a`. `None` unless a value was replaced in this layer, and during a write.
     pub(crate) fn newest(&self, e: EntityId, a: crate::AttrId) -> Option<u32> {
         self.newest.get(e, a)
     }
 
     /// The sorted runs of `index`, covering at least the events below `needed`.
     pub(crate) fn sorted_runs(&self, index: Index, needed: u32) -> arc_swap::Guard<Arc<SortedRuns>> {
-        self.sorted[index as usize].levels(&self.events, needed, &self.published)
+        let sorted = &self.sorted[index as usize];
+        loop {
+            match sorted.covering(needed) {
+                Some(runs) => return runs,
+                None if self.maintainer.is_attached() => self.extend(sorted, needed),
+                None => sorted.extend_and_merge(&self.events, needed, self.published.load(Ordering::Acquire)),
+            }
+        }
+    }
+
+    /// The number of events below `end` that the next reader of `index` would have to sort.
+    #[cfg(test)]
+    pub(crate) fn unsorted(&self, index: Index, end: u32) -> usize {
+        self.sorted[index as usize].unsorted(end)
     }
 
     /// The row of `t`, which must be one of this layer's.

@@ -2,8 +2,8 @@
 //!
 //! Each increment of a counter adds two events, and a point read would have to traverse all of them to find the current
 //! value. So this index records the newest event for each entity and attribute whose single value has been replaced in
-//! this layer. Facts that are only asserted, as in an import, add no cost. Readers never wait for more than a few
-//! hundred insertions.
+//! this layer. Facts that are only asserted, as in an import, add no cost. Readers never wait: during an
+//! insertion, which may have to grow the table, they search the runs instead.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{PoisonError, RwLock};
@@ -24,12 +24,13 @@ pub(crate) struct ReplacedValues {
 const CHUNK: usize = 256;
 
 impl ReplacedValues {
-    /// The position of the newest event, if a value was ever replaced. It may be later than the caller's basis. O(1).
+    /// The position of the newest event, if a value was ever replaced and the index is not being written. It may be
+    /// later than the caller's basis. O(1).
     pub(crate) fn get(&self, e: EntityId, a: AttrId) -> Option<u32> {
         if !self.any.load(Ordering::Acquire) {
             return None;
         }
-        self.positions.read().unwrap_or_else(PoisonError::into_inner).get(&(e.0, a.0)).copied()
+        self.positions.try_read().ok()?.get(&(e.0, a.0)).copied()
     }
 
     /// Records the events from position `start` on, before they are published. `one` identifies retractions of

@@ -2,16 +2,23 @@
 //!
 //! Searches compare through the arena; `fences` (the leading components of every 32nd event, packed) keep all but the
 //! last five steps of a binary search within a small dense array.
+//!
+//! A run in which events cancel each other also has a *net run* without them. For each fact, that holds at most the
+//! retraction that ends it in an older source and the assertion that is still in effect. A view that includes the end
+//! of the run reads the net run instead, so its cost does not depend on how often a value has changed.
+
+mod sort;
 
 use std::cmp::Ordering;
 use std::ops::Range;
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicUsize, Ordering as Memory};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering as Memory};
+use std::sync::{Arc, OnceLock};
 
-use super::Events;
 use super::event::{Event, SeekKey};
+use super::key_filter::{KeyFilter, KeyHash};
 use super::prefix::order_prefix;
 use super::run_columns::lines_of;
+use super::{Events, Layer};
 use crate::attribute_columns::{AttributeColumns, LayerWindow, VisibleRows};
 use crate::datoms::gallop::gallop;
 use crate::datoms::order::Index;
@@ -23,15 +30,28 @@ pub(crate) struct SortedRun {
     pub(crate) positions: Box<[u32]>,
     /// every event is an assertion, and no `[e a v]` occurs twice
     pub(crate) plain: bool,
+    /// the number of events that it represents; more than its length only in a net run
+    events: usize,
+    /// `None` if no events cancel each other
+    net: Option<Arc<SortedRun>>,
+    keys: Arc<KeyFilter>,
     retracted: u32,
-    /// the number of retractions before each block of [`BLOCK`] rows, then the total; empty in short runs
-    retractions: Box<[u32]>,
-    /// the least and greatest t, relative to the layer's base
+    /// for each block of [`BLOCK`] rows, and for the end; empty in short runs
+    retractions: Box<[BlockRetractions]>,
+    /// the least and greatest t of the events that it represents, relative to the layer's base
     pub(crate) t_min: u32,
     pub(crate) t_max: u32,
     fences: Box<[(u64, u64)]>,
     /// ascending; built on the first search, and never in EAVT
     attributes: OnceLock<Box<[AttributeRows]>>,
+}
+
+/// The retractions in and before one block.
+#[derive(Clone, Copy, Debug)]
+struct BlockRetractions {
+    before: u32,
+    /// one bit per row
+    rows: u32,
 }
 
 /// The rows of one attribute, and their columns.
@@ -50,6 +70,10 @@ struct AttributeRows {
 struct LazyColumns {
     /// rows read so far by scans and batched lookups
     heat: AtomicUsize,
+    /// a reader has asked the maintainer to build them
+    requested: AtomicBool,
+    /// they have been read since they were built
+    used: AtomicBool,
     lines: OnceLock<Option<AttributeColumns>>,
 }
 
@@ -61,115 +85,45 @@ const NEAR: usize = 4;
 /// A run this short is rebuilt by every transaction, so it has no fences or retraction counts.
 const UNFENCED: usize = 1024;
 
-/// Properties of a run's events that are known without reading them again.
-struct RunProperties {
-    /// an `[e a v]` may occur twice
-    twice: bool,
-    retracted: u32,
-    t_min: u32,
-    t_max: u32,
-}
-
 impl SortedRun {
-    /// Sorts `positions`.
-    pub(crate) fn sorted(events: &Events, index: Index, positions: Vec<u32>) -> SortedRun {
-        let mut keyed: Vec<((u64, u64), u32)> =
-            positions.iter().map(|&at| (fence(index, &events[at as usize]), at)).collect();
-        keyed.sort_unstable_by(|x, y| {
-            x.0.cmp(&y.0).then_with(|| whole_order(index, &events[x.1 as usize], &events[y.1 as usize]))
-        });
-        let positions: Vec<u32> = keyed.into_iter().map(|(_, at)| at).collect();
-        let same = |pair: &[u32]| events[pair[0] as usize].same_fact(&events[pair[1] as usize]);
-        let mut facts =
-            RunProperties { twice: positions.windows(2).any(same), retracted: 0, t_min: u32::MAX, t_max: 0 };
-        for &at in &positions {
-            let event = &events[at as usize];
-            facts.t_min = facts.t_min.min(event.t);
-            facts.t_max = facts.t_max.max(event.t);
-            facts.retracted += u32::from(!event.added());
-        }
-        SortedRun::finish(events, index, positions, facts)
+    /// The run that a view of `span` reads: the net run if that is equivalent, otherwise this one.
+    pub(crate) fn for_view<'r>(self: &'r Arc<Self>, span: &LayerWindow, history: bool) -> &'r Arc<SortedRun> {
+        self.net.as_ref().filter(|_| !history && self.t_max <= span.hi).unwrap_or(self)
     }
 
-    /// Merges two runs.
-    pub(crate) fn merged(events: &Events, x: &SortedRun, y: &SortedRun) -> SortedRun {
-        let (large, small) = if x.len() >= y.len() { (x, y) } else { (y, x) };
-        let mut positions = Vec::with_capacity(large.len() + small.len());
-        let mut from = 0;
-        let mut twice = !large.plain || !small.plain;
-        for &at in &small.positions {
-            let event = &events[at as usize];
-            let to = gallop(from..large.len(), |row| {
-                let other = &events[large.positions[row] as usize];
-                whole_order(large.index, other, event) == Ordering::Less
-            });
-            positions.extend_from_slice(&large.positions[from..to]);
-            if !twice {
-                let near = [to.checked_sub(1), Some(to)].into_iter().flatten();
-                let mut near = near.filter_map(|i| large.positions.get(i));
-                twice = near.any(|&other| events[other as usize].same_fact(event));
-            }
-            positions.push(at);
-            from = to;
-        }
-        positions.extend_from_slice(&large.positions[from..]);
-        let facts = RunProperties {
-            twice,
-            retracted: x.retracted + y.retracted,
-            t_min: x.t_min.min(y.t_min),
-            t_max: x.t_max.max(y.t_max),
-        };
-        SortedRun::finish(events, x.index, positions, facts)
-    }
-
-    fn finish(events: &Events, index: Index, positions: Vec<u32>, facts: RunProperties) -> SortedRun {
-        let RunProperties { twice, retracted, t_min, t_max } = facts;
-        let blocks = || positions.chunks(BLOCK);
-        let (mut fences, mut retractions) = (Vec::new(), Vec::new());
-        if positions.len() > UNFENCED {
-            fences.extend(blocks().map(|block| fence(index, &events[block[0] as usize])));
-        }
-        if positions.len() > UNFENCED && retracted > 0 {
-            retractions.push(0);
-            retractions.extend(blocks().scan(0, |sum, block| {
-                *sum += count_retracted(events, block) as u32;
-                Some(*sum)
-            }));
-        }
-        SortedRun {
-            index,
-            positions: positions.into(),
-            plain: !twice && retracted == 0,
-            retracted,
-            retractions: retractions.into(),
-            t_min,
-            t_max,
-            fences: fences.into(),
-            attributes: OnceLock::new(),
-        }
+    /// False only if no event has this key. O(1).
+    #[inline]
+    pub(crate) fn may_have(&self, key: KeyHash) -> bool {
+        self.keys.may_contain(key)
     }
 
     /// The rows of `a` as columns, for a view of `span`, if they have been read often enough to justify building them;
-    /// `reading` is the size of this read. `None` for a run of at most `tail` rows, which is rebuilt too often, and for
-    /// EAVT, whose readers need only one entity.
+    /// `reading` is the size of this read. If the layer has a maintainer, they are requested instead of built. `None`
+    /// for a run no longer than a tail, which is rebuilt too often, and for EAVT, whose readers need only one entity.
     pub(crate) fn seen(
         &self,
-        events: &Events,
+        layer: &Layer,
         a: u32,
         span: &LayerWindow,
-        tail: usize,
         reading: usize,
     ) -> Option<VisibleRows<'_>> {
-        if self.index == Index::Eavt || self.len() <= tail {
+        if self.index == Index::Eavt || self.events <= layer.tuning.tail {
             return None;
         }
-        let (part, whole) = (self.part(events, a)?, self.is_whole(span));
+        let (part, whole) = (self.part(layer.events(), a)?, self.is_whole(span));
         let columns = part.columns(whole);
         if columns.lines.get().is_none() {
             if columns.heat.fetch_add(reading, Memory::Relaxed) + reading < part.rows.len() {
                 return None;
             }
-            columns.lines.get_or_init(|| lines_of(events, self, part.rows.clone(), !whole));
+            if layer.maintainer.is_attached() {
+                columns.heat.store(0, Memory::Relaxed);
+                if !columns.requested.swap(true, Memory::SeqCst) {
+                    layer.maintainer.wake();
+                }
+                return None;
+            }
+            self.build_columns(layer.events(), part, whole);
         }
         self.ready(a, span)
     }
@@ -178,8 +132,40 @@ impl SortedRun {
     pub(crate) fn ready(&self, a: u32, span: &LayerWindow) -> Option<VisibleRows<'_>> {
         let parts = self.attributes.get()?;
         let part = &parts[parts.binary_search_by_key(&a, |part| part.a).ok()?];
-        let lines = part.columns(self.is_whole(span)).lines.get()?.as_ref()?;
+        let columns = part.columns(self.is_whole(span));
+        let lines = columns.lines.get()?.as_ref()?;
+        if !columns.used.load(Memory::Relaxed) {
+            columns.used.store(true, Memory::Relaxed);
+        }
         Some(VisibleRows { lines, part: (!span.covers(self)).then_some(*span) })
+    }
+
+    /// Builds the columns that readers have requested of this run and of its net run.
+    pub(crate) fn build_requested_columns(&self, events: &Events) {
+        for part in self.attributes.get().into_iter().flatten() {
+            for whole in [true, false] {
+                if part.columns(whole).requested.load(Memory::SeqCst) {
+                    self.build_columns(events, part, whole);
+                }
+            }
+        }
+        self.net.iter().for_each(|net| net.build_requested_columns(events));
+    }
+
+    /// Builds the live columns that readers used in `replaced`, which has been merged into this run.
+    pub(crate) fn inherit_columns(&self, events: &Events, replaced: &SortedRun) {
+        let (run, replaced) =
+            (self.net.as_deref().unwrap_or(self), replaced.net.as_deref().unwrap_or(replaced));
+        let parts = replaced.attributes.get().into_iter().flatten();
+        for used in parts.filter(|part| part.live.used.load(Memory::Relaxed)) {
+            if let Some(part) = run.part(events, used.a) {
+                run.build_columns(events, part, true);
+            }
+        }
+    }
+
+    fn build_columns(&self, events: &Events, part: &AttributeRows, whole: bool) {
+        part.columns(whole).lines.get_or_init(|| lines_of(events, self, part.rows.clone(), !whole));
     }
 
     /// True if a view of `span` can use the live lines.
@@ -296,24 +282,20 @@ impl SortedRun {
         start..end
     }
 
-    /// Counts the retractions in rows `start..end`. Reads at most two blocks of a long run.
+    /// Counts the retractions in rows `start..end`. O(1) in a long run.
     pub(crate) fn retracted(&self, events: &Events, start: usize, end: usize) -> usize {
         if self.retracted == 0 || start >= end {
             return 0;
         }
         if self.retractions.is_empty() {
-            return count_retracted(events, &self.positions[start..end]);
+            return self.positions[start..end].iter().filter(|&&at| !events[at as usize].added()).count();
         }
-        let before = |i: usize| {
-            let block = i / BLOCK;
-            self.retractions[block] as usize + count_retracted(events, &self.positions[block * BLOCK..i])
+        let before = |row: usize| {
+            let block = self.retractions[row / BLOCK];
+            block.before + (block.rows & ((1 << (row % BLOCK)) - 1)).count_ones()
         };
-        before(end) - before(start)
+        (before(end) - before(start)) as usize
     }
-}
-
-fn count_retracted(events: &Events, positions: &[u32]) -> usize {
-    positions.iter().filter(|&&at| !events[at as usize].added()).count()
 }
 
 /// The total order of an index.

@@ -7,7 +7,7 @@ use std::ops::Range;
 use super::Events;
 use super::event::Event;
 use super::run::SortedRun;
-use crate::attribute_columns::{AttributeColumns, AttributeValues};
+use crate::attribute_columns::{AttributeColumns, AttributeValues, LayerWindow};
 use crate::datoms::column::{Column, TextColumn};
 use crate::datoms::packed_column::PackedColumn;
 use crate::datoms::value::{ValueRef, ValueType};
@@ -82,6 +82,13 @@ fn closing<'e>(event: &impl Fn(usize) -> &'e Event, closed: &[(u32, u32)]) -> Op
     })
 }
 
+/// The rows of one fact that a net run keeps: the retraction that ends it in an older source, and the assertion that is
+/// still in effect.
+pub(super) fn net_rows<'e>(rows: Range<usize>, event: &impl Fn(usize) -> &'e Event) -> [Option<usize>; 2] {
+    let fact = FactEvents { rows, event };
+    [fact.in_time().last().filter(|row| !event(*row).added()), fact.live().map(|row| row as usize)]
+}
+
 /// The events of one `[e a v]` in a run, newest first. Within one t, the assertion sorts second but takes effect last.
 struct FactEvents<'f, F> {
     rows: Range<usize>,
@@ -149,16 +156,43 @@ impl SortedRun {
         mut close: impl FnMut(&Event, u32),
     ) {
         let event = |row: usize| &events[self.positions[row] as usize];
-        let mut row = rows.start;
-        while row < rows.end {
-            let first = event(row);
-            let end = (row + 1..rows.end).find(|&row| !event(row).same_fact(first)).unwrap_or(rows.end);
-            let closes = FactEvents { rows: row..end, event: &event }.closes();
+        for rows in self.facts(events, rows) {
+            let first = event(rows.start);
+            let closes = FactEvents { rows, event: &event }.closes();
             if closes < u32::MAX {
                 close(first, closes);
             }
-            row = end;
         }
+    }
+
+    /// Calls `show` with each assertion in `rows` that is visible in `span` and that the run has not retracted there.
+    pub(crate) fn visible_facts(
+        &self,
+        events: &Events,
+        rows: Range<usize>,
+        span: &LayerWindow,
+        mut show: impl FnMut(&Event),
+    ) {
+        let event = |row: usize| &events[self.positions[row] as usize];
+        for rows in self.facts(events, rows) {
+            let fact = FactEvents { rows, event: &event };
+            let newest = fact.in_time().map(event).find(|event| event.t <= span.hi);
+            if let Some(event) = newest.filter(|event| event.added() && span.lo <= event.t) {
+                show(event);
+            }
+        }
+    }
+
+    /// Splits `rows` into the rows of each fact.
+    fn facts(&self, events: &Events, mut rows: Range<usize>) -> impl Iterator<Item = Range<usize>> {
+        let event = move |row: usize| &events[self.positions[row] as usize];
+        std::iter::from_fn(move || {
+            let first = rows.next()?;
+            while !self.plain && !rows.is_empty() && event(rows.start).same_fact(event(first)) {
+                rows.start += 1;
+            }
+            Some(first..rows.start)
+        })
     }
 }
 

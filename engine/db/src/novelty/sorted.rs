@@ -1,13 +1,16 @@
 //! The sorted runs of one index over the arena of one layer.
 //!
-//! There is a tail of at most [`Tuning::tail`] positions and four runs above it, each [`Tuning::ratio`] times the size
-//! of the next newer one. Readers extend the runs to the events that they need, once for all readers; writers never do.
-//! An event is rewritten about `ratio / 2` times per level.
+//! There is a tail of at most [`Tuning::tail`] positions and up to four levels above it, each [`Tuning::ratio`] times
+//! the size of the next newer one. New events are merged into the tail. A tail that outgrows its size is *sealed*, and
+//! sealed runs are merged until each level has one. An event is rewritten about `ratio / 2` times per level.
+//!
+//! Both steps work on a snapshot and publish the result atomically. Extending replaces only the tail and merging only
+//! sealed runs, so neither waits for the other.
 
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, Guard};
+use smallvec::SmallVec;
 
 use super::Events;
 use super::run::SortedRun;
@@ -28,18 +31,27 @@ impl Default for Tuning {
     }
 }
 
-/// The number of runs, including the tail, which is the newest.
-const LEVELS: usize = 5;
+/// The number of levels above the tail.
+const LEVELS: usize = 4;
+
+/// Runs from newest to oldest.
+type Runs = SmallVec<[Arc<SortedRun>; LEVELS + 1]>;
 
 /// An immutable snapshot of the runs, for readers.
 #[derive(Debug, Default)]
 pub(crate) struct SortedRuns {
-    runs: [Option<Arc<SortedRun>>; LEVELS],
+    runs: Runs,
+    /// events below this position are in the runs
+    upto: u32,
+    /// The runs just before the tail was last sealed. Readers that were running at that time use them, because a run
+    /// that also has later events is slower to read.
+    earlier: Option<Arc<SortedRuns>>,
 }
 
 impl SortedRuns {
+    /// The runs from newest to oldest.
     pub(crate) fn runs(&self) -> impl DoubleEndedIterator<Item = &Arc<SortedRun>> {
-        self.runs.iter().flatten()
+        self.runs.iter()
     }
 }
 
@@ -49,66 +61,139 @@ pub(crate) struct LayerIndex {
     index: Index,
     tuning: Tuning,
     levels: ArcSwap<SortedRuns>,
-    /// events below this position are in `levels`; advanced after `levels` is stored
-    upto: AtomicU32,
-    extending: Mutex<()>,
+    /// held while sealed runs are merged
+    merging: Mutex<()>,
 }
 
 impl LayerIndex {
     pub(crate) fn new(index: Index, tuning: Tuning) -> LayerIndex {
-        LayerIndex {
-            index,
-            tuning,
-            levels: ArcSwap::from_pointee(SortedRuns::default()),
-            upto: AtomicU32::new(0),
-            extending: Mutex::new(()),
+        LayerIndex { index, tuning, levels: ArcSwap::default(), merging: Mutex::new(()) }
+    }
+
+    /// Runs that cover at least the events below `needed`, if those have been sorted.
+    #[inline]
+    pub(crate) fn covering(&self, needed: u32) -> Option<Guard<Arc<SortedRuns>>> {
+        let levels = self.levels.load();
+        if let Some(earlier) = levels.earlier.as_ref().filter(|earlier| needed <= earlier.upto) {
+            return Some(Guard::from_inner(earlier.clone()));
+        }
+        (needed <= levels.upto).then_some(levels)
+    }
+
+    /// The number of events below `end` that have not been sorted.
+    pub(crate) fn unsorted(&self, end: u32) -> usize {
+        end.saturating_sub(self.levels.load().upto) as usize
+    }
+
+    /// The number of runs.
+    pub(crate) fn run_count(&self) -> usize {
+        self.levels.load().runs.len()
+    }
+
+    /// Unless the events below `needed` are sorted, sorts those below `end` and merges the runs. Concurrent callers
+    /// wait, so that the work is done once.
+    pub(crate) fn extend_and_merge(&self, events: &Events, needed: u32, end: u32) {
+        let merging = self.lock();
+        if self.unsorted(needed) > 0 && self.extend(events, end, false) {
+            self.merge_locked(&merging, events, false);
         }
     }
 
-    /// The runs, covering at least the events below `needed`. If necessary, sorts the missing events up to `published`.
-    pub(crate) fn levels(
+    /// Sorts the events below `end` into the tail, without waiting. Returns true if that sealed the tail.
+    pub(crate) fn extend(&self, events: &Events, end: u32, keeps_earlier: bool) -> bool {
+        loop {
+            let before = self.levels.load_full();
+            if end <= before.upto {
+                return false;
+            }
+            let tail = before.runs.first().filter(|run| self.level(run) == 0);
+            let run = self.extended(events, tail, before.upto..end);
+            let is_sealed = run.as_ref().is_some_and(|run| self.level(run) > 0);
+            let earlier = match (is_sealed, keeps_earlier) {
+                (false, _) => before.earlier.clone(),
+                (true, false) => None,
+                (true, true) => {
+                    Some(Arc::new(SortedRuns { runs: before.runs.clone(), upto: before.upto, earlier: None }))
+                }
+            };
+            let replaced = self.levels.rcu(|now| {
+                if now.upto != before.upto {
+                    return Arc::clone(now);
+                }
+                let runs = run.iter().chain(&now.runs[usize::from(tail.is_some())..]).cloned().collect();
+                Arc::new(SortedRuns { runs, upto: end, earlier: earlier.clone() })
+            });
+            if replaced.upto == before.upto {
+                return is_sealed;
+            }
+        }
+    }
+
+    /// The tail with the events at `positions`; `None` if it would be empty.
+    fn extended(
         &self,
         events: &Events,
-        needed: u32,
-        published: &AtomicU32,
-    ) -> arc_swap::Guard<Arc<SortedRuns>> {
-        if self.upto.load(Ordering::Acquire) < needed {
-            let _one = self.extending.lock().unwrap_or_else(PoisonError::into_inner);
-            if self.upto.load(Ordering::Acquire) < needed {
-                self.extend(events, published.load(Ordering::Acquire));
-            }
+        tail: Option<&Arc<SortedRun>>,
+        positions: std::ops::Range<u32>,
+    ) -> Option<Arc<SortedRun>> {
+        let fresh: Vec<u32> =
+            positions.filter(|&at| self.index != Index::Avet || events[at as usize].in_avet()).collect();
+        if fresh.is_empty() {
+            return tail.cloned();
         }
-        self.levels.load()
+        let run = SortedRun::sorted(events, self.index, fresh);
+        Some(Arc::new(match tail {
+            Some(tail) => SortedRun::merged(events, tail, &run),
+            None => run,
+        }))
     }
 
-    fn extend(&self, events: &Events, end: u32) {
-        let fresh: Vec<u32> = (self.upto.load(Ordering::Acquire)..end)
-            .filter(|&at| self.index != Index::Avet || events[at as usize].in_avet())
-            .collect();
-        if !fresh.is_empty() {
-            let mut runs = self.levels.load().runs.clone();
-            let run = SortedRun::sorted(events, self.index, fresh);
-            self.push_down(events, &mut runs, run);
-            self.levels.store(Arc::new(SortedRuns { runs }));
-        }
-        self.upto.store(end, Ordering::Release);
+    /// Merges sealed runs until each level has one. The columns that readers use are rebuilt before they see the result.
+    pub(crate) fn merge(&self, events: &Events) {
+        self.merge_locked(&self.lock(), events, true);
     }
 
-    /// Merges `run` into the tail, and each run that outgrows its level into the next.
-    fn push_down(&self, events: &Events, runs: &mut [Option<Arc<SortedRun>>; LEVELS], run: SortedRun) {
-        let mut run = Arc::new(run);
-        let mut room = self.tuning.tail;
-        for slot in &mut runs[..] {
-            if let Some(held) = slot.take() {
-                run = Arc::new(SortedRun::merged(events, &held, &run));
+    fn merge_locked(&self, _merging: &MutexGuard<'_, ()>, events: &Events, inherits_columns: bool) {
+        let sealed: Runs = self.levels.load().runs().filter(|run| self.level(run) > 0).cloned().collect();
+        // Each merged run, with the range of `sealed` that it replaces.
+        let mut merged: Vec<(Arc<SortedRun>, std::ops::Range<usize>)> = Vec::new();
+        for (at, run) in sealed.iter().enumerate().rev() {
+            let (mut run, mut inputs) = (run.clone(), at..at + 1);
+            while let Some((older, its_inputs)) =
+                merged.pop_if(|(older, _)| self.level(older) <= self.level(&run))
+            {
+                (run, inputs.end) = (Arc::new(SortedRun::merged(events, &older, &run)), its_inputs.end);
             }
-            if run.len() <= room {
-                *slot = Some(run);
-                return;
-            }
-            room = room.saturating_mul(self.tuning.ratio);
+            merged.push((run, inputs));
         }
-        runs[LEVELS - 1] = Some(run);
+        if merged.len() == sealed.len() {
+            return;
+        }
+        for (run, inputs) in merged.iter().filter(|(_, inputs)| inherits_columns && inputs.len() > 1) {
+            sealed[inputs.clone()].iter().for_each(|input| run.inherit_columns(events, input));
+        }
+        self.levels.rcu(|now| {
+            let newer = &now.runs[..now.runs.len() - sealed.len()];
+            let runs = newer.iter().chain(merged.iter().rev().map(|(run, _)| run)).cloned().collect();
+            Arc::new(SortedRuns { runs, upto: now.upto, earlier: now.earlier.clone() })
+        });
+    }
+
+    /// Builds the columns that readers have requested.
+    pub(crate) fn build_requested_columns(&self, events: &Events) {
+        let levels = self.levels.load_full();
+        let earlier = levels.earlier.iter().flat_map(|earlier| earlier.runs());
+        levels.runs().chain(earlier).for_each(|run| run.build_requested_columns(events));
+    }
+
+    /// The lowest level that has room for `run`; 0 is the tail.
+    fn level(&self, run: &SortedRun) -> usize {
+        let rooms = std::iter::successors(Some(self.tuning.tail), |room| room.checked_mul(self.tuning.ratio));
+        rooms.take(LEVELS).take_while(|room| *room < run.len()).count()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, ()> {
+        self.merging.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -122,24 +207,27 @@ mod tests {
     use crate::novelty::Event;
 
     #[test]
-    fn every_event_is_in_one_run_and_runs_keep_their_sizes() {
-        let (events, published) = (Events::new(), AtomicU32::new(0));
+    fn every_event_is_in_one_run_and_each_level_has_one_run_after_a_merge() {
+        let events = Events::new();
         let sorted = LayerIndex::new(Index::Eavt, Tuning { tail: 4, ratio: 2 });
         for i in 0..500_u32 {
             let e = EntityId(u64::from(i) * 7919 % 100);
             let datom = Datom { e, a: AttrId(1), v: Value::Long(i.into()), t: T(i.into()), added: true };
             events.push(Event::new(&datom, i, EventFlags::default()));
-            published.store(i + 1, Ordering::Release);
             if !i.is_multiple_of(3) {
                 continue;
             }
-            let levels = sorted.levels(&events, i + 1, &published);
+            sorted.extend(&events, i + 1, true);
+            let is_merged = i.is_multiple_of(7);
+            if is_merged {
+                sorted.merge(&events);
+            }
+            let levels = sorted.covering(i + 1).unwrap();
             let mut held: Vec<u32> = levels.runs().flat_map(|run| run.positions.iter().copied()).collect();
             held.sort_unstable();
             assert!(held.into_iter().eq(0..=i));
-            let room = (0..LEVELS as u32 - 1).map(|level| 4 << level);
-            let sizes = levels.runs.iter().map(|run| run.as_ref().map_or(0, |run| run.len()));
-            assert!(sizes.zip(room).all(|(size, room)| size <= room));
+            assert!(levels.runs.is_sorted_by(|newer, older| newer.t_min > older.t_max));
+            assert!(!is_merged || levels.runs.is_sorted_by(|x, y| sorted.level(x) < sorted.level(y)));
         }
     }
 }

@@ -6,7 +6,7 @@ use super::run_cursor::RunCursor;
 use super::transaction_table::TableCursor;
 use super::tree::TreeCursor;
 use crate::Result;
-use crate::attribute_columns::{EndedFacts, FactEvent, FactHistory, Window};
+use crate::attribute_columns::{FactEvent, FactHistory, Window};
 use crate::datoms::datom::DatomRef;
 use crate::datoms::range::{Columns, PackedBatch};
 use crate::datoms::value::ValueType;
@@ -44,24 +44,12 @@ impl Cursor {
         }
     }
 
-    /// Collects the facts of older sources that it retracts.
-    pub(crate) fn ended_facts(&self, ended_facts: &mut EndedFacts) {
-        if let Cursor::SortedRun(run) = self {
-            run.ended_facts(ended_facts);
-        }
-    }
-
     /// The retractions of a newer level, read in step with the rows of the `sources` interleaved sources.
     pub(crate) fn take_endings(&mut self, ty: Option<ValueType>, sources: usize) -> Option<LevelEndings> {
         match self {
             Cursor::Tree(tree) => tree.take_endings(ty, sources),
             _ => None,
         }
-    }
-
-    /// True if all its rows are newer than every level.
-    pub(crate) fn is_past_levels(&self) -> bool {
-        matches!(self, Cursor::SortedRun(run) if run.layer.t_offset > 0)
     }
 
     /// True if its rows are intervals, which a history view returns as a separate assertion and retraction.

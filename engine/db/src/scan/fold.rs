@@ -3,15 +3,16 @@
 //! With several sources, each row costs a comparison and a copy, and each lookup a search in every source. A view of
 //! the past also examines every row that it hides. With a fold, a row costs one copy and a lookup one access. An
 //! attribute is therefore folded once the number of rows read from its sources reaches its length. This at most doubles
-//! the work, and the cost is soon recovered.
+//! the work, and the cost is soon recovered. If the layer has a maintainer, readers request the fold instead of building
+//! it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::transaction_table::TableColumn;
-use super::{every_source, fill, woven};
+use super::{every_source, fill, from_fold, scanned_attribute};
 use crate::Result;
-use crate::attribute_columns::{AttributeColumns, AttributeValues, Window};
+use crate::attribute_columns::{AttributeColumns, AttributeValues, LayerWindow, Window};
 use crate::datoms::column::Column;
 use crate::datoms::id::AttrId;
 use crate::datoms::order::Index;
@@ -19,6 +20,7 @@ use crate::datoms::packed_column::PackedColumn;
 use crate::datoms::range::{Columns, PackedBatch, Range};
 use crate::novelty::SortedRun;
 use crate::novelty::fold_cache::{Built, Fold, FoldEntry, FoldKey};
+use crate::novelty::fold_changes::FoldChanges;
 use crate::sources::Sources;
 
 /// An attribute with more rows is not folded: the reader that builds the fold would wait too long.
@@ -27,6 +29,17 @@ const MOST_ROWS: u64 = 1 << 18;
 const MOST_LEAVES: usize = 64;
 /// Nor is one with more string data.
 const MOST_BYTES: usize = 16 << 20;
+/// A fold with changes is still fast, so it takes this many times as many reads to rebuild it.
+const PATCHED_DELAY: usize = 4;
+/// It takes this many times fewer if the changes will soon be too many, and the maintainer can rebuild it in time.
+const EXPIRING_ADVANCE: usize = 16;
+
+/// A fold that serves a view.
+pub(crate) struct UsableFold {
+    pub(crate) fold: Arc<Fold>,
+    /// the attribute's later events, and the part of them that the view includes; `None` if it includes none
+    pub(crate) changes: Option<(Arc<SortedRun>, LayerWindow)>,
+}
 
 impl Sources {
     /// The fold entry of `a` for this view; `None` if the view must resolve facts individually.
@@ -44,27 +57,67 @@ impl Sources {
         plain.then_some(FoldKey { index, a: a.0, past })
     }
 
-    /// The fold, if it is valid for this view. Builds it if it has become worthwhile. If the store fails during the
-    /// build, the sources are read as usual, since they may be cached.
+    /// The fold, if it serves this view. Builds or requests a new one if that has become worthwhile. If the store fails
+    /// during the build, the sources are read as usual, since they may be cached.
     pub(crate) fn folded(
         &self,
-        fold: &FoldEntry,
+        entry: &FoldEntry,
         index: Index,
         a: AttrId,
         window: &Window,
-    ) -> Option<Arc<Fold>> {
-        let shown = || self.shown_fold(fold, index, a, window);
-        if let Some(made) = shown() {
-            return Some(made);
+    ) -> Option<UsableFold> {
+        let usable = self.usable_fold(entry, window);
+        if !self.is_worth_building(entry, usable.as_ref(), index, a, window) {
+            return usable;
         }
-        if fold.worth.load(Ordering::Relaxed) == 0 {
-            fold.worth.store(self.worth_folding(index, a, window), Ordering::Relaxed);
+        let (key, layer) = (self.fold_key(index, a, window)?, &self.committed().layer);
+        if layer.maintainer.is_attached() {
+            entry.cool();
+            if layer.folds.request(key, window.hi) {
+                layer.maintainer.wake();
+            }
+            return usable;
         }
-        if !fold.is_worth_it() {
-            return None;
+        entry.make(|| self.make_fold(entry, key, window)).ok()?;
+        self.usable_fold(entry, window)
+    }
+
+    /// Builds the folds that readers have requested, each at the basis of its reader, which may still be running.
+    pub(crate) fn build_requested_folds(&self) {
+        let committed = self.committed();
+        committed.layer.folds.serve_requests(|key, t| {
+            // A reader with a newer value than this one may also use an older fold, unless it reads the past.
+            let hi = t.min(committed.upto).min(self.basis.0);
+            let Some(entry) = committed.layer.folds.find(key) else { return };
+            if key.past.is_none_or(|past| past == hi) {
+                let window = Window { lo: 0, hi, history: false, read: hi, careful: false };
+                // If the store fails, so do the readers, which report it. They will request the fold again.
+                let _ = entry.make(|| self.make_fold(&entry, key, &window));
+            }
+        });
+    }
+
+    fn is_worth_building(
+        &self,
+        entry: &FoldEntry,
+        usable: Option<&UsableFold>,
+        index: Index,
+        a: AttrId,
+        window: &Window,
+    ) -> bool {
+        let (layer, heat) = (&self.committed().layer, entry.heat());
+        let heat = match usable.map(|usable| &usable.changes) {
+            None => heat,
+            Some(None) => return false,
+            Some(Some((run, _))) if run.len() > layer.tuning.tail / 2 && layer.maintainer.is_attached() => {
+                heat.saturating_mul(EXPIRING_ADVANCE)
+            }
+            Some(Some(_)) => heat / PATCHED_DELAY,
+        };
+        if entry.worth.load(Ordering::Relaxed) == 0 {
+            entry.worth.store(self.worth_folding(index, a, window), Ordering::Relaxed);
         }
-        fold.make(|| self.make_fold(index, a, window)).ok()?;
-        shown()
+        heat >= entry.worth.load(Ordering::Relaxed)
     }
 
     /// The number of rows read after which an attribute is folded.
@@ -81,16 +134,22 @@ impl Sources {
     }
 
     /// The fold of `a` for this view, if it is already built.
-    pub(crate) fn ready_fold(&self, index: Index, a: AttrId, window: &Window) -> Option<Arc<Fold>> {
-        let fold = self.committed().layer.folds.find(self.fold_key(index, a, window)?)?;
-        self.shown_fold(&fold, index, a, window)
+    pub(crate) fn ready_fold(&self, index: Index, a: AttrId, window: &Window) -> Option<UsableFold> {
+        let entry = self.committed().layer.folds.find(self.fold_key(index, a, window)?)?;
+        self.usable_fold(&entry, window)
     }
 
-    /// The built fold, if the attribute has no events between the fold's t and the view's.
-    fn shown_fold(&self, fold: &FoldEntry, index: Index, a: AttrId, window: &Window) -> Option<Arc<Fold>> {
-        let unchanged = |made: &Fold| made.events == Some(self.committed_events(index, a).0);
-        let shows = |made: &Arc<Fold>| made.hi == window.hi || (made.hi < window.hi && unchanged(made));
-        fold.made().clone().filter(shows)
+    /// The built fold, unless it is newer than the view or the attribute has changed too often since.
+    fn usable_fold(&self, entry: &FoldEntry, window: &Window) -> Option<UsableFold> {
+        let fold = entry.made().clone().filter(|fold| fold.hi <= window.hi)?;
+        if fold.hi == window.hi {
+            return Some(UsableFold { fold, changes: None });
+        }
+        let collected = fold.changes.upto(self.committed(), window.hi)?;
+        let changes = collected.run.as_ref().zip(LayerWindow::of(window, self.committed()));
+        let changes =
+            changes.filter(|(run, span)| run.t_min <= span.hi).map(|(run, span)| (run.clone(), span));
+        Some(UsableFold { fold, changes })
     }
 
     /// True unless the view is current and its only source is one novelty run, whose lines are as fast as a fold. In a
@@ -107,24 +166,17 @@ impl Sources {
         runs + self.trees(index, window).len()
     }
 
-    /// The number of committed, sorted events for `a`, and the last t of the runs that contain any.
-    fn committed_events(&self, index: Index, a: AttrId) -> (usize, u64) {
-        let line = self.committed();
-        let (mut events, mut last) = (0, 0);
-        for run in line.layer.sorted_runs(index, line.end).runs() {
-            let rows = run.rows_of(line.layer.events(), a.0).len();
-            if rows > 0 {
-                (events, last) = (events + rows, last.max(line.layer.t_offset + u64::from(run.t_max)));
-            }
-        }
-        (events, last)
-    }
-
-    fn make_fold(&self, index: Index, a: AttrId, window: &Window) -> Result<Built> {
+    /// Folds the attribute from its previous fold if possible, and otherwise from its sources.
+    fn make_fold(&self, entry: &FoldEntry, key: FoldKey, window: &Window) -> Result<Built> {
+        let (index, a) = (key.index, AttrId(key.a));
         let range = of_attribute(index, a);
         let ty = self.value_type(a);
         let columns = Columns::E.with(Columns::V).with(Columns::T);
-        let mut rows = every_source(self, &range, woven(&range, window), window, columns, None)?;
+        let attribute = scanned_attribute(self, &range, window);
+        let mut rows = match attribute.zip(self.usable_fold(entry, window)) {
+            Some((attribute, usable)) => from_fold(self, &range, attribute, usable),
+            None => every_source(self, &range, attribute, window, None)?,
+        };
         let (mut e, mut v, mut t) = (Vec::new(), PackedColumn::of(ty), Vec::new());
         let (mut batch, mut bytes) = (PackedBatch::of_type(ty), 0);
         loop {
@@ -144,14 +196,11 @@ impl Sources {
         let base = t.iter().copied().min().unwrap_or(window.hi);
         let relative: Option<Box<[u32]>> = t.iter().map(|t| u32::try_from(t - base).ok()).collect();
         let (Some(t), Some(values)) = (relative, v.into_column().compact()) else { return Ok(Built::Never) };
-        let (events, last) = self.committed_events(index, a);
-        // For a t before the index root, the trees may also have later events.
-        let last = last.max(self.committed().layer.t_offset);
         let attribute = [AttributeValues::new(a.0, 0..e.len(), values.into())];
         let lines = AttributeColumns::of_columns(e.into(), t, None, attribute.into(), index);
-        let (hi, events) = (window.hi, (last <= window.hi).then_some(events));
-        Ok(match self.committed().layer.folds.reserve(lines.weight()) {
-            Some(_reservation) => Built::Fold(Arc::new(Fold { lines, base, hi, events, _reservation })),
+        let (hi, changes) = (window.hi, FoldChanges::new(index, a.0, window.hi));
+        Ok(match self.committed().layer.folds.reserve(key, lines.weight()) {
+            Some(_reservation) => Built::Fold(Arc::new(Fold { lines, base, hi, changes, _reservation })),
             None => Built::NoRoom { rows: lines.e.len() },
         })
     }

@@ -21,7 +21,6 @@ use crate::datoms::range::{Columns, PackedBatch};
 pub(crate) struct Merge {
     index: Index,
     window: Window,
-    columns: Columns,
     cursors: Vec<Cursor>,
     /// the sources that have rows left, sorted by head; any others have yet to be loaded and inserted
     order: SmallVec<[usize; 8]>,
@@ -29,21 +28,21 @@ pub(crate) struct Merge {
 }
 
 impl Merge {
-    pub(crate) fn new(index: Index, window: Window, columns: Columns, cursors: Vec<Cursor>) -> Merge {
+    pub(crate) fn new(index: Index, window: Window, cursors: Vec<Cursor>) -> Merge {
         let unplaced = (0..cursors.len()).collect();
-        Merge { index, window, columns, cursors, order: SmallVec::new(), unplaced }
+        Merge { index, window, cursors, order: SmallVec::new(), unplaced }
     }
 
     /// Emits rows until the batch is full or the sources are exhausted.
-    pub(crate) fn fill(&mut self, batch: &mut PackedBatch) -> Result<()> {
+    pub(crate) fn fill(&mut self, columns: Columns, batch: &mut PackedBatch) -> Result<()> {
         while !fill::is_full(batch) {
             self.place()?;
             let Some(&least) = self.order.first() else { return Ok(()) };
             let ties = self.ties();
             if ties > 1 || self.window.careful || self.cursors[least].shows_facts_only(&self.window) {
-                self.fact(ties, batch);
+                self.fact(ties, columns, batch);
             } else {
-                self.stretch(batch)?;
+                self.stretch(columns, batch)?;
             }
         }
         Ok(())
@@ -74,25 +73,25 @@ impl Merge {
         1 + others.iter().take_while(|&&other| self.cmp_head(other, &head) == Ordering::Equal).count()
     }
 
-    fn stretch(&mut self, batch: &mut PackedBatch) -> Result<()> {
+    fn stretch(&mut self, columns: Columns, batch: &mut PackedBatch) -> Result<()> {
         let least = self.order.remove(0);
         self.unplaced.push(least);
         let Some(&next) = self.order.first() else {
-            return self.cursors[least].emit(None, self.columns, &self.window, batch);
+            return self.cursors[least].emit(None, columns, &self.window, batch);
         };
         let [cursor, next] = self.cursors.get_disjoint_mut([least, next]).expect("two different sources");
-        cursor.emit(next.head().as_ref(), self.columns, &self.window, batch)
+        cursor.emit(next.head().as_ref(), columns, &self.window, batch)
     }
 
     /// Resolves and emits the fact at the head of the first `ties` sources, and advances past it.
-    fn fact(&mut self, ties: usize, batch: &mut PackedBatch) {
+    fn fact(&mut self, ties: usize, columns: Columns, batch: &mut PackedBatch) {
         let mut marks = FactHistory::new();
         let mut passed: SmallVec<[usize; 8]> = SmallVec::new();
         passed.extend(self.order[..ties].iter().map(|&at| self.cursors[at].peek_fact(&mut marks)));
         self.window.net(&mut marks);
         let head = self.cursors[self.order[0]].head().expect("a placed source has a head");
         for mark in &marks {
-            fill::row(batch, self.columns, &DatomRef { t: T(mark.t), added: mark.added, ..head });
+            fill::row(batch, columns, &DatomRef { t: T(mark.t), added: mark.added, ..head });
         }
         self.unplaced.extend(self.order.drain(..ties));
         for (&at, rows) in self.unplaced.iter().zip(passed) {

@@ -1,16 +1,16 @@
 //! A part of a run of novelty as a sorted source.
 
 use std::cmp::Ordering;
-use std::ops::Bound;
+use std::ops::{Bound, Range as Rows};
 use std::sync::Arc;
 
 use super::SOURCE_ROWS;
-use crate::attribute_columns::{EndedFacts, FactEvent, FactHistory, LayerWindow, VisibleRows};
+use crate::attribute_columns::{FactEvent, FactHistory, LayerWindow, VisibleRows};
 use crate::datoms::datom::DatomRef;
 use crate::datoms::gallop::gallop;
 use crate::datoms::order::Index;
-use crate::datoms::range::Range;
-use crate::novelty::{Event, Layer, SeekKey, SortedRun};
+use crate::datoms::range::{Key, PackedBatch, Range};
+use crate::novelty::{Event, KeyHash, Layer, SeekKey, SortedRun};
 
 /// A part of a run.
 pub(crate) struct RunCursor {
@@ -29,7 +29,7 @@ pub(crate) struct RunCursor {
 }
 
 impl RunCursor {
-    /// The rows of `run` in `range`; `None` when there are none.
+    /// The rows of `run` in `range`, or those of its net run if the view allows; `None` when there are none.
     pub(crate) fn open(
         layer: &Arc<Layer>,
         run: &Arc<SortedRun>,
@@ -37,10 +37,10 @@ impl RunCursor {
         range: &Range,
         history: bool,
     ) -> Option<Self> {
-        if run.t_min > span.read {
+        if run.t_min > span.read || only_key(range).is_some_and(|key| !run.may_have(key)) {
             return None;
         }
-        let events = layer.events();
+        let (run, events) = (run.for_view(&span, history), layer.events());
         let a = range.attribute().filter(|_| range.index != Index::Eavt).map(|a| a.0);
         if a.is_some_and(|a| run.rows_of(events, a).is_empty()) {
             return None;
@@ -51,17 +51,25 @@ impl RunCursor {
             Bound::Excluded(key) => run.upper(events, &SeekKey::of(key)),
         };
         let end = match &range.end {
-            end if *end == range.start && *end != Bound::Unbounded => match end {
-                Bound::Included(key) => run.upper_near(events, &SeekKey::of(key), at),
-                _ => at,
-            },
+            // Equal keys may differ in the scale of a decimal, and then denote different positions.
+            Bound::Included(key) if range.end == range.start && !has_scale(key) => {
+                run.upper_near(events, &SeekKey::of(key), at)
+            }
             Bound::Unbounded => run.len(),
             Bound::Included(key) => run.upper(events, &SeekKey::of(key)),
             Bound::Excluded(key) => run.lower(events, &SeekKey::of(key)),
         };
         let clear = (run.plain || history) && span.covers(run);
-        let (layer, run) = (layer.clone(), run.clone());
-        (at < end).then_some(RunCursor { layer, run, at, end, span, clear, skips: false, a })
+        (at < end).then(|| RunCursor {
+            layer: layer.clone(),
+            run: run.clone(),
+            at,
+            end,
+            span,
+            clear,
+            skips: false,
+            a,
+        })
     }
 
     /// Prepares for a read by a non-history view: frequently read rows are converted to columns, and invisible rows are
@@ -69,32 +77,38 @@ impl RunCursor {
     pub(crate) fn warm(&mut self, careful: bool) {
         if let Some(a) = self.a {
             let rows = (self.end - self.at).max(SOURCE_ROWS);
-            self.run.seen(self.layer.events(), a, &self.span, self.layer.tuning.tail, rows);
+            self.run.seen(&self.layer, a, &self.span, rows);
         }
         self.skips = !careful && !self.span.covers(&self.run);
         self.go_to(self.at);
     }
 
-    pub(super) fn ended_facts(&self, ended_facts: &mut EndedFacts) {
+    /// Appends the entity and value of each fact in `rows` that the run retracts from an older source within the view.
+    pub(super) fn ended_facts(&self, rows: Rows<usize>, ended: &mut PackedBatch) {
         if self.run.plain {
             return;
         }
-        let absolute = |t: u32| (t <= self.span.hi).then(|| self.layer.t_offset + u64::from(t));
         let Some(seen) = self.lines() else {
-            return self.run.ended_facts(self.layer.events(), self.at..self.end, |event, t| {
-                absolute(t).into_iter().for_each(|t| ended_facts.push(event.e, event.v(), t));
+            return self.run.ended_facts(self.layer.events(), rows, |event, t| {
+                if t <= self.span.hi {
+                    ended.e.push(event.e);
+                    ended.v.push(event.v());
+                    ended.rows += 1;
+                }
             });
         };
         let Some((lines, of)) = self.a.and_then(|a| seen.ended_facts(a)) else { return };
-        for line in lines.line_at(self.at)..lines.line_at(self.end) {
-            if let Some(t) = absolute(lines.t[line]) {
-                ended_facts.push_with(
-                    lines.e[line],
-                    |values| values.extend_range(&of.values, line..line + 1),
-                    t,
-                );
-            }
-        }
+        let all = lines.line_at(rows.start) as u32..lines.line_at(rows.end) as u32;
+        let chosen: Vec<u32> = all.filter(|line| lines.t[*line as usize] <= self.span.hi).collect();
+        ended.e.extend(chosen.iter().map(|line| lines.e[*line as usize]));
+        ended.v.extend_rows(&of.values, &chosen);
+        ended.rows += chosen.len();
+    }
+
+    /// The row after the facts that the next `rows` rows belong to.
+    pub(super) fn end_of_facts(&self, rows: usize) -> usize {
+        let end = self.end.min(self.at + rows);
+        gallop(end..self.end, |row| self.event(row).same_fact(self.event(end - 1)))
     }
 
     /// Moves the head to row `at`, or to the next visible row.
@@ -143,4 +157,16 @@ impl RunCursor {
         }
         rows
     }
+}
+
+/// The filter key that all rows of `range` have, if there is one.
+fn only_key(range: &Range) -> Option<KeyHash> {
+    let e = range.common(|key| key.e.as_ref()).map(|e| e.0);
+    let v = (range.index == Index::Avet).then(|| range.common(|key| key.v.as_ref())).flatten();
+    let prefix = SeekKey { e, a: range.attribute().map(|a| a.0), v: v.map(|v| v.as_ref()) };
+    KeyHash::of_prefix(range.index, &prefix)
+}
+
+fn has_scale(key: &Key) -> bool {
+    key.v.as_ref().is_some_and(|v| v.as_ref().has_scale())
 }

@@ -1,12 +1,10 @@
-//! Interleaves several sources of one attribute, one batch at a time. Each source has already applied its own
-//! retractions.
+//! Interleaves the trees of one attribute, one batch at a time. Novelty is applied afterwards ([`super::patch`]).
 //!
-//! A source cannot know that a newer source has retracted one of its facts. These retractions are the ended facts of
-//! newer runs (see [`crate::attribute_columns::AttributeColumns`]), which are few and sorted, and the closed intervals
-//! of newer levels. They are removed from each source's batch first. The remaining rows are disjoint, and are ordered
-//! by comparing dense columns.
+//! A tree cannot know that a newer level has retracted one of its facts. The closed intervals of newer levels are
+//! therefore removed from each source's batch first. The remaining rows are disjoint, and are ordered by comparing dense
+//! columns.
 //!
-//! Sources alternate row by row when a tenth of the data is in novelty, or when a view of the past reads both the
+//! Sources alternate row by row when much of the data is in a newer level, or when a view of the past reads both the
 //! current and the history trees. A row then costs one or two comparisons, whereas the general merge ([`super::merge`])
 //! needs a search.
 
@@ -17,32 +15,20 @@ use smallvec::SmallVec;
 use super::cursor::Cursor;
 use super::fill;
 use super::level_endings::LevelEndings;
+use super::patch::{ScannedAttribute, copy_rows};
 use crate::Result;
-use crate::attribute_columns::{EndedFacts, RowOrder, RowPlace, Window};
+use crate::attribute_columns::{RowOrder, RowPlace, Window};
+use crate::datoms::id::AttrId;
 use crate::datoms::range::{BATCH_ROWS, Columns, PackedBatch};
-use crate::datoms::value::ValueType;
 
 /// Interleaves the sources of one attribute.
-pub(crate) struct Weave {
+pub(super) struct Weave {
+    a: AttrId,
     order: RowOrder,
     window: Window,
-    columns: Columns,
     strands: Vec<SourceRows>,
-    ended: Ended,
-}
-
-/// The facts of older sources that newer sources have retracted.
-pub(crate) struct Ended {
-    /// by runs of novelty
-    pub(crate) facts: EndedFacts,
-    /// by newer levels
-    pub(crate) level_endings: Vec<LevelEndings>,
-}
-
-impl Ended {
-    fn is_empty(&self) -> bool {
-        self.facts.is_empty() && self.level_endings.is_empty()
-    }
+    /// the facts of older levels that newer levels have retracted
+    level_endings: Vec<LevelEndings>,
 }
 
 /// Consecutive rows of one source.
@@ -58,8 +44,6 @@ struct SourceRows {
     cursor: Cursor,
     batch: PackedBatch,
     at: usize,
-    /// the first ended fact that can match a remaining row
-    next_ended: usize,
 }
 
 impl SourceRows {
@@ -69,60 +53,53 @@ impl SourceRows {
 }
 
 impl Weave {
-    pub(crate) fn new(
-        order: RowOrder,
-        window: Window,
-        columns: Columns,
-        ty: Option<ValueType>,
-        cursors: Vec<Cursor>,
-        ended: Ended,
-    ) -> Weave {
-        let strand = |(number, cursor)| {
-            let batch = PackedBatch::of_type(ty);
-            SourceRows { number, cursor, batch, at: 0, next_ended: 0 }
-        };
+    pub(super) fn new(attribute: ScannedAttribute, mut cursors: Vec<Cursor>) -> Weave {
+        let (ScannedAttribute { a, ty, order, window }, sources) = (attribute, cursors.len());
+        let level_endings =
+            cursors.iter_mut().filter_map(|cursor| cursor.take_endings(ty, sources)).collect();
+        let strand = |(number, cursor)| SourceRows { number, cursor, batch: PackedBatch::of_type(ty), at: 0 };
         let strands = cursors.into_iter().enumerate().map(strand).collect();
-        Weave { order, window, columns, strands, ended }
+        Weave { a, order, window, strands, level_endings }
     }
 
     /// The columns to read from each source.
-    fn wanted(&self) -> Columns {
-        let wanted = self.columns.with(Columns::E);
+    fn wanted(&self, columns: Columns) -> Columns {
+        let wanted = columns.with(Columns::E);
         let wanted = if self.order == RowOrder::Entity { wanted } else { wanted.with(Columns::V) };
-        if self.ended.is_empty() { wanted } else { wanted.with(Columns::T) }
+        if self.level_endings.is_empty() { wanted } else { wanted.with(Columns::T) }
     }
 
-    /// Emits rows until the batch is full or the sources are exhausted.
-    pub(crate) fn fill(&mut self, batch: &mut PackedBatch) -> Result<()> {
+    /// Emits rows until the batch is full or the sources are exhausted. A later call may not request more columns.
+    pub(super) fn fill(&mut self, columns: Columns, batch: &mut PackedBatch) -> Result<()> {
         while !fill::is_full(batch) {
             for strand in 0..self.strands.len() {
-                self.refill(strand)?;
+                self.refill(strand, columns)?;
             }
             self.strands.retain(|strand| strand.at < strand.batch.rows);
             if self.strands.is_empty() {
                 return Ok(());
             }
-            let chosen = self.choose(BATCH_ROWS - batch.rows);
-            self.give_out(&chosen, batch);
+            for RowRange { source, rows } in self.choose(BATCH_ROWS - batch.rows) {
+                copy_rows(&self.strands[source].batch, rows, self.a, columns, batch);
+            }
         }
         Ok(())
     }
 
     /// Refills the buffer of a source that has emitted all its rows. It stays empty if the source is exhausted.
-    fn refill(&mut self, strand: usize) -> Result<()> {
-        let (wanted, order) = (self.wanted(), self.order);
-        let SourceRows { number, cursor, batch, at, next_ended } = &mut self.strands[strand];
+    fn refill(&mut self, strand: usize, columns: Columns) -> Result<()> {
+        let (wanted, order) = (self.wanted(columns), self.order);
+        let SourceRows { number, cursor, batch, at } = &mut self.strands[strand];
         while *at == batch.rows {
             batch.drop_all();
             *at = 0;
             cursor.load()?;
             if cursor.head().is_none() {
-                self.ended.level_endings.iter_mut().for_each(|endings| endings.end(*number));
+                self.level_endings.iter_mut().for_each(|endings| endings.end(*number));
                 return Ok(());
             }
             cursor.emit(None, wanted, &self.window, batch)?;
-            self.ended.facts.take_out(order, next_ended, batch);
-            for endings in &mut self.ended.level_endings {
+            for endings in &mut self.level_endings {
                 endings.take_out(order, *number, batch)?;
             }
         }
@@ -173,28 +150,6 @@ impl Weave {
         while at + 1 < order.len() && self.order.cmp(self.strands[order[at + 1]].head(), head).is_lt() {
             order.swap(at, at + 1);
             at += 1;
-        }
-    }
-
-    fn give_out(&self, chosen: &[RowRange], batch: &mut PackedBatch) {
-        for RowRange { source, rows } in chosen {
-            let from = &self.strands[*source].batch;
-            batch.rows += rows.len();
-            if self.columns.has(Columns::E) {
-                batch.e.extend_from_slice(&from.e[rows.clone()]);
-            }
-            if self.columns.has(Columns::A) {
-                batch.a.extend_from_slice(&from.a[rows.clone()]);
-            }
-            if self.columns.has(Columns::T) {
-                batch.t.extend_from_slice(&from.t[rows.clone()]);
-            }
-            if self.columns.has(Columns::ADDED) {
-                batch.added.resize(batch.added.len() + rows.len(), true);
-            }
-            if self.columns.has(Columns::V) {
-                batch.v.extend_range(&from.v, rows.clone());
-            }
         }
     }
 }

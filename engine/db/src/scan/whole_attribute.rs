@@ -4,6 +4,7 @@
 use std::ops::{Bound, Range as Rows};
 use std::sync::Arc;
 
+use super::fold::UsableFold;
 use super::{SOURCE_ROWS, fill};
 use crate::attribute_columns::{AttributeColumns, AttributeValues, LayerWindow, VisibleRows, Window};
 use crate::datoms::column::Column;
@@ -29,6 +30,8 @@ pub(crate) enum WholeAttribute {
 pub(crate) enum BestSource {
     /// one contiguous source
     Whole(WholeAttribute),
+    /// a fold and the changes since, with the entry that a newer fold would be in
+    Patched(UsableFold, Arc<FoldEntry>),
     /// all its sources, with the fold entry that could replace them
     Several(Option<Arc<FoldEntry>>),
 }
@@ -39,10 +42,11 @@ impl Sources {
         if let Some(whole) = self.sole_run(index, a, window) {
             return BestSource::Whole(whole);
         }
-        let fold = self.fold_entry(index, a, window);
-        match fold.as_ref().and_then(|fold| self.folded(fold, index, a, window)) {
-            Some(folded) => BestSource::Whole(WholeAttribute::Fold(folded)),
-            None => BestSource::Several(fold),
+        let Some(entry) = self.fold_entry(index, a, window) else { return BestSource::Several(None) };
+        match self.folded(&entry, index, a, window) {
+            Some(UsableFold { fold, changes: None }) => BestSource::Whole(WholeAttribute::Fold(fold)),
+            Some(usable) => BestSource::Patched(usable, entry),
+            None => BestSource::Several(Some(entry)),
         }
     }
 
@@ -67,10 +71,13 @@ impl Sources {
             return None;
         }
         let line = self.committed();
+        let span = LayerWindow::of(window, line)?;
         let levels = line.layer.sorted_runs(index, line.end);
-        let mut runs = levels.runs().filter(|run| !run.rows_of(line.layer.events(), a.0).is_empty());
-        let (Some(run), None) = (runs.next(), runs.next()) else { return None };
-        let span = LayerWindow::of(window, line).filter(|span| span.covers(run))?;
+        let runs = levels.runs().filter(|run| run.t_min <= span.hi).map(|run| run.for_view(&span, false));
+        let mut runs = runs.filter(|run| !run.rows_of(line.layer.events(), a.0).is_empty());
+        let (Some(run), None) = (runs.next().filter(|run| span.covers(run)), runs.next()) else {
+            return None;
+        };
         let seen = run.ready(a.0, &span)?;
         Some(read(run, span, seen))
     }
@@ -93,7 +100,9 @@ impl Sources {
         };
         match self.in_sole_run(index, a, &window, |_, _, seen| show(seen.lines)) {
             Some(found) => found,
-            None => show(&self.ready_fold(index, a, &window)?.lines),
+            None => show(
+                &self.ready_fold(index, a, &window).filter(|usable| usable.changes.is_none())?.fold.lines,
+            ),
         }
     }
 
@@ -109,14 +118,14 @@ impl Sources {
         let Some(span) = LayerWindow::of(&window, line) else { return };
         let mut sources = self.trees(index, &window).len();
         for run in line.layer.sorted_runs(index, line.end).runs() {
+            let run = run.for_view(&span, false);
             if !run.rows_of(line.layer.events(), a.0).is_empty() {
-                run.seen(line.layer.events(), a.0, &span, line.layer.tuning.tail, SOURCE_ROWS);
+                run.seen(&line.layer, a.0, &span, SOURCE_ROWS);
                 sources += 1;
             }
         }
         if self.gains_by_fold(sources, &window) {
-            // Single-key lookups are fast without a fold, and the next event invalidates it, so it takes many reads to
-            // pay off.
+            // Single-key lookups are fast without a fold, so it takes many of them to pay for one.
             fold.warm(sources);
             self.folded(&fold, index, a, &window);
         }

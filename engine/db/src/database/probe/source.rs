@@ -1,23 +1,17 @@
 //! Sources for batched lookups: forward cursors over the rows of one attribute in one run or tree.
 
 use std::borrow::Cow;
-use std::cmp::Ordering;
 use std::ops::Range;
-use std::sync::Arc;
 
 use smallvec::SmallVec;
 
+use super::run::RunSource;
 use super::tree::TreeSource;
 use crate::Result;
-use crate::attribute_columns::{
-    AttributeValues, EndedFacts, FactEvent, FactHistory, LayerWindow, VisibleRows, Window, within,
-};
+use crate::attribute_columns::{AttributeValues, EndedFacts, FactEvent, FactHistory, VisibleRows, within};
 use crate::datoms::column::Column;
-use crate::datoms::gallop::gallop;
 use crate::datoms::range::PackedProbe;
-use crate::datoms::value::{Value, ValueRef, ValueType};
-use crate::novelty::{Event, Layer, LayerView, SortedRun};
-use crate::scan::SOURCE_ROWS;
+use crate::datoms::value::{Value, ValueRef};
 use crate::scan::tree::push_marks;
 use crate::scan::trees::TreeRow;
 
@@ -62,9 +56,9 @@ impl LookupKeys<'_> {
         }
     }
 
-    /// True if the keys include decimals or tuples, which can match several index positions, one per scale.
+    /// True if the keys include decimals, also within tuples, which can match several index positions, one per scale.
     pub(super) fn have_scales(&self) -> bool {
-        let scaled = |v: &Value| matches!(v.value_type(), ValueType::BigDec | ValueType::Tuple);
+        let scaled = |v: &Value| v.as_ref().has_scale();
         match self {
             LookupKeys::Values(values) => {
                 matches!(&**values, Column::Mixed(values) if values.iter().any(scaled))
@@ -117,7 +111,7 @@ impl<'a> ProbeSource<'a> {
     /// Appends the indexes of the keys for which this source has rows.
     pub(super) fn touched(&mut self, keys: &LookupKeys<'_>, touched: &mut Vec<u32>) -> Result<()> {
         match self {
-            ProbeSource::SortedRun(run) => run.each_key(keys, |_, key, _| touched.push(key as u32)),
+            ProbeSource::SortedRun(run) => run.each_key(keys, |key, _| touched.push(key as u32)),
             ProbeSource::Tree(tree) => tree.each_row(keys, |key, _, _| touched.push(key))?,
         }
         Ok(())
@@ -139,10 +133,18 @@ impl<'a> ProbeSource<'a> {
         }
     }
 
-    /// True for a simple source that retracts facts of other sources.
+    /// The indexes of the keys that this source may have; `None` for all of them.
+    pub(super) fn candidates(&self, keys: &LookupKeys<'_>) -> Option<Vec<u32>> {
+        match self {
+            ProbeSource::SortedRun(run) => run.candidates(keys),
+            ProbeSource::Tree(_) => None,
+        }
+    }
+
+    /// True if this source, which must be simple, may retract facts of other sources.
     pub(super) fn closes(&self) -> bool {
         match self {
-            ProbeSource::SortedRun(run) => run.simple && run.closes,
+            ProbeSource::SortedRun(run) => run.closes,
             ProbeSource::Tree(tree) => tree.closes,
         }
     }
@@ -153,70 +155,30 @@ impl<'a> ProbeSource<'a> {
         keys: &LookupKeys<'_>,
         ended_facts: &mut EndedFacts,
     ) -> Result<Vec<u32>> {
-        let run = match self {
-            ProbeSource::Tree(tree) => return tree.ended_facts(keys, ended_facts),
-            ProbeSource::SortedRun(run) => run,
-        };
-        let mut found = Vec::new();
-        let Some((lines, of)) = run.run.ready(run.a, &run.span).and_then(|seen| seen.ended_facts(run.a))
-        else {
-            return Ok(found);
-        };
-        let first = of.at.start;
-        let mut hit = |key: u32, line: u32| {
-            let t = lines.t[first + line as usize];
-            if t <= run.span.hi {
-                let line = line as usize;
-                ended_facts.push_with(
-                    lines.e[first + line],
-                    |values| values.extend_range(&of.values, line..line + 1),
-                    run.layer.t_offset + u64::from(t),
-                );
-                found.push(key);
-            }
-        };
-        match keys {
-            LookupKeys::Entities(keys) => of.find_entities(&lines.e, keys, &mut hit),
-            LookupKeys::Values(keys) => of.find_values(keys, 0..keys.len(), &mut hit),
+        match self {
+            ProbeSource::SortedRun(run) => Ok(run.ended_facts(keys, ended_facts)),
+            ProbeSource::Tree(tree) => tree.ended_facts(keys, ended_facts),
         }
-        Ok(found)
     }
 
     /// Looks up all keys in a simple source that has not been advanced yet.
-    pub(super) fn seek_all(
-        &mut self,
+    pub(super) fn find_all(
+        &self,
         keys: &LookupKeys<'_>,
         with_t: bool,
         probe: &mut PackedProbe,
     ) -> Result<()> {
-        let run = match self {
-            ProbeSource::Tree(tree) => return tree.find_all(keys, with_t, probe),
-            ProbeSource::SortedRun(run) => run,
-        };
-        if let Some(seen) = run.run.ready(run.a, &run.span) {
-            run.find_lines(seen, keys, with_t, probe);
-            return Ok(());
+        match self {
+            ProbeSource::SortedRun(run) => run.find_all(keys, with_t, probe),
+            ProbeSource::Tree(tree) => tree.find_all(keys, with_t, probe)?,
         }
-        run.each_key(keys, |run, i, rows| {
-            let key = keys.wanted(i);
-            for event in (run.at..run.at + rows).map(|row| run.event(row)) {
-                match key.v {
-                    _ if !run.span.shows(event) => {}
-                    None => probe.push_value(i, event.v(), run.t(event), with_t),
-                    Some(_) => probe.push_entity(i, event.e, run.t(event), with_t),
-                }
-            }
-        });
         Ok(())
     }
 
     /// Emits row `i` of the current key.
     pub(super) fn show(&self, i: usize, found: &mut impl FnMut(u64, ValueRef<'_>, u64)) {
         match self {
-            ProbeSource::SortedRun(run) => {
-                let event = run.event(run.at + i);
-                found(event.e, event.v(), run.t(event));
-            }
+            ProbeSource::SortedRun(run) => run.show(i, found),
             ProbeSource::Tree(tree) => {
                 let (leaf, i) = tree.row(i);
                 found(leaf.e(i).0, leaf.v(i), leaf.t(i).0);
@@ -289,115 +251,5 @@ pub(super) fn find_lines(
     }
     if with_t {
         probe.t.extend(hits.iter().map(|line| base + u64::from(lines.t[first + *line as usize])));
-    }
-}
-
-/// The rows of one attribute in one run, from the current key on.
-pub(super) struct RunSource<'a> {
-    layer: &'a Layer,
-    run: Arc<SortedRun>,
-    at: usize,
-    end: usize,
-    span: LayerWindow,
-    clear: bool,
-    simple: bool,
-    /// simple, but retracts facts of older sources
-    closes: bool,
-    a: u32,
-}
-
-impl<'a> RunSource<'a> {
-    pub(super) fn open(
-        held: &'a LayerView,
-        run: &Arc<SortedRun>,
-        span: LayerWindow,
-        a: u32,
-        window: &Window,
-        keys: usize,
-    ) -> Option<RunSource<'a>> {
-        if run.t_min > span.read {
-            return None;
-        }
-        let layer = &*held.layer;
-        let Range { start: at, end } = run.rows_of(layer.events(), a);
-        if at == end {
-            return None;
-        }
-        let clear = run.plain && span.covers(run) && !window.careful;
-        let reading = (keys * SOURCE_ROWS).min(end - at);
-        let seen = run.seen(layer.events(), a, &span, layer.tuning.tail, reading);
-        let ends_nothing = run.plain || seen.is_some_and(|seen| seen.ends_nothing(a, &span));
-        let closes = !ends_nothing && seen.is_some();
-        let simple = !window.careful && (ends_nothing || closes);
-        Some(RunSource { layer, run: run.clone(), at, end, span, clear, simple, closes, a })
-    }
-
-    /// If `twice`, marks that another source may contain the same facts.
-    pub(super) fn or_twice(self, twice: bool) -> RunSource<'a> {
-        RunSource { simple: self.simple && !twice, ..self }
-    }
-
-    /// Looks up all keys in the run's lines.
-    fn find_lines(
-        &self,
-        seen: VisibleRows<'_>,
-        keys: &LookupKeys<'_>,
-        with_t: bool,
-        probe: &mut PackedProbe,
-    ) {
-        if let Some(of) = seen.lines.of(self.a) {
-            find_lines(seen, of, self.layer.t_offset, keys, 0..keys.len(), with_t, probe);
-        }
-    }
-
-    fn event(&self, i: usize) -> &'a Event {
-        &self.layer.events()[self.run.positions[i] as usize]
-    }
-
-    /// Advances to each key that has rows, and calls `visit` with the key index and the row count.
-    fn each_key(&mut self, keys: &LookupKeys<'_>, mut visit: impl FnMut(&Self, usize, usize)) {
-        let mut key = 0;
-        while key < keys.len() {
-            let rows = self.seek(&keys.wanted(key));
-            if rows > 0 {
-                visit(self, key, rows);
-            } else if self.at == self.end {
-                return;
-            }
-            // A recent run has few rows relative to the number of keys.
-            let next = self.event(self.at);
-            key = gallop(key + 1..keys.len(), |key| match keys {
-                LookupKeys::Entities(entities) => entities[key] < next.e,
-                LookupKeys::Values(values) => values.get(key).cmp_class(&next.v()).is_lt(),
-            });
-        }
-    }
-
-    fn seek(&mut self, key: &LookupKey<'_>) -> usize {
-        match (key.e, key.v) {
-            (Some(e), _) => self.pass(|event| event.e.cmp(&e)),
-            (None, Some(v)) => self.pass(|event| event.v().cmp_class(&v)),
-            (None, None) => 0,
-        }
-    }
-
-    /// Advances to the first row that is not less than the key, and returns the number of equal rows.
-    fn pass(&mut self, order: impl Fn(&Event) -> Ordering) -> usize {
-        self.at = gallop(self.at..self.end, |row| order(self.event(row)) == Ordering::Less);
-        (self.at..self.end).take_while(|&i| order(self.event(i)) == Ordering::Equal).count()
-    }
-
-    fn t(&self, event: &Event) -> u64 {
-        self.layer.t_offset + u64::from(event.t)
-    }
-
-    fn marks(&self, rows: usize) -> impl Iterator<Item = (TreeRow<'a>, FactEvent)> {
-        let events = (self.at..self.at + rows).map(|i| self.event(i));
-        events.filter(|event| event.t <= self.span.read).map(|event| {
-            (
-                TreeRow::Event(event),
-                FactEvent { t: self.t(event), added: event.added(), unkept: event.unkept() },
-            )
-        })
     }
 }

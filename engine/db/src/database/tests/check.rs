@@ -23,7 +23,15 @@ pub(super) fn everything(db: &Db, model: &Model, view: View, random: &mut Random
     let netted = model.visible();
     points(&db, &model, (&visible, &netted), random, context);
     probes(&db, &netted, random, context);
+    maintain_sometimes(&db, random);
     transactions(&db, &model, &netted, context);
+}
+
+/// Runs the maintainer, if the value has one, at a random third of the calls.
+fn maintain_sometimes(db: &Db, random: &mut Random) {
+    if db.sources.committed().layer.maintainer.is_attached() && random.one_in(3) {
+        db.maintain();
+    }
 }
 
 fn scans(db: &Db, model: &Model, visible: &[Datom], random: &mut Random, context: &str) {
@@ -32,6 +40,7 @@ fn scans(db: &Db, model: &Model, visible: &[Datom], random: &mut Random, context
         assert_rows(&rows(db, &all), &model.rows(visible, &all), &format!("{context} {index:?}"));
     }
     for _ in 0..12 {
+        maintain_sometimes(db, random);
         let range = range(random);
         let expected = model.rows(visible, &range);
         assert_rows(&rows(db, &range), &expected, &format!("{context} {range:?}"));
@@ -172,6 +181,12 @@ fn probes(db: &Db, netted: &[Datom], random: &mut Random, context: &str) {
         let probe = db.probe_entities(a, &entities, true).unwrap();
         let found = (0..probe.input.len()).map(|i| (probe.input[i], probe.v.get(i).to_value(), probe.t[i]));
         assert_eq!(found.collect::<Vec<_>>(), expected, "{context} probe {a:?} {entities:?}");
+        maintain_sometimes(db, random);
+        for whole in [Range::attr(a), Range::attr_by_value(a)].iter().filter(|_| !db.view().history) {
+            let mut expected: Vec<Datom> = of_attr.iter().map(|datom| (*datom).clone()).collect();
+            expected.sort_by(|x, y| whole.index.cmp(&x.as_ref(), &y.as_ref()));
+            assert_rows(&rows(db, whole), &expected, &format!("{context} {whole:?}"));
+        }
         if !db.view().history {
             dense(db, a, &of_attr, context);
         }

@@ -130,6 +130,9 @@ impl Walk {
         let mut random = Random::new(seed);
         let tuning = Tuning { tail: 1 + random.below(12) as usize, ratio: 2 + random.below(3) as usize };
         let db = Db::empty_tuned(Incarnation(seed.into()), options, tuning);
+        if seed % 2 == 1 {
+            db.maintain();
+        }
         let mut walk = Walk {
             random,
             seed,

@@ -26,7 +26,7 @@ pub(super) fn body(db: &Db, facts: &[(EntityId, AttrId, Value, bool)]) -> Arc<Tx
         instant: 1000 + t.0 as i64 * 10,
         client_id: Some(u128::from(t.0) << 8),
         request_hash: 0,
-        next_counter: db.next_counter(),
+        next_counter: db.next_counter().max(20_000),
         tempids: vec![],
         datoms: facts.iter().map(datom).collect(),
     })

@@ -24,7 +24,16 @@ fn body(db: &Db) -> Arc<TxBody> {
 }
 
 #[test]
-fn readers_see_their_basis_while_the_line_goes_on() {
+fn readers_see_their_basis_during_writes() {
+    read_during_writes(false);
+}
+
+#[test]
+fn readers_see_their_basis_during_writes_and_maintenance() {
+    read_during_writes(true);
+}
+
+fn read_during_writes(is_maintained: bool) {
     let tuning = Tuning { tail: 16, ratio: 2 };
     let newest = Mutex::new(Db::empty_tuned(Incarnation(1), Options::default(), tuning));
     let read = || {
@@ -40,8 +49,19 @@ fn readers_see_their_basis_while_the_line_goes_on() {
             assert_eq!(all, bootstrap + 2 * seen);
         }
     };
+    let maintain = || loop {
+        let db = newest.lock().unwrap().clone();
+        db.maintain();
+        if db.basis().0 == TRANSACTIONS {
+            return;
+        }
+        std::thread::yield_now();
+    };
     std::thread::scope(|scope| {
         let readers: Vec<_> = (0..2).map(|_| scope.spawn(read)).collect();
+        if is_maintained {
+            scope.spawn(maintain);
+        }
         for _ in 0..TRANSACTIONS {
             let db = newest.lock().unwrap().clone();
             let next = db.apply(&body(&db)).unwrap();
