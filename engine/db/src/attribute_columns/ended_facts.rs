@@ -7,7 +7,7 @@
 use std::cmp::Ordering;
 
 use super::row_order::{RowOrder, RowPlace};
-use crate::datoms::gallop::gallop;
+use crate::datoms::gallop::{gallop, search};
 use crate::datoms::packed_column::PackedColumn;
 use crate::datoms::range::{PackedBatch, PackedProbe};
 use crate::datoms::value::ValueType;
@@ -98,28 +98,24 @@ impl EndedFacts {
         }
     }
 
-    /// Removes the retracted rows from a source's lookup result. `keys` holds the key index of each ended fact.
+    /// Removes the retracted rows from a source's lookup result, in which the rows of each key are sorted. `keys` holds
+    /// the key index of each ended fact.
     pub(crate) fn take_from(&self, keys: &[u32], probe: &mut PackedProbe) {
-        let (by_entity, mut row, mut ended) = (probe.e.is_empty(), 0, Vec::new());
-        // The rows of one key, sorted by the non-key component: one status value may have millions of rows, thousands
-        // of them retracted.
-        let mut of_key = Vec::new();
-        let cmp = |row: usize, e: &[u64], v: &PackedColumn, other: usize| match by_entity {
-            true => probe.v.cmp_rows(row, v, other),
-            false => probe.e[row].cmp(&e[other]),
-        };
+        let (by_entity, mut of_key, mut ended) = (probe.e.is_empty(), 0..0, Vec::new());
         for (at, &key) in keys.iter().enumerate() {
             if at == 0 || key != keys[at - 1] {
                 // Key indexes ascend, except for a duplicate key that spans two leaves.
-                let from = if at > 0 && key < keys[at - 1] { 0 } else { row };
-                row = gallop(from..probe.input.len(), |row| probe.input[row] < key);
-                of_key.clear();
-                of_key.extend((row..probe.input.len()).take_while(|&row| probe.input[row] == key));
-                of_key.sort_unstable_by(|x, y| cmp(*x, &probe.e, &probe.v, *y));
+                let from = if at > 0 && key < keys[at - 1] { 0 } else { of_key.end };
+                let start = gallop(from..probe.input.len(), |row| probe.input[row] < key);
+                of_key = start..gallop(start..probe.input.len(), |row| probe.input[row] == key);
             }
-            let first = of_key.partition_point(|row| cmp(*row, &self.e, &self.v, at).is_lt());
-            let same = of_key[first..].iter().take_while(|row| cmp(**row, &self.e, &self.v, at).is_eq());
-            ended.extend(same.filter(|row| probe.t[**row] < self.t[at]).map(|row| *row as u32));
+            let cmp = |row: usize| match by_entity {
+                true => probe.v.cmp_rows(row, &self.v, at),
+                false => probe.e[row].cmp(&self.e[at]),
+            };
+            let first = search(of_key.clone(), |row| cmp(row).is_lt());
+            let same = (first..of_key.end).take_while(|row| cmp(*row).is_eq());
+            ended.extend(same.filter(|row| probe.t[*row] < self.t[at]).map(|row| row as u32));
         }
         ended.sort_unstable();
         ended.dedup();
