@@ -14,7 +14,7 @@ use std::collections::BinaryHeap;
 use annals_db::{Column, Decimal};
 use annals_edn::Error;
 
-use crate::batches::frame::{DataFrame, FrameColumn};
+use crate::batches::frame::{DataFrame, FrameColumn, selected};
 use crate::batches::pace::{BULK, Check, every_bulk};
 use crate::batches::{key_table, radix_sort};
 use crate::values::datum::DatumColumn;
@@ -106,6 +106,34 @@ pub(crate) fn candidates(
         }
     }
     Some(order.iter().filter(|(code, _)| *code <= last).map(|(_, row)| *row).collect())
+}
+
+/// The rows that may be among the first `wanted` distinct rows of their group by `key`, ascending. `ids` holds the
+/// group of each row. `None` if few rows could be excluded, or the key cannot decide that without a sort.
+pub(crate) fn candidates_of_groups(
+    col: &FrameColumn,
+    key: &SortKey,
+    (ids, groups): (&[u32], usize),
+    wanted: usize,
+) -> Option<Vec<u32>> {
+    if wanted == 0 || groups.saturating_mul(wanted) > ids.len() / 2 {
+        return None;
+    }
+    let mut order: Vec<(u64, u32)> = (0..ids.len() as u32).map(|row| (0, row)).collect();
+    encode(col, key, &mut order)?;
+    // The least distinct codes of each group, ascending.
+    let mut least = vec![u64::MAX; groups * wanted];
+    for ((code, _), group) in order.iter().zip(ids) {
+        let least = &mut least[*group as usize * wanted..][..wanted];
+        if *code < least[wanted - 1]
+            && let Err(at) = least.binary_search(code)
+        {
+            least.copy_within(at..wanted - 1, at + 1);
+            least[at] = *code;
+        }
+    }
+    let last = |group: &u32| least[(*group as usize + 1) * wanted - 1];
+    Some(selected(order.iter().zip(ids).map(|((code, _), group)| *code <= last(group))))
 }
 
 /// Compares two rows by `keys`.

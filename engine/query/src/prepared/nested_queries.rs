@@ -20,7 +20,7 @@ use crate::batches::identity::packed;
 use crate::functions::{Evaluated, Nested, Operand, stops};
 use crate::prepared::Prepared;
 use crate::prepared::prepared_cell::{PreparedCell, PreparedWithNote};
-use crate::result::rows::Rows;
+use crate::result::rows::{RowBatch, Rows};
 use crate::run::budget::{Budget, Counters, QueryCtx};
 use crate::run::nested::{NestedQueries, NestedRows, NestedRun};
 use crate::run::paced::{self, RowPairs};
@@ -359,12 +359,26 @@ impl NestedQueryRunner<'_> {
 /// All rows of a result, by find element.
 fn all_rows(budget: &Budget<'_>, rows: &mut Rows<'_>) -> Result<DataFrame, Error> {
     let mut all = DataFrame::empty(0);
-    while let Some(batch) = rows.next()? {
-        let cols = batch.columns.into_iter().map(packed).collect();
-        all.append(DataFrame { rows: batch.rows, cols, marks: Vec::new() });
+    loop {
+        all.append(match rows.next_sorted() {
+            Some(frame) => DataFrame {
+                cols: frame.cols.into_iter().map(|col| explicit(col, frame.rows)).collect(),
+                ..frame
+            },
+            None => match rows.next()? {
+                Some(RowBatch { rows, columns }) => {
+                    DataFrame { rows, cols: columns.into_iter().map(packed).collect(), marks: Vec::new() }
+                }
+                None => return Ok(all),
+            },
+        });
         budget.check_bytes(all.rows * all.cols.len() * size_of::<Datum>())?;
     }
-    Ok(all)
+}
+
+/// `col` with a value for each row. A constant of one run is not constant for the outer query.
+fn explicit(col: FrameColumn, rows: usize) -> FrameColumn {
+    if col.is_data() { col } else { packed(col.into_data(rows)) }
 }
 
 /// The arguments of a nested query for one row.

@@ -5,6 +5,7 @@ use annals_db::Value;
 use annals_edn::{Code, Error};
 
 use crate::batches::frame::{DataFrame, SOUND, selected};
+use crate::batches::key_table::KeyTable;
 use crate::batches::sort;
 use crate::functions::kernels::TypedOperand;
 use crate::functions::{Comparison, Function};
@@ -89,6 +90,18 @@ impl<'s> Collector<'s> {
         Some(if before.rows * PRUNED_SHARE < basis.rows { before.with_own_texts() } else { before })
     }
 
+    /// Filters out rows of `basis` that are beyond the limit of their group.
+    fn within_group_limit(&self, basis: &DataFrame) -> Option<DataFrame> {
+        let (columns, wanted) = self.shape.group_limit.filter(|_| !self.shape.aggregates)?;
+        let group_by = &self.shape.find[..columns];
+        let key = self.shape.keys.iter().find(|key| !group_by.contains(&key.column))?;
+        let cols: Vec<_> = group_by.iter().map(|column| &basis.cols[*column]).collect();
+        let (mut groups, mut ids) = (KeyTable::new(columns), vec![0; basis.rows]);
+        groups.insert(&cols, 0..basis.rows, |row, id, _| ids[row] = id);
+        let rows = sort::candidates_of_groups(&basis.cols[key.column], key, (&ids, groups.len()), wanted)?;
+        Some(basis.gather_all(&rows))
+    }
+
     /// Drops the rows that come after the wanted ones.
     fn prune(&mut self, budget: &Budget<'_>) -> Result<(), Error> {
         let Some(mut all) = std::mem::take(&mut self.rows).whole(budget)? else { return Ok(()) };
@@ -124,7 +137,10 @@ impl Sink for Collector<'_> {
                 Err(error) if error.code() == Code::FunctionFailed => self.refusal = Some(error),
                 other => other?,
             },
-            None => self.rows.add(budget, self.up_to_last(&basis).unwrap_or(basis))?,
+            None => {
+                let fewer = self.up_to_last(&basis).or_else(|| self.within_group_limit(&basis));
+                self.rows.add(budget, fewer.unwrap_or(basis))?
+            }
         }
         let is_enough = self.rows.rows() >= PRUNED_ROWS || self.rows.most_bytes() >= PRUNED_BYTES;
         let is_many = is_enough && self.rows.rows() >= self.wanted.saturating_mul(PRUNED_SHARE);

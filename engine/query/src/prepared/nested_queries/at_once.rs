@@ -94,7 +94,12 @@ impl AtOnce {
         }
         let args = without(args, &self.varying);
         let bound = bind::bind_rows(&prepared.checked, &prepared.logic, &args, *input, questions)?;
-        let (plan, _) = prepared.planned(&bound, None)?;
+        let (mut plan, _) = prepared.planned(&bound, None)?;
+        let wanted = self.part.skip.saturating_add(self.part.most);
+        if wanted < usize::MAX && plan.shape.mode == Mode::Whole && !plan.shape.aggregates {
+            let keys = if self.scaled.is_empty() { self.varying.len() } else { 1 };
+            Arc::make_mut(&mut plan.shape).group_limit = Some((keys, wanted));
+        }
         let worth_it = plan.plan.root.cost <= most;
         Ok(worth_it.then(|| take(prepared.rows(plan, bound, &args, ctx, None))))
     }
