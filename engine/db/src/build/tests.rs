@@ -3,6 +3,7 @@
 mod excisions;
 mod levels;
 mod pauses;
+mod reads;
 mod symbols;
 
 use std::sync::Arc;
