@@ -1,7 +1,7 @@
 //! A tree as a sorted source: reads leaves in order, selects the rows that are visible in the window, and copies them
 //! by column.
 
-use std::ops::{Bound, Range as Rows};
+use std::ops::Range as Rows;
 use std::sync::{Arc, OnceLock};
 
 use smallvec::SmallVec;
@@ -11,8 +11,7 @@ use crate::Result;
 use crate::attribute_columns::{FactEvent, FactHistory, Window};
 use crate::datoms::datom::DatomRef;
 use crate::datoms::gallop::gallop;
-use crate::datoms::order::Index;
-use crate::datoms::range::{BATCH_ROWS, Columns, Key, PackedBatch, Range};
+use crate::datoms::range::{BATCH_ROWS, Columns, PackedBatch, Range};
 use crate::datoms::value::{Value, ValueType};
 use crate::segment::selection::Selection;
 use crate::segment::zone::Zone;
@@ -236,23 +235,4 @@ fn shows_nothing(role: TreeRole, window: &Window, span: &Span) -> bool {
     span.added_min.0 > window.hi
         || span.added_max.0 < window.lo
         || (role == TreeRole::History && span.ended_max.0 <= window.hi)
-}
-
-/// The part of a tree to read for a range with a decimal in a bound; `None` for other ranges. AVET sorts equal decimals
-/// by scale before entity, so the entity of such a bound is dropped, and the reader checks the rows at both ends.
-pub(crate) fn widened(range: &Range) -> Option<Range> {
-    let wide = |bound: &Bound<Key>| {
-        let (Bound::Included(key) | Bound::Excluded(key)) = bound else { return None };
-        key.v.as_ref().is_some_and(|v| v.as_ref().has_scale()).then(|| match (range.index, key.e) {
-            (Index::Avet, Some(_)) => Bound::Included(Key { e: None, ..key.clone() }),
-            _ => bound.clone(),
-        })
-    };
-    let (start, end) = (wide(&range.start), wide(&range.end));
-    if start.is_none() && end.is_none() {
-        return None;
-    }
-    let start = start.unwrap_or_else(|| range.start.clone());
-    let end = end.unwrap_or_else(|| range.end.clone());
-    Some(Range { index: range.index, start, end })
 }
