@@ -187,6 +187,8 @@ pub(crate) struct Call {
     pub function: Function,
     /// its arguments
     pub args: Vec<CallArg>,
+    /// it computes a sort key from stored values: it cannot fail, and its results are totally ordered
+    pub is_sort_key: bool,
     /// its index among the calls, in written order
     pub number: u32,
     /// its position in the query text

@@ -41,6 +41,7 @@ const SELECTIVE: &[(&str, &str, usize)] = &[
         8,
     ),
     ("[?i :i/when ?t] [(java.util.Date. ?a) ?from] [(.after ?t ?from)]", "1994 0", 5),
+    ("[?i :i/when ?t] [(inst-ms ?t) ?ms] [(>= ?ms ?a)] [(> ?b ?ms)]", "70 77", 7),
     ("[?i :i/place ?p] [(tuple ?a ?b) ?c] [(>= ?p ?c)] [(< ?p [78])]", "77 0", 4),
     ("[?i :i/place ?p] [(tuple ?a ?b) ?p]", "77 309", 1),
     ("[?i :i/score ?s] [(= ?s ?a)]", "7.5 0", 1),
@@ -234,6 +235,8 @@ fn the_latest_of_a_group_takes_linear_work_in_every_spelling() {
     let expected = answer(&db, "[:find ?i :where [?i :i/no ?n] [(>= ?n 1997)]]", "").expect("it runs");
     for clauses in [
         latest("when", "", "[(.after ?u ?t)]"),
+        latest("when", "", "[(inst-ms ?u) ?x] [(.getTime ?t) ?y] [(> ?x ?y)]"),
+        latest("at", "?i", "[(tuple ?u ?o) ?x] [(tuple ?t ?i) ?y] [(> ?x ?y)]"),
         latest("when", "?i", "[(!= ?o ?i)] [(.before ?t ?u)]"),
         latest("when", "?i", "(not [(= ?i ?o)]) [(> ?u ?t)]"),
         latest("at", "?i", "(or-join [?u ?t ?o ?i] [(> ?u ?t)] (and [(= ?u ?t)] [(> ?o ?i)]))"),

@@ -9,6 +9,7 @@
 
 use super::{AttributeTerm, Call, CallArg, ClauseId, Conjunction, Node, OrNode};
 use crate::functions::{Comparison, Function};
+use crate::syntax::ast::Binding;
 use crate::values::variable::{VarId, VarSet};
 
 /// Conjunctions with more nodes than this are not analyzed.
@@ -36,7 +37,7 @@ impl ExtremumTest {
 /// Returns it with its index.
 pub(crate) fn extremum(body: &[Node], join: &[VarId], fixed: &VarSet) -> Option<(usize, ExtremumTest)> {
     // Clauses that can fail or are expensive per row should run on as few rows as possible.
-    if !body.iter().all(is_plain) {
+    if !body.iter().all(|node| is_plain(node) || is_sort_key(node)) {
         return None;
     }
     let found = body.iter().enumerate().filter_map(|(at, node)| Some((at, compared(node, join, fixed)?)));
@@ -71,6 +72,11 @@ pub(crate) fn is_plain(node: &Node) -> bool {
         }
         _ => false,
     }
+}
+
+/// True for a call that binds a sort key.
+pub(crate) fn is_sort_key(node: &Node) -> bool {
+    matches!(node, Node::Bind(call, Binding::Scalar(_)) if call.is_sort_key)
 }
 
 /// Combines clauses that only test for a greater or lesser value into one node, in `main` and inside its `not` and `or`

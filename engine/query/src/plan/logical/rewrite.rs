@@ -35,6 +35,7 @@ pub(super) fn rewrite(logic: &mut LogicalPlan, query: &Query, databases: &[Optio
     rewriter.each_conjunction(Rewriter::normalize_comparisons);
     rewriter.each_conjunction(Rewriter::factor_disjunctions);
     rewriter.join_equalities();
+    rewriter.each_conjunction(Rewriter::hoist_sort_keys);
     rewriter.each_conjunction(Rewriter::simplify_group_tests);
     rewriter.each_conjunction(|_, nodes, _| comparisons::prune_joins(nodes));
     extremum::isolate(&mut rewriter.logic.main, &query.basis().into_iter().collect(), &rewriter.fixed);
@@ -179,10 +180,15 @@ fn pair(call: &Call) -> Option<(VarId, VarId)> {
     }
 }
 
-/// A comparison or an equality of `x` and `y`. It cannot fail, so it needs no call number or position.
+/// A comparison or an equality of `x` and `y`.
 fn test(function: Function, x: VarId, y: VarId, origin: ClauseId) -> Node {
     let args = vec![CallArg::Var(x), CallArg::Var(y)];
-    Node::Filter(Call { function, args, number: 0, at: Span::NONE, origin })
+    Node::Filter(added_call(function, args, origin))
+}
+
+/// A call that a rewrite adds. It never reports an error, so it needs no number or position.
+fn added_call(function: Function, args: Vec<CallArg>, origin: ClauseId) -> Call {
+    Call { function, args, is_sort_key: false, number: 0, at: Span::NONE, origin }
 }
 
 /// Every variable of `nodes`.

@@ -299,6 +299,7 @@ impl Lowering<'_> {
         let call = Call {
             function: Function::Identify(place.role),
             args: vec![CallArg::Source(place.source), CallArg::Var(var)],
+            is_sort_key: false,
             number: LAST_CALL - self.calls,
             at,
             origin: ClauseId::NONE,

@@ -5,9 +5,10 @@ use annals_db::ValueType;
 
 use super::{Rewriter, pair, test, type_of, variables};
 use crate::functions::{Comparison, Function};
-use crate::plan::logical::extremum::is_plain;
+use crate::plan::logical::extremum::{is_plain, is_sort_key};
 use crate::plan::logical::{Call, Conjunction, DataPattern, Node, NotNode};
-use crate::values::variable::VarId;
+use crate::syntax::ast::Binding;
+use crate::values::variable::{VarId, VarSet};
 
 /// A `not` is split by the branches of an `or` only up to this many.
 const MAX_SORT_KEYS: usize = 4;
@@ -17,7 +18,10 @@ impl Rewriter<'_> {
     pub(super) fn normalize_comparisons(&mut self, nodes: &mut Conjunction, scope: &[DataPattern]) {
         for node in nodes {
             match node {
-                Node::Filter(call) | Node::Bind(call, _) => self.normalize_method(call, scope),
+                Node::Filter(call) | Node::Bind(call, _) => {
+                    self.normalize_method(call, scope);
+                    call.is_sort_key = self.makes_sort_key(call, scope);
+                }
                 Node::Not(not) => {
                     if let [Node::Filter(call)] = not.body.as_slice()
                         && call.function == Function::Equal
@@ -50,6 +54,46 @@ impl Rewriter<'_> {
         }
     }
 
+    /// True for the milliseconds of an instant, and for a tuple of stored values without floating-point numbers.
+    fn makes_sort_key(&self, call: &Call, scope: &[DataPattern]) -> bool {
+        use ValueType::{Double, Float, Instant, Tuple};
+        let suits: fn(ValueType) -> bool = match call.function.name() {
+            "inst-ms" => |ty| ty == Instant,
+            "tuple" | "vector" | "list" => |ty| !matches!(ty, Double | Float | Tuple),
+            _ => return false,
+        };
+        call.vars().filter(|var| !self.fixed.has(*var) && type_of(*var, scope).is_some_and(suits)).count()
+            == call.args.len()
+    }
+
+    /// Moves the sort keys that the body of a `not` computes from its join variables in front of it.
+    pub(super) fn hoist_sort_keys(&mut self, nodes: &mut Conjunction, scope: &[DataPattern]) {
+        let mut hoisted = Conjunction::new();
+        for node in nodes.iter_mut() {
+            let Node::Not(not) = node else { continue };
+            if !not.body.iter().any(|node| matches!(node, Node::Data(_))) {
+                continue;
+            }
+            let join: VarSet = not.join.iter().copied().collect();
+            for node in std::mem::take(&mut not.body) {
+                match &node {
+                    // The types of the arguments must be known outside the `not`.
+                    Node::Bind(call, Binding::Scalar(key))
+                        if call.vars().all(|var| join.has(var))
+                            && self.makes_sort_key(call, scope)
+                            && !not.join.contains(key)
+                            && !self.fixed.has(*key) =>
+                    {
+                        not.join.push(*key);
+                        hoisted.push(node);
+                    }
+                    _ => not.body.push(node),
+                }
+            }
+        }
+        nodes.append(&mut hoisted);
+    }
+
     /// Splits each `not` that compares by several keys, and drops inequalities that a strict comparison implies.
     pub(super) fn simplify_group_tests(&mut self, nodes: &mut Conjunction, scope: &[DataPattern]) {
         let strict: Vec<(VarId, VarId)> = nodes.iter().filter_map(strictly_compared).collect();
@@ -78,7 +122,8 @@ impl Rewriter<'_> {
     /// One `not` per branch, if the body has an `or` that breaks ties, as in `(or [(> ?u ?t)] (and [(= ?u ?t)]
     /// [(> ?m ?n)]))`. Each is then an extremum test, and the later ones see only the rows that tie.
     fn split(&self, not: &NotNode) -> Option<Vec<NotNode>> {
-        let mut others = not.body.iter().filter(|node| !is_plain(node));
+        let is_simple = |node: &&Node| is_plain(node) || is_sort_key(node);
+        let mut others = not.body.iter().filter(|node| !is_simple(node));
         let (Some(Node::Or(or)), None) = (others.next(), others.next()) else { return None };
         let compares_rows = |node: &Node| match node {
             Node::Filter(call @ Call { function: Function::Compare(_), .. }) => {
@@ -92,7 +137,7 @@ impl Rewriter<'_> {
             return None;
         }
         let with = |branch: &Conjunction| {
-            let body = not.body.iter().filter(|node| is_plain(node)).chain(branch).cloned().collect();
+            let body = not.body.iter().filter(is_simple).chain(branch).cloned().collect();
             NotNode { join: not.join.clone(), body, origin: not.origin }
         };
         Some(or.branches.iter().map(with).collect())

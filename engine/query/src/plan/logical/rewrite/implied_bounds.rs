@@ -5,12 +5,12 @@
 //! The original clauses remain. An added comparison rejects only rows that they reject, even if a call has failed.
 
 use annals_db::ValueType;
-use annals_edn::Node as Form;
+use annals_edn::{Node as Form, Symbol};
 
-use super::{Rewriter, indexed_value, pair, patterns, test, type_of, value_type};
+use super::{Rewriter, added_call, indexed_value, pair, patterns, test, type_of, value_type};
 use crate::functions::{Comparison, Function};
 use crate::plan::logical::computed::{Computed, Side};
-use crate::plan::logical::{Call, ClauseId, Conjunction, DataPattern, Node, OrNode};
+use crate::plan::logical::{Call, CallArg, ClauseId, Conjunction, DataPattern, Node, OrNode};
 use crate::syntax::ast::Binding;
 use crate::values::variable::{VarId, VarSet};
 
@@ -34,6 +34,8 @@ enum Limit {
     Var(VarId),
     /// the first slot of a fixed tuple
     Head(VarId),
+    /// the instant at a fixed number of milliseconds
+    Instant(VarId),
     /// the weakest of fixed limits, none of which is NaN
     Weakest(Vec<Limit>),
 }
@@ -93,6 +95,14 @@ impl Rewriter<'_> {
         match limit {
             Limit::Var(var) => *var,
             Limit::Head(tuple) => self.computed(Computed::Head(*tuple)),
+            Limit::Instant(millis) => {
+                let function = Function::resolve(&Symbol::new("java.util.Date."), 1).expect("it is built in");
+                self.computed(Computed::Call(added_call(
+                    function,
+                    vec![CallArg::Var(*millis)],
+                    ClauseId::NONE,
+                )))
+            }
             Limit::Weakest(limits) => {
                 let limits = limits.iter().map(|limit| self.limit(side, limit)).collect();
                 self.computed(Computed::Weakest(side, limits))
@@ -215,6 +225,7 @@ impl<'r> Analysis<'r, '_> {
                 for (x, comparison, y) in [(*x, comparison, *y), (*y, comparison.flipped(), *x)] {
                     bounds.push(ImpliedBound::new(x, comparison, Limit::Var(y), basis));
                     bounds.extend(self.of_tuple(x, comparison, y));
+                    bounds.extend(self.of_millis(x, comparison, y));
                     if self.definition(x).is_some() && matches!(self.rewriter.literal(y), Some(Form::Long(0)))
                     {
                         bounds.extend(self.of_sign(x, comparison));
@@ -277,6 +288,17 @@ impl<'r> Analysis<'r, '_> {
             false => Limit::Var(self.head(y).filter(|head| self.is_never_nan(*head))?),
         };
         Some(ImpliedBound { strict: false, ..ImpliedBound::new(var, comparison, limit, Basis::Inference) })
+    }
+
+    /// The bound on an instant, if `x` is its number of milliseconds.
+    fn of_millis(self, x: VarId, comparison: Comparison, y: VarId) -> Option<ImpliedBound> {
+        let instant = |millis: VarId| {
+            let call = self.definition(millis)?;
+            call.vars().next().filter(|_| call.is_sort_key && call.function.name() == "inst-ms")
+        };
+        let var = instant(x)?;
+        let limit = if self.rewriter.fixed.has(y) { Limit::Instant(y) } else { Limit::Var(instant(y)?) };
+        Some(ImpliedBound::new(var, comparison, limit, Basis::Inference))
     }
 
     /// The first slot of `tuple`, if it is built from stored values.
