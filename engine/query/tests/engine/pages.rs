@@ -59,7 +59,7 @@ fn rows_read(db: &Db, find: &str, clauses: &str, order: &str) -> u64 {
 
 #[test]
 fn a_page_reads_only_the_end_of_an_index() {
-    let keyset = "[?p :post/at ?v] (or [(< ?v 9000000)] (and [(= ?v 9000000)] [(< ?n 6001)]))";
+    let keyset = "[?p :post/at ?v] (or-join [?v ?n] [(< ?v 9000000)] (and [(= ?v 9000000)] [(< ?n 6001)]))";
     let indexed = ["at", "price", "title", "key"].map(|attribute| format!("[?p :post/{attribute} ?v]"));
     for db in posts() {
         for clauses in indexed.iter().map(String::as_str).chain([keyset]) {
@@ -121,7 +121,7 @@ fn a_failure_on_the_page_is_reported_and_one_after_it_is_not() {
     };
     assert_eq!(
         answer(&db, &query(11_997), "").expect_err("it fails").code(),
-        annals_edn::Code::FunctionFailed
+        annals_edn::Code::DivisionByZero
     );
     assert_eq!(answer(&db, &query(11_993), "").expect("it runs").len(), 5);
 }
