@@ -184,7 +184,7 @@ fn assign(db: &Db, step: u64, value: impl Fn(u64) -> u64) -> Db {
 
 fn commit(db: &Db, text: &str) -> Db {
     let t = db.basis().0 + 1;
-    let client_id = (t % 3 > 0).then_some(u128::from(1000 - t));
+    let client_id = (!t.is_multiple_of(3)).then_some(u128::from(1000 - t));
     let (now, limits) = (1000 + t as i64, Limits::default());
     let context = Context { now, limits, functions: &NoFunctions, client_id, request_hash: 0 };
     db.apply(&transact(db, &annals_edn::read_one(text).unwrap(), &context).unwrap()).unwrap()
