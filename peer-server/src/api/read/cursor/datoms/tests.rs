@@ -64,8 +64,12 @@ fn changed() -> Db {
 }
 
 fn run(db: &Db, index: NamedIndex, components: &str, window: Page) -> Taken {
+    run_in_mode(db, index, v1::DatomsMode::Datoms, components, window)
+}
+
+fn run_in_mode(db: &Db, index: NamedIndex, mode: v1::DatomsMode, components: &str, window: Page) -> Taken {
     let components = read_one(components).unwrap().as_vector().unwrap().to_vec();
-    let ask = Ask { index, mode: v1::DatomsMode::Datoms, components, texts: Texts::default(), window };
+    let ask = Ask { index, mode, components, texts: Texts::default(), window };
     let mut taken = Taken::default();
     Datoms::new(db.clone(), &ask, Job::default()).unwrap().run(&mut taken).unwrap();
     taken
@@ -97,6 +101,27 @@ fn a_run_goes_on_from_every_mark() {
                 let window = Page { skip: *behind, limit: Some(100), lead: Some(lead.clone()) };
                 let rest = rows(&run(&db, index, components, window));
                 assert!(rest == all[from..to], "{index:?} behind {behind}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_reverse_seek_returns_the_index_reversed_and_resumes_from_its_marks() {
+    let db = changed();
+    let everything = || Page { skip: 0, limit: None, lead: None };
+    for db in [db.clone(), db.history()] {
+        for index in [NamedIndex::Eavt, NamedIndex::Aevt, NamedIndex::Avet, NamedIndex::Vaet] {
+            let reversed = |window| run_in_mode(&db, index, v1::DatomsMode::ReverseSeek, "[]", window);
+            let whole = reversed(everything());
+            let all = rows(&whole);
+            assert!(all.iter().rev().eq(&rows(&run(&db, index, "[]", everything()))), "{index:?}");
+            for (sent, lead) in whole.marks.iter().step_by(whole.marks.len() / 20 + 1) {
+                let (from, to) = (*sent as usize, all.len().min(*sent as usize + 100));
+                for lead in [Some(lead.clone()), None] {
+                    let rest = rows(&reversed(Page { skip: *sent, limit: Some(100), lead }));
+                    assert!(rest == all[from..to], "{index:?} after {sent}");
+                }
             }
         }
     }
