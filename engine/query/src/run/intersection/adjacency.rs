@@ -227,7 +227,8 @@ impl Adjacency {
         if self.spent * WHOLE_AFTER < size || !run.budget.may_keep(size * size_of::<u64>()) {
             return Ok(false);
         }
-        self.whole = AdjacencyLists::whole(run, self.edges, size)?.map(Arc::new);
+        let build = || AdjacencyLists::whole(run, self.edges, size);
+        self.whole = run.context.tables().edges.get(self.edges.number(), build)?;
         match self.whole {
             Some(_) => (self.cached, self.deferred) = Default::default(),
             None => self.size = Some(usize::MAX),
@@ -307,6 +308,12 @@ impl Edges {
     pub(super) fn database<'a>(self, run: Execution<'_, 'a>) -> Result<&'a Db, Error> {
         let db = run.context.sources.database(self.source);
         db.ok_or_else(|| Error::new(Code::InvalidDataSource, "unknown data source"))
+    }
+
+    /// Identifies these edges among the tables of a run, so that all threads and steps share one copy.
+    fn number(self) -> usize {
+        ((self.attribute.0 as usize) << u16::BITS | usize::from(self.source.0)) << 1
+            | usize::from(self.forward)
     }
 
     /// The index range of the list of `key`, or of all lists.
