@@ -9,7 +9,7 @@
 //! skewed ones. Both check that the operators that they are meant for have run.
 //!
 //! `ANNALS_ROUNDS=n` runs n databases, `ANNALS_SEED=s` starts at seed s, and `ANNALS_ENTITIES=n` sets the size of the
-//! larger databases.
+//! larger databases. To minimize a failure, `ANNALS_QUERY='[:find ..] [] ARGUMENT..'` replaces the generated queries.
 
 #![allow(clippy::print_stdout)]
 
@@ -29,7 +29,8 @@ mod queries;
 mod random;
 
 use annals_db::{Db, Value};
-use annals_edn::{Code, Error, read_one};
+use annals_edn::{Code, Error, Forms, read_one};
+use annals_query::functions::compare::equal;
 use annals_query::{Argument, Datum, Position, Prepared, QueryCtx, QueryLimits, Resources, Rows};
 
 use coverage::Coverage;
@@ -67,6 +68,16 @@ struct Counts {
 
 fn setting(name: &str, default: u64) -> u64 {
     std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
+}
+
+/// The query and the arguments in `ANNALS_QUERY`.
+fn given_query() -> Option<queries::Asked> {
+    let text = std::env::var("ANNALS_QUERY").ok()?;
+    let mut forms = Forms::new(&text).map(|form| form.expect("ANNALS_QUERY is EDN").to_string());
+    let query = forms.next()?;
+    let (head, clauses) = query.strip_suffix(']')?.split_once(":where")?;
+    let (head, clauses, args) = (head.to_owned(), vec![clauses.to_owned()], forms.collect());
+    Some(queries::Asked { head, limit: None, ordered: true, clauses, args, asks_attributes: false })
 }
 
 /// The most rows that a plan picked at random may produce before it is given up.
@@ -146,14 +157,20 @@ fn on_threads_and_disk(form: &annals_edn::Edn, args: &[Argument]) -> Vec<Answer>
     (8..16).map(|bits| within(1 << bits)).find(fits).into_iter().chain([within(1 << 30)]).collect()
 }
 
-/// For a query that the naive evaluator cannot answer, compares the runs that succeed with each other.
+/// For a query that the naive evaluator cannot answer, compares the runs that succeed or divide by zero.
 fn check_plans(seen: &Seen, prepared: &Prepared, asked: &queries::Asked) {
     let limits = QueryLimits { rows: MAX_PRODUCED, ..QueryLimits::default() };
     let (ctx, args) = (QueryCtx { limits, ..QueryCtx::default() }, arguments(&seen.db, asked));
-    let Ok(expected) = taken(prepared.run(&args, ctx)) else { return };
-    let same = |answer: Answer, how: &str| match answer {
-        Ok(found) => assert_eq!(found, expected, "{how}: {}", describe(seen, asked)),
-        Err(error) => assert_ne!(error.code(), Code::Internal, "{error:?}: {how}: {}", describe(seen, asked)),
+    let outcome = |answer: Answer| match answer.map_err(|error| error.code()) {
+        Err(Code::Internal) => panic!("an internal error: {}", describe(seen, asked)),
+        Err(code) if code != Code::DivisionByZero => None,
+        outcome => Some(outcome),
+    };
+    let Some(expected) = outcome(taken(prepared.run(&args, ctx))) else { return };
+    let same = |answer: Answer, how: &str| {
+        if let Some(found) = outcome(answer) {
+            assert_eq!(found, expected, "{how}: {}", describe(seen, asked));
+        }
     };
     for seed in 0..PLANS {
         same(taken(prepared.run_any_plan(&args, ctx, seed)), &format!("plan {seed}"));
@@ -275,7 +292,7 @@ fn check_filter(seen: &Seen) {
         all.iter().any(|datom| datom[..3] == said)
     };
     let keeps = |datom: &[Datum; 5]| match *text {
-        "(not= ?v 2)" => datom[2] != long(2),
+        "(not= ?v 2)" => !equal(&datom[2], &long(2)),
         "f/added?" | "(= ?added true)" => datom[4] == Datum::bool(true),
         "f/quiet?" if whole.view().since.is_none() => !loud(&datom[0]),
         _ => true,
@@ -307,7 +324,7 @@ fn ask_all(
             check_filter(&seen);
             let mut known = naive::Known::new(&seen.db);
             for _ in 0..QUERIES {
-                let query = generate(world.domain, &mut random);
+                let query = given_query().unwrap_or_else(|| generate(world.domain, &mut random));
                 counts.legal += usize::from(ask(&seen, &mut known, &query, &mut random, &mut counts));
                 counts.asked += 1;
             }
@@ -344,6 +361,7 @@ fn random_queries_are_answered_as_by_nested_loops() {
 
 #[test]
 fn application_queries_match_the_naive_evaluator() {
-    let operators = ["beside"];
-    ask_all(setting("ANNALS_ENTITIES", 48) as usize, 6, application::query, &operators);
+    let operators =
+        ["intersect [", "test edge", "range-join", "order", "backward", "sort-by-entity", "beside"];
+    ask_all(setting("ANNALS_ENTITIES", 48) as usize, 8, application::query, &operators);
 }

@@ -6,7 +6,7 @@ use super::queries::Asked;
 use super::random::Random;
 
 const COMPARISONS: [&str; 4] = ["<", "<=", ">", ">="];
-const EDGES: [&str; 4] = ["m", "m", "o", "r"];
+const EDGES: [&str; 5] = ["m", "o", "o", "o", "r"];
 const NUMBERS: [&str; 6] = ["l", "l", "i", "u", "d", "c"];
 /// Attributes with few values, which are used for groups and equality filters.
 const CATEGORIES: [&str; 5] = ["l", "s", "k", "b", "r"];
@@ -32,12 +32,12 @@ struct Draft<'a> {
 pub fn query(domain: Domain, random: &mut Random) -> Asked {
     let (clauses, inputs, vars, order, aggregates) = Default::default();
     let mut draft = Draft { random, domain, clauses, inputs, vars, order, aggregates };
-    match draft.random.below(12) {
-        0..=2 => draft.cycle(),
-        3 | 4 => draft.range_join(),
-        5..=8 => draft.page(),
-        9 => draft.latest(),
-        10 => draft.disjunction(),
+    match draft.random.below(14) {
+        0..=3 => draft.cycle(),
+        4..=6 => draft.range_join(),
+        7..=10 => draft.page(),
+        11 => draft.latest(),
+        12 => draft.disjunction(),
         _ => draft.report(),
     }
     (0..draft.random.below(3)).for_each(|_| draft.extra());
@@ -82,6 +82,10 @@ impl Draft<'_> {
             0 => self.bound(&y, attribute),
             1 => {
                 let end = self.fetch("?a", attribute);
+                self.compare(&y, &end);
+            }
+            2 if other == "l" && self.random.chance(50) => {
+                let end = self.quotient(&x);
                 self.compare(&y, &end);
             }
             2 if NUMBERS.contains(&other) => {
@@ -216,7 +220,11 @@ impl Draft<'_> {
     /// Adds a displayed column, a filter or a join to the main entity.
     fn extra(&mut self) {
         let attribute = self.random.pick(&ORDERED);
-        match self.random.below(8) {
+        match self.random.below(9) {
+            8 => {
+                let x = self.fetch("?a", "l");
+                self.quotient(&x);
+            }
             0..=2 => drop(self.fetch("?a", attribute)),
             3 => {
                 let x = self.fetch("?a", attribute);
@@ -261,6 +269,13 @@ impl Draft<'_> {
     fn fetch(&mut self, entity: &str, attribute: &str) -> String {
         let var = self.fresh();
         self.clauses.push(format!("[{entity} :{attribute} {var}]"));
+        var
+    }
+
+    /// Binds a new variable by a call that fails if the long `x` is zero.
+    fn quotient(&mut self, x: &str) -> String {
+        let var = self.fresh();
+        self.clauses.push(format!("[(quot 12 {x}) {var}]"));
         var
     }
 
