@@ -71,10 +71,11 @@ impl Search<'_, '_> {
         let (seeds, mut pages, mut best) = (Seeds::unit(), Vec::new(), complete.total);
         let methods = [(PageMethod::Order, ORDER_GAIN), (PageMethod::Scan, 1.0)];
         for (method, gain) in methods.into_iter().skip(usize::from(!order.compared)) {
-            let page = Some(PageSearch { method, order, share, values });
+            let search = PageSearch { method, order, share, values };
+            let page = Some(search);
             let input = SearchInput { nodes, groups: &[], bounds, seeds: &seeds, out, lead: None, page };
             let Some(mut found) = self.best(input, best / gain)? else { continue };
-            found.page = Some((method, self.page(&found, method, order, best)));
+            found.page = Some((method, self.page(&found, search, best)));
             best = found.total;
             pages.insert(0, found);
         }
@@ -95,9 +96,11 @@ impl Search<'_, '_> {
     }
 
     /// The batch sizes of `found`, whose fallback takes `fallback` nanoseconds.
-    fn page(&mut self, found: &JoinOrder, method: PageMethod, order: WantedOrder, fallback: f64) -> Page {
+    fn page(&mut self, found: &JoinOrder, search: PageSearch, fallback: f64) -> Page {
+        let PageSearch { method, order, share, values } = search;
         let needed = found.picks.iter().find_map(|pick| pick.page_rows).unwrap_or(1.0);
-        let first = (needed * MARGIN.0 + MARGIN.1) as usize;
+        // The ends of a skewed distribution have few ties, so the first batch does not allow for them.
+        let first = (needed * share / (share + 1.0 / values).min(1.0) * MARGIN.0 + MARGIN.1) as usize;
         let most = match method {
             PageMethod::Scan => (needed * fallback / found.total) as usize,
             PageMethod::Order => 0,
