@@ -9,6 +9,9 @@ const MIN_DENSE: usize = 256;
 /// The maximum number of slots per word in a directly addressed table.
 const SPREAD: u64 = 16;
 
+/// The log2 size of the direct-mapped cache that is used for a few scattered words.
+const RECENT_BITS: u32 = 8;
+
 /// Assigns consecutive numbers from 0 to distinct words.
 #[derive(Clone, Debug)]
 pub(crate) struct IntMap {
@@ -93,10 +96,20 @@ impl IntMap {
             self.expect(least, most, keys.len());
             done += self.number_placed(&keys[done..], &word, &mut numbers[done..]);
         }
-        keys[done..]
-            .iter()
-            .zip(&mut numbers[done..])
-            .for_each(|(key, number)| *number = self.insert(word(*key)).0);
+        let rest = keys[done..].iter().map(|key| word(*key)).zip(&mut numbers[done..]);
+        if rest.len() < MIN_DENSE || self.len > 1 << (RECENT_BITS - 2) {
+            rest.for_each(|(word, number)| *number = self.insert(word).0);
+            return self.len;
+        }
+        // A word and its number plus one; 0 if empty.
+        let mut recent = [(0, 0); 1 << RECENT_BITS];
+        for (word, number) in rest {
+            let slot = &mut recent[(hash(word) >> (u64::BITS - RECENT_BITS)) as usize];
+            if slot.0 != word || slot.1 == 0 {
+                *slot = (word, self.insert(word).0 + 1);
+            }
+            *number = slot.1 - 1;
+        }
         self.len
     }
 
@@ -156,7 +169,8 @@ impl IntMap {
 }
 
 fn hash(word: u64) -> u64 {
-    finish_hash(mix(0, word))
+    // The low bits of a round double are all zero, and a multiplication only carries upward.
+    finish_hash(mix(0, word ^ word >> 32))
 }
 
 #[cfg(test)]

@@ -1,8 +1,11 @@
 //! A table of rows by key, used for deduplication, hash joins, grouping and the tables of recursive rules.
 //!
-//! Keys are compared by *identity* (see `annals_db::value`). A key of one or two integer columns is stored as machine
-//! words. Any other key is hashed column by column, and its first row is stored next to the table. Key ids are assigned
-//! in order of first appearance, so iteration by id never exposes hash order. Insertion and lookup are O(1).
+//! Keys are compared by *identity* (see `annals_db::value`). A key of one or two integer columns, or of one column of
+//! another small type, is stored as machine words. Any other key is hashed column by column, and its first row is
+//! stored next to the table. Key ids are assigned in order of first appearance, so iteration by id never exposes hash
+//! order. Insertion and lookup are O(1).
+
+mod words;
 
 use std::hash::{Hash, Hasher};
 use std::ops::Range;
@@ -17,6 +20,7 @@ use crate::batches::pace::{BULK, Check, every_bulk};
 use crate::batches::sharded_table::ShardedTable;
 use crate::batches::text_places::{TextPlaces, texts};
 use crate::values::datum::{Datum, DatumColumn, Sharing};
+use words::{WordType, words};
 
 /// No such key.
 pub(crate) const NONE: u32 = u32::MAX;
@@ -32,6 +36,7 @@ pub(crate) struct KeyTable {
 #[derive(Clone, Debug)]
 enum KeyForm {
     One(IntMap),
+    Word(WordType, IntMap),
     /// a key and its id
     Two(ShardedTable<((u64, u64), u32)>),
     /// the hash and id of each key, and the key columns with one row per id
@@ -155,7 +160,7 @@ impl KeyTable {
                     each(row, id, new);
                 }
             }
-            KeyForm::Any(..) => self.insert_any(cols, rows, each),
+            KeyForm::Word(..) | KeyForm::Any(..) => self.insert_any(cols, rows, each),
         }
     }
 
@@ -163,11 +168,13 @@ impl KeyTable {
     /// hashed once per address.
     pub(crate) fn number(&mut self, col: &FrameColumn, from: usize, ids: &mut [u32]) {
         let rows = from..from + ids.len();
+        self.suit(&[col]);
         match (&mut self.form, ints(col)) {
             (KeyForm::One(map), Some(IntegerColumn::Refs(x))) => self.len = map.number(&x[rows], |x| x, ids),
             (KeyForm::One(map), Some(IntegerColumn::Longs(x))) => {
                 self.len = map.number(&x[rows], |x| x as u64, ids)
             }
+            (KeyForm::Word(_, map), _) => self.len = map.number(&words(col, rows), |x| x, ids),
             _ => match texts(col).and_then(|texts| TextPlaces::of(texts, rows.start as u32..rows.end as u32))
             {
                 Some(TextPlaces { numbers, first }) => {
@@ -182,7 +189,6 @@ impl KeyTable {
     }
 
     fn number_hashed(&mut self, col: &FrameColumn, from: usize, ids: &mut [u32]) {
-        self.suit(&[col]);
         self.insert_hashed(&[col], from..from + ids.len(), |row, id, _| ids[row - from] = id);
     }
 
@@ -192,7 +198,7 @@ impl KeyTable {
         rows: Range<usize>,
         mut each: impl FnMut(usize, u32, bool),
     ) {
-        if !matches!(cols, [col] if texts(col).is_some()) {
+        if !matches!(self.form, KeyForm::Word(..)) && !matches!(cols, [col] if texts(col).is_some()) {
             return self.insert_hashed(cols, rows, each);
         }
         let (mut next, mut ids) = (self.len, vec![0; rows.len()]);
@@ -247,6 +253,10 @@ impl KeyTable {
                 Some(x) => (0..rows).map(|row| map.get(x.get(row)).unwrap_or(NONE)).collect(),
                 None => (0..rows).map(|row| self.find_mixed(cols, row)).collect(),
             },
+            KeyForm::Word(ty, map) if WordType::of(cols[0]) == Some(*ty) => {
+                words(cols[0], 0..rows).into_iter().map(|word| map.get(word).unwrap_or(NONE)).collect()
+            }
+            KeyForm::Word(..) => (0..rows).map(|row| self.find_mixed(cols, row)).collect(),
             KeyForm::Two(map) => match (ints(cols[0]), ints(cols[1])) {
                 (Some(x), Some(y)) => {
                     (0..rows).map(|row| find_pair(map, (x.get(row), y.get(row))).unwrap_or(NONE)).collect()
@@ -268,33 +278,44 @@ impl KeyTable {
         let int = |col: &FrameColumn| col.get_ref(row).and_then(|v| v.as_integer()).map(|x| x as u64);
         let found = match &self.form {
             KeyForm::One(map) => int(cols[0]).and_then(|x| map.get(x)),
+            KeyForm::Word(ty, map) => cols[0].get_ref(row).and_then(|value| map.get(ty.word(&value)?)),
             KeyForm::Two(map) => int(cols[0]).zip(int(cols[1])).and_then(|key| find_pair(map, key)),
             KeyForm::Any(..) => None,
         };
         found.unwrap_or(NONE)
     }
 
-    /// Converts the table to the general form if `cols` are not all integers.
+    /// Converts the table to a form that can hold the keys of `cols`.
     fn suit(&mut self, cols: &[&FrameColumn]) {
-        if matches!(self.form, KeyForm::Any(..)) || cols.iter().all(|col| ints(col).is_some()) {
-            return;
+        let ty = if let [col] = cols { WordType::of(col) } else { None };
+        match (&self.form, ty) {
+            (KeyForm::Any(..), _) => {}
+            (KeyForm::Word(known, _), Some(ty)) if *known == ty => {}
+            (KeyForm::One(_) | KeyForm::Two(_), _) if cols.iter().all(|col| ints(col).is_some()) => {}
+            (_, Some(ty)) if self.len == 0 => self.form = KeyForm::Word(ty, IntMap::default()),
+            _ => self.generalize(),
         }
+    }
+
+    fn generalize(&mut self) {
         let mut keys = vec![vec![0; self.len as usize]; self.arity];
         match &self.form {
-            KeyForm::One(map) => map.each(|x, id| keys[0][id as usize] = x as i64),
+            KeyForm::One(map) | KeyForm::Word(_, map) => map.each(|x, id| keys[0][id as usize] = x),
             KeyForm::Two(map) => map.iter().for_each(|((x, y), id)| {
-                (keys[0][*id as usize], keys[1][*id as usize]) = (*x as i64, *y as i64);
+                (keys[0][*id as usize], keys[1][*id as usize]) = (*x, *y);
             }),
             KeyForm::Any(..) => {}
         }
-        let keys: Vec<FrameColumn> =
-            keys.into_iter().map(|key| FrameColumn::Data(Column::Long(key).into())).collect();
+        let column = |words: Vec<u64>| match &self.form {
+            KeyForm::Word(ty, _) => ty.column(words.into_iter()),
+            _ => Column::Long(words.into_iter().map(|word| word as i64).collect()).into(),
+        };
+        let keys: Vec<FrameColumn> = keys.into_iter().map(column).collect();
         let mut table = ShardedTable::default();
         let hashes = hash_rows(&keys.iter().collect::<Vec<_>>(), 0..self.len as usize);
         for (hash, id) in hashes.into_iter().zip(0..) {
             table.find_or_insert(hash, (hash, id), |_| false, |item| item.0);
         }
-        debug_assert_eq!(self.arity, cols.len());
         self.form = KeyForm::Any(table, keys);
     }
 }
