@@ -72,6 +72,11 @@ impl Function {
                 truths.iter_mut().for_each(|truth| *truth ^= self == Function::NotEqual);
                 Column::Boolean(truths)
             }
+            (Function::Scalar(_), [Stored(ids @ (Column::Ref(_) | Column::Long(_)))])
+                if self.name() == "identity" =>
+            {
+                (*ids).clone()
+            }
             (Function::Scalar(_), [Const(Datum::Set(items)), Stored(column)])
                 if self.name() == "contains?" =>
             {

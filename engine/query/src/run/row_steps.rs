@@ -56,8 +56,8 @@ impl BatchOperator for UnifyVariables {
                 frame.set(y, col);
             }
             (left, right) => {
-                let rows = selected(identical_rows(left, right, frame.rows).into_iter());
-                return Ok(frame.select(&rows, keep));
+                let same = identical_rows(left, right, frame.rows);
+                return Ok(filtered(frame, &same, keep));
             }
         }
         frame.keep(keep);
@@ -113,7 +113,7 @@ impl BatchOperator for FilterRows {
         if let Some(truths) =
             typed(call, &frame).and_then(|args| call.function.test_kernel(&args, frame.rows))
         {
-            return Ok(frame.select(&selected(truths.into_iter()), keep));
+            return Ok(filtered(frame, &truths, keep));
         }
         let calls = CallableRows::new(call, &frame);
         let (mut rows, errors) = calls.with(run.context, &frame, |operands, rows| {
@@ -135,6 +135,16 @@ impl BatchOperator for FilterRows {
         rows.dedup();
         Ok(frame.select(&rows, keep))
     }
+}
+
+/// The rows of `frame` for which `truths` holds.
+fn filtered(mut frame: DataFrame, truths: &[bool], keep: &VarSet) -> DataFrame {
+    // A scan has often applied the condition already. Chunks are tested without an early exit, which vectorizes.
+    if truths.chunks(64).all(|some| some.iter().fold(true, |all, holds| all & holds)) {
+        frame.keep(keep);
+        return frame;
+    }
+    frame.gather(&selected(truths.iter().copied()), keep)
 }
 
 /// The arguments of a call as typed kernel operands.
@@ -330,7 +340,7 @@ fn unify(
         wide.keep(keep);
         return Ok(wide);
     };
-    Ok(wide.select(&selected(passed.into_iter()), keep))
+    Ok(filtered(wide, &passed, keep))
 }
 
 /// Scatters the results of the good rows over all rows, and marks the others as failed.

@@ -12,22 +12,34 @@ use crate::values::datum::DatumColumn::{Any, Stored};
 
 /// Updates `best`, which has one row per group, with the `values` that compare to it as `wanted`.
 pub(super) fn improve(best: &mut FrameColumn, values: &FrameColumn, rows: GroupedRows<'_>, wanted: Ordering) {
-    let directed = |order: Ordering| if wanted.is_lt() { order } else { order.reverse() };
+    if wanted.is_lt() {
+        improve_toward::<true>(best, values, rows)
+    } else {
+        improve_toward::<false>(best, values, rows)
+    }
+}
+
+/// The direction is a constant, so that each loop contains one comparison.
+fn improve_toward<const LEAST: bool>(best: &mut FrameColumn, values: &FrameColumn, rows: GroupedRows<'_>) {
+    let directed = |order: Ordering| if LEAST { order } else { order.reverse() };
     match (&mut *best, values) {
         (Data(Stored(Column::Long(best))), Data(Stored(Column::Long(x))))
         | (Data(Stored(Column::Instant(best))), Data(Stored(Column::Instant(x)))) => {
-            improve_words(best, x, rows, |x, y| x.cmp(&y) == wanted);
+            improve_words(best, x, rows, |x, y| if LEAST { x < y } else { x > y });
         }
         (Data(Stored(Column::Ref(best))), Data(Stored(Column::Ref(x)))) => {
-            improve_words(best, x, rows, |x, y| x.cmp(&y) == wanted)
+            improve_words(best, x, rows, |x, y| if LEAST { x < y } else { x > y })
         }
         (Data(Stored(Column::Double(best))), Data(Stored(Column::Double(x)))) => {
             improve_words(best, x, rows, |x, y| {
-                let is_worse = if wanted.is_lt() { x > y } else { x < y };
+                let is_worse = if LEAST { x > y } else { x < y };
                 !is_worse && directed(compare_doubles(x, y)).then(x.total_cmp(&y)).is_lt()
             })
         }
         (Decimals(best), Decimals(x)) => improve_words(best.rows_mut(), x.rows(), rows, |x, y| {
+            if x.scale() == y.scale() {
+                return if LEAST { x.digits() < y.digits() } else { x.digits() > y.digits() };
+            }
             directed(x.cmp_value(y)).then(x.scale().cmp(&y.scale())).is_lt()
         }),
         (Data(Any(best)), _) => {
@@ -44,7 +56,7 @@ pub(super) fn improve(best: &mut FrameColumn, values: &FrameColumn, rows: Groupe
         }
         _ => {
             *best = Data(Any((0..rows.groups).map(|group| best.get(group)).collect()));
-            improve(best, values, rows, wanted);
+            improve_toward::<LEAST>(best, values, rows);
         }
     }
 }

@@ -170,6 +170,15 @@ fn decimals(
         let scale = x.scale().max(y.scale());
         Decimal::new(combine(x.digits_at(scale), y.digits_at(scale)).try_into().ok()?, scale)
     }
+    if let Arithmetic::Add | Arithmetic::Subtract = operation
+        && let Some((x, y)) = at_one_scale(x, y)
+    {
+        // The digits leave enough bits of the word unused for these not to overflow.
+        return match operation {
+            Arithmetic::Add => x.zip(&y, |x, y| Decimal::new(x.digits() + y.digits(), x.scale())),
+            _ => x.zip(&y, |x, y| Decimal::new(x.digits() - y.digits(), x.scale())),
+        };
+    }
     match operation {
         Arithmetic::Add => x.zip(y, |x, y| aligned(x, y, |x, y| x + y)),
         Arithmetic::Subtract => x.zip(y, |x, y| aligned(x, y, |x, y| x - y)),
@@ -288,13 +297,17 @@ impl<T: Copy> Lane<'_, T> {
     }
 }
 
-/// All results, or `None` if one is missing. The vector is preallocated, because collecting options would grow it row
-/// by row.
+/// All results, or `None` if one is missing. There is no early exit, so that the loop can vectorize.
 #[inline(never)]
 fn every<'r, R: Copy + Default>(answers: impl ExactSizeIterator<Item = Option<R>>) -> Option<Lane<'r, R>> {
-    let mut all = vec![R::default(); answers.len()];
-    for (place, answer) in all.iter_mut().zip(answers) {
-        *place = answer?;
-    }
-    Some(Lane::Rows(all.into()))
+    let mut is_complete = true;
+    let all: Vec<R> = answers
+        .map(|answer| {
+            answer.unwrap_or_else(|| {
+                is_complete = false;
+                R::default()
+            })
+        })
+        .collect();
+    is_complete.then(|| Lane::Rows(all.into()))
 }
