@@ -45,6 +45,7 @@ use crate::values::identify::Role;
 pub use crate::values::number::{self, Arithmetic};
 
 pub(crate) use callee::{check as check_callee, makes as makes_callee};
+pub(crate) use database::get_else_column;
 pub(crate) use decimals::{MATH_CONTEXT, constant as decimal_constant};
 pub(crate) use text::plain as plain_text;
 

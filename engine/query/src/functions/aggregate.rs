@@ -143,7 +143,12 @@ impl Group<'_> {
         let (mut sum, mut squares) = (Exact::default(), Exact::default());
         for (at, &row) in self.rows.iter().enumerate() {
             every_bulk(at + 1, self.check)?;
-            match Number::from_datum(&self.values.get(row as usize))? {
+            let number = match self.values {
+                DatumColumn::Stored(Column::Long(x)) => Number::Long(x[row as usize]),
+                DatumColumn::Stored(Column::Double(x)) => Number::Double(x[row as usize]),
+                values => Number::from_datum(&values.get(row as usize))?,
+            };
+            match number {
                 Number::Long(x) => {
                     sum.add_integer(x);
                     squares.add_square_of_integer(x);

@@ -9,6 +9,8 @@ use rustc_hash::FxHashMap;
 use super::batch::refresh;
 use super::refusal::wrong;
 use super::{Evaluated, Function, Nested, Operand, stops};
+use crate::batches::frame::{FrameColumn, append_col};
+use crate::batches::identity::packed;
 use crate::batches::radix_sort;
 use crate::values::datum::{Datum, DatumColumn};
 use crate::values::entity::Entity;
@@ -20,7 +22,10 @@ const MAX_LOG_TRANSACTIONS: usize = 100_000;
 /// Calls `function` once per row.
 pub(super) fn eval(function: Function, args: &[Operand<'_>], rows: usize, nested: &dyn Nested) -> Evaluated {
     let done = match function {
-        Function::GetElse => get_else_column(args),
+        Function::GetElse => {
+            get_else_column(args).map(|col| Evaluated { column: col.into_data(rows), errors: Vec::new() })
+        }
+        Function::GetSome => get_some_column(args, rows),
         Function::Missing => missing_column(args),
         Function::Query => match args {
             [Operand::Form(query), args @ ..] => Some(nested.run_each(query, args, rows)),
@@ -206,7 +211,7 @@ fn nil_default() -> Error {
 }
 
 /// `get-else` of one attribute over a column of ids, in one pass over the index.
-fn get_else_column(args: &[Operand<'_>]) -> Option<Evaluated> {
+pub(crate) fn get_else_column(args: &[Operand<'_>]) -> Option<FrameColumn> {
     let [Operand::Db(db), Operand::Column(entities), Operand::Const(attribute), Operand::Const(default)] =
         args
     else {
@@ -216,20 +221,38 @@ fn get_else_column(args: &[Operand<'_>]) -> Option<Evaluated> {
         return None;
     }
     let (probe, places) = probed(db, entities, &*one_valued(db, attribute).ok()?)?;
-    let mut values = DatumColumn::from(probe.v.into_column());
-    let missing = values.len();
-    if places.contains(&None) {
-        values.push((*default).clone());
+    let (found, mut values) = (probe.input.len(), FrameColumn::from(probe.v));
+    if places.contains(&(found as u32)) {
+        append_col(&mut values, found, packed(DatumColumn::from_data(vec![(*default).clone()])), 1);
     }
-    let column = values.gather(&Vec::from_iter(places.iter().map(|at| at.unwrap_or(missing) as u32)));
-    Some(Evaluated { column, errors: Vec::new() })
+    Some(values.gather(&places))
+}
+
+/// `get-some` over a column of ids, in one pass over the index of each attribute.
+fn get_some_column(args: &[Operand<'_>], rows: usize) -> Option<Evaluated> {
+    let [Operand::Db(db), Operand::Column(entities), attributes @ ..] = args else { return None };
+    let (mut answers, mut open) = (vec![Datum::Nil; rows], Vec::from_iter(0..rows as u32));
+    for attribute in attributes {
+        let Operand::Const(attribute) = attribute else { return None };
+        let attribute = one_valued(db, attribute).ok()?;
+        if open.is_empty() {
+            continue;
+        }
+        let (probe, places) = probed(db, &entities.gather(&open), &attribute)?;
+        for (row, at) in open.iter().zip(places).filter(|(_, at)| (*at as usize) < probe.input.len()) {
+            let pair = [Value::Ref(attribute.id.entity()), probe.v.get(at as usize).to_value()];
+            answers[*row as usize] = Datum::vector(pair.map(Datum::Value).into());
+        }
+        open.retain(|row| matches!(answers[*row as usize], Datum::Nil));
+    }
+    Some(Evaluated { column: DatumColumn::Any(answers), errors: Vec::new() })
 }
 
 /// `missing?` of one attribute over a column of ids, in one pass over the index.
 fn missing_column(args: &[Operand<'_>]) -> Option<Evaluated> {
     let [Operand::Db(db), Operand::Column(entities), Operand::Const(attribute)] = args else { return None };
-    let (_, places) = probed(db, entities, &*identify::attribute(db, attribute).ok()?)?;
-    let column = Column::Boolean(places.iter().map(Option::is_none).collect());
+    let (probe, places) = probed(db, entities, &*identify::attribute(db, attribute).ok()?)?;
+    let column = Column::Boolean(places.iter().map(|at| *at as usize == probe.input.len()).collect());
     Some(Evaluated { column: column.into(), errors: Vec::new() })
 }
 
@@ -246,21 +269,17 @@ fn identify_column(role: Role, args: &[Operand<'_>]) -> Option<Evaluated> {
     is_same.then(|| Evaluated { column: (*column).clone(), errors: Vec::new() })
 }
 
-/// Probes an attribute for a column of entities. Returns the matches and the index of each row's first value, or `None`
-/// if the rows should be evaluated individually.
-fn probed(
-    db: &Db,
-    entities: &DatumColumn,
-    attribute: &Attribute,
-) -> Option<(PackedProbe, Vec<Option<usize>>)> {
+/// Probes an attribute for a column of entities. Returns the matches and the index of each row's first value, which is
+/// the number of matches if it has none. `None` if the rows should be evaluated individually.
+fn probed(db: &Db, entities: &DatumColumn, attribute: &Attribute) -> Option<(PackedProbe, Vec<u32>)> {
     let DatumColumn::Stored(Column::Ref(entities)) = entities else { return None };
     if db.view().history {
         return None;
     }
     let (keys, of_row) = radix_sort::distinct(entities.clone());
     let probe = db.probe_entities_packed(attribute.id, &keys, false).ok()?;
-    let mut places = vec![None; keys.len()];
-    probe.input.iter().enumerate().rev().for_each(|(at, key)| places[*key as usize] = Some(at));
+    let mut places = vec![probe.input.len() as u32; keys.len()];
+    probe.input.iter().enumerate().rev().for_each(|(at, key)| places[*key as usize] = at as u32);
     if let Some(of_row) = of_row {
         places = of_row.iter().map(|key| places[*key as usize]).collect();
     }

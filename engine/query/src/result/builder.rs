@@ -3,8 +3,8 @@
 use annals_edn::{Code, Error};
 
 use crate::batches::frame::{DataFrame, FrameColumn};
-use crate::batches::key_table::KeyTable;
-use crate::batches::pace::{self, BULK, every_bulk};
+use crate::batches::key_table::{IntegerColumn, KeyTable, ints};
+use crate::batches::pace::{self, BULK, Check, every_bulk};
 use crate::batches::sort;
 use crate::functions::aggregate::Group;
 use crate::functions::{Aggregate, Operand};
@@ -141,6 +141,11 @@ impl ResultBuilder<'_, '_> {
     /// One of each set of identical rows.
     fn distinct(&self, all: &DataFrame) -> Result<Vec<u32>, Error> {
         let check = self.budget.pace();
+        for col in all.cols.iter().filter(|col| matches!(ints(col), Some(IntegerColumn::Refs(_)))) {
+            if is_unique(col, all.rows, &check)? {
+                return Ok((0..all.rows as u32).collect());
+            }
+        }
         // Which of `1.0M` and `1.00M` counts must not depend on which came first.
         if all.cols.iter().any(sort::is_mixed) {
             return sort::sorted(&all.cols, all.rows, &self.shape.keys, true, &check);
@@ -152,6 +157,22 @@ impl ResultBuilder<'_, '_> {
         })?;
         Ok(picked)
     }
+}
+
+/// True if no value repeats. For entity ids, this is much faster than hashing whole rows.
+fn is_unique(col: &FrameColumn, rows: usize, check: Check<'_>) -> Result<bool, Error> {
+    /// The number of rows after which a repeated value ends the test.
+    const PIECE: usize = 1024;
+    let (mut seen, mut ids) = (KeyTable::new(1), [0; PIECE]);
+    for from in (0..rows).step_by(PIECE) {
+        let to = rows.min(from + PIECE);
+        seen.number(col, from, &mut ids[..to - from]);
+        if seen.len() < to {
+            return Ok(false);
+        }
+        every_bulk(to, check)?;
+    }
+    Ok(true)
 }
 
 /// These rows of a column.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use annals_edn::{Code, Error};
 
-use crate::batches::frame::{DataFrame, FrameColumn, SOUND, selected};
+use crate::batches::frame::{DataFrame, FrameColumn, SOUND, is_identity, selected};
 use crate::batches::identity::packed;
 use crate::batches::key_table::{KeyTable, NONE, RowGroups};
 use crate::batches::pace;
@@ -20,7 +20,8 @@ pub(crate) struct JoinTable {
     rows: DataFrame,
     keys: Vec<VarId>,
     table: KeyTable,
-    groups: RowGroups,
+    /// `None` if the keys are unique, so that the id of a key is its row
+    groups: Option<RowGroups>,
 }
 
 impl JoinTable {
@@ -32,7 +33,8 @@ impl JoinTable {
         if !keys.is_empty() {
             pace::insert(&run.budget.pace(), &mut table, &cols, rows.rows, |_, id, _| ids.push(id))?;
         }
-        let groups = RowGroups::new(&ids, table.len(), &run.budget.pace())?;
+        let group = || RowGroups::new(&ids, table.len(), &run.budget.pace());
+        let groups = (table.len() < ids.len()).then(group).transpose()?;
         Ok(JoinTable { rows, keys, table, groups })
     }
 
@@ -40,7 +42,7 @@ impl JoinTable {
     pub(crate) fn join(
         &self,
         run: Execution<'_, '_>,
-        frame: DataFrame,
+        mut frame: DataFrame,
         outs: &[VarId],
         keep: &VarSet,
     ) -> Result<DataFrame, Error> {
@@ -50,6 +52,13 @@ impl JoinTable {
             return pairs.rows(run.budget, frame, keep);
         }
         run.budget.check_bytes(pairs.left.len() * 16)?;
+        if self.rows.marks.is_empty() && pairs.left.len() == frame.rows && is_identity(&pairs.left) {
+            frame.keep(keep);
+            for var in outs.iter().filter(|var| keep.has(**var)) {
+                frame.set(*var, paced::frame_column(run.budget, self.rows.col(*var), &pairs.right)?);
+            }
+            return Ok(frame);
+        }
         paired(run, &frame, &self.rows, &pairs, outs, keep)
     }
 
@@ -65,13 +74,15 @@ impl JoinTable {
         }
         let cols = frame.all_bound(&self.keys)?;
         let ids = self.table.find(&cols, frame.rows);
-        if once || self.table.len() == self.rows.rows {
+        let Some(groups) = self.groups.as_ref().filter(|_| !once) else {
             pairs.left = selected(ids.iter().map(|id| *id != NONE));
-            pairs.right = pairs.left.iter().map(|row| self.groups.of(ids[*row as usize])[0]).collect();
+            if !once {
+                pairs.right = pairs.left.iter().map(|row| ids[*row as usize]).collect();
+            }
             return Ok(pairs);
-        }
+        };
         for (row, id) in ids.iter().enumerate().filter(|(_, id)| **id != NONE) {
-            let matches = self.groups.of(*id);
+            let matches = groups.of(*id);
             run.budget.check_size(pairs.left.len() + matches.len(), 0)?;
             pairs.add(run.budget, row as u32, matches)?;
         }

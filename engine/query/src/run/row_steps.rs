@@ -11,7 +11,7 @@ use crate::batches::frame::{DataFrame, FrameColumn, is_identity, selected};
 use crate::batches::identity::identical_rows;
 use crate::batches::key_table::KeyTable;
 use crate::functions::kernels::TypedOperand;
-use crate::functions::{Evaluated, Operand};
+use crate::functions::{Evaluated, Function, Operand, get_else_column};
 use crate::plan::logical::{Call, CallArg};
 use crate::plan::steps::BindStep;
 use crate::run::context::{Execution, RunContext};
@@ -125,8 +125,7 @@ impl BatchOperator for FilterRows {
         }
         for (row, error) in errors {
             let row = calls.good.as_ref().map_or(row, |good| good[row as usize]);
-            frame.mark(row as usize, call.number);
-            run.context.fail(call.number, error.at(call.at));
+            fail(run, call, &mut frame, row, error)?;
             rows.push(row);
         }
         if !rows.is_sorted() {
@@ -135,6 +134,29 @@ impl BatchOperator for FilterRows {
         rows.dedup();
         Ok(frame.select(&rows, keep))
     }
+}
+
+/// Records that `call` failed on `row`.
+///
+/// # Errors
+/// `error`, if a nested query exceeded a limit. One failed row would stand for an unknown number of rows, and an offset
+/// could skip it.
+fn fail(
+    run: Execution<'_, '_>,
+    call: &Call,
+    frame: &mut DataFrame,
+    row: u32,
+    error: Error,
+) -> Result<(), Error> {
+    let error = error.at(call.at);
+    if call.function == Function::Query
+        && matches!(error.code(), Code::MemoryBudgetExceeded | Code::RowsBudgetExceeded)
+    {
+        return Err(error);
+    }
+    run.context.fail(call.number, error);
+    frame.mark(row as usize, call.number);
+    Ok(())
 }
 
 /// The rows of `frame` for which `truths` holds.
@@ -244,10 +266,9 @@ impl BatchOperator for BindResults {
         let call = &self.step.call;
         if let Binding::Scalar(var) = self.step.binding
             && matches!(frame.col(var), FrameColumn::Absent)
-            && let Some(column) =
-                typed(call, &frame).and_then(|args| call.function.eval_kernel(&args, frame.rows))
+            && let Some(column) = vectorized(run, call, &frame)?
         {
-            frame.set(var, column.into());
+            frame.set(var, column);
             frame.keep(keep);
             run.budget.check_bytes(frame.bytes())?;
             return Ok(frame);
@@ -262,14 +283,24 @@ impl BatchOperator for BindResults {
         let mut results = widen(column, &calls, frame.rows);
         for (row, error) in errors {
             let row = calls.good.as_ref().map_or(row, |good| good[row as usize]);
-            run.context.fail(call.number, error.at(call.at));
-            frame.mark(row as usize, call.number);
+            fail(run, call, &mut frame, row, error)?;
             results = put_failed(results, row as usize);
         }
         let bound = self.bind(run, frame, results, keep)?;
         run.budget.check_bytes(bound.bytes())?;
         Ok(bound)
     }
+}
+
+/// The results of `call`, if they can be computed for the whole batch and none is nil or a failure.
+fn vectorized(run: Execution<'_, '_>, call: &Call, frame: &DataFrame) -> Result<Option<FrameColumn>, Error> {
+    if call.function == Function::GetElse && frame.marks.is_empty() {
+        return CallableRows::new(call, frame)
+            .with(run.context, frame, |operands, _| get_else_column(operands));
+    }
+    Ok(typed(call, frame)
+        .and_then(|args| call.function.eval_kernel(&args, frame.rows))
+        .map(FrameColumn::from))
 }
 
 impl BindResults {

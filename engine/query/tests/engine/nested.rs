@@ -217,6 +217,32 @@ fn two_grouped_subqueries_are_joined_by_key() {
 }
 
 #[test]
+fn an_offset_does_not_hide_that_a_subquery_ran_out_of_memory() {
+    let query =
+        "[:find ?k ?n :where [(q [:find ?k (count ?f) :where [?k :p/friend ?f]] $) [[?k ?n]]] :offset 3]";
+    let limits = QueryLimits { bytes: 20_000, ..QueryLimits::default() };
+    let rows = run(query, &arguments(&people(2000), ""), QueryCtx { limits, ..QueryCtx::default() });
+    assert_eq!(rows.map_err(|error| error.code()), Err(Code::MemoryBudgetExceeded));
+}
+
+#[test]
+fn the_first_rows_of_each_argument_survive_ties_and_duplicates() {
+    let db = Argument::Db(people(600));
+    let (dbs, given) = ([db.clone(), db], "[_ :p/name ?a] [(ground 1) ?b]");
+    for (found, rest) in [
+        ("?x ?e", ":order-by [[?x :desc]] :limit 3"),
+        ("[?x ...]", ":order-by [[?x :asc]] :limit 4 :offset 2"),
+        ("?m .", ":order-by [[?m :desc]]"),
+    ] {
+        let body = "[?e :p/nick ?k] [?e :p/age ?x] [?e :p/email ?m] [?e :p/name ?n] [(str ?n) ?a]";
+        let call = format!("[(q [:find {found} :in $ ?a :where {body} {rest}] $o ?a) ?found]");
+        let whole = format!("[:find ?a ?b ?found :in $ $o :where {given} {call}]");
+        let found = shown(run(&whole, &dbs, QueryCtx::default()).expect("it runs"));
+        assert_eq!((found.len(), one_by_one(given, &call, &dbs)), (5, (found, Vec::new())), "{whole}");
+    }
+}
+
+#[test]
 fn rules_that_differ_from_row_to_row_are_not_taken_for_each_other() {
     let query = "[:find ?k ?x :in $ [[?k ?rules]]
                   :where [(q [:find [?n ...] :in $ % :where (r ?n)] $ ?rules) ?x]]";

@@ -126,6 +126,25 @@ fn sums_and_medians_are_exact_for_few_and_many_groups() {
 }
 
 #[test]
+fn defaults_fill_in_for_missing_values() {
+    let (db, sales) = sales();
+    let db = apply(&db, "[{:number -1} {:number -2 :price 1.0}]");
+    let total: i64 = sales.iter().map(|sale| sale.cents).sum();
+    for (clauses, expected) in [
+        ("[(get-else $ ?e :amount 1M) ?x]", amount(total + 200)),
+        ("[(get-else $ ?e :amount 1) ?x]", amount(total + 200)),
+        (
+            "[(get-some $ ?e :quantity :number) [_ ?x]]",
+            (sales.iter().map(|it| it.quantity).sum::<i64>() - 3).to_string(),
+        ),
+        ("[(missing? $ ?e :price)] [?e :number ?x]", "-1".to_owned()),
+    ] {
+        let query = format!("[:find (sum ?x) . :with ?e :where [?e :number] {clauses}]");
+        assert_eq!(answer(&db, &query, "").expect("it runs")[0][0].to_edn().to_string(), expected, "{query}");
+    }
+}
+
+#[test]
 fn a_sum_of_longs_may_overflow_on_the_way() {
     let query = "[:find (sum ?x) . :with ?e :where [?e :number ?n] [(quot ?n 2500) ?half] [(* ?half 2) ?two]
                   [(- 1 ?two) ?sign] [(* ?sign 4000000000000000000) ?x]]";

@@ -175,7 +175,7 @@ impl HeldValues {
     }
 
     fn answers(
-        self,
+        mut self,
         aggregate: Aggregate,
         groups: usize,
         of_one: OfOneGroup<'_>,
@@ -185,6 +185,12 @@ impl HeldValues {
             && let Some(medians) = medians(&self.values, &self.ids, groups, check)?
         {
             return Ok(DatumColumn::from_data(medians));
+        }
+        // These convert decimals to doubles, which is faster before they are boxed.
+        if let (Aggregate::Variance | Aggregate::Stddev, FrameColumn::Decimals(x)) = (aggregate, &self.values)
+            && let Some(doubles) = x.rows().iter().map(|x| x.to_double()).collect::<Option<Vec<f64>>>()
+        {
+            self.values = Column::Double(doubles).into();
         }
         let rows = RowGroups::new(&self.ids, groups, check)?;
         let by_itself = |rows: &[u32]| match &self.values {

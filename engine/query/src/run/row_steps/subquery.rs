@@ -2,7 +2,7 @@
 
 use annals_edn::Error;
 
-use super::{CallableRows, unify};
+use super::{CallableRows, fail, unify};
 use crate::batches::frame::DataFrame;
 use crate::functions::{Function, Operand};
 use crate::plan::steps::BindStep;
@@ -41,8 +41,7 @@ impl SubqueryJoin {
         }
         let Some(found) = results(run, step, frame, frame.rows)? else { return Ok(None) };
         for (row, error) in found.errors {
-            run.context.fail(call.number, error.at(call.at));
-            frame.mark(row as usize, call.number);
+            fail(run, call, frame, row, error)?;
         }
         unify(run, take(frame), &found.rows, step.binding.vars().zip(found.columns).collect(), keep).map(Some)
     }
