@@ -1,7 +1,7 @@
 //! One database of a peer: its newest value, how that advances, and the readers that wait for it.
 
 use annals_wire::db::incarnation_to_wire;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use annals_db::segment::Base;
@@ -23,7 +23,12 @@ pub struct Database {
     basis: watch::Sender<u64>,
     /// the newest t that the cluster is known to have committed
     committed: watch::Sender<u64>,
+    /// not set if the peer has no maintenance worker
+    wake_maintainer: OnceLock<Wake>,
 }
+
+/// Wakes the maintenance worker; see [`Db::attach_maintainer`].
+type Wake = Arc<dyn Fn() -> bool + Send + Sync>;
 
 /// A database value and its lineage hash.
 struct Newest {
@@ -49,6 +54,19 @@ impl Database {
             value: ArcSwap::from_pointee(Newest { db, lineage }),
             basis: watch::Sender::new(basis),
             committed: watch::Sender::new(basis),
+            wake_maintainer: OnceLock::new(),
+        }
+    }
+
+    /// From now on, the maintenance worker sorts and builds for the readers of this database.
+    pub(crate) fn maintain_with(&self, wake: Wake) {
+        self.wake_maintainer.get_or_init(|| wake);
+        self.attach_maintainer(&self.db());
+    }
+
+    fn attach_maintainer(&self, db: &Db) {
+        if let Some(wake) = self.wake_maintainer.get() {
+            db.attach_maintainer(wake.clone());
         }
     }
 
@@ -151,7 +169,9 @@ impl Database {
     pub(crate) fn take_root(&self, base: Base, lineage: Lineage) -> Result<()> {
         let held = self.value.load();
         if held.db.basis().0 < base.t().0 {
-            self.replace(Db::open(base), lineage);
+            let db = Db::open(base);
+            self.attach_maintainer(&db);
+            self.replace(db, lineage);
         } else if held.db.base().is_none_or(|held| held.t() < base.t()) {
             self.replace(held.db.adopt(base)?, held.lineage);
         }

@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use crate::Result;
 pub use crate::database::Database;
 use crate::leases::Leases;
+use crate::maintenance::MaintenanceQueue;
 pub use annals_wire::db::{incarnation_from_wire as incarnation_of, not_found};
 
 /// Opens published roots. This is all that a peer needs from the store.
@@ -49,6 +50,8 @@ pub struct Databases {
     catalog: RwLock<Catalog>,
     changed: watch::Sender<u64>,
     pub(crate) leases: Leases,
+    /// `None` if readers maintain the databases themselves
+    maintenance: Option<MaintenanceQueue>,
 }
 
 #[derive(Default)]
@@ -72,7 +75,13 @@ impl Databases {
             catalog: RwLock::default(),
             changed: watch::Sender::new(0),
             leases: Leases::default(),
+            maintenance: None,
         }
+    }
+
+    /// Like [`Databases::new`], but the worker of `queue` maintains every database.
+    pub(crate) fn maintained(roots: Arc<dyn Roots>, queue: MaintenanceQueue) -> Databases {
+        Databases { maintenance: Some(queue), ..Databases::new(roots) }
     }
 
     /// The database of that name.
@@ -241,6 +250,9 @@ impl Databases {
 
     pub(crate) fn add(&self, database: Database) {
         let database = Arc::new(database);
+        if let Some(queue) = &self.maintenance {
+            queue.register(&database);
+        }
         let mut catalog = self.write();
         catalog.closed.remove(&database.name);
         // The name may have belonged to another database that the same message drops.

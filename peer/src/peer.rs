@@ -20,7 +20,7 @@ use tonic::{Request, Response};
 use crate::Result;
 use crate::databases::{Database, Databases, Roots};
 use crate::feed::{Feed, Group};
-use crate::roots;
+use crate::{maintenance, roots};
 
 /// The timeout of a request to one transactor, which grows with each round over the transactors.
 const SYNC_TIMEOUT_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(3600));
@@ -92,7 +92,8 @@ impl Peer {
         if config.transactors.is_empty() {
             return Err(Error::new(Code::Config, "a peer requires at least one transactor"));
         }
-        let databases = Arc::new(Databases::new(roots));
+        let (queue, worker) = maintenance::worker();
+        let databases = Arc::new(Databases::maintained(roots, queue));
         let (sender, group) = watch::channel(Group::default());
         let stop = CancellationToken::new();
         let transactors = config.transactors.clone().into();
@@ -107,6 +108,7 @@ impl Peer {
         };
         let connections = Arc::new(Connections::new(identity, ConnectOptions::node()));
         let tasks = Tasks::default();
+        tasks.spawn("maintenance worker", worker);
         let vital = tasks.vital("novelty feed");
         let running = tokio::spawn(async move {
             let _vital = vital;
@@ -180,8 +182,8 @@ impl Peer {
         !self.transactors.is_empty()
     }
 
-    /// Waits until the feed ends unexpectedly. This indicates a bug, after which the peer's values become stale, so the
-    /// process should exit.
+    /// Waits until the feed or the maintenance worker ends unexpectedly. This indicates a bug, after which the peer's
+    /// values may become stale, so the process should exit.
     pub async fn lost(&self) -> Error {
         self.tasks.lost().await
     }
@@ -352,7 +354,7 @@ impl Peer {
         endpoints
     }
 
-    /// Ends the feed and waits for it.
+    /// Ends the feed and the maintenance worker, and waits for the feed.
     pub async fn stop(&self) {
         self.tasks.stop();
         self.stop.cancel();

@@ -29,6 +29,8 @@ const MAX_STALLED_HEARTBEATS: u32 = 6;
 const DOUBLINGS: u32 = 5;
 /// The maximum number of heartbeats between two attempts to read a root.
 const LONGEST_PAUSE: u32 = 16;
+/// Applying and sorting this many bytes of transactions takes milliseconds, so other tasks move to another thread.
+const BLOCKING_BYTES: usize = 128 << 10;
 
 /// The receiving side of a peer's feed.
 pub(super) struct Reception {
@@ -163,7 +165,9 @@ impl Reception {
             let Some(database) = self.databases.by_incarnation(&run[0].incarnation) else { continue };
             let (id, before) = (database.incarnation, database.basis());
             let spans = self.spans(&database, run);
-            let taken = database.take(run);
+            let is_long = run.iter().map(|frame| frame.tx_body.len()).sum::<usize>() >= BLOCKING_BYTES;
+            let taken =
+                if is_long { tokio::task::block_in_place(|| database.take(run)) } else { database.take(run) };
             drop(spans);
             if database.basis() > before {
                 self.asked.remove(&id);
