@@ -6,6 +6,7 @@ use smallvec::SmallVec;
 
 use super::model::{Model, viewed};
 use super::random::{Random, attrs, entity, range, value};
+use crate::database::filtered_scan::tests::check_from_both_ends;
 use crate::schema::bootstrap::attr;
 use crate::{
     AttrId, Batch, Column, Columns, Datom, Db, Dense, EntityId, Index, Key, Point, Range, T, Value,
@@ -45,6 +46,7 @@ fn scans(db: &Db, model: &Model, visible: &[Datom], random: &mut Random, context
         let expected = model.rows(visible, &range);
         assert_rows(&rows(db, &range), &expected, &format!("{context} {range:?}"));
         narrow(db, &range, &expected, random, context);
+        check_from_both_ends(db, &range, &expected, context);
         let parts = db.split(&range, 1 + expected.len() % 3);
         let in_parts: Vec<Datom> =
             parts.iter().flat_map(|part| packed_rows(db.scan(part, Columns::ALL))).collect();
