@@ -161,10 +161,9 @@ impl Layer {
         }
     }
 
-    /// Sorts the events below `end`, merges runs and builds requested columns. The caller becomes the maintainer.
+    /// Sorts the events below `end`, merges runs and builds requested columns.
     pub(crate) fn maintain(&self, end: u32) {
         self.sort(end);
-        self.maintainer.attach(None);
         self.sorted.iter().for_each(|sorted| sorted.merge(&self.events));
         self.sorted.iter().for_each(|sorted| sorted.build_requested_columns(&self.events));
     }

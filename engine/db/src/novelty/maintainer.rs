@@ -13,29 +13,26 @@ pub(crate) type Wake = Arc<dyn Fn() -> bool + Send + Sync>;
 /// The maintainer of one layer, if it has one.
 #[derive(Default)]
 pub(crate) struct Maintainer {
-    attached: AtomicBool,
+    wake: OnceLock<Wake>,
     /// the maintainer has stopped or moved to a newer generation; this is final
     detached: AtomicBool,
-    /// not set for a maintainer that polls
-    wake: OnceLock<Wake>,
 }
 
 impl Maintainer {
     pub(crate) fn is_attached(&self) -> bool {
-        self.attached.load(Ordering::Relaxed) && !self.detached.load(Ordering::Relaxed)
+        self.wake.get().is_some() && !self.detached.load(Ordering::Relaxed)
     }
 
-    /// Attaches a maintainer. The first `wake` stays in effect.
-    pub(crate) fn attach(&self, wake: Option<Wake>) {
-        if let Some(wake) = wake {
-            self.wake.get_or_init(|| wake);
-        }
-        self.attached.store(true, Ordering::Relaxed);
+    /// Attaches a maintainer, unless the layer has had one.
+    pub(crate) fn attach(&self, wake: Wake) {
+        self.wake.get_or_init(|| wake);
     }
 
     /// Moves the maintainer to the layer of the next generation.
     pub(crate) fn move_to(&self, next: &Maintainer) {
-        next.attach(self.wake.get().cloned());
+        if let Some(wake) = self.wake.get() {
+            next.attach(wake.clone());
+        }
         self.detached.store(true, Ordering::Relaxed);
     }
 

@@ -101,6 +101,9 @@ fn long_reads_are_right_under_updates_of_every_size() {
         let (mut random, port) = (Random::new(seed), Arc::default());
         let mut friends = Friends::new(3000);
         let mut earlier = friends.clone();
+        if seed % 2 == 1 {
+            friends.db.attach_maintainer(Arc::new(|| true));
+        }
         for step in 0..60 {
             let changes = *random.pick(&[1, 1, 3, 3, 10, 40, 2000]);
             friends.update(&mut random, 3000, changes);
@@ -121,6 +124,7 @@ fn long_reads_are_right_under_updates_of_every_size() {
 #[test]
 fn concurrent_readers_are_right_while_folds_are_rebuilt() {
     let mut friends = Friends::new(300);
+    friends.db.attach_maintainer(Arc::new(|| true));
     friends.index(&Arc::default());
     let (newest, is_done) = (Mutex::new(friends.clone()), AtomicBool::new(false));
     let current = || (!is_done.load(Ordering::Relaxed)).then(|| newest.lock().unwrap().clone());
@@ -184,7 +188,7 @@ fn readers_request_folds_from_the_maintainer_and_keep_them_through_writes() {
 #[test]
 fn with_a_maintainer_the_writer_sorts_a_burst_and_readers_merge_nothing() {
     let (mut friends, mut random) = (Friends::new(10), Random::new(0));
-    friends.db.maintain();
+    friends.db.attach_maintainer(Arc::new(|| true));
     for _ in 0..6 {
         friends.update(&mut random, 3000, 100);
         let held = friends.db.sources.committed();

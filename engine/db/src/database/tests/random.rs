@@ -131,7 +131,7 @@ impl Walk {
         let tuning = Tuning { tail: 1 + random.below(12) as usize, ratio: 2 + random.below(3) as usize };
         let db = Db::empty_tuned(Incarnation(seed.into()), options, tuning);
         if seed % 2 == 1 {
-            db.maintain();
+            db.attach_maintainer(Arc::new(|| true));
         }
         let mut walk = Walk {
             random,

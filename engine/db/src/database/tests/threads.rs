@@ -36,6 +36,9 @@ fn readers_see_their_basis_during_writes_and_maintenance() {
 fn read_during_writes(is_maintained: bool) {
     let tuning = Tuning { tail: 16, ratio: 2 };
     let newest = Mutex::new(Db::empty_tuned(Incarnation(1), Options::default(), tuning));
+    if is_maintained {
+        newest.lock().unwrap().attach_maintainer(Arc::new(|| true));
+    }
     let read = || {
         let mut seen = 0;
         while seen < TRANSACTIONS {
