@@ -77,6 +77,9 @@ const OTHERS: &[&str] = &[
     "[?i :i/at ?t] [(quot 1 ?t) ?q] [(tuple ?t ?q) ?k] [(> ?k ?a)]",
     "[?i :i/at ?t] [(quot 1 ?t) ?q] [(> ?t ?a) ?x] [(and ?x ?q)]",
     "(or-join [?i ?a ?b] (and [?i :i/size ?a] [?i :i/kind :k0]) (and [?i :i/size ?s] [(< ?s ?b)] [?i :i/kind]))",
+    "[?i :i/group ?g] (or-join [?i ?g ?a ?b] (and [?g :g/zone 1] [?i :i/rank ?r] [(>= ?r ?a)])
+                                             (and [?g :g/zone 2] [?i :i/size ?b]) [?i :i/rank 2])",
+    "[?i :i/group ?g] (or-join [?i ?g ?a] (and [?g :g/zone 1] [?i :i/rank ?r] [(!= ?r ?a)]) [?g :g/zone 2])",
     "[?i :i/group ?g] (or-join [?i ?g ?a ?b]
         (and (or [?g :g/zone 0] [?g :g/zone ?a]) [?i :i/size ?s] [(<= ?s ?b)])
         (and [?g :g/zone ?z] [(> ?z ?a)] [?i :i/size 3]))",
@@ -102,6 +105,7 @@ fn items(count: usize, indexed: bool) -> Db {
     };
     let mut schema =
         vec![one("g/no", "long", unique), one("g/zone", "long", ""), one("i/no", "long", unique)];
+    schema.push(one("i/rank", "long", ""));
     schema.extend([one("i/group", "ref", ""), one("i/size", "long", ""), one("i/kind", "keyword", "")]);
     let types =
         [("at", "long"), ("when", "instant"), ("score", "double"), ("ratio", "float"), ("big", "bigint")];
@@ -121,11 +125,12 @@ fn items(count: usize, indexed: bool) -> Db {
     let group = |g: usize| format!("{{:db/id \"g{g}\" :g/no {g} :g/zone {}}}", g % 4);
     let item = |i: usize| {
         let (at, half) = (i / 4, i as f64 / 2.0);
+        let rank = if i.is_multiple_of(5) { String::new() } else { format!(":i/rank {}", i % 11) };
         let score = if i == 5 { "##NaN".to_owned() } else { format!("{half:?}") };
         format!(
             "{{:i/no {i} :i/at {at} :i/group \"g{}\" :i/size {} :i/kind :k{} :i/score {score} :i/ratio {half:?}
               :i/when #inst \"1970-01-01T00:00:{:02}.{:03}Z\" :i/big {i}N :i/code :c{i:04} :i/name \"n{i:04}\"
-              :i/priced [{at} {half:?}M]}}",
+              :i/priced [{at} {half:?}M] {rank}}}",
             i % GROUPS,
             i % 7,
             i % 3,

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use annals_db::Attribute;
+use annals_db::{Attribute, Value};
 
 use super::Call;
 use crate::syntax::ast::SourceId;
@@ -14,6 +14,8 @@ use crate::values::variable::VarId;
 /// How a fixed variable is computed from earlier ones.
 #[derive(Clone, Debug)]
 pub(crate) enum Computed {
+    /// a constant that a rewrite needs
+    Literal(Value),
     /// the result of a call; nil makes the query's result empty
     Call(Call),
     /// one slot of a sequence that must have at least `slots` elements
@@ -54,6 +56,7 @@ impl Computed {
     /// The variables that it is computed from.
     pub(crate) fn inputs(&self) -> Vec<VarId> {
         match self {
+            Computed::Literal(_) => Vec::new(),
             Computed::Call(call) => call.vars().collect(),
             Computed::Slot { of, .. }
             | Computed::Copy(of)

@@ -43,6 +43,7 @@ impl<'e, 'a> Evaluator<'e, 'a> {
     /// `None` if the value is unavailable, and `Some(None)` if its clause has no solution.
     fn solution(&self, computed: &Computed) -> Option<Option<Datum>> {
         let value = match computed {
+            Computed::Literal(value) => value.clone().into(),
             Computed::Call(call) => return self.call(call).map(not_nil),
             Computed::EntityWith(of, value) => return self.entity_with(of, *value),
             Computed::ValueOf(of, entity) => return self.value_of(of, *entity),

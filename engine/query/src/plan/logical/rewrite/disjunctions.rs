@@ -5,14 +5,18 @@
 //! ?y]` and an `or` of equalities. Two kinds of redundant clauses are added. The condition that the branches put on each
 //! entity alone filters it before the join. If every branch could start with an index, an `or` of those patterns keeps
 //! that plan available.
+//!
+//! A branch on entities that only the enclosing clauses join is a cross product on its own. There, an attribute that
+//! some branches do not read is factored out too, as a `get-else` whose default is NaN and so fails every comparison.
 
-use annals_db::ValueType;
+use annals_db::{Value, ValueType};
 use annals_edn::Node as Form;
 
-use super::{Rewriter, indexed_value, pair, patterns, test, value_type, variables};
+use super::{Rewriter, added_call, indexed_value, pair, patterns, test, type_of, value_type, variables};
 use crate::functions::Function;
 use crate::plan::logical::computed::Computed;
 use crate::plan::logical::{Call, CallArg, ClauseId, Conjunction, DataPattern, Node, OrNode};
+use crate::syntax::ast::Binding;
 use crate::values::variable::{VarId, VarSet};
 
 /// An `or` with more nodes than this is not factored.
@@ -22,6 +26,8 @@ const MAX_NODES: usize = 128;
 struct Factored {
     /// the patterns that now bind the values outside it
     patterns: Vec<DataPattern>,
+    /// the values of those that need not match, because only some branches had them
+    optional: VarSet,
     branches: Vec<Conjunction>,
     /// the variables that the branches share with the enclosing conjunction
     shared: VarSet,
@@ -55,14 +61,23 @@ impl Rewriter<'_> {
 
     /// The `or` of predicates that replaces `or`, and the nodes to add next to it and the patterns that are `present`.
     fn replacement(&mut self, or: &OrNode, mut present: Vec<DataPattern>) -> Option<(Node, Conjunction)> {
-        let Factored { patterns: factored, branches, .. } = self.factor(or, &present)?;
+        let Factored { patterns: mut factored, optional, branches, .. } = self.factor(or, &present)?;
+        if !optional.is_empty() && !is_cross_product(or) {
+            return None;
+        }
         let mut added = self.entry_points(&factored, &branches, or.origin)?;
+        let optional: Vec<DataPattern> =
+            factored.extract_if(.., |pattern| pattern.v.is_some_and(|v| optional.has(v))).collect();
         for pattern in factored {
             if !present.iter().any(|known| known.v == pattern.v && self.same_datom(known, &pattern)) {
                 added.push(Node::Data(pattern.clone()));
                 present.push(pattern);
             }
         }
+        for pattern in &optional {
+            added.push(self.optional_read(pattern, &present)?);
+        }
+        present.extend(optional);
         let used = variables(branches.iter().flatten());
         present.retain(|pattern| pattern.v.is_some_and(|v| used.has(v) && !self.fixed.has(v)));
         let alone = entities(&present).into_iter().filter_map(|e| self.condition_on(e, &present, &branches));
@@ -79,13 +94,16 @@ impl Rewriter<'_> {
         for branch in &mut branches {
             for at in 0..branch.len() {
                 let Node::Or(inner) = &branch[at] else { continue };
-                let (origin, inner) = (inner.origin, self.factor(inner, &[])?);
+                let (origin, inner) =
+                    (inner.origin, self.factor(inner, &[]).filter(|inner| inner.optional.is_empty())?);
                 branch[at] = self.of_predicates(inner.branches, origin);
                 branch.extend(inner.patterns.into_iter().map(Node::Data));
             }
         }
         let shared = or.join.iter().copied().collect::<VarSet>().without(&self.fixed);
-        let mut factored = Factored { patterns: Vec::new(), branches, shared, given: or.required.clone() };
+        let (hoisted, optional) = Default::default();
+        let mut factored =
+            Factored { patterns: hoisted, optional, branches, shared, given: or.required.clone() };
         while let Some(pattern) = factored.next_pattern() {
             self.hoist(&mut factored, pattern, present)?;
         }
@@ -107,9 +125,16 @@ impl Rewriter<'_> {
         let value = match joined.into_iter().chain(outer).find(|var| !self.fixed.has(*var)) {
             Some(var) => var,
             None if in_all(None) => self.fresh(),
+            None if self.same_datom(&pattern, &pattern) => {
+                let value = self.fresh();
+                or.optional.add(value);
+                value
+            }
             None => return None,
         };
         for branch in &mut or.branches {
+            let is_optional =
+                or.optional.has(value) && patterns(branch).any(|own| self.same_datom(own, &pattern));
             while let Some(at) = branch
                 .iter()
                 .position(|node| matches!(node, Node::Data(other) if self.same_datom(other, &pattern)))
@@ -123,11 +148,24 @@ impl Rewriter<'_> {
                     Some(v) => self.merge_local(branch, v, value),
                 }
             }
+            if is_optional && !rejects_nan(branch, value) {
+                return None;
+            }
         }
         or.shared.add(value);
         or.given.add(value);
         or.patterns.push(DataPattern { v: Some(value), ..pattern });
         Some(())
+    }
+
+    /// Binds the value of `pattern`, or NaN if there is none. The entity must be bound by the patterns that are `present`.
+    fn optional_read(&mut self, pattern: &DataPattern, present: &[DataPattern]) -> Option<Node> {
+        let e = pattern.e.filter(|e| self.optimistic && type_of(*e, present) == Some(ValueType::Ref))?;
+        let ident = self.constrained_attribute(pattern)?.attribute.ident.clone();
+        let [a, nan] = [Value::Keyword(ident), Value::Double(f64::NAN)]
+            .map(|value| self.computed(Computed::Literal(value)));
+        let args = vec![CallArg::Source(pattern.source), CallArg::Var(e), CallArg::Var(a), CallArg::Var(nan)];
+        Some(Node::Bind(added_call(Function::GetElse, args, pattern.origin), Binding::Scalar(pattern.v?)))
     }
 
     /// The predicate on `value` that is equivalent to `constant` in the value position of `pattern`.
@@ -280,6 +318,26 @@ fn size(or: &OrNode) -> Option<usize> {
         _ => None,
     };
     or.branches.iter().flatten().map(of_node).sum()
+}
+
+/// True if a branch reads several of the shared entities, and has no pattern that could join them.
+fn is_cross_product(or: &OrNode) -> bool {
+    or.branches.iter().any(|branch| {
+        let shared = |var: Option<VarId>| var.filter(|var| or.join.contains(var));
+        let read: VarSet = patterns(branch).filter_map(|pattern| shared(pattern.e)).collect();
+        read.iter().count() > 1 && !patterns(branch).any(|pattern| pattern.v.is_some_and(|v| read.has(v)))
+    })
+}
+
+/// True if `nodes` have no solution when `var` is NaN.
+fn rejects_nan(nodes: &[Node], var: VarId) -> bool {
+    nodes.iter().any(|node| match node {
+        Node::Filter(call @ Call { function: Function::Compare(_) | Function::Equal, .. }) => {
+            pair(call).is_some_and(|(x, y)| x == var || y == var)
+        }
+        Node::Or(or) => or.branches.iter().all(|branch| rejects_nan(branch, var)),
+        _ => false,
+    })
 }
 
 /// The distinct entity variables of `patterns`.
