@@ -109,7 +109,12 @@ impl DataFrame {
 
     /// Copies a contiguous range of rows, with all variables.
     pub(crate) fn slice(&self, rows: std::ops::Range<usize>) -> DataFrame {
-        self.gather_all(&Vec::from_iter(rows.start as u32..rows.end as u32))
+        let marks = self.marks.get(rows.clone()).map(<[u32]>::to_vec).unwrap_or_default();
+        DataFrame {
+            rows: rows.len(),
+            cols: self.cols.iter().map(|col| col.slice(rows.clone())).collect(),
+            marks,
+        }
     }
 
     fn gather_some(&self, rows: &[u32], keep: impl Fn(VarId) -> bool) -> DataFrame {
@@ -264,6 +269,22 @@ impl FrameColumn {
             FrameColumn::Data(data) => FrameColumn::Data(gather(data, rows)),
             FrameColumn::Decimals(decimals) => FrameColumn::Decimals(decimals.gather(rows)),
             other => other.clone(),
+        }
+    }
+
+    /// Copies a contiguous range of rows.
+    fn slice(&self, rows: std::ops::Range<usize>) -> FrameColumn {
+        match self {
+            FrameColumn::Absent | FrameColumn::Const(_) => self.clone(),
+            FrameColumn::Decimals(decimals) => FrameColumn::Decimals(decimals.rows()[rows].to_vec().into()),
+            FrameColumn::Data(
+                DatumColumn::Stored(Column::String(_) | Column::Keyword(_)) | DatumColumn::Any(_),
+            ) => self.gather(&Vec::from_iter(rows.start as u32..rows.end as u32)),
+            FrameColumn::Data(DatumColumn::Stored(column)) => {
+                let mut part = column.fresh();
+                part.extend_range(column, rows);
+                part.into()
+            }
         }
     }
 

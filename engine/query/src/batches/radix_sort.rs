@@ -2,7 +2,7 @@
 
 /// Fewer rows than this use a comparison sort.
 const MIN_ROWS: usize = 256;
-/// The bits per digit, chosen so that the counters fit in the L1 cache.
+/// The maximum bits per digit, chosen so that the counters fit in the L1 cache.
 const DIGIT: u32 = 11;
 /// With more digits than this, a comparison sort is faster.
 const MOST_DIGITS: u32 = 3;
@@ -14,7 +14,8 @@ pub(crate) fn sort(rows: &mut [(u64, u32)]) {
     }
     let (least, most) =
         rows.iter().fold((u64::MAX, 0), |(least, most), (word, _)| (least.min(*word), most.max(*word)));
-    let digits = (u64::BITS - (most - least).leading_zeros()).div_ceil(DIGIT);
+    let bits = u64::BITS - (most - least).leading_zeros();
+    let digits = bits.div_ceil(DIGIT);
     if rows.len() < MIN_ROWS || digits > MOST_DIGITS {
         // A single wide key compares without a branch.
         rows.sort_unstable_by_key(|(word, row)| u128::from(*word) << 32 | u128::from(*row));
@@ -22,9 +23,13 @@ pub(crate) fn sort(rows: &mut [(u64, u32)]) {
     }
     let mut held = vec![(0, 0); rows.len()];
     let (mut from, mut to) = (&mut *rows, &mut held[..]);
+    // Narrow digits need fewer counters, and scatter rows to fewer cache lines.
+    let width = bits.div_ceil(digits);
+    let mut next = vec![0u32; 1 << width];
+    let mask = next.len() - 1;
     for digit in 0..digits {
-        let place = |word: u64| ((word - least) >> (digit * DIGIT)) as usize & ((1 << DIGIT) - 1);
-        let mut next = [0u32; 1 << DIGIT];
+        let place = |word: u64| ((word - least) >> (digit * width)) as usize & mask;
+        next.fill(0);
         from.iter().for_each(|(word, _)| next[place(*word)] += 1);
         let mut sum = 0;
         for count in &mut next {

@@ -1,8 +1,9 @@
 //! The upward pass of a pull: builds maps from the data that was read.
 
 use annals_edn::{Edn, Error, Node};
+use smallvec::SmallVec;
 
-use super::super::layout::{AttributeSlot, id_key};
+use super::super::layout::{AttributeSlot, PatternLevel, id_key};
 use super::{AttributeRead, ID, PullRun, SKIP, SlotRef, ValueDisplay};
 use crate::values::datum::value_to_edn;
 
@@ -59,6 +60,12 @@ impl PullRun<'_, '_> {
         let visit = &self.visits[at];
         let level = &self.layout.levels[visit.level];
         let width = visit.read.len() + usize::from(level.id.is_some());
+        let slots: SmallVec<[&AttributeSlot; 8]> =
+            visit.read.iter().map(|read| read.slot.of(level)).collect();
+        let keys = || level.id.iter().chain(slots.iter().map(|slot| &slot.key));
+        // For several entities, the keys are compared once instead of once per map.
+        let may_repeat = visit.nodes.len() == 1
+            || keys().enumerate().any(|(i, key)| keys().take(i).any(|earlier| earlier == key));
         let mut shown = Vec::with_capacity(visit.nodes.len());
         for (number, node) in visit.nodes.iter().enumerate() {
             if number % 4096 == 0 {
@@ -70,14 +77,10 @@ impl PullRun<'_, '_> {
             if let Some(key) = &level.id {
                 entries.push((key.clone(), Edn::long(node.entity as i64)));
             }
-            for read in &visit.read {
-                let slot = match &read.slot {
-                    SlotRef::Slot(slot) => &level.slots[*slot],
-                    SlotRef::Found(slot) => slot,
-                };
+            for (read, slot) in visit.read.iter().zip(&slots) {
                 if let Some((value, value_bytes)) =
                     self.slot_form(slot, read, number, level.wildcard, forms)?
-                    && !entries.iter().any(|(key, _)| *key == slot.key)
+                    && !(may_repeat && entries.iter().any(|(key, _)| *key == slot.key))
                 {
                     entries.push((slot.key.clone(), value));
                     bytes += value_bytes;
@@ -144,6 +147,15 @@ impl PullRun<'_, '_> {
             None => found,
         };
         Ok(found.or_else(|| slot.default.clone()).map(|form| (form, own_bytes + nested_bytes)))
+    }
+}
+
+impl SlotRef {
+    fn of<'s>(&'s self, level: &'s PatternLevel) -> &'s AttributeSlot {
+        match self {
+            SlotRef::Slot(slot) => &level.slots[*slot],
+            SlotRef::Found(slot) => slot,
+        }
     }
 }
 

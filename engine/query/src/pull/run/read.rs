@@ -95,7 +95,7 @@ impl PullRun<'_, '_> {
         let nodes = std::mem::take(&mut self.visits[at].nodes);
         let (entities, of_node) = radix_sort::distinct(nodes.iter().map(|node| node.entity).collect());
         let keys = VisitedEntities { entities, of_node };
-        let mut read = Vec::new();
+        let mut read = Vec::with_capacity(self.layout.levels[level].slots.len());
         let mut recursive = 0;
         for slot in 0..self.layout.levels[level].slots.len() {
             let found = self.slot(level, slot, &keys, &nodes, recursive)?;
@@ -123,12 +123,12 @@ impl PullRun<'_, '_> {
     ) -> Result<Option<AttributeRead>, Error> {
         let slot = &self.layout.levels[level].slots[at];
         let (child, limit, reverse) = (slot.child, slot.limit(), slot.reverse);
-        let Some(attribute) = slot.attribute.clone() else { return Ok(self.absent(at, nodes)) };
+        let Some(attribute) = &slot.attribute else { return Ok(self.absent(at, nodes)) };
         let mut is_ref = attribute.is_ref();
         if reverse && !is_ref {
             return Ok(self.absent(at, nodes));
         }
-        let (input, mut values) = self.probe(&attribute, reverse, &keys.entities)?;
+        let (input, mut values) = self.probe(attribute, reverse, &keys.entities)?;
         if attribute.value_type.is_none()
             && child != ReferencedEntities::Value
             && let Some(ids) = ids(&values)
