@@ -4,8 +4,6 @@
 //! visible in an older source; no other event in a run does. The facts visible in a view are therefore those visible in
 //! each source, minus the ended facts of newer sources whose t is within the view.
 
-use std::cmp::Ordering;
-
 use super::row_order::{RowOrder, RowPlace};
 use crate::datoms::gallop::{gallop, search};
 use crate::datoms::packed_column::PackedColumn;
@@ -24,10 +22,6 @@ impl EndedFacts {
     /// An empty set for values of type `ty`.
     pub(crate) fn new(ty: Option<ValueType>) -> EndedFacts {
         EndedFacts { e: Vec::new(), v: PackedColumn::of(ty), t: Vec::new() }
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.e.is_empty()
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -59,23 +53,8 @@ impl EndedFacts {
         self.t.push(t);
     }
 
-    /// Sorts the facts collected from several runs.
-    pub(crate) fn sort(&mut self, order: RowOrder) {
-        if (1..self.e.len()).all(|row| self.cmp(order, row - 1, row).is_le()) {
-            return;
-        }
-        let mut rows: Vec<u32> = (0..self.e.len() as u32).collect();
-        rows.sort_by(|x, y| self.cmp(order, *x as usize, *y as usize));
-        let pick = |column: &[u64]| rows.iter().map(|&row| column[row as usize]).collect();
-        (self.e, self.t, self.v) = (pick(&self.e), pick(&self.t), self.v.gather(&rows));
-    }
-
     fn place(&self, row: usize) -> RowPlace<'_> {
         RowPlace { e: &self.e, v: &self.v, row }
-    }
-
-    fn cmp(&self, order: RowOrder, x: usize, y: usize) -> Ordering {
-        order.cmp(self.place(x), self.place(y))
     }
 
     /// Removes the retracted rows from a source's next batch. `from` is the first ended fact that can still match, and

@@ -51,8 +51,8 @@ fn decimal_and_tuple_bounds_match_every_scale_and_read_only_their_leaves() {
     // Each number has 70 entities, in three scales.
     let pair =
         |n: u64, scale| Value::Tuple([Some(Value::Long(1)), Some(decimal(n, scale))].as_slice().into());
-    let kinds: [(&str, &dyn Fn(u64, u64) -> Value); 2] = [("amount", &decimal), ("pair", &pair)];
-    for (name, value) in kinds {
+    for name in ["amount", "pair"] {
+        let value = |n, scale| if name == "pair" { pair(n, scale) } else { decimal(n, scale) };
         let facts = (0..4200).map(|e| (e, name, value(e / 70, e % 3), true)).collect();
         let (db, _) = indexed(&with(&declared(), facts), LEAVES, &Arc::new(MemoryPort::default()));
         let a = attribute(&db, name);
