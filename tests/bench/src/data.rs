@@ -2,10 +2,13 @@
 //!
 //! The shared directory is next to the workspace, or at `$ANNALS_SHARED`. Generated data uses fixed seeds.
 
+pub mod application;
 pub mod business;
 pub mod catalogue;
 pub mod graphs;
 pub mod people;
+pub mod social;
+pub mod tracker;
 
 use std::path::{Path, PathBuf};
 

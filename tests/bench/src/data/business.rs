@@ -4,6 +4,10 @@ use std::fmt::Write as _;
 
 use crate::random::Random;
 
+/// Part of the directory name of the stored data set. Increment it when the generated rows change.
+pub const VERSION: u32 = 1;
+/// The tables of the shop in SQL.
+pub const SQL_SCHEMA: &str = include_str!("../../queries/business.sql");
 /// Entities of a transaction, about.
 const BATCH: usize = 5_000;
 /// The seed.
