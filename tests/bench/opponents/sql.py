@@ -13,7 +13,7 @@ import sys
 import time
 from pathlib import Path
 
-from sql_queries import ANALYTICS, CATALOGUE, CLOSURE, PEOPLE, REACHABLE, SHOP
+from sql_queries import CATALOGUE, CLOSURE, PEOPLE, REACHABLE
 from sql_systems import SYSTEMS
 
 SYSTEM, FOLDER, SUITES = os.environ["SYSTEM"], Path(sys.argv[1]), sys.argv[2:]
@@ -181,24 +181,6 @@ def mbrainz():
         ask("mbrainz", row, sql)
 
 
-def analytics():
-    """A table an entity, as everybody has them in SQL; no index. With one thread, then with all."""
-    if not database.MATCHES:
-        print("# left out: it has no decimals, instants and regular expressions", flush=True)
-        return
-    for table, columns in SHOP.items():
-        database.run(f"drop table if exists {table}")
-        database.run(f"create table {table}({','.join(f'{name} {kind}' for name, kind in columns.items())})")
-        database.load_csv(table, FOLDER / f"{table.rstrip('s')}.csv")
-    database.analyze()
-    for suffix, threads in (("", 1), ("-all-cores", len(os.sched_getaffinity(0)))):
-        database.use_threads(threads)
-        for row, sql in ANALYTICS.items():
-            query = database.query(sql.format(matches=database.MATCHES))
-            measure("analytics", row + suffix, CASES["analytics"][row][0], query)
-    database.use_threads(1)
-
-
 def reads():
     load_people()
     middle = len(PEOPLE_ROWS) // 2
@@ -232,6 +214,6 @@ def writes():
 try:
     for suite in SUITES:
         {"people20k": people20k, "rules": rules, "debian": debian, "mbrainz": mbrainz,
-         "analytics": analytics, "reads": reads, "writes": writes}[suite]()
+         "reads": reads, "writes": writes}[suite]()
 finally:
     database.close()

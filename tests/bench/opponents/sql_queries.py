@@ -55,56 +55,6 @@ CATALOGUE = {
     " {join} label_name ln on ln.e=rl.v where y.v<1970",
 }
 
-# Tables of the shop: `order` is a word of SQL's, so they have plural names.
-SHOP = {
-    "places": {"number": "bigint", "country": "text"},
-    "customers": {"number": "bigint", "name": "text", "place": "bigint"},
-    "products": {"number": "bigint", "name": "text", "category": "text"},
-    "orders": {"number": "bigint", "customer": "bigint", "date": "timestamp", "state": "text"},
-    "lines": {"number": "bigint", "product": "bigint", "quantity": "integer", "price": "double precision",
-              "discount": "double precision", "amount": "decimal(12,2)", "cost": "decimal(12,2)"},
-    "events": {"customer": "bigint", "time": "timestamp", "kind": "text", "path": "text"},
-}
-
-# A line's `number` is that of its order.
-ANALYTICS = {
-    "a1-total": "select sum(amount) from lines",
-    "a2-revenue": "select sum(quantity*price*(1-discount)) from lines",
-    "a3-by-category": "select category,sum(amount),count(*) from lines l join products p on p.number=l.product"
-    " group by category",
-    "a4-by-country": "select country,sum(amount) from lines l join orders o on o.number=l.number"
-    " join customers c on c.number=o.customer join places p on p.number=c.place group by country",
-    "a5-one-year": "select state,count(*) from orders where date>='2025-01-01' group by state",
-    "a6-nearly-all": "select state,sum(amount) from lines l join orders o on o.number=l.number"
-    " where date>'2024-01-08' group by state",
-    "a7-by-order": "select number,sum(amount) from lines group by number",
-    "a8-top-customers": "select c.name,sum(amount) s from lines l join orders o on o.number=l.number"
-    " join customers c on c.number=o.customer group by c.name order by s desc limit 10",
-    "a9-no-order": "select count(*) from customers c where not exists (select 1 from orders o where o.customer=c.number)",
-    "a10-one-product": "select sum(amount) from lines where product=7",
-    "a11-large-lines": "select count(*) from lines where price>190 and quantity>7",
-    "a12-texts": "select count(*) from customers where name like '%old%'",
-    "a13-average": "select category,avg(price),min(price),max(price) from lines l join products p on p.number=l.product"
-    " group by category",
-    "a14-latest": "select customer,max(date) from orders group by customer",
-    "a15-returned": "select category,count(distinct l.number) from orders o join lines l on l.number=o.number"
-    " join products p on p.number=l.product where state='returned' group by category",
-    "a16-margin": "select sum(amount-cost*quantity*1.19) from lines",
-    "a17-by-month": "select extract(year from date),extract(month from date),sum(amount) from lines l"
-    " join orders o on o.number=l.number group by 1,2",
-    "a18-summary": "select state,quantity,sum(amount),sum(price),avg(cost),avg(discount),count(*) from lines l"
-    " join orders o on o.number=l.number where date<'2025-12-20' group by 1,2",
-    "a19-nested": "select count(*) from (select customer from orders o join lines l on l.number=o.number"
-    " group by customer having sum(amount)>20000) s",
-    "a20-pattern": "select count(*) from events where {matches}(path,'(tea|toys)/.*7$')",
-    "a21-one-week": "select kind,count(*) from events where time>='2025-03-03' and time<'2025-03-10' group by kind",
-    "a22-visitors": "select kind,count(distinct customer) from events group by kind",
-    "a23-dearest": "select number,amount from lines order by amount desc limit 100",
-    "a24-year-as-text": "select cast(substr(cast(date as text),1,4) as bigint),count(*) from orders group by 1",
-    "a25-median": "select quantity,percentile_cont(0.5) within group (order by price) from lines group by quantity",
-    "a26-small-amounts": "select sum(amount) from lines where amount<500",
-}
-
 CLOSURE = {
     "right": "with recursive r(a,b) as (select a,b from f union select f.a,r.b from f join r on r.a=f.b)"
     " select a,b from r",

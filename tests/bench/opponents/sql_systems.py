@@ -15,8 +15,6 @@ class Database:
     JOIN_AS_WRITTEN = "join"
     # Of the people that are written one by one every so many-th is; times are scaled.
     SHARE = 1
-    # The function that tells whether a regular expression is found in a text.
-    MATCHES = ""
 
     def table(self, name, kind, many, by_value):
         """A new table of facts, entity and value, with the indexes that an attribute of this kind has."""
@@ -98,7 +96,6 @@ class Duckdb(Database):
 
     # A transaction of one row takes it a thousand times as long as one of many does a row.
     SHARE = 20
-    MATCHES = "regexp_matches"
 
     def __init__(self):
         import duckdb
@@ -112,9 +109,6 @@ class Duckdb(Database):
 
     def use_threads(self, threads):
         self.run(f"set threads={threads}")
-
-    def load_csv(self, table, path):
-        self.run(f"insert into {table} select * from read_csv(?, header=false, all_varchar=true)", [str(path)])
 
     def columns(self, rows):
         return self.arrow.table([self.arrow.array(column) for column in zip(*rows)],
@@ -151,8 +145,6 @@ class Duckdb(Database):
 class Postgres(Database):
     """A server of its own on a socket in $SCRATCH, without syncing; statements prepared, rows in binary."""
 
-    MATCHES = "regexp_like"
-
     def __init__(self):
         import psycopg
 
@@ -178,10 +170,6 @@ class Postgres(Database):
     def use_threads(self, threads):
         self.run(f"set max_parallel_workers_per_gather={threads - 1}")
         self.run("discard plans")
-
-    def load_csv(self, table, path):
-        with self.connection.cursor().copy(f"copy {table} from stdin (format csv)") as copy:
-            copy.write(path.read_bytes())
 
     def insert(self, table, rows):
         with self.connection.cursor().copy(f"copy {table} from stdin") as copy:

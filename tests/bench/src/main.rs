@@ -5,6 +5,7 @@
 
 #![allow(clippy::print_stdout)]
 
+mod bursts;
 mod cases;
 mod connections;
 mod credentials;
@@ -24,10 +25,12 @@ mod random;
 mod report;
 mod storage;
 mod store;
+mod stored;
 mod suites;
 mod wire;
+mod workload;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -37,6 +40,7 @@ use measure::Timing;
 use opponents::Opponents;
 use places::Place;
 use report::Report;
+use workload::Setup;
 
 /// Queries take and drop many blocks of a few kilobytes, on which the C library's allocator spends a third of a small
 /// query's time.
@@ -105,7 +109,8 @@ struct Run {
     /// Warm-up time per query, in milliseconds
     #[arg(long, value_name = "MS", default_value = "500")]
     warm_up: u64,
-    /// Maximum database size of the analytics, growth and operation suites, in datoms; 10,000,000 takes about 4 GiB
+    /// Maximum database size of the application, analytics, bursts, growth and operation suites, in datoms;
+    /// 10,000,000 takes about 4 GiB
     #[arg(long, value_name = "N", default_value = "1000000")]
     largest: u64,
     /// An older `annals` binary; turns the rolling restart of the operation suite into an upgrade, and is the baseline
@@ -123,15 +128,18 @@ struct Run {
     /// (Maven and Java 17), DuckDB (pip), SQLite (Python's), etcd (Go)
     #[arg(long)]
     opponents: bool,
-    /// The baselines to run; postgres is also available if its server is installed
-    #[arg(long, value_name = "NAMES", value_delimiter = ',', default_values_t = opponents::SYSTEMS.map(String::from))]
+    /// The baselines to run; postgres needs its server installed [default: duckdb,postgres,kuzu with the application
+    /// suite, otherwise datalevin,datomic,duckdb,sqlite,etcd]
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     systems: Vec<String>,
-    /// Directory for the baselines and their data [default: target/opponents]
+    /// Directory for the baselines, their data and the stored data sets [default: target/opponents]
     #[arg(long, value_name = "DIR")]
     work: Option<PathBuf>,
+    #[command(flatten)]
+    workload: workload::Options,
 }
 
-#[derive(Clone, Copy, ValueEnum)]
+#[derive(Clone, Copy, PartialEq, ValueEnum)]
 enum Suite {
     /// q1 to q5, predicates and aggregation on 20,000 people
     People20k,
@@ -141,6 +149,8 @@ enum Suite {
     Debian,
     /// m1 to m11 and a pull on a catalogue of releases
     Mbrainz,
+    /// pages, point reads and graph patterns at rest, under writes and after deep history
+    Application,
     /// analytical queries over orders, at the size given by --largest
     Analytics,
     /// 2,000 point reads, a tree pull, and as-of queries
@@ -155,6 +165,8 @@ enum Suite {
     Storage,
     /// one durable node, over gRPC and TLS
     Wire,
+    /// the latency of point reads during and after a bulk load and a burst of updates
+    Bursts,
     /// memory and latency of a peer server with 10,000 idle connections, and with 200 stalled readers
     Connections,
     /// a peer server under runaway queries and ten times its sustainable load, and the cost of tracing
@@ -194,12 +206,10 @@ fn run(run: &Run) -> Result<()> {
     let mut report = Report::new(run.tsv, run.only.clone());
     let timing =
         Timing { warm_up: Duration::from_millis(run.warm_up), batch: Duration::from_millis(run.batch) };
-    let opponents = if run.opponents {
-        opponents::check(&run.systems)?;
-        Some(Opponents::install(&mut report, &run.systems, run.work.as_deref(), timing, run.largest)?)
-    } else {
-        None
-    };
+    let work = run.work.clone().map_or_else(opponents::default_work_dir, Ok)?;
+    let opponents = run.opponents.then(|| install_opponents(run, &mut report, &work, timing)).transpose()?;
+    let systems = opponents.as_ref().map(Opponents::systems).unwrap_or_default();
+    let setup = Setup { options: &run.workload, timing, datoms: run.largest, work: &work, systems };
     // Suite by suite, so that what is compared runs within minutes of each other.
     for suite in &run.suites {
         match suite {
@@ -207,13 +217,15 @@ fn run(run: &Run) -> Result<()> {
             Suite::Rules => suites::rules(&mut report, timing, &run.also)?,
             Suite::Debian => suites::debian(&mut report, timing, &run.also)?,
             Suite::Mbrainz => suites::mbrainz(&mut report, timing, &run.also)?,
-            Suite::Analytics => suites::analytics(&mut report, timing, &run.also, run.largest)?,
+            Suite::Application => suites::application(&mut report, &setup)?,
+            Suite::Analytics => suites::analytics(&mut report, &setup, &run.also)?,
             Suite::Reads => suites::reads(&mut report, timing, &run.also)?,
             Suite::Policies => suites::policies(&mut report, timing, &run.also)?,
             Suite::Writes => suites::writes(&mut report)?,
             Suite::Growth => suites::growth(&mut report, run.largest)?,
             Suite::Storage => storage::storage(&mut report)?,
             Suite::Wire => wire::wire(&mut report)?,
+            Suite::Bursts => bursts::bursts(&mut report, run.largest)?,
             Suite::Connections => connections::connections(&mut report)?,
             Suite::Overload => overload::overload(&mut report, run.before.as_deref())?,
             Suite::Credentials => credentials::credentials(&mut report)?,
@@ -233,4 +245,19 @@ fn run(run: &Run) -> Result<()> {
         report.table(&table);
     }
     Ok(())
+}
+
+fn install_opponents(run: &Run, report: &mut Report, work: &Path, timing: Timing) -> Result<Opponents> {
+    let systems = match run.systems[..] {
+        [] if run.suites.contains(&Suite::Application) => {
+            workload::baselines::SYSTEMS.map(String::from).to_vec()
+        }
+        [] => opponents::SYSTEMS.map(String::from).to_vec(),
+        _ => run.systems.clone(),
+    };
+    opponents::check(&systems)?;
+    // Only Datomic reads the exported business data, which is large.
+    let needs_business =
+        run.suites.contains(&Suite::Analytics) && systems.iter().any(|system| system == "datomic");
+    Opponents::install(report, &systems, work, timing, if needs_business { run.largest } else { 0 })
 }

@@ -23,11 +23,18 @@ pub struct Figure {
 }
 
 /// Batches of something quick.
-const BATCHES: usize = 7;
+pub const BATCHES: usize = 7;
 /// A first run this long makes do with four single runs.
 const SLOW: Duration = Duration::from_secs(1);
 /// A first run this long makes do with one more.
 const VERY_SLOW: Duration = Duration::from_secs(4);
+
+impl Timing {
+    /// The time of the warm-up and all batches.
+    pub fn total(self) -> Duration {
+        self.warm_up + self.batch * BATCHES as u32
+    }
+}
 
 impl Figure {
     /// Of figures of single runs or batches.

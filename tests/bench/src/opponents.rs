@@ -31,22 +31,19 @@ pub struct Opponents {
 }
 
 impl Opponents {
-    /// Writes the data for them, a business of `largest` datoms among them, and installs those of `systems` that can be had, in `work` (default: `opponents` in
-    /// the folder of the executable's profile), where they are found again by later runs.
+    /// Writes the data for them, a business of `largest` datoms among them, and installs those of
+    /// `systems` that can be had, in `work`, where they are found again by later runs.
     ///
     /// # Errors
     /// Data that cannot be written, a script that cannot be started.
     pub fn install(
         report: &mut Report,
         systems: &[String],
-        work: Option<&Path>,
+        work: &Path,
         timing: Timing,
         largest: u64,
     ) -> Result<Opponents> {
-        let work = match work {
-            Some(work) => work.to_path_buf(),
-            None => beside_executable()?,
-        };
+        let work = work.to_path_buf();
         suites::export(&work.join("data"), largest)?;
         let mut opponents = Opponents { work, systems: Vec::new(), timing };
         for system in systems {
@@ -93,6 +90,11 @@ impl Opponents {
         Ok(())
     }
 
+    /// The systems that were installed.
+    pub fn systems(&self) -> &[String] {
+        &self.systems
+    }
+
     /// The folder of etcd's program, if it is among the systems.
     pub fn etcd(&self) -> Option<PathBuf> {
         self.systems.iter().any(|system| system == ETCD).then(|| self.work.join(ETCD))
@@ -120,12 +122,21 @@ impl Opponents {
     }
 }
 
-/// Only Datalevin keeps datoms in files here: Datomic's library comes without a storage.
+/// Only Datalevin keeps datoms in files here: Datomic's library comes without a storage. The analytics suite runs its
+/// SQL baselines itself.
 fn takes_part(system: &str, suite: &str) -> bool {
-    system != ETCD && (suite != "storage" || system == "datalevin")
+    match suite {
+        "storage" => system == "datalevin",
+        "analytics" => system == "datomic",
+        _ => system != ETCD && system != "kuzu",
+    }
 }
 
-fn beside_executable() -> Result<PathBuf> {
+/// The default work directory: `opponents` in the target directory of the executable.
+///
+/// # Errors
+/// If the path of the executable is unknown.
+pub fn default_work_dir() -> Result<PathBuf> {
     let this = std::env::current_exe()?;
     let folder = this.parent().and_then(Path::parent).context("an executable is in a profile's folder")?;
     Ok(folder.join("opponents"))
@@ -136,7 +147,7 @@ fn beside_executable() -> Result<PathBuf> {
 /// # Errors
 /// An unknown name.
 pub fn check(systems: &[String]) -> Result<()> {
-    const KNOWN: [&str; 6] = ["datalevin", "datomic", "duckdb", "sqlite", "postgres", ETCD];
+    const KNOWN: [&str; 7] = ["datalevin", "datomic", "duckdb", "sqlite", "postgres", "kuzu", ETCD];
     for system in systems {
         ensure!(KNOWN.contains(&system.as_str()), "{system} is not among {}", KNOWN.join(", "));
     }

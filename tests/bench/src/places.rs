@@ -5,6 +5,7 @@
 //! is indexed with an empty cache. Every query must return the same rows in all layouts.
 
 use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -22,6 +23,7 @@ use crate::data::Scratch;
 use crate::measure::Figure;
 use crate::report::Report;
 use crate::store::{BATCH, Store};
+use crate::stored::{Stored, open_store};
 
 /// A place of the data beside novelty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -32,12 +34,12 @@ pub enum Place {
     Mixed,
     /// all in segments, of which none is cached; one run
     Cold,
+    /// all in segments, behind a 512 MiB cache; analytics only
+    SmallCache,
 }
 
 /// One fact of so many is put into novelty anew.
 const MIXED: usize = 10;
-/// Transactions between two indexes of a database that is indexed while it is loaded.
-const INDEX_EVERY: usize = 250;
 
 /// The same facts in several places.
 pub struct Places {
@@ -49,9 +51,11 @@ pub struct Places {
 
 /// A store in files and the root of a database in it.
 struct Ground {
-    scratch: Scratch,
+    dir: PathBuf,
     root: Hash,
     base: Base,
+    /// removes the directory of a temporary store
+    _scratch: Option<Scratch>,
 }
 
 impl Ground {
@@ -59,23 +63,13 @@ impl Ground {
     fn of(db: &Db) -> Result<(Ground, Db)> {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let scratch = Scratch::new(&format!("store-{}", NUMBER.fetch_add(1, Ordering::Relaxed)))?;
-        Ground::within(scratch, db)
-    }
-
-    /// The same into the store that holds its last index.
-    fn within(scratch: Scratch, db: &Db) -> Result<(Ground, Db)> {
-        let store = open(&scratch)?;
+        let store = open_store(scratch.path(), None)?;
         let job = Build { incarnation: db.incarnation(), raft_index: 1 };
         let root = build(db, job, Lineage::default(), &mut store.sink())?;
         let base = Base::open(root, store.port())?;
         let adopted = db.adopt(base.clone())?;
-        Ok((Ground { scratch, root, base }, adopted))
+        Ok((Ground { dir: scratch.path().to_path_buf(), root, base, _scratch: Some(scratch) }, adopted))
     }
-}
-
-fn open(scratch: &Scratch) -> Result<annals_store::Store> {
-    let caches = annals_store::CacheConfig::default().caches(scratch.path());
-    Ok(annals_store::Store::open_with(&format!("file://{}", scratch.path().display()), None, &caches)?)
 }
 
 /// What one query read of a cold store.
@@ -112,25 +106,16 @@ impl Places {
         Ok(made)
     }
 
-    /// What `transactions` make of `store`, in segments only; cold too if that is among `places`.
+    /// A stored database as the indexed place, and as the cold place if that is among `places`.
     ///
     /// # Errors
-    /// Of the transactions and of the store's directory.
-    pub fn indexed_while_loading(
-        mut store: Store,
-        transactions: impl Iterator<Item = String>,
-        places: &[Place],
-    ) -> Result<Places> {
-        let (mut ground, mut transactions) = (Ground::of(&store.db)?.0, transactions.peekable());
-        while transactions.peek().is_some() {
-            for transaction in transactions.by_ref().take(INDEX_EVERY) {
-                store.transact(&read_one(&transaction)?)?;
-            }
-            (ground, store.db) = Ground::within(ground.scratch, &store.db)?;
-        }
-        let ground = Arc::new(ground);
+    /// If the store cannot be read.
+    pub fn stored(stored: &Stored, places: &[Place]) -> Result<Places> {
+        let base = Base::open(stored.root, stored.port(None)?)?;
+        let db = Db::open(base.clone());
+        let ground = Arc::new(Ground { dir: stored.dir.clone(), root: stored.root, base, _scratch: None });
         let cold = places.contains(&Place::Cold).then(|| ground.clone());
-        Ok(Places { warm: vec![("-indexed", store.db)], cold, grounds: vec![ground] })
+        Ok(Places { warm: vec![("-indexed", db)], cold, grounds: vec![ground] })
     }
 
     /// Novelty alone.
@@ -166,7 +151,8 @@ impl Places {
     /// Of the store and of `query`.
     pub fn run_cold(&self, query: impl FnOnce(&Db) -> Result<()>) -> Result<Option<ColdRun>> {
         let Some(ground) = &self.cold else { return Ok(None) };
-        let counting = Arc::new(Counting { port: open(&ground.scratch)?.port(), asked: Mutex::default() });
+        let counting =
+            Arc::new(Counting { port: open_store(&ground.dir, None)?.port(), asked: Mutex::default() });
         let started = Instant::now();
         let db = Db::open(Base::open(ground.root, counting.clone())?);
         let opened = started.elapsed();
@@ -174,7 +160,7 @@ impl Places {
         query(&db)?;
         let all = started.elapsed();
         let read = counting.take();
-        let bytes = read.iter().map(|hash| stored_bytes(&ground.scratch, hash)).sum::<Result<_>>()?;
+        let bytes = read.iter().map(|hash| stored_bytes(&ground.dir, hash)).sum::<Result<_>>()?;
         let ms = |time: Duration| time.as_secs_f64() * 1e3;
         let (opening, query) = (ms(opened), ms(all - opened));
         Ok(Some(ColdRun { opening, query, segments: read.len(), bytes }))
@@ -268,8 +254,8 @@ impl SegmentPort for Counting {
     }
 }
 
-fn stored_bytes(scratch: &Scratch, hash: &Hash) -> Result<u64> {
+fn stored_bytes(dir: &Path, hash: &Hash) -> Result<u64> {
     let name = hash.to_string();
-    let path = scratch.path().join("seg").join(&name[..2]).join(&name);
+    let path = dir.join("seg").join(&name[..2]).join(&name);
     Ok(std::fs::metadata(path)?.len())
 }

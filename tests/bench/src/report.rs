@@ -79,6 +79,11 @@ impl Report {
         table.lines().for_each(|line| println!("{mark}{line}"));
     }
 
+    /// All figures so far.
+    pub fn lines(&self) -> &[Line] {
+        &self.lines
+    }
+
     /// All figures so far, system beside system.
     pub fn comparison(&self) -> String {
         comparison(&self.lines)
@@ -146,7 +151,7 @@ pub fn comparison(lines: &[Line]) -> String {
             let cell = cells.get(&(suite, row, *system)).map_or_else(|| "–".to_string(), |it| cell(it, ours));
             table.push_str(&format!(" {cell} |"));
         }
-        let theirs = ["-worst-order", "-indexed", "-mixed"]
+        let theirs = ["-worst-order", "-indexed", "-mixed", "-small-cache"]
             .iter()
             .find_map(|ours| row.strip_suffix(ours))
             .unwrap_or(row);

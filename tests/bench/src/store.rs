@@ -26,6 +26,11 @@ impl Store {
         Ok(store)
     }
 
+    /// Continues a database that was opened from a store.
+    pub fn resume(db: Db) -> Store {
+        Store { clock: db.last_instant(), db }
+    }
+
     /// Another value with the same clock.
     pub fn on(&self, db: Db) -> Store {
         Store { db, clock: self.clock }

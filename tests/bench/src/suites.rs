@@ -1,6 +1,7 @@
 //! The suites that need only the engine.
 
 mod analytics;
+mod application;
 mod export;
 mod growth;
 mod policies;
@@ -9,6 +10,7 @@ mod reads;
 mod writes;
 
 pub use analytics::analytics;
+pub use application::application;
 pub use export::export;
 pub use growth::growth;
 pub use policies::policies;
