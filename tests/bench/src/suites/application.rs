@@ -207,3 +207,33 @@ fn summarize(report: &mut Report, setup: &Setup<'_>, queries: &[Query]) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::workload::query;
+
+    #[test]
+    fn every_query_is_valid_for_its_data_set() {
+        let data_sets: [&dyn DataSet; 2] = [&Tracker::new(0), &Social::new(0)];
+        for mut query in query::read(QUERIES).unwrap() {
+            let data = *data_sets.iter().find(|data| query.data.as_deref() == Some(data.name())).unwrap();
+            query.draw_parameters(data).unwrap();
+            Statement::new(&query, &Store::new(data.schema()).unwrap().db).unwrap();
+            assert!(query.sql.is_some(), "{}", query.row);
+        }
+    }
+
+    #[test]
+    fn the_load_has_about_the_requested_size() {
+        let data_sets: [&dyn DataSet; 2] = [&Tracker::new(100_000), &Social::new(100_000)];
+        for data in data_sets {
+            let mut store = Store::new(data.schema()).unwrap();
+            for (table, numbers) in data.load_order() {
+                store.transact(&data.transaction(table, numbers).unwrap()).unwrap();
+            }
+            let datoms = store.db.novelty_datoms();
+            assert!((80_000..120_000).contains(&datoms), "{}: {datoms}", data.name());
+        }
+    }
+}
