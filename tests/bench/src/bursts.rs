@@ -28,10 +28,10 @@ const PATTERN: &str =
 const INITIAL_TRANSACTIONS: usize = 4;
 /// The issues that exist by then, and are read.
 const READ_ISSUES: u64 = 1000;
-/// The time between two reads.
-const INTERVAL: Duration = Duration::from_millis(1);
+/// The time between two reads. It must be well above the latency of an idle server, or reads queue up.
+const INTERVAL: Duration = Duration::from_millis(4);
 /// The length of a phase without writes.
-const QUIET: Duration = Duration::from_secs(3);
+const QUIET: Duration = Duration::from_secs(5);
 const UPDATES: u64 = 200_000;
 const UPDATES_PER_TRANSACTION: u64 = 1000;
 
@@ -46,7 +46,7 @@ pub fn bursts(report: &mut Report, datoms: u64) -> Result<()> {
     let (initial, rest) = order.split_at(INITIAL_TRANSACTIONS);
     let (first_half, second_half) = rest.split_at(rest.len() / 2);
     writer.load(data, initial)?;
-    reader.read_for(QUIET / 3)?;
+    reader.read_for(QUIET / 5)?;
     record(report, "idle", &reader.read_for(QUIET)?);
     writer.load(data, first_half)?;
     record(report, "after-load", &reader.read_for(QUIET)?);
