@@ -28,7 +28,9 @@ const SCATTERED_UPDATES: u64 = 200_000;
 const UPDATES_PER_TRANSACTION: usize = 100;
 
 /// The background work that a peer does after it applies transactions.
-pub fn maintain(_db: &Db) {}
+pub fn maintain(db: &Db) {
+    db.maintain();
+}
 
 /// Commits the first [`BACKLOG`] transactions of the steady writer.
 ///
