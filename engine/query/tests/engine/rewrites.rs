@@ -81,7 +81,7 @@ const OTHERS: &[&str] = &[
                                              (and [?g :g/zone 2] [?i :i/size ?b]) [?i :i/rank 2])",
     "[?i :i/group ?g] (or-join [?i ?g ?a] (and [?g :g/zone 1] [?i :i/rank ?r] [(!= ?r ?a)]) [?g :g/zone 2])",
     "[?i :i/group ?g] (or-join [?i ?g ?a ?b]
-        (and (or [?g :g/zone 0] [?g :g/zone ?a]) [?i :i/size ?s] [(<= ?s ?b)])
+        (and (or-join [?g ?a] [?g :g/zone 0] [?g :g/zone ?a]) [?i :i/size ?s] [(<= ?s ?b)])
         (and [?g :g/zone ?z] [(> ?z ?a)] [?i :i/size 3]))",
     "[?i :i/group ?g] (or-join [?i ?g ?a] (and [?g :g/zone ?z] [(odd? ?z)] [?i :i/size ?s] [(.before ?s ?a)] [(> ?z 9)])
                                           (and [?g :g/zone 1] [?i :i/size 3]))",

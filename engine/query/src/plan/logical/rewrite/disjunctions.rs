@@ -78,13 +78,8 @@ impl Rewriter<'_> {
             added.push(self.optional_read(pattern, &present)?);
         }
         present.extend(optional);
-        let used = variables(branches.iter().flatten());
-        present.retain(|pattern| pattern.v.is_some_and(|v| used.has(v) && !self.fixed.has(v)));
-        let alone = entities(&present).into_iter().filter_map(|e| self.condition_on(e, &present, &branches));
-        let alone: Vec<Vec<Conjunction>> = alone.collect();
-        if alone.len() > 1 {
-            added.extend(alone.into_iter().map(|branches| self.of_predicates(branches, or.origin)));
-        }
+        let alone = self.conditions_by_entity(present, &branches);
+        added.extend(alone.into_iter().map(|branches| self.of_predicates(branches, or.origin)));
         Some((self.of_predicates(branches, or.origin), added))
     }
 
@@ -191,6 +186,28 @@ impl Rewriter<'_> {
     fn of_predicates(&self, branches: Vec<Conjunction>, origin: ClauseId) -> Node {
         let required = variables(branches.iter().flatten()).without(&self.fixed);
         Node::Or(OrNode { join: required.iter().collect(), required, gives: Vec::new(), branches, origin })
+    }
+
+    /// The conditions that `branches` imply for single entities of the patterns that are `present`, if there are several.
+    fn conditions_by_entity(
+        &self,
+        mut present: Vec<DataPattern>,
+        branches: &[Conjunction],
+    ) -> Vec<Vec<Conjunction>> {
+        let values: VarSet = present.iter().filter_map(|pattern| pattern.v).collect();
+        let used = variables(branches.iter().flatten()).without(&self.fixed);
+        present.retain(|pattern| pattern.v.is_some_and(|v| used.has(v)));
+        let of_entity = |e: VarId| Some((e, self.condition_on(e, &present, branches)?));
+        let mut alone: Vec<(VarId, Vec<Conjunction>)> =
+            entities(&present).into_iter().filter_map(of_entity).collect();
+        if alone.len() < 2 {
+            return Vec::new();
+        }
+        // The referring side of a join is the larger one, and the ranges of several branches tend to cover all of it.
+        let is_range =
+            |node: &Node| matches!(node, Node::Filter(Call { function: Function::Compare(_), .. }));
+        alone.retain(|(e, branches)| values.has(*e) || !branches.iter().flatten().all(is_range));
+        alone.into_iter().map(|(_, branches)| branches).collect()
     }
 
     /// The predicates of each branch that concern only entity `e` and cannot fail, if every branch has some.
