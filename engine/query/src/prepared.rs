@@ -48,6 +48,8 @@ pub struct Prepared {
     /// the stored functions that it calls, each with the index of the database argument that defines it
     stored: Vec<(usize, annals_db::Function)>,
     plans: PlanCaches,
+    /// the plans of [`LogicalPlan::fallback`]
+    fallback_plans: PlanCaches,
     /// it is a point query, which needs only one plan
     point: bool,
     /// its nested queries
@@ -103,8 +105,8 @@ impl Prepared {
         let logic = Arc::new(lower(&checked, &bind::databases(&checked.query, args))?);
         let shapes = shapes(&parsed, args);
         let point = is_point(&logic);
-        let (plans, nested) = Default::default();
-        Ok(Prepared { checked, logic, shapes, stored, plans, point, nested, resources: None })
+        let (plans, fallback_plans, nested) = Default::default();
+        Ok(Prepared { checked, logic, shapes, stored, plans, fallback_plans, point, nested, resources: None })
     }
 
     /// Lets the query use the idle cores of `resources` if that is faster, and their disk if it runs out of memory.
@@ -191,7 +193,7 @@ impl Prepared {
         let (plan, cached) = self.planned(&bound, None)?;
         let planned = timer.map(|timer| Planned { cached, nanos: timer.elapsed().saturating_sub(started) });
         let nested = |call: &Call| nested(&self.checked.query, call, &bound, args);
-        let explain = Explain::new(&self.checked, &self.logic, &plan.plan, None, &nested);
+        let explain = Explain::new(&self.checked, self.logic_of(&bound), &plan.plan, None, &nested);
         Ok(Explanation { planned, ..explain.explanation() })
     }
 
@@ -259,7 +261,7 @@ impl Prepared {
         position: Option<&Position>,
     ) -> Rows<'a> {
         let nested = Box::new(NestedQueryRunner::new(ctx, self.nested.clone(), self.resources.clone()));
-        let (checked, logic, resources) = (&self.checked, &self.logic, self.resources.clone());
+        let (checked, logic, resources) = (&self.checked, self.logic_of(&bound), self.resources.clone());
         Rows::new(RowsStart { checked, logic, plan, bound, args, ctx, nested, resources, position })
     }
 
@@ -272,7 +274,9 @@ impl Prepared {
         if bound.nothing {
             return Ok((self.shaped(Plan::nothing()), false));
         }
-        let cache = self.plans.of(&bound.sources).filter(|_| dice.is_none());
+        let (logic, plans) =
+            (self.logic_of(bound), if bound.fallback { &self.fallback_plans } else { &self.plans });
+        let cache = plans.of(&bound.sources).filter(|_| dice.is_none());
         if let Some(plan) = cache.and_then(|cache| cache.point.get()) {
             return Ok((plan.clone(), true));
         }
@@ -282,28 +286,38 @@ impl Prepared {
             bound.inputs.iter().map(|rows| rows.as_ref().map_or(0, |rows| rows.rows)).collect();
         statistics.loose = self.shapes.iter().any(loose);
         let Some(cache) = cache else {
-            return Ok((self.shaped(self.search(&mut statistics, dice)?), false));
+            return Ok((self.shaped(self.search(logic, &mut statistics, dice)?), false));
         };
-        if self.point {
-            let plan = self.shaped(self.search(&mut statistics, None)?);
+        if self.point && !bound.fallback {
+            let plan = self.shaped(self.search(logic, &mut statistics, None)?);
             return Ok((cache.point.get_or_init(|| plan).clone(), false));
         }
         if let Some(plan) = cache.find(&statistics, bound)? {
             return Ok((plan, true));
         }
-        let plan = self.shaped(self.search(&mut statistics, None)?);
+        let plan = self.shaped(self.search(logic, &mut statistics, None)?);
         cache.insert(&plan, statistics.counted(), bound)?;
         Ok((plan, false))
+    }
+
+    /// The logical form whose variables `bound` holds.
+    fn logic_of(&self, bound: &BoundArguments<'_>) -> &Arc<LogicalPlan> {
+        self.logic.fallback.get().filter(|_| bound.fallback).unwrap_or(&self.logic)
     }
 
     fn shaped(&self, plan: Plan) -> ShapedPlan {
         ShapedPlan::new(&self.checked, plan)
     }
 
-    fn search(&self, statistics: &mut Statistics<'_>, dice: Option<SeededChoices>) -> Result<Plan, Error> {
+    fn search(
+        &self,
+        logic: &LogicalPlan,
+        statistics: &mut Statistics<'_>,
+        dice: Option<SeededChoices>,
+    ) -> Result<Plan, Error> {
         let basis = self.checked.query.basis();
         let out: VarSet = basis.iter().copied().collect();
-        search::plan(&self.logic, statistics, &out, wanted_order(&self.checked, &self.logic), dice)
+        search::plan(logic, statistics, &out, wanted_order(&self.checked, logic), dice)
     }
 }
 

@@ -7,6 +7,7 @@ use annals_db::Index;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::plan::logical::TableDelta;
+use crate::plan::logical::computed::{Computed, Side};
 use crate::plan::logical::{AttributeTerm, Call, CallArg, DataPattern, Fixed, LogicalPlan};
 use crate::plan::steps::{LookupBy, ScanPattern, ScanStep, Step, StepKind};
 use crate::syntax::ast::Query;
@@ -52,6 +53,17 @@ impl<'a> VariableNames<'a> {
         match self.fixed.get(&var) {
             Some(Fixed::Const(id)) => return constant(self.query.constant(*id)),
             Some(Fixed::Typed(given, _) | Fixed::Identifier(given, _)) => return self.of(*given),
+            Some(Fixed::Computed(at)) => match &self.logic.computed[*at] {
+                Computed::Operand(_, given) => return self.of(*given),
+                Computed::Head(tuple) => return format!("(first {})", self.of(*tuple)),
+                Computed::Weakest(Side::Upper, limits) | Computed::Tightest(Side::Lower, limits) => {
+                    return format!("(max {})", self.all(limits.iter().copied()).join(" "));
+                }
+                Computed::Weakest(_, limits) | Computed::Tightest(_, limits) => {
+                    return format!("(min {})", self.all(limits.iter().copied()).join(" "));
+                }
+                _ => {}
+            },
             _ => {}
         }
         let mut given = self.given.borrow_mut();

@@ -126,10 +126,11 @@ impl<'a> Statistics<'a> {
     }
 
     /// True when the fixed variable can bound a scan of the attribute's values.
-    pub(crate) fn bounds_values(&self, attribute: &Attribute, var: VarId) -> bool {
+    pub(crate) fn bounds_values(&self, source: SourceId, attribute: &Attribute, var: VarId) -> bool {
         let value = self.fixed(var).and_then(Datum::value).cloned();
-        value
-            .is_some_and(|value| identify::bound(attribute, Bound::Included(value), true) != Bound::Unbounded)
+        self.db(source).zip(value).is_some_and(|(db, value)| {
+            identify::bound(db, attribute, Bound::Included(value), true) != Bound::Unbounded
+        })
     }
 
     /// Distinct entities of an attribute, at least one.
@@ -313,7 +314,7 @@ impl<'a> Statistics<'a> {
             }
             Some(None) => Ok(value_sample.average()),
             None => {
-                let (start, end) = self.value_bounds(a, key);
+                let (start, end) = self.value_bounds(db, a, key);
                 Ok(value_sample
                     .between_in_index(db, a.id, &start, &end)
                     .unwrap_or_else(|| value_sample.between(&start, &end)))
@@ -338,16 +339,16 @@ impl<'a> Statistics<'a> {
             let value = identify::value(db, a, datum)?;
             return Ok(value.map(|value| Range::attr_value(a.id, value)));
         }
-        Ok(Some(match self.value_bounds(a, key) {
+        Ok(Some(match self.value_bounds(db, a, key) {
             (Bound::Unbounded, Bound::Unbounded) => Range::attr(a.id),
             (start, end) => Range::attr_values(a.id, start, end),
         }))
     }
 
-    fn value_bounds(&self, a: &Attribute, key: &CountKey) -> (Bound<Value>, Bound<Value>) {
+    fn value_bounds(&self, db: &Db, a: &Attribute, key: &CountKey) -> (Bound<Value>, Bound<Value>) {
         let bound = |bound: Bound<VarId>, is_start| {
             let bound = bound.map(|var| self.fixed(var).and_then(Datum::value).cloned()).transpose();
-            identify::bound(a, bound, is_start)
+            identify::bound(db, a, bound, is_start)
         };
         (bound(key.bounds.0, true), bound(key.bounds.1, false))
     }

@@ -107,7 +107,8 @@ fn bound<'a>(
     constants(query, &sources)?;
     let mut binder = Binder { checked, args, sources: &sources, sketch, beside };
     let Some((fixed, has_result)) = binder.fixed(logic)? else {
-        return bound(checked, fallback(checked, logic, args)?, args, beside);
+        let bound = bound(checked, fallback(checked, logic, args)?, args, beside)?;
+        return Ok(BoundArguments { fallback: true, ..bound });
     };
     let mut inputs = InputList::from_elem(None, query.inputs.len());
     for node in &logic.main {
@@ -119,7 +120,7 @@ fn bound<'a>(
     let is_empty = |input: &Arc<InputRows>| input.rows == 0 && !sketch;
     binder.check_blanks()?;
     let nothing = !has_result || inputs.iter().flatten().any(is_empty);
-    Ok(BoundArguments { sources, fixed, inputs, nothing })
+    Ok(BoundArguments { sources, fixed, inputs, nothing, fallback: false })
 }
 
 /// The form of `logic` that makes no assumptions about the arguments.

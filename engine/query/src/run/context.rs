@@ -39,8 +39,10 @@ pub(crate) struct BoundArguments<'a> {
     pub fixed: DataFrame,
     /// by input number
     pub inputs: InputList,
-    /// an input identifies no entity, so the result is empty
+    /// an input has no rows or a folded clause has no solution, so the result is empty
     pub nothing: bool,
+    /// an assumption of the rewritten query does not hold, so the variables are those of its fallback form
+    pub fallback: bool,
 }
 
 /// The data sources of a run, and the state that its operators share.
@@ -104,7 +106,7 @@ impl<'a> RunContext<'a> {
     /// Creates a context for another thread of the same run.
     pub(crate) fn fork(&self) -> RunContext<'_> {
         let (sources, fixed, inputs) = (self.sources.clone(), self.constants.clone(), self.inputs.clone());
-        let bound = BoundArguments { sources, fixed, inputs, nothing: false };
+        let bound = BoundArguments { sources, fixed, inputs, nothing: false, fallback: false };
         RunContext {
             tables: self.tables().clone().into(),
             ..RunContext::new(bound, self.nested.fork(), self.resources.clone())

@@ -75,14 +75,19 @@ impl RangeJoin {
     }
 
     /// The range of each row; `None` if it is empty.
-    fn ranges(&self, frame: &DataFrame, attribute: &Attribute) -> Result<Vec<Option<ValueRange>>, Error> {
+    fn ranges(
+        &self,
+        frame: &DataFrame,
+        db: &Db,
+        attribute: &Attribute,
+    ) -> Result<Vec<Option<ValueRange>>, Error> {
         let bounds = |bound: Bound<VarId>, is_start: bool| {
             let (Bound::Included(var) | Bound::Excluded(var)) = bound else {
                 return Ok(vec![Bound::Unbounded; frame.rows]);
             };
             let col = frame.bound(var)?;
             let of_row = |row: usize| match col.get_ref(row) {
-                Some(value) => identify::bound(attribute, bound.map(|_| value.to_value()), is_start),
+                Some(value) => identify::bound(db, attribute, bound.map(|_| value.to_value()), is_start),
                 None => Bound::Unbounded,
             };
             Ok::<_, Error>(match col.is_data() {
@@ -154,7 +159,7 @@ impl BatchOperator for RangeJoin {
     fn apply(&mut self, run: Execution<'_, '_>, frame: DataFrame, keep: &VarSet) -> Result<DataFrame, Error> {
         let at = self.step.pattern.at;
         let reader = RangeReader::new(run, &frame, &self.step, keep)?;
-        let ranges = self.ranges(&frame, &reader.attribute)?;
+        let ranges = self.ranges(&frame, reader.db, &reader.attribute)?;
         let mut matches = self.matches(run.budget, &reader, &ranges).map_err(|error| error.at(at))?;
         let mut joined = paced::gather(run.budget, &frame, &matches.rows, keep)?;
         for (position, var) in reader.outs {

@@ -221,7 +221,10 @@ impl Database<'_> {
         };
         let a = attribute.id;
         let ty = attribute.value_type;
-        let by_value = is_found_by_value(attribute);
+        // Only identical values of different scales are out of entity order in AVET.
+        let is_plain_tuple =
+            ty == Some(ValueType::Tuple) && value.as_ref().is_some_and(|value| !has_decimal(value));
+        let by_value = is_found_by_value(attribute) || (is_plain_tuple && attribute.kept_in_avet());
         let range = match (entity, &value) {
             (Some(e), Some(value)) if is_adjacent(attribute) => {
                 Range::prefix(Index::Eavt, Key { e: Some(e), a: Some(a), v: Some(value.clone()) })
@@ -233,7 +236,7 @@ impl Database<'_> {
             }
             (None, Some(_)) => from_entity(Range::attr(a), request, a),
             (None, None) if request.index == Index::Avet && attribute.kept_in_avet() => {
-                from_value(request, attribute)
+                from_value(self.0, request, attribute)
             }
             (None, None) => from_entity(Range::attr(a), request, a),
         };
@@ -434,6 +437,13 @@ fn unless_unidentified<T>(found: Result<Option<T>, Error>) -> Result<Option<T>, 
     }
 }
 
+fn has_decimal(value: &Value) -> bool {
+    match value {
+        Value::Tuple(slots) => slots.iter().flatten().any(has_decimal),
+        value => value.value_type() == ValueType::BigDec,
+    }
+}
+
 /// True if a range of AVET holds the entities with one value, in order.
 fn is_found_by_value(attribute: &Attribute) -> bool {
     attribute.kept_in_avet() && is_adjacent(attribute)
@@ -459,9 +469,10 @@ fn from_entity(mut range: Range, request: &ScanRequest, a: AttrId) -> Range {
 }
 
 /// The values of an attribute within the request's bounds and not before its start.
-fn from_value(request: &ScanRequest, attribute: &Attribute) -> Range {
+fn from_value(db: &Db, request: &ScanRequest, attribute: &Attribute) -> Range {
     let (start, end) = request.bounds.clone();
-    let (mut start, end) = (identify::bound(attribute, start, true), identify::bound(attribute, end, false));
+    let (mut start, end) =
+        (identify::bound(db, attribute, start, true), identify::bound(db, attribute, end, false));
     if let Some(Datum::Value(value)) = &request.start
         && Some(value.value_type()) == attribute.value_type
     {

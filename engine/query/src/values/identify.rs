@@ -219,13 +219,15 @@ pub fn value(db: &Db, attribute: &Attribute, datum: &Datum) -> Result<Option<Val
 
 /// Converts a comparison bound to an index bound on the values of `attribute`. It may admit an extra value where equal
 /// numbers differ in the index, and is unbounded if the index cannot be used.
-pub(crate) fn bound(attribute: &Attribute, bound: Bound<Value>, is_start: bool) -> Bound<Value> {
+pub(crate) fn bound(db: &Db, attribute: &Attribute, bound: Bound<Value>, is_start: bool) -> Bound<Value> {
     match (attribute.value_type, &attribute.tuple) {
         (_, Some(TupleKind::Homogeneous(ty))) => bounds::of_tuple(&|_| Some(*ty), bound, is_start),
         (_, Some(TupleKind::Heterogeneous(types))) => {
             bounds::of_tuple(&|slot| types.get(slot).copied(), bound, is_start)
         }
-        (_, Some(TupleKind::Composite(_))) => bounds::of_tuple(&|_| None, bound, is_start),
+        (_, Some(TupleKind::Composite(parts))) => {
+            bounds::of_tuple(&|slot| db.schema().attribute(*parts.get(slot)?)?.value_type, bound, is_start)
+        }
         (Some(ty), None) => bounds::of_scalar(ty, bound, is_start),
         (None, None) => Bound::Unbounded,
     }

@@ -32,7 +32,7 @@ const MAX_EXPANDED_CLAUSES: usize = 10_000;
 /// # Errors
 /// `NOT_AN_ENTITY` for unknown attributes, `QUERY_TOO_COMPLEX` if rules expand to too many clauses.
 pub(crate) fn lower(checked: &CheckedQuery, databases: &[Option<&Db>]) -> Result<LogicalPlan, Error> {
-    lower_with(checked, databases, false)
+    lower_with(checked, databases, true)
 }
 
 /// As [`lower`], without assumptions about the arguments: the form for [`LogicalPlan::fallback`].

@@ -141,7 +141,7 @@ impl Pricing<'_, '_> {
             Node::Not(_) | Node::Or(_) if let Some(calls) = predicates(node, bound) => {
                 // If the node implies bounds, they have removed most of the rows that it rejects.
                 let is_bounding = node.vars().iter().any(|var| self.bounds.contains_key(&var));
-                plain(if is_bounding { 0.9 } else { 0.5 }, CALL_ROW * calls as f64)
+                plain(if is_bounding { 0.9 } else { selectivity(node, self.fixed) }, CALL_ROW * calls as f64)
             }
             Node::Not(not) => plain(0.5, 300.0 * not.body.len() as f64),
             Node::Or(or) => vec![self.or(or, before, most)?],
@@ -505,6 +505,19 @@ pub(crate) fn passing(call: &Call, fixed: &VarSet, bounds: &RangeBounds) -> f64 
         Function::Equal | Function::SameNumber => 0.1,
         Function::Compare(_) => 0.4,
         Function::NotEqual => 0.95,
+        _ => 0.5,
+    }
+}
+
+/// The selectivity of a node that consists of predicates.
+fn selectivity(node: &Node, fixed: &VarSet) -> f64 {
+    match node {
+        Node::Filter(call) => passing(call, fixed, &RangeBounds::default()),
+        Node::Or(or) => {
+            let of_branch =
+                |branch: &Vec<Node>| branch.iter().map(|node| selectivity(node, fixed)).product::<f64>();
+            1.0 - or.branches.iter().map(|branch| 1.0 - of_branch(branch)).product::<f64>()
+        }
         _ => 0.5,
     }
 }

@@ -53,7 +53,11 @@ pub(crate) fn value_bounds(
     let open = (Bound::Unbounded, Bound::Unbounded);
     let (AttributeTerm::Known(attribute), Some(v)) = (&pattern.a, pattern.v) else { return open };
     let usable = |bound: Bound<VarId>| match bound {
-        Bound::Included(var) | Bound::Excluded(var) if statistics.bounds_values(attribute, var) => bound,
+        Bound::Included(var) | Bound::Excluded(var)
+            if statistics.bounds_values(pattern.source, attribute, var) =>
+        {
+            bound
+        }
         _ => Bound::Unbounded,
     };
     bounds.get(&v).map_or(open, |(start, end)| (usable(*start), usable(*end)))
