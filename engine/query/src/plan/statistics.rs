@@ -48,6 +48,15 @@ impl CountKey {
         self.e.is_some() || self.by_value()
     }
 
+    /// The variables whose values determine the range.
+    pub(crate) fn variables(&self) -> impl Iterator<Item = VarId> {
+        let of = |bound: Bound<VarId>| match bound {
+            Bound::Included(var) | Bound::Excluded(var) => Some(var),
+            Bound::Unbounded => None,
+        };
+        [self.e, self.v, of(self.bounds.0), of(self.bounds.1)].into_iter().flatten()
+    }
+
     /// True if the range is restricted by a value or bounds, and not by an entity.
     fn by_value(&self) -> bool {
         self.e.is_none() && (self.v.is_some() || self.bounds != (Bound::Unbounded, Bound::Unbounded))
@@ -259,6 +268,16 @@ impl<'a> Statistics<'a> {
         self.asked.push(key.clone());
         self.counts.insert(key, count);
         Ok(count)
+    }
+
+    /// True if the schema allows at most one current datom in the range, so that its magnitude is always zero.
+    pub(crate) fn is_single(&self, key: &CountKey) -> bool {
+        let db = self.db(key.source);
+        let attribute = db.zip(key.attribute).and_then(|(db, a)| db.schema().attribute(AttrId(a)));
+        attribute.is_some_and(|attribute| {
+            (key.e.is_some() && attribute.cardinality == annals_db::Cardinality::One)
+                || (key.v.is_some() && attribute.unique.is_some())
+        })
     }
 
     /// Counts a range, bypassing the cache. Ranges that are not in AVET are estimated from `value_samples`.

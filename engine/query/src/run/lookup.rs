@@ -10,11 +10,6 @@ mod request;
 pub(crate) mod strategy;
 mod table;
 
-/// The earlier name of the shared state.
-pub(crate) mod entity_table {
-    pub(crate) use super::strategy::SharedLookup as EntityTable;
-}
-
 use std::sync::Arc;
 
 use annals_edn::{Code, Error};
@@ -66,7 +61,7 @@ impl LookupJoin {
         if frame.rows < MANY_KEYS {
             return Ok(Strategy::Index);
         }
-        let shared = run.context.tables().entities.get(self.id, || Ok(Some(SharedLookup::default())))?;
+        let shared = run.context.tables().lookups.get(self.id, || Ok(Some(SharedLookup::default())))?;
         let batch = KeyBatch { pattern: &self.lookup.pattern, request, keys, expected: self.expected_rows };
         shared.map_or(Ok(Strategy::Index), |shared| shared.choose(run, &batch))
     }
@@ -140,12 +135,9 @@ impl BatchOperator for LookupJoin {
     fn joins(&self) -> (Vec<VarId>, Vec<VarId>) {
         (vec![self.lookup.key], self.lookup.pattern.vars().collect())
     }
-}
 
-#[allow(dead_code)]
-impl LookupJoin {
-    fn expect_rows(&mut self, rows: f64) {
-        self.expected_rows = rows as usize;
+    fn expect_all_rows(&mut self) {
+        self.expected_rows = self.lookup.keys as usize;
     }
 
     fn wanted_rows(&self) -> usize {

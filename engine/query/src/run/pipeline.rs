@@ -44,6 +44,14 @@ pub(crate) trait BatchOperator: Send {
         (Vec::new(), Vec::new())
     }
 
+    /// Announces that the consumer will not stop before the input ends.
+    fn expect_all_rows(&mut self) {}
+
+    /// The batch size that it prefers from now on; zero if it has no preference.
+    fn wanted_rows(&self) -> usize {
+        0
+    }
+
     /// True if it holds back rows of earlier batches.
     fn holds_rows(&self) -> bool {
         false
@@ -68,11 +76,13 @@ pub(crate) struct RunningPipeline<'a> {
     after: Vec<(Arc<Step>, Box<dyn BatchOperator>)>,
     /// a stack of rows that must still pass through the steps from a given index
     pending: Vec<PendingRows>,
-    /// rows buffered before a nested query, sorted by step index
+    /// rows buffered before the steps that want large batches, sorted by step index
     waiting: SmallVec<[WaitingRows; 1]>,
     start: Option<Datum>,
     /// the number of seed rows
     seeded: usize,
+    /// the caller consumes all rows before using any
+    is_patient: bool,
 }
 
 /// Rows buffered before a step that works best on large batches.
@@ -126,12 +136,15 @@ impl<'a> RunningPipeline<'a> {
             after: operators(&pipeline.steps[after..]),
             pending: Vec::new(),
             start,
+            is_patient: false,
         }
     }
 
     /// Uses full batches from the start, for a caller that consumes all rows before using any.
     pub(crate) fn patient(mut self) -> RunningPipeline<'a> {
         self.waiting.iter_mut().for_each(|waiting| waiting.enough = TOGETHER);
+        self.after.iter_mut().for_each(|(_, operator)| operator.expect_all_rows());
+        self.is_patient = true;
         self
     }
 
@@ -168,22 +181,33 @@ impl<'a> RunningPipeline<'a> {
                     break;
                 }
                 let (step, operator) = &mut self.after[at];
-                let rescans = run.context.rescans.get();
+                let (rescans, wanted, taken) =
+                    (run.context.rescans.get(), operator.wanted_rows(), frame.rows);
                 frame = pass(run, step, operator.as_mut(), frame)?;
+                let wants = operator.wanted_rows();
+                if wanted > 0 || wants > 0 {
+                    self.buffer(at, if self.is_patient { wants } else { wants.min(taken * GROWTH) });
+                }
                 // The step rescans for every batch, however small, so buffer its input from now on.
                 if run.context.rescans.get() > rescans
-                    && let Err(place) = self.waiting.binary_search_by_key(&at, |waiting| waiting.step)
+                    && self.waiting.iter().all(|waiting| waiting.step != at)
                 {
-                    self.waiting.insert(
-                        place,
-                        WaitingRows { step: at, held: GatheredRows::default(), enough: TOGETHER },
-                    );
+                    self.buffer(at, TOGETHER);
                 }
                 at += 1;
             }
             if frame.rows > 0 {
                 return Ok(Some(frame));
             }
+        }
+    }
+
+    /// Collects the next input of step `at`, whose buffer is empty, into a batch of `rows` rows.
+    fn buffer(&mut self, at: usize, rows: usize) {
+        self.waiting.retain(|waiting| waiting.step != at);
+        if rows > 0 {
+            let place = self.waiting.partition_point(|waiting| waiting.step < at);
+            self.waiting.insert(place, WaitingRows { step: at, held: GatheredRows::default(), enough: rows });
         }
     }
 

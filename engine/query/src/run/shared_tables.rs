@@ -7,15 +7,15 @@ use rustc_hash::FxHashMap;
 
 use crate::run::intersection::adjacency::AdjacencyLists;
 use crate::run::join::JoinTable;
-use crate::run::lookup::entity_table::EntityTable;
+use crate::run::lookup::strategy::SharedLookup;
 
 /// The tables of one run.
 #[derive(Default)]
 pub(crate) struct SharedTables {
     /// the build sides of hash joins
     pub joins: BuiltOnce<JoinTable>,
-    /// attributes that are probed with unsorted keys
-    pub entities: BuiltOnce<EntityTable>,
+    /// the progress and the tables of large lookups
+    pub lookups: BuiltOnce<SharedLookup>,
     /// reference attributes that are intersected, by attribute and direction
     pub edges: BuiltOnce<AdjacencyLists>,
 }
