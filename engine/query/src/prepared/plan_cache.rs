@@ -1,11 +1,12 @@
 //! The plan cache of a prepared query, keyed by the order of magnitude of each range that the planner counted.
 //!
-//! Every run reads the cache without a lock, and it is written only when a new plan is created. Ranges without
-//! parameters are counted once per database state, and the others once per run.
+//! Every run reads the cache without a lock, and it is written only when a new plan is created. A run counts only
+//! the ranges whose arguments differ from those of the last full count. All ranges are counted again once enough facts
+//! have changed.
 
 use std::sync::{Arc, OnceLock};
 
-use annals_db::{Incarnation, T, View};
+use annals_db::{Db, Incarnation, T, Value, View};
 use annals_edn::Error;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -18,9 +19,15 @@ use crate::result::shape::ShapedPlan;
 use crate::run::context::BoundArguments;
 use crate::sources::{QuerySources, SourceKind};
 use crate::syntax::ast::SourceId;
+use crate::values::datum::Datum;
+use crate::values::variable::VarId;
 
 /// The maximum number of cached plans per query.
 const MAX_PLANS: usize = 64;
+/// Counts are reused until there has been one change for this many rows of the largest range.
+const ROWS_PER_CHANGE: f64 = 64.0;
+/// They are never reused after more changes than this, because all of them may affect a small range.
+const MAX_CHANGES: u64 = 1024;
 
 /// What a plan depends on: magnitudes of ranges, types of constants, magnitudes of inputs.
 type PlanKey = SmallVec<[u8; 24]>;
@@ -50,7 +57,7 @@ pub(crate) struct PlanCache {
     /// the only plan of a point query
     pub(crate) point: OnceLock<ShapedPlan>,
     plans: ArcSwap<CachedPlans>,
-    settled: ArcSwapOption<StateMagnitudes>,
+    counts: ArcSwapOption<RecentCounts>,
 }
 
 #[derive(Clone, Default)]
@@ -60,16 +67,32 @@ struct CachedPlans {
     known: FxHashMap<PlanKey, ShapedPlan>,
 }
 
-/// The magnitudes of the ranges without parameters, by index in `asked`, and the database states that they apply to.
-struct StateMagnitudes {
+/// The result of counting all ranges.
+struct RecentCounts {
+    /// one for each database among the sources
     at: SmallVec<[DatabaseState; 1]>,
     asked: Arc<Vec<CountKey>>,
-    magnitudes: Vec<Option<u8>>,
+    /// by index in `asked`; `None` if the count cannot be reused
+    ranges: Vec<Option<CountedRange>>,
+    /// the number of datoms that may be asserted or retracted before the ranges are counted again
+    tolerance: u64,
 }
 
-/// The state that determines a database's cardinalities. Two speculations on one basis count as the same, since a plan
-/// for one is also correct for the other.
-type DatabaseState = (Incarnation, T, View);
+/// The magnitude of a range, and the values of the variables that it depends on.
+struct CountedRange {
+    magnitude: u8,
+    arguments: Vec<(VarId, Value)>,
+}
+
+/// The state that determines a database's cardinalities.
+struct DatabaseState {
+    incarnation: Incarnation,
+    view: View,
+    /// the t of the index root
+    indexed: Option<T>,
+    /// the number of datoms since then
+    novelty: u64,
+}
 
 impl PlanCache {
     /// Finds the cached plan for these arguments, based on `statistics`.
@@ -131,14 +154,10 @@ impl PlanCache {
         statistics: &Statistics<'_>,
         bound: &BoundArguments<'_>,
     ) -> Result<PlanKey, Error> {
-        let settled = self.settled(&plans.asked, statistics, bound)?;
-        let mut key = PlanKey::new();
-        for (range, settled) in plans.asked.iter().zip(&settled.magnitudes) {
-            key.push(match settled {
-                Some(magnitude) => *magnitude,
-                None => magnitude(statistics.measured(range, &plans.value_samples)?),
-            });
-        }
+        let mut key = match self.counts.load().as_ref().filter(|counts| counts.apply_to(plans, bound)) {
+            Some(counts) => counts.magnitudes(plans, statistics, bound)?,
+            None => self.count_all(plans, statistics, bound)?,
+        };
         key.extend(bound.fixed.cols.iter().filter_map(|col| match col {
             FrameColumn::Const(datum) => Some(datum.value().map_or(0, |value| value.value_type() as u8)),
             _ => None,
@@ -152,33 +171,90 @@ impl PlanCache {
         Ok(key)
     }
 
-    fn settled(
+    /// Counts every range, and records the counts for later runs.
+    fn count_all(
         &self,
-        asked: &Arc<Vec<CountKey>>,
+        plans: &CachedPlans,
         statistics: &Statistics<'_>,
         bound: &BoundArguments<'_>,
-    ) -> Result<Arc<StateMagnitudes>, Error> {
-        let at: SmallVec<[DatabaseState; 1]> = bound
-            .sources
-            .kinds
-            .iter()
-            .filter_map(|source| match source {
-                SourceKind::Database(db) => Some((db.0.incarnation(), db.0.basis(), db.0.view())),
-                _ => None,
-            })
-            .collect();
-        let known = self.settled.load();
-        if let Some(known) = known.as_ref().filter(|known| Arc::ptr_eq(&known.asked, asked) && known.at == at)
-        {
-            return Ok(known.clone());
+    ) -> Result<PlanKey, Error> {
+        // Callers with different policies share a cache. An identifier may resolve differently for each of them, and
+        // the number of hidden changes must have no effect.
+        let is_restricted = databases(bound).any(Db::is_restricted);
+        let (mut key, mut ranges, mut largest) = (PlanKey::new(), Vec::new(), 0.0_f64);
+        for range in plans.asked.iter() {
+            if statistics.is_single(range) {
+                key.push(0);
+                ranges.push(Some(CountedRange { magnitude: 0, arguments: Vec::new() }));
+                continue;
+            }
+            let rows = statistics.measured(range, &plans.value_samples)?;
+            let given = |var| Some((var, argument(bound, var).filter(|_| !is_restricted)?.clone()));
+            let arguments: Option<Vec<_>> = range.variables().map(given).collect();
+            key.push(magnitude(rows));
+            ranges.push(arguments.map(|arguments| CountedRange { magnitude: magnitude(rows), arguments }));
+            largest = largest.max(rows);
         }
-        let of = |range: &CountKey| match range.has_parameter() {
-            true => Ok(None),
-            false => statistics.measured(range, &ValueSamples::default()).map(|rows| Some(magnitude(rows))),
-        };
-        let magnitudes = asked.iter().map(of).collect::<Result<_, Error>>()?;
-        let settled = Arc::new(StateMagnitudes { at, asked: asked.clone(), magnitudes });
-        self.settled.store(Some(settled.clone()));
-        Ok(settled)
+        let tolerance = if is_restricted { 0 } else { MAX_CHANGES.min((largest / ROWS_PER_CHANGE) as u64) };
+        let at = databases(bound).map(DatabaseState::of).collect();
+        self.counts.store(Some(Arc::new(RecentCounts { at, asked: plans.asked.clone(), ranges, tolerance })));
+        Ok(key)
     }
+}
+
+impl RecentCounts {
+    /// True if these are counts of the ranges of `plans`, in nearly the same databases.
+    fn apply_to(&self, plans: &CachedPlans, bound: &BoundArguments<'_>) -> bool {
+        let is_near = |(then, now): (&DatabaseState, DatabaseState)| {
+            (then.incarnation, then.view, then.indexed) == (now.incarnation, now.view, now.indexed)
+                && then.novelty.abs_diff(now.novelty) <= self.tolerance
+        };
+        Arc::ptr_eq(&self.asked, &plans.asked)
+            && self.at.iter().zip(databases(bound).map(DatabaseState::of)).all(is_near)
+    }
+
+    /// The magnitude of each range. Those with other arguments are counted.
+    fn magnitudes(
+        &self,
+        plans: &CachedPlans,
+        statistics: &Statistics<'_>,
+        bound: &BoundArguments<'_>,
+    ) -> Result<PlanKey, Error> {
+        let is_same = |(var, value): &(VarId, Value)| {
+            argument(bound, *var).is_some_and(|given| given.as_ref().identical(&value.as_ref()))
+        };
+        let mut key = PlanKey::new();
+        for (range, counted) in self.asked.iter().zip(&self.ranges) {
+            key.push(match counted {
+                Some(counted) if counted.arguments.iter().all(is_same) => counted.magnitude,
+                _ => magnitude(statistics.measured(range, &plans.value_samples)?),
+            });
+        }
+        Ok(key)
+    }
+}
+
+impl DatabaseState {
+    fn of(db: &Db) -> DatabaseState {
+        let indexed = db.base().map(|base| base.t());
+        DatabaseState {
+            incarnation: db.incarnation(),
+            view: db.view(),
+            indexed,
+            novelty: db.novelty_datoms(),
+        }
+    }
+}
+
+/// The databases among the sources.
+fn databases<'b>(bound: &'b BoundArguments<'_>) -> impl Iterator<Item = &'b Db> {
+    bound.sources.kinds.iter().filter_map(|source| match source {
+        SourceKind::Database(db) => Some(db.0),
+        _ => None,
+    })
+}
+
+/// The value of a fixed variable, if it is a stored value.
+fn argument<'b>(bound: &'b BoundArguments<'_>, var: VarId) -> Option<&'b Value> {
+    bound.fixed.constant(var).and_then(Datum::value)
 }
