@@ -187,7 +187,7 @@ impl Db {
         for leaf in &leaves {
             let here = leaf.attr_rows(a);
             while let Some(place) = places.next_if(|place| *place < passed + here.len()) {
-                values.push(leaf.v(here.start + place - passed).to_value());
+                values.push(leaf.value(here.start + place - passed));
             }
             passed += here.len();
         }

@@ -1,6 +1,7 @@
 //! Finds the key at which the next piece of a stepwise scan ends.
 
 use std::ops::Range as Rows;
+use std::sync::OnceLock;
 
 use crate::Result;
 use crate::attribute_columns::{LayerWindow, Window};
@@ -92,7 +93,7 @@ impl CutSearch<'_> {
             let leaf = tree.leaf(at)?;
             let rows = leaf.rows(self.range);
             if rows.len() > self.rows || !(rows.is_empty() || leaves.is_empty()) {
-                self.offer(&leaf.row(self.last_taken(rows)));
+                self.offer(&leaf.row_in(self.last_taken(rows), &OnceLock::new()));
                 break;
             }
         }
