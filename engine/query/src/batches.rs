@@ -2,7 +2,7 @@
 //!
 //! Reading order: [`frame`] (batches), [`key_table`] (rows by key, built on [`int_map`] and [`sharded_table`]),
 //! [`identity`] (comparing columns), [`text_places`] (strings by address), [`radix_sort`] (sorting by one word),
-//! [`sort`] (sorting by several columns) and [`pace`] (cancellation checks).
+//! [`sort`] (sorting by several columns), [`selection`] (filtering) and [`pace`] (cancellation checks).
 
 pub(crate) mod frame;
 pub(crate) mod identity;
@@ -10,6 +10,7 @@ pub(crate) mod int_map;
 pub(crate) mod key_table;
 pub(crate) mod pace;
 pub(crate) mod radix_sort;
+pub(crate) mod selection;
 pub(crate) mod sharded_table;
 pub(crate) mod sort;
 pub(crate) mod text_places;

@@ -50,6 +50,14 @@ fn with_scales(code: u64, datum: &Datum) -> u64 {
     }
 }
 
+/// A column of computed values. It is untyped if they are tuples, which a typed column copies whenever one is read.
+pub(crate) fn shared_tuples(values: Vec<Datum>) -> DatumColumn {
+    match values.first() {
+        Some(Datum::Value(Value::Tuple(_))) => DatumColumn::Any(values),
+        _ => DatumColumn::from_computed(values),
+    }
+}
+
 /// `column` with its decimals in machine words, if it contains only decimals that fit.
 pub(crate) fn packed(column: DatumColumn) -> FrameColumn {
     if let DatumColumn::Stored(Column::Mixed(values)) = &column

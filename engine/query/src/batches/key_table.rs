@@ -322,12 +322,17 @@ impl KeyTable {
 
 /// The first row in `ids` of each id in the range `new`.
 pub(crate) fn first_rows(ids: &[u32], new: Range<usize>) -> Vec<u32> {
-    let (mut rows, mut found) = (vec![0; new.len()], 0);
-    for (id, row) in ids.iter().zip(0..) {
-        let Some(first) = rows.get_mut(found) else { break };
-        *first = row;
-        found += usize::from(*id as usize == new.start + found);
+    let count = new.len();
+    if count == 0 {
+        return Vec::new();
     }
+    // Earlier rows overwrite later ones. Rows with other ids go to an extra slot, which avoids a branch.
+    let (mut rows, mut row) = (vec![0; count + 1], ids.len());
+    while row > 0 {
+        row -= 1;
+        rows[(ids[row] as usize).wrapping_sub(new.start).min(count)] = row as u32;
+    }
+    rows.truncate(count);
     rows
 }
 

@@ -8,7 +8,7 @@ use super::kernels::TypedOperand;
 use super::scalar::{Eval, TABLE};
 use super::size::{AnswerMemory, bounded, reserve};
 use super::{Evaluated, Function, Nested, Operand, Scalar, database, math, stops};
-use crate::batches::frame::selected;
+use crate::batches::selection::selection;
 use crate::batches::text_places::TextPlaces;
 use crate::values::compare::{equal, same_number};
 use crate::values::datum::{Datum, DatumColumn};
@@ -39,7 +39,7 @@ impl Function {
         nested: &dyn Nested,
     ) -> (Vec<u32>, FailedRows) {
         if let Some(truths) = typed(args, rows).and_then(|args| self.test_kernel(&args, rows)) {
-            return (selected(truths.into_iter()), FailedRows::new());
+            return (selection(&truths), FailedRows::new());
         }
         let Evaluated { column, errors } =
             if !self.reads() && args.iter().any(|arg| matches!(arg, Operand::Column(_))) {
@@ -217,7 +217,11 @@ fn constant(operand: &Operand<'_>) -> Datum {
 pub(super) fn refresh(args: &mut [Datum], operands: &[Operand<'_>], row: usize) {
     for (arg, operand) in args.iter_mut().zip(operands) {
         if let Operand::Column(column) = operand {
-            *arg = column.get(row);
+            *arg = match column {
+                // Cloning shares a tuple or a big number.
+                DatumColumn::Stored(Column::Mixed(values)) => Datum::Value(values[row].clone()),
+                column => column.get(row),
+            };
         }
     }
 }

@@ -16,7 +16,7 @@ use std::sync::{Arc, OnceLock};
 use annals_edn::{Code, Edn, Error};
 
 use crate::batches::frame::{DataFrame, FrameColumn};
-use crate::batches::identity::packed;
+use crate::batches::identity::{packed, shared_tuples};
 use crate::functions::{Evaluated, Nested, Operand, stops};
 use crate::prepared::Prepared;
 use crate::prepared::prepared_cell::{PreparedCell, PreparedWithNote};
@@ -159,7 +159,7 @@ impl Nested for NestedQueryRunner<'_> {
         self.with_answers(query, args, rows, AnswerForm::Values, |cache, of_row| {
             let values = cache.answers.column(0).unwrap_or(&FrameColumn::Absent);
             let values = of_row.iter().map(|number| values.get(*number as usize)).collect();
-            Evaluated { column: DatumColumn::from_computed(values), errors: cache.errors(of_row) }
+            Evaluated { column: shared_tuples(values), errors: cache.errors(of_row) }
         })
     }
 }

@@ -4,8 +4,9 @@
 use annals_db::Value;
 use annals_edn::{Code, Error};
 
-use crate::batches::frame::{DataFrame, SOUND, selected};
+use crate::batches::frame::{DataFrame, SOUND};
 use crate::batches::key_table::KeyTable;
+use crate::batches::selection::selection;
 use crate::batches::sort;
 use crate::functions::kernels::TypedOperand;
 use crate::functions::{Comparison, Function};
@@ -85,7 +86,7 @@ impl<'s> Collector<'s> {
                 Function::Compare(beyond).test_kernel(&sides, basis.rows)?
             }
         };
-        let before = basis.gather_all(&selected(after.into_iter().map(|after| !after)));
+        let before = basis.gather_all(&selection(&Vec::from_iter(after.into_iter().map(|after| !after))));
         // Copy the strings, or a few rows per batch would pin many segments until they are pruned.
         Some(if before.rows * PRUNED_SHARE < basis.rows { before.with_own_texts() } else { before })
     }

@@ -76,8 +76,8 @@ impl<'s> GroupTable<'s> {
         match &mut self.counts[..] {
             [only] => *only += basis.rows as u64,
             counts if batch_sums::are_few(counts.len(), ids.len()) => {
-                let more = batch_sums::wrapping(&ids, &ids, counts.len(), |_| [1]);
-                counts.iter_mut().zip(more).for_each(|(count, [more])| *count += more as u64);
+                let more = batch_sums::counts(&ids, counts.len());
+                counts.iter_mut().zip(more).for_each(|(count, more)| *count += more as u64);
             }
             counts => ids.iter().for_each(|group| counts[*group as usize] += 1),
         }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use annals_edn::Error;
 
 use crate::batches::frame::{DataFrame, SOUND, selected};
+use crate::batches::selection::filtered;
 use crate::plan::steps::{ExistsStep, NotStep, Pipeline};
 use crate::run::context::Execution;
 use crate::run::pipeline::{BatchOperator, RunningPipeline};
@@ -84,9 +85,10 @@ impl ExistenceTest {
         keep: &VarSet,
     ) -> Result<DataFrame, Error> {
         if self.direct
-            && let Some(truths) = conditions::evaluate(run, asked.bodies, asked.join, &frame)?
+            && let Some(mut truths) = conditions::evaluate(run, asked.bodies, asked.join, &frame)?
         {
-            return Ok(frame.select(&selected(truths.into_iter().map(|holds| holds == asked.wanted)), keep));
+            truths.iter_mut().for_each(|holds| *holds = *holds == asked.wanted);
+            return Ok(filtered(frame, &truths, keep));
         }
         self.direct = false;
         let remembered = self.remembered.get_or_insert_with(|| RememberedSolutions::new(asked));

@@ -7,9 +7,10 @@ use std::sync::Arc;
 use annals_edn::{Code, Error};
 use smallvec::SmallVec;
 
-use crate::batches::frame::{DataFrame, FrameColumn, is_identity, selected};
-use crate::batches::identity::identical_rows;
+use crate::batches::frame::{DataFrame, FrameColumn, is_identity};
+use crate::batches::identity::{identical_rows, shared_tuples};
 use crate::batches::key_table::KeyTable;
+use crate::batches::selection::filtered;
 use crate::functions::kernels::TypedOperand;
 use crate::functions::{Evaluated, Function, Operand, get_else_column};
 use crate::plan::logical::{Call, CallArg};
@@ -157,16 +158,6 @@ fn fail(
     run.context.fail(call.number, error);
     frame.mark(row as usize, call.number);
     Ok(())
-}
-
-/// The rows of `frame` for which `truths` holds.
-fn filtered(mut frame: DataFrame, truths: &[bool], keep: &VarSet) -> DataFrame {
-    // A scan has often applied the condition already. Chunks are tested without an early exit, which vectorizes.
-    if truths.chunks(64).all(|some| some.iter().fold(true, |all, holds| all & holds)) {
-        frame.keep(keep);
-        return frame;
-    }
-    frame.gather(&selected(truths.iter().copied()), keep)
 }
 
 /// The arguments of a call as typed kernel operands.
@@ -320,7 +311,7 @@ impl BindResults {
                     let some = |row: &u32| !matches!(items[*row as usize], Datum::Nil);
                     let rows: Vec<u32> = (0..frame.rows as u32).filter(some).collect();
                     let kept = rows.iter().map(|row| items[*row as usize].clone()).collect();
-                    (rows, vec![(*var, DatumColumn::from_computed(kept))])
+                    (rows, vec![(*var, shared_tuples(kept))])
                 }
             },
             _ => {

@@ -11,40 +11,66 @@ pub(crate) fn are_few(groups: usize, rows: usize) -> bool {
     groups * ROWS_PER_GROUP <= rows
 }
 
+/// The number of rows in each of `groups` groups.
+pub(crate) fn counts(ids: &[u32], groups: usize) -> Vec<i64> {
+    of_integers(ids, ids, groups, |_| 1).expect("a count does not overflow")
+}
+
 /// The sum of `word` over `values` for each of `groups` groups; `None` if one could overflow.
+#[inline]
 pub(super) fn of_integers<T: Copy>(
     values: &[T],
     ids: &[u32],
     groups: usize,
     word: impl Fn(T) -> i64,
 ) -> Option<Vec<i64>> {
-    let mut bits = 0;
-    let sums = wrapping(values, ids, groups, |x| {
-        let x = word(x);
-        bits |= x ^ (x >> 63);
-        [x]
-    });
+    let (mut lanes, mut bits) = (vec![[0_i64; LANES]; groups], 0);
+    let mut done = 0;
+    if let [only] = lanes.as_mut_slice() {
+        let mut sum = 0_i64;
+        for x in values {
+            let x = word(*x);
+            (sum, bits) = (sum.wrapping_add(x), bits | (x ^ (x >> 63)));
+        }
+        (only[0], done) = (sum, values.len());
+    }
+    while let (Some(values), Some(ids)) =
+        (values[done..].first_chunk::<LANES>(), ids[done..].first_chunk::<LANES>())
+    {
+        for lane in 0..LANES {
+            let (x, sum) = (word(values[lane]), &mut lanes[ids[lane] as usize][lane]);
+            (*sum, bits) = (sum.wrapping_add(x), bits | (x ^ (x >> 63)));
+        }
+        done += LANES;
+    }
+    for (x, group) in values[done..].iter().zip(&ids[done..]) {
+        let (x, sum) = (word(*x), &mut lanes[*group as usize][0]);
+        (*sum, bits) = (sum.wrapping_add(x), bits | (x ^ (x >> 63)));
+    }
     // No value has a magnitude above `bits + 1`.
     bits.checked_add(1)?.checked_mul(values.len() as i64)?;
-    Some(sums.into_iter().map(|[sum]| sum).collect())
+    Some(lanes.iter().map(|lanes| lanes.iter().sum()).collect())
 }
 
-/// For each group, the wrapping sums of the words that `parts` splits its values into.
-#[inline]
-pub(crate) fn wrapping<T: Copy, const N: usize>(
-    values: &[T],
-    ids: &[u32],
-    groups: usize,
-    mut parts: impl FnMut(T) -> [i64; N],
-) -> Vec<[i64; N]> {
-    let plus = |x: [i64; N], y: [i64; N]| -> [i64; N] { std::array::from_fn(|at| x[at].wrapping_add(y[at])) };
-    if groups == 1 {
-        return vec![values.iter().fold([0; N], |sum, x| plus(sum, parts(*x)))];
+/// The wrapping sums of both `parts` for each of `groups` groups.
+pub(super) fn of_pairs(parts: &[[i64; 2]], ids: &[u32], groups: usize) -> Vec<[i64; 2]> {
+    #[inline]
+    fn plus(x: [i64; 2], y: [i64; 2]) -> [i64; 2] {
+        [x[0].wrapping_add(y[0]), x[1].wrapping_add(y[1])]
     }
-    let mut lanes = vec![[[0; N]; LANES]; groups];
-    for (row, (x, group)) in values.iter().zip(ids).enumerate() {
-        let sum = &mut lanes[*group as usize][row % LANES];
-        *sum = plus(*sum, parts(*x));
+    let (mut lanes, mut done) = (vec![[[0; 2]; LANES]; groups], 0);
+    while let (Some(parts), Some(ids)) =
+        (parts[done..].first_chunk::<LANES>(), ids[done..].first_chunk::<LANES>())
+    {
+        for lane in 0..LANES {
+            let sum = &mut lanes[ids[lane] as usize][lane];
+            *sum = plus(*sum, parts[lane]);
+        }
+        done += LANES;
     }
-    lanes.into_iter().map(|lanes| lanes.into_iter().fold([0; N], plus)).collect()
+    for (parts, group) in parts[done..].iter().zip(&ids[done..]) {
+        let sum = &mut lanes[*group as usize][0];
+        *sum = plus(*sum, *parts);
+    }
+    lanes.iter().map(|lanes| lanes.iter().fold([0; 2], |sum, lane| plus(sum, *lane))).collect()
 }

@@ -54,24 +54,32 @@ impl FixedPoint {
         const ROWS: usize = 1 << (62 - BITS);
         let rounding = |exponent: i64| f64::from_bits((exponent as u64) << 52 | 1 << 51);
         let (coarse, fine) = (rounding(self.least + BITS), rounding(self.least));
+        // The two integers, and a word that is nonzero if they do not represent `x`.
+        let split = move |x: f64| {
+            let first = x + coarse;
+            let rest = x - (first - coarse);
+            let second = rest + fine;
+            let lost = (first.to_bits() ^ coarse.to_bits()) >> 52 | (rest - (second - fine)).to_bits() << 1;
+            let high = first.to_bits().wrapping_sub(coarse.to_bits());
+            (high as i64, second.to_bits().wrapping_sub(fine.to_bits()) as i64, lost)
+        };
         let (mut totals, mut lost) = (vec![0_i128; groups], 0);
-        let mut parts = Vec::with_capacity(all.len().min(ROWS));
         for (some, ids) in all.chunks(ROWS).zip(ids.chunks(ROWS)) {
-            let mut split = |x: f64| {
-                let first = x + coarse;
-                let rest = x - (first - coarse);
-                let second = rest + fine;
-                lost |= (first.to_bits() ^ coarse.to_bits()) >> 52 | (rest - (second - fine)).to_bits() << 1;
-                let high = first.to_bits().wrapping_sub(coarse.to_bits());
-                [high as i64, second.to_bits().wrapping_sub(fine.to_bits()) as i64]
-            };
             let sums = if groups == 1 {
-                batch_sums::wrapping(some, ids, groups, split)
+                let (mut highs, mut lows) = (0_i64, 0_i64);
+                for x in some {
+                    let (high, low, error) = split(*x);
+                    (highs, lows, lost) = (highs.wrapping_add(high), lows.wrapping_add(low), lost | error);
+                }
+                vec![[highs, lows]]
             } else {
                 // Splitting vectorizes only in a loop of its own.
-                parts.resize(some.len(), [0; 2]);
-                parts.iter_mut().zip(some).for_each(|(parts, x)| *parts = split(*x));
-                batch_sums::wrapping(&parts, ids, groups, |parts| parts)
+                let mut parts = vec![[0; 2]; some.len()];
+                for (row, x) in some.iter().enumerate() {
+                    let (high, low, error) = split(*x);
+                    (parts[row], lost) = ([high, low], lost | error);
+                }
+                batch_sums::of_pairs(&parts, ids, groups)
             };
             for (total, [high, low]) in totals.iter_mut().zip(sums) {
                 *total = total.checked_add((i128::from(high) << BITS) + i128::from(low))?;

@@ -37,7 +37,14 @@ impl GroupDistinct {
 
     pub(super) fn counts(&self, groups: usize) -> Column {
         let mut counts = vec![0; groups];
-        self.all().for_each(|(group, _)| counts[group as usize] += 1);
+        for bits in &self.in_groups {
+            let mut left = *bits;
+            while left != 0 {
+                counts[left.trailing_zeros() as usize] += 1;
+                left &= left - 1;
+            }
+        }
+        self.pairs.iter().for_each(|pair| counts[(pair >> 32) as usize] += 1);
         Column::Long(counts)
     }
 
@@ -64,6 +71,9 @@ impl GroupDistinct {
                 Some(bit) => self.in_groups[number as usize] |= bit,
                 None => later.push(u64::from(group) << 32 | u64::from(number)),
             }
+        }
+        if later.is_empty() {
+            return;
         }
         let keys = Column::Ref(later.clone()).into();
         self.seen

@@ -145,10 +145,10 @@ impl GroupSums {
         &mut self,
         values: &[T],
         rows: GroupedRows<'_>,
-        word: impl Fn(T) -> i64,
+        word: impl Fn(T) -> i64 + Copy,
     ) -> Vec<usize> {
         if batch_sums::are_few(rows.groups, values.len())
-            && batch_sums::of_integers(values, rows.ids, rows.groups, &word)
+            && batch_sums::of_integers(values, rows.ids, rows.groups, word)
                 .is_some_and(|sums| self.add_to_all(&sums))
         {
             return Vec::new();

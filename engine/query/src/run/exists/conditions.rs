@@ -8,8 +8,9 @@ use std::borrow::Cow;
 use annals_edn::Error;
 use smallvec::SmallVec;
 
-use crate::batches::frame::{DataFrame, FrameColumn, selected};
+use crate::batches::frame::{DataFrame, FrameColumn};
 use crate::batches::identity::identical_rows;
+use crate::batches::selection::selection;
 use crate::functions::Function;
 use crate::functions::kernels::TypedOperand;
 use crate::plan::logical::{Call, CallArg};
@@ -92,7 +93,7 @@ impl Scope<'_> {
             // An earlier condition may guard a function against the rows on which it fails.
             let is_guarded = left < self.rows && matches!(step.kind, StepKind::Bind(_));
             if is_guarded || (self.rows >= FEW && left * SPARSE <= self.rows) {
-                let rows = selected(passed.iter().copied());
+                let rows = selection(&passed);
                 self.cols.iter_mut().for_each(|(_, col)| *col = Cow::Owned(col.gather(&rows)));
                 let origin = |row: &u32| origins.as_ref().map_or(*row, |origins| origins[*row as usize]);
                 let kept = rows.iter().map(origin).collect();
@@ -100,7 +101,7 @@ impl Scope<'_> {
             }
             let taken = left;
             if let Some(truths) = run.budget.measure(step.id, || self.step(run, &step.kind))? {
-                passed.iter_mut().zip(truths).for_each(|(passed, holds)| *passed &= holds);
+                passed.iter_mut().zip(&truths).for_each(|(passed, holds)| *passed &= *holds);
                 left = passed.iter().map(|passed| u32::from(*passed)).sum::<u32>() as usize;
             }
             run.budget.count(step.id, taken, left).and_then(|()| run.budget.check()).map_err(Stop::Failed)?;
@@ -110,7 +111,7 @@ impl Scope<'_> {
         }
         match origins {
             Some(origins) => origins.iter().zip(passed).for_each(|(row, it)| accepted[*row as usize] |= it),
-            None => accepted.iter_mut().zip(passed).for_each(|(accepted, passed)| *accepted |= passed),
+            None => accepted.iter_mut().zip(&passed).for_each(|(accepted, passed)| *accepted |= *passed),
         }
         Ok(())
     }
