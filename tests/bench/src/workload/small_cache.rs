@@ -77,6 +77,10 @@ impl SegmentPort for CountingPort {
         Ok(segments)
     }
 
+    fn epoch(&self) -> u32 {
+        self.inner.epoch()
+    }
+
     fn prefetch(&self, hashes: &[Hash]) {
         self.inner.prefetch(hashes);
     }

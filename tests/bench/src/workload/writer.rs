@@ -2,8 +2,8 @@
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{SyncSender, sync_channel};
-use std::sync::{Mutex, PoisonError};
+use std::sync::mpsc::{TrySendError, sync_channel};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use annals_db::Db;
@@ -27,22 +27,17 @@ const SCATTERED_UPDATES: u64 = 200_000;
 /// The scattered updates in one transaction.
 const UPDATES_PER_TRANSACTION: usize = 100;
 
-/// The background work that a peer does after it applies transactions.
-pub fn maintain(db: &Db) {
-    db.maintain();
-}
-
 /// Commits the first [`BACKLOG`] transactions of the steady writer.
 ///
 /// # Errors
 /// If a transaction fails.
 pub fn write_backlog(store: &mut Store, data: &dyn DataSet) -> Result<()> {
     (0..BACKLOG).try_for_each(|number| commit(store, &data.write(number)))?;
-    maintain(&store.db);
+    store.db.maintain();
     Ok(())
 }
 
-/// Runs `read` while one thread continues the writes after the backlog and another calls [`maintain`]. `read` is given
+/// Runs `read` while one thread continues the writes after the backlog and another maintains the database, as in a peer. `read` is given
 /// a function that returns the newest database value. Returns the transactions per second that the writer achieved.
 ///
 /// # Errors
@@ -54,9 +49,17 @@ pub fn while_writing(
 ) -> Result<f64> {
     let shared = &Shared { newest: Mutex::new(store.db.clone()), stopped: AtomicBool::new(false) };
     let (wake, woken) = sync_channel(1);
+    let last_wake = wake.clone();
+    store.db.attach_maintainer(Arc::new(move || wake.try_send(()) != Err(TrySendError::Disconnected(()))));
     std::thread::scope(|scope| {
-        scope.spawn(move || woken.iter().for_each(|()| maintain(&shared.newest())));
-        let writer = scope.spawn(move || write_steadily(store, data, shared, &wake));
+        let is_running = |_: &()| !shared.stopped.load(Ordering::Relaxed);
+        scope.spawn(move || woken.iter().take_while(is_running).for_each(|()| shared.newest().maintain()));
+        let writer = scope.spawn(move || {
+            let rate = write_steadily(store, data, shared);
+            shared.stopped.store(true, Ordering::Relaxed);
+            let _ = last_wake.try_send(());
+            rate
+        });
         let stop = StopOnDrop(&shared.stopped);
         read(&|| shared.newest())?;
         drop(stop);
@@ -95,7 +98,7 @@ pub fn write_history(store: &mut Store, data: &dyn DataSet) -> Result<()> {
             commit(store, &changes)?;
         }
     }
-    maintain(&store.db);
+    store.db.maintain();
     Ok(())
 }
 
@@ -132,18 +135,11 @@ impl Drop for StopOnDrop<'_> {
     }
 }
 
-fn write_steadily(
-    mut store: Store,
-    data: &dyn DataSet,
-    shared: &Shared,
-    wake: &SyncSender<()>,
-) -> Result<f64> {
+fn write_steadily(mut store: Store, data: &dyn DataSet, shared: &Shared) -> Result<f64> {
     let (started, mut written) = (Instant::now(), 0);
     while !shared.stopped.load(Ordering::Relaxed) {
         commit(&mut store, &data.write(BACKLOG + written))?;
         *shared.newest.lock().unwrap_or_else(PoisonError::into_inner) = store.db.clone();
-        // If the channel is full, the maintenance thread is already due to run again.
-        let _ = wake.try_send(());
         written += 1;
         std::thread::sleep(
             Duration::from_micros(written * 1_000_000 / RATE).saturating_sub(started.elapsed()),
