@@ -3,7 +3,7 @@
 use annals_db::schema::TupleKind;
 use annals_db::{Attribute, Schema, ValueType};
 
-use crate::plan::logical::LogicalPlan;
+use crate::plan::logical::{Fixed, LogicalPlan};
 use crate::syntax::ast::FindShape;
 use crate::syntax::check::CheckedQuery;
 use crate::values::variable::VarId;
@@ -19,6 +19,8 @@ pub(crate) struct WantedOrder {
     pub compared: bool,
     /// the offset plus the limit
     pub rows: Option<u64>,
+    /// a position may record a value of `lead`, in a form that every release understands
+    pub resumable: bool,
 }
 
 /// The order of the result; `None` if rows are aggregated, or all have the same sort keys.
@@ -34,12 +36,27 @@ pub(crate) fn wanted_order(checked: &CheckedQuery, logic: &LogicalPlan) -> Optio
             Some(elem) => elem.var(),
             None => query.with[key.column - query.find.elements.len()],
         };
-        WantedOrder { lead, descending: key.descending, compared: true, rows }
+        (lead, key.descending, true)
     });
     let basis = query.basis();
-    let canonical = checked.canonical.iter().map(|key| basis[key.column]);
-    let canonical = canonical.map(|lead| WantedOrder { lead, descending: false, compared: false, rows });
-    asked.chain(canonical).find(|order| logic.fixed.iter().all(|(fixed, _)| *fixed != order.lead))
+    let canonical = checked.canonical.iter().map(|key| (basis[key.column], false, false));
+    let mut resumable = true;
+    for (lead, descending, compared) in asked.chain(canonical) {
+        match logic.fixed.iter().find(|(fixed, _)| *fixed == lead) {
+            None => {
+                return Some(WantedOrder {
+                    lead,
+                    descending,
+                    compared,
+                    rows,
+                    resumable: resumable && !descending,
+                });
+            }
+            // Releases that did not evaluate this variable in advance have it as their lead.
+            Some((_, from)) => resumable &= !matches!(from, Fixed::Computed(_)),
+        }
+    }
+    None
 }
 
 /// True if two values of this type are identical whenever they tie in any order.

@@ -180,7 +180,7 @@ pub(crate) fn plan(
         let is_exact = scan.is_some_and(|ty| has_no_ties(ty) || wanted.is_some_and(|order| !order.compared));
         plan = Some(Plan {
             lead,
-            resumable: is_exact && wanted.is_some_and(|order| !order.descending),
+            resumable: is_exact && wanted.is_some_and(|order| order.resumable),
             distinct: built.rows.proven(out),
             single: is_exact && built.rows.proven(&lead.into_iter().collect()),
             root: built.pipeline,

@@ -4,13 +4,14 @@
 //! sort and order steps, every step preserves the order of its input, so the first scan orders the output. Steps can contain
 //! pipelines: the build side of a hash join, the body of a `not`, the branches of an `or` and the rules of a fixpoint.
 //!
-//! Reading order: [`build`] (steps from an order of nodes), [`intersections`] (cyclic patterns), [`distinctness`]
+//! Reading order: [`build`] (steps from an order of nodes), [`intersections`] (cyclic patterns), [`seeded`] (nested bodies), [`distinctness`]
 //! (proofs that rows are distinct), and [`magic_sets`] and [`tail_recursion`] (recursive rules).
 
 mod build;
 mod distinctness;
 mod intersections;
 mod magic_sets;
+mod seeded;
 mod tail_recursion;
 
 use std::ops::Bound;

@@ -5,6 +5,7 @@
 //! agree in these respects. Unit costs are nanoseconds measured on the executor. Only their ratios matter.
 
 mod access_path;
+mod branches;
 mod range_bounds;
 mod row_bounds;
 
@@ -13,13 +14,10 @@ use std::sync::Arc;
 
 use annals_db::{Attribute, Cardinality, Index, Unique, ValueType};
 use annals_edn::Error;
-use rustc_hash::FxHashMap;
 
 use super::JoinOrder;
 use crate::functions::Function;
-use crate::plan::logical::{
-    AttributeTerm, Call, CallArg, DataPattern, Node, OrNode, TableDelta, TuplePattern,
-};
+use crate::plan::logical::{AttributeTerm, Call, CallArg, DataPattern, Node, TableDelta, TuplePattern};
 use crate::plan::result_order::is_indexed_as_sorted;
 use crate::plan::statistics::Statistics;
 use crate::plan::steps::LookupBy;
@@ -49,7 +47,8 @@ const ASSERTED: f64 = 100.0;
 const TRANSACTION_KEY: f64 = 100_000.0;
 /// Inserting one row into the build side of a hash join.
 pub(crate) const BUILD_ROW: f64 = 30.0;
-const PROBE_ROW: f64 = 15.0;
+/// Probing a hash table with one row.
+pub(crate) const PROBE_ROW: f64 = 15.0;
 const OUT_ROW: f64 = 8.0;
 const CALL_ROW: f64 = 20.0;
 /// Evaluating a nested query for one row of a large batch.
@@ -169,36 +168,6 @@ impl Pricing<'_, '_> {
         if spreads || node.vars().iter().any(asked) { f64::INFINITY } else { 1.0 }
     }
 
-    fn or(&mut self, or: &OrNode, before: PathContext<'_>, most: f64) -> Result<AccessPath, Error> {
-        let mut bound = self.fixed.clone();
-        bound.extend(or.join.iter().copied().filter(|var| before.bound.has(*var)));
-        let open = bound == *self.fixed;
-        let mut ratio = 0.0;
-        for branch in &or.branches {
-            ratio += self.guess(branch, PathContext { bound: &bound, unit: open, skewed: false })?;
-        }
-        let ratio = ratio.min(most);
-        let branch = if open && !before.unit { 1e6 } else { 300.0 };
-        let each = branch * or.branches.len() as f64 + ratio * OUT_ROW;
-        Ok(AccessPath::each(AccessMethod::Plain, ratio, 0.0, each))
-    }
-
-    /// Estimates the fan-out of a conjunction as that of its most selective pattern.
-    fn guess(&mut self, body: &[Node], before: PathContext<'_>) -> Result<f64, Error> {
-        let bounds = bounds(body, self.fixed, &FxHashMap::default());
-        let (fixed, private) = (self.fixed, self.private);
-        let statistics = &mut *self.statistics;
-        let mut inner = Pricing { statistics, fixed, bounds: &bounds, private, nodes: body, compared: false };
-        let mut least = f64::INFINITY;
-        for node in body {
-            let Node::Data(pattern) = node else { continue };
-            for way in inner.data(pattern, before, f64::INFINITY)? {
-                least = least.min(way.rows + way.ratio);
-            }
-        }
-        Ok(if least.is_finite() { least.max(0.2) } else { 2.0 })
-    }
-
     fn tuple(&mut self, pattern: &TuplePattern, before: PathContext<'_>, most: f64) -> AccessPath {
         let size = self.statistics.relation_rows(pattern.source);
         let bound = pattern.terms.iter().flatten().filter(|var| before.bound.has(**var)).count();
@@ -235,7 +204,9 @@ impl Pricing<'_, '_> {
                 let key = if shape.e { pattern.e } else { pattern.v };
                 Ok(ways
                     .into_iter()
-                    .map(|way| way.among(datoms, key, shape.e || attribute.is_ref()).priced(most))
+                    .map(|way| {
+                        way.among(datoms, key, shape.e || (shape.v && attribute.is_ref())).priced(most)
+                    })
                     .collect())
             }
             _ => self.any_attribute(pattern, &shape, before.unit, most),

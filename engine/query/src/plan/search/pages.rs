@@ -19,7 +19,7 @@ const MOST_NODES: usize = 24;
 /// A query that takes fewer nanoseconds gains nothing from a page plan.
 const NEGLIGIBLE: f64 = 3_000.0;
 /// An order step runs on one thread and may have to be abandoned, so it must save this factor.
-const ORDER_GAIN: f64 = 1.25;
+const ORDER_GAIN: f64 = 1.1;
 /// The first batch exceeds the estimate by this factor and number of rows. One further row shows that a tie has ended.
 const MARGIN: (f64, f64) = (1.1, 4.0);
 /// A page plan may use at least this multiple of its first batch.

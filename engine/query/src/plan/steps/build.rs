@@ -4,7 +4,6 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use annals_db::range::BATCH_ROWS;
 use annals_db::{Cardinality, Index, ValueType};
 use annals_edn::{Code, Error};
 
@@ -340,9 +339,9 @@ impl Search<'_, '_> {
         }
     }
 
-    /// The estimated seed count of a nested pipeline: the distinct values of `join` in one batch.
+    /// The estimated seed count of a nested pipeline: the distinct values of `join`.
     fn seeds(&mut self, join: &[VarId], at: &PipelineDraft<'_>) -> Result<f64, Error> {
-        let mut rows = at.rows.min(BATCH_ROWS as f64);
+        let mut rows = at.rows;
         if let [key] = join {
             for node in &at.done {
                 rows = rows.min(self.statistics.values_of(node, *key)?);
@@ -390,7 +389,7 @@ impl Search<'_, '_> {
         let mut out = out.clone();
         out.add(seed);
         let rows = self.seeds(join, at)?;
-        self.pipeline(nodes, Seeds::rows(bound, rows), &out)
+        self.body(nodes, bound, rows, &out)
     }
 
     /// A union, or a semi-join if no variable that the branches bind is needed later.
@@ -412,8 +411,10 @@ impl Search<'_, '_> {
         let rows = if unit { 1.0 } else { self.seeds(&bound, at)? };
         let mut branches = Vec::with_capacity(or.branches.len());
         for branch in &or.branches {
-            let seeds = Seeds { bound: seeded.clone(), rows, unit };
-            branches.push(self.pipeline(branch, seeds, &out)?);
+            branches.push(match unit {
+                true => self.pipeline(branch, Seeds { bound: seeded.clone(), rows, unit }, &out)?,
+                false => self.body(branch, seeded.clone(), rows, &out)?,
+            });
         }
         Ok(match outs.is_empty() {
             true => {

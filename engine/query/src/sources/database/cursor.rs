@@ -11,6 +11,7 @@ use annals_edn::Error;
 
 use super::ScanRange;
 use crate::batches::frame::{FrameColumn, selected};
+use crate::batches::text_places::test_by_place;
 use crate::sources::{A, ByPosition, Cursor, E, Fields, OP, ScanRequest, TX, V};
 
 /// The residual predicate: conditions that rows must satisfy in addition to being in the range.
@@ -160,7 +161,7 @@ pub(crate) fn equal_rows(column: &PackedColumn, value: Option<&Value>, rows: usi
     match (column, value.as_ref()) {
         (Plain(Column::Keyword(texts)), ValueRef::Keyword(text))
         | (Plain(Column::String(texts)), ValueRef::String(text)) => {
-            selected(all.map(|row| texts.bytes(row) == text.as_bytes()))
+            selected(test_by_place(texts, |row| texts.bytes(row) == text.as_bytes()).into_iter().take(rows))
         }
         (Plain(Column::Long(x)), ValueRef::Long(y)) | (Plain(Column::Instant(x)), ValueRef::Instant(y)) => {
             selected(all.map(|row| x[row] == y))

@@ -18,6 +18,8 @@ const CACHED_ROWS: f64 = 65_536.0;
 const UNCACHED_ROWS: f64 = 2_097_152.0;
 /// Sorting one row by an entity, in the middle of a pipeline.
 const SORT_KEY_ROW: f64 = 35.0;
+/// With one key for this many rows, a lookup loads the attribute into a table instead, which needs no order.
+const TABLE_ROWS: f64 = 8.0;
 
 /// How a node would be run.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -55,19 +57,19 @@ pub(crate) struct AccessPath {
     pub lead: Option<VarId>,
     /// extra nanoseconds per input row if the input is not sorted by `lead`
     pub astray: f64,
-    /// `lead` is an entity, by which a sort step can order the input
-    pub sortable: bool,
+    /// if `lead` is an entity, by which a sort step can order the input: the rows that it is looked up in
+    pub sortable: Option<f64>,
 }
 
 impl AccessPath {
     /// A path that produces `ratio` rows per input row.
     pub(super) fn each(choice: AccessMethod, ratio: f64, once: f64, each: f64) -> AccessPath {
-        AccessPath { choice, rows: 0.0, ratio, once, each, lead: None, astray: 0.0, sortable: false }
+        AccessPath { choice, rows: 0.0, ratio, once, each, lead: None, astray: 0.0, sortable: None }
     }
 
     /// Adds the cost of cache misses when searching `rows` rows by `key`, which is `sortable` if it is an entity.
     pub(super) fn among(self, rows: f64, key: Option<VarId>, sortable: bool) -> AccessPath {
-        let astray = miss(rows);
+        let (astray, sortable) = (miss(rows), sortable.then_some(rows));
         match self.choice {
             AccessMethod::Lookup(LookupBy::Value) => {
                 AccessPath { lead: key, sortable, astray: astray * VALUE_MISSES, ..self }
@@ -87,7 +89,7 @@ impl AccessPath {
     /// A scan that starts a pipeline.
     pub(super) fn first(index: Index, rows: f64, cost: f64, lead: Option<VarId>) -> AccessPath {
         let choice = AccessMethod::Scan(index);
-        AccessPath { choice, rows, ratio: 0.0, once: cost, each: 0.0, lead, astray: 0.0, sortable: false }
+        AccessPath { choice, rows, ratio: 0.0, once: cost, each: 0.0, lead, astray: 0.0, sortable: None }
     }
 
     /// Caps the fan-out at `most` and adds the cost of the output rows. A lookup pays for all matches, even those above
@@ -110,8 +112,10 @@ impl AccessPath {
     /// Costs this path after a sort step. Unless `always`, the rows must span several batches, whose lookups would each
     /// read every leaf again, and be few enough for the step to sort them in one or two parts.
     pub(crate) fn after_sort(&self, rows: f64, node: usize, always: bool) -> Option<PricedPath> {
-        let pays = self.astray > 0.0 && rows > BATCH_ROWS as f64 && rows <= (2 * SORTED_ROWS) as f64;
-        let key = self.lead.filter(|_| self.sortable && (pays || always))?;
+        let most = (self.sortable? / TABLE_ROWS).min((2 * SORTED_ROWS) as f64);
+        let key = self
+            .lead
+            .filter(|_| always || (self.astray > 0.0 && rows > BATCH_ROWS as f64 && rows <= most))?;
         let pick = self.after(rows, node, Some(key));
         Some(PricedPath { sorts: Some(key), cost: pick.cost + rows * SORT_KEY_ROW, ..pick })
     }
