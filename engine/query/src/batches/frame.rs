@@ -26,6 +26,8 @@ pub(crate) enum FrameColumn {
 
 /// The mark of a row in which nothing failed.
 pub(crate) const SOUND: u32 = u32::MAX;
+/// A selection among fewer rows is built one row at a time.
+const MIN_GROUPED_ROWS: usize = 128;
 
 /// A batch of rows in columnar form.
 #[derive(Clone, Debug)]
@@ -398,11 +400,46 @@ pub(crate) fn is_identity(rows: &[u32]) -> bool {
 /// Builds a selection vector from `truths`, without branching.
 #[inline]
 pub(crate) fn selected(truths: impl ExactSizeIterator<Item = bool>) -> Vec<u32> {
+    if truths.len() >= MIN_GROUPED_ROWS {
+        return selected_in_groups(&truths.collect::<Vec<bool>>());
+    }
     let (mut rows, mut count) = (vec![0; truths.len()], 0);
     for (holds, row) in truths.zip(0..) {
         rows[count] = row;
         count += usize::from(holds);
     }
     rows.truncate(count);
+    rows
+}
+
+/// As [`selected`], eight rows at a time.
+fn selected_in_groups(truths: &[bool]) -> Vec<u32> {
+    /// The positions of the bits that are set in each byte.
+    static POSITIONS: [[u32; 8]; 256] = {
+        let (mut positions, mut byte) = ([[0; 8]; 256], 0);
+        while byte < 256 {
+            let (mut bits, mut count) = (byte as u32, 0);
+            while bits != 0 {
+                positions[byte][count] = bits.trailing_zeros();
+                (bits, count) = (bits & (bits - 1), count + 1);
+            }
+            byte += 1;
+        }
+        positions
+    };
+    let (groups, rest) = truths.as_chunks::<8>();
+    let (mut rows, mut count) = (vec![0; truths.len()], 0);
+    for (group, first) in groups.iter().zip((0u32..).step_by(8)) {
+        // The products collect the low bits of the eight bytes, and their sum, in the highest byte.
+        let bytes = u64::from_le_bytes(group.map(u8::from));
+        let bits = bytes.wrapping_mul(0x0102_0408_1020_4080) >> 56;
+        for (row, position) in rows[count..count + 8].iter_mut().zip(&POSITIONS[bits as usize]) {
+            *row = first + position;
+        }
+        count += (bytes.wrapping_mul(0x0101_0101_0101_0101) >> 56) as usize;
+    }
+    rows.truncate(count);
+    let first = (truths.len() - rest.len()) as u32;
+    rows.extend(rest.iter().zip(first..).filter_map(|(holds, row)| holds.then_some(row)));
     rows
 }
