@@ -16,7 +16,12 @@ pub fn answer<'a>(prepared: &'a Prepared, args: &'a [Argument], ctx: QueryCtx<'a
     let mut rows = prepared.run(args, ctx)?;
     let mut found = Vec::new();
     while let Some(batch) = rows.next()? {
-        found.append(&mut shaper.rows(&batch)?);
+        let mut shaped = shaper.rows(&batch)?;
+        if found.is_empty() {
+            found = shaped;
+        } else {
+            found.append(&mut shaped);
+        }
     }
     Ok(shaper.shape(found))
 }

@@ -92,9 +92,18 @@ impl<'a> Shaper<'a> {
     /// If a pull fails.
     pub fn rows(&mut self, batch: &RowBatch) -> Result<Vec<Vec<Edn>>, Error> {
         let width = self.pulls.len();
-        let columns = (0..width).map(|at| self.column(at, batch)).collect::<Result<Vec<_>, _>>()?;
-        let mut columns: Vec<_> = columns.into_iter().map(Vec::into_iter).collect();
-        Ok((0..batch.rows).map(|_| columns.iter_mut().filter_map(Iterator::next).collect()).collect())
+        let mut rows: Vec<Vec<Edn>> = (0..batch.rows).map(|_| Vec::with_capacity(width)).collect();
+        for at in 0..width {
+            match (&self.pulls[at], &batch.columns[at]) {
+                (None, DatumColumn::Stored(values)) => {
+                    rows.iter_mut()
+                        .enumerate()
+                        .for_each(|(row, cells)| cells.push(value_to_edn(&values.get(row))));
+                }
+                _ => rows.iter_mut().zip(self.column(at, batch)?).for_each(|(cells, form)| cells.push(form)),
+            }
+        }
+        Ok(rows)
     }
 
     /// Builds one row of the result, as a vector or a map.

@@ -5,7 +5,7 @@
 
 use annals_db::bootstrap::attr;
 use annals_db::database::Restriction;
-use annals_db::{Attribute, Cardinality, Column, Db, Dense, Index, Value, ValueType};
+use annals_db::{Attribute, Cardinality, Column, Db, Dense, EntityId, Index, PackedColumn, Value, ValueType};
 use smallvec::SmallVec;
 
 use crate::batches::frame::{DataFrame, FrameColumn};
@@ -133,13 +133,25 @@ impl SoughtKeys<'_> {
             }
             Index::Aevt if attribute.cardinality == Cardinality::One => {
                 let entity = u64::try_from(key.as_integer()?).ok()?;
-                let probe = db.probe_entities_packed(attribute.id, &[entity], false).ok()?;
-                (probe.input.len(), probe.v.into())
+                let values = self.values_of(db, attribute, entity)?;
+                (values.len(), values.into())
             }
             _ => return None,
         };
         let rows = SmallVec::from_elem(0, if self.out.is_some() { read } else { read.min(1) });
         Some(FewKeysLookup { rows, read, out: self.out.map(|var| (var, values)) })
+    }
+
+    fn values_of(&self, db: &Db, attribute: &Attribute, entity: u64) -> Option<PackedColumn> {
+        // Without an index, a probe counts toward building the columns that `seek` reads. It also packs decimals.
+        if db.base().is_none() || self.ty == ValueType::BigDec {
+            return Some(db.probe_entities_packed(attribute.id, &[entity], false).ok()?.v);
+        }
+        let mut column = Column::of(self.ty);
+        for (value, _) in &db.values(EntityId(entity), attribute.id).ok()? {
+            column.push(value.as_ref());
+        }
+        Some(column.into())
     }
 
     /// Finds the matches in `dense` whose entities `restriction` keeps. `None` leaves the lookup to the general path.
