@@ -19,6 +19,7 @@ pub mod leaf;
 pub(crate) mod leaf_writer;
 pub mod log_leaf;
 pub mod log_tree;
+mod lz4_block;
 pub(crate) mod packed;
 pub mod port;
 pub mod root;
@@ -83,7 +84,9 @@ impl Segment {
         let segment = match opened.kind {
             Kind::Leaf => Leaf::read(&opened.payload).map(|leaf| Segment::Leaf(Arc::new(leaf))),
             Kind::Inner => Inner::read(&opened.payload).map(Segment::Inner),
-            Kind::LogLeaf => LogLeaf::read(opened.payload).map(|leaf| Segment::LogLeaf(Arc::new(leaf))),
+            Kind::LogLeaf => {
+                LogLeaf::read(opened.payload.into()).map(|leaf| Segment::LogLeaf(Arc::new(leaf)))
+            }
             Kind::Schema => SchemaSegment::read(&opened.payload).map(Segment::Schema),
             Kind::Stats => Stats::read(&opened.payload).map(|stats| Segment::Stats(Arc::new(stats))),
             Kind::Root => Root::read(&opened.payload).map(|root| {

@@ -17,6 +17,7 @@ use annals_edn::{Code, Error};
 use lz4::block::CompressionMode;
 
 use super::hash::Hash;
+use super::lz4_block;
 use crate::Result;
 use crate::datoms::codec::{Reader, damaged};
 use crate::datoms::identity::Incarnation;
@@ -74,7 +75,7 @@ pub(crate) struct Opened {
     pub(crate) version: u8,
     pub(crate) kind: Kind,
     pub(crate) build: Build,
-    pub(crate) payload: Box<[u8]>,
+    pub(crate) payload: Vec<u8>,
 }
 
 /// Wraps a payload in its envelope, compressed if that saves at least an eighth. Deterministic.
@@ -138,15 +139,11 @@ fn kind(tag: u8) -> Result<Kind> {
     kinds.into_iter().find(|kind| *kind as u8 == tag).ok_or_else(|| damaged("unknown segment kind"))
 }
 
-fn decode(codec: u8, body: &[u8], decoded: usize) -> Result<Box<[u8]>> {
+fn decode(codec: u8, body: &[u8], decoded: usize) -> Result<Vec<u8>> {
     match codec {
         CODEC_NONE if body.len() == decoded => Ok(body.into()),
         CODEC_LZ4 if decoded / LZ4_MAX_RATIO <= body.len() => {
-            let mut payload = vec![0; decoded];
-            match lz4_flex::block::decompress_into(body, &mut payload) {
-                Ok(len) if len == decoded => Ok(payload.into()),
-                _ => Err(damaged("payload cannot be decompressed")),
-            }
+            lz4_block::decompress(body, decoded).ok_or_else(|| damaged("payload cannot be decompressed"))
         }
         _ => Err(damaged("unknown codec")),
     }
