@@ -40,7 +40,7 @@ impl<'a> Boundary<'a> {
 
     /// Abbreviates the first two components. If the sort keys of two positions differ, the positions compare the same
     /// way.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn sort_key(&self) -> u128 {
         const SECOND_BITS: u32 = 72;
         let (first, second, bits) = match self.index {
@@ -88,7 +88,7 @@ impl<'a> Boundary<'a> {
 }
 
 /// The rank of the value's type, then 64 bits that preserve the order within the type.
-#[inline]
+#[inline(always)]
 fn value_key(v: &ValueRef<'_>) -> u128 {
     let word = match *v {
         ValueRef::Boolean(x) => x.into(),

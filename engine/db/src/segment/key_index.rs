@@ -115,7 +115,7 @@ impl KeyIndex {
     }
 
     /// The rows of `key`. If it has none, the empty range where they would be.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn rows(&self, column: &PackedIntegers, key: i64) -> Range<u32> {
         if key < self.least {
             return 0..0;

@@ -64,7 +64,7 @@ impl PackedIntegers {
     }
 
     /// Number `i`, which must exist. O(1).
-    #[inline]
+    #[inline(always)]
     pub(crate) fn get(&self, i: usize) -> i64 {
         let Some(block) = self.blocks.get(i / BLOCK) else { return self.constant };
         let bit = i % BLOCK * usize::from(block.width);

@@ -129,6 +129,24 @@ impl ValueStream {
         }
     }
 
+    /// Reads the memory that holds value `i`, and returns arbitrary bits of it.
+    #[inline(always)]
+    pub(crate) fn touch(&self, i: usize) -> i64 {
+        match self {
+            ValueStream::Boolean(x)
+            | ValueStream::Long(x)
+            | ValueStream::Ref(x)
+            | ValueStream::Instant(x) => x.get(i),
+            ValueStream::Double(x) => x[i].to_bits() as i64,
+            ValueStream::Uuid(x) => x[i] as i64,
+            ValueStream::Text(_, TextPlaces::Rows(x) | TextPlaces::Dictionary { codes: x, .. }, text) => {
+                x.get(i) ^ Arc::strong_count(text) as i64
+            }
+            ValueStream::Decimals(x) => x.get(i).word(),
+            ValueStream::Float(_) | ValueStream::Bytes(..) | ValueStream::Values(_) => 0,
+        }
+    }
+
     /// The type and the numbers of a stream of longs, references or instants.
     #[inline]
     pub(crate) fn integers(&self) -> Option<(ValueType, &PackedIntegers)> {

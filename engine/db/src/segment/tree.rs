@@ -8,6 +8,8 @@ use std::ops::Range as Rows;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, Weak};
 
+use smallvec::SmallVec;
+
 use super::Segment;
 use super::boundary::Boundary;
 use super::hash::Hash;
@@ -25,6 +27,9 @@ use crate::datoms::range::{Key, Range};
 
 /// Maximum tree height. With 512 children per node, no tree reaches it.
 const MAX_HEIGHT: u8 = 8;
+
+/// The number of leaves that a lookup loads at a time.
+pub(crate) const LEAF_GROUP: usize = 16;
 
 /// A weak reference to a leaf, valid while others hold the leaf. It saves a cache lookup by hash, and its lock.
 #[derive(Default)]
@@ -259,31 +264,60 @@ impl Tree {
     }
 
     /// The first leaf that can hold rows after `boundary`, or `from` if that is greater. `from` must be a leaf, or zero.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn leaf_from(&self, from: usize, boundary: &Boundary<'_>) -> usize {
         let (keys, key) = (&*self.directory.sort_keys, boundary.sort_key());
         if keys.get(from + 1).is_none_or(|next| *next > key) {
             return from;
         }
         let tie = from + 1 + keys[from + 1..].partition_point(|other| *other < key);
-        let ties = tie..gallop(tie..keys.len(), |at| keys[at] == key);
-        search(ties, |at| boundary.is_at_or_after(&self.entries()[at].sep)) - 1
+        if keys.get(tie) == Some(&key) { self.break_tie(tie, boundary) - 1 } else { tie - 1 }
+    }
+
+    /// Among the leaves from `first` on with its sort key, the first whose separator is after `boundary`.
+    fn break_tie(&self, first: usize, boundary: &Boundary<'_>) -> usize {
+        let keys = &*self.directory.sort_keys;
+        let ties = first..gallop(first..keys.len(), |at| keys[at] == keys[first]);
+        search(ties, |at| boundary.is_at_or_after(&self.entries()[at].sep))
     }
 
     /// True if leaf `at` exists, and can hold rows before `boundary`.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn starts_before(&self, at: usize, boundary: &Boundary<'_>) -> bool {
-        let (own, key) = (self.directory.sort_keys.get(at), boundary.sort_key());
-        own.is_some_and(|own| *own < key || (*own == key && boundary.is_after(&self.entries()[at].sep)))
+        let (Some(&own), key) = (self.directory.sort_keys.get(at), boundary.sort_key()) else { return false };
+        own < key || (own == key && boundary.is_after(&self.entries()[at].sep))
     }
 
     /// True if leaf `at` is not the last, and all its rows are before `boundary`.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn ends_before(&self, at: usize, boundary: &Boundary<'_>) -> bool {
-        let (next, key) = (self.directory.sort_keys.get(at + 1), boundary.sort_key());
-        next.is_some_and(|next| {
-            *next < key || (*next == key && boundary.is_at_or_after(&self.entries()[at + 1].sep))
-        })
+        let (Some(&next), key) = (self.directory.sort_keys.get(at + 1), boundary.sort_key()) else {
+            return false;
+        };
+        next < key || (next == key && boundary.is_at_or_after(&self.entries()[at + 1].sep))
+    }
+
+    /// Appends the leaves at `positions` to `leaves`. Before it requests one from the port, it announces the rest.
+    pub(crate) fn load(
+        &self,
+        positions: &[usize],
+        leaves: &mut SmallVec<[Arc<Leaf>; LEAF_GROUP]>,
+    ) -> Result<()> {
+        let (epoch, mut is_announced) = (self.port().epoch(), false);
+        for (i, &at) in positions.iter().enumerate() {
+            if let Some(leaf) = self.directory.leaves[at].known(epoch) {
+                leaves.push(leaf);
+                continue;
+            }
+            if !is_announced && i + 1 < positions.len() {
+                let rest = positions[i + 1..].iter().filter(|at| !self.is_remade(**at));
+                let hashes: SmallVec<[Hash; LEAF_GROUP]> = rest.map(|at| self.entries()[*at].hash).collect();
+                self.port().prefetch(&hashes);
+                is_announced = true;
+            }
+            leaves.push(self.request(at, epoch)?);
+        }
+        Ok(())
     }
 
     /// Leaf number `at` of [`Tree::entries`].

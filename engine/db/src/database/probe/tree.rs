@@ -10,12 +10,15 @@ use crate::Result;
 use crate::attribute_columns::{EndedFacts, Window};
 use crate::datoms::column::Column;
 use crate::datoms::gallop::{gallop, seek};
-use crate::datoms::id::AttrId;
+use crate::datoms::id::{AttrId, EntityId};
+use crate::datoms::order::Index;
 use crate::datoms::range::PackedProbe;
-use crate::datoms::value::ValueType;
+use crate::datoms::value::{ValueRef, ValueType};
 use crate::scan::tree::TreeRole;
 use crate::segment::boundary::Boundary;
+use crate::segment::key_index::IntegerKey;
 use crate::segment::selection::Selection;
+use crate::segment::tree::LEAF_GROUP;
 use crate::segment::{Leaf, Tree};
 
 /// With up to this many keys in a leaf, each is found by binary search instead of from the previous one.
@@ -35,6 +38,46 @@ pub(super) struct TreeSource<'a> {
     /// simple, because it has no visible rows and only retracts facts of older levels
     pub(super) closes: bool,
     window: Window,
+}
+
+/// The next few leaves that a lookup reads.
+#[derive(Default)]
+struct LeafGroup {
+    len: usize,
+    positions: [usize; LEAF_GROUP],
+    /// for each leaf, the keys that it may contain
+    keys: [Rows<usize>; LEAF_GROUP],
+    /// the first key and the first leaf that the next group may have
+    next_key: usize,
+    next_leaf: usize,
+}
+
+impl LeafGroup {
+    /// Moves to the next leaves, for `count` keys. `start` returns the position before the rows of a key.
+    fn advance<'k>(&mut self, tree: &Tree, count: usize, start: impl Fn(usize) -> Boundary<'k>) {
+        self.len = 0;
+        while self.len < LEAF_GROUP && self.next_key < count && self.next_leaf < tree.entries().len() {
+            let first = self.next_key;
+            let at = tree.leaf_from(self.next_leaf, &start(first));
+            // The keys from `next` to `end` are in this leaf and may continue in the next one.
+            let next = seek(first..count, |i| !tree.starts_before(at + 1, &start(i).end()));
+            let end = gallop(next..count, |i| !tree.ends_before(at, &start(i)));
+            (self.positions[self.len], self.keys[self.len]) = (at, first..end);
+            (self.len, self.next_key, self.next_leaf) = (self.len + 1, next, at + 1);
+        }
+    }
+
+    /// The first key of each leaf, if the keys are entities or references.
+    fn first_integers(&self, keys: &LookupKeys<'_>) -> Option<[i64; LEAF_GROUP]> {
+        let all: &[u64] = match keys {
+            LookupKeys::Entities(entities) => entities,
+            LookupKeys::Values(values) => match &**values {
+                Column::Ref(refs) => refs,
+                _ => return None,
+            },
+        };
+        Some(std::array::from_fn(|i| all[self.keys[i].start].signed()))
+    }
 }
 
 impl<'a> TreeSource<'a> {
@@ -131,24 +174,50 @@ impl<'a> TreeSource<'a> {
     }
 
     /// Calls `visit` with the position of each leaf that may contain some of `keys`, the leaf, and those keys.
-    #[inline]
     fn each_leaf(
         &self,
         keys: &LookupKeys<'_>,
         mut visit: impl FnMut(usize, &Leaf, Rows<usize>),
     ) -> Result<()> {
-        let (tree, count) = (self.tree, keys.len());
-        let start = |i: usize| self.start_of(&keys.wanted(i));
-        let (mut key, mut from) = (0, 0);
-        while key < count && from < tree.entries().len() {
-            let at = tree.leaf_from(from, &start(key));
-            // The keys from `next` to `end` are in this leaf and may continue in the next one.
-            let next = seek(key..count, |i| !tree.starts_before(at + 1, &start(i).end()));
-            let end = gallop(next..count, |i| !tree.ends_before(at, &start(i)));
-            visit(at, &*tree.leaf(at)?, key..end);
-            (key, from) = (next, at + 1);
+        let (mut group, mut leaves) = (LeafGroup::default(), SmallVec::new());
+        while group.next_key < keys.len() && group.next_leaf < self.tree.entries().len() {
+            self.advance(&mut group, keys);
+            leaves.clear();
+            self.tree.load(&group.positions[..group.len], &mut leaves)?;
+            if group.len > 2
+                && let Some(integers) = group.first_integers(keys)
+            {
+                Leaf::preload(&leaves, self.a, &integers);
+            }
+            for (i, leaf) in leaves.iter().enumerate() {
+                visit(group.positions[i], leaf, group.keys[i].clone());
+            }
         }
         Ok(())
+    }
+
+    /// Moves `group` to the next leaves. The most common kinds of keys get their own copy of the search.
+    fn advance(&self, group: &mut LeafGroup, keys: &LookupKeys<'_>) {
+        let (a, count) = (Some(self.a.0), keys.len());
+        if let LookupKeys::Entities(entities) = keys {
+            let entities = &**entities;
+            let start =
+                |i: usize| Boundary { index: Index::Aevt, e: Some(entities[i]), a, v: None, after: false };
+            group.advance(self.tree, count, start);
+        } else if let LookupKeys::Values(values) = keys
+            && let Column::Ref(refs) = &**values
+        {
+            let v = |i: usize| Some(ValueRef::Ref(EntityId(refs[i])));
+            group.advance(self.tree, count, |i| Boundary {
+                index: Index::Avet,
+                e: None,
+                a,
+                v: v(i),
+                after: false,
+            });
+        } else {
+            group.advance(self.tree, count, |i| self.start_of(&keys.wanted(i)));
+        }
     }
 
     /// The position before the rows of `key`.

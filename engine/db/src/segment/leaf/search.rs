@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 use std::ops::Range as Rows;
+use std::sync::Arc;
 
 use super::{AttrStream, Leaf};
 use crate::datoms::datom::DatomRef;
@@ -15,6 +16,7 @@ use crate::segment::key_index::{IntegerKey, KeyIndex};
 use crate::segment::packed::PackedIntegers;
 use crate::segment::selection::Selection;
 use crate::segment::sep::Edge;
+use crate::segment::tree::LEAF_GROUP;
 
 /// The integers by which some rows of a leaf are sorted, with their index.
 pub(crate) struct SortedKeys<'a> {
@@ -178,9 +180,35 @@ impl Leaf {
         Some(SortedKeys { index: stream.keys.as_ref()?, column, first_row: stream.rows().start })
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn stream(&self, a: AttrId) -> Option<&AttrStream> {
-        Some(&self.attributes[self.ids.binary_search(&a).ok()?])
+        match *self.ids {
+            [only] => self.attributes.first().filter(|_| only == a),
+            _ => Some(&self.attributes[self.ids.binary_search(&a).ok()?]),
+        }
+    }
+
+    /// Reads the memory that a lookup of `keys[i]` in `leaves[i]` will need. The processor overlaps the cache misses of
+    /// these short loops, whereas the lookups would wait for them one after the other.
+    pub(crate) fn preload(leaves: &[Arc<Leaf>], a: AttrId, keys: &[i64; LEAF_GROUP]) {
+        let (mut found, mut bits) = ([None; LEAF_GROUP], 0);
+        for ((leaf, key), found) in leaves.iter().zip(keys).zip(&mut found) {
+            let Some(stream @ AttrStream { keys: Some(index), .. }) = leaf.stream(a) else { continue };
+            let column = match stream.values.integers() {
+                Some((_, values)) if leaf.index == Index::Avet => values,
+                _ => &leaf.e,
+            };
+            *found = Some((stream, index.rows(column, *key).start));
+        }
+        for (leaf, found) in leaves.iter().zip(&found) {
+            let Some((stream, row)) = *found else { continue };
+            let row = row.min(stream.rows.end - stream.rows.start - 1) as usize;
+            bits ^= match leaf.index {
+                Index::Avet => leaf.e.get(stream.rows().start + row),
+                _ => stream.values.touch(row),
+            };
+        }
+        std::hint::black_box(bits);
     }
 
     /// Compares the `[e a v]` of row `i` with that of `row`, in index order.
