@@ -140,7 +140,7 @@ impl Sources {
     }
 
     /// The built fold, unless it is newer than the view or the attribute has changed too often since.
-    fn usable_fold(&self, entry: &FoldEntry, window: &Window) -> Option<UsableFold> {
+    pub(super) fn usable_fold(&self, entry: &FoldEntry, window: &Window) -> Option<UsableFold> {
         let fold = entry.made().clone().filter(|fold| fold.hi <= window.hi)?;
         if fold.hi == window.hi {
             return Some(UsableFold { fold, changes: None });

@@ -3,6 +3,7 @@
 
 use std::ops::{Bound, Range as Rows};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::fold::UsableFold;
 use super::{SOURCE_ROWS, fill};
@@ -15,7 +16,7 @@ use crate::datoms::packed_column::PackedColumn;
 use crate::datoms::range::{Columns, Key, PackedBatch, Range};
 use crate::datoms::value::ValueRef;
 use crate::novelty::fold_cache::{Fold, FoldEntry};
-use crate::novelty::{SeekKey, SortedRun};
+use crate::novelty::{KeyHash, SeekKey, SortedRun};
 use crate::schema::bootstrap::FIRST_COUNTER;
 use crate::sources::Sources;
 
@@ -89,20 +90,48 @@ impl Sources {
         a: AttrId,
         read: impl FnOnce(&VisibleAttribute<'_>) -> R,
     ) -> Option<R> {
+        self.read_dense(index, a, false, read)
+    }
+
+    /// Like `dense`, but also reads a fold that has changes; see [`crate::Db::dense_by_key`].
+    pub(crate) fn dense_by_key<R>(
+        &self,
+        index: Index,
+        a: AttrId,
+        read: impl FnOnce(&VisibleAttribute<'_>) -> R,
+    ) -> Option<R> {
+        self.read_dense(index, a, true, read)
+    }
+
+    fn read_dense<R>(
+        &self,
+        index: Index,
+        a: AttrId,
+        by_key: bool,
+        read: impl FnOnce(&VisibleAttribute<'_>) -> R,
+    ) -> Option<R> {
         if self.view.history || (index == Index::Avet && !self.avet_is_whole(a)) {
             return None;
         }
         let (window, mut read) = (self.window(), Some(read));
-        let mut show = |lines: &AttributeColumns| {
+        let mut show = |lines: &AttributeColumns, changes: Option<&SortedRun>| {
             let of = lines.of(a.0)?;
             let PackedColumn::Plain(values) = &of.values else { return None };
-            Some(read.take()?(&VisibleAttribute { values, entities: &lines.e[of.at.clone()], of }))
+            let (entities, is_outdated) = (&lines.e[of.at.clone()], AtomicBool::new(false));
+            let facts = VisibleAttribute { values, entities, of, changes, is_outdated };
+            Some(read.take()?(&facts)).filter(|_| !facts.is_outdated.load(Ordering::Relaxed))
         };
-        match self.in_sole_run(index, a, &window, |_, _, seen| show(seen.lines)) {
-            Some(found) => found,
-            None => show(
-                &self.ready_fold(index, a, &window).filter(|usable| usable.changes.is_none())?.fold.lines,
-            ),
+        if let Some(found) = self.in_sole_run(index, a, &window, |_, _, seen| show(seen.lines, None)) {
+            return found;
+        }
+        let entry = self.committed().layer.folds.find(self.fold_key(index, a, &window)?)?;
+        match self.usable_fold(&entry, &window)? {
+            UsableFold { fold, changes: None } => show(&fold.lines, None),
+            UsableFold { fold, changes: Some((run, _)) } if by_key => {
+                entry.warm(SOURCE_ROWS);
+                show(&fold.lines, Some(&run))
+            }
+            UsableFold { .. } => None,
         }
     }
 
@@ -137,6 +166,10 @@ pub struct VisibleAttribute<'p> {
     entities: &'p [u64],
     of: &'p AttributeValues,
     values: &'p Column,
+    /// events that the columns do not include yet
+    changes: Option<&'p SortedRun>,
+    /// a key that `changes` may have was looked up
+    is_outdated: AtomicBool,
 }
 
 impl<'p> VisibleAttribute<'p> {
@@ -155,17 +188,26 @@ impl<'p> VisibleAttribute<'p> {
     /// The rows of an entity, in value order; AEVT only. O(log n), or O(1) if the ids are dense.
     #[must_use]
     pub fn of_entity(&self, e: u64) -> Rows<usize> {
+        self.check_key(|a| KeyHash::of_entity(a, e));
         self.of.rows_of_word(self.entities, e)
     }
 
     /// The rows with a value of the attribute's type, matched by identity, in entity order; AVET only. O(log n).
     #[must_use]
     pub fn of_value(&self, v: &ValueRef<'_>) -> Rows<usize> {
+        self.check_key(|a| KeyHash::of_value(a, v));
         if let (Column::Ref(values), ValueRef::Ref(e)) = (self.values, v) {
             return self.of.rows_of_word(values, e.0);
         }
         let start = self.of.border(0, v, false);
         start..self.of.border(start, v, true)
+    }
+
+    #[inline]
+    fn check_key(&self, key: impl FnOnce(u32) -> KeyHash) {
+        if self.changes.is_some_and(|changes| changes.may_have(key(self.of.number()))) {
+            self.is_outdated.store(true, Ordering::Relaxed);
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::source::{LookupKey, LookupKeys, find_lines};
 use crate::attribute_columns::{EndedFacts, FactEvent, LayerWindow, Window};
-use crate::datoms::gallop::gallop;
+use crate::datoms::gallop::{gallop, search};
 use crate::datoms::range::PackedProbe;
 use crate::datoms::value::ValueRef;
 use crate::novelty::{Event, KeyHash, Layer, SeekKey, SortedRun};
@@ -14,7 +14,7 @@ use crate::scan::SOURCE_ROWS;
 use crate::scan::trees::TreeRow;
 
 /// With more keys than this per row, stepping through the rows is cheaper than testing each key against the filter.
-const FILTERED_KEYS_PER_ROW: usize = 8;
+const FILTERED_KEYS_PER_ROW: usize = 32;
 /// The filter is abandoned once it has passed this many keys plus a quarter of those tested.
 const PASSED_KEYS: usize = 16;
 /// With more rows than this per key, a search through the fences is cheaper than galloping from the previous key.
@@ -67,18 +67,22 @@ impl<'a> RunSource<'a> {
 
     /// The indexes of the keys that the run may have; `None` if it is better to look up all of them.
     pub(super) fn candidates(&self, keys: &LookupKeys<'_>) -> Option<Vec<u32>> {
-        if keys.len() > (self.end - self.at) * FILTERED_KEYS_PER_ROW {
+        let (first, last) = (self.event(self.at), self.event(self.end - 1));
+        // A recent run often has only new entities or late instants.
+        let start = gallop(0..keys.len(), |key| order(first, &keys.wanted(key)).is_gt());
+        let end = search(start..keys.len(), |key| order(last, &keys.wanted(key)).is_ge());
+        if end - start > (self.end - self.at) * FILTERED_KEYS_PER_ROW {
             return None;
         }
         let mut passed = Vec::new();
-        for key in 0..keys.len() {
+        for key in start..end {
             let hash = match keys {
                 LookupKeys::Entities(entities) => KeyHash::of_entity(self.a, entities[key]),
                 LookupKeys::Values(values) => KeyHash::of_value(self.a, &values.get(key)),
             };
             if self.run.may_have(hash) {
                 passed.push(key as u32);
-                if passed.len() > PASSED_KEYS + key / 4 {
+                if passed.len() > PASSED_KEYS + (key - start) / 4 {
                     return None;
                 }
             }

@@ -11,7 +11,7 @@ use crate::attribute_columns::LayerWindow;
 use crate::novelty::Tuning;
 use crate::scan::run_cursor::RunCursor;
 use crate::segment::{Base, Build, MemoryPort};
-use crate::{Column, Db, EntityId, Index, Lineage, Range, Value};
+use crate::{Column, Db, Dense, EntityId, Index, Lineage, Range, Value, ValueRef};
 
 const TUNING: Tuning = Tuning { tail: 64, ratio: 4 };
 
@@ -70,6 +70,16 @@ impl Friends {
         let of_keys = keys.iter().filter_map(|e| self.expected.get_key_value(e)).map(fact);
         assert!((0..probe.input.len()).map(found).eq(of_keys));
 
+        for e in keys.iter().take(50) {
+            let friend =
+                |facts: &Dense<'_>| facts.of_entity(*e).next().map(|row| facts.values().get(row).to_value());
+            let found = self.db.dense_by_key(Index::Aevt, FRIEND, friend);
+            assert!(
+                found
+                    .is_none_or(|found| found == self.expected.get(e).map(|(v, _)| Value::Ref(EntityId(*v))))
+            );
+        }
+
         expected.sort_by(|x, y| x.1.cmp_index(&y.1));
         let from = Value::Ref(EntityId(random.below(25)));
         expected.retain(|(_, v, _)| v.cmp_index(&from).is_ge());
@@ -78,6 +88,14 @@ impl Friends {
         let probe = self.db.probe_values(FRIEND, &Column::Ref(keys.to_vec()), true).unwrap();
         let found = |i: usize| (probe.e[i], Value::Ref(EntityId(keys[probe.input[i] as usize])), probe.t[i]);
         expected.retain(|(_, v, _)| keys.iter().any(|key| *v == Value::Ref(EntityId(*key))));
+        for key in keys {
+            let found = self.db.dense_by_key(Index::Avet, FRIEND, |facts| {
+                facts.of_value(&ValueRef::Ref(EntityId(key))).len()
+            });
+            assert!(
+                found.is_none_or(|found| found == self.expected.values().filter(|(v, _)| *v == key).count())
+            );
+        }
         assert!((0..probe.input.len()).map(found).eq(expected));
     }
 
@@ -177,6 +195,9 @@ fn readers_request_folds_from_the_maintainer_and_keep_them_through_writes() {
     for _ in 0..10 {
         friends.update(&mut random, 500, 2);
         assert!(friends.is_folded());
+        let is_direct =
+            |e: &u64| friends.db.dense_by_key(Index::Aevt, FRIEND, |facts| facts.of_entity(*e)).is_some();
+        assert!((5000..6000).filter(is_direct).count() > 900, "unchanged entities are read from the fold");
         friends.check(&mut random);
     }
     is_running.store(false, Ordering::Relaxed);
