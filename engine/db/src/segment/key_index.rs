@@ -11,7 +11,7 @@ use super::packed::PackedIntegers;
 use crate::datoms::gallop::{gallop, search};
 
 /// Keys per word of a bitmap.
-const WORD_KEYS: u64 = 32;
+const WORD_KEYS: u64 = 16;
 /// A bitmap is used for up to this many possible keys per row.
 const MAX_SPREAD: u64 = 16;
 /// The minimum average number of rows in a bucket.
@@ -79,17 +79,33 @@ enum Layout {
 #[derive(Clone, Copy, Debug, Default)]
 struct BitmapWord {
     /// one bit for each key that has a row
-    present: u32,
+    present: u16,
     /// the number of bits set in the preceding words
-    before: u32,
+    before: u16,
+}
+
+/// The number of bits set in each byte. The baseline of x86-64 has no instruction for this.
+static ONES: [u8; 256] = {
+    let (mut ones, mut byte) = ([0; 256], 0);
+    while byte < ones.len() {
+        ones[byte] = byte.count_ones() as u8;
+        byte += 1;
+    }
+    ones
+};
+
+#[inline(always)]
+fn ones(bits: u16) -> u32 {
+    u32::from(ONES[usize::from(bits >> 8)]) + u32::from(ONES[usize::from(bits as u8)])
 }
 
 /// The number of present keys below `least + distance`, and 1 if that key is present, otherwise 0.
-#[inline]
+#[inline(always)]
 fn rank(words: &[BitmapWord], distance: u64) -> (u32, u32) {
     let BitmapWord { present, before } = words[(distance / WORD_KEYS) as usize];
-    let bit = distance % WORD_KEYS;
-    (before + (present & ((1 << bit) - 1)).count_ones(), present >> bit & 1)
+    // The key's bit becomes the highest, and those of greater keys are dropped.
+    let bits = u32::from(present) << (WORD_KEYS - 1 - distance % WORD_KEYS);
+    (u32::from(before) + ones(bits as u16 & (u16::MAX >> 1)), bits >> (WORD_KEYS - 1) & 1)
 }
 
 impl KeyIndex {
@@ -147,7 +163,8 @@ impl KeyIndex {
     }
 
     /// Looks up ascending `keys`, which are numbered from `first`, and appends the key number of each match to
-    /// `numbers`. Returns the matching rows if they are consecutive. Otherwise, it appends them to `rows`.
+    /// `numbers`. Returns the matching rows if they are consecutive. Otherwise, it appends them to `rows`, which
+    /// must be empty.
     pub(crate) fn find<K: IntegerKey>(
         &self,
         column: &PackedIntegers,
@@ -169,14 +186,20 @@ impl KeyIndex {
             numbers.extend(first..first + keys.len() as u32);
             return Some(found);
         }
-        let distance = |key: K| key.signed().wrapping_sub(self.least) as u64;
+        let least = self.least;
+        let distance = move |key: K| key.signed().wrapping_sub(least) as u64;
         match &self.layout {
             Layout::Consecutive => {
                 numbers.extend(first..first + keys.len() as u32);
-                rows.extend(keys.iter().map(|key| distance(*key) as u32));
+                rows.extend(keys.iter().map(move |key| distance(*key) as u32));
             }
             Layout::Bitmap { words, .. } if self.unique => {
-                keep_present(keys.iter().map(|key| rank(words, distance(*key))), first, numbers, rows);
+                let words = &**words;
+                rows.extend(keys.iter().map(move |key| {
+                    let (row, present) = rank(words, distance(*key));
+                    row << 1 | present
+                }));
+                keep_present(rows, first, numbers);
             }
             _ => return self.find_ranges(column, keys, first, numbers, rows),
         }
@@ -233,23 +256,22 @@ impl KeyIndex {
     }
 }
 
-/// Appends the number and the row of each present key, without a branch per key.
-fn keep_present(
-    ranks: impl ExactSizeIterator<Item = (u32, u32)>,
-    first: u32,
-    numbers: &mut Vec<u32>,
-    rows: &mut Vec<u32>,
-) {
-    let (known_numbers, known_rows, mut count) = (numbers.len(), rows.len(), 0);
-    numbers.resize(known_numbers + ranks.len(), 0);
-    rows.resize(known_rows + ranks.len(), 0);
-    let (new_numbers, new_rows) = (&mut numbers[known_numbers..], &mut rows[known_rows..]);
-    for (i, (row, present)) in ranks.enumerate() {
-        (new_numbers[count], new_rows[count]) = (first + i as u32, row);
-        count += present as usize;
+/// `rows` has an element per key: its row, followed by a bit that is set if the key is present. Reduces it to the rows
+/// of the present keys, and appends their numbers, counted from `first`, to `numbers`.
+fn keep_present(rows: &mut Vec<u32>, first: u32, numbers: &mut Vec<u32>) {
+    let known = numbers.len();
+    numbers.extend(first..first + rows.len() as u32);
+    if rows.iter().fold(1, |all, row| all & row) == 1 {
+        return rows.iter_mut().for_each(|row| *row >>= 1);
     }
-    numbers.truncate(known_numbers + count);
-    rows.truncate(known_rows + count);
+    let (new, all, mut count) = (&mut numbers[known..], &mut rows[..], 0);
+    for i in 0..all.len() {
+        let row = all[i];
+        (new[count], all[count]) = (first + i as u32, row >> 1);
+        count += row as usize & 1;
+    }
+    numbers.truncate(known + count);
+    rows.truncate(count);
 }
 
 /// Appends `value(index of the range, row)` for each of the `count` rows in `ranges`.
@@ -282,14 +304,14 @@ fn bitmap(keys: &[i64], span: u64) -> Box<[BitmapWord]> {
     for key in keys {
         let distance = key.wrapping_sub(keys[0]) as u64;
         let word = (distance / WORD_KEYS) as usize;
-        present = (present & u32::from(word == current).wrapping_neg()) | 1 << (distance % WORD_KEYS);
+        present = (present & u16::from(word == current).wrapping_neg()) | 1 << (distance % WORD_KEYS);
         words[word].present = present;
         current = word;
     }
     let mut before = 0;
     for word in &mut words {
         word.before = before;
-        before += word.present.count_ones();
+        before += ones(word.present) as u16;
     }
     words.into()
 }
