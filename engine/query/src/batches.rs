@@ -1,12 +1,14 @@
 //! Bulk operations on values: row batches, keyed tables and sorting.
 //!
-//! Reading order: [`frame`] (batches), [`key_table`] (rows by key, built on [`int_map`] and [`sharded_table`]),
-//! [`identity`] (comparing columns), [`text_places`] (strings by address), [`radix_sort`] (sorting by one word),
-//! [`sort`] (sorting by several columns), [`selection`] (filtering) and [`pace`] (cancellation checks).
+//! Reading order: [`frame`] (batches), [`selection`] (filtering), [`key_table`] (rows by key, built on [`int_map`] and
+//! [`sharded_table`]), [`key_numbers`] (group keys), [`identity`] (comparing columns), [`text_places`] (strings by
+//! address), [`radix_sort`] (sorting by one word), [`sort`] (sorting by several columns) and [`pace`] (cancellation
+//! checks).
 
 pub(crate) mod frame;
 pub(crate) mod identity;
 pub(crate) mod int_map;
+pub(crate) mod key_numbers;
 pub(crate) mod key_table;
 pub(crate) mod pace;
 pub(crate) mod radix_sort;

@@ -10,8 +10,9 @@ use annals_edn::Error;
 use rustc_hash::FxHasher;
 
 use crate::batches::frame::{DataFrame, FrameColumn};
-use crate::batches::key_table::{KeyTable, first_rows};
-use crate::batches::pace::{self, Check};
+use crate::batches::key_numbers::KeyNumbers;
+use crate::batches::key_table::first_rows;
+use crate::batches::pace::Check;
 use crate::functions::Aggregate;
 use crate::functions::aggregate::batch_sums;
 use crate::functions::aggregate::grouped::{Accumulator, GroupedRows, OfOneGroup};
@@ -36,8 +37,8 @@ pub(crate) struct GroupTable<'s> {
 ///
 /// Each column is numbered separately, using the fastest method for its type, and then paired with the preceding ones.
 struct GroupNumbers {
-    columns: Vec<KeyTable>,
-    pairs: Vec<KeyTable>,
+    columns: Vec<KeyNumbers>,
+    pairs: Vec<KeyNumbers>,
 }
 
 impl<'s> GroupTable<'s> {
@@ -59,7 +60,7 @@ impl<'s> GroupTable<'s> {
         };
         let (columns, keys) =
             (shape.elements.iter().zip(&shape.find).map(accumulator).collect(), shape.group_by.len());
-        let tables = |count: usize| (0..count).map(|_| KeyTable::new(1)).collect();
+        let tables = |count: usize| (0..count).map(|_| KeyNumbers::new()).collect();
         let numbers = GroupNumbers { columns: tables(keys), pairs: tables(keys.saturating_sub(1)) };
         GroupTable { shape, numbers, counts: Vec::new(), columns, row_bytes: 0 }
     }
@@ -81,7 +82,7 @@ impl<'s> GroupTable<'s> {
             }
             counts => ids.iter().for_each(|group| counts[*group as usize] += 1),
         }
-        let rows = GroupedRows { ids: &ids, new: &new, groups: self.counts.len() };
+        let rows = GroupedRows { ids: &ids, new: &new, groups: self.counts.len(), check };
         for (at, column) in self.columns.iter_mut().enumerate() {
             column
                 .add(&basis.cols[self.shape.find[at]], rows)
@@ -102,7 +103,7 @@ impl<'s> GroupTable<'s> {
         let (ids, new) = self.numbers.of(keys, other.counts.len(), self.counts.len(), check)?;
         self.counts.resize(self.counts.len() + new.len(), 0);
         ids.iter().zip(&other.counts).for_each(|(group, count)| self.counts[*group as usize] += count);
-        let rows = GroupedRows { ids: &ids, new: &new, groups: self.counts.len() };
+        let rows = GroupedRows { ids: &ids, new: &new, groups: self.counts.len(), check };
         self.columns
             .iter_mut()
             .zip(other.columns)
@@ -133,7 +134,7 @@ impl<'s> GroupTable<'s> {
 
     /// The approximate size in bytes.
     pub(crate) fn bytes(&self) -> usize {
-        let numbers = self.numbers.columns.iter().chain(&self.numbers.pairs).map(KeyTable::bytes);
+        let numbers = self.numbers.columns.iter().chain(&self.numbers.pairs).map(KeyNumbers::bytes);
         numbers.chain(self.columns.iter().map(Accumulator::bytes)).sum::<usize>()
             + size_of_val(&self.counts[..])
     }
@@ -151,11 +152,11 @@ impl GroupNumbers {
         let (mut ids, mut groups) = (None::<Vec<u32>>, rows.min(1));
         for (at, key) in keys.enumerate() {
             let mut table = &mut self.columns[at];
-            let mut numbers = pace::number(check, table, key, rows)?;
+            let mut numbers = table.number(key, rows, check)?;
             if let Some(before) = ids {
                 let pairs = Column::Ref(before.iter().zip(numbers).map(|(x, y)| pair(*x, y)).collect());
                 table = &mut self.pairs[at - 1];
-                numbers = pace::number(check, table, &pairs.into(), rows)?;
+                numbers = table.number(&pairs.into(), rows, check)?;
             }
             (ids, groups) = (Some(numbers), table.len());
         }

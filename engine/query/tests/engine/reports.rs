@@ -126,6 +126,27 @@ fn sums_and_medians_are_exact_for_few_and_many_groups() {
 }
 
 #[test]
+fn groups_of_entities_are_found_again_after_their_order_ends() {
+    let schema = "[{:db/ident :first :db/valueType :db.type/ref :db/cardinality :db.cardinality/one}]";
+    let (db, sales) = sales();
+    let ids = answer(&db, "[:find ?n ?e :where [?e :number ?n]]", "").expect("it runs");
+    // The referenced entities ascend for more than a batch, and then start over.
+    let first = |number: usize| number % 4500 / 7 * 7;
+    let link = |number: usize| {
+        format!("[:db/add {} :first {}]", ids[number][1].to_edn(), ids[first(number)][1].to_edn())
+    };
+    let db = apply(&apply(&db, schema), &format!("[{}]", (0..sales.len()).map(link).collect::<String>()));
+    let mut counts: BTreeMap<usize, i64> = BTreeMap::new();
+    (0..sales.len()).for_each(|number| *counts.entry(first(number)).or_default() += 1);
+    let mut expected: Vec<_> =
+        counts.iter().map(|(first, count)| vec![ids[*first][1].clone(), Datum::long(*count)]).collect();
+    expected.sort_by(|x, y| x[0].cmp_index(&y[0]));
+    assert!(answer(&db, "[:find ?f (count ?e) :where [?e :first ?f]]", "").expect("it runs") == expected);
+    let distinct = answer(&db, "[:find (count-distinct ?f) (count ?e) :where [?e :first ?f]]", "");
+    assert_eq!(distinct.expect("it runs"), [[Datum::long(counts.len() as i64), Datum::long(5000)]]);
+}
+
+#[test]
 fn defaults_fill_in_for_missing_values() {
     let (db, sales) = sales();
     let db = apply(&db, "[{:number -1} {:number -2 :price 1.0}]");

@@ -1,13 +1,17 @@
 //! Counts the distinct values of each group, one batch at a time.
 
 use annals_db::Column;
+use annals_edn::Error;
 
+use super::grouped::GroupedRows;
 use crate::batches::frame::{FrameColumn, append_col};
+use crate::batches::key_numbers::KeyNumbers;
 use crate::batches::key_table::{KeyTable, first_rows};
+use crate::batches::pace::Check;
 
 /// The distinct values, and the groups that contain each.
 pub(super) struct GroupDistinct {
-    numbers: KeyTable,
+    numbers: KeyNumbers,
     /// by number
     values: FrameColumn,
     /// by value number: a bit for each of the first 64 groups, which are usually all
@@ -20,19 +24,21 @@ pub(super) struct GroupDistinct {
 impl GroupDistinct {
     pub(super) fn new() -> GroupDistinct {
         let (values, in_groups, pairs) = Default::default();
-        GroupDistinct { numbers: KeyTable::new(1), values, in_groups, pairs, seen: KeyTable::new(1) }
+        GroupDistinct { numbers: KeyNumbers::new(), values, in_groups, pairs, seen: KeyTable::new(1) }
     }
 
     /// Adds values, given the group of each.
-    pub(super) fn add(&mut self, values: &FrameColumn, groups: &[u32]) {
-        let numbers = self.number(values, groups.len());
-        self.note(groups.iter().copied().zip(numbers));
+    pub(super) fn add(&mut self, values: &FrameColumn, rows: GroupedRows<'_>) -> Result<(), Error> {
+        let numbers = self.number(values, rows.ids.len(), rows.check)?;
+        self.note(rows.ids.iter().zip(&numbers).map(|(group, number)| (*group, *number)));
+        Ok(())
     }
 
-    /// Merges the state of another thread, whose groups map to `groups` here.
-    pub(super) fn merge(&mut self, other: &GroupDistinct, groups: &[u32]) {
-        let numbers = self.number(&other.values, other.numbers.len());
-        self.note(other.all().map(|(group, number)| (groups[group as usize], numbers[number as usize])));
+    /// Merges the state of another thread, whose groups map to `rows` here.
+    pub(super) fn merge(&mut self, other: &GroupDistinct, rows: GroupedRows<'_>) -> Result<(), Error> {
+        let numbers = self.number(&other.values, other.numbers.len(), rows.check)?;
+        self.note(other.all().map(|(group, number)| (rows.ids[group as usize], numbers[number as usize])));
+        Ok(())
     }
 
     pub(super) fn counts(&self, groups: usize) -> Column {
@@ -55,13 +61,13 @@ impl GroupDistinct {
             + (self.in_groups.len() + self.pairs.len()) * size_of::<u64>()
     }
 
-    fn number(&mut self, values: &FrameColumn, rows: usize) -> Vec<u32> {
-        let (known, mut numbers) = (self.numbers.len(), vec![0; rows]);
-        self.numbers.number(values, 0, &mut numbers);
+    fn number(&mut self, values: &FrameColumn, rows: usize, check: Check<'_>) -> Result<Vec<u32>, Error> {
+        let known = self.numbers.len();
+        let numbers = self.numbers.number(values, rows, check)?;
         let new = first_rows(&numbers, known..self.numbers.len());
         append_col(&mut self.values, known, values.gather(&new), new.len());
         self.in_groups.resize(self.numbers.len(), 0);
-        numbers
+        Ok(numbers)
     }
 
     fn note(&mut self, pairs: impl Iterator<Item = (u32, u32)>) {

@@ -10,17 +10,18 @@ use crate::batches::frame::FrameColumn;
 use crate::batches::pace::{BULK, Check, every_bulk};
 use crate::values::datum::{Datum, DatumColumn};
 
-/// The medians of `values`, whose groups are `ids`. `None` unless the column is of one numeric type, without NaNs.
+/// The medians of `values`, whose groups are `ids` and have `counts` rows.
+/// `None` unless the column is of one numeric type, without NaNs.
 ///
 /// # Errors
 /// Errors of `check`.
 pub(super) fn medians(
     values: &FrameColumn,
     ids: &[u32],
-    groups: usize,
+    counts: &[u64],
     check: Check<'_>,
 ) -> Result<Option<Vec<Datum>>, Error> {
-    let rows = Rows { ids, groups, check };
+    let rows = Rows { ids, counts, check };
     Ok(Some(match values {
         FrameColumn::Data(DatumColumn::Stored(Column::Long(x))) => {
             rows.medians(x, |x| x, i64::cmp, Value::Long)?
@@ -47,7 +48,8 @@ fn flip_negative(bits: i64) -> i64 {
 /// The group of each row.
 struct Rows<'r> {
     ids: &'r [u32],
-    groups: usize,
+    /// by group
+    counts: &'r [u64],
     check: Check<'r>,
 }
 
@@ -60,11 +62,8 @@ impl Rows<'_> {
         order: impl Fn(&K, &K) -> Ordering,
         value: impl Fn(K) -> Value,
     ) -> Result<Vec<Datum>, Error> {
-        let (mut next, mut keys) = (vec![0; self.groups], vec![K::default(); values.len()]);
-        for ids in self.ids.chunks(BULK) {
-            ids.iter().for_each(|group| next[*group as usize] += 1);
-            every_bulk(ids.len(), self.check)?;
-        }
+        let mut keys = vec![K::default(); values.len()];
+        let mut next: Vec<usize> = self.counts.iter().map(|count| *count as usize).collect();
         let mut sum = 0;
         for count in &mut next {
             sum += std::mem::replace(count, sum);
@@ -83,8 +82,8 @@ impl Rows<'_> {
             let len = group.len();
             (self.check)(len)?;
             let (less, middle, _) = group.select_nth_unstable_by(len / 2, &order);
-            match len.is_multiple_of(2).then(|| less.iter().copied().max_by(&order)).flatten() {
-                Some(before) => between(&value(before).into(), &value(*middle).into()),
+            match len.is_multiple_of(2).then(|| less.iter().max_by(|x, y| order(x, y))).flatten() {
+                Some(before) => between(&value(*before).into(), &value(*middle).into()),
                 None => Ok(value(*middle).into()),
             }
         };

@@ -29,6 +29,8 @@ pub(crate) struct GroupedRows<'g> {
     pub new: &'g [u32],
     /// the number of groups, including the new ones
     pub groups: usize,
+    /// the cancellation check
+    pub check: Check<'g>,
 }
 
 /// The aggregation state of one column, for all groups.
@@ -82,7 +84,7 @@ impl Accumulator {
     /// Adds a batch.
     ///
     /// # Errors
-    /// `FUNCTION_FAILED` if a summed value is not a number.
+    /// `FUNCTION_FAILED` if a summed value is not a number, and errors of the check.
     pub(crate) fn add(&mut self, values: &FrameColumn, rows: GroupedRows<'_>) -> Result<(), Error> {
         let begin_groups = |best: &mut FrameColumn| {
             if !rows.new.is_empty() {
@@ -102,7 +104,7 @@ impl Accumulator {
                 begin_groups(best);
                 improve(best, values, rows, *wanted);
             }
-            Kept::CountDistinct(distinct) => distinct.add(values, rows.ids),
+            Kept::CountDistinct(distinct) => distinct.add(values, rows)?,
             Kept::All(held, _) => held.add(values.clone(), rows.ids.iter().copied()),
         }
         Ok(())
@@ -120,7 +122,7 @@ impl Accumulator {
     ) -> Result<(), Error> {
         match (&mut self.0, other.0) {
             (_, Kept::Key(values) | Kept::Extreme(values, _)) => self.add(&values, rows)?,
-            (Kept::CountDistinct(mine), Kept::CountDistinct(theirs)) => mine.merge(&theirs, rows.ids),
+            (Kept::CountDistinct(mine), Kept::CountDistinct(theirs)) => mine.merge(&theirs, rows)?,
             (Kept::All(mine, _), Kept::All(theirs, _)) => {
                 mine.add(theirs.values, theirs.ids.iter().map(|group| rows.ids[*group as usize]))
             }
@@ -150,9 +152,7 @@ impl Accumulator {
             Kept::Count => Column::Long(counts.iter().map(|count| *count as i64).collect()).into(),
             Kept::Sums { sums, means } => sums.finish(counts, means, check)?,
             Kept::CountDistinct(distinct) => distinct.counts(counts.len()).into(),
-            Kept::All(held, aggregate) => {
-                FrameColumn::Data(held.answers(aggregate, counts.len(), of_one, check)?)
-            }
+            Kept::All(held, aggregate) => FrameColumn::Data(held.answers(aggregate, counts, of_one, check)?),
         })
     }
 
@@ -177,12 +177,12 @@ impl HeldValues {
     fn answers(
         mut self,
         aggregate: Aggregate,
-        groups: usize,
+        counts: &[u64],
         of_one: OfOneGroup<'_>,
         check: Check<'_>,
     ) -> Result<DatumColumn, Error> {
         if aggregate == Aggregate::Median
-            && let Some(medians) = medians(&self.values, &self.ids, groups, check)?
+            && let Some(medians) = medians(&self.values, &self.ids, counts, check)?
         {
             return Ok(DatumColumn::from_data(medians));
         }
@@ -192,7 +192,7 @@ impl HeldValues {
         {
             self.values = Column::Double(doubles).into();
         }
-        let rows = RowGroups::new(&self.ids, groups, check)?;
+        let rows = RowGroups::new(&self.ids, counts.len(), check)?;
         let by_itself = |rows: &[u32]| match &self.values {
             FrameColumn::Data(values) => of_one(aggregate, Group { values, rows, check }),
             values => {
@@ -214,6 +214,6 @@ impl HeldValues {
                 _ => by_itself(rows),
             }
         };
-        Ok(DatumColumn::from_data((0..groups as u32).map(answer).collect::<Result<_, _>>()?))
+        Ok(DatumColumn::from_data((0..counts.len() as u32).map(answer).collect::<Result<_, _>>()?))
     }
 }

@@ -155,7 +155,7 @@ for divisor in [Datum::long(100), Datum::long(-8), decimal(100, 2), decimal(25, 
     ) {
         let values = DatumColumn::Any(batches.concat());
         let (ids, each): (Vec<u32>, Vec<u32>) = ((0..ROWS as u32).map(|row| row % groups).collect(), (0..groups).collect());
-        let first = GroupedRows { ids: &ids, new: &each, groups: each.len() };
+        let first = GroupedRows { ids: &ids, new: &each, groups: each.len(), check: &|_| Ok(()) };
         let counts = |batches: usize| vec![(batches * ROWS / each.len()) as u64; each.len()];
         for name in ["sum", "avg", "min", "max", "count", "count-distinct", "median"] {
             let aggregate = Aggregate::resolve(&Symbol::new(name), None).expect("known");
