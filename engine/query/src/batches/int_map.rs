@@ -132,8 +132,11 @@ impl IntMap {
     /// Prepares for up to `count` words in the range `least..=most`.
     pub(crate) fn expect(&mut self, least: u64, most: u64, count: usize) {
         let known = |word: u64| (word.wrapping_sub(self.first) as usize) < self.places.len();
-        if count < MIN_DENSE || (known(least) && known(most)) {
+        if known(least) && known(most) {
             return;
+        }
+        if count < MIN_DENSE {
+            return self.beyond.expect(count);
         }
         let ends = (self.ends.0.min(least), self.ends.1.max(most));
         // The words may repeat, so assume that only a quarter of them are distinct.

@@ -150,6 +150,7 @@ impl KeyTable {
             KeyForm::Two(map) => {
                 let (x, y) = (ints(cols[0]), ints(cols[1]));
                 let (x, y) = (x.expect("suit leaves integers"), y.expect("suit leaves integers"));
+                map.expect(rows.len());
                 for row in rows {
                     let key = (x.get(row), y.get(row));
                     let is = |item: &((u64, u64), u32)| item.0 == key;
@@ -217,6 +218,7 @@ impl KeyTable {
     ) {
         let (KeyForm::Any(table, keys), len) = (&mut self.form, &mut self.len) else { return };
         let hashes = hash_rows(cols, rows.clone());
+        table.expect(rows.len());
         // New keys are compared in the input columns, and copied in one batch at the end.
         let (held, mut new) = (*len, Vec::new());
         for (row, hash) in rows.zip(hashes) {

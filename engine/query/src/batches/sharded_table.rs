@@ -9,6 +9,8 @@ use hashbrown::hash_table::Entry;
 
 /// The number of items above which the table is split.
 const MANY: usize = 1 << 15;
+/// The most items that space is reserved for before they are known to be distinct.
+const EXPECTED: usize = 1 << 10;
 /// The number of shards after the split.
 const SHARDS: usize = 256;
 
@@ -29,6 +31,13 @@ impl<T: Copy> ShardedTable<T> {
     /// The number of items.
     pub(crate) fn len(&self) -> usize {
         self.len
+    }
+
+    /// Reserves space for a first batch of `items`, so that a small table is not rehashed repeatedly.
+    pub(crate) fn expect(&mut self, items: usize) {
+        if self.len == 0 && self.tables[0].capacity() == 0 {
+            self.tables[0] = HashTable::with_capacity(items.min(EXPECTED));
+        }
     }
 
     /// The item with this hash that satisfies `is`. O(1).
