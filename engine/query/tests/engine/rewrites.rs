@@ -47,6 +47,8 @@ const SELECTIVE: &[(&str, &str, usize)] = &[
     ("[?i :i/score ?s] [(= ?s ?a)]", "7.5 0", 1),
     ("[?i :i/ratio ?s] [(> ?s ?a)] [(<= ?s ?b)]", "7 9.0", 4),
     ("[?i :i/big ?s] [(> ?s ?a)] [(<= ?s ?b)]", "7 9N", 2),
+    ("[?c :g/no ?a] [?i :i/group ?g] [(> ?g ?c)]", "37 0", 100),
+    ("[?c :i/no ?a] [?c :i/id ?x] [?i :i/id ?s] [(< ?s ?x)]", "6 0", 6),
     ("[?i :i/code ?s] [(>= ?s ?a)] [(< ?s ?b)]", ":c0007 :c0010", 3),
     ("[?i :i/name ?s] [(str \"n\" ?a) ?p] [(clojure.string/starts-with? ?s ?p)]", "123 0", 10),
     (
@@ -109,7 +111,7 @@ fn items(count: usize, indexed: bool) -> Db {
     schema.extend([one("i/group", "ref", ""), one("i/size", "long", ""), one("i/kind", "keyword", "")]);
     let types =
         [("at", "long"), ("when", "instant"), ("score", "double"), ("ratio", "float"), ("big", "bigint")];
-    for (name, ty) in types.into_iter().chain([("code", "keyword"), ("name", "string")]) {
+    for (name, ty) in types.into_iter().chain([("code", "keyword"), ("name", "string"), ("id", "uuid")]) {
         schema.push(one(&format!("i/{name}"), ty, by_value));
     }
     schema.push(one(
@@ -130,7 +132,7 @@ fn items(count: usize, indexed: bool) -> Db {
         format!(
             "{{:i/no {i} :i/at {at} :i/group \"g{}\" :i/size {} :i/kind :k{} :i/score {score} :i/ratio {half:?}
               :i/when #inst \"1970-01-01T00:00:{:02}.{:03}Z\" :i/big {i}N :i/code :c{i:04} :i/name \"n{i:04}\"
-              :i/priced [{at} {half:?}M] {rank}}}",
+              :i/id #uuid \"00000000-0000-0000-0000-{i:012}\" :i/priced [{at} {half:?}M] {rank}}}",
             i % GROUPS,
             i % 7,
             i % 3,

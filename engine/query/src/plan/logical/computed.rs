@@ -1,4 +1,4 @@
-//! Values that are computed once per run, when the arguments are bound, so that the planner can treat them as constants.
+//! Values that are computed when the arguments of a run are bound, so that the planner can treat them as constants.
 //!
 //! A rewrite that introduces one assumes that it can be computed. If it cannot, for example because a call fails, the
 //! run uses the logical form without such assumptions ([`super::LogicalPlan::fallback`]).

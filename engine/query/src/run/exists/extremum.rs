@@ -34,8 +34,8 @@ pub(crate) struct FarthestSolutions {
     count: usize,
     /// the extreme solution by seed among those in typed columns, for each kind of word
     words: [Vec<Option<i64>>; 2],
-    /// The same for the other solutions: first among exact values, then among doubles and floats. Comparisons round only
-    /// between the two kinds, so the extremum of one kind cannot replace that of the other.
+    /// The same for the other solutions: first among exact values, then among doubles and floats. Comparisons round
+    /// only between the two kinds, so the extremum of one kind cannot replace that of the other.
     farthest: [Vec<Option<Datum>>; 2],
 }
 

@@ -2,9 +2,9 @@
 //! which are evaluated on whole columns.
 //!
 //! `(or (and [?p :brand "a"] [?l :mode :air]) (and [?p :brand "b"] [?l :mode :sea]))` becomes `[?p :brand ?x] [?l :mode
-//! ?y]` and an `or` of equalities. Two kinds of redundant clauses are added. The condition that the branches put on each
-//! entity alone filters it before the join. If every branch could start with an index, an `or` of those patterns keeps
-//! that plan available.
+//! ?y]` and an `or` of equalities. Two kinds of redundant clauses are added. The condition that the branches put on
+//! each entity alone filters it before the join. If every branch could start with an index, an `or` of those patterns
+//! keeps that plan available.
 //!
 //! A branch on entities that only the enclosing clauses join is a cross product on its own. There, an attribute that
 //! some branches do not read is factored out too, as a `get-else` whose default is NaN and so fails every comparison.
@@ -153,7 +153,7 @@ impl Rewriter<'_> {
         Some(())
     }
 
-    /// Binds the value of `pattern`, or NaN if there is none. The entity must be bound by the patterns that are `present`.
+    /// Binds the value of `pattern`, or NaN if there is none. A pattern that is `present` must bind the entity.
     fn optional_read(&mut self, pattern: &DataPattern, present: &[DataPattern]) -> Option<Node> {
         let e = pattern.e.filter(|e| self.optimistic && type_of(*e, present) == Some(ValueType::Ref))?;
         let ident = self.constrained_attribute(pattern)?.attribute.ident.clone();
@@ -188,7 +188,7 @@ impl Rewriter<'_> {
         Node::Or(OrNode { join: required.iter().collect(), required, gives: Vec::new(), branches, origin })
     }
 
-    /// The conditions that `branches` imply for single entities of the patterns that are `present`, if there are several.
+    /// The conditions that `branches` imply for each entity of the `present` patterns alone, if there are several.
     fn conditions_by_entity(
         &self,
         mut present: Vec<DataPattern>,

@@ -184,7 +184,7 @@ impl<'r> Analysis<'r, '_> {
         }
     }
 
-    /// The bounds that hold if those of any one of the `alternatives` do. A list of equalities is not treated as a range.
+    /// The bounds that hold if those of any one of the `alternatives` do. A list of equalities gives none.
     fn common(self, alternatives: &[Vec<ImpliedBound>]) -> Vec<ImpliedBound> {
         let mut common: Vec<ImpliedBound> = Vec::new();
         for first in alternatives.first().into_iter().flatten() {

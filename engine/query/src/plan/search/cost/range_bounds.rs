@@ -13,7 +13,7 @@ use crate::values::variable::{VarId, VarSet};
 pub(crate) type RangeBounds = FxHashMap<VarId, (Bound<VarId>, Bound<VarId>)>;
 
 /// The bounds on pattern values from comparisons with fixed variables and from prefix tests. `ends` maps each prefix to
-/// the end of its range.
+/// the end of its range. Of several bounds on one side the last is used, which the rewrites have made the tightest.
 pub(crate) fn bounds(nodes: &[Node], fixed: &VarSet, ends: &FxHashMap<VarId, VarId>) -> RangeBounds {
     let mut bounds = RangeBounds::default();
     for node in nodes {
