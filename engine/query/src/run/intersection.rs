@@ -26,7 +26,7 @@ use crate::values::datum::{Datum, DatumColumn};
 use crate::values::identify;
 use crate::values::variable::{VarId, VarSet};
 
-use adjacency::{Adjacency, Edges};
+use adjacency::{Adjacency, Edges, Span};
 use sorted_ids::RepeatedList;
 
 /// In a column of ids: a value that is not an entity id, and so has no edges.
@@ -119,10 +119,13 @@ impl IntersectJoin {
         rows: Rows<usize>,
         matches: &mut Matches,
     ) -> Result<(), Error> {
-        let (mut common, is_bulk) = (Vec::new(), rows.len() > FEW_ROWS);
-        for row in rows {
+        // Finding all lists first lets their cache misses overlap.
+        let spans = self.sides.iter().zip(&keys.ids).map(|(lists, ids)| lists.spans(&ids[rows.clone()]));
+        let spans: SmallVec<[Vec<Option<Span>>; 3]> = spans.collect();
+        let mut common = Vec::new();
+        for (at, row) in rows.enumerate() {
             common.clear();
-            let work = match self.intersect_loaded(keys, row, is_bulk, &mut common) {
+            let work = match self.intersect_loaded(keys, row, |side| spans[side][at], &mut common) {
                 Some(work) => work,
                 None => self.intersect_with_seeks(run, keys, row, &mut common)?,
             };
@@ -137,24 +140,27 @@ impl IntersectJoin {
         &mut self,
         keys: &BatchKeys<'_>,
         row: usize,
-        is_bulk: bool,
+        span: impl Fn(usize) -> Option<Span>,
         common: &mut Vec<u64>,
     ) -> Option<usize> {
-        let (range, key) = (keys.range(row), keys.ids[keys.steady][row]);
-        let whole = self.sides[keys.steady].list(key)?;
-        let mut others: SmallVec<[&[u64]; 3]> = SmallVec::new();
-        for (side, lists) in self.sides.iter().enumerate().filter(|(side, _)| *side != keys.steady) {
-            others.push(sorted_ids::within(lists.list(keys.ids[side][row])?, &range));
+        let (range, sides) = (keys.range(row), &self.sides[..]);
+        let list = |side: usize| span(side).map(|span| sides[side].at(span));
+        let others = (0..sides.len()).filter(|side| *side != keys.steady);
+        let mut shortest: Option<(usize, &[u64])> = None;
+        for side in others.clone() {
+            let part = sorted_ids::within(list(side)?, &range);
+            shortest = shortest.filter(|(_, known)| known.len() <= part.len()).or(Some((side, part)));
         }
-        others.sort_unstable_by_key(|list| list.len());
-        let (shortest, rest) = others.split_first()?;
-        let steady = sorted_ids::within(whole, &range);
+        let ((first, shortest), whole) = (shortest?, list(keys.steady)?);
+        let (steady, ids) = (sorted_ids::within(whole, &range), &keys.ids[keys.steady]);
         let work = steady.len().min(shortest.len());
-        match is_bulk && self.repeated.is_marked((keys.steady, key), whole, work) {
+        match ids.len() > FEW_ROWS && self.repeated.is_marked((keys.steady, ids[row]), whole, work) {
             true => self.repeated.intersect(steady, shortest, common),
             false => sorted_ids::intersect(steady, shortest, common),
         }
-        rest.iter().for_each(|list| sorted_ids::retain(common, list));
+        for side in others.filter(|side| *side != first) {
+            sorted_ids::retain(common, list(side)?);
+        }
         Some(work)
     }
 
@@ -217,6 +223,13 @@ impl<'f> BatchKeys<'f> {
     /// The ids that the variable may have in `row`. A bound that is not an integer is left to the later predicates.
     #[inline]
     fn range(&self, row: usize) -> Rows<u64> {
+        match self.bounds {
+            (Bound::Unbounded, Bound::Unbounded) => 0..u64::MAX,
+            _ => self.bounded_range(row),
+        }
+    }
+
+    fn bounded_range(&self, row: usize) -> Rows<u64> {
         let id = |col: &FrameColumn, offset: i64| {
             col.get_ref(row)?.as_integer().map(|bound| bound.saturating_add(offset).max(0) as u64)
         };
@@ -239,8 +252,11 @@ impl Matches {
     #[inline]
     fn add(&mut self, run: Execution<'_, '_>, row: usize, common: &[u64], work: usize) -> Result<(), Error> {
         let common = if self.once { &common[..common.len().min(1)] } else { common };
-        self.rows.extend(std::iter::repeat_n(row as u32, common.len()));
-        self.ids.extend_from_slice(common);
+        // Most rows have few matches, for which a loop is faster than a bulk copy.
+        for &id in common {
+            self.rows.push(row as u32);
+            self.ids.push(id);
+        }
         self.work += work;
         if self.work < BULK {
             return Ok(());

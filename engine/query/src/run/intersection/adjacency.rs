@@ -30,7 +30,7 @@ const SCANNED_KEYS: usize = 2;
 /// The number of lists that one lookup reads, between two budget checks.
 const PROBED_KEYS: usize = 512;
 /// The whole attribute is read once this fraction of its cost has been spent.
-const WHOLE_AFTER: usize = 4;
+const WHOLE_AFTER: usize = 2;
 /// The approximate size of a list in bytes, excluding its entries.
 const LIST_BYTES: usize = 32;
 
@@ -44,6 +44,9 @@ pub(super) struct Edges {
     /// true if they lead from the entity to the value
     pub forward: bool,
 }
+
+/// The start and the end of a list among the neighbors of all lists.
+pub(super) type Span = (usize, usize);
 
 /// The lists of [`Edges`] that one operator has read.
 pub(super) struct Adjacency {
@@ -94,14 +97,35 @@ impl Adjacency {
         self.whole.is_none() && self.cached.starts.is_empty()
     }
 
+    /// The location of the list of each of `keys`, if it is in memory. They are valid until the next `prepare`.
+    pub(super) fn spans(&self, keys: &[u64]) -> Vec<Option<Span>> {
+        let mut spans = Vec::with_capacity(keys.len());
+        for same in keys.chunk_by(|x, y| x == y) {
+            let span = self.span(same[0]);
+            same.iter().for_each(|_| spans.push(span));
+        }
+        spans
+    }
+
+    /// The list at `span`.
+    #[inline]
+    pub(super) fn at(&self, (start, end): Span) -> &[u64] {
+        &self.whole.as_deref().unwrap_or(&self.cached).neighbors[start..end]
+    }
+
+    #[inline]
+    fn span(&self, key: u64) -> Option<Span> {
+        match &self.whole {
+            _ if key >= NO_ENTITY => (key == NO_ENTITY).then_some((0, 0)),
+            Some(whole) => Some(whole.span(key).unwrap_or_default()),
+            None => self.cached.span(key),
+        }
+    }
+
     /// The neighbors of `key`, ascending, if they are in memory.
     #[inline]
-    pub(super) fn list(&self, key: u64) -> Option<&[u64]> {
-        match &self.whole {
-            _ if key >= NO_ENTITY => (key == NO_ENTITY).then_some(&[][..]),
-            Some(whole) => Some(whole.get(key).unwrap_or_default()),
-            None => self.cached.get(key),
-        }
+    fn list(&self, key: u64) -> Option<&[u64]> {
+        self.span(key).map(|span| self.at(span))
     }
 
     /// The length of the list of `key`, which must have been prepared.
@@ -123,7 +147,8 @@ impl Adjacency {
         }
         let mut previous = NO_ENTITY;
         let keys = keys.filter(|key| std::mem::replace(&mut previous, *key) != *key && *key < NO_ENTITY);
-        let is_missing = |key: &u64| self.cached.get(*key).is_none() && !self.deferred.contains_key(key);
+        let is_missing =
+            |key: &u64| self.cached.numbers.get(*key).is_none() && !self.deferred.contains_key(key);
         let mut missing: Vec<u64> = keys.filter(is_missing).collect();
         missing.sort_unstable();
         missing.dedup();
@@ -133,6 +158,9 @@ impl Adjacency {
         }
         if missing.len() <= COUNTED_KEYS {
             self.defer_long(run, &mut missing)?;
+        }
+        if let (Some(&first), Some(&last)) = (missing.first(), missing.last()) {
+            self.cached.numbers.expect(first, last, missing.len());
         }
         missing.chunks(PROBED_KEYS).try_for_each(|keys| self.read(run, keys))
     }
@@ -206,7 +234,10 @@ impl Adjacency {
         } else {
             for &key in keys {
                 self.cached.open(key);
-                self.cached.scan(run, self.edges, Some(key))?;
+                self.edges.scan(run, Some(key), |_, neighbors| {
+                    self.cached.neighbors.extend_from_slice(neighbors);
+                    true
+                })?;
             }
         }
         self.spent += self.cached.neighbors.len() - before;
@@ -241,46 +272,42 @@ impl AdjacencyLists {
     /// Reads all of about `size` edges; `None` if they do not fit in memory.
     fn whole(run: Execution<'_, '_>, edges: Edges, size: usize) -> Result<Option<AdjacencyLists>, Error> {
         let mut lists = AdjacencyLists { neighbors: Vec::with_capacity(size), ..AdjacencyLists::default() };
-        Ok(lists.scan(run, edges, None)?.then_some(lists))
+        let mut keys: Vec<u64> = Vec::new();
+        let fits = edges.scan(run, None, |owners, neighbors| {
+            let mut start = lists.neighbors.len();
+            for same in owners.chunk_by(|x, y| x == y) {
+                if keys.last() != same.first() {
+                    keys.push(same[0]);
+                    lists.starts.push(start);
+                }
+                start += same.len();
+            }
+            lists.neighbors.extend_from_slice(neighbors);
+            run.budget.may_keep(lists.bytes())
+        })?;
+        if !fits {
+            return Ok(None);
+        }
+        // Numbering all keys at once sizes the map once.
+        lists.numbers.number(&keys, |key| key, &mut vec![0; keys.len()]);
+        Ok(Some(lists))
     }
 
     #[inline]
-    fn get(&self, key: u64) -> Option<&[u64]> {
+    fn span(&self, key: u64) -> Option<Span> {
         let number = self.numbers.get(key)? as usize;
         let end = self.starts.get(number + 1).copied().unwrap_or(self.neighbors.len());
-        Some(&self.neighbors[self.starts[number]..end])
+        Some((self.starts[number], end))
     }
 
     fn bytes(&self) -> usize {
         self.starts.len() * LIST_BYTES + self.neighbors.len() * size_of::<u64>()
     }
 
-    /// Starts the list of `key`, unless it is the last list already.
+    /// Starts the list of `key`, which must be missing.
     fn open(&mut self, key: u64) {
-        if self.numbers.insert(key).1 {
-            self.starts.push(self.neighbors.len());
-        }
-    }
-
-    /// Appends the list of `key`, or all lists. Returns false if it stopped because all lists do not fit in memory.
-    fn scan(&mut self, run: Execution<'_, '_>, edges: Edges, key: Option<u64>) -> Result<bool, Error> {
-        let mut scan = edges.database(run)?.scan(&edges.range(key), Columns::E.with(Columns::V));
-        let mut batch = Batch::new(Some(ValueType::Ref));
-        while scan.next(&mut batch)? {
-            let (entities, values) = (&batch.e[..], refs(&batch.v)?);
-            let (keys, mut neighbors) = if edges.forward { (entities, values) } else { (values, entities) };
-            for same in keys.chunk_by(|x, y| x == y) {
-                self.open(same[0]);
-                self.neighbors.extend_from_slice(&neighbors[..same.len()]);
-                neighbors = &neighbors[same.len()..];
-            }
-            run.budget.read(batch.rows);
-            run.budget.check()?;
-            if key.is_none() && !run.budget.may_keep(self.bytes()) {
-                return Ok(false);
-            }
-        }
-        Ok(true)
+        self.numbers.insert(key);
+        self.starts.push(self.neighbors.len());
     }
 
     /// Appends the lists of the ascending `keys`.
@@ -323,6 +350,28 @@ impl Edges {
             true => Range::prefix(Index::Aevt, Key { e: key, a, v: None }),
             false => Range::prefix(Index::Avet, Key { e: None, a, v: key.map(Value::Ref) }),
         }
+    }
+
+    /// Passes the edges of `key`, or all edges, to `take` as batches of keys and neighbors. Stops and returns false if
+    /// `take` returns false.
+    fn scan(
+        self,
+        run: Execution<'_, '_>,
+        key: Option<u64>,
+        mut take: impl FnMut(&[u64], &[u64]) -> bool,
+    ) -> Result<bool, Error> {
+        let mut scan = self.database(run)?.scan(&self.range(key), Columns::E.with(Columns::V));
+        let mut batch = Batch::new(Some(ValueType::Ref));
+        while scan.next(&mut batch)? {
+            run.budget.read(batch.rows);
+            run.budget.check()?;
+            let (entities, values) = (&batch.e[..], refs(&batch.v)?);
+            let (keys, neighbors) = if self.forward { (entities, values) } else { (values, entities) };
+            if !take(keys, neighbors) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Tests one edge in the index. O(log n).

@@ -60,15 +60,16 @@ impl RepeatedList {
         if other.len() > part.len() * BITMAP_RATIO {
             return intersect(part, other, common);
         }
-        let (first, mut count) = (self.marked[0], 0);
-        common.resize(other.len(), 0);
-        for &id in other {
-            let bit = id.wrapping_sub(first);
-            let word = self.bits.get((bit / 64) as usize).copied().unwrap_or(0);
-            common[count] = id;
-            count += (word >> (bit % 64) & 1) as usize;
+        let (first, bits) = (self.marked[0], &self.bits[..]);
+        let is_set = |bit: u64| bits.get((bit / 64) as usize).map_or(0, |word| word >> (bit % 64) & 1);
+        for chunk in other.chunks(64) {
+            let mut found: u64 =
+                chunk.iter().rev().fold(0, |found, id| found << 1 | is_set(id.wrapping_sub(first)));
+            while found != 0 {
+                common.push(chunk[found.trailing_zeros() as usize]);
+                found &= found - 1;
+            }
         }
-        common.truncate(count);
     }
 }
 
