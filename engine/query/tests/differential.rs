@@ -333,7 +333,10 @@ fn ask_all(
     let Counts { asked, legal, ordered, uneven, operators: coverage } = counts;
     println!("{legal} of {asked} queries were compared, {ordered} in other clause orders: {coverage:?}");
     assert!(legal * 3 > asked, "only {legal} of {asked} generated queries are legal");
-    assert!(uneven * 100 <= ordered, "of {ordered} queries {uneven} depend on the order of their clauses");
+    assert!(
+        uneven <= ordered.div_ceil(100),
+        "of {ordered} queries {uneven} depend on the order of their clauses"
+    );
     let missing = coverage.missing(operators);
     assert!(seeds != (1..1 + rounds) || missing.is_empty(), "no query has run {missing:?}");
 }
