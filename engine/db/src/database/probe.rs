@@ -1,5 +1,6 @@
 //! Batched lookups: many keys of one attribute in one forward pass. Joins are built on these.
 
+mod patch;
 mod run;
 mod source;
 mod tree;
@@ -32,9 +33,6 @@ use tree::TreeSource;
 
 /// Up to this many keys are looked up in EAVT, where an entity's other attributes are in the same leaf.
 const FEW_KEYS: usize = 2;
-
-/// The results of several sources.
-type Parts = SmallVec<[PackedProbe; 4]>;
 
 impl Db {
     /// Returns the values of `a` for each of `entities` (ascending), in value order. One forward pass: O(log distance)
@@ -106,8 +104,8 @@ impl Db {
         }
     }
 
-    /// Looks up the keys in each simple source independently, in one tight pass, and merges the results. Only keys that
-    /// have rows in a source that is not simple are resolved individually.
+    /// Looks up the keys in the trees or the fold, and applies each run to the result. Only keys that have rows in a
+    /// source that is not simple are resolved individually.
     fn probe(
         &self,
         index: Index,
@@ -120,7 +118,7 @@ impl Db {
             BestSource::Whole(whole) => return Ok(self.probe_whole(&whole, a, keys, with_t)),
             BestSource::Patched(usable, entry) => {
                 entry.warm(keys.len() * SOURCE_ROWS);
-                return self.probe_fold(usable, a, keys, window, with_t);
+                return Ok(self.probe_fold(usable, a, keys, window, with_t));
             }
             BestSource::Several(fold) => fold,
         };
@@ -139,16 +137,19 @@ impl Db {
         touched.sort_unstable();
         touched.dedup();
         let (rest, numbers) = keys.without(&touched);
-        let mut parts = self.probe_simple(a, None, &sources, &rest, with_t)?;
-        parts.iter_mut().for_each(|part| part.renumber(numbers.as_deref()));
-        if !touched.is_empty() {
-            let keys = keys.select(&touched);
-            let mut sources = self.probe_sources(index, a, window, 0);
-            let mut part = self.probe_each(a, &mut sources, &keys, window, with_t)?;
-            part.renumber(Some(&touched));
-            parts.push(part);
+        let mut found = self.probe_trees(a, &sources, &rest, with_t)?;
+        for source in sources.iter().filter(|source| source.is_simple()) {
+            if let ProbeSource::SortedRun(run) = source {
+                found = run.apply(found, &rest, with_t, || self.no_probe(a));
+            }
         }
-        Ok(merged(parts, self.no_probe(a)))
+        if touched.is_empty() {
+            return Ok(found);
+        }
+        found.renumber(numbers.as_deref());
+        let mut others = self.probe_each(a, &mut sources, &keys.select(&touched), window, with_t)?;
+        others.renumber(Some(&touched));
+        Ok(found.patched(&self.no_probe(a), others))
     }
 
     /// Looks up the keys in a fold and in the changes since.
@@ -159,53 +160,44 @@ impl Db {
         keys: &LookupKeys<'_>,
         window: &Window,
         with_t: bool,
-    ) -> Result<PackedProbe> {
+    ) -> PackedProbe {
+        let found = self.probe_whole(&WholeAttribute::Fold(fold), a, keys, with_t);
         let layer = &*self.sources.committed().layer;
-        let changes = changes.and_then(|(run, span)| RunSource::open(layer, &run, span, a.0, window, 0));
-        let (fold, changes) = (WholeAttribute::Fold(fold), changes.map(ProbeSource::SortedRun));
-        let parts = self.probe_simple(a, Some(&fold), changes.as_slice(), keys, with_t)?;
-        Ok(merged(parts, self.no_probe(a)))
+        match changes.and_then(|(run, span)| RunSource::open(layer, &run, span, a.0, window, 0)) {
+            Some(run) => run.apply(found, keys, with_t, || self.no_probe(a)),
+            None => found,
+        }
     }
 
-    /// Looks up the keys in `fold` and in the simple `sources`, and removes from each result what the others retract.
-    fn probe_simple(
+    /// Looks up the keys in the simple trees among `sources`, and removes the facts that newer levels retract.
+    fn probe_trees(
         &self,
         a: AttrId,
-        fold: Option<&WholeAttribute>,
         sources: &[ProbeSource<'_>],
         keys: &LookupKeys<'_>,
         with_t: bool,
-    ) -> Result<Parts> {
-        // Each source that may have a key, with those keys and their indexes unless they are all of `keys`.
-        let mut sought: SmallVec<[_; 4]> = SmallVec::new();
-        for source in sources.iter().filter(|source| source.is_simple()) {
-            let numbers = source.candidates(keys);
-            if numbers.as_ref().is_none_or(|numbers| !numbers.is_empty()) {
-                sought.push((source, numbers.as_deref().map(|numbers| keys.select(numbers)), numbers));
-            }
-        }
+    ) -> Result<PackedProbe> {
+        let trees = sources.iter().filter_map(|source| match source {
+            ProbeSource::Tree(tree) if tree.simple => Some(tree),
+            _ => None,
+        });
         let mut endings = Vec::new();
-        for (source, some, numbers) in sought.iter().filter(|(source, ..)| source.closes()) {
+        for tree in trees.clone().filter(|tree| tree.closes) {
             let mut facts = EndedFacts::new(self.sources.value_type(a));
-            let mut found = source.ended_facts(some.as_ref().unwrap_or(keys), &mut facts)?;
-            renumber(&mut found, numbers.as_deref());
+            let found = tree.ended_facts(keys, &mut facts)?;
             endings.extend((!found.is_empty()).then_some((facts, found)));
         }
-        let needs_t = with_t || !endings.is_empty();
-        let mut parts: Parts = fold.iter().map(|fold| self.probe_whole(fold, a, keys, needs_t)).collect();
-        for (source, some, numbers) in &sought {
+        let mut all = self.no_probe(a);
+        for tree in trees {
             let mut part = self.no_probe(a);
-            source.find_all(some.as_ref().unwrap_or(keys), needs_t, &mut part)?;
-            part.renumber(numbers.as_deref());
-            parts.push(part);
-        }
-        for part in parts.iter_mut().filter(|part| !part.input.is_empty()) {
-            endings.iter().for_each(|(facts, keys)| facts.take_from(keys, part));
+            tree.find_all(keys, with_t || !endings.is_empty(), &mut part)?;
+            endings.iter().for_each(|(facts, keys)| facts.take_from(keys, &mut part));
             if !with_t {
                 part.t.clear();
             }
+            all = all.patched(&self.no_probe(a), part);
         }
-        Ok(parts)
+        Ok(all)
     }
 
     fn probe_whole(
@@ -261,6 +253,7 @@ impl Db {
         Ok(())
     }
 
+    /// The runs from oldest to newest, and then the trees.
     fn probe_sources(
         &self,
         index: Index,
@@ -272,8 +265,10 @@ impl Db {
         for held in &self.sources.layers {
             let Some(span) = LayerWindow::of(window, held) else { continue };
             let levels = held.layer.sorted_runs(index, held.end);
-            let runs =
-                levels.runs().filter_map(|run| RunSource::open(&held.layer, run, span, a.0, window, keys));
+            let runs = levels
+                .runs()
+                .rev()
+                .filter_map(|run| RunSource::open(&held.layer, run, span, a.0, window, keys));
             // The bootstrap datoms are also in the trees, so duplicates must be resolved.
             let twice = held.upto == 0 && self.base().is_some();
             sources.extend(runs.map(|run| ProbeSource::SortedRun(run.or_twice(twice))));
@@ -281,13 +276,6 @@ impl Db {
         let trees = self.sources.trees(index, window).into_iter();
         sources.extend(trees.map(|(tree, role)| ProbeSource::Tree(TreeSource::open(tree, role, a, window))));
         sources
-    }
-}
-
-/// Maps indexes into a subset of the keys back to indexes into all keys.
-fn renumber(indexes: &mut [u32], subset: Option<&[u32]>) {
-    if let Some(subset) = subset {
-        indexes.iter_mut().for_each(|index| *index = subset[*index as usize]);
     }
 }
 
@@ -352,32 +340,6 @@ fn net(window: &Window, marks: impl Iterator<Item = FactEvent>) -> Option<u64> {
     marks.first().map(|mark| mark.t)
 }
 
-/// Merges the disjoint results of several sources, ordered by key, then by value or entity.
-fn merged(mut parts: Parts, nothing: PackedProbe) -> PackedProbe {
-    parts.retain(|part| !part.input.is_empty());
-    if parts.len() < 2 {
-        return parts.pop().unwrap_or(nothing);
-    }
-    let mut all = nothing;
-    all.input.reserve(parts.iter().map(|part| part.input.len()).sum());
-    // The unfinished parts with their next rows, smallest first.
-    let mut heads: SmallVec<[(&PackedProbe, usize); 6]> = parts.iter().map(|part| (part, 0)).collect();
-    heads.sort_by(|x, y| x.0.cmp_row(x.1, *y));
-    while let [(part, at), others @ ..] = &mut heads[..] {
-        let end = others.first().map_or(part.input.len(), |next| part.before(*at, *next));
-        all.extend(part, *at..end);
-        *at = end;
-        if *at == part.input.len() {
-            heads.remove(0);
-            continue;
-        }
-        let head = (*part, *at);
-        let behind = others.iter().take_while(|other| other.0.cmp_row(other.1, head).is_lt()).count();
-        heads[..=behind].rotate_left(1);
-    }
-    all
-}
-
 impl PackedProbe {
     /// Compares row `i` with a row of another source: by key, then by value or entity.
     fn cmp_row(&self, i: usize, (other, j): (&PackedProbe, usize)) -> Ordering {
@@ -423,8 +385,11 @@ impl PackedProbe {
         }
     }
 
+    /// Maps indexes into a subset of the keys back to indexes into all keys.
     fn renumber(&mut self, numbers: Option<&[u32]>) {
-        renumber(&mut self.input, numbers);
+        if let Some(numbers) = numbers {
+            self.input.iter_mut().for_each(|number| *number = numbers[*number as usize]);
+        }
     }
 
     pub(super) fn push_value(&mut self, input: usize, v: ValueRef<'_>, t: u64, with_t: bool) {

@@ -9,6 +9,7 @@ use super::event::Event;
 use super::run::SortedRun;
 use crate::attribute_columns::{AttributeColumns, AttributeValues, LayerWindow};
 use crate::datoms::column::{Column, TextColumn};
+use crate::datoms::order::Index;
 use crate::datoms::packed_column::PackedColumn;
 use crate::datoms::value::{ValueRef, ValueType};
 
@@ -52,7 +53,7 @@ pub(crate) fn lines_of(
     let all = kept.len() == rows.len();
     let ended_facts = match closed.is_empty() {
         true => None,
-        false => Some(Box::new(closing(&event, &closed)?)),
+        false => Some(Box::new(closing(&event, &closed, run.index)?)),
     };
     Some(AttributeColumns {
         first,
@@ -67,16 +68,23 @@ pub(crate) fn lines_of(
 }
 
 /// Builds the ended facts from the rows that retract facts of older sources, each with its retraction t.
-fn closing<'e>(event: &impl Fn(usize) -> &'e Event, closed: &[(u32, u32)]) -> Option<AttributeColumns> {
+fn closing<'e>(
+    event: &impl Fn(usize) -> &'e Event,
+    closed: &[(u32, u32)],
+    index: Index,
+) -> Option<AttributeColumns> {
     let of = |(row, _): &(u32, u32)| event(*row as usize);
     let a = closed.first().map_or(0, |row| of(row).a());
+    let e: Box<[u64]> = closed.iter().map(|row| of(row).e).collect();
+    let mut values = AttributeValues::new(a, 0..closed.len(), column(closed.iter().map(of))?);
+    values.make_shortcuts(&e, index);
     Some(AttributeColumns {
         first: 0,
         rows: Some(closed.iter().map(|(row, _)| *row).collect()),
-        e: closed.iter().map(|row| of(row).e).collect(),
+        e,
         t: closed.iter().map(|(_, t)| *t).collect(),
         ended: None,
-        attributes: [AttributeValues::new(a, 0..closed.len(), column(closed.iter().map(of))?)].into(),
+        attributes: [values].into(),
         closes_from: u32::MAX,
         ended_facts: None,
     })
@@ -223,7 +231,6 @@ mod tests {
     use crate::attribute_columns::{LayerWindow, VisibleRows};
     use crate::datoms::datom::Datom;
     use crate::datoms::id::{AttrId, EntityId, T};
-    use crate::datoms::order::Index;
     use crate::datoms::value::Value;
 
     fn run(facts: &[(u64, i64, u32, bool)]) -> (Events, SortedRun) {

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::source::{LookupKey, LookupKeys, find_lines};
-use crate::attribute_columns::{EndedFacts, FactEvent, LayerWindow, Window};
+use crate::attribute_columns::{FactEvent, LayerWindow, VisibleRows, Window};
 use crate::datoms::gallop::{gallop, search};
 use crate::datoms::range::PackedProbe;
 use crate::datoms::value::ValueRef;
@@ -32,7 +32,7 @@ pub(super) struct RunSource<'a> {
     /// the facts that it finds are visible unless another source retracts them
     pub(super) simple: bool,
     /// it may retract facts of older sources
-    pub(super) closes: bool,
+    closes: bool,
     a: u32,
 }
 
@@ -65,8 +65,32 @@ impl<'a> RunSource<'a> {
         RunSource { simple: self.simple && !twice, ..self }
     }
 
+    /// Applies the run, which must be simple, to `older`, the facts of `keys` in all older sources. `empty` creates a
+    /// result without rows.
+    pub(super) fn apply(
+        &self,
+        older: PackedProbe,
+        keys: &LookupKeys<'_>,
+        with_t: bool,
+        empty: impl Fn() -> PackedProbe,
+    ) -> PackedProbe {
+        let numbers = self.candidates(keys);
+        if numbers.as_ref().is_some_and(Vec::is_empty) {
+            return older;
+        }
+        let some = numbers.as_deref().map(|numbers| keys.select(numbers));
+        let (keys, mut ended, mut added) = (some.as_ref().unwrap_or(keys), empty(), empty());
+        if self.closes && !older.input.is_empty() {
+            self.find_ended(keys, &mut ended);
+            ended.renumber(numbers.as_deref());
+        }
+        self.find_visible(keys, with_t, &mut added);
+        added.renumber(numbers.as_deref());
+        older.patched(&ended, added)
+    }
+
     /// The indexes of the keys that the run may have; `None` if it is better to look up all of them.
-    pub(super) fn candidates(&self, keys: &LookupKeys<'_>) -> Option<Vec<u32>> {
+    fn candidates(&self, keys: &LookupKeys<'_>) -> Option<Vec<u32>> {
         let (first, last) = (self.event(self.at), self.event(self.end - 1));
         // A recent run often has only new entities or late instants.
         let start = gallop(0..keys.len(), |key| order(first, &keys.wanted(key)).is_gt());
@@ -90,48 +114,40 @@ impl<'a> RunSource<'a> {
         (passed.len() < keys.len()).then_some(passed)
     }
 
-    /// Collects the facts of `keys` that the run retracts in older sources, and returns the key index of each.
-    pub(super) fn ended_facts(&self, keys: &LookupKeys<'_>, facts: &mut EndedFacts) -> Vec<u32> {
-        let (mut found, base) = (Vec::new(), self.layer.t_offset);
+    /// Appends the facts of `keys` that the run retracts in older sources.
+    fn find_ended(&self, keys: &LookupKeys<'_>, probe: &mut PackedProbe) {
         let Some(seen) = self.run.ready(self.a, &self.span) else {
-            self.each_key(keys, |key, rows| {
+            return self.each_key(keys, |key, rows| {
                 self.run.ended_facts(self.layer.events(), rows, |event, t| {
                     if t <= self.span.hi {
-                        facts.push(event.e, event.v(), base + u64::from(t));
-                        found.push(key as u32);
+                        self.push(keys, key, event, false, probe);
                     }
                 });
             });
-            return found;
         };
-        let Some((lines, of)) = seen.ended_facts(self.a) else { return found };
-        let hit = |key: u32, line: u32| {
-            let (line, at) = (line as usize, of.at.start + line as usize);
-            if lines.t[at] <= self.span.hi {
-                let t = base + u64::from(lines.t[at]);
-                facts.push_with(lines.e[at], |values| values.extend_range(&of.values, line..line + 1), t);
-                found.push(key);
-            }
-        };
-        match keys {
-            LookupKeys::Entities(keys) => of.find_entities(&lines.e, keys, hit),
-            LookupKeys::Values(keys) => of.find_values(keys, 0..keys.len(), hit),
+        if let Some((lines, of)) = seen.ended_facts(self.a) {
+            let part = (self.span.hi < self.run.t_max).then_some(LayerWindow { lo: 0, ..self.span });
+            find_lines(VisibleRows { lines, part }, of, 0, keys, 0..keys.len(), false, probe);
         }
-        found
     }
 
     /// Appends the facts of `keys` that are visible unless a newer source retracts them.
-    pub(super) fn find_all(&self, keys: &LookupKeys<'_>, with_t: bool, probe: &mut PackedProbe) {
+    fn find_visible(&self, keys: &LookupKeys<'_>, with_t: bool, probe: &mut PackedProbe) {
         let Some(seen) = self.run.ready(self.a, &self.span) else {
             return self.each_key(keys, |key, rows| {
-                self.run.visible_facts(self.layer.events(), rows, &self.span, |event| match keys {
-                    LookupKeys::Entities(_) => probe.push_value(key, event.v(), self.t(event), with_t),
-                    LookupKeys::Values(_) => probe.push_entity(key, event.e, self.t(event), with_t),
-                });
+                let push = |event: &Event| self.push(keys, key, event, with_t, probe);
+                self.run.visible_facts(self.layer.events(), rows, &self.span, push);
             });
         };
         if let Some(of) = seen.lines.of(self.a) {
             find_lines(seen, of, self.layer.t_offset, keys, 0..keys.len(), with_t, probe);
+        }
+    }
+
+    fn push(&self, keys: &LookupKeys<'_>, key: usize, event: &Event, with_t: bool, probe: &mut PackedProbe) {
+        match keys {
+            LookupKeys::Entities(_) => probe.push_value(key, event.v(), self.t(event), with_t),
+            LookupKeys::Values(_) => probe.push_entity(key, event.e, self.t(event), with_t),
         }
     }
 

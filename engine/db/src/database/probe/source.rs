@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 use super::run::RunSource;
 use super::tree::TreeSource;
 use crate::Result;
-use crate::attribute_columns::{AttributeValues, EndedFacts, FactEvent, FactHistory, VisibleRows, within};
+use crate::attribute_columns::{AttributeValues, FactEvent, FactHistory, VisibleRows, within};
 use crate::datoms::column::Column;
 use crate::datoms::range::PackedProbe;
 use crate::datoms::value::{Value, ValueRef};
@@ -131,48 +131,6 @@ impl<'a> ProbeSource<'a> {
             ProbeSource::SortedRun(run) => run.simple,
             ProbeSource::Tree(tree) => tree.simple,
         }
-    }
-
-    /// The indexes of the keys that this source may have; `None` for all of them.
-    pub(super) fn candidates(&self, keys: &LookupKeys<'_>) -> Option<Vec<u32>> {
-        match self {
-            ProbeSource::SortedRun(run) => run.candidates(keys),
-            ProbeSource::Tree(_) => None,
-        }
-    }
-
-    /// True if this source, which must be simple, may retract facts of other sources.
-    pub(super) fn closes(&self) -> bool {
-        match self {
-            ProbeSource::SortedRun(run) => run.closes,
-            ProbeSource::Tree(tree) => tree.closes,
-        }
-    }
-
-    /// Collects the facts of `keys` that a simple source retracts in older sources, and returns the key index of each.
-    pub(super) fn ended_facts(
-        &self,
-        keys: &LookupKeys<'_>,
-        ended_facts: &mut EndedFacts,
-    ) -> Result<Vec<u32>> {
-        match self {
-            ProbeSource::SortedRun(run) => Ok(run.ended_facts(keys, ended_facts)),
-            ProbeSource::Tree(tree) => tree.ended_facts(keys, ended_facts),
-        }
-    }
-
-    /// Looks up all keys in a simple source that has not been advanced yet.
-    pub(super) fn find_all(
-        &self,
-        keys: &LookupKeys<'_>,
-        with_t: bool,
-        probe: &mut PackedProbe,
-    ) -> Result<()> {
-        match self {
-            ProbeSource::SortedRun(run) => run.find_all(keys, with_t, probe),
-            ProbeSource::Tree(tree) => tree.find_all(keys, with_t, probe)?,
-        }
-        Ok(())
     }
 
     /// Emits row `i` of the current key.
