@@ -55,6 +55,7 @@ impl<'a> VariableNames<'a> {
             Some(Fixed::Typed(given, _) | Fixed::Identifier(given, _)) => return self.of(*given),
             Some(Fixed::Computed(at)) => match &self.logic.computed[*at] {
                 Computed::Operand(_, given) => return self.of(*given),
+                Computed::Literal(value) => return annals_db::form::form(value).to_string(),
                 Computed::Head(tuple) => return format!("(first {})", self.of(*tuple)),
                 Computed::Weakest(Side::Upper, limits) | Computed::Tightest(Side::Lower, limits) => {
                     return format!("(max {})", self.all(limits.iter().copied()).join(" "));

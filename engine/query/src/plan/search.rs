@@ -55,6 +55,8 @@ pub(crate) struct Search<'s, 'a> {
     pub width: u32,
     /// the number of steps allocated
     pub steps: usize,
+    /// the number of batches for which the pipeline that is being planned runs
+    pub batches: f64,
     /// picks at random, for tests
     pub dice: Option<SeededChoices>,
 }
@@ -153,7 +155,8 @@ pub(crate) fn plan(
         _ => None,
     });
     let ends = ends.collect();
-    let mut search = Search { statistics, fixed, ends, width: logic.width as u32, steps: 0, dice };
+    let mut search =
+        Search { statistics, fixed, ends, width: logic.width as u32, steps: 0, batches: 1.0, dice };
     let bounds = cost::bounds(&logic.main, &search.fixed, &search.ends);
     let (seeds, lead) = (Seeds::unit(), wanted.filter(|order| !order.compared).map(|order| order.lead));
     let input = SearchInput {

@@ -219,7 +219,8 @@ impl<'a> Rows<'a> {
                         self.state = self.after_sorted()?;
                         continue;
                     }
-                    let take = order.len().min(*at + CHUNK);
+                    let wanted = usize::try_from(self.skip.saturating_add(self.left)).unwrap_or(usize::MAX);
+                    let take = order.len().min(*at + CHUNK.min(wanted));
                     let picked = &order[*at..take];
                     let cols: Vec<DatumColumn> = cols.iter().map(|col| pick(col, picked)).collect();
                     let rows = picked.len();

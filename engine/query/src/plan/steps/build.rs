@@ -341,7 +341,7 @@ impl Search<'_, '_> {
 
     /// The estimated seed count of a nested pipeline: the distinct values of `join`.
     fn seeds(&mut self, join: &[VarId], at: &PipelineDraft<'_>) -> Result<f64, Error> {
-        let mut rows = at.rows;
+        let mut rows = at.rows * self.batches;
         if let [key] = join {
             for node in &at.done {
                 rows = rows.min(self.statistics.values_of(node, *key)?);

@@ -68,7 +68,13 @@ impl Distinctness {
                     _ => self.rule(call.vars(), binding.vars()),
                 }
             }
-            Node::Rows(_) | Node::Or(_) | Node::Rule(_) | Node::Table(_) => self.all.join(&node.vars()),
+            Node::Rows(input) => {
+                self.all.extend(input.vars());
+                for (slot, _, resolved) in &input.resolved {
+                    input.slots[*slot].into_iter().for_each(|given| self.rule([given], [*resolved]));
+                }
+            }
+            Node::Or(_) | Node::Rule(_) | Node::Table(_) => self.all.join(&node.vars()),
         }
     }
 

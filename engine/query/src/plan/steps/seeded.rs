@@ -30,7 +30,9 @@ impl Search<'_, '_> {
         out: &VarSet,
     ) -> Result<Pipeline, Error> {
         let seeds = Seeds::rows(bound, keys.min(BATCH_ROWS as f64));
+        let outer = std::mem::replace(&mut self.batches, keys / seeds.rows);
         let from_keys = self.pipeline(nodes, seeds.clone(), out)?;
+        self.batches = outer;
         let cost = from_keys.cost * keys / seeds.rows;
         let most = match &mut self.dice {
             Some(dice) => [0.0, f64::INFINITY][dice.roll(2)],
