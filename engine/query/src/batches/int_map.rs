@@ -86,15 +86,15 @@ impl IntMap {
     pub(crate) fn number<K: Copy>(
         &mut self,
         keys: &[K],
-        word: impl Fn(K) -> u64,
+        word: impl Fn(K) -> u64 + Copy,
         numbers: &mut [u32],
     ) -> u32 {
-        let mut done = self.number_placed(keys, &word, numbers);
+        let mut done = self.number_placed(keys, word, numbers);
         if done < keys.len() {
             let words = keys[done..].iter().map(|key| word(*key));
             let (least, most) = words.fold((u64::MAX, 0), |(least, most), x| (least.min(x), most.max(x)));
             self.expect(least, most, keys.len());
-            done += self.number_placed(&keys[done..], &word, &mut numbers[done..]);
+            done += self.number_placed(&keys[done..], word, &mut numbers[done..]);
         }
         let rest = keys[done..].iter().map(|key| word(*key)).zip(&mut numbers[done..]);
         if rest.len() < MIN_DENSE || self.len > 1 << (RECENT_BITS - 2) {

@@ -30,7 +30,8 @@ pub(crate) fn insert(
 ) -> Result<(), Error> {
     for from in (0..rows).step_by(KEYS) {
         let to = rows.min(from + KEYS);
-        table.insert(cols, from..to, &mut each);
+        #[allow(clippy::redundant_closure, reason = "a call through `&mut each` is not always inlined")]
+        table.insert(cols, from..to, |row, id, is_new| each(row, id, is_new));
         if to - from == KEYS {
             check(KEYS)?;
         }

@@ -383,10 +383,10 @@ impl Sorter<'_> {
     fn sort_slice(
         &self,
         order: &mut [(u64, u32)],
-        compare: impl Fn(&(u64, u32), &(u64, u32)) -> Ordering,
+        compare: impl Fn(&(u64, u32), &(u64, u32)) -> Ordering + Copy,
     ) -> Result<(), Error> {
         for chunk in order.chunks_mut(BULK) {
-            chunk.sort_by(&compare);
+            chunk.sort_by(compare);
             if chunk.len() == BULK {
                 (self.check)(BULK)?;
             }

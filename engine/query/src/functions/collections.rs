@@ -112,6 +112,13 @@ pub(super) fn get(args: &[Datum]) -> CallResult {
 }
 
 pub(super) fn get_in(args: &[Datum]) -> CallResult {
+    if let (Datum::Value(tuple), Datum::Value(Value::Tuple(path))) = (&args[0], &args[1])
+        && let Some(found) = in_tuples(tuple, path)
+    {
+        return Ok(
+            found.map_or_else(|| args.get(2).cloned().unwrap_or(Datum::Nil), |found| found.clone().into())
+        );
+    }
     let path = items("get-in", &args[1])?;
     let mut inside = args[0].clone();
     for key in &path {
@@ -119,6 +126,16 @@ pub(super) fn get_in(args: &[Datum]) -> CallResult {
         inside = found;
     }
     Ok(inside)
+}
+
+/// The value at `path`, if any, found without copies. `None` unless the path consists of indexes into nested tuples.
+fn in_tuples<'v>(mut inside: &'v Value, path: &[Option<Value>]) -> Option<Option<&'v Value>> {
+    for key in path {
+        let (Value::Tuple(slots), Some(Value::Long(at))) = (inside, key) else { return None };
+        let Some(slot) = slots.get(usize::try_from(*at).ok()?) else { return Some(None) };
+        inside = slot.as_ref()?;
+    }
+    Some(Some(inside))
 }
 
 pub(super) fn contains(args: &[Datum]) -> CallResult {

@@ -52,25 +52,16 @@ pub(super) fn of_integers<T: Copy>(
     Some(lanes.iter().map(|lanes| lanes.iter().sum()).collect())
 }
 
-/// The wrapping sums of both `parts` for each of `groups` groups.
-pub(super) fn of_pairs(parts: &[[i64; 2]], ids: &[u32], groups: usize) -> Vec<[i64; 2]> {
+/// The wrapping sums of `highs` and of `lows` for each of `groups` groups.
+pub(super) fn of_pairs(highs: &[i64], lows: &[i64], ids: &[u32], groups: usize) -> Vec<[i64; 2]> {
     #[inline]
     fn plus(x: [i64; 2], y: [i64; 2]) -> [i64; 2] {
         [x[0].wrapping_add(y[0]), x[1].wrapping_add(y[1])]
     }
-    let (mut lanes, mut done) = (vec![[[0; 2]; LANES]; groups], 0);
-    while let (Some(parts), Some(ids)) =
-        (parts[done..].first_chunk::<LANES>(), ids[done..].first_chunk::<LANES>())
-    {
-        for lane in 0..LANES {
-            let sum = &mut lanes[ids[lane] as usize][lane];
-            *sum = plus(*sum, parts[lane]);
-        }
-        done += LANES;
-    }
-    for (parts, group) in parts[done..].iter().zip(&ids[done..]) {
-        let sum = &mut lanes[*group as usize][0];
-        *sum = plus(*sum, *parts);
+    let (mut lanes, highs, lows) = (vec![[[0; 2]; LANES]; groups], &highs[..ids.len()], &lows[..ids.len()]);
+    for row in 0..ids.len() {
+        let sum = &mut lanes[ids[row] as usize][row % LANES];
+        *sum = plus(*sum, [highs[row], lows[row]]);
     }
     lanes.iter().map(|lanes| lanes.iter().fold([0; 2], |sum, lane| plus(sum, *lane))).collect()
 }

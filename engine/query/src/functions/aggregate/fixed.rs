@@ -74,12 +74,13 @@ impl FixedPoint {
                 vec![[highs, lows]]
             } else {
                 // Splitting vectorizes only in a loop of its own.
-                let mut parts = vec![[0; 2]; some.len()];
-                for (row, x) in some.iter().enumerate() {
-                    let (high, low, error) = split(*x);
-                    (parts[row], lost) = ([high, low], lost | error);
+                let (mut highs, mut lows) = (vec![0; some.len()], vec![0; some.len()]);
+                let (highs, lows) = (&mut highs[..some.len()], &mut lows[..some.len()]);
+                for row in 0..some.len() {
+                    let (high, low, error) = split(some[row]);
+                    (highs[row], lows[row], lost) = (high, low, lost | error);
                 }
-                batch_sums::of_pairs(&parts, ids, groups)
+                batch_sums::of_pairs(highs, lows, ids, groups)
             };
             for (total, [high, low]) in totals.iter_mut().zip(sums) {
                 *total = total.checked_add((i128::from(high) << BITS) + i128::from(low))?;

@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 
 use annals_db::Column;
 
+use super::batch_sums::are_few;
 use super::grouped::GroupedRows;
 use crate::batches::frame::FrameColumn::{self, Data, Decimals};
 use crate::values::compare::{compare, compare_doubles, compare_values};
@@ -67,6 +68,14 @@ fn improve_words<T: Copy>(
     rows: GroupedRows<'_>,
     is_better: impl Fn(T, T) -> bool,
 ) {
+    // With many groups, a new extreme is common and a branch would be mispredicted.
+    if !are_few(best.len(), values.len()) {
+        for (x, group) in values.iter().zip(rows.ids) {
+            let best = &mut best[*group as usize];
+            *best = [*best, *x][usize::from(is_better(*x, *best))];
+        }
+        return;
+    }
     for (x, group) in values.iter().zip(rows.ids) {
         let best = &mut best[*group as usize];
         if is_better(*x, *best) {

@@ -26,7 +26,9 @@ pub(super) fn medians(
         FrameColumn::Data(DatumColumn::Stored(Column::Long(x))) => {
             rows.medians(x, |x| x, i64::cmp, Value::Long)?
         }
-        FrameColumn::Data(DatumColumn::Stored(Column::Double(x))) if !x.iter().any(|x| x.is_nan()) => {
+        FrameColumn::Data(DatumColumn::Stored(Column::Double(x)))
+            if !x.iter().fold(false, |any, x| any | x.is_nan()) =>
+        {
             let key = |x: f64| flip_negative(x.to_bits() as i64);
             rows.medians(x, key, i64::cmp, |key| Value::Double(f64::from_bits(flip_negative(key) as u64)))?
         }
@@ -59,7 +61,7 @@ impl Rows<'_> {
         &self,
         values: &[T],
         key: impl Fn(T) -> K,
-        order: impl Fn(&K, &K) -> Ordering,
+        order: impl Fn(&K, &K) -> Ordering + Copy,
         value: impl Fn(K) -> Value,
     ) -> Result<Vec<Datum>, Error> {
         let mut keys = vec![K::default(); values.len()];
@@ -81,7 +83,7 @@ impl Rows<'_> {
             let group = &mut keys[std::mem::replace(&mut start, end)..end];
             let len = group.len();
             (self.check)(len)?;
-            let (less, middle, _) = group.select_nth_unstable_by(len / 2, &order);
+            let (less, middle, _) = group.select_nth_unstable_by(len / 2, order);
             match len.is_multiple_of(2).then(|| less.iter().max_by(|x, y| order(x, y))).flatten() {
                 Some(before) => between(&value(*before).into(), &value(*middle).into()),
                 None => Ok(value(*middle).into()),

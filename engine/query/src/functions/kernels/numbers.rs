@@ -114,13 +114,13 @@ fn ordered<T: Copy, K: PartialOrd>(
     comparison: Comparison,
     x: &Lane<'_, T>,
     y: &Lane<'_, T>,
-    key: impl Fn(T) -> K,
+    key: impl Fn(T) -> K + Copy,
 ) -> Option<Lane<'static, bool>> {
     let (less, more) =
         if let Comparison::Less | Comparison::LessOrEqual = comparison { (x, y) } else { (y, x) };
     match comparison {
-        Comparison::Less | Comparison::Greater => less.test(more, |less, more| key(less) < key(more)),
-        _ => less.test(more, |less, more| key(less) <= key(more)),
+        Comparison::Less | Comparison::Greater => less.test(more, move |less, more| key(less) < key(more)),
+        _ => less.test(more, move |less, more| key(less) <= key(more)),
     }
 }
 
@@ -283,8 +283,8 @@ impl<T: Copy> Lane<'_, T> {
     /// As [`Lane::zip`], for a test that cannot fail. With a constant operand, the loop contains only the test.
     fn test(&self, other: &Lane<'_, T>, holds: impl Fn(T, T) -> bool) -> Option<Lane<'static, bool>> {
         match (self, other) {
-            (Lane::Rows(x), &Lane::One(y)) => Some(Lane::Rows(x.iter().map(move |x| holds(*x, y)).collect())),
-            (&Lane::One(x), Lane::Rows(y)) => Some(Lane::Rows(y.iter().map(move |y| holds(x, *y)).collect())),
+            (Lane::Rows(x), &Lane::One(y)) => Some(truths(x, move |x| holds(x, y))),
+            (&Lane::One(x), Lane::Rows(y)) => Some(truths(y, move |y| holds(x, y))),
             _ => self.zip(other, |x, y| Some(holds(x, y))),
         }
     }
@@ -295,6 +295,24 @@ impl<T: Copy> Lane<'_, T> {
             Lane::One(one) => vec![one; rows],
         }
     }
+}
+
+/// Tests `all` in blocks of a fixed size, which are unrolled and vectorized.
+#[inline(never)]
+fn truths<T: Copy>(all: &[T], holds: impl Fn(T) -> bool) -> Lane<'static, bool> {
+    const BLOCK: usize = 16;
+    let mut truths = vec![false; all.len()];
+    let ((blocks, rest), (outs, last)) = (all.as_chunks::<BLOCK>(), truths.as_chunks_mut::<BLOCK>());
+    for (out, block) in outs.iter_mut().zip(blocks) {
+        let block = *block;
+        for at in 0..BLOCK {
+            out[at] = holds(block[at]);
+        }
+    }
+    for (out, x) in last.iter_mut().zip(rest) {
+        *out = holds(*x);
+    }
+    Lane::Rows(truths.into())
 }
 
 /// All results, or `None` if one is missing. There is no early exit, so that the loop can vectorize.

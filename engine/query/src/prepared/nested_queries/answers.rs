@@ -188,9 +188,16 @@ fn values(
         return ranges.map(answer).map(|answer| Datum::from_edn(&answer)).collect();
     }
     let cell = |row: usize| found.cols[0].get(row);
-    let cells = |row: usize| Datum::vector(found.cols.iter().map(|col| col.get(row)).collect());
+    let is_stored = found.cols.iter().all(|col| !matches!(col, FrameColumn::Data(DatumColumn::Any(_))));
+    let tuple =
+        |row: usize| Value::Tuple(found.cols.iter().map(|col| col.get(row).value().cloned()).collect());
+    let cells = |row: usize| match is_stored {
+        true => Datum::Value(tuple(row)),
+        false => Datum::vector(found.cols.iter().map(|col| col.get(row)).collect()),
+    };
     let answer = |mut rows: Range<usize>| match query.find.shape {
         FindShape::Relation if query.is_set() && !query.aggregates() => Datum::set(rows.map(cells).collect()),
+        FindShape::Relation if is_stored => Value::Tuple(rows.map(|row| Some(tuple(row))).collect()).into(),
         FindShape::Relation => Datum::vector(rows.map(cells).collect()),
         FindShape::Collection => Datum::vector(rows.map(cell).collect()),
         FindShape::Tuple => rows.next().map_or(Datum::Nil, cells),
