@@ -36,6 +36,8 @@ use crate::datoms::value::{Value, ValueRef, ValueType};
 
 /// The maximum number of rows in a leaf.
 pub const MAX_LEAF_ROWS: usize = 8192;
+/// The number of leaves that a lookup loads at a time.
+pub(crate) const LEAF_GROUP: usize = 16;
 
 /// Rows of one index, column-wise.
 #[derive(Debug)]

@@ -14,7 +14,7 @@ use super::Segment;
 use super::boundary::Boundary;
 use super::hash::Hash;
 use super::inner::{Entry, Span};
-use super::leaf::Leaf;
+use super::leaf::{LEAF_GROUP, Leaf};
 use super::port::SegmentPort;
 use super::sep::{Edge, Sep};
 use super::zone::Zone;
@@ -27,9 +27,6 @@ use crate::datoms::range::{Key, Range};
 
 /// Maximum tree height. With 512 children per node, no tree reaches it.
 const MAX_HEIGHT: u8 = 8;
-
-/// The number of leaves that a lookup loads at a time.
-pub(crate) const LEAF_GROUP: usize = 16;
 
 /// A weak reference to a leaf, valid while others hold the leaf. It saves a cache lookup by hash, and its lock.
 #[derive(Default)]

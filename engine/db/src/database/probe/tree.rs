@@ -17,8 +17,8 @@ use crate::datoms::value::{ValueRef, ValueType};
 use crate::scan::tree::TreeRole;
 use crate::segment::boundary::Boundary;
 use crate::segment::key_index::IntegerKey;
+use crate::segment::leaf::LEAF_GROUP;
 use crate::segment::selection::Selection;
-use crate::segment::tree::LEAF_GROUP;
 use crate::segment::{Leaf, Tree};
 
 /// With up to this many keys in a leaf, each is found by binary search instead of from the previous one.

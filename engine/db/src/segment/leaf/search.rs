@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::ops::Range as Rows;
 use std::sync::Arc;
 
-use super::{AttrStream, Leaf};
+use super::{AttrStream, LEAF_GROUP, Leaf, RowPlaces};
 use crate::datoms::datom::DatomRef;
 use crate::datoms::gallop::{gallop, search, seek};
 use crate::datoms::id::{AttrId, EntityId};
@@ -16,7 +16,6 @@ use crate::segment::key_index::{IntegerKey, KeyIndex};
 use crate::segment::packed::PackedIntegers;
 use crate::segment::selection::Selection;
 use crate::segment::sep::Edge;
-use crate::segment::tree::LEAF_GROUP;
 
 /// The integers by which some rows of a leaf are sorted, with their index.
 pub(crate) struct SortedKeys<'a> {
@@ -98,6 +97,13 @@ impl Leaf {
     pub fn rows(&self, range: &Range) -> Rows<usize> {
         debug_assert_eq!(range.index, self.index);
         let (start, end) = Edge::of(range);
+        if let (Some(start @ Edge { after: false, .. }), Some(Edge { key, after: true })) = (&start, &end) {
+            // Keys are equal if their values are identical, whatever their scale.
+            let boundary = start.boundary(self.index);
+            if boundary.ignores_scale() && start.key == *key {
+                return self.prefix_rows(None, &boundary);
+            }
+        }
         let start = start.map_or(0, |edge| self.position(&edge));
         let end = end.map_or(self.len, |edge| self.rows_before(Some(start), &edge.boundary(self.index)));
         start..end.max(start)
@@ -134,17 +140,14 @@ impl Leaf {
         }
     }
 
-    /// The rows that can have the prefix of `boundary`, and whether all of them do. Does not search.
+    /// The rows that can have the prefix of `boundary`, and whether all of them do. Compares no values.
     #[inline]
     fn candidates(&self, boundary: &Boundary<'_>) -> (Rows<usize>, bool) {
         let Boundary { e, a, v, .. } = *boundary;
         if self.index == Index::Eavt {
-            return match (e, &self.entities) {
-                (Some(e), Some(index)) => {
-                    (SortedKeys { index, column: &self.e, first_row: 0 }.rows(e), a.is_none())
-                }
-                _ => (0..self.len, e.is_none()),
-            };
+            let (Some(e), Some(index)) = (e, &self.entities) else { return (0..self.len, e.is_none()) };
+            let rows = SortedKeys { index, column: &self.e, first_row: 0 }.rows(e);
+            return a.map_or((rows.clone(), true), |a| (self.rows_with(AttrId(a), rows), v.is_none()));
         }
         let Some(a) = a.map(AttrId) else { return (0..self.len, true) };
         let (rows, all_match) = match (self.index, e, v) {
@@ -153,6 +156,16 @@ impl Leaf {
             _ => return (self.attr_rows(a), true),
         };
         rows.map_or_else(|| (self.attr_rows(a), false), |rows| (rows, all_match))
+    }
+
+    /// The rows of `a` among the rows of one entity in a leaf of EAVT.
+    fn rows_with(&self, a: AttrId, rows: Rows<usize>) -> Rows<usize> {
+        let id = |i: usize| match &self.places {
+            RowPlaces::Scattered { codes, .. } => self.ids[codes.get(i) as usize],
+            _ => self.ids[0],
+        };
+        let start = search(rows.clone(), |i| id(i) < a);
+        start..gallop(start..rows.end, |i| id(i) == a)
     }
 
     #[inline]
