@@ -1,9 +1,9 @@
 //! A read-optimized layout of one attribute: parallel arrays of entities, values and times, with directories into them.
 //!
-//! A row of these columns is called a *line*, to distinguish it from the row of the run or leaf that it was built from.
+//! A row of these columns is called a *line*, to distinguish it from the row of the run that it was built from.
 //!
-//! This layout lets the same code read novelty runs, leaves and folds. The module also determines which lines are
-//! visible in a view, and which facts of older sources have been retracted. It is not a data source: each source builds
+//! This layout lets the same code read novelty runs and folds. The module also determines which lines are
+//! visible in a view, and which facts of older sources have been retracted. It is not a data source: novelty builds
 //! columns for its frequently read attributes. No operation can fail.
 
 pub(crate) mod columns;

@@ -5,8 +5,8 @@
 //! Scans and index jobs use it. All input is validated: bytes against their hash, and fields against the available
 //! bytes. Corruption causes `DATA_LOSS`, never a panic.
 //!
-//! Reading order: [`envelope`] (the common header), [`leaf`] (datoms as columns, using `packed`, `texts` and `stream`),
-//! [`inner`] (directories), [`tree`] (an open tree) and [`port`] (the source of segments).
+//! Reading order: [`envelope`] (the common header), [`leaf`] (datoms as columns, using `packed`, `texts`, `stream` and
+//! `key_index`), [`inner`] (directories), [`tree`] (an open tree) and [`port`] (the source of segments).
 
 pub mod base;
 pub(crate) mod boundary;

@@ -16,7 +16,7 @@ use crate::datoms::order::Index;
 use crate::datoms::packed_column::PackedColumn::{self, Plain};
 use crate::datoms::value::ValueRef;
 
-/// The lines of an AEVT or AVET run or leaf, in index order. Those built from a run cover one attribute.
+/// The lines of an AEVT or AVET run or fold, in index order.
 #[derive(Debug)]
 pub(crate) struct AttributeColumns {
     /// the first source row
@@ -107,7 +107,7 @@ impl<'a> VisibleRows<'a> {
 }
 
 impl AttributeColumns {
-    /// Builds the lines of a leaf: one per row, with no retractions of facts in other sources.
+    /// Builds the lines of a fold: one per row, with no retractions of facts in other sources.
     pub(crate) fn of_columns(
         e: Box<[u64]>,
         t: Box<[u32]>,

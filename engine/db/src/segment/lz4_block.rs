@@ -5,7 +5,7 @@
 //!                the literals
 //!             2  the distance back to the match
 //! ```
-//! The last sequence ends after its literals. Columns of numbers compress to sequences of a few bytes each, so these are
+//! The last sequence ends after its literals. Columns of numbers compress to sequences of a few bytes, so these are
 //! copied as whole chunks of a fixed size, and the next sequence overwrites the surplus.
 
 /// The number of bytes that are copied at a time.

@@ -26,7 +26,7 @@ pub trait SegmentPort: Send + Sync {
     /// engine does not call this: a cache observes a leaf with [`super::Leaf::on_growth`].
     fn grown(&self, _hash: &Hash) {}
 
-    /// A number that a cache changes when it needs to know which segments are still in use. A tree holds weak references
+    /// A number that a cache changes to learn which segments are still in use. A tree holds weak references
     /// to its leaves, and requests a leaf again on its first use in each epoch.
     fn epoch(&self) -> u32 {
         0

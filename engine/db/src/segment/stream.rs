@@ -6,7 +6,8 @@
 //!    the stream: packed column | 4, 8 or 16 bytes per row | texts | one value after the other
 //! ```
 //! Booleans, longs, refs and instants are packed; floats 4, doubles 8, uuids 16 bytes; keywords, symbols, strings, uris
-//! and bytes are texts; the others, and streams of several types, are encoded and decoded once at load.
+//! and bytes are texts; the others, and streams of several types, are encoded, and decoded once at load. Decimals that
+//! fit in a word are then packed again.
 
 use std::cmp::Ordering;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! One tree of one index, opened for reading. The whole directory is in memory, and leaves are read through the port.
 //!
-//! Inner nodes are read once, when the tree is opened, and kept as a flat list of leaf entries (about 130 bytes per
+//! Inner nodes are read once, when the tree is opened, and kept as a flat list of leaf entries (about 230 bytes per
 //! leaf of 8,192 datoms), so that every descent is one binary search, in a dense array of abbreviated separators.
 //! Clones share the list.
 
@@ -260,7 +260,7 @@ impl Tree {
         self.leaf_from(0, &edge.boundary(self.index))
     }
 
-    /// The first leaf that can hold rows after `boundary`, or `from` if that is greater. `from` must be a leaf, or zero.
+    /// The first leaf that can hold rows after `boundary`, or `from` if that is greater. `from` is a leaf, or zero.
     #[inline(always)]
     pub(crate) fn leaf_from(&self, from: usize, boundary: &Boundary<'_>) -> usize {
         let (keys, key) = (&*self.directory.sort_keys, boundary.sort_key());

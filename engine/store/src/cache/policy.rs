@@ -5,7 +5,7 @@
 //!
 //! - An entry that is new to a full cache is on probation until it has been used repeatedly. Such entries displace at
 //!   most half of the cache, so one large scan cannot empty it.
-//! - An entry that returns is protected if its previous use is more recent than that of the oldest protected entry, so a
+//! - An entry that returns is protected if its previous use is later than that of the oldest protected entry, so a
 //!   new working set replaces an old one.
 //! - Otherwise, the working set is larger than the cache. The entry only passes through a small part of the cache, and
 //!   a repeated scan keeps finding the rest.
@@ -15,7 +15,7 @@ use std::hash::Hash;
 
 /// Protected entries leave one part in this many of the capacity to those on probation.
 const RESERVED_PARTS: u64 = 16;
-/// The number of hits after which an entry is protected. The first may be that of the reader that it was prefetched for.
+/// The number of hits after which an entry is protected. The first may only follow a prefetch.
 const HITS_TO_PROTECT: u8 = 2;
 /// The minimum number of evicted entries that are remembered.
 const MIN_REMEMBERED: usize = 1024;
