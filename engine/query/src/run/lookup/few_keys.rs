@@ -105,7 +105,7 @@ fn sought(
     let sought = SoughtKeys { index, ty, keys, rows: frame.rows, out };
     let found = match db.is_restricted() {
         true => db.dense_unchecked(index, a.id, |dense, restriction| sought.seek(dense, Some(restriction))),
-        false => db.dense(index, a.id, |dense| sought.seek(dense, None)),
+        false => db.dense_by_key(index, a.id, |dense| sought.seek(dense, None)),
     };
     found.unwrap_or_else(|| sought.probe(db, a))
 }
