@@ -20,6 +20,9 @@ use crate::values::identify;
 pub(super) const MANY_KEYS: usize = 256;
 /// The number of rows that can be loaded into a table in the time of one scattered lookup.
 const ROWS_PER_KEY: usize = 8;
+/// The same if the attribute is small enough for its index to stay in the CPU caches.
+const CACHED_ROWS_PER_KEY: usize = 2;
+const CACHED_ROWS: usize = 1 << 14;
 /// Ascending keys that are more rows apart than this miss the CPU caches as unordered keys do.
 const SPARSE_ROWS: f64 = 32.0;
 /// An attribute with fewer rows has so few leaves that large batches save nothing.
@@ -97,7 +100,7 @@ impl SharedLookup {
             && progress.table.is_none()
             && run.budget.may_keep(rows.saturating_mul(table::row_bytes(db, attribute, request)))
         {
-            let enough = rows.div_ceil(ROWS_PER_KEY);
+            let enough = rows.div_ceil(if rows < CACHED_ROWS { CACHED_ROWS_PER_KEY } else { ROWS_PER_KEY });
             if progress.scattered.max(batch.expected) < enough {
                 useful_rows = enough - progress.scattered;
             } else {
