@@ -430,8 +430,9 @@ fn selected_in_groups(truths: &[bool]) -> Vec<u32> {
     let (groups, rest) = truths.as_chunks::<8>();
     let (mut rows, mut count) = (vec![0; truths.len()], 0);
     for (group, first) in groups.iter().zip((0u32..).step_by(8)) {
+        let byte = |i: usize| u64::from(group[i]) << (8 * i);
+        let bytes = byte(0) | byte(1) | byte(2) | byte(3) | byte(4) | byte(5) | byte(6) | byte(7);
         // The products collect the low bits of the eight bytes, and their sum, in the highest byte.
-        let bytes = u64::from_le_bytes(group.map(u8::from));
         let bits = bytes.wrapping_mul(0x0102_0408_1020_4080) >> 56;
         for (row, position) in rows[count..count + 8].iter_mut().zip(&POSITIONS[bits as usize]) {
             *row = first + position;
