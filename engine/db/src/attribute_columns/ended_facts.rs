@@ -40,12 +40,6 @@ impl EndedFacts {
         EndedFacts { e: self.e[first..].to_vec(), v, t: self.t[first..].to_vec() }
     }
 
-    pub(crate) fn push(&mut self, e: u64, v: crate::ValueRef<'_>, t: u64) {
-        self.e.push(e);
-        self.v.push(v);
-        self.t.push(t);
-    }
-
     /// Like [`EndedFacts::push`], for a value that is in a column: `append` copies it.
     pub(crate) fn push_with(&mut self, e: u64, append: impl FnOnce(&mut PackedColumn), t: u64) {
         self.e.push(e);
