@@ -10,7 +10,7 @@ mod words;
 use std::hash::{Hash, Hasher};
 use std::ops::Range;
 
-use annals_db::{Column, Decimal, ValueRef};
+use annals_db::{Column, Decimal, TextColumn, ValueRef};
 use annals_edn::Error;
 use rustc_hash::FxHasher;
 
@@ -24,6 +24,9 @@ use words::{WordType, words};
 
 /// No such key.
 pub(crate) const NONE: u32 = u32::MAX;
+
+/// A table with more hashed keys than this does not fit in the faster CPU caches.
+const CACHED_KEYS: u32 = 1 << 13;
 
 /// Distinct keys, each with an id from 0.
 #[derive(Clone, Debug)]
@@ -217,11 +220,20 @@ impl KeyTable {
         mut each: impl FnMut(usize, u32, bool),
     ) {
         let (KeyForm::Any(table, keys), len) = (&mut self.form, &mut self.len) else { return };
+        let is_large = *len > CACHED_KEYS;
+        if is_large {
+            cols.iter().filter_map(|col| texts(col)).for_each(|texts| prefetch(texts, rows.clone()));
+        }
         let hashes = hash_rows(cols, rows.clone());
+        let known = if is_large { likely_ids(table, keys, cols, rows.start, &hashes) } else { Vec::new() };
         table.expect(rows.len());
         // New keys are compared in the input columns, and copied in one batch at the end.
         let (held, mut new) = (*len, Vec::new());
-        for (row, hash) in rows.zip(hashes) {
+        for (at, (row, hash)) in rows.zip(hashes).enumerate() {
+            if let Some(id) = known.get(at).filter(|id| **id != NONE) {
+                each(row, *id, false);
+                continue;
+            }
             let is = |&(h, id): &(u64, u32)| {
                 h == hash
                     && match id.checked_sub(held) {
@@ -378,6 +390,33 @@ impl RowGroups {
     }
 }
 
+/// The id of each row from `first` on, or [`NONE`] if it is absent or shares its hash with another key. Probing and
+/// comparing in separate loops lets the cache misses of many rows overlap.
+fn likely_ids(
+    table: &ShardedTable<(u64, u32)>,
+    keys: &[FrameColumn],
+    cols: &[&FrameColumn],
+    first: usize,
+    hashes: &[u64],
+) -> Vec<u32> {
+    let probe = |hash: &u64| table.find(*hash, |item| item.0 == *hash).map_or(NONE, |(_, id)| id);
+    let mut ids: Vec<u32> = hashes.iter().map(probe).collect();
+    for held in keys.iter().filter_map(texts) {
+        prefetch(held, ids.iter().filter(|id| **id != NONE).map(|id| *id as usize));
+    }
+    for (row, id) in (first..).zip(&mut ids) {
+        if *id != NONE && !same(keys, *id as usize, cols, row) {
+            *id = NONE;
+        }
+    }
+    ids
+}
+
+/// Loads the start of each string into the CPU cache, in a loop whose loads do not wait for each other.
+fn prefetch(texts: &TextColumn, rows: impl Iterator<Item = usize>) {
+    std::hint::black_box(rows.fold(0, |bits, row| bits ^ texts.bytes(row).first().copied().unwrap_or(0)));
+}
+
 /// True when a row of `cols` holds the key of number `id`.
 fn same(keys: &[FrameColumn], id: usize, cols: &[&FrameColumn], row: usize) -> bool {
     keys.iter().zip(cols).all(|(key, col)| identical(key, id, col, row))
@@ -391,7 +430,8 @@ pub(crate) fn identical(x: &FrameColumn, i: usize, y: &FrameColumn, j: usize) ->
     if let (FrameColumn::Data(DatumColumn::Stored(x)), FrameColumn::Data(DatumColumn::Stored(y))) = (x, y)
         && let (Column::String(x), Column::String(y)) | (Column::Keyword(x), Column::Keyword(y)) = (x, y)
     {
-        return x.bytes(i) == y.bytes(j);
+        let (x, y) = (x.bytes(i), y.bytes(j));
+        return std::ptr::eq(x, y) || x == y;
     }
     match (x.get_ref(i), y.get_ref(j)) {
         (Some(x), Some(y)) => x.identical(&y),

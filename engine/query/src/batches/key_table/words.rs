@@ -78,6 +78,18 @@ mod tests {
     use crate::values::datum::{Datum, DatumColumn};
 
     #[test]
+    fn a_large_table_of_strings_finds_its_keys_again() {
+        let mut table = KeyTable::new(1);
+        for (round, count) in [10_000, 12_000].into_iter().enumerate() {
+            let names = (0..count).map(|number| Datum::text(&format!("name {number}"))).collect();
+            let col = FrameColumn::Data(DatumColumn::from_data(names));
+            table.insert(&[&col], 0..count, |row, id, is_new| {
+                assert_eq!((id as usize, is_new), (row, round == 0 || row >= 10_000));
+            });
+        }
+    }
+
+    #[test]
     fn keys_keep_their_numbers_when_the_type_of_column_changes() {
         let mut seed = 38;
         let mut next = move |bound: u64| split_mix::next(&mut seed) % bound;
