@@ -19,7 +19,6 @@ pub mod leaf;
 pub(crate) mod leaf_writer;
 pub mod log_leaf;
 pub mod log_tree;
-mod lz4_block;
 pub(crate) mod packed;
 pub mod port;
 pub mod root;
