@@ -165,10 +165,13 @@ fn rewrites_preserve_results_and_errors() {
     let (mut state, mut with_rows, mut failed) = (38, 0, 0);
     for clauses in keysets.chain(others) {
         let rewritten = prepared(&query(&clauses), &arguments(&databases[0], "0 0"));
-        for round in 0..40 {
-            // Half of the rounds use only longs, for which the assumptions of the rewrites hold.
-            let choices = if round % 4 < 2 { 6 } else { INPUTS.len() };
-            let [a, b] = [(); 2].map(|()| INPUTS[split_mix::next(&mut state) as usize % choices]);
+        for round in 0..2 * INPUTS.len() {
+            // The first rounds try every input as `?a`. The others use only longs, as the rewrites assume.
+            let mut pick = |choices: usize| INPUTS[split_mix::next(&mut state) as usize % choices];
+            let (a, b) = match INPUTS.get(round) {
+                Some(a) => (*a, pick(INPUTS.len())),
+                None => (pick(6), pick(6)),
+            };
             let plain = format!("[:find ?i :in $ [?a ...] [?b ...] :where {clauses}]");
             let outcome =
                 |rows: Result<Vec<Vec<Datum>>, annals_edn::Error>| rows.map_err(|error| error.code());

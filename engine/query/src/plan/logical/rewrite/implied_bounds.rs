@@ -32,8 +32,8 @@ struct ImpliedBound {
 #[derive(Clone, Debug, PartialEq)]
 enum Limit {
     Var(VarId),
-    /// the first slot of a fixed tuple
-    Head(VarId),
+    /// the first slot of a fixed tuple, and the type that it must have
+    Head(VarId, Option<ValueType>),
     /// the instant at a fixed number of milliseconds
     Instant(VarId),
     /// the weakest of fixed limits, none of which is NaN
@@ -94,7 +94,11 @@ impl Rewriter<'_> {
     fn limit(&mut self, side: Side, limit: &Limit) -> VarId {
         match limit {
             Limit::Var(var) => *var,
-            Limit::Head(tuple) => self.computed(Computed::Head(*tuple)),
+            Limit::Head(tuple, ty) => {
+                let head = self.computed(Computed::Head(*tuple));
+                self.logic.assumed_types.extend(ty.map(|ty| (head, ty)));
+                head
+            }
             Limit::Instant(millis) => {
                 let function = Function::resolve(&Symbol::new("java.util.Date."), 1).expect("it is built in");
                 self.computed(Computed::Call(added_call(
@@ -281,11 +285,17 @@ impl<'r> Analysis<'r, '_> {
 
     /// The bound on the first slot of `x`, if that is a computed tuple.
     fn of_tuple(self, x: VarId, comparison: Comparison, y: VarId) -> Option<ImpliedBound> {
-        // Inside a tuple, NaN is greater than every number.
-        let var = self.head(x).filter(|var| side(comparison) == Side::Upper || self.is_never_nan(*var))?;
-        let limit = match self.rewriter.fixed.has(y) {
-            true => Limit::Head(y),
-            false => Limit::Var(self.head(y).filter(|head| self.is_never_nan(*head))?),
+        let var = self.head(x)?;
+        let limit = match (self.is_never_nan(var), self.rewriter.fixed.has(y)) {
+            (true, true) => Limit::Head(y, None),
+            (true, false) => Limit::Var(self.head(y).filter(|head| self.is_never_nan(*head))?),
+            // Inside a tuple, NaN is above every number, so only a number as the upper limit rejects it.
+            (false, true)
+                if side(comparison) == Side::Upper && type_of(var, self.scope) == Some(ValueType::Double) =>
+            {
+                Limit::Head(y, Some(ValueType::Double))
+            }
+            (false, _) => return None,
         };
         Some(ImpliedBound { strict: false, ..ImpliedBound::new(var, comparison, limit, Basis::Inference) })
     }
