@@ -33,9 +33,6 @@ pub struct DecimalColumn {
 type BoxedRows = OnceLock<Box<[Value]>>;
 
 impl Decimal {
-    /// The number of low bits of a word that hold the scale.
-    pub(crate) const SCALE_BITS: u32 = SCALE_BITS;
-
     /// The inverse of [`Decimal::word`].
     #[inline]
     pub(crate) fn from_word(word: i64) -> Decimal {

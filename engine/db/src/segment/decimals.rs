@@ -20,10 +20,7 @@ type BoxedGroup = OnceLock<Box<[Value]>>;
 /// Decimals that each fit in a word.
 #[derive(Debug)]
 pub(crate) struct PackedDecimals {
-    /// The word of a decimal is `number << shift | scale`. If the scales differ, both are zero.
-    numbers: PackedIntegers,
-    shift: u32,
-    scale: i64,
+    words: PackedIntegers,
     len: usize,
     /// the values that [`PackedDecimals::borrow`] returns references to
     boxed: OnceLock<Box<[BoxedGroup]>>,
@@ -32,13 +29,9 @@ pub(crate) struct PackedDecimals {
 
 impl PackedDecimals {
     pub(crate) fn new(decimals: &[Decimal]) -> PackedDecimals {
-        let (shift, scale) =
-            Decimal::common_scale(decimals).map_or((0, 0), |scale| (Decimal::SCALE_BITS, scale));
-        let numbers: Vec<i64> = decimals.iter().map(|decimal| decimal.word() >> shift).collect();
+        let words: Vec<i64> = decimals.iter().map(|decimal| decimal.word()).collect();
         PackedDecimals {
-            numbers: PackedIntegers::of(&numbers),
-            shift,
-            scale: scale.into(),
+            words: PackedIntegers::of(&words),
             len: decimals.len(),
             boxed: OnceLock::new(),
             boxed_groups: AtomicUsize::new(0),
@@ -48,13 +41,12 @@ impl PackedDecimals {
     /// Decimal `i`. O(1).
     #[inline]
     pub(crate) fn get(&self, i: usize) -> Decimal {
-        Decimal::from_word(self.numbers.get(i) << self.shift | self.scale)
+        Decimal::from_word(self.words.get(i))
     }
 
     /// Appends the decimals of `rows` to `out`.
     pub(crate) fn copy_into(&self, rows: &Selection<'_>, out: &mut Vec<Decimal>) {
-        let (shift, scale) = (self.shift, self.scale);
-        self.numbers.map_into(rows, out, move |number| Decimal::from_word(number << shift | scale));
+        self.words.copy_into(rows, out);
     }
 
     /// Decimal `i` as a value. On first access, it is boxed together with the adjacent rows, and `grown` is called if
@@ -77,6 +69,6 @@ impl PackedDecimals {
     pub(crate) fn heap_bytes(&self) -> usize {
         let groups = self.boxed_groups.load(Ordering::Relaxed).next_multiple_of(GROUPS_PER_STEP);
         let directory = self.boxed.get().map_or(0, |groups| size_of_val(&**groups));
-        self.numbers.heap_bytes() + directory + (groups * BOXED_ROWS).min(self.len) * BOXED_BYTES
+        self.words.heap_bytes() + directory + (groups * BOXED_ROWS).min(self.len) * BOXED_BYTES
     }
 }

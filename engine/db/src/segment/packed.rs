@@ -16,6 +16,7 @@ use std::ops::Range;
 use super::selection::Selection;
 use crate::Result;
 use crate::datoms::codec::{Reader, damaged};
+use crate::datoms::decimal::Decimal;
 
 /// Numbers per mini-block.
 pub(crate) const BLOCK: usize = 128;
@@ -36,6 +37,32 @@ static MASKS: [u64; 256] = {
     }
     masks
 };
+
+/// A type of 64 bits that numbers are unpacked to directly.
+pub(crate) trait Word: Copy + Default {
+    fn of(number: i64) -> Self;
+}
+
+impl Word for i64 {
+    #[inline(always)]
+    fn of(number: i64) -> i64 {
+        number
+    }
+}
+
+impl Word for u64 {
+    #[inline(always)]
+    fn of(number: i64) -> u64 {
+        number as u64
+    }
+}
+
+impl Word for Decimal {
+    #[inline(always)]
+    fn of(number: i64) -> Decimal {
+        Decimal::from_word(number)
+    }
+}
 
 /// A column of integers.
 #[derive(Debug)]
@@ -75,11 +102,14 @@ impl PackedIntegers {
     /// Calls `sink` with the numbers of `rows`, in order, one mini-block at a time. Under 0.5 ns per number.
     #[inline]
     pub(crate) fn chunks(&self, rows: Range<usize>, mut sink: impl FnMut(&[i64])) {
-        let (mut numbers, mut row) = ([0; BLOCK], rows.start);
+        let (mut numbers, mut row) = ([0_i64; BLOCK], rows.start);
         while row < rows.end {
             let start = row % BLOCK;
             let end = BLOCK.min(start + rows.end - row);
-            self.unpack(row / BLOCK, start / GROUP..end.div_ceil(GROUP), &mut numbers);
+            self.unpack(
+                row - row % GROUP,
+                &mut numbers.as_chunks_mut().0[start / GROUP..end.div_ceil(GROUP)],
+            );
             sink(&numbers[start..end]);
             row += end - start;
         }
@@ -104,19 +134,42 @@ impl PackedIntegers {
         }
     }
 
-    /// Writes the numbers of some groups of a mini-block to their positions in `numbers`.
-    fn unpack(&self, block: usize, groups: Range<usize>, numbers: &mut [i64; BLOCK]) {
-        let out = &mut numbers.as_chunks_mut::<GROUP>().0[groups.clone()];
-        let Some(&MiniBlock { base, at, width }) = self.blocks.get(block) else {
-            return out.fill([self.constant; GROUP]);
+    /// Appends the numbers of `rows` to `out`. Whole groups are unpacked in place.
+    #[inline]
+    pub(crate) fn copy_into<T: Word>(&self, rows: &Selection<'_>, out: &mut Vec<T>) {
+        match rows {
+            Selection::Range(rows) if rows.len() >= 2 * GROUP => self.copy_range(rows.clone(), out),
+            _ => rows.map_into(out, move |row| T::of(self.get(row))),
+        }
+    }
+
+    fn copy_range<T: Word>(&self, rows: Range<usize>, out: &mut Vec<T>) {
+        let (mut row, end) = (rows.start.next_multiple_of(GROUP), rows.end - rows.end % GROUP);
+        let known = out.len();
+        out.resize(known + rows.len(), T::default());
+        let new = &mut out[known..];
+        for edge in (rows.start..row).chain(end..rows.end) {
+            new[edge - rows.start] = T::of(self.get(edge));
+        }
+        while row < end {
+            let next = end.min(row - row % BLOCK + BLOCK);
+            self.unpack(row, new[row - rows.start..next - rows.start].as_chunks_mut().0);
+            row = next;
+        }
+    }
+
+    /// Fills `out` with the groups from the one that starts at `row` on. They must be in one mini-block.
+    fn unpack<T: Word>(&self, row: usize, out: &mut [[T; GROUP]]) {
+        let Some(&MiniBlock { base, at, width }) = self.blocks.get(row / BLOCK) else {
+            return out.fill([T::of(self.constant); GROUP]);
         };
-        let bits = &self.bits[at as usize + groups.start * usize::from(width)..];
+        let bits = &self.bits[at as usize + row % BLOCK / GROUP * usize::from(width)..];
         macro_rules! by_width {
             ($($width:literal)*) => {
                 match width {
-                    0 => out.fill([base; GROUP]),
-                    $($width => unpack::<$width>(bits, base, out),)*
-                    _ => unpack::<64>(bits, base, out),
+                    0 => out.fill([T::of(base); GROUP]),
+                    $($width => unpack::<$width, T>(bits, base, out),)*
+                    _ => unpack::<64, T>(bits, base, out),
                 }
             };
         }
@@ -160,7 +213,7 @@ fn load(bits: &[u8], byte: usize) -> u64 {
 
 /// With a constant width, every offset, shift and mask within a group is a constant too.
 #[inline(never)]
-fn unpack<const WIDTH: usize>(bits: &[u8], base: i64, out: &mut [[i64; GROUP]]) {
+fn unpack<const WIDTH: usize, T: Word>(bits: &[u8], base: i64, out: &mut [[T; GROUP]]) {
     let mask = u64::MAX >> (64 - WIDTH);
     for (group, numbers) in out.iter_mut().enumerate() {
         let bits = &bits[group * WIDTH..][..WIDTH + PADDING];
@@ -168,7 +221,7 @@ fn unpack<const WIDTH: usize>(bits: &[u8], base: i64, out: &mut [[i64; GROUP]]) 
             let bit = k * WIDTH;
             // A narrow group fits in one word.
             let word = if WIDTH <= 8 { load(bits, 0) >> bit } else { load(bits, bit / 8) >> (bit % 8) };
-            *number = base.wrapping_add((word & mask) as i64);
+            *number = T::of(base.wrapping_add((word & mask) as i64));
         }
     }
 }
@@ -256,7 +309,8 @@ mod tests {
             for rows in [0..numbers.len(), numbers.len() / 3..numbers.len() * 9 / 10] {
                 let mut read = Vec::new();
                 column.map_into(&Selection::Range(rows.clone()), &mut read, |number| number);
-                assert_eq!(read, numbers[rows]);
+                column.copy_into(&Selection::Range(rows.clone()), &mut read);
+                assert_eq!(read, numbers[rows].repeat(2));
             }
         }
     }

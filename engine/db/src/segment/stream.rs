@@ -116,9 +116,9 @@ impl ValueStream {
         match (self, column) {
             (ValueStream::Boolean(x), Column::Boolean(out)) => x.map_into(rows, out, |n| n != 0),
             (ValueStream::Long(x), Column::Long(out)) | (ValueStream::Instant(x), Column::Instant(out)) => {
-                x.map_into(rows, out, |n| n);
+                x.copy_into(rows, out);
             }
-            (ValueStream::Ref(x), Column::Ref(out)) => x.map_into(rows, out, |n| n as u64),
+            (ValueStream::Ref(x), Column::Ref(out)) => x.copy_into(rows, out),
             (ValueStream::Double(x), Column::Double(out)) => rows.copy_into(x, out),
             (ValueStream::Uuid(x), Column::Uuid(out)) => rows.copy_into(x, out),
             (ValueStream::Text(ValueType::Keyword, places, text), Column::Keyword(out))

@@ -42,7 +42,7 @@ impl Leaf {
 
     /// Appends the entities of `rows`.
     pub(crate) fn entities_into(&self, rows: &Selection<'_>, out: &mut Vec<u64>) {
-        self.e.map_into(rows, out, |e| e as u64);
+        self.e.copy_into(rows, out);
     }
 
     /// Appends the values of `rows`.
@@ -57,13 +57,13 @@ impl Leaf {
 
     /// Appends the t added of `rows`.
     pub(crate) fn times_into(&self, rows: &Selection<'_>, out: &mut Vec<u64>) {
-        self.t.map_into(rows, out, |t| t as u64);
+        self.t.copy_into(rows, out);
     }
 
     /// Appends the t ended of `rows`; nothing in a current tree.
     pub fn ended_into(&self, rows: Rows<usize>, out: &mut Vec<u64>) {
         if let Some(ended) = &self.ended {
-            ended.map_into(&Selection::Range(rows), out, |t| t as u64);
+            ended.copy_into(&Selection::Range(rows), out);
         }
     }
 
