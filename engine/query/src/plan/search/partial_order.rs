@@ -121,6 +121,8 @@ pub(crate) struct SemiJoinGroup {
 
 /// The free nodes that become runnable when an order is extended.
 type FreedNodes = SmallVec<[usize; 8]>;
+/// The ways to run one node next.
+type Picks = SmallVec<[PricedPath; 4]>;
 type NodeVariables = SmallVec<[VarId; 4]>;
 
 /// The search state for the nodes of one pipeline.
@@ -132,8 +134,8 @@ pub(crate) struct OrderSearch<'n> {
     vars: Vec<NodeVariables>,
     /// by node: the variables that its value is compared with, excluding fixed ones
     limits: Vec<NodeVariables>,
-    /// sort steps are offered for any number of rows, for tests
-    sorts_always: bool,
+    /// every way is offered, whatever it costs, for tests
+    is_random: bool,
     /// the variables that each free node requires, excluding fixed ones
     needs: Vec<Option<NodeVariables>>,
     /// the estimated selectivity of each free node
@@ -170,7 +172,7 @@ struct PricedPaths {
 
 impl<'n> OrderSearch<'n> {
     /// Creates the search state for `input`.
-    pub(crate) fn new(input: SearchInput<'n>, fixed: &'n VarSet, sorts_always: bool) -> OrderSearch<'n> {
+    pub(crate) fn new(input: SearchInput<'n>, fixed: &'n VarSet, is_random: bool) -> OrderSearch<'n> {
         let SearchInput { nodes, bounds, .. } = input;
         let mut free: FxHashMap<VarId, SmallVec<[usize; 4]>> = FxHashMap::default();
         let open = |vars: VarSet| -> NodeVariables { vars.iter().filter(|var| !fixed.has(*var)).collect() };
@@ -198,7 +200,7 @@ impl<'n> OrderSearch<'n> {
             fixed,
             vars,
             limits,
-            sorts_always,
+            is_random,
             needs,
             passing,
             twins,
@@ -260,6 +262,7 @@ impl<'n> OrderSearch<'n> {
         partial: &PartialOrder,
         mut each: impl FnMut(PricedPath, OrderProgress),
     ) -> Result<(), Error> {
+        let mut picks = Picks::new();
         for node in 0..self.input.nodes.len() {
             if self.is_taken(partial, node) {
                 continue;
@@ -269,34 +272,46 @@ impl<'n> OrderSearch<'n> {
                 continue;
             }
             let freed = self.freed(partial, node);
-            for way in &self.known[node][at].ways {
-                for pick in self.picks(way, node, &partial.tally).into_iter().flatten() {
-                    let mut tally = self.added(partial.tally, &pick);
-                    for node in &freed {
-                        tally = self.added(tally, &self.free_pick(*node, &tally));
-                    }
-                    each(pick, tally);
-                    if let Some(rows) = self.ordered_rows(partial, node, &freed, &tally) {
-                        each(PricedPath { page_rows: Some(rows), ..pick }, tally.ordered(rows));
-                    }
+            picks.clear();
+            self.known[node][at]
+                .ways
+                .iter()
+                .for_each(|way| self.add_picks(&mut picks, way, node, &partial.tally));
+            for pick in &picks {
+                let mut tally = self.added(partial.tally, pick);
+                for node in &freed {
+                    tally = self.added(tally, &self.free_pick(*node, &tally));
+                }
+                each(*pick, tally);
+                if let Some(rows) = self.ordered_rows(partial, node, &freed, &tally) {
+                    each(PricedPath { page_rows: Some(rows), ..*pick }, tally.ordered(rows));
                 }
             }
         }
         Ok(())
     }
 
-    /// The ways to follow `way`: directly, and after sorting the rows by its key.
-    fn picks(&self, way: &AccessPath, node: usize, tally: &OrderProgress) -> [Option<PricedPath>; 2] {
+    /// Adds the ways to follow `way`: directly, and after sorting the rows by its key.
+    fn add_picks(&self, picks: &mut Picks, way: &AccessPath, node: usize, tally: &OrderProgress) {
         let pick = way.after(tally.rows, node, tally.run);
         if let Some(page) = self.input.page.filter(|page| page.method == PageMethod::Scan && !tally.begun) {
             let rows = page.needed(pick.rows);
             let cost = cost::SEEK + (pick.cost - cost::SEEK) * rows / pick.rows.max(FEWEST);
             let scan = PricedPath { rows, cost, page_rows: Some(rows), ..pick };
-            return [(pick.lead == Some(page.order.lead)).then_some(scan), None];
+            return picks.extend((pick.lead == Some(page.order.lead)).then_some(scan));
         }
+        // Of the picks with the same outcome, only the cheapest matters.
+        let outcome = |pick: &PricedPath| (pick.rows, pick.lead, pick.sorts);
+        let mut add = |pick: PricedPath| match picks.iter_mut().find(|known| outcome(known) == outcome(&pick))
+        {
+            Some(known) if !self.is_random => *known = if pick.cost < known.cost { pick } else { *known },
+            _ => picks.push(pick),
+        };
+        add(pick);
         // A sort would destroy the result order. Nested pipelines see too few rows at a time.
-        let may_sort = !tally.sorted && self.input.seeds.unit && way.lead != tally.run;
-        [Some(pick), way.after_sort(tally.rows, node, self.sorts_always).filter(|_| may_sort)]
+        if !tally.sorted && self.input.seeds.unit && way.lead != tally.run {
+            way.after_sort(tally.rows, node, self.is_random).into_iter().for_each(add);
+        }
     }
 
     /// The rows that an order step would pass on, if one can follow `node` and the nodes that it has `freed`.
