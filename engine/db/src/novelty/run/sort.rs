@@ -10,6 +10,9 @@ use crate::novelty::Events;
 use crate::novelty::key_filter::{KeyFilter, KeyHash};
 use crate::novelty::run_columns::net_rows;
 
+/// A filter that has to grow gets room for at most this many more events, because growing hashes every key again.
+const MAX_FILTER_HEADROOM: usize = 1 << 15;
+
 /// The properties that a run shares with its net run.
 struct Extent {
     index: Index,
@@ -82,7 +85,7 @@ fn merged_keys(events: &Events, x: &SortedRun, y: &SortedRun) -> KeyFilter {
     let rows = large.len() + small.len();
     let (mut keys, missing) = match large.keys.has_room(rows) {
         true => (KeyFilter::clone(&large.keys), &[][..]),
-        false => (KeyFilter::new(rows), &large.positions[..]),
+        false => (KeyFilter::new(rows + MAX_FILTER_HEADROOM.min(rows * 3)), &large.positions[..]),
     };
     for &at in missing.iter().chain(&small.positions) {
         keys.insert(KeyHash::of_event(x.index, &events[at as usize]));
