@@ -36,7 +36,8 @@ const MAGIC: [u8; 4] = *b"ANSG";
 const HEADER_BYTES: usize = 40;
 const CODEC_NONE: u8 = 0;
 const CODEC_LZ4: u8 = 1;
-/// About 7% smaller than the fastest level, at 0.1 us per datom.
+/// About 7% smaller than the fastest level, at 0.1 us per datom. Only the reference encoder supports it; decoding
+/// handles untrusted input, so it uses a safe Rust implementation.
 const LZ4_LEVEL: CompressionMode = CompressionMode::HIGHCOMPRESSION(2);
 /// The maximum compression ratio of LZ4. A header that claims more is corrupt.
 const LZ4_MAX_RATIO: usize = 256;
@@ -141,9 +142,8 @@ fn decode(codec: u8, body: &[u8], decoded: usize) -> Result<Vec<u8>> {
     match codec {
         CODEC_NONE if body.len() == decoded => Ok(body.into()),
         CODEC_LZ4 if decoded / LZ4_MAX_RATIO <= body.len() => {
-            // The reference decoder checks every read and write against the bounds of both buffers.
             let mut payload = vec![0; decoded];
-            match lz4::block::decompress_to_buffer(body, Some(decoded as i32), &mut payload) {
+            match lz4_flex::block::decompress_into(body, &mut payload) {
                 Ok(len) if len == decoded => Ok(payload),
                 _ => Err(damaged("payload cannot be decompressed")),
             }
