@@ -187,6 +187,7 @@ pub(crate) fn plan(
             distinct: built.rows.proven(out),
             single: is_exact && built.rows.proven(&lead.into_iter().collect()),
             root: built.pipeline,
+            fixed: search.fixed.clone(),
             width: search.width as usize,
             steps: search.steps,
             fallback: plan.map(Arc::new),

@@ -4,7 +4,7 @@
 //! sort and order steps, every step preserves the order of its input, so the first scan orders the output. Steps can contain
 //! pipelines: the build side of a hash join, the body of a `not`, the branches of an `or` and the rules of a fixpoint.
 //!
-//! Reading order: [`build`] (steps from an order of nodes), [`intersections`] (cyclic patterns), [`seeded`] (nested bodies), [`distinctness`]
+//! Reading order: [`build`] (steps from an order of nodes), [`intersections`] (cyclic patterns), [`seeded`] (nested bodies), [`unread`] (columns that an aggregate ignores), [`distinctness`]
 //! (proofs that rows are distinct), and [`magic_sets`] and [`tail_recursion`] (recursive rules).
 
 mod build;
@@ -13,6 +13,7 @@ mod intersections;
 mod magic_sets;
 mod seeded;
 mod tail_recursion;
+pub(crate) mod unread;
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -42,6 +43,8 @@ pub(crate) struct Plan {
     pub distinct: bool,
     /// rows are distinct on `lead` alone
     pub single: bool,
+    /// the variables that are constant for the whole run
+    pub fixed: VarSet,
     /// the number of variables, including those added by the planner
     pub width: usize,
     /// the number of steps, including those of nested pipelines; each has its own counters
@@ -60,6 +63,7 @@ impl Plan {
             resumable: false,
             distinct: true,
             single: false,
+            fixed: VarSet::default(),
             width: 0,
             steps: 0,
             fallback: None,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::batches::frame::DataFrame;
 use crate::batches::sort::SortKey;
-use crate::plan::steps::Plan;
+use crate::plan::steps::{Pipeline, Plan, unread};
 use crate::syntax::ast::FindElem;
 use crate::syntax::check::CheckedQuery;
 use crate::values::variable::VarId;
@@ -40,6 +40,8 @@ pub(crate) struct ResultShape {
     pub aggregates: bool,
     pub distinct: bool,
     pub mode: Mode,
+    /// the pipeline for aggregating in memory, which omits the columns that only tell rows apart
+    pub lean: Option<Pipeline>,
     /// for a batched nested query: only this many rows are needed for each value of this many leading find elements
     pub group_limit: Option<(usize, usize)>,
 }
@@ -104,6 +106,8 @@ impl ResultShape {
             aggregates,
             distinct: plan.distinct,
             mode,
+            lean: (aggregates && plan.distinct)
+                .then(|| unread::without(&plan.root, unread::unread(query), &plan.fixed)),
             group_limit: None,
         }
     }

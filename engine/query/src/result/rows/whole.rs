@@ -4,6 +4,7 @@
 use annals_edn::{Code, Error};
 
 use super::{ResultState, Rows};
+use crate::plan::steps::Pipeline;
 use crate::result::builder::SortedRows;
 use crate::result::collector::Collector;
 use crate::run::budget::Counters;
@@ -24,7 +25,7 @@ impl<'a> Rows<'a> {
         };
         self.context.tolerates_repeats = true;
         self.count_anew();
-        let on_disk = self.builder().on_disk(self.pipeline(), space);
+        let on_disk = self.builder().on_disk(self.pipeline(&self.running.root), space);
         self.on_disk = Some(Box::new(on_disk.map_err(|error| self.spill_failure(error, &refusal))?));
         Ok(ResultState::Sorted(SortedRows::default(), 0))
     }
@@ -70,7 +71,8 @@ impl<'a> Rows<'a> {
     }
 
     fn on_free_cores(&self) -> Result<Option<SortedRows>, Error> {
-        let Some(mut sinks) = parallel::run(self.execution(), &self.running.root, &self.collectors())? else {
+        let Some(mut sinks) = parallel::run(self.execution(), self.in_memory_steps(), &self.collectors())?
+        else {
             return Ok(None);
         };
         sinks.iter_mut().find_map(|sink| sink.refusal.take()).map_or(Ok(()), Err)?;
@@ -80,7 +82,7 @@ impl<'a> Rows<'a> {
     }
 
     fn on_one_thread(&self) -> Result<SortedRows, Error> {
-        let (mut pipe, mut all) = (self.pipeline(), self.collectors()());
+        let (mut pipe, mut all) = (self.pipeline(self.in_memory_steps()), self.collectors()());
         while let Some(frame) = pipe.next(self.execution())? {
             self.budget.measure(self.plan.steps, || all.add(&self.budget, frame))?;
         }
@@ -94,8 +96,12 @@ impl<'a> Rows<'a> {
         move || Collector::new(shape, wanted, has_disk)
     }
 
-    fn pipeline(&self) -> RunningPipeline<'a> {
-        RunningPipeline::new(&self.running.root, self.context.constants.clone(), None).patient()
+    fn in_memory_steps(&self) -> &Pipeline {
+        self.shape.lean.as_ref().unwrap_or(&self.running.root)
+    }
+
+    fn pipeline(&self, steps: &Pipeline) -> RunningPipeline<'a> {
+        RunningPipeline::new(steps, self.context.constants.clone(), None).patient()
     }
 
     fn execution(&self) -> Execution<'_, 'a> {
