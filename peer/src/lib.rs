@@ -2,13 +2,13 @@
 //!
 //! A peer subscribes to the feed of any transactor and maintains its databases as immutable values, which queries read
 //! locally. It does not serve clients (the peer server does) or evaluate transactions (the transactors do). The peer
-//! server and applications embed it. It owns two tasks, the feed and the maintenance worker, and one value per database,
-//! which is replaced as transactions arrive. While all transactors are down, it continues to serve reads at its current
-//! basis. [`Peer::stop`] ends the tasks.
+//! server and applications embed it. It owns two tasks, the feed and the maintenance worker, and one value per
+//! database, which is replaced as transactions arrive. While all transactors are down, it continues to serve reads at
+//! its current basis. [`Peer::stop`] ends the tasks.
 //!
-//! Layout: [`peer`] is the handle, [`databases`] the catalog, `database` one advancing value, [`feed`] the subscription,
-//! and `maintenance` the worker that prepares values for readers. [`roots`] opens published roots, [`spill`] provides
-//! disk space for large queries, and [`open`] opens a database without a server.
+//! Layout: [`peer`] is the handle, [`databases`] the catalog, `database` one advancing value, [`feed`] the
+//! subscription, and `maintenance` the worker that prepares values for readers. [`roots`] opens published roots,
+//! [`spill`] provides disk space for large queries, and [`open`] opens a database without a server.
 
 mod database;
 pub mod databases;

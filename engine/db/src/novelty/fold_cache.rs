@@ -3,7 +3,8 @@
 //! Each fold consists of dense lines for one attribute in one index, for the current view or as of one t. Folds are
 //! optional: without one, a reader uses the sources. Events are only appended, so a fold of the past is always valid,
 //! and a fold of the current view serves later values together with the attribute's newer events, while those are few.
-//! The cache belongs to a layer, and therefore to one index root, and is dropped with it. `scan/fold.rs` builds the folds.
+//! The cache belongs to a layer, and therefore to one index root, and is dropped with it. `scan/fold.rs` builds the
+//! folds.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};

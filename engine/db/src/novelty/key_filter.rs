@@ -1,7 +1,7 @@
 //! A Bloom filter over the keys of a run, so that a lookup skips a run without its key in one memory access.
 //!
-//! The key is the entity in EAVT, the attribute and entity in AEVT, and the attribute and value in AVET. The filter of a
-//! long run takes one to two bytes per event, and wrongly passes a few percent of absent keys at most.
+//! The key is the entity in EAVT, the attribute and entity in AEVT, and the attribute and value in AVET. The filter of
+//! a long run takes one to two bytes per event, and wrongly passes a few percent of absent keys at most.
 
 use std::hash::Hasher;
 

@@ -133,7 +133,8 @@ impl Layer {
         Some(end)
     }
 
-    /// Sorts the events below `end` if they are too many to leave to a reader. No reader needs those from `start` on yet.
+    /// Sorts the events below `end` if they are too many to leave to a reader. No reader needs those from `start` on
+    /// yet.
     fn limit_unsorted(&self, start: u32, end: u32) {
         for sorted in &self.sorted {
             if sorted.unsorted(end) > self.tuning.tail / UNSORTED_PER_TAIL {

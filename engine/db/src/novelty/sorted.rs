@@ -148,7 +148,8 @@ impl LayerIndex {
         }))
     }
 
-    /// Merges sealed runs until each level has one. The columns that readers use are rebuilt before they see the result.
+    /// Merges sealed runs until each level has one. The columns that readers use are rebuilt before they see the
+    /// result.
     pub(crate) fn merge(&self, events: &Events) {
         self.merge_locked(&self.lock(), events, true);
     }

@@ -3,8 +3,8 @@
 //! With several sources, each row costs a comparison and a copy, and each lookup a search in every source. A view of
 //! the past also examines every row that it hides. With a fold, a row costs one copy and a lookup one access. An
 //! attribute is therefore folded once the number of rows read from its sources reaches its length. This at most doubles
-//! the work, and the cost is soon recovered. If the layer has a maintainer, readers request the fold instead of building
-//! it.
+//! the work, and the cost is soon recovered. If the layer has a maintainer, readers request the fold instead of
+//! building it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,8 +1,8 @@
 //! Interleaves the trees of one attribute, one batch at a time. Novelty is applied afterwards ([`super::patch`]).
 //!
 //! A tree cannot know that a newer level has retracted one of its facts. The closed intervals of newer levels are
-//! therefore removed from each source's batch first. The remaining rows are disjoint, and are ordered by comparing dense
-//! columns.
+//! therefore removed from each source's batch first. The remaining rows are disjoint, and are ordered by comparing
+//! dense columns.
 //!
 //! Sources alternate row by row when much of the data is in a newer level, or when a view of the past reads both the
 //! current and the history trees. A row then costs one or two comparisons, whereas the general merge ([`super::merge`])
