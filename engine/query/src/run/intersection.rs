@@ -69,7 +69,7 @@ struct Matches {
 
 impl IntersectJoin {
     /// Creates the operator.
-    pub(crate) fn new(_: usize, step: Arc<IntersectStep>) -> IntersectJoin {
+    pub(crate) fn new(step: Arc<IntersectStep>) -> IntersectJoin {
         IntersectJoin { step, sides: Vec::new(), repeated: RepeatedList::default() }
     }
 

@@ -386,8 +386,8 @@ fn operator(step: &Step) -> Box<dyn BatchOperator> {
     match &step.kind {
         StepKind::Scan(_) => Box::new(MisplacedScan),
         StepKind::Lookup(lookup) => Box::new(LookupJoin::new(step.id, lookup.clone())),
-        StepKind::Intersect(edges) => Box::new(IntersectJoin::new(step.id, edges.clone())),
-        StepKind::Range(range) => Box::new(RangeJoin::new(step.id, range.clone())),
+        StepKind::Intersect(edges) => Box::new(IntersectJoin::new(edges.clone())),
+        StepKind::Range(range) => Box::new(RangeJoin::new(range.clone())),
         StepKind::Rows(input) => Box::new(InputJoin::new(input.clone())),
         StepKind::Hash(hash) => Box::new(HashJoin::new(step.id, hash.clone())),
         StepKind::Table(read) => Box::new(TableJoin::new(read.clone())),

@@ -70,7 +70,7 @@ struct Matches {
 
 impl RangeJoin {
     /// Creates the operator.
-    pub(crate) fn new(_: usize, step: Arc<RangeStep>) -> RangeJoin {
+    pub(crate) fn new(step: Arc<RangeStep>) -> RangeJoin {
         RangeJoin { step, copy: None, spent: 0, too_large: usize::MAX }
     }
 
