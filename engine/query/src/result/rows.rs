@@ -311,7 +311,12 @@ impl<'a> Rows<'a> {
             return Ok(None);
         }
         match self.stream() {
-            Err(error) if error.code() == Code::MemoryBudgetExceeded && self.fall_back() => Ok(None),
+            Err(error)
+                if matches!(error.code(), Code::MemoryBudgetExceeded | Code::RowsBudgetExceeded)
+                    && self.fall_back() =>
+            {
+                Ok(None)
+            }
             streamed => streamed,
         }
     }
@@ -319,10 +324,10 @@ impl<'a> Rows<'a> {
     /// As [`Rows::pull`], for a plan that produces the result order.
     fn stream(&mut self) -> Result<Option<OrderedRows>, Error> {
         let next = self.found()?;
-        if next.is_none()
-            && self.pipe.as_ref().is_some_and(RunningPipeline::has_dropped_rows)
-            && self.fall_back()
-        {
+        let is_short = next.is_none() && self.pipe.as_ref().is_some_and(RunningPipeline::has_dropped_rows);
+        // Whether a failed row is on the page depends on its exact place, which it loses when it bypasses a step.
+        let has_failed = !self.context.errors.borrow().is_empty();
+        if (is_short || has_failed) && self.fall_back() {
             return Ok(None);
         }
         let ResultState::Pulling(pending) = &mut self.state else { return Ok(None) };

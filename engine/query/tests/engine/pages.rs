@@ -91,7 +91,11 @@ fn a_filter_that_correlates_with_the_order_switches_to_the_fallback() {
         let mut rows = page.run(&args, QueryCtx::default()).expect("it starts");
         while rows.next().expect("it runs").is_some() {}
         assert!(rows.explanation().result.iter().any(|operator| operator.kind == "fallback"));
-        assert!(rows.counters().datoms < POSTS as u64 * 2 / 3, "{} rows", rows.counters().datoms);
+        let scanned = rows.counters().steps[0].1;
+        assert!(scanned < POSTS as u64 / 2, "{scanned} rows");
+        let limits = QueryLimits { datoms: rows.counters().datoms, ..QueryLimits::default() };
+        let limited = page.run(&args, QueryCtx { limits, ..QueryCtx::default() }).expect("it starts");
+        assert_eq!(all(limited).expect("the fallback fits the limit"), found);
     }
 }
 
@@ -124,4 +128,13 @@ fn a_failure_on_the_page_is_reported_and_one_after_it_is_not() {
         annals_edn::Code::DivisionByZero
     );
     assert_eq!(answer(&db, &query(11_993), "").expect("it runs").len(), 5);
+}
+
+#[test]
+fn a_sort_key_that_is_bound_before_the_scan_loses_no_rows() {
+    let [db, _] = posts();
+    let query = "[:find ?p ?era :in $ $hidden :where [?p :post/era ?era] [(= ?era :old)] (not [$hidden ?era])
+                  :order-by ?era :limit 10]";
+    let args = arguments(&db, "[[:gone]]");
+    assert_eq!(by_every_plan(query, &prepared(query, &args), &args).len(), 10);
 }

@@ -326,6 +326,10 @@ impl<'n> OrderSearch<'n> {
             .input
             .page
             .filter(|page| page.method == PageMethod::Order && !tally.sorted && tally.left > 0)?;
+        // A scan could still follow, and only a single row passes the steps before it.
+        if partial.unit && matches!(self.input.nodes[node], Node::Not(_) | Node::Filter(_) | Node::Same(..)) {
+            return None;
+        }
         let binds = |node: &usize| self.vars[*node].contains(&page.order.lead);
         let is_bound = partial.bound.has(page.order.lead) || binds(&node) || freed.iter().any(binds);
         is_bound.then(|| page.needed(tally.rows))

@@ -23,6 +23,9 @@ impl Rows<'_> {
         self.skip = self.checked.query.offset + self.position.rows;
         (self.start, self.position.lead, self.position.with_lead) = (None, None, 0);
         self.context.errors.take();
+        // An abandoned attempt counts only toward the time limit.
+        let mut counters = self.budget.counters.borrow_mut();
+        (counters.datoms, counters.produced) = (0, 0);
         true
     }
 }
