@@ -185,7 +185,7 @@ impl Positions {
 
     /// Whether `var` may become fixed. `own` is the value type of the pattern that would compute it.
     fn allow(&self, var: VarId, own: Option<ValueType>) -> bool {
-        // A lookup finds a decimal in the index, but a scan for a constant one reads the whole attribute.
+        // A lookup finds a decimal in the index, but a constant one, which must match every scale, filters a scan.
         let decimals = self.types.get(&var).into_iter().flatten().filter(|ty| **ty == ValueType::BigDec);
         !self.excluded.has(var) && decimals.count() <= usize::from(own == Some(ValueType::BigDec))
     }

@@ -2,7 +2,8 @@
 //!
 //! `(or [(< ?t ?ct)] (and [(= ?t ?ct)] [(< ?n ?cn)]))` implies `(<= ?t ?ct)`, and so does a comparison of `(tuple ?t
 //! ?n)` with a cursor. Of several bounds on one side, the tightest is added last, which is the one that a scan uses.
-//! The original clauses remain. An added comparison rejects only rows that they reject, even if a call has failed.
+//! The original clauses remain. An added comparison rejects only rows that they would reject whatever value a failed
+//! call had returned.
 
 use annals_db::ValueType;
 use annals_edn::{Node as Form, Symbol};
@@ -17,6 +18,9 @@ use crate::values::variable::{VarId, VarSet};
 /// The maximum nesting of the boolean functions that are analyzed, and the maximum number of their arguments.
 const MAX_DEPTH: usize = 4;
 const MAX_ARGUMENTS: usize = 4;
+/// Longer conjunctions are not analyzed, and further bounds are dropped. Omitting an implied bound is always correct.
+const MAX_NODES: usize = 128;
+const MAX_BOUNDS: usize = 256;
 
 /// A bound that holds in every solution.
 #[derive(Clone, Debug)]
@@ -145,6 +149,9 @@ impl<'r> Analysis<'r, '_> {
     fn conjunction(self) -> Vec<ImpliedBound> {
         let mut bounds = Vec::new();
         for node in self.nodes {
+            if self.nodes.len() > MAX_NODES || bounds.len() > MAX_BOUNDS {
+                break;
+            }
             match node {
                 Node::Filter(call) => bounds.extend(self.holding(call, 0)),
                 Node::Same(x, y) if self.is_never_nan(*x) => bounds.extend(equal(*x, *y)),
@@ -185,6 +192,7 @@ impl<'r> Analysis<'r, '_> {
                 let aliased: Vec<_> = own.map(|bound| ImpliedBound { var, ..bound.clone() }).collect();
                 bounds.extend(aliased);
             }
+            bounds.truncate(MAX_BOUNDS);
         }
     }
 
