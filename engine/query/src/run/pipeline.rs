@@ -52,6 +52,11 @@ pub(crate) trait BatchOperator: Send {
         0
     }
 
+    /// The input rows that the last call of `apply` left unprocessed, because its output was large enough.
+    fn take_rest(&mut self) -> Option<DataFrame> {
+        None
+    }
+
     /// True if it holds back rows of earlier batches.
     fn holds_rows(&self) -> bool {
         false
@@ -184,6 +189,11 @@ impl<'a> RunningPipeline<'a> {
                 let (rescans, wanted, taken) =
                     (run.context.rescans.get(), operator.wanted_rows(), frame.rows);
                 frame = pass(run, step, operator.as_mut(), frame)?;
+                self.pending.extend(operator.take_rest().map(|frame| PendingRows {
+                    step: at,
+                    frame,
+                    from: 0,
+                }));
                 let wants = operator.wanted_rows();
                 if wanted > 0 || wants > 0 {
                     self.buffer(at, if self.is_patient { wants } else { wants.min(taken * GROWTH) });

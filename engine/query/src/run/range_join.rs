@@ -25,11 +25,15 @@ use crate::values::variable::{VarId, VarSet};
 
 /// The cost of opening a scan, in rows scanned.
 const OPEN_ROWS: usize = 256;
+/// Once a batch has this many matches, its remaining rows are left for the next call.
+const MOST_MATCHES: usize = 1 << 17;
 
 /// The operator of a [`RangeStep`].
 pub(crate) struct RangeJoin {
     step: Arc<RangeStep>,
     copy: Option<IndexCopy>,
+    /// the rows of the last batch that it did not reach
+    rest: Option<DataFrame>,
     /// the cost of the scans since the last copy, in rows scanned
     spent: usize,
     /// a copy with this many estimated rows did not fit in memory
@@ -58,6 +62,8 @@ struct RangeReader<'a> {
 /// The matches of the rows of one batch.
 #[derive(Default)]
 struct Matches {
+    /// the number of ranges that were read
+    ranges: usize,
     /// the input row of each match, ascending
     rows: Vec<u32>,
     /// the datoms of the matches, except those in `copied`
@@ -71,7 +77,7 @@ struct Matches {
 impl RangeJoin {
     /// Creates the operator.
     pub(crate) fn new(step: Arc<RangeStep>) -> RangeJoin {
-        RangeJoin { step, copy: None, spent: 0, too_large: usize::MAX }
+        RangeJoin { step, copy: None, rest: None, spent: 0, too_large: usize::MAX }
     }
 
     /// The range of each row; `None` if it is empty.
@@ -126,7 +132,7 @@ impl RangeJoin {
         Ok(())
     }
 
-    /// Finds the datoms in each of `ranges`.
+    /// Finds the datoms in the leading `ranges`.
     fn matches(
         &mut self,
         budget: &Budget<'_>,
@@ -136,6 +142,10 @@ impl RangeJoin {
         self.update_copy(budget, reader, ranges)?;
         let (mut matches, copy) = (Matches::default(), self.copy.as_ref());
         for (range, row) in ranges.iter().zip(0..) {
+            if matches.rows.len() >= MOST_MATCHES {
+                break;
+            }
+            matches.ranges += 1;
             let Some(range) = range else { continue };
             if let Some(copy) = copy.filter(|copy| copy.range.covers(range)) {
                 matches.add_copied(budget, row, copy.find(range))?;
@@ -165,7 +175,12 @@ impl BatchOperator for RangeJoin {
         for (position, var) in reader.outs {
             joined.set(var, matches.fields.take(position)?);
         }
+        self.rest = (matches.ranges < frame.rows).then(|| frame.slice(matches.ranges..frame.rows));
         Ok(joined)
+    }
+
+    fn take_rest(&mut self) -> Option<DataFrame> {
+        self.rest.take()
     }
 }
 

@@ -154,3 +154,14 @@ fn a_failed_key_or_bound_fails_the_query_by_every_plan() {
         }
     }
 }
+
+#[test]
+fn a_range_join_stays_within_the_memory_limit_when_its_fan_out_jumps() {
+    let db = nodes(4096, |n| format!(":at {n} :from {}", if n < 2048 { 5000 } else { -1 }));
+    let args = arguments(&db, "");
+    let query = "[:find (count ?b) . :with ?a :where [?a :from ?low] [?b :at ?v] [(>= ?v ?low)]]";
+    let ctx =
+        QueryCtx { limits: QueryLimits { bytes: 1 << 26, ..QueryLimits::default() }, ..QueryCtx::default() };
+    let found = all(prepared(query, &args).run(&args, ctx).expect("it starts")).expect("it runs");
+    assert_eq!(found, [[Datum::Value(annals_db::Value::Long(2048 * 4096))]]);
+}

@@ -128,7 +128,8 @@ impl Answers {
         };
         let cols = vec![FrameColumn::Data(DatumColumn::Any(vec![datum; count])); width];
         let rows = DataFrame { rows: count, cols, marks: Vec::new() };
-        Answers { rows, ends: (1..=count as u32).collect(), ..Answers::new(form) }
+        let bytes = count * (size_of::<(u32, Error)>() + width * size_of::<Datum>());
+        Answers { rows, ends: (1..=count as u32).collect(), bytes, ..Answers::new(form) }
     }
 
     /// The error of result `number`, if it failed.

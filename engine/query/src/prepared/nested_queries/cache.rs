@@ -136,7 +136,7 @@ impl CallCache {
 
     /// The approximate size in bytes.
     pub(super) fn bytes(&self) -> usize {
-        self.answers.bytes() + self.questions.heap_bytes()
+        self.answers.bytes() + self.questions.bytes() + size_of_val(&self.numbers[..])
     }
 
     /// The rows whose results are errors.

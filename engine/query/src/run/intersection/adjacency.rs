@@ -255,7 +255,10 @@ impl Adjacency {
             Some(size) => size,
             None => *self.size.insert(db.count(&Range::attr(self.edges.attribute))? as usize),
         };
-        if self.spent * WHOLE_AFTER < size || !run.budget.may_keep(size * size_of::<u64>()) {
+        // Edges that no row needs must not exhaust the limit on rows read.
+        let is_allowed = run.budget.counters.borrow().datoms.saturating_add(size as u64)
+            <= run.budget.ctx.limits.datoms / 2;
+        if self.spent * WHOLE_AFTER < size || !is_allowed || !run.budget.may_keep(size * size_of::<u64>()) {
             return Ok(false);
         }
         let build = || AdjacencyLists::whole(run, self.edges, size);

@@ -110,7 +110,14 @@ impl SharedLookup {
                 }
             }
         }
-        Ok(if rows < LARGE_ROWS { Strategy::Index } else { Strategy::LargeBatches { useful_rows } })
+        // Batches are sized by their output, but a test pairs each row with all matches of its key first.
+        let is_unbounded = !request.tests.is_empty()
+            && (request.by != E || attribute.cardinality == annals_db::Cardinality::Many);
+        Ok(if rows < LARGE_ROWS || is_unbounded {
+            Strategy::Index
+        } else {
+            Strategy::LargeBatches { useful_rows }
+        })
     }
 }
 
