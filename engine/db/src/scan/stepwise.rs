@@ -23,6 +23,8 @@ const GROWTH: usize = 4;
 const MIN_PIECE_ROWS: usize = 2;
 /// The most rows per source in a piece of a backward scan, which holds a whole piece in memory.
 const MAX_PIECE_ROWS: usize = 4 * BATCH_ROWS;
+/// Pieces of long strings have fewer rows, for about this many bytes.
+const MAX_PIECE_BYTES: usize = 4 << 20;
 
 /// The visible rows of a range from one of its ends, in batches of growing size.
 pub(crate) struct StepwiseScan<'a> {
@@ -94,6 +96,11 @@ impl<'a> StepwiseScan<'a> {
             let Some(mut piece) = self.open_piece()? else { return Ok(false) };
             while piece.next(batch).inspect_err(|_| self.buffered.clear())? {
                 self.buffered.push(batch.take());
+            }
+            let rows: usize = self.buffered.iter().map(|batch| batch.rows).sum();
+            let bytes: usize = self.buffered.iter().map(|batch| batch.v.text_bytes()).sum();
+            if let Some(fitting) = MAX_PIECE_BYTES.saturating_mul(rows).checked_div(bytes) {
+                self.piece_rows = self.piece_rows.min(fitting).max(MIN_PIECE_ROWS);
             }
         }
     }

@@ -13,6 +13,9 @@ use super::{Datoms, datom, ident, is_full, lead_at};
 use crate::Result;
 use crate::api::read::cursor::Sink;
 
+/// The most rows in the first piece of a scan, which is read before the size of its values is known.
+const FIRST_ROWS: u64 = 64;
+
 /// Selects the datoms of `index` up to and including the position of `components`.
 pub(super) fn select_until(db: &Db, index: NamedIndex, components: &[Edn]) -> Result<Selection> {
     // As in a forward seek, the transaction is not part of the position.
@@ -77,7 +80,7 @@ impl Datoms {
         let mut batch = Batch::new(None);
         for range in self.selection.ranges.iter().rev() {
             let needed = self.skip.saturating_add(self.left.min(out.chunk_rows() as u64));
-            let first_rows = usize::try_from(needed).unwrap_or(usize::MAX);
+            let first_rows = needed.min(FIRST_ROWS) as usize;
             let mut scan = self.db.scan_from(range, Columns::ALL, Direction::Backward, first_rows);
             let mut numbering = FactRows::default();
             // A filter may hide batch after batch.
