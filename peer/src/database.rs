@@ -172,6 +172,7 @@ impl Database {
             let db = Db::open(base);
             self.attach_maintainer(&db);
             self.replace(db, lineage);
+            held.db.detach_maintainer();
         } else if held.db.base().is_none_or(|held| held.t() < base.t()) {
             self.replace(held.db.adopt(base)?, held.lineage);
         }

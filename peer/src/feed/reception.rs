@@ -165,7 +165,8 @@ impl Reception {
             let Some(database) = self.databases.by_incarnation(&run[0].incarnation) else { continue };
             let (id, before) = (database.incarnation, database.basis());
             let spans = self.spans(&database, run);
-            let is_long = run.iter().map(|frame| frame.tx_body.len()).sum::<usize>() >= BLOCKING_BYTES;
+            let is_long = run.iter().map(|frame| frame.tx_body.len()).sum::<usize>() >= BLOCKING_BYTES
+                || database.db().is_maintenance_behind();
             let taken =
                 if is_long { tokio::task::block_in_place(|| database.take(run)) } else { database.take(run) };
             drop(spans);

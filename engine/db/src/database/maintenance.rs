@@ -20,6 +20,17 @@ impl Db {
         committed.layer.maintainer.attach(wake);
     }
 
+    /// Leaves the work to the readers of this value again, because the maintainer now serves another timeline.
+    pub fn detach_maintainer(&self) {
+        self.sources.committed().layer.maintainer.detach();
+    }
+
+    /// True if the maintainer is so far behind that [`Db::apply`] may block to merge runs itself.
+    #[must_use]
+    pub fn is_maintenance_behind(&self) -> bool {
+        self.sources.committed().layer.has_many_runs()
+    }
+
     /// Does the work that readers of this timeline would otherwise do: sorts new events, merges sorted runs, and builds
     /// the columns and folds that readers have requested. Blocks, and may read segments. It never affects results, and
     /// after [`Db::attach_maintainer`] no reader waits for it.

@@ -114,14 +114,13 @@ impl FoldCache {
         fold
     }
 
-    /// Asks the maintainer for the fold of `key` as of `t`. Returns false if it has been requested already.
-    pub(crate) fn request(&self, key: FoldKey, t: u64) -> bool {
+    /// Asks the maintainer for the fold of `key` as of `t`. A repeated request has no effect.
+    pub(crate) fn request(&self, key: FoldKey, t: u64) {
         let mut requests = self.requests.lock().unwrap_or_else(PoisonError::into_inner);
         let is_new = requests.len() < MOST_FOLDS && requests.iter().all(|(requested, _)| *requested != key);
         if is_new {
             requests.push((key, t));
         }
-        is_new
     }
 
     /// Calls `build` for each request made so far. Requests for the same fold are ignored until it returns.

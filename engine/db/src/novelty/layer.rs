@@ -148,6 +148,11 @@ impl Layer {
         }
     }
 
+    /// True if so many runs wait for the maintainer that `append` may have to merge them.
+    pub(crate) fn has_many_runs(&self) -> bool {
+        self.sorted.iter().any(|sorted| sorted.run_count() > MAX_RUNS / 2)
+    }
+
     /// Sorts the events below `end`, and leaves merging to the maintainer.
     fn extend(&self, sorted: &LayerIndex, end: u32) {
         if sorted.extend(&self.events, end, true) {

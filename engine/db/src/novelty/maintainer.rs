@@ -33,13 +33,18 @@ impl Maintainer {
         if let Some(wake) = self.wake.get() {
             next.attach(wake.clone());
         }
+        self.detach();
+    }
+
+    /// Leaves the work to readers from now on.
+    pub(crate) fn detach(&self) {
         self.detached.store(true, Ordering::Relaxed);
     }
 
     /// Signals that there is work to do.
     pub(crate) fn wake(&self) {
         if self.wake.get().is_some_and(|wake| !wake()) {
-            self.detached.store(true, Ordering::Relaxed);
+            self.detach();
         }
     }
 }

@@ -118,9 +118,9 @@ impl SortedRun {
             }
             if layer.maintainer.is_attached() {
                 columns.heat.store(0, Memory::Relaxed);
-                if !columns.requested.swap(true, Memory::SeqCst) {
-                    layer.maintainer.wake();
-                }
+                columns.requested.store(true, Memory::SeqCst);
+                // Also for a repeated request, which is how a reader learns that the maintainer has stopped.
+                layer.maintainer.wake();
                 return None;
             }
             self.build_columns(layer.events(), part, whole);

@@ -73,9 +73,9 @@ impl Sources {
         let (key, layer) = (self.fold_key(index, a, window)?, &self.committed().layer);
         if layer.maintainer.is_attached() {
             entry.cool();
-            if layer.folds.request(key, window.hi) {
-                layer.maintainer.wake();
-            }
+            layer.folds.request(key, window.hi);
+            // Also for a repeated request, which is how a reader learns that the maintainer has stopped.
+            layer.maintainer.wake();
             return usable;
         }
         entry.make(|| self.make_fold(entry, key, window)).ok()?;
