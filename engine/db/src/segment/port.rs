@@ -88,7 +88,8 @@ impl Reads {
     }
 }
 
-/// A port that counts the reads through another port, both cache hits and fetches.
+/// A port that counts the reads through another port, both cache hits and fetches. It has no epochs, in which a tree
+/// would request a leaf again and count it twice.
 pub(crate) struct CountingPort {
     pub(crate) port: Arc<dyn SegmentPort>,
     pub(crate) reads: Arc<Reads>,

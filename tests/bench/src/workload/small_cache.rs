@@ -84,8 +84,4 @@ impl SegmentPort for CountingPort {
     fn prefetch(&self, hashes: &[Hash]) {
         self.inner.prefetch(hashes);
     }
-
-    fn grown(&self, hash: &Hash) {
-        self.inner.grown(hash);
-    }
 }

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::ops::Range;
+use std::sync::OnceLock;
 
 use smallvec::SmallVec;
 
@@ -139,7 +140,10 @@ impl<'a> ProbeSource<'a> {
             ProbeSource::SortedRun(run) => run.show(i, found),
             ProbeSource::Tree(tree) => {
                 let (leaf, i) = tree.row(i);
-                found(leaf.e(i).0, leaf.v(i), leaf.t(i).0);
+                // `Leaf::v` would keep a boxed copy of a decimal for as long as the leaf is cached.
+                let boxed = OnceLock::new();
+                let row = leaf.row_in(i, &boxed);
+                found(row.e.0, row.v, row.t.0);
             }
         }
     }
