@@ -33,6 +33,8 @@ use super::{A, Cursor, E, Fields, FoundRows, OP, ScanRequest, Source, TX, V};
 const MERGE_KEYS: usize = 64;
 /// The maximum number of scanned rows per key at which a merge is cheaper than searching for each key.
 const MERGE_ROWS: u64 = 10;
+/// The most entities with one decimal that a scan returns as a single batch.
+const MOST_DECIMALS: u64 = 1 << 16;
 
 /// A database value as a source.
 #[derive(Clone, Copy)]
@@ -59,6 +61,9 @@ impl<'a> Source<'a> for Database<'a> {
         if let Some(found) = self.of_transaction(request, &parts, &residual)? {
             return Ok(Box::new(SingleBatch(Some(found))));
         }
+        if let Some(found) = self.of_decimal(request, &parts)? {
+            return Ok(Box::new(SingleBatch(Some(found))));
+        }
         Ok(Box::new(DatabaseCursor::new(self.0, request, parts, residual)))
     }
 
@@ -70,6 +75,13 @@ impl<'a> Source<'a> for Database<'a> {
     ) -> Result<Box<dyn Cursor + Send + 'a>, Error> {
         // A scan that has an order has one range.
         let (parts, residual) = self.parts(request)?.unwrap_or_default();
+        if let Some(mut found) = self.of_decimal(request, &parts)? {
+            if direction == Direction::Backward {
+                let rows: Vec<u32> = (0..found.rows as u32).rev().collect();
+                found.cols.iter_mut().flatten().for_each(|col| *col = col.gather(&rows));
+            }
+            return Ok(Box::new(SingleBatch(Some(found))));
+        }
         Ok(Box::new(DatabaseCursor::new(self.0, request, parts, residual).starting(direction, first_rows)))
     }
 
@@ -186,6 +198,25 @@ impl Database<'_> {
         };
         let residual = Residual { attribute: attribute.map(|attribute| attribute.id.0), ..residual.clone() };
         Ok(Some(residual.fields(&mut asserted.map_values(PackedColumn::Plain), None, &request.wanted)))
+    }
+
+    /// Looks up the entities with one decimal, in order, if the scan would otherwise filter the whole attribute.
+    fn of_decimal(&self, request: &ScanRequest, parts: &[ScanRange]) -> Result<Option<Fields>, Error> {
+        let (Some(a), [ScanRange { value: Some(value), .. }]) = (&request.attribute, parts) else {
+            return Ok(None);
+        };
+        let is_plain = [E, OP].iter().all(|position| request.fixed[*position].is_none())
+            && !(request.wanted[V] || request.wanted[OP] || self.0.view().history);
+        if !is_plain
+            || request.part.is_some()
+            || !matches!(a.value_type, Some(ValueType::BigDec | ValueType::Tuple))
+            || !(a.kept_in_avet() && self.0.avet_is_whole(a.id))
+            || self.0.count(&Range::attr_value(a.id, value.clone()))? > MOST_DECIMALS
+        {
+            return Ok(None);
+        }
+        let keys = DatumColumn::from_data(vec![value.clone().into()]);
+        Ok(Some(self.by_value(request, a, &keys)?.fields))
     }
 
     fn transaction(&self, datum: &Datum) -> Result<Option<T>, Error> {

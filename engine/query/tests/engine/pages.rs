@@ -138,3 +138,25 @@ fn a_sort_key_that_is_bound_before_the_scan_loses_no_rows() {
     let args = arguments(&db, "[[:gone]]");
     assert_eq!(by_every_plan(query, &prepared(query, &args), &args).len(), 10);
 }
+
+#[test]
+fn a_constant_decimal_is_found_in_the_index_at_every_scale() {
+    let [db, _] = posts();
+    let (args, clock) = (arguments(&db, ""), || 0);
+    for (order, expected) in [("", [0, 1679]), (":order-by ?p :desc :limit 2", [1679, 0])] {
+        let query = format!("[:find ?p ?n :where [?p :post/price 0.500M] [?p :post/number ?n] {order}]");
+        let numbers: Vec<Datum> = by_every_plan(&query, &prepared(&query, &args), &args)
+            .into_iter()
+            .map(|row| row[1].clone())
+            .collect();
+        assert_eq!(numbers, expected.map(|n| Datum::Value(annals_db::Value::Long(n))));
+        let timer = annals_query::Timer::new(&clock);
+        let plan = prepared(&query, &args)
+            .analyze(&args, QueryCtx::default(), timer, (&Default::default(), 9))
+            .expect("it runs");
+        assert!(
+            plan.operators[0].actual.and_then(|actual| actual.spent).is_some_and(|spent| spent.calls <= 2),
+            "{plan}"
+        );
+    }
+}
