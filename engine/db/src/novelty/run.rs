@@ -98,7 +98,7 @@ impl SortedRun {
     }
 
     /// The rows of `a` as columns, for a view of `span`, if they have been read often enough to justify building them;
-    /// `reading` is the size of this read. If the layer has a maintainer, they are requested instead of built. `None`
+    /// `reading` is the size of this read. If the layer has a maintainer, a smaller read requests them instead. `None`
     /// for a run no longer than a tail, which is rebuilt too often, and for EAVT, whose readers need only one entity.
     pub(crate) fn seen(
         &self,
@@ -116,7 +116,8 @@ impl SortedRun {
             if columns.heat.fetch_add(reading, Memory::Relaxed) + reading < part.rows.len() {
                 return None;
             }
-            if layer.maintainer.is_attached() {
+            // A read of all rows takes as long as the build, and would copy the strings that columns share.
+            if layer.maintainer.is_attached() && reading < part.rows.len() {
                 columns.heat.store(0, Memory::Relaxed);
                 columns.requested.store(true, Memory::SeqCst);
                 // Also for a repeated request, which is how a reader learns that the maintainer has stopped.
