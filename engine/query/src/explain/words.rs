@@ -107,17 +107,7 @@ impl<'a> VariableNames<'a> {
     /// Describes `step`.
     pub(crate) fn step(&self, step: &Step) -> String {
         match &step.kind {
-            StepKind::Scan(scan) => match &scan.pattern {
-                ScanPattern::Data(pattern) => {
-                    let backward =
-                        if scan.page.is_some_and(|page| page.descending) { " backward" } else { "" };
-                    format!("scan {}{backward} {}", index(scan.index), self.pattern(pattern))
-                }
-                ScanPattern::Tuple(pattern) => {
-                    let terms = joined(pattern.terms.iter().map(|term| self.term(*term)));
-                    format!("scan relation [{terms}]")
-                }
-            },
+            StepKind::Scan(scan) => self.scan(scan),
             StepKind::Lookup(lookup) => {
                 let by = match lookup.by {
                     LookupBy::Entity => "entity",
@@ -176,6 +166,18 @@ impl<'a> VariableNames<'a> {
                     TableDelta::Whole => "all rows",
                 };
                 format!("{part} of table {} {}", table.table, self.list(&table.args))
+            }
+        }
+    }
+
+    fn scan(&self, scan: &ScanStep) -> String {
+        match &scan.pattern {
+            ScanPattern::Data(pattern) => {
+                let backward = if scan.page.is_some_and(|page| page.descending) { " backward" } else { "" };
+                format!("scan {}{backward} {}", index(scan.index), self.pattern(pattern))
+            }
+            ScanPattern::Tuple(pattern) => {
+                format!("scan relation [{}]", joined(pattern.terms.iter().map(|term| self.term(*term))))
             }
         }
     }

@@ -253,38 +253,18 @@ impl Pricing<'_, '_> {
                 true => (per_entity * per_value / datoms.max(1.0)).clamp(CORRELATED, 1.0),
                 false => per_entity * share.max(1e-9),
             };
-            let has_value = shape.v || shape.fixed_v.is_some();
-            if has_value
-                && per_entity > 1.0
-                && (shape.v || per_entity > LONG_LIST)
-                && is_edge(self.statistics, pattern)
-            {
-                return Ok(vec![AccessPath::each(AccessMethod::Edge, ratio, SEEK, EDGE_TEST), hash(ratio)]);
+            let is_test =
+                per_entity > 1.0 && (shape.v || (shape.fixed_v.is_some() && per_entity > LONG_LIST));
+            if is_test && is_edge(self.statistics, pattern) {
+                return Ok(vec![edge_test(ratio), hash(ratio)]);
             }
-            let look_up = |once, each| {
-                AccessPath::each(AccessMethod::Lookup(LookupBy::Entity), ratio, SEEK + once, each)
-            };
-            return Ok(match history {
-                true => vec![look_up(0.0, HISTORY_KEY), hash(ratio)],
-                false if attribute.cardinality == Cardinality::One && !shape.v => {
-                    let pass = datoms * SCAN_ROW;
-                    vec![
-                        look_up(0.0, GALLOP),
-                        look_up(pass, MERGE),
-                        look_up(pass + FULL_BATCHES, SINGLE),
-                        hash(ratio),
-                    ]
-                }
-                false => by_id(look_up, datoms, hash(ratio)),
-            });
+            let is_single = attribute.cardinality == Cardinality::One && !shape.v;
+            return Ok(by_entity(hash(ratio), datoms, history, is_single));
         }
         if shape.fixed_e.is_some() {
             let ratio = (matching * per_value / datoms.max(1.0)).clamp(CORRELATED, 0.5);
-            let edge = AccessPath::each(AccessMethod::Edge, ratio, SEEK, EDGE_TEST);
-            return Ok([hash(ratio)]
-                .into_iter()
-                .chain(is_edge(self.statistics, pattern).then_some(edge))
-                .collect());
+            let edge = is_edge(self.statistics, pattern).then(|| edge_test(ratio));
+            return Ok([hash(ratio)].into_iter().chain(edge).collect());
         }
         let ratio = per_value.min(matching.max(0.01));
         let look_up =
@@ -416,6 +396,24 @@ pub(crate) fn semi_join_paths(few: &PricedTest, many: &PricedTest, values: f64) 
 /// The access paths by id: galloping search for few ids, a merge pass for many, or a hash join.
 fn by_id(look_up: impl Fn(f64, f64) -> AccessPath, datoms: f64, hash: AccessPath) -> Vec<AccessPath> {
     vec![look_up(0.0, GALLOP), look_up(datoms * SCAN_ROW, MERGE), hash]
+}
+
+/// The lookups by entity in an attribute of `datoms` datoms, and the equivalent `hash` join.
+fn by_entity(hash: AccessPath, datoms: f64, history: bool, is_single: bool) -> Vec<AccessPath> {
+    let look_up =
+        |once, each| AccessPath::each(AccessMethod::Lookup(LookupBy::Entity), hash.ratio, SEEK + once, each);
+    let pass = datoms * SCAN_ROW;
+    match history {
+        true => vec![look_up(0.0, HISTORY_KEY), hash],
+        false if is_single => {
+            vec![look_up(0.0, GALLOP), look_up(pass, MERGE), look_up(pass + FULL_BATCHES, SINGLE), hash]
+        }
+        false => by_id(look_up, datoms, hash),
+    }
+}
+
+fn edge_test(ratio: f64) -> AccessPath {
+    AccessPath::each(AccessMethod::Edge, ratio, SEEK, EDGE_TEST)
 }
 
 fn by_transaction(ratio: f64) -> AccessPath {
