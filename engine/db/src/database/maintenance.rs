@@ -9,8 +9,9 @@ use super::Db;
 
 impl Db {
     /// Attaches a maintainer to this timeline: a background thread that calls [`Db::maintain`] on the newest value
-    /// after each call of `wake`. From then on, a reader sorts at most a few hundred events and builds no more
-    /// than it reads, and [`Db::apply`] and [`Db::adopt`], which keep the maintainer attached, sort any larger amount before they return.
+    /// after each call of `wake`. From then on, a reader sorts at most a few hundred events and builds no more than it
+    /// reads. [`Db::apply`] and [`Db::adopt`], which keep the maintainer attached, sort any larger amount before they
+    /// return.
     ///
     /// Readers and the writer call `wake`, so it must not block. It returns false once the maintainer has stopped,
     /// after which readers do the work again. Only the first call on a timeline has an effect.

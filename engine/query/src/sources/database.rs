@@ -207,12 +207,9 @@ impl Database<'_> {
         };
         let is_plain = [E, OP].iter().all(|position| request.fixed[*position].is_none())
             && !(request.wanted[V] || request.wanted[OP] || self.0.view().history);
-        if !is_plain
-            || request.part.is_some()
-            || !matches!(a.value_type, Some(ValueType::BigDec | ValueType::Tuple))
-            || !(a.kept_in_avet() && self.0.avet_is_whole(a.id))
-            || self.0.count(&Range::attr_value(a.id, value.clone()))? > MOST_DECIMALS
-        {
+        let has_scales = matches!(a.value_type, Some(ValueType::BigDec | ValueType::Tuple));
+        let applies = is_plain && has_scales && request.part.is_none() && self.0.avet_is_whole(a.id);
+        if !applies || self.0.count(&Range::attr_value(a.id, value.clone()))? > MOST_DECIMALS {
             return Ok(None);
         }
         let keys = DatumColumn::from_data(vec![value.clone().into()]);
