@@ -2,6 +2,7 @@
 
 mod auth;
 mod http;
+mod live;
 mod quotas;
 
 use std::num::NonZeroUsize;
@@ -17,6 +18,7 @@ use serde::Deserialize;
 pub(crate) use self::auth::parse_pair_at;
 pub use self::auth::{Auth, parse_pair};
 pub use self::http::{Http, Web};
+pub use self::live::LiveLimits;
 pub(crate) use self::quotas::ANONYMOUS;
 pub use self::quotas::{PrincipalQuota, Quota, Quotas};
 use crate::Result;
@@ -55,6 +57,9 @@ pub struct Config {
     /// Resources that all queries share.
     #[serde(default)]
     pub queries: Queries,
+    /// Limits on live queries.
+    #[serde(default)]
+    pub live: LiveLimits,
     /// The memory limit of the process.
     #[serde(default)]
     pub memory: MemoryConfig,

@@ -7,6 +7,7 @@ mod access;
 mod activity;
 mod admin;
 mod databases;
+mod live;
 mod query;
 pub(crate) mod transact;
 
@@ -17,6 +18,7 @@ use annals_wire::v1::access_service_server::AccessServiceServer;
 use annals_wire::v1::activity_service_server::ActivityServiceServer;
 use annals_wire::v1::admin_service_server::AdminServiceServer;
 use annals_wire::v1::database_service_server::DatabaseServiceServer;
+use annals_wire::v1::live_service_server::LiveServiceServer;
 use annals_wire::v1::query_service_server::QueryServiceServer;
 use annals_wire::v1::transact_service_server::TransactServiceServer;
 use tonic::{Request, Response, Status};
@@ -51,7 +53,9 @@ pub fn routes(api: Arc<Api>) -> Routes {
         .max_encoding_message_size(MESSAGE_BYTES);
     let databases = DatabaseServiceServer::new(service.clone());
     let access = AccessServiceServer::new(service.clone()).max_decoding_message_size(TRANSACT_BYTES);
+    let live = LiveServiceServer::new(service.clone()).max_decoding_message_size(TRANSACT_BYTES);
     Routes::new(query)
+        .add_service(live)
         .add_service(access)
         .add_service(transact)
         .add_service(databases)

@@ -28,12 +28,25 @@ pub struct Quota {
     /// The encoded size of one streamed result.
     #[serde(deserialize_with = "bytes")]
     pub result_bytes: u64,
+    /// The number of its subscriptions.
+    pub subscriptions: usize,
+    /// The bytes that its subscriptions hold together. `usize::MAX` stands for half of `live.memory`.
+    #[serde(deserialize_with = "bytes")]
+    pub subscription_memory: usize,
 }
 
 impl Default for Quota {
     fn default() -> Quota {
         let concurrency = NonZeroUsize::new(256).expect("it is not zero");
-        Quota { concurrency, queue: 4096, memory: usize::MAX, timeout_ms: 3_600_000, result_bytes: u64::MAX }
+        Quota {
+            concurrency,
+            queue: 4096,
+            memory: usize::MAX,
+            timeout_ms: 3_600_000,
+            result_bytes: u64::MAX,
+            subscriptions: 16_384,
+            subscription_memory: usize::MAX,
+        }
     }
 }
 
@@ -55,9 +68,16 @@ pub struct PrincipalQuota {
     /// See [`Quota::result_bytes`].
     #[serde(default, deserialize_with = "some_bytes")]
     pub result_bytes: Option<u64>,
+    /// See [`Quota::subscriptions`].
+    pub subscriptions: Option<usize>,
+    /// See [`Quota::subscription_memory`].
+    #[serde(default, deserialize_with = "some_bytes")]
+    pub subscription_memory: Option<usize>,
 }
 
-fn some_bytes<'de, D: Deserializer<'de>, T: TryFrom<u64>>(reader: D) -> Result<Option<T>, D::Error> {
+pub(super) fn some_bytes<'de, D: Deserializer<'de>, T: TryFrom<u64>>(
+    reader: D,
+) -> Result<Option<T>, D::Error> {
     bytes(reader).map(Some)
 }
 
@@ -88,6 +108,8 @@ impl Quotas {
                 memory: one.memory.unwrap_or(default.memory),
                 timeout_ms: one.timeout_ms.unwrap_or(default.timeout_ms),
                 result_bytes: one.result_bytes.unwrap_or(default.result_bytes),
+                subscriptions: one.subscriptions.unwrap_or(default.subscriptions),
+                subscription_memory: one.subscription_memory.unwrap_or(default.subscription_memory),
             };
             let name = one.name.strip_prefix("cert:").filter(|name| *name != ANONYMOUS).unwrap_or(&one.name);
             if named.insert(name.to_owned(), quota).is_some() {

@@ -194,6 +194,18 @@ pub fn decode_status(details: Bytes) -> Status {
     Status::with_details(tonic::Code::from_i32(code), message, details)
 }
 
+/// Encodes an error as a `google.rpc.Status`, for embedding in a response message.
+#[must_use]
+pub fn encode_error(error: &Error) -> Bytes {
+    encode_status(&to_status(error))
+}
+
+/// Decodes an error that was encoded by [`encode_error`].
+#[must_use]
+pub fn decode_error(encoded: Bytes) -> Error {
+    from_status(&decode_status(encoded))
+}
+
 /// The typed error detail defined by the API.
 fn detail(error: &Error) -> v1::ErrorDetail {
     let code = v1::ErrorCode::from_str_name(&format!("ERROR_CODE_{}", error.code().as_str()));

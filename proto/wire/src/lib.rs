@@ -20,7 +20,7 @@ pub mod sizes;
 pub mod v1;
 pub mod value;
 
-pub use error::{from_status, is_broken, may_have_acted, to_status};
+pub use error::{decode_error, encode_error, from_status, is_broken, may_have_acted, to_status};
 pub use lag::fill_lag;
 pub use maybe_applied::MaybeApplied;
 pub use prost::Message;

@@ -138,6 +138,22 @@ impl Caller {
         Ok(Self { request_id: RequestId::current().unwrap_or(self.request_id), ..caller })
     }
 
+    /// The caller that the same request would have on a route for transactions, under the current rules. Its scope is
+    /// the databases that the principal can write to, and its policies are those for writes.
+    ///
+    /// # Errors
+    /// [`Code::RoleMissing`] if the principal is not a writer of any database; [`Code::Unauthenticated`] if its
+    /// credential is no longer valid; [`Code::AccessStale`].
+    pub fn as_writer(&self) -> Result<Self, Error> {
+        // The rights of an embedding program are not those of its principal.
+        if self.role == Role::Admin {
+            return Ok(self.clone());
+        }
+        let renewed = self.access.as_ref().map(|access| access.renew(&self.principal)).transpose()?.flatten();
+        let writer = Self { role: Role::Writer, rule: ScopeRule::Databases, ..self.clone() };
+        writer.replaced_by(renewed.unwrap_or_else(|| self.principal.clone()))
+    }
+
     /// This caller as the value of `TransactRequest.caller`, for a request on `database`.
     #[must_use]
     pub fn encode(&self, database: &str) -> Bytes {
@@ -222,6 +238,17 @@ mod tests {
         assert_eq!(received, clerk);
         assert_eq!(received.scope().check("wages").unwrap_err().code(), Code::RoleMissing);
         assert_eq!(node.on_behalf_of(b"").unwrap(), node, "an earlier release forwards no caller");
+    }
+
+    #[test]
+    fn the_caller_of_a_live_stream_writes_only_with_the_writer_role() {
+        let live = |uri: &str| {
+            let principal = Arc::new(Principal::new("dev", &[uri.to_owned()], &[]));
+            Caller::authorize(principal, routes::find("/annals.v1.LiveService/Live").unwrap()).unwrap()
+        };
+        assert_eq!(live(CLERK).as_writer().unwrap(), writer(CLERK));
+        let denied = live("annals://dev/client/ann?roles=reader").as_writer();
+        assert_eq!(denied.unwrap_err().code(), Code::RoleMissing);
     }
 
     #[test]

@@ -113,6 +113,10 @@ pub const ROUTES: &[Route] = &[
     grpc("/annals.v1.TransactService/TransactMany", Needs(Writer), Databases, Bounded),
     grpc("/annals.v1.TransactService/TransactStream", Needs(Writer), Databases, Bounded),
     grpc("/annals.v1.TransactService/TxStatus", Needs(Reader), Databases, Bounded),
+    // Live queries. A transaction on a live stream is authorized with `Caller::as_writer`.
+    grpc("/annals.v1.LiveService/Live", Needs(Reader), Databases, Unbounded),
+    grpc("/annals.v1.LiveService/Follow", Needs(Reader), Databases, Unbounded),
+    grpc("/annals.v1.LiveService/ExplainSubscription", Needs(Reader), Databases, Bounded),
     // The catalog.
     grpc("/annals.v1.DatabaseService/CreateDatabase", Needs(Admin), Databases, Bounded),
     grpc("/annals.v1.DatabaseService/DeleteDatabase", Needs(Admin), Databases, Bounded),

@@ -26,7 +26,8 @@ const LEAST: [(&str, &str); 5] = [
          QueryService/Pull QueryService/Speculate QueryService/With QueryService/Datoms QueryService/Log \
          QueryService/IndexPull QueryService/Entity QueryService/DbStats TransactService/TxStatus \
          DatabaseService/ListDatabases DatabaseService/Basis DatabaseService/Sync AdminService/Status \
-         ActivityService/ListQueries ActivityService/CancelQuery ActivityService/QueryStats",
+         ActivityService/ListQueries ActivityService/CancelQuery ActivityService/QueryStats \
+         LiveService/Live LiveService/Follow LiveService/ExplainSubscription",
     ),
     ("writer", "TransactService/Transact TransactService/TransactMany TransactService/TransactStream"),
     (

@@ -7108,6 +7108,746 @@ pub mod query_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// Commands for a live stream. They are processed in the order of their fields. All subscriptions of one request get
+/// their first change in the same update.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LiveRequest {
+    /// WebSocket only: a JWT or an access key. Required in the first message, unless the server permits anonymous callers.
+    /// Later, a fresh token of the same principal extends the stream. A gRPC call uses the `authorization` header instead,
+    /// and ends when that credential expires.
+    #[prost(string, tag = "1")]
+    pub token: ::prost::alloc::string::String,
+    /// Required in the first message, and invalid in any other.
+    #[prost(message, optional, tag = "2")]
+    pub open: ::core::option::Option<LiveOpen>,
+    /// The ids of subscriptions to remove. Unknown ids are ignored. An update that is in transit may still mention them.
+    #[prost(uint64, repeated, tag = "3")]
+    pub unsubscribe: ::prost::alloc::vec::Vec<u64>,
+    #[prost(message, repeated, tag = "4")]
+    pub subscribe: ::prost::alloc::vec::Vec<Subscription>,
+    /// Committed in order. At most 256 transactions of a stream may be without an outcome.
+    #[prost(message, repeated, tag = "5")]
+    pub transactions: ::prost::alloc::vec::Vec<LiveTransaction>,
+    /// The update that has the first changes of `subscribe` has at least this basis.
+    #[prost(uint64, tag = "6")]
+    pub at_least_t: u64,
+}
+/// The settings of a live stream.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LiveOpen {
+    /// The database. Its view and filters apply to all subscriptions, and its read level to the first update. `exactly_t`
+    /// and speculative transactions are invalid. A client that reconnects sets `incarnation` and `at_least_t` from the
+    /// last update, so that its basis never goes back.
+    #[prost(message, optional, tag = "1")]
+    pub database: ::core::option::Option<DatabaseValue>,
+    /// The minimum time between two updates, in milliseconds. Changes in between are coalesced. It does not delay the
+    /// first change of a subscription or the outcome of a transaction. At most one hour.
+    #[prost(uint32, tag = "2")]
+    pub min_interval_ms: u32,
+    /// See `StreamOptions.row_format`.
+    #[prost(uint32, tag = "3")]
+    pub row_format: u32,
+}
+/// Adds a subscription to a live stream.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Subscription {
+    /// Chosen by the client. It must differ from the ids of all other subscriptions of the stream, including removed ones.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The token of the last change that the client has applied to this subscription, on any stream. The first change is
+    /// then the difference from that result. If the token cannot be used for any reason, the first change has `reset`.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub resume_token: ::prost::bytes::Bytes,
+    #[prost(oneof = "subscription::Subject", tags = "2, 3, 4")]
+    pub subject: ::core::option::Option<subscription::Subject>,
+}
+/// Nested message and enum types in `Subscription`.
+pub mod subscription {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Subject {
+        #[prost(message, tag = "2")]
+        Query(super::LiveQuery),
+        #[prost(message, tag = "3")]
+        Pull(super::LivePull),
+        #[prost(message, tag = "4")]
+        Scope(super::LiveScope),
+    }
+}
+/// The rows of a query, in the order in which `Query` returns them.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LiveQuery {
+    /// The query as EDN. It cannot use a second database, `rand`, `sample` or `basis-t`.
+    #[prost(string, tag = "1")]
+    pub query: ::prost::alloc::string::String,
+    /// The inputs in the order of `:in`, excluding `$`.
+    #[prost(message, repeated, tag = "2")]
+    pub inputs: ::prost::alloc::vec::Vec<QueryInput>,
+}
+/// One row per entity, whose only column is the result of a pull pattern. The shape is RESULT_SHAPE_COLLECTION.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LivePull {
+    /// The pull pattern as EDN.
+    #[prost(string, tag = "1")]
+    pub pattern: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub entities: ::prost::alloc::vec::Vec<EntityRef>,
+}
+/// A set of whole entities: all datoms of them that the caller can read. An entity without such datoms is not a member.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LiveScope {
+    /// A query with exactly one `:find` variable, whose values are the entities.
+    #[prost(string, tag = "1")]
+    pub query: ::prost::alloc::string::String,
+    /// The inputs in the order of `:in`, excluding `$`.
+    #[prost(message, repeated, tag = "2")]
+    pub inputs: ::prost::alloc::vec::Vec<QueryInput>,
+    /// An optional pull pattern as EDN. Every entity that it reaches through a nested pattern or a recursion is a member
+    /// too. It does not select attributes.
+    #[prost(string, tag = "3")]
+    pub pattern: ::prost::alloc::string::String,
+}
+/// A transaction on a live stream. It requires the writer role.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LiveTransaction {
+    /// A transaction id chosen by the client (16 bytes). A UUIDv7 is recommended.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub tx_id: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "2")]
+    pub data: ::core::option::Option<TransactionData>,
+    /// Must be true if the transaction was sent on an earlier stream. Such transactions belong in the first request of the
+    /// new stream, in their original order and with the same bytes. Before the server reports one as rejected, it commits
+    /// an empty transaction with its id, so that a delayed copy cannot be committed later.
+    #[prost(bool, tag = "3")]
+    pub resent: bool,
+}
+/// A part of an update. It has at most 1 MiB, unless it has a single larger row.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LiveResponse {
+    /// Applied in order. A subscription can have several changes in one update.
+    #[prost(message, repeated, tag = "1")]
+    pub changes: ::prost::alloc::vec::Vec<LiveChange>,
+    /// In the order in which the transactions were sent. A committed transaction appears in the first update that
+    /// contains its effect.
+    #[prost(message, repeated, tag = "2")]
+    pub outcomes: ::prost::alloc::vec::Vec<LiveOutcome>,
+    /// Set in the last response of an update. An idle stream gets an update without changes every 10 seconds, so a client
+    /// can treat 30 seconds of silence as a broken connection.
+    #[prost(message, optional, tag = "3")]
+    pub advance: ::core::option::Option<LiveAdvance>,
+    /// WebSocket only: the encoded google.rpc.Status that ends the stream. The server then closes the socket.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub error: ::prost::bytes::Bytes,
+}
+/// The end of an update.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LiveAdvance {
+    /// The incarnation of the database (16 bytes).
+    #[prost(bytes = "bytes", tag = "1")]
+    pub incarnation: ::prost::bytes::Bytes,
+    /// The basis t of all subscriptions. It never decreases.
+    #[prost(uint64, tag = "2")]
+    pub basis_t: u64,
+    /// The `:db/txInstant` of the basis, in milliseconds since 1970-01-01T00:00:00Z, or 0 for an empty database.
+    #[prost(sint64, tag = "3")]
+    pub instant_ms: i64,
+}
+/// A change of one subscription. Every new subscription gets one, even if it is empty.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LiveChange {
+    /// The id of the subscription.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// If true, the client discards the result that it has before it applies the rest of this change.
+    #[prost(bool, tag = "2")]
+    pub reset: bool,
+    /// The shape and the columns of a query or a pull. Set with `reset`, and valid until the next one.
+    #[prost(message, optional, tag = "3")]
+    pub header: ::core::option::Option<ResultHeader>,
+    /// For a query or a pull: edits of the list of rows, to be applied in order.
+    #[prost(message, repeated, tag = "4")]
+    pub splices: ::prost::alloc::vec::Vec<Splice>,
+    /// The rows that the splices insert, in their order.
+    #[prost(message, optional, tag = "5")]
+    pub rows: ::core::option::Option<Chunk>,
+    /// For a scope: the entities that have left it, with all of their datoms.
+    #[prost(fixed64, repeated, tag = "6")]
+    pub left: ::prost::alloc::vec::Vec<u64>,
+    /// For a scope: datoms to remove from entities that remain, with the columns e, a and v. An attribute is a keyword.
+    #[prost(message, optional, tag = "7")]
+    pub retracted: ::core::option::Option<Chunk>,
+    /// For a scope: datoms to add, after those that are removed. An entity that enters has all of its datoms here.
+    #[prost(message, optional, tag = "8")]
+    pub asserted: ::core::option::Option<Chunk>,
+    /// The encoded google.rpc.Status of a query that fails at this basis. The client discards the result and the resume
+    /// token. Unless `ended` is set, the subscription continues, and a change with `reset` follows when the query succeeds.
+    #[prost(bytes = "bytes", tag = "9")]
+    pub error: ::prost::bytes::Bytes,
+    /// If true, the server has removed the subscription because of `error`.
+    #[prost(bool, tag = "10")]
+    pub ended: bool,
+    /// Set in the last change of the subscription in an update. It replaces the previous token, and is empty if the
+    /// result cannot be resumed. It is valid for 30 days, for the same principal and subject.
+    #[prost(bytes = "bytes", tag = "11")]
+    pub resume_token: ::prost::bytes::Bytes,
+}
+/// Replaces consecutive rows of a result.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Splice {
+    /// The index of the first row, after the earlier splices have been applied.
+    #[prost(uint32, tag = "1")]
+    pub at: u32,
+    /// The number of rows to remove.
+    #[prost(uint32, tag = "2")]
+    pub removed: u32,
+    /// The number of rows to insert in their place: the next ones of `LiveChange.rows`.
+    #[prost(uint32, tag = "3")]
+    pub inserted: u32,
+}
+/// The final outcome of a transaction.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LiveOutcome {
+    /// The id that the client chose.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub tx_id: ::prost::bytes::Bytes,
+    #[prost(oneof = "live_outcome::Outcome", tags = "2, 3")]
+    pub outcome: ::core::option::Option<live_outcome::Outcome>,
+}
+/// Nested message and enum types in `LiveOutcome`.
+pub mod live_outcome {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Outcome {
+        /// The report, without datoms.
+        #[prost(message, tag = "2")]
+        Committed(super::TransactionReport),
+        /// The encoded google.rpc.Status of a transaction that was not committed and never will be. Later transactions of
+        /// the stream are not affected.
+        #[prost(bytes, tag = "3")]
+        Rejected(::prost::bytes::Bytes),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FollowRequest {
+    /// The database and optional filters. Views, `exactly_t` and speculative transactions are invalid.
+    #[prost(message, optional, tag = "1")]
+    pub database: ::core::option::Option<DatabaseValue>,
+    /// The stream starts with the transaction after this t. If unset, it starts after the current basis.
+    #[prost(uint64, optional, tag = "2")]
+    pub after_t: ::core::option::Option<u64>,
+    /// See `StreamOptions.row_format`.
+    #[prost(uint32, tag = "3")]
+    pub row_format: u32,
+}
+/// A part of the log. The first response has no datoms, and an idle stream gets such a response every 10 seconds.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FollowResponse {
+    /// The datoms that the caller can read, with the columns t, e, a, v, tx and added. A large transaction spans several
+    /// responses.
+    #[prost(message, optional, tag = "1")]
+    pub datoms: ::core::option::Option<Chunk>,
+    /// All transactions up to this t have been sent completely. To resume, discard the datoms with a greater t, and pass
+    /// it as `after_t`, together with the incarnation.
+    #[prost(uint64, tag = "2")]
+    pub through_t: u64,
+    /// The incarnation of the database (16 bytes).
+    #[prost(bytes = "bytes", tag = "3")]
+    pub incarnation: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExplainSubscriptionRequest {
+    #[prost(message, optional, tag = "1")]
+    pub database: ::core::option::Option<DatabaseValue>,
+    /// Its id and resume token are ignored.
+    #[prost(message, optional, tag = "2")]
+    pub subscription: ::core::option::Option<Subscription>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExplainSubscriptionResponse {
+    /// The incarnation of the database (16 bytes).
+    #[prost(bytes = "bytes", tag = "1")]
+    pub incarnation: ::prost::bytes::Bytes,
+    /// The basis t at which the database was read.
+    #[prost(uint64, tag = "2")]
+    pub basis_t: u64,
+    /// The report in human-readable form.
+    #[prost(string, tag = "3")]
+    pub text: ::prost::alloc::string::String,
+    /// The report as an EDN map. See docs/explain.md.
+    #[prost(string, tag = "4")]
+    pub data: ::prost::alloc::string::String,
+}
+/// Generated client implementations.
+pub mod live_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Streams the changes of one database.
+    #[derive(Debug, Clone)]
+    pub struct LiveServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> LiveServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> LiveServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            LiveServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Opens a live stream, which carries any number of subscriptions and transactions. The server sends *updates*. An
+        /// update consists of one or more responses, the last of which has `advance`. Apply an update as a whole, and discard
+        /// one that is incomplete when the call ends. After each update, every subscription equals its query at
+        /// `advance.basis_t`.
+        ///
+        /// The call continues after the client has closed its side. It ends only with an error. If that is retryable, open a
+        /// new stream on any peer server, with the latest resume tokens and the transactions that have no outcome.
+        ///
+        /// The web listener serves the same messages over a WebSocket at /v1/live, one per binary frame.
+        pub async fn live(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::LiveRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::LiveResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/annals.v1.LiveService/Live",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("annals.v1.LiveService", "Live"));
+            self.inner.streaming(req, path, codec).await
+        }
+        /// Streams every transaction from a t on, in order, and then waits for new ones. Nothing is coalesced.
+        pub async fn follow(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FollowRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::FollowResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/annals.v1.LiveService/Follow",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("annals.v1.LiveService", "Follow"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Evaluates a subscription once, and reports its plan, what it watches and what a change costs.
+        pub async fn explain_subscription(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExplainSubscriptionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExplainSubscriptionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/annals.v1.LiveService/ExplainSubscription",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("annals.v1.LiveService", "ExplainSubscription"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod live_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with LiveServiceServer.
+    #[async_trait]
+    pub trait LiveService: std::marker::Send + std::marker::Sync + 'static {
+        /// Server streaming response type for the Live method.
+        type LiveStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::LiveResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Opens a live stream, which carries any number of subscriptions and transactions. The server sends *updates*. An
+        /// update consists of one or more responses, the last of which has `advance`. Apply an update as a whole, and discard
+        /// one that is incomplete when the call ends. After each update, every subscription equals its query at
+        /// `advance.basis_t`.
+        ///
+        /// The call continues after the client has closed its side. It ends only with an error. If that is retryable, open a
+        /// new stream on any peer server, with the latest resume tokens and the transactions that have no outcome.
+        ///
+        /// The web listener serves the same messages over a WebSocket at /v1/live, one per binary frame.
+        async fn live(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::LiveRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::LiveStream>, tonic::Status>;
+        /// Server streaming response type for the Follow method.
+        type FollowStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::FollowResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Streams every transaction from a t on, in order, and then waits for new ones. Nothing is coalesced.
+        async fn follow(
+            &self,
+            request: tonic::Request<super::FollowRequest>,
+        ) -> std::result::Result<tonic::Response<Self::FollowStream>, tonic::Status>;
+        /// Evaluates a subscription once, and reports its plan, what it watches and what a change costs.
+        async fn explain_subscription(
+            &self,
+            request: tonic::Request<super::ExplainSubscriptionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExplainSubscriptionResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Streams the changes of one database.
+    #[derive(Debug)]
+    pub struct LiveServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> LiveServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for LiveServiceServer<T>
+    where
+        T: LiveService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/annals.v1.LiveService/Live" => {
+                    #[allow(non_camel_case_types)]
+                    struct LiveSvc<T: LiveService>(pub Arc<T>);
+                    impl<
+                        T: LiveService,
+                    > tonic::server::StreamingService<super::LiveRequest>
+                    for LiveSvc<T> {
+                        type Response = super::LiveResponse;
+                        type ResponseStream = T::LiveStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<tonic::Streaming<super::LiveRequest>>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as LiveService>::live(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = LiveSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/annals.v1.LiveService/Follow" => {
+                    #[allow(non_camel_case_types)]
+                    struct FollowSvc<T: LiveService>(pub Arc<T>);
+                    impl<
+                        T: LiveService,
+                    > tonic::server::ServerStreamingService<super::FollowRequest>
+                    for FollowSvc<T> {
+                        type Response = super::FollowResponse;
+                        type ResponseStream = T::FollowStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FollowRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as LiveService>::follow(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FollowSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/annals.v1.LiveService/ExplainSubscription" => {
+                    #[allow(non_camel_case_types)]
+                    struct ExplainSubscriptionSvc<T: LiveService>(pub Arc<T>);
+                    impl<
+                        T: LiveService,
+                    > tonic::server::UnaryService<super::ExplainSubscriptionRequest>
+                    for ExplainSubscriptionSvc<T> {
+                        type Response = super::ExplainSubscriptionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExplainSubscriptionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as LiveService>::explain_subscription(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ExplainSubscriptionSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for LiveServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "annals.v1.LiveService";
+    impl<T> tonic::server::NamedService for LiveServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RaftVote {
     #[prost(uint64, tag = "1")]

@@ -355,6 +355,7 @@ pub(super) const PEER_SERVER: &[Table] = &[
         QUERY_LIMITS,
     ),
     table("queries", "Resources that all [large queries](large-queries.md) share.", QUERIES),
+    table("live", "Limits on [live queries](live-queries.md).", LIVE),
     table("memory", "See [Overload](overload.md#memory).", PEER_MEMORY),
     table("quotas", "The [limits of each principal](overload.md#quotas) at this peer server.", QUOTAS),
     Table {
@@ -371,6 +372,8 @@ pub(super) const PEER_SERVER: &[Table] = &[
             optional("memory", "Overrides `quotas.memory`"),
             optional("timeout_ms", "Overrides `quotas.timeout_ms`"),
             optional("result_bytes", "Overrides `quotas.result_bytes`"),
+            optional("subscriptions", "Overrides `quotas.subscriptions`"),
+            optional("subscription_memory", "Overrides `quotas.subscription_memory`"),
         ],
     },
     table("slow_queries", "The [slow-query log](slow-queries.md).", SLOW_QUERIES),
@@ -407,6 +410,7 @@ const PEER_SERVER_KEYS: &[Definition] = &[
 ];
 
 const OVERLOADED: &str = "[OVERLOADED](errors/OVERLOADED.md)";
+const ROWS_BUDGET_EXCEEDED: &str = "[ROWS_BUDGET_EXCEEDED](errors/ROWS_BUDGET_EXCEEDED.md)";
 
 const PEER_MEMORY: &[Definition] = &[optional(
     "limit",
@@ -437,7 +441,44 @@ const QUOTAS: &[Definition] = &[
         .exceeded("[DEADLINE_EXCEEDED](errors/DEADLINE_EXCEEDED.md)"),
     optional("result_bytes", "The maximum size of a streamed result. Unlimited by default")
         .unit("bytes")
-        .exceeded("[ROWS_BUDGET_EXCEEDED](errors/ROWS_BUDGET_EXCEEDED.md)"),
+        .exceeded(ROWS_BUDGET_EXCEEDED),
+    optional("subscriptions", "The maximum number of [subscriptions](live-queries.md)")
+        .default("16384")
+        .unit("subscriptions")
+        .exceeded(OVERLOADED),
+    optional(
+        "subscription_memory",
+        "The maximum memory of all subscriptions. Defaults to half of `live.memory`",
+    )
+    .unit("bytes")
+    .exceeded(OVERLOADED),
+];
+
+const LIVE: &[Definition] = &[
+    optional("subscriptions", "The maximum number of subscriptions of all principals")
+        .default("100000")
+        .unit("subscriptions")
+        .exceeded(OVERLOADED),
+    optional(
+        "memory",
+        "The maximum size of the results and read sets of all subscriptions. It counts towards `memory.limit`, and \
+         defaults to a quarter of what the cache leaves of that",
+    )
+    .unit("bytes")
+    .exceeded(OVERLOADED),
+    optional("rows", "The maximum number of rows of one subscription, or of datoms of one scope")
+        .default("1000000")
+        .unit("rows")
+        .exceeded(ROWS_BUDGET_EXCEEDED),
+    optional("reads", "The maximum number of keys and ranges that one subscription watches")
+        .default("4000000")
+        .unit("keys and ranges")
+        .exceeded(ROWS_BUDGET_EXCEEDED),
+    optional("timeout_ms", "The maximum duration of one evaluation of a subscription")
+        .default("60000")
+        .noted("1 minute")
+        .unit("milliseconds")
+        .exceeded("[DEADLINE_EXCEEDED](errors/DEADLINE_EXCEEDED.md)"),
 ];
 
 const AUTH: &[Definition] = &[
@@ -510,7 +551,7 @@ const QUERY_LIMITS: &[Definition] = &[
     optional("rows", "The maximum number of rows that all steps of a query produce in total")
         .default("1000000000")
         .unit("rows")
-        .exceeded("[ROWS_BUDGET_EXCEEDED](errors/ROWS_BUDGET_EXCEEDED.md)"),
+        .exceeded(ROWS_BUDGET_EXCEEDED),
     optional("bytes", "The approximate maximum amount of memory that a query or pull holds at one time. A small `memory.limit` \
          [reduces it](overload.md#memory)")
         .default("1073741824")
