@@ -6,7 +6,8 @@ import time
 
 from . import balancer, edn, faulty, keys
 from .edn import Form
-from .servers import PEERS, Servers, tls
+from .relay import Relay
+from .servers import PEERS, tls
 from .session import TIMEOUT_MS, Mismatch, Session, Step, plain
 
 WAIT_TIMEOUT_S = 120
@@ -30,18 +31,22 @@ def connect(
 ) -> None:
     """Connects with a certificate of another `:role`, or `:to` something other than the peer servers.
 
-    That is `:nobody`, `:tcp-balancer`, `:http-balancer`, `:faulty-server`, or `:overloaded-server`, which first asks
-    for a delay in the error `:detail` of that name.
+    That is `:nobody`, `:relay`, `:tcp-balancer`, `:http-balancer`, `:faulty-server`, or `:overloaded-server`, which
+    first asks for a delay in the error `:detail` of that name.
     """
     servers = session.servers
-    endpoints = [_address_of(servers, plain(to), detail)] if to else servers.endpoints()
+    endpoints = [_address_of(session, plain(to), detail)] if to else servers.endpoints()
     renew(session, role or "admin")
     profile = servers.directory / "case.toml"
     profile.write_text(f"endpoints = {json.dumps(endpoints)}\n{tls('case')}")
     session.connect(profile, plain(timeout_ms))
 
 
-def _address_of(servers: Servers, name: str, detail: str | None) -> str:
+def _address_of(session: Session, name: str, detail: str | None) -> str:
+    servers = session.servers
+    if name == "relay":
+        session.relay = Relay(servers.endpoints())
+        return session.relay.address
     if name == "nobody":
         return servers.reserve_address()
     if name.endswith("-balancer"):
@@ -114,6 +119,35 @@ def pipeline(session: Session, times: Form, data: Form, when: Form, then: Form, 
     session.check_next()
 
 
+def interrupt(session: Session, steps: Form, after_bytes: Form, times: Form = 1, kill: Form = False) -> None:
+    """Sends `:steps`, and cuts the connections of the relay so many `:times`, each `:after-bytes` of responses.
+
+    With `:kill`, it first kills the peer server that was responding.
+    """
+    relay, servers = session.relay, session.servers
+    assert relay, "connect to the relay first"
+    relay.limit(plain(after_bytes))
+    for form in steps:
+        session.send(step_of(form))
+    for remaining in reversed(range(plain(times))):
+        if not (endpoint := relay.await_limit(WAIT_TIMEOUT_S)):
+            raise Mismatch(f"the client received fewer than {plain(after_bytes)} bytes")
+        if kill:
+            servers.kill(next(name for name in PEERS if servers.addresses[name] == endpoint))
+        relay.cut(plain(after_bytes) if remaining else None)
+    while session.outstanding:
+        session.check_next()
+
+
+def fails(session: Session, steps: Form, error: Form) -> None:
+    """Executes `:steps` until one fails with the `:error`, which libraries may report at different points."""
+    for form in steps:
+        session.send(step_of(form))
+        if session.check_next(error):
+            return
+    raise Mismatch(f"no step failed with {edn.write(error)}")
+
+
 def eventually(session: Session, step: Form) -> None:
     """Repeats `:step` until it passes."""
     deadline = time.monotonic() + WAIT_TIMEOUT_S
@@ -136,7 +170,7 @@ def memory(session: Session, grown_mib_max: Form = None) -> None:
 ACTIONS = {
     action.__name__.replace("_", "-"): action
     for action in (
-        *(connect, environment, renew, kill, restart, repeat, pipeline, eventually, memory),
+        *(connect, environment, renew, kill, restart, repeat, pipeline, interrupt, fails, eventually, memory),
         *(keys.create_key, keys.revoke_key, keys.use_key, keys.use_profile, keys.use_open_server),
     )
 }

@@ -40,10 +40,7 @@ def scripted(name: str) -> Iterator[Case]:
 def types() -> Iterator[Case]:
     """Yields a case per type. EDN literals are the reference, so an error made in both directions does not cancel."""
     for entry in map(edn.fields, edn.read((SUITE / "types.edn").read_text())):
-        schema = f"""[{{:db/ident :t/v :db/cardinality :db.cardinality/one {edn.write(entry["schema"])[1:-1]}}}
-                      {{:db/ident :t/n :db/valueType :db.type/long :db/cardinality :db.cardinality/one
-                        :db/unique :db.unique/identity}}]"""
-        text = f"{{:op :transact :data {schema}}}"
+        text = _install(entry)
         values = [edn.write(value) for value in entry["values"]]
         for n, v in enumerate(values):
             found = f"[?e :t/n ?n]] :expect [[{n}]]"
@@ -67,6 +64,43 @@ def types() -> Iterator[Case]:
         for n, v in enumerate(values):
             text += f"{{:op :pull :pattern [:t/v] :entity [:t/n {n}] :expect {{:t/v {v}}}}}"
         yield Case(f"types/{entry['id']}", [step_of(step) for step in edn.read(f"[{text}]")])
+
+
+def live_types() -> Iterator[Case]:
+    """Yields a case per type, whose values enter and leave a query, a pull and a scope, and appear in the log."""
+    for entry in map(edn.fields, edn.read((SUITE / "types.edn").read_text())):
+        values = list(enumerate(map(edn.write, entry["values"])))
+        numbers = " ".join(f"{{:t/n {n}}}" for n, _ in values)
+        entities = " ".join(f"[:t/n {n}]" for n, _ in values)
+        additions = " ".join(f"[:db/add [:t/n {n}] :t/v {v}]" for n, v in values)
+        retractions = " ".join(f"[:db/retract [:t/n {n}] :t/v]" for n, _ in values)
+        rows = " ".join(f"[{n} {v}]" for n, v in values)
+        pulled = " ".join(f"[{{:t/n {n} :t/v {v}}}]" for n, v in values)
+        datoms = " ".join(f"[:any :t/v {v}]" for _, v in values)
+        logged = " ".join(f"[:any :t/v {v} :any true]" for _, v in values)
+        text = f"""{_install(entry)} {{:op :transact :data [{numbers}]}} {{:op :live}}
+            {{:op :subscribe :name "q" :kind :query :query [:find ?n ?v :where [?e :t/v ?v] [?e :t/n ?n]]}}
+            {{:op :subscribe :name "p" :kind :pull :pattern [:t/n :t/v] :entities [{entities}]}}
+            {{:op :subscribe :name "s" :kind :scope :query [:find ?e :where [?e :t/n]]}}
+            {{:op :next :name "q"}} {{:op :next :name "p"}} {{:op :next :name "s"}}
+            {{:op :submit :transactions [#edn [{additions}]] :expect [3]}}
+            {{:op :next :name "q" :expect {{:rows [{rows}]}}}}
+            {{:op :next :name "p" :expect {{:rows [{pulled}]}}}}
+            {{:op :next :name "s" :expect {{:added [{datoms}]}}}}
+            {{:op :submit :transactions [#edn [{retractions}]] :expect [4]}}
+            {{:op :next :name "q" :expect {{:rows []}}}}
+            {{:op :next :name "s" :expect {{:added [] :removed [{datoms}]}}}}
+            {{:op :follow :name "log" :after-t 2}}
+            {{:op :next :name "log" :expect {{:datoms [[:any :db/txInstant :any :any true] {logged}]}}}}"""
+        yield Case(f"live/types/{entry['id']}", [step_of(step) for step in edn.read(f"[{text}]")])
+
+
+def _install(entry: dict[str, Form]) -> str:
+    """Returns the step that installs `:t/v` with the type of an entry of types.edn, and the key `:t/n`."""
+    return f"""{{:op :transact
+                 :data [{{:db/ident :t/v :db/cardinality :db.cardinality/one {edn.write(entry["schema"])[1:-1]}}}
+                        {{:db/ident :t/n :db/valueType :db.type/long :db/cardinality :db.cardinality/one
+                          :db/unique :db.unique/identity}}]}}"""
 
 
 def queries() -> list[Case]:

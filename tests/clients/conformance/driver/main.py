@@ -16,7 +16,7 @@ from .session import Mismatch, Session
 def main() -> int:
     """Returns the exit code."""
     parser = argparse.ArgumentParser(description="Runs the client conformance suite against a runner.")
-    parser.add_argument("--smoke", action="store_true", help="run only types, calls and credentials, against one process")
+    parser.add_argument("--smoke", action="store_true", help="run only the cases that need no cluster")
     parser.add_argument("--only", action="append", metavar="PREFIX", help="run the cases whose id starts with this")
     parser.add_argument("--skip", action="append", default=[], metavar="ID", help="omit this case")
     parser.add_argument("--verbose", action="store_true", help="print the duration of every case")
@@ -25,8 +25,10 @@ def main() -> int:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
 
     selected = [*cases.types(), *cases.scripted("calls"), *cases.scripted("credentials")]
+    selected += [*cases.scripted("live"), *cases.live_types()]
     if not arguments.smoke:
         selected += [*cases.scripted("access"), *cases.scripted("positions"), *cases.scripted("faults")]
+        selected += cases.scripted("live-faults")
         if balancer.HAPROXY:
             selected += cases.scripted("balancers")
         else:

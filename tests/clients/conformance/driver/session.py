@@ -2,10 +2,12 @@
 
 import json
 from collections import deque
+from functools import partial
 from typing import Any
 
-from . import compare, edn
+from . import compare, edn, snapshots
 from .edn import Form
+from .relay import Relay
 from .runner import Runner
 from .servers import Servers
 
@@ -14,7 +16,10 @@ Step = dict[str, Form]
 TIMEOUT_MS = 120_000
 CHECKS = ("expect", "error", "ordered", "or_error", "or_nil")
 ROW_OPERATIONS = ("query", "datoms", "index_range", "log")
-VALUE_FIELDS = ("data", "transactions", "with", "args", "entity", "components", "as_of", "since", "start", "end")
+VALUE_FIELDS = (
+    *("data", "transactions", "with", "args", "entity", "entities"),
+    *("components", "as_of", "since", "start", "end"),
+)
 
 
 class Mismatch(Exception):
@@ -30,6 +35,8 @@ class Session:
         self.keys: dict[str, str] = {}
         self.memory_mib = 0
         self.outstanding: deque[Step] = deque()
+        self.relay: Relay | None = None
+        self._snapshots: dict[str, snapshots.Snapshot | None] = {}
         self._tempids: dict[str, str] = {}
         self._reports: list[dict[str, Any] | None] = []
 
@@ -49,28 +56,40 @@ class Session:
                 request[name] = edn.walk(form, _with_string_keys)
             elif name not in CHECKS:
                 request[name] = plain(form)
-        defaults = {"if_not_exists": False, "schema_on_read": False, "keep_history": True}
+        defaults = {"if_not_exists": False, "schema_on_read": False, "keep_history": True, "min_interval_ms": 0}
         self.runner.send({**defaults, "args": [], "components": [], "start": None, "end": None, **request})
         self.outstanding.append(step)
 
-    def check_next(self) -> None:
-        """Checks the response to the oldest outstanding step."""
+    def check_next(self, failure: Form = None) -> bool:
+        """Checks the response to the oldest outstanding step, which may fail with `failure`. Returns true if it did."""
         step, response = self.outstanding.popleft(), self.runner.receive()
+        if failure and "error" in response:
+            step = {**step, "error": failure}
         if plain(step["op"]) == "transact":
             self._reports.append(response.get("ok"))
             self._tempids |= response.get("ok", {}).get("tempids", {})
         if not (_error_matches(step, response["error"]) if "error" in response else _matches(step, response["ok"])):
             shown = " ".join(f":{name} {edn.write(form)[:600]}" for name, form in step.items())
             raise Mismatch(f"{{{shown}}}\n    got {json.dumps(response, ensure_ascii=False)[:1200]}")
+        if "name" in step and "ok" in response:
+            self._check_sequence(step["name"], response["ok"])
+        return "error" in response
 
     def connect(self, profile: object, timeout_ms: int = TIMEOUT_MS) -> None:
         """Gives the runner a new client."""
         self.call({"op": "connect", "profile": str(profile), "timeout_ms": {"long": str(timeout_ms)}})
 
+    def _check_sequence(self, name: str, snapshot: snapshots.Snapshot | None) -> None:
+        previous, self._snapshots[name] = self._snapshots.get(name), snapshot
+        if snapshot and (reason := snapshots.inconsistency(previous, snapshot)):
+            raise Mismatch(f"{name}: {reason}\n    got {json.dumps(snapshot, ensure_ascii=False)[:1200]}")
+
     def _resolve(self, form: Form) -> Form:
         match form:
             case {"tagged": ["var", {"symbol": name}]}:
                 return self.variables[name]
+            case {"tagged": ["times", [{"long": count}, template]]}:
+                return [edn.walk(template, partial(_numbered, n)) for n in range(int(count))]
             case {"tagged": ["edn", inner]}:
                 return {"edn": edn.write(inner)}
             case {"tagged": ["annals/id", {"keyword": ident}]}:
@@ -111,6 +130,12 @@ def plain(form: Form) -> Any:
     return form
 
 
+def _numbered(n: int, form: Form) -> Form:
+    if isinstance(form, str):
+        return form.format(n=n)
+    return {"long": str(n)} if form == {"symbol": "n"} else form
+
+
 def _with_string_keys(form: Form) -> Form:
     if isinstance(form, dict) and "map" in form:
         return {"map": [[plain(key), value] for key, value in form["map"]]}
@@ -123,9 +148,9 @@ def _error_matches(step: Step, error: dict[str, Any]) -> bool:
     expected = plain(step["error"])
     exact = all(error.get(name) == expected[name] for name in ("kind", "code", "request_id") if name in expected)
     texts = expected.keys() & {"hint", "where", "text"}
-    partial = all(error.get(name) and expected[name] in error[name] for name in texts)
+    contained = all(error.get(name) and expected[name] in error[name] for name in texts)
     hidden = "without" not in expected or expected["without"] not in json.dumps(error)
-    return exact and partial and hidden and (error["kind"] != "fault" or expected.get("kind") == "fault")
+    return exact and contained and hidden and (error["kind"] != "fault" or expected.get("kind") == "fault")
 
 
 def _matches(step: Step, got: Any) -> bool:
@@ -138,8 +163,21 @@ def _matches(step: Step, got: Any) -> bool:
         return (compare.ordered if step.get("ordered") else compare.unordered)(expected, got)
     if operation in ("pull", "entity"):
         return compare.matches(expected, got)
+    if operation == "next":
+        return snapshots.matches(expected, got, bool(step.get("ordered")))
+    if operation == "submit":
+        return _outcomes_match(plain(expected), got)
     if operation in ("list", "explain"):
         return expected in got
     if operation == "whoami":
         return bool(plain(expected).items() <= got.items())
     return bool(plain(expected) == got)
+
+
+def _outcomes_match(expected: list[int | str], got: list[int | str]) -> bool:
+    """Concurrent transactions may be committed in any order, but each has a `t` of its own."""
+    ts = [outcome for outcome in got if isinstance(outcome, int)]
+    codes = [None if outcome == "any" or isinstance(outcome, int) else outcome for outcome in expected]
+    if codes != [None if isinstance(outcome, int) else outcome for outcome in got]:
+        return False
+    return len(set(ts)) == len(ts) and all(t in ts for t in expected if isinstance(t, int))
