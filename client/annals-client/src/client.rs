@@ -7,6 +7,7 @@ use annals_edn::{Code, Edn, Error};
 use annals_transport::client::Bearer;
 use annals_transport::{Connections, TlsIdentity};
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
+use annals_wire::v1::live_service_client::LiveServiceClient;
 use annals_wire::v1::query_service_client::QueryServiceClient;
 use annals_wire::value::to_edn;
 use annals_wire::{MaybeApplied, v1};
@@ -29,7 +30,7 @@ pub(crate) const GRACE: Duration = Duration::from_millis(200);
 pub(crate) const MESSAGE_BYTES: usize = 64 << 20;
 
 /// The newest row format that this client can read.
-const ROW_FORMAT: u32 = 3;
+pub(crate) const ROW_FORMAT: u32 = 3;
 
 /// A client of one cluster. Clones share connections.
 #[derive(Clone)]
@@ -326,6 +327,10 @@ pub(crate) fn options_of(read: &Read) -> v1::StreamOptions {
 
 pub(crate) fn queries(channel: Channel) -> QueryServiceClient<Channel> {
     QueryServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES)
+}
+
+pub(crate) fn live_service(channel: Channel) -> LiveServiceClient<Channel> {
+    LiveServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES)
 }
 
 pub(crate) fn databases(channel: Channel) -> DatabaseServiceClient<Channel> {

@@ -2,14 +2,16 @@
 //!
 //! A [`Client`] connects to the peer servers and transactors listed in a [`Profile`]. If a peer server fails, results
 //! resume on another one, and transactions are retried under the same id until their outcome is known. The client
-//! caches no data and evaluates nothing. It opens one HTTP/2 connection per endpoint on first use. Every call has a
-//! deadline, and dropping a [`Results`] cancels its query. Both applications and the `annals` command use this crate.
+//! caches no data and evaluates nothing. It opens one HTTP/2 connection per endpoint on first use. Every call except a
+//! subscription has a deadline, and dropping a [`Results`] cancels its query. Both applications and the `annals` command
+//! use this crate.
 //!
 //! Modules: [`profile`] has the connection settings and [`pool`] the connections with failover. [`client`] and
 //! [`entities`] have the basic calls, [`results`] and [`answer`] result streams and their shapes, [`mod@transact`] and
-//! [`stream`] single and pipelined transactions, [`with`] speculation, and [`mod@explain`] query plans. [`survey`],
-//! [`access`], [`activity`], [`members`] and [`storage`] are for administration. A [`Bearer`] is a credential other
-//! than a certificate. [`propagate_traces`] adds W3C trace context to every request.
+//! [`stream`] single and pipelined transactions, [`with`] speculation, and [`mod@explain`] query plans. [`live`] has
+//! subscriptions, and [`follow`] streams the log. [`survey`], [`access`], [`activity`], [`members`] and [`storage`] are
+//! for administration. A [`Bearer`] is a credential other than a certificate. [`propagate_traces`] adds W3C trace
+//! context to every request.
 
 pub mod access;
 pub mod activity;
@@ -17,9 +19,12 @@ pub mod answer;
 pub mod client;
 pub mod entities;
 pub mod explain;
+pub mod follow;
+pub mod live;
 pub mod members;
 pub mod pool;
 pub mod profile;
+mod reconnect;
 pub mod results;
 mod round_robin;
 mod session_basis;
@@ -35,6 +40,8 @@ pub use annals_transport::client::Bearer;
 pub use client::{Client, DEFAULT_TIMEOUT, Read};
 pub use entities::Walk;
 pub use explain::Explanation;
+pub use follow::{Follow, Transaction};
+pub use live::{ConnectionState, LiveOptions, Session, Snapshot, Subject, Subscription};
 pub use profile::Profile;
 pub use results::{Results, Row};
 pub use stream::{Outcome, StreamOptions, TransactStream};

@@ -179,7 +179,7 @@ impl Client {
 
 /// Converts the error of the last attempt to `UNKNOWN_OUTCOME` if it is a timeout, or if it decides nothing and an
 /// earlier attempt may have been applied.
-fn outcome(error: Error, id: TxId, maybe_applied: bool) -> Error {
+pub(crate) fn outcome(error: Error, id: TxId, maybe_applied: bool) -> Error {
     let is_undecided = error.kind() == Kind::Unavailable
         || matches!(error.code(), Code::Overloaded | Code::Unauthenticated | Code::RoleMissing);
     if !(matches!(error.code(), Code::DeadlineExceeded | Code::UnknownOutcome)

@@ -1,0 +1,128 @@
+//! The background task of a session: opens calls, sends commands and applies updates.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use annals_wire::{from_status, is_broken, may_have_acted, v1};
+use tokio::sync::mpsc;
+use tokio_stream::StreamExt;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::Channel;
+use tonic::{Request, Status, Streaming};
+
+use super::ConnectionState;
+use super::state::Shared;
+use super::update::Update;
+use crate::client::{ROW_FORMAT, Read, live_service};
+use crate::reconnect::{Reconnector, first_response, next_response};
+use crate::{Kind, Result};
+
+/// A call that has responded.
+struct Call {
+    requests: mpsc::Sender<v1::LiveRequest>,
+    first: v1::LiveResponse,
+    responses: Streaming<v1::LiveResponse>,
+}
+
+/// Keeps the session connected until an error ends it.
+pub(super) async fn run(shared: Arc<Shared>) {
+    let Err(error) = reconnect_forever(&shared).await;
+    shared.close(error);
+}
+
+async fn reconnect_forever(shared: &Shared) -> Result<Infallible> {
+    let (mut reconnector, mut broken) = (Reconnector::new(shared.client.clone()), None);
+    loop {
+        let opened = reconnector.open(broken, |channel, head| open(shared, channel, head));
+        let Call { requests, first, responses } = opened.await?;
+        let status = tokio::select! {
+            status = receive(shared, first, responses) => status?,
+            never = send(shared, requests) => match never {},
+        };
+        shared.state().call_ended(true);
+        shared.set_connection(ConnectionState::Reconnecting(from_status(&status)));
+        broken = Some(status);
+    }
+}
+
+/// Opens a call with all subscriptions and all transactions that have no outcome.
+async fn open(shared: &Shared, channel: Channel, head: Request<()>) -> Result<Call, Status> {
+    let (requests, later) = mpsc::channel(1);
+    let first = first_request(shared);
+    let request = head.map(|()| tokio_stream::once(first).chain(ReceiverStream::new(later)));
+    let opened = first_response(async move { live_service(channel).live(request).await }).await;
+    let (first, responses) = opened.inspect_err(|status| {
+        let error = from_status(status);
+        // A server may start on the transactions, and then fail for a reason of its own before it responds.
+        let is_rejected =
+            matches!(error.kind(), Kind::Incorrect | Kind::Forbidden | Kind::NotFound | Kind::Unsupported);
+        shared.state().call_ended(if is_broken(status) { may_have_acted(status) } else { !is_rejected });
+        shared.set_connection(ConnectionState::Reconnecting(error));
+    })?;
+    Ok(Call { requests, first, responses })
+}
+
+fn first_request(shared: &Shared) -> v1::LiveRequest {
+    let options = &shared.options;
+    let mut state = shared.state();
+    let read = Read { view: options.view, filters: options.filters.clone(), ..Read::default() };
+    let mut database = shared.client.value(&shared.database, &read);
+    if !state.basis.incarnation.is_empty() {
+        let t = seen_t(shared, &state.basis).max(state.basis.basis_t);
+        database.read_level = Some(v1::ReadLevel { level: Some(v1::read_level::Level::AtLeastT(t)) });
+        database.incarnation = state.basis.incarnation.clone();
+        database.seen_incarnation.clear();
+    }
+    let min_interval_ms = u32::try_from(options.min_interval.as_millis()).unwrap_or(u32::MAX);
+    let open = v1::LiveOpen { database: Some(database), min_interval_ms, row_format: ROW_FORMAT };
+    v1::LiveRequest { open: Some(open), ..state.take_request() }
+}
+
+/// The latest t that the client has seen of the session's incarnation of the database, or 0.
+fn seen_t(shared: &Shared, basis: &v1::LiveAdvance) -> u64 {
+    let seen = shared.client.shared.basis.of(&shared.database);
+    seen.filter(|seen| seen.incarnation == basis.incarnation).map_or(0, |seen| seen.t)
+}
+
+/// Sends commands as they are queued. Those that accumulate while the call is busy go into one request.
+async fn send(shared: &Shared, requests: mpsc::Sender<v1::LiveRequest>) -> Infallible {
+    while let Ok(permit) = requests.reserve().await {
+        shared.unsent.notified().await;
+        let mut state = shared.state();
+        // `at_least_t` refers to an incarnation, which is known from the first update. That update notifies again.
+        if state.basis.incarnation.is_empty() {
+            continue;
+        }
+        let mut request = state.take_request();
+        if request == v1::LiveRequest::default() {
+            continue;
+        }
+        if !request.subscribe.is_empty() {
+            request.at_least_t = seen_t(shared, &state.basis);
+        }
+        permit.send(request);
+    }
+    // The receiving side reports why the call ended.
+    std::future::pending().await
+}
+
+/// Applies updates until the call ends, and returns its status.
+///
+/// # Errors
+/// A response that violates the protocol.
+async fn receive(
+    shared: &Shared,
+    mut response: v1::LiveResponse,
+    mut responses: Streaming<v1::LiveResponse>,
+) -> Result<Status> {
+    let mut update = Update::default();
+    loop {
+        if let Some(advance) = update.add(response)? {
+            shared.apply(std::mem::take(&mut update), advance)?;
+        }
+        response = match next_response(&mut responses).await {
+            Ok(response) => response,
+            Err(status) => return Ok(status),
+        };
+    }
+}
