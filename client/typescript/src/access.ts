@@ -1,6 +1,7 @@
 /** Access keys, and what a server knows about the caller. */
 import { AnnalsError } from "./errors.js";
 import type { WhoAmIResponse } from "./generated/annals/v1/access_pb.js";
+import { MAX_TIMER_MS } from "./retry.js";
 import { Edn } from "./values.js";
 
 /** An access key or a JWT. A function is called before every request, so it should cache its token. */
@@ -30,8 +31,6 @@ export interface Identity {
 
 /** Returns the key for the next attempt. As a closure, it keeps the key out of `util.inspect` and JSON. */
 export type Bearer = (deadline: number, signal?: AbortSignal) => string | Promise<string>;
-
-const MAX_TIMER_MS = 2 ** 31 - 1;
 
 /** @internal */
 export function bearer(source: AccessKey, origin: string): Bearer {

@@ -2,41 +2,35 @@
 import { create, type DescMethod, type MessageInitShape as Init } from "@bufbuild/protobuf";
 import * as decode from "./decode.js";
 import * as encode from "./encode.js";
-import { AnnalsError } from "./errors.js";
+import { AnnalsError, unknownOutcome } from "./errors.js";
 import { entityForm } from "./forms.js";
 import { ViewSchema, type DatabaseValueSchema, type ResultHeader } from "./generated/annals/v1/common_pb.js";
-import type { TransactionReport } from "./generated/annals/v1/common_pb.js";
 import { DatabaseService, type SyncResponse } from "./generated/annals/v1/database_pb.js";
 import * as q from "./generated/annals/v1/query_pb.js";
 import * as tx from "./generated/annals/v1/transact_pb.js";
-import { newTxId, windows } from "./pipeline.js";
-import { MESSAGE_BYTES, isTransient, run, type Call, type CallOptions, type Pool } from "./pool.js";
+import type { Basis, ClientBasis } from "./live/basis.js";
+import { follow, type Transaction } from "./live/follow.js";
+import { GrpcCarrier } from "./live/grpc.js";
+import { LiveSession, type LiveOptions } from "./live/session.js";
+import type { RowsSnapshot } from "./live/results/rows.js";
+import { LiveStream } from "./live/stream.js";
+import type { Subscription } from "./live/subscription.js";
+import { windows } from "./pipeline.js";
+import { MESSAGE_BYTES, run, type Call, type CallOptions, type Pool } from "./pool.js";
+import { isTransient } from "./retry.js";
 import { Rows, type Batch } from "./rows.js";
-import { Edn, kw, type Entity, type EntityMap, type Keyword, type TxData, type Uuid, type Value } from "./values.js";
+import { newTxId, report, type Datom, type Report } from "./transactions.js";
+import { Edn, kw, type Entity, type EntityMap, type TxData, type Uuid, type Value } from "./values.js";
 
 /** A `t`, a transaction id or an instant. */
 export type Point = number | bigint | Date;
 /** The order of an index. */
 export type Index = "eavt" | "aevt" | "avet" | "vaet";
-/** A fact: entity, attribute, value, transaction, and whether it was asserted or retracted. */
-export type Datom = [e: number | bigint, a: Keyword, v: Value, tx: number | bigint, added: boolean];
 /** A datom with the `t` of its transaction. */
 export type LogEntry = [t: number, ...datom: Datom];
 
-/** The outcome of a transaction. */
-export interface Report {
-  /** The sequence number of the transaction, as `asOf` takes it. */
-  t: number;
-  /** The entity id of the transaction. */
-  tx: number | bigint;
-  instant: Date;
-  tempids: Record<string, number | bigint>;
-  /** Empty for pipelined transactions and for reports over 64 MiB; the log has them. */
-  datoms: Datom[];
-}
-
 /** The newest `t` that a client has seen of each database. Reads wait for it, so they see the client's writes. */
-export type Seen = Map<string, { incarnation: Uint8Array; t: bigint }>;
+export type Seen = Map<string, Basis>;
 type DatabaseValue = Omit<Init<typeof DatabaseValueSchema>, "$typeName">;
 
 const READS = q.QueryService.method;
@@ -153,15 +147,17 @@ export class View {
   }
 
   /** @internal */
+  protected seen(): Basis | undefined {
+    return this.#seen.get(this.name);
+  }
+
+  /** @internal */
   protected unary<Response>(method: DescMethod, request: object): Promise<Response> {
     return run(this.pool, { method, requests: () => [request] }, this.options);
   }
 
   static #inputs(args: (Value | View)[]): Init<typeof q.QueryInputSchema>[] {
-    return args.map((x) => {
-      if (x instanceof View) return { input: { case: "database", value: x.#current() } };
-      return { input: x instanceof Edn ? { case: "edn", value: x.text } : { case: "value", value: encode.value(x) } };
-    });
+    return args.map((x) => (x instanceof View ? { input: { case: "database", value: x.#current() } } : encode.input(x)));
   }
 
   #narrowed(change: Omit<Init<typeof ViewSchema>, "$typeName">): View {
@@ -262,6 +258,52 @@ export class Database extends View {
     return Number(reached.t);
   }
 
+  /** Returns a live session: one stream for any number of subscriptions and transactions. It connects on first use. */
+  live(options: LiveOptions = {}): LiveSession {
+    const { signal, timeoutMs = this.pool.timeoutMs } = this.options;
+    const stream = new LiveStream(new GrpcCarrier(this.pool), {
+      database: this.name,
+      minIntervalMs: options.minIntervalMs,
+      timeoutMs,
+      clientBasis: this.#clientBasis(),
+    });
+    const abort = () => stream.end(signal?.reason);
+    const unregister = this.pool.onClose(() => stream.end());
+    signal?.addEventListener("abort", abort);
+    stream.listeners.add(() => {
+      if (stream.state !== "closed") return;
+      unregister();
+      signal?.removeEventListener("abort", abort);
+    });
+    if (signal?.aborted) abort();
+    return new LiveSession(stream);
+  }
+
+  /** Subscribes to a query in a live session of its own, which ends with the subscription. */
+  subscribe<T = Value[]>(query: string, ...inputs: Value[]): Subscription<RowsSnapshot<T>> {
+    const session = this.live();
+    try {
+      const subscription = session.subscribe<T>(query, ...inputs);
+      subscription.listen(() => subscription.closed && session.close());
+      return subscription;
+    } catch (error) {
+      session.close();
+      throw error;
+    }
+  }
+
+  /**
+   * Yields every transaction after `afterT` in order, and then waits for new ones. By default, it starts after the basis
+   * at the start of the iteration. It resumes after a failure, and throws if no server responds within the timeout.
+   */
+  follow(afterT?: number): AsyncGenerator<Transaction, void> {
+    return follow(this.pool, this.name, this.#clientBasis(), afterT, this.options);
+  }
+
+  #clientBasis(): ClientBasis {
+    return { get: () => this.seen(), advance: ({ incarnation, t }) => this.note(incarnation, t) };
+  }
+
   async *#commit(pending: tx.StreamedTransaction[], count: number): AsyncGenerator<Report> {
     const start = { request: { case: "start", value: { database: this.name, omitDatoms: true } } };
     const requests = () => [start, ...pending.map((value) => ({ request: { case: "transaction", value } }))];
@@ -288,22 +330,8 @@ export class Database extends View {
   }
 }
 
-function report(message?: TransactionReport): Report {
-  if (!message) throw new AnnalsError("fault", "INTERNAL", "the response has no report");
-  return {
-    t: Number(message.t),
-    tx: decode.integer(message.tx),
-    instant: decode.instant(message.instantMs),
-    tempids: Object.fromEntries(message.tempids.map(({ name, entity }) => [name, decode.integer(entity)])),
-    datoms: message.datoms ? (decode.rows(message.datoms) as Datom[]) : [],
-  };
-}
-
 /** Returns the error for a failed write, which may have been committed if an attempt got no response. */
 function outcome(error: unknown, call: Call, hint: string, details: Record<string, string>): unknown {
   if (!(error instanceof AnnalsError && call.inDoubt && (isTransient(error) || error.kind === "interrupted"))) return error;
-  // The message of `error` already ends with its request id.
-  const message = `the write may have been committed: ${error.message}`;
-  if (error.requestId) details = { ...details, request_id: error.requestId };
-  return new AnnalsError("unavailable", "UNKNOWN_OUTCOME", message, { hint, details });
+  return unknownOutcome(error, hint, details);
 }

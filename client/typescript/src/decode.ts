@@ -1,5 +1,4 @@
 /** Messages to JavaScript values, a column at a time. */
-import { isAscii } from "node:buffer";
 import { fromBinary, type DescMessage } from "@bufbuild/protobuf";
 import { configureTextEncoding, getTextEncoding } from "@bufbuild/protobuf/wire";
 import { AnnalsError } from "./errors.js";
@@ -16,7 +15,8 @@ const TEXTS: Partial<Record<pb.TextKind, (text: string) => Value>> = {
 };
 
 const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
-const BYTE_ORDER_MARK = Buffer.from("\ufeff");
+const BYTE_ORDER_MARK = Uint8Array.of(0xef, 0xbb, 0xbf);
+const HEX = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, "0"));
 
 /** Parses a response. Before 2.17, the runtime drops U+FEFF from the start of a string unless it gets another decoder. */
 export function message(schema: DescMessage, bytes: Uint8Array): unknown {
@@ -87,8 +87,9 @@ export function instant(millis: bigint): Date {
 }
 
 export function uuid(bytes: Uint8Array): Uuid {
-  const hex = Buffer.from(bytes.subarray(0, 16)).toString("hex");
-  return new Uuid(hex.replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-"));
+  let text = "";
+  for (let at = 0; at < 16; at++) text += (at === 4 || at === 6 || at === 8 || at === 10 ? "-" : "") + HEX[bytes[at]];
+  return new Uuid(text);
 }
 
 /** An object if all keys are keywords, and a `Map` otherwise. */
@@ -102,10 +103,19 @@ function texts({ kind, data, lengths }: pb.TextColumn): Value[] {
   if (kind === pb.TextKind.BYTES) return lengths.map((length) => Uint8Array.from(data.subarray(end, (end += length))));
   const convert = TEXTS[kind];
   if (!convert) throw unknownFormat();
-  const buffer = Buffer.from(data.buffer, data.byteOffset, data.length);
-  if (!isAscii(buffer)) return lengths.map((length) => convert(buffer.toString("utf8", end, (end += length))));
-  const whole = buffer.toString("latin1");
-  return lengths.map((length) => convert(whole.slice(end, (end += length))));
+  const whole = UTF8.decode(data);
+  const units = whole.length === data.length ? lengths : utf16Lengths(data, lengths);
+  return units.map((length) => convert(whole.slice(end, (end += length))));
+}
+
+/** Converts the lengths of consecutive UTF-8 strings from bytes to UTF-16 code units. */
+function utf16Lengths(data: Uint8Array, lengths: number[]): number[] {
+  let at = 0;
+  return lengths.map((length) => {
+    let units = 0;
+    for (const end = at + length; at < end; at++) units += data[at] >= 0xf0 ? 2 : Number((data[at] & 0xc0) !== 0x80);
+    return units;
+  });
 }
 
 function records({ rowCount, fields }: pb.RecordColumn): Value[] {

@@ -2,6 +2,7 @@
 import type { MessageInitShape as Init } from "@bufbuild/protobuf";
 import { entityForm } from "./forms.js";
 import type { EntityRefSchema, TimePointSchema, TransactionDataSchema } from "./generated/annals/v1/common_pb.js";
+import type { QueryInputSchema } from "./generated/annals/v1/query_pb.js";
 import type { ValueSchema } from "./generated/annals/v1/value_pb.js";
 import { BigInteger, Decimal, Edn, Keyword, Sym, Tagged, Uri, Uuid, kw } from "./values.js";
 import type { Entity, TxData, Value } from "./values.js";
@@ -54,7 +55,11 @@ function object(x: Value & object, depth: number): Message["kind"] {
 }
 
 export function uuidBytes(uuid: Uuid): Uint8Array {
-  return Buffer.from(uuid.text.replaceAll("-", ""), "hex");
+  return Uint8Array.from(uuid.text.match(/\w\w/g) ?? [], (digits) => parseInt(digits, 16));
+}
+
+export function input(x: Value): Init<typeof QueryInputSchema> {
+  return { input: x instanceof Edn ? { case: "edn", value: x.text } : { case: "value", value: value(x) } };
 }
 
 export function transaction(data: TxData): Init<typeof TransactionDataSchema> {

@@ -1,7 +1,6 @@
-/** Errors, and their translation from gRPC statuses. */
+/** Errors, and their translation from google.rpc.Status messages. */
 import { fromBinary } from "@bufbuild/protobuf";
 import { BinaryReader, WireType } from "@bufbuild/protobuf/wire";
-import { status, type ServiceError } from "@grpc/grpc-js";
 import { ErrorDetailSchema, type SourcePlace } from "./generated/annals/v1/error_pb.js";
 
 /** What the caller can do about an error. */
@@ -54,43 +53,40 @@ export class AnnalsError extends Error {
   }
 }
 
-/** For statuses that come from gRPC itself or from a proxy. Any other means that the connection broke. */
-const FOREIGN: Partial<Record<status, [ErrorKind, string]>> = {
-  [status.DEADLINE_EXCEEDED]: ["interrupted", "DEADLINE_EXCEEDED"],
-  [status.INVALID_ARGUMENT]: ["incorrect", "INVALID_ARGUMENT"],
-  [status.UNAUTHENTICATED]: ["forbidden", "UNAUTHENTICATED"],
-  [status.PERMISSION_DENIED]: ["forbidden", "ROLE_MISSING"],
-  [status.UNIMPLEMENTED]: ["unsupported", "UNSUPPORTED"],
-  [status.RESOURCE_EXHAUSTED]: ["busy", "MESSAGE_TOO_LARGE"],
-  [status.OUT_OF_RANGE]: ["busy", "MESSAGE_TOO_LARGE"],
-};
-
-/** @internal Translates the failure of a call to `endpoint`. */
-export function fromStatus(failure: ServiceError, request: unknown, endpoint: string): AnnalsError {
-  const [encoded] = failure.metadata.get("grpc-status-details-bin");
-  const rpcStatus = fields(typeof encoded === "string" ? undefined : encoded);
+/** @internal Returns the error in an encoded google.rpc.Status, unless it does not come from Annals. */
+export function parseStatus(encoded: Uint8Array | undefined, request: unknown): AnnalsError | undefined {
+  const rpcStatus = fields(encoded);
   const details = pairs(rpcStatus[3]);
   const info = fields(details.get("type.googleapis.com/google.rpc.ErrorInfo"));
-  if (text(info[2]?.[0]) === "annals") {
-    const facts = Object.fromEntries([...pairs(info[3])].map(([key, bytes]) => [key, text(bytes)]));
-    const { anomaly = "fault", hint, ...rest } = facts;
-    const detail = details.get("type.googleapis.com/annals.v1.ErrorDetail");
-    const place = detail && fromBinary(ErrorDetailSchema, detail).place;
-    const more = { hint, details: rest, position: place && position(place, request) };
-    const message = text(rpcStatus[2]?.[0]) + (rest.request_id ? ` (request ${rest.request_id})` : "");
-    return new AnnalsError(anomaly as ErrorKind, text(info[1]?.[0]), message, more);
-  }
-  if (/certificate|alert unknown ca|alert decrypt/i.test(failure.details)) {
-    const hint = "check ca, cert and key in the profile, and that the server's certificate has this host name";
-    return new AnnalsError("forbidden", "UNAUTHENTICATED", `TLS with ${endpoint} failed: ${failure.details}`, { hint });
-  }
-  const known = FOREIGN[failure.code];
-  return known ? new AnnalsError(...known, failure.details) : unreachable(endpoint, failure.details);
+  if (text(info[2]?.[0]) !== "annals") return undefined;
+  const facts = Object.fromEntries([...pairs(info[3])].map(([key, bytes]) => [key, text(bytes)]));
+  const { anomaly = "fault", hint, ...rest } = facts;
+  const detail = details.get("type.googleapis.com/annals.v1.ErrorDetail");
+  const place = detail && fromBinary(ErrorDetailSchema, detail).place;
+  const more = { hint, details: rest, position: place && position(place, request) };
+  const message = text(rpcStatus[2]?.[0]) + (rest.request_id ? ` (request ${rest.request_id})` : "");
+  return new AnnalsError(anomaly as ErrorKind, text(info[1]?.[0]), message, more);
+}
+
+/** @internal Returns the error in a field of a response. */
+export function embeddedError(encoded: Uint8Array, request?: unknown): AnnalsError {
+  return parseStatus(encoded, request) ?? new AnnalsError("fault", "INTERNAL", text(fields(encoded)[2]?.[0]));
+}
+
+/** @internal Returns the error for a write that got no response because of `cause`. */
+export function unknownOutcome(cause: AnnalsError, hint: string, details: Record<string, string>): AnnalsError {
+  // The message of `cause` already ends with its request id.
+  const message = `the write may have been committed: ${cause.message}`;
+  if (cause.requestId) details = { ...details, request_id: cause.requestId };
+  return new AnnalsError("unavailable", "UNKNOWN_OUTCOME", message, { hint, details });
 }
 
 /** @internal */
-export function unreachable(endpoint: string, reason: string): AnnalsError {
-  const hint = "check that the server is running, and the endpoints and certificates in the profile";
+export function unreachable(
+  endpoint: string,
+  reason: string,
+  hint = "check that the server is running, and the endpoints and certificates in the profile",
+): AnnalsError {
   return new AnnalsError("unavailable", "UNREACHABLE", `no response from ${endpoint}: ${reason}`, { hint });
 }
 
@@ -119,7 +115,7 @@ function position({ field, line, column, startByte, endByte }: SourcePlace, requ
   const source = (field === "tx_data" ? ["data"] : (field.match(/\w+/g) ?? [])).reduce(child, request);
   const found = typeof source === "string" ? source : child(source, "edn");
   if (typeof found !== "string" || !line) return { field, line: 0, column: 0, length: 0, sourceLine: "" };
-  const length = [...text(Buffer.from(found).subarray(startByte, endByte))].length;
+  const length = [...text(new TextEncoder().encode(found).subarray(startByte, endByte))].length;
   return { field, line, column, length, sourceLine: found.split(/\r?\n/)[line - 1] ?? "" };
 }
 

@@ -1,9 +1,9 @@
 /** Reads the source of a pipeline while its transactions are being committed. */
-import { randomBytes } from "node:crypto";
 import { setImmediate } from "node:timers/promises";
 import { create, toBinary } from "@bufbuild/protobuf";
 import * as encode from "./encode.js";
 import { StreamedTransactionSchema, type StreamedTransaction } from "./generated/annals/v1/transact_pb.js";
+import { newTxId } from "./transactions.js";
 import type { TxData } from "./values.js";
 
 const WINDOW_TRANSACTIONS = 1024;
@@ -60,12 +60,4 @@ export async function* windows(
     stopped = true;
     drained();
   }
-}
-
-/** Returns a version 7 UUID. */
-export function newTxId(): Uint8Array {
-  const id = randomBytes(16);
-  id.writeUIntBE(Date.now(), 0, 6);
-  [id[6], id[8]] = [(id[6] & 0x0f) | 0x70, (id[8] & 0x3f) | 0x80];
-  return id;
 }

@@ -5,10 +5,12 @@ import type { Readable } from "node:stream";
 import { setTimeout } from "node:timers/promises";
 import { checkServerIdentity, createSecureContext, type SecureContext } from "node:tls";
 import { create, toBinary, type DescMethod } from "@bufbuild/protobuf";
-import { Client, Metadata, credentials, status, type ServiceError } from "@grpc/grpc-js";
+import { Client, Metadata, credentials, status, type ClientDuplexStream, type ServiceError } from "@grpc/grpc-js";
 import * as decode from "./decode.js";
-import { AnnalsError, fromStatus, unreachable } from "./errors.js";
+import { AnnalsError, unreachable } from "./errors.js";
 import type { Settings } from "./profile.js";
+import { BACKOFF_FIRST_MS, Failover, isTransient } from "./retry.js";
+import { fromStatus } from "./status.js";
 
 /** Options that every call takes. */
 export interface CallOptions {
@@ -35,8 +37,7 @@ export interface Call {
 export const MESSAGE_BYTES = 64 << 20;
 /** An endpoint that failed is skipped for this long, unless all have failed. */
 const REST_MS = 5000;
-const BACKOFF_FIRST_MS = 50;
-const BACKOFF_MAX_MS = 1000;
+const same = (bytes: Buffer) => bytes;
 const CERTIFICATE_CHECK_MS = 1000;
 const CHANNEL_OPTIONS = {
   "grpc.max_receive_message_length": MESSAGE_BYTES,
@@ -57,10 +58,11 @@ export class Pool {
   #tls?: { files: Buffer; context: SecureContext };
   #checkAt = 0;
   #closed = false;
+  readonly #closeListeners = new Set<() => void>();
 
   constructor(
     private readonly profile: Settings,
-    private readonly timeoutMs: number,
+    readonly timeoutMs: number,
     private readonly headers: () => Record<string, string>,
   ) {
     this.#context();
@@ -68,17 +70,39 @@ export class Pool {
 
   close(): void {
     this.#closed = true;
+    for (const listener of this.#closeListeners) listener();
     this.#closeChannels();
+  }
+
+  /** Registers an endless operation that must stop with the client. Returns a function that unregisters it. */
+  onClose(listener: () => void): () => void {
+    this.#closeListeners.add(listener);
+    return () => this.#closeListeners.delete(listener);
+  }
+
+  get endpoints(): readonly string[] {
+    return this.profile.endpoints;
+  }
+
+  /** Returns the endpoint selection of one operation, which starts at `at`. */
+  failover(at = this.#nextEndpoint()): Failover {
+    return new Failover(this.endpoints.length, at, (failed) => (this.#restingUntil[failed] = Date.now() + REST_MS));
+  }
+
+  /** Starts a bidirectional call without a deadline. `signal` only interrupts the wait for the credential. */
+  async duplex(at: number, method: DescMethod, signal: AbortSignal): Promise<ClientDuplexStream<Buffer, Buffer>> {
+    const metadata = await this.#metadata(Date.now() + this.timeoutMs, signal);
+    return this.#channel(at).makeBidiStreamRequest(`/${method.parent.typeName}/${method.name}`, same, same, metadata);
   }
 
   /** Yields responses until the consumer stops or marks the call as done. */
   async *drive<Response>(call: Call, options: CallOptions): AsyncGenerator<Response> {
     const { endpoints } = this.profile;
     const fromNow = () => Date.now() + (options.timeoutMs ?? this.timeoutMs);
-    let [at, deadline, failures] = [call.at ?? this.#nextEndpoint(), fromNow(), 0];
-    const notBefore: number[] = [];
+    const failover = this.failover(call.at);
+    let deadline = fromNow();
     while (!call.done) {
-      call.at = at;
+      const at = (call.at = failover.at);
       const { method } = call;
       let progressed = false;
       let error: AnnalsError;
@@ -87,7 +111,7 @@ export class Pool {
           yield decode.message(method.output, response) as Response;
           if (call.done) return;
           // A stream starts with a header, which repeating the call would only repeat.
-          if (progressed || method.methodKind !== "server_streaming") [deadline, failures] = [fromNow(), 0];
+          if (progressed || method.methodKind !== "server_streaming") [deadline, failover.failures] = [fromNow(), 0];
           progressed = true;
         }
         if (method.methodKind === "unary") continue;
@@ -106,12 +130,8 @@ export class Pool {
       if (error.code === "DEADLINE_EXCEEDED" && progressed && Date.now() < deadline) continue;
       call.inDoubt ||= mayHaveApplied(error) || (progressed && error.code === "ACCESS_STALE");
       if (!isTransient(error)) throw error;
-      this.#restingUntil[at] = Date.now() + REST_MS;
-      notBefore[at] = Date.now() + requestedDelay(error) * (1 + Math.random() / 2);
-      at = (at + 1) % endpoints.length;
-      const rounds = ++failures / endpoints.length;
-      const pause = Math.max(Number.isInteger(rounds) ? backoff(rounds) : 0, (notBefore[at] ?? 0) - Date.now());
-      const hopeless = rounds >= 1 && ["UNAUTHENTICATED", "BASIS_NOT_REACHED"].includes(error.code);
+      const pause = failover.next(error);
+      const hopeless = failover.failures >= endpoints.length && ["UNAUTHENTICATED", "BASIS_NOT_REACHED"].includes(error.code);
       if (hopeless || Date.now() + pause + BACKOFF_FIRST_MS >= deadline) throw error;
       // An abort ends the pause, and the next attempt throws its reason.
       await setTimeout(pause, undefined, { signal: options.signal }).catch(() => {});
@@ -122,13 +142,9 @@ export class Pool {
     signal?.throwIfAborted();
     const { input, name, parent, methodKind } = call.method;
     const requests = call.requests().map((request) => Buffer.from(toBinary(input, create(input, request as never))));
-    const metadata = new Metadata();
-    if (this.profile.bearer) {
-      metadata.set("authorization", `Bearer ${await this.profile.bearer(deadline, signal)}`);
-      signal?.throwIfAborted();
-    }
-    for (const [key, value] of Object.entries(this.headers())) metadata.set(key, value);
-    const [channel, path, same] = [this.#channel(at), `/${parent.typeName}/${name}`, (bytes: Buffer) => bytes];
+    const metadata = await this.#metadata(deadline, signal);
+    signal?.throwIfAborted();
+    const [channel, path] = [this.#channel(at), `/${parent.typeName}/${name}`];
     let cancel = () => {};
     const abort = () => cancel();
     signal?.addEventListener("abort", abort);
@@ -151,6 +167,13 @@ export class Pool {
       signal?.removeEventListener("abort", abort);
       cancel();
     }
+  }
+
+  async #metadata(deadline: number, signal?: AbortSignal): Promise<Metadata> {
+    const metadata = new Metadata();
+    if (this.profile.bearer) metadata.set("authorization", `Bearer ${await this.profile.bearer(deadline, signal)}`);
+    for (const [key, value] of Object.entries(this.headers())) metadata.set(key, value);
+    return metadata;
   }
 
   #nextEndpoint(): number {
@@ -218,20 +241,6 @@ async function* responses(stream: Readable): AsyncGenerator<Buffer> {
     else if (finished) return;
     else await new Promise<void>((resolve) => (wake = resolve));
   }
-}
-
-function backoff(rounds: number): number {
-  return (0.5 + Math.random() / 2) * Math.min(BACKOFF_FIRST_MS * 2 ** (rounds - 1), BACKOFF_MAX_MS);
-}
-
-/** Returns the milliseconds that the server wants to be left alone. Older servers spell the detail with hyphens. */
-function requestedDelay({ details }: AnnalsError): number {
-  return Number(details.retry_after_ms ?? details["retry-after-ms"]) || 0;
-}
-
-export function isTransient({ kind, code, details }: AnnalsError): boolean {
-  if ("cancelled-by" in details) return false; // Stopped with `annals cancel`.
-  return kind === "unavailable" || ["OVERLOADED", "CANCELLED", "UNAUTHENTICATED"].includes(code);
 }
 
 function mayHaveApplied({ code, message }: AnnalsError): boolean {

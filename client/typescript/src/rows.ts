@@ -64,7 +64,8 @@ export class Rows<T> implements AsyncIterable<T> {
   }
 }
 
-function asWritten(batch: Batch): unknown[] {
+/** @internal Returns the rows in the shape of the query's `:find`. */
+export function asWritten(batch: Batch): unknown[] {
   const { shape, returnKeys } = batch.header;
   if (returnKeys?.names.length) return asObjects(batch);
   return shape === ResultShape.COLLECTION || shape === ResultShape.SCALAR ? batch.rows.map(([x]) => x) : batch.rows;

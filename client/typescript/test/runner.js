@@ -50,7 +50,25 @@ async function lockstep(db, transactions) {
   return ts;
 }
 
-let client, cursor;
+/** Converts a snapshot or a followed transaction. `row` makes an array of a row. */
+function step(value, row) {
+  const { t, error, datoms, entities, entered, left } = value;
+  if (error) return { t, error: error.code };
+  if (datoms) return { t, datoms: encoded(datoms) };
+  const rows = entities ? [...entities.values()].flat() : value.rows;
+  const [all, added, removed] = [rows, value.added, value.removed].map((some) => encoded(some.map(row)));
+  const ids = (some) => some?.map((id) => ({ long: `${id}` }));
+  return { t, rows: all, added, removed, entered: ids(entered), left: ids(left) };
+}
+
+const SUBSCRIBERS = {
+  query: (r) => session.subscribe(r.query, ...r.args),
+  pull: (r) => session.subscribePull(r.pattern, r.entities),
+  scope: (r) => session.subscribeScope(r.query, r.args, r.pattern ?? undefined),
+};
+
+let client, cursor, session;
+const streams = new Map();
 
 async function viewOf(request) {
   let view = client.database(request.db).withOptions({ timeoutMs: request.timeout_ms });
@@ -100,6 +118,22 @@ const OPERATIONS = {
       cursor.sum += row.value[0];
     }
     return { count: cursor.count, sum: `${cursor.sum}` };
+  },
+  live(r, db) {
+    session?.close();
+    session = db.live({ minIntervalMs: r.min_interval_ms });
+  },
+  subscribe(r) {
+    streams.set(r.name, { stream: SUBSCRIBERS[r.kind](r), row: r.kind === "pull" ? (x) => [x] : (x) => x });
+  },
+  unsubscribe: (r) => streams.get(r.name).stream.close(),
+  submit: (r) => Promise.all(r.transactions.map((data) => session.transact(data).then(({ t }) => t, ({ code }) => code))),
+  follow(r, db) {
+    streams.set(r.name, { stream: db.follow(r.after_t) });
+  },
+  async next(r) {
+    const { stream, row } = streams.get(r.name);
+    return step((await stream.next()).value, row);
   },
 };
 

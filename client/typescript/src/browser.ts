@@ -1,0 +1,56 @@
+/**
+ * Live queries and transactions over a WebSocket, without any dependency on Node.js. Start with {@link connect}.
+ * @module
+ */
+import { bearer, type AccessKey } from "./access.js";
+import { AnnalsError } from "./errors.js";
+import { LiveSession, type LiveOptions } from "./live/session.js";
+import { LiveStream } from "./live/stream.js";
+import { WebSocketCarrier, type WebSocketClass } from "./live/websocket.js";
+
+export * from "./portable.js";
+export type { WebSocketClass };
+
+/** How to reach a database from a browser. */
+export interface BrowserOptions extends LiveOptions {
+  /** The URL of a web listener, such as `https://db.example.com`. In a page, it can also be a path on the same origin. */
+  url: string | URL;
+  database: string;
+  /**
+   * A JWT or an access key. A function is called for every connection, and again before a JWT expires. If it throws, it is
+   * retried like a failed connection.
+   */
+  token?: AccessKey;
+  /** The time that a transaction may take, including reconnections; 60 seconds if absent. */
+  timeoutMs?: number;
+  /** An implementation for runtimes without a global one, such as the package `ws` in Node.js 20. */
+  WebSocket?: WebSocketClass;
+}
+
+const PATH = "/v1/live";
+
+/** Returns a live session. It connects on first use, so it is safe to create when a module is loaded. */
+export function connect(options: BrowserOptions): LiveSession {
+  const { database, token, minIntervalMs, timeoutMs = 60_000 } = options;
+  if (typeof database !== "string" || !database) throw invalid("the database is missing", "pass its name as database");
+  const credential = token === undefined ? token : bearer(token, "token");
+  const carrier = new WebSocketCarrier(socketUrl(options.url), options.WebSocket, credential, typeof token === "function");
+  return new LiveSession(new LiveStream(carrier, { database, minIntervalMs, timeoutMs }));
+}
+
+function socketUrl(given: string | URL): string {
+  const base = (globalThis as { location?: { href: string } }).location?.href;
+  try {
+    const url = new URL(given, `${given}`.startsWith("/") ? base : undefined);
+    const [, secure] = /^(?:http|ws)(s?):$/.exec(url.protocol) ?? [];
+    const path = url.pathname.replace(/\/$/, "");
+    if (secure !== undefined) return `ws${secure}://${url.host}${path}${path.endsWith(PATH) ? "" : PATH}${url.search}`;
+  } catch {
+    // Reported below.
+  }
+  throw invalid(`"${given}" is not an HTTP or WebSocket URL`, "pass the URL of a web listener, such as http://127.0.0.1:7090");
+}
+
+function invalid(message: string, hint: string): AnnalsError {
+  return new AnnalsError("incorrect", "CONFIG", message, { hint });
+}

@@ -1,0 +1,40 @@
+/** Carries a live stream over gRPC. */
+import { status, type ServiceError } from "@grpc/grpc-js";
+import { unreachable } from "../errors.js";
+import { LiveService } from "../generated/annals/v1/live_pb.js";
+import type { Pool } from "../pool.js";
+import type { Failover } from "../retry.js";
+import { fromStatus } from "../status.js";
+import type { Carrier, Connection } from "./carrier.js";
+
+/** Each connection is one call on the client's channel to an endpoint. */
+export class GrpcCarrier implements Carrier {
+  readonly failover: Failover;
+  /** The number of consecutive connections whose TLS handshake failed. */
+  #untrusted = 0;
+
+  constructor(private readonly pool: Pool) {
+    this.failover = pool.failover();
+  }
+
+  async connect(connection: Connection): Promise<void> {
+    const [{ signal }, endpoint] = [connection, this.pool.endpoints[this.failover.at]];
+    const call = await this.pool.duplex(this.failover.at, LiveService.method.live, signal);
+    call.on("error", (failure: ServiceError) => connection.failed(this.#translate(failure, endpoint)));
+    if (signal.aborted) return call.cancel();
+    signal.addEventListener("abort", () => call.cancel());
+    call.on("data", (response: Buffer) => connection.received(response));
+    call.on("status", ({ code }) => {
+      if (code === status.OK) connection.failed(unreachable(endpoint, "the stream ended early"));
+    });
+    connection.opened((request) => call.write(Buffer.from(request.buffer, request.byteOffset, request.length)));
+  }
+
+  /** A failed handshake is final only if it fails with every endpoint. */
+  #translate(failure: ServiceError, endpoint: string): Error {
+    const error = fromStatus(failure, undefined, endpoint);
+    const isTls = error.code === "UNAUTHENTICATED" && failure.code !== status.UNAUTHENTICATED;
+    this.#untrusted = isTls ? this.#untrusted + 1 : 0;
+    return isTls && this.#untrusted < this.pool.endpoints.length ? unreachable(endpoint, failure.details) : error;
+  }
+}

@@ -1,0 +1,86 @@
+/** One connection of a live stream. */
+import * as decode from "../decode.js";
+import { AnnalsError, embeddedError } from "../errors.js";
+import { LiveResponseSchema, type LiveAdvance, type LiveResponse } from "../generated/annals/v1/live_pb.js";
+import type { Connection } from "./carrier.js";
+
+/** An idle server sends an update every 10 seconds. */
+export const SILENCE_MS = 30_000;
+
+/** What a link reports to its stream. An exception in `opened` or `update` fails the link. */
+export interface LinkEvents {
+  opened(): void;
+  update(responses: LiveResponse[], advance: LiveAdvance): void;
+  failed(error: unknown): void;
+}
+
+/** Assembles responses into complete updates, and fails when the server is silent. It reports nothing after its end. */
+export class Link implements Connection {
+  /** Set while the connection is open. */
+  send?: (request: Uint8Array) => void;
+  /** When the first update arrived. */
+  workingSince?: number;
+  /** When the latest response arrived, or else when the attempt began. */
+  heardAt = 0;
+  readonly #controller = new AbortController();
+  #responses: LiveResponse[] = [];
+  #silence?: ReturnType<typeof setTimeout>;
+
+  constructor(private readonly events: LinkEvents) {
+    this.#heard();
+  }
+
+  get signal(): AbortSignal {
+    return this.#controller.signal;
+  }
+
+  opened(send: (request: Uint8Array) => void): void {
+    this.#guarded(() => {
+      this.send = send;
+      this.events.opened();
+    });
+  }
+
+  received(bytes: Uint8Array): void {
+    this.#guarded(() => {
+      this.#heard();
+      const response = decode.message(LiveResponseSchema, bytes) as LiveResponse;
+      if (response.error.length) throw embeddedError(response.error);
+      this.#responses.push(response);
+      if (!response.advance) return;
+      this.workingSince ??= this.heardAt;
+      this.events.update(this.#responses.splice(0), response.advance);
+    });
+  }
+
+  failed(error: unknown): void {
+    if (this.signal.aborted) return;
+    this.close();
+    this.events.failed(error);
+  }
+
+  close(): void {
+    clearTimeout(this.#silence);
+    [this.send, this.#responses] = [undefined, []];
+    this.#controller.abort();
+  }
+
+  #heard(): void {
+    this.heardAt = Date.now();
+    clearTimeout(this.#silence);
+    this.#silence = setTimeout(() => this.failed(broken(`the server was silent for ${SILENCE_MS / 1000} s`)), SILENCE_MS);
+  }
+
+  #guarded(step: () => void): void {
+    try {
+      if (!this.signal.aborted) step();
+    } catch (error) {
+      this.failed(error);
+    }
+  }
+}
+
+/** Returns the error for a connection that the client gives up. */
+export function broken(message: string): AnnalsError {
+  return new AnnalsError("unavailable", "UNREACHABLE", message, { hint: "check the network and the server" });
+}

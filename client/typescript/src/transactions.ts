@@ -1,0 +1,40 @@
+/** The ids and reports of transactions. */
+import * as decode from "./decode.js";
+import { AnnalsError } from "./errors.js";
+import type { TransactionReport } from "./generated/annals/v1/common_pb.js";
+import type { Keyword, Value } from "./values.js";
+
+/** A fact: entity, attribute, value, transaction, and whether it was asserted or retracted. */
+export type Datom = [e: number | bigint, a: Keyword, v: Value, tx: number | bigint, added: boolean];
+
+/** The outcome of a transaction. */
+export interface Report {
+  /** The sequence number of the transaction, as `asOf` takes it. */
+  t: number;
+  /** The entity id of the transaction. */
+  tx: number | bigint;
+  instant: Date;
+  tempids: Record<string, number | bigint>;
+  /** Empty in a pipeline or a live session, and for reports over 64 MiB; the log has them. */
+  datoms: Datom[];
+}
+
+/** @internal */
+export function report(message?: TransactionReport): Report {
+  if (!message) throw new AnnalsError("fault", "INTERNAL", "the response has no report");
+  return {
+    t: Number(message.t),
+    tx: decode.integer(message.tx),
+    instant: decode.instant(message.instantMs),
+    tempids: Object.fromEntries(message.tempids.map(({ name, entity }) => [name, decode.integer(entity)])),
+    datoms: message.datoms ? (decode.rows(message.datoms) as Datom[]) : [],
+  };
+}
+
+/** @internal Returns a version 7 UUID. */
+export function newTxId(): Uint8Array {
+  const id = crypto.getRandomValues(new Uint8Array(16));
+  for (let [at, millis] = [5, Date.now()]; at >= 0; at--, millis /= 256) id[at] = millis % 256;
+  [id[6], id[8]] = [(id[6] & 0x0f) | 0x70, (id[8] & 0x3f) | 0x80];
+  return id;
+}
