@@ -380,6 +380,14 @@ pub struct QueryArguments {
     /// Print the row count, the elapsed time, and each plan step's clause and row counts to standard error
     #[arg(long)]
     pub stats: bool,
+    /// Print the result, and then the rows that each change removes and adds, until Ctrl-C
+    ///
+    /// To watch the first rows of a result, use :order-by and :limit in the query.
+    #[arg(long, conflicts_with_all = ["limit", "offset", "stats", "with", "timeout"])]
+    pub watch: bool,
+    /// The minimum time between two changes of --watch, such as 500ms; changes in between are combined
+    #[arg(long, value_name = "DURATION", value_parser = duration, requires = "watch")]
+    pub min_interval: Option<Duration>,
 }
 
 #[derive(Args)]
@@ -389,6 +397,9 @@ pub struct ExplainArguments {
     /// Execute the query, discard its result, and show the rows, time and segments of each step
     #[arg(long)]
     pub analyze: bool,
+    /// Explain the query as a subscription: what it watches, and what a change costs
+    #[arg(long, conflicts_with_all = ["analyze", "limit", "offset", "with"])]
+    pub watch: bool,
     /// The output format
     #[arg(long, value_enum, default_value = "text")]
     pub format: ExplainFormat,
@@ -424,6 +435,12 @@ pub struct PullArguments {
     /// The output format
     #[arg(long, value_enum, default_value = "edn")]
     pub format: PullFormat,
+    /// Print the entity, and then its old and new value after each change, one change per line, until Ctrl-C
+    #[arg(long, conflicts_with_all = ["with", "timeout"])]
+    pub watch: bool,
+    /// The minimum time between two changes of --watch, such as 500ms; changes in between are combined
+    #[arg(long, value_name = "DURATION", value_parser = duration, requires = "watch")]
+    pub min_interval: Option<Duration>,
 }
 
 #[derive(Clone, Copy, ValueEnum, PartialEq, Eq)]
@@ -542,6 +559,9 @@ pub struct LogArguments {
     /// The number of transactions to skip
     #[arg(long, value_name = "N", default_value = "0")]
     pub offset: u64,
+    /// After the last transaction, wait for new ones and print each when it commits, until Ctrl-C
+    #[arg(long, conflicts_with_all = ["to", "as_of", "since", "history", "with"])]
+    pub follow: bool,
 }
 
 #[cfg(test)]

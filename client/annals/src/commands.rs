@@ -36,6 +36,7 @@ mod transact;
 mod tx;
 #[cfg(feature = "dev")]
 mod verify;
+mod watch;
 
 use std::path::Path;
 use std::process::ExitCode;

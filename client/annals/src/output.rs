@@ -5,6 +5,7 @@
 //! control characters. Unlike the standard macros, which panic, they return write errors, and a closed pipe ends the
 //! command successfully.
 
+pub mod changes;
 pub mod csv;
 pub mod edn;
 pub mod escape;

@@ -1,6 +1,7 @@
 //! The Rust runner of the client conformance suite: executes JSON requests from standard input with this crate.
 //! tests/clients/conformance/README.md defines the protocol.
 
+mod live;
 mod values;
 
 use std::io::Write;
@@ -17,11 +18,12 @@ use serde_json::{Map, Value, json};
 
 use values::{edn_text, from_json, items, string, to_json};
 
-/// The client of the last `connect` request, and the result of the last `open`.
+/// The client of the last `connect` request, the result of the last `open`, and the live streams.
 struct Runner {
     client: Client,
     timeout_ms: u32,
     open: Option<Cursor>,
+    live: live::Live,
 }
 
 struct Cursor {
@@ -57,7 +59,8 @@ impl Runner {
             (None, None) => Client::new(&profile),
         };
         let client = client?.balanced();
-        Ok(Runner { client, timeout_ms: timeout_ms(request).expect("connect has a timeout"), open: None })
+        let timeout_ms = timeout_ms(request).expect("connect has a timeout");
+        Ok(Runner { client, timeout_ms, open: None, live: live::Live::default() })
     }
 
     async fn execute(&mut self, op: &str, request: &Value) -> Result<Value> {
@@ -102,7 +105,7 @@ impl Runner {
                 Value::Null
             }
             "take" => self.take(request["count"].as_u64().expect("a count")).await?,
-            _ => panic!("unknown operation {op}"),
+            _ => self.live.execute(client, op, request, self.timeout()).await?,
         })
     }
 

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use annals_client::Client;
+use annals_client::{Client, Subject};
 
 use crate::args::{ExplainArguments, ExplainFormat};
 use crate::commands::query::inputs_of;
@@ -14,7 +14,14 @@ pub async fn run(client: &Client, arguments: &ExplainArguments) -> Outcome {
     let request = &arguments.request;
     let read = read(client, &request.database, &request.view, Some(&request.page)).await?;
     let args = inputs_of(request)?;
-    let explained = client.explain(&request.database, &request.query, &args, &read, arguments.analyze).await;
+    let explained = match arguments.watch {
+        true => {
+            client
+                .explain_subscription(&request.database, &Subject::query(&request.query, &args), &read)
+                .await
+        }
+        false => client.explain(&request.database, &request.query, &args, &read, arguments.analyze).await,
+    };
     let explained = explained.map_err(|error| Failure::in_query(error, &request.query, &args))?;
     match arguments.format {
         ExplainFormat::Text => print(&explained.text)?,

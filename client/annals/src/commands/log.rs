@@ -3,10 +3,13 @@
 use std::io::Write;
 use std::process::ExitCode;
 
-use annals_client::{Client, Edn, Row};
+use annals_client::{Client, Edn, Row, Transaction};
 use annals_edn::Node;
+use annals_wire::v1;
+use annals_wire::v1::time_point::Point;
 
 use crate::args::LogArguments;
+use crate::commands::watch::output_closed;
 use crate::commands::{Outcome, read};
 use crate::output::stdout;
 
@@ -34,7 +37,37 @@ pub async fn run(client: &Client, arguments: &LogArguments) -> Outcome {
         lines.print(t, datoms)?;
     }
     lines.out.flush()?;
+    if arguments.follow && lines.left > 0 {
+        let mut log = client.follow(&arguments.database, Some(results.header().basis_t), &read).await?;
+        while lines.left > 0 {
+            let transaction = tokio::select! {
+                transaction = log.next() => transaction?,
+                error = output_closed() => return Err(error.into()),
+            };
+            if !arguments.from.is_some_and(|from| precedes(&transaction, from)) {
+                lines.print(Edn::long(transaction.t as i64), transaction.datoms)?;
+                lines.out.flush()?;
+            }
+        }
+    }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Whether a new transaction is before `point`, which can be in the future.
+fn precedes(transaction: &Transaction, point: v1::TimePoint) -> bool {
+    let t = transaction.t as i64;
+    let mut datoms = transaction.datoms.iter().filter_map(Edn::as_vector);
+    datoms.any(|datom| match (point.point, datom) {
+        // The entity id of a transaction is its t plus the bits of its partition.
+        (Some(Point::TOrTx(start)), [_, _, _, tx, _]) => {
+            tx.as_long().is_some_and(|tx| if start >= tx - t { tx < start } else { t < start })
+        }
+        (Some(Point::InstantMs(start)), [_, attribute, value, ..]) => {
+            *attribute == Edn::keyword("db/txInstant")
+                && matches!(value.node, Node::Instant(at) if at < start)
+        }
+        _ => false,
+    })
 }
 
 /// Applies the offset and limit. The server would count datoms, so transactions are counted here.

@@ -9,8 +9,9 @@ use annals_edn::Error;
 
 use crate::args::{Format, QueryArguments, QueryFormat, QueryRequestArguments};
 use crate::commands::transact::input::Input;
-use crate::commands::{Outcome, read};
+use crate::commands::{Outcome, read, watch};
 use crate::failure::Failure;
+use crate::output::changes::ChangePrinter;
 use crate::output::parquet::{self, Column, Table};
 use crate::{inputs, output};
 
@@ -18,6 +19,9 @@ pub async fn run(client: &Client, arguments: &QueryArguments) -> Outcome {
     let request = &arguments.request;
     let default = if std::io::stdout().is_terminal() { QueryFormat::Table } else { QueryFormat::Edn };
     let format = arguments.format.unwrap_or(default).text();
+    if arguments.watch {
+        return watch(client, arguments, ChangePrinter::new(format)?).await;
+    }
     if format.is_none() {
         parquet::check_output(&std::io::stdout())?;
     }
@@ -42,6 +46,15 @@ pub async fn run(client: &Client, arguments: &QueryArguments) -> Outcome {
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn watch(client: &Client, arguments: &QueryArguments, printer: ChangePrinter) -> Outcome {
+    let request = &arguments.request;
+    let args = inputs_of(request)?;
+    let read = read(client, &request.database, &request.view, None).await?;
+    let session = client.live(&request.database, watch::options(read, arguments.min_interval));
+    let in_query = |error| Failure::in_query(error, &request.query, &args);
+    match watch::run(session.subscribe(&request.query, &args), printer, in_query).await? {}
 }
 
 /// Prints the rows as they arrive. Returns whether there were none.

@@ -61,7 +61,7 @@ async fn interact(client: &Client, session: &mut Session) -> Outcome {
         let result = finished.unwrap_or_else(|| {
             // Ends the line on which the terminal echoed ^C.
             note("");
-            Err(session.interrupted().into())
+            session.interrupted().map_or(Ok(ControlFlow::Continue(())), |error| Err(error.into()))
         });
         let quit = match result {
             Ok(flow) => flow.is_break(),

@@ -47,6 +47,20 @@ impl Printer for TablePrinter {
     }
 }
 
+/// Writes a table of `rows`, without a row count.
+pub fn write(
+    out: &mut impl Write,
+    names: &[String],
+    rows: impl IntoIterator<Item = Row>,
+) -> std::io::Result<()> {
+    let mut table = Table::new();
+    table.set_header(names.iter().map(|name| one_line(name)));
+    for row in rows {
+        table.add_row(row.iter().map(cell));
+    }
+    write_fitted(out, &mut table, stdout_width())
+}
+
 fn write_fitted(out: &mut impl Write, table: &mut Table, width: Option<u16>) -> std::io::Result<()> {
     table.load_style(UTF8_FULL_CONDENSED);
     if let Some(width) = width {

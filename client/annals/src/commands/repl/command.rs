@@ -13,9 +13,10 @@ use crate::output::layout::{width_of, wrapped};
 use crate::point::{duration, time_point};
 
 /// The name, arguments and description of each backslash command.
-pub const COMMANDS: [(&str, &str, &str); 14] = [
+pub const COMMANDS: [(&str, &str, &str); 15] = [
     (r"\pull", "PATTERN ENTITY", "pull an entity"),
-    (r"\explain", "[analyze] QUERY", "show the plan; analyze also runs it"),
+    (r"\watch", "QUERY", "print the changes of a result until Ctrl-C"),
+    (r"\explain", "[analyze|watch] QUERY", "show the plan; analyze also runs it"),
     (r"\l", "", "list databases"),
     (r"\c", "DATABASE", "connect to a database"),
     (r"\d", "[NAME]", "list attributes, or describe one"),
@@ -33,7 +34,8 @@ pub const COMMANDS: [(&str, &str, &str); 14] = [
 /// A parsed statement.
 pub enum Command<'a> {
     Query(Call<'a>),
-    Explain { call: Call<'a>, analyze: bool },
+    Watch(Call<'a>),
+    Explain { call: Call<'a>, mode: ExplainMode },
     Pull { pattern: Source<'a>, entity: Source<'a> },
     Transact(Vec<Source<'a>>),
     Databases,
@@ -43,6 +45,14 @@ pub enum Command<'a> {
     Set(Setting),
     Help,
     Quit,
+}
+
+/// What `\explain` reports.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ExplainMode {
+    Plan,
+    Analyze,
+    Watch,
 }
 
 /// A change to the session. A switch without a value toggles.
@@ -199,11 +209,10 @@ fn backslash<'a>(name: Source<'a>, arguments: Source<'a>) -> Result<Command<'a>,
             _ => return Err(usage()),
         },
         (r"\explain", _) => {
-            let analyzed =
-                arguments.split_first().filter(|(word, _)| word.text.eq_ignore_ascii_case("analyze"));
-            let call = call(analyzed.map_or(arguments, |(_, rest)| rest).forms()?).ok_or_else(usage)?;
-            Command::Explain { call, analyze: analyzed.is_some() }
+            let (mode, rest) = explain_mode(arguments);
+            Command::Explain { call: call(rest.forms()?).ok_or_else(usage)?, mode }
         }
+        (r"\watch", _) => Command::Watch(call(arguments.forms()?).ok_or_else(usage)?),
         (r"\l", None) => Command::Databases,
         (r"\c", Some(database)) => Command::Connect(database),
         (r"\d", name) => Command::Describe(name),
@@ -222,6 +231,15 @@ fn backslash<'a>(name: Source<'a>, arguments: Source<'a>) -> Result<Command<'a>,
         (r"\q", None) => Command::Quit,
         _ => return Err(usage()),
     })
+}
+
+/// The mode that the arguments of `\explain` start with, and the other arguments.
+fn explain_mode(arguments: Source<'_>) -> (ExplainMode, Source<'_>) {
+    match arguments.split_first() {
+        Some((word, rest)) if word.text.eq_ignore_ascii_case("analyze") => (ExplainMode::Analyze, rest),
+        Some((word, rest)) if word.text.eq_ignore_ascii_case("watch") => (ExplainMode::Watch, rest),
+        _ => (ExplainMode::Plan, arguments),
+    }
 }
 
 /// The text that `\help` prints. If `width` is too small for two columns, each description follows on its own line.

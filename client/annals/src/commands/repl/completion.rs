@@ -62,7 +62,7 @@ fn built_in(before: &str, after: &str) -> (usize, Vec<String>, Lookup) {
         (Some(r"\d"), _) => (Vec::new(), Lookup::Idents),
         (Some(r"\format"), _) => (words("table edn json ndjson csv"), Lookup::Nothing),
         (Some(r"\timing" | r"\history"), _) => (words("on off"), Lookup::Nothing),
-        (Some(r"\explain"), _) => (words("analyze"), Lookup::Nothing),
+        (Some(r"\explain"), _) => (words("analyze watch"), Lookup::Nothing),
         (_, Some(':')) => (words(SECTIONS), Lookup::Idents),
         (_, Some('?')) => (variables(&before[..start]).chain(variables(after)).collect(), Lookup::Nothing),
         (Some("("), _) => ([words(FUNCTIONS), words(CLAUSES)].concat(), Lookup::Functions),

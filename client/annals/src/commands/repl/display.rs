@@ -3,10 +3,11 @@
 use std::io::{IsTerminal, Result};
 
 use annals_client::answer::Shape;
-use annals_client::{Edn, Report, Row};
+use annals_client::{Edn, Error, Report, Row};
 use annals_wire::v1;
 
 use crate::args::Format;
+use crate::output::changes::ChangePrinter;
 use crate::output::{Printer, line, printer};
 
 /// A table holds its rows until it is printed, so a longer result is printed as several tables.
@@ -36,6 +37,11 @@ impl Display {
     pub fn new(format: Option<Format>) -> Display {
         let default = if std::io::stdout().is_terminal() { Format::Table } else { Format::Edn };
         Display { format: format.unwrap_or(default) }
+    }
+
+    /// Starts printing the changes of a result.
+    pub fn changes(&self) -> std::result::Result<ChangePrinter, Error> {
+        ChangePrinter::new(Some(self.format))
     }
 
     /// Starts printing a result.

@@ -1,18 +1,19 @@
 //! The state of a shell session, and the execution of its commands.
 
+use std::convert::Infallible;
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
-use annals_client::{Client, DEFAULT_TIMEOUT, Edn, Read, TxId};
+use annals_client::{Client, DEFAULT_TIMEOUT, Edn, Read, Subject, TxId};
 use annals_edn::{Code, Error, instant};
 use annals_wire::v1;
 use annals_wire::v1::time_point::Point;
 
-use super::command::{Call, Command, Setting, Source, help, parse};
+use super::command::{Call, Command, ExplainMode, Setting, Source, help, parse};
 use super::display::Display;
 use super::schema::Schema;
 use super::statements::{Statement, Stop};
-use crate::commands::{catch_up, from_group_or_peers};
+use crate::commands::{catch_up, from_group_or_peers, watch};
 use crate::failure::Failure;
 use crate::output::layout::{stdout_width, wrapped};
 use crate::output::{note, print};
@@ -27,12 +28,14 @@ pub struct Session {
     timing: bool,
     /// The transaction whose response is outstanding.
     in_flight: Option<TxId>,
+    /// Whether `\watch` is running, which only Ctrl-C ends.
+    is_watching: bool,
 }
 
 impl Session {
     pub fn new(client: Client, display: Display) -> Session {
-        let (database, view, timing, in_flight) = Default::default();
-        Session { client, display, database, view, timeout: DEFAULT_TIMEOUT, timing, in_flight }
+        let (database, view, timing, in_flight, is_watching) = Default::default();
+        Session { client, display, database, view, timeout: DEFAULT_TIMEOUT, timing, in_flight, is_watching }
     }
 
     pub fn database(&self) -> Option<&str> {
@@ -67,9 +70,10 @@ impl Session {
         };
         let timed = self.timing && !matches!(command, Command::Set(_) | Command::Help | Command::Quit);
         let started = Instant::now();
-        let flow = self.dispatch(command).await.map_err(|stop| match stop {
+        let flow = self.dispatch(command, statement).await.map_err(|stop| match stop {
             Stop::Failed(error) => statement.failure(error),
             Stop::Output(error) => error.into(),
+            Stop::Located(failure) => failure,
         })?;
         if timed {
             note(format_args!("Time: {:.3} ms", started.elapsed().as_secs_f64() * 1e3));
@@ -77,16 +81,19 @@ impl Session {
         Ok(flow)
     }
 
-    /// The error to report after Ctrl-C has abandoned [`Session::execute`].
-    pub fn interrupted(&mut self) -> Error {
-        match self.in_flight.take().zip(self.database()) {
+    /// The error to report after Ctrl-C has abandoned [`Session::execute`], unless that is its normal end.
+    pub fn interrupted(&mut self) -> Option<Error> {
+        if std::mem::take(&mut self.is_watching) {
+            return None;
+        }
+        Some(match self.in_flight.take().zip(self.database()) {
             Some((id, database)) => Error::new(
                 Code::UnknownOutcome,
                 "stopped waiting for the transaction, which may still commit",
             )
             .hint(format!("check its outcome with 'annals tx status {database} {id}'")),
             None => Error::new(Code::Cancelled, "statement cancelled"),
-        }
+        })
     }
 
     /// Fails unless `database` exists and can be read as of `as_of`.
@@ -96,10 +103,15 @@ impl Session {
         self.client.pull(database, "[:db/id]", &[":db/ident".to_owned()], &read).await.map(drop)
     }
 
-    async fn dispatch(&mut self, command: Command<'_>) -> Result<ControlFlow<()>, Stop> {
+    async fn dispatch(
+        &mut self,
+        command: Command<'_>,
+        statement: &Statement,
+    ) -> Result<ControlFlow<()>, Stop> {
         match command {
             Command::Query(call) => self.query(&call).await?,
-            Command::Explain { call, analyze } => self.explain(&call, analyze).await?,
+            Command::Watch(call) => match self.watch(&call, statement).await? {},
+            Command::Explain { call, mode } => self.explain(&call, mode).await?,
             Command::Pull { pattern, entity } => self.pull(pattern, entity).await?,
             Command::Transact(transactions) => self.transact(&transactions).await?,
             Command::Databases => self.databases().await?,
@@ -127,9 +139,25 @@ impl Session {
         Ok(output.finish()?)
     }
 
-    async fn explain(&self, call: &Call<'_>, analyze: bool) -> Result<(), Stop> {
+    async fn watch(&mut self, call: &Call<'_>, statement: &Statement) -> Result<Infallible, Stop> {
+        let printer = self.display.changes()?;
+        let session = self.client.live(self.latest().await?, watch::options(self.read(self.view), None));
+        let subscription = session.subscribe(call.query.text, &call.inputs());
+        self.is_watching = true;
+        let ended = watch::run(subscription, printer, |error| statement.failure(call.locate(error))).await;
+        self.is_watching = false;
+        ended.map_err(Stop::Located)
+    }
+
+    async fn explain(&self, call: &Call<'_>, mode: ExplainMode) -> Result<(), Stop> {
         let (database, read) = (self.latest().await?, self.read(self.view));
-        let plan = self.client.explain(database, call.query.text, &call.inputs(), &read, analyze).await;
+        let (query, inputs) = (call.query.text, call.inputs());
+        let plan = match mode {
+            ExplainMode::Watch => {
+                self.client.explain_subscription(database, &Subject::query(query, &inputs), &read).await
+            }
+            _ => self.client.explain(database, query, &inputs, &read, mode == ExplainMode::Analyze).await,
+        };
         Ok(print(wrapped(&plan.map_err(|error| call.locate(error))?.text, stdout_width(), 2))?)
     }
 

@@ -39,6 +39,8 @@ pub enum Stop {
     /// The span of the error refers to the statement.
     Failed(Error),
     Output(std::io::Error),
+    /// A failure that has already been placed in the statement.
+    Located(Failure),
 }
 
 impl From<Error> for Stop {
