@@ -13,6 +13,7 @@ mod access;
 mod activity;
 mod admin;
 mod catalog;
+pub mod follow;
 pub mod live;
 pub mod read;
 mod write;
