@@ -31,7 +31,7 @@ use crate::forward::status::status_of;
 
 /// The maximum size of a transaction request. The text of a transaction that expands to 4 MiB is rarely larger than
 /// that, but an import's can be.
-const TRANSACT_BYTES: usize = 16 << 20;
+pub(crate) const TRANSACT_BYTES: usize = 16 << 20;
 
 /// Implements all services.
 #[derive(Clone)]

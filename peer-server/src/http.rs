@@ -37,6 +37,7 @@ pub fn front_ends(api: Arc<Api>, config: &config::Http) -> Vec<Arc<dyn FrontEnd>
     vec![
         Arc::new(datomic::Datomic::new(shared.clone())),
         Arc::new(datahike::Datahike::new(shared.clone())),
+        Arc::new(native::Live::new(shared.api.clone())),
         Arc::new(native::Native::new(shared)),
     ]
 }

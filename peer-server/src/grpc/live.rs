@@ -1,8 +1,10 @@
 //! `annals.v1.LiveService`.
 
 use annals_transport::BufferedRequests;
+use annals_transport::audit::LiveAudit;
+use annals_transport::server::unreadable_request;
+use annals_wire::v1;
 use annals_wire::v1::live_service_server::LiveService;
-use annals_wire::{from_status, v1};
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
 use tonic::{Request, Response, Status, Streaming};
@@ -19,14 +21,19 @@ impl LiveService for Service {
     type FollowStream = Responses<v1::FollowResponse>;
 
     async fn live(&self, request: Request<Streaming<v1::LiveRequest>>) -> Reply<Self::LiveStream> {
-        let caller = caller(&request)?;
-        let requests = BufferedRequests::open(request.into_inner(), &self.backlog);
-        let inputs = requests.map_ok(LiveInput::Request).map_err(|status| from_status(&status));
-        Ok(Response::new(self.api.live(&caller, inputs).map_err(status_of).boxed()))
+        let (caller, audit) = (caller(&request)?, LiveAudit::of(&request));
+        let received = audit.clone();
+        let inputs = BufferedRequests::open(request.into_inner(), &self.backlog)
+            .inspect_ok(move |request| received.received(request))
+            .map_ok(LiveInput::Request)
+            .map_err(|status| unreadable_request(&status));
+        let responses = self.api.live(&caller, inputs).inspect_ok(move |response| audit.responded(response));
+        Ok(Response::new(responses.map_err(status_of).boxed()))
     }
 
-    async fn follow(&self, _request: Request<v1::FollowRequest>) -> Reply<Self::FollowStream> {
-        Err(Status::unimplemented("this server cannot follow the log"))
+    async fn follow(&self, request: Request<v1::FollowRequest>) -> Reply<Self::FollowStream> {
+        let responses = self.api.follow(&caller(&request)?, request.into_inner()).await;
+        reply(responses.map(|responses| responses.map_err(status_of).boxed()))
     }
 
     async fn explain_subscription(

@@ -5,10 +5,11 @@
 //!
 //! Layout: [`operations`] is the table that `request` and [`openapi`] read. `request` turns the URL and
 //! the body into a `v1` request, `response` writes results and errors, and `reads`, `transactions`, `changes` and
-//! `catalog` serve the operations.
+//! `catalog` serve the operations. `live` is the WebSocket of live queries, which is a front end of its own.
 
 mod catalog;
 mod changes;
+mod live;
 pub mod openapi;
 pub mod operations;
 mod reads;
@@ -19,13 +20,13 @@ mod transactions;
 use std::sync::Arc;
 
 use annals_edn::Error;
-use annals_transport::RequestId;
 use annals_transport::auth::routes::Route;
 use annals_transport::front_end::{Credential, Exchange, FrontEnd, Head, Response};
 use futures_util::future::BoxFuture;
 use http::header::{AUTHORIZATION, LOCATION};
 use http::{HeaderValue, StatusCode};
 
+pub use self::live::Live;
 use self::operations::{ACCESS_TOKEN, Action, DOCUMENT_PATH, HTML, JSON, OPERATIONS, PAGE_PATH};
 use self::request::routing::{self, Target};
 use self::response::problem;
@@ -95,11 +96,7 @@ impl FrontEnd for Native {
         // The transport can end a write too, and does not know its id.
         let sent = is(head, Action::Transact).then(|| transactions::idempotency_key(head).ok()?).flatten();
         let error = sent.into_iter().fold(error.clone(), |error, id| error.with(problem::TX_ID, id));
-        let mut body = Vec::new();
-        // An error from a transactor can have the id of that server's request.
-        problem::write(&mut body, &error, RequestId::current());
-        body.push(b'\n');
-        (problem::MEDIA_TYPE, body)
+        problem::rejection(&error)
     }
 }
 

@@ -12,7 +12,7 @@ use serde::Deserialize;
 
 use crate::context::note;
 use crate::process::settings::Settings;
-pub use crate::telemetry::audit::{Audit, AuditLevel};
+pub use crate::telemetry::audit::{Audit, AuditLevel, LiveAudit};
 
 /// The description of a change is cut off after this many characters.
 const MAX_CHANGE_CHARS: usize = 1 << 10;

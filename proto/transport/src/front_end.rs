@@ -15,6 +15,7 @@ mod call;
 mod errors;
 mod exchange;
 mod origins;
+pub mod websocket;
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;

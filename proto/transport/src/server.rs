@@ -52,6 +52,7 @@ pub use buffered_requests::{Backlog, BufferedRequests};
 pub use connection::RemoteAddr;
 pub use limits::Limits;
 pub use middleware::deadline::{Deadline, timed};
+pub use middleware::dispatch::unreadable_request;
 pub use outcomes::{Outcomes, outcomes};
 
 /// How long connections have to close after the last call, before the server closes them.

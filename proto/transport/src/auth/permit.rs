@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use annals_edn::{Code, Error};
 
 use super::caller::Caller;
-use super::control::{AccessControl, REASON};
+use super::control::{AccessControl, REASON, rejected};
 use super::denial::unknown_outcome;
 use super::identity::Role;
 use super::principal::Principal;
@@ -71,6 +71,19 @@ impl Permit {
     pub(crate) fn rerouted(&self, route: &Route) -> Result<Self, Error> {
         let caller = self.caller.on_route(route)?;
         Ok(Self { caller, can_change: route.can_change(), ..self.clone() })
+    }
+
+    /// Continues with another credential, which must prove the same principal with the same rights.
+    pub(crate) fn extend(&mut self, principal: Arc<Principal>) -> Result<(), Error> {
+        if principal.id() != self.caller.principal.id() {
+            return Err(rejected("invalid", "the new credential belongs to another principal")
+                .hint("open a new connection for that principal"));
+        }
+        if !principal.has_rights_of(&self.caller.principal) {
+            return Err(rights_changed());
+        }
+        self.caller = self.caller.replaced_by(principal)?;
+        Ok(())
     }
 
     pub(crate) fn caller(&self) -> &Caller {

@@ -251,6 +251,14 @@ impl Principal {
         self.rights.role
     }
 
+    /// Whether it has the same grants as `other`, and the same values for the claims that their policies use. Other
+    /// claims, such as the expiry, differ between two JWTs of one user.
+    pub(super) fn has_rights_of(&self, other: &Self) -> bool {
+        let is_same = |name| claims::find(&self.claims, name) == claims::find(&other.claims, name);
+        self.rights.grants == other.rights.grants
+            && self.rights.grants.iter().flat_map(|grant| grant.used_claims()).all(is_same)
+    }
+
     /// Whether any of its grants has a policy.
     #[must_use]
     pub fn has_policy(&self) -> bool {

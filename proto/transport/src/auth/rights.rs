@@ -89,6 +89,11 @@ impl Grant {
         self.when.as_ref().is_some_and(|when| when.iter().all(is_met))
     }
 
+    /// The names of the claims that its policy uses.
+    pub(super) fn used_claims(&self) -> impl Iterator<Item = &str> {
+        self.read.iter().chain(&self.write).flat_map(claims::used_by)
+    }
+
     fn has_policy(&self) -> bool {
         self.record.policy.is_some()
     }

@@ -72,6 +72,19 @@ impl HttpCall {
         self.origin.check(sender)
     }
 
+    /// Fails if the request is for a page that may not read responses. Browsers do not check that for a WebSocket.
+    pub(crate) fn check_origin_allowed(&self) -> Result<(), Error> {
+        self.origin.check_allowed()
+    }
+
+    /// Lets the call continue under another credential of its principal, and returns its new caller.
+    pub(crate) fn extend(&self, principal: Arc<Principal>) -> Result<Caller, Error> {
+        let mut authorization = self.authorization();
+        let permit = authorization.permit.as_mut().ok_or_else(missing_caller)?;
+        permit.extend(principal)?;
+        Ok(permit.caller().clone())
+    }
+
     /// Lets the call continue while `permit` is valid.
     pub(crate) fn set_permit(&self, permit: Permit) {
         self.authorization().permit = Some(permit);

@@ -5,14 +5,17 @@ use std::sync::{Arc, Mutex, PoisonError};
 use annals_edn::{Code, Error};
 use axum::body::Body;
 use bytes::Bytes;
-use http::StatusCode;
 use http::header::CONTENT_ENCODING;
+use http::{Request, StatusCode};
 use http_body::Body as _;
 use http_body_util::BodyExt;
 
-use super::{Head, HttpCall, cause, with_status};
+use super::websocket::{self, WebSocketService};
+use super::{Head, HttpCall, Response, cause, with_status};
+use crate::audit::LiveAudit;
 use crate::auth::routes::Route;
 use crate::auth::{Caller, missing_caller};
+use crate::telemetry::audit::Record;
 
 /// A request that is authorized for its route. Its body has not been read.
 pub struct Exchange {
@@ -21,11 +24,30 @@ pub struct Exchange {
     caller: Option<Caller>,
     /// The mutex only makes the exchange `Sync`. It is never locked.
     body: Mutex<Body>,
+    /// The audit record of an unbounded request.
+    record: Option<Record>,
 }
 
 impl Exchange {
-    pub(crate) fn new(call: Arc<HttpCall>, route: &'static Route, body: Body) -> Self {
-        Self { caller: call.caller(), call, route, body: Mutex::new(body) }
+    pub(crate) fn new(call: Arc<HttpCall>, route: &'static Route, mut request: Request<Body>) -> Self {
+        let record = request.extensions_mut().remove();
+        Self { caller: call.caller(), call, route, body: Mutex::new(request.into_body()), record }
+    }
+
+    pub(crate) fn call(&self) -> Arc<HttpCall> {
+        self.call.clone()
+    }
+
+    pub(crate) fn live_audit(&self) -> LiveAudit {
+        LiveAudit::new(self.record.clone())
+    }
+
+    /// The response that turns the connection into a WebSocket, which `service` then serves.
+    ///
+    /// # Errors
+    /// [`Code::Unsupported`] on the main port; [`Code::InvalidArgument`] if the request does not ask for the upgrade.
+    pub fn accept_websocket(&self, service: Arc<dyn WebSocketService>) -> Result<Response, Error> {
+        websocket::accept(self.head().clone(), service)
     }
 
     /// The request, without the headers that carry credentials.

@@ -74,9 +74,7 @@ impl Origins {
 
 impl Origin {
     pub(super) fn preflight(&self) -> Result<Response, Error> {
-        if matches!(self, Self::Foreign) {
-            return Err(not_allowed("the request's origin is not allowed"));
-        }
+        self.check_allowed()?;
         let mut response = Response::default();
         *response.status_mut() = StatusCode::NO_CONTENT;
         response.headers_mut().extend([
@@ -85,6 +83,15 @@ impl Origin {
             (ACCESS_CONTROL_MAX_AGE, HeaderValue::from_static(PREFLIGHT_SECONDS)),
         ]);
         Ok(response)
+    }
+
+    /// Fails unless a page of this origin may read responses.
+    pub(super) fn check_allowed(&self) -> Result<(), Error> {
+        if matches!(self, Self::Foreign) {
+            Err(not_allowed("the request's origin is not allowed"))
+        } else {
+            Ok(())
+        }
     }
 
     /// Fails if a page of this origin may not act as `sender`. `*` does not extend to client certificates.

@@ -2,25 +2,29 @@
 //!
 //! [`socket`] limits how long a write may block, and [`idle`] how long HTTP/1 waits for a request. [`request`] and
 //! [`response`] charge the buffers of each call to the connection, and detect requests that stall and streams that are
-//! reset in a loop.
+//! reset in a loop. [`websocket`] takes over after an upgrade.
 
 mod idle;
 mod request;
 mod response;
 mod socket;
+mod websocket;
 
 use std::convert::Infallible;
 use std::error::Error as _;
 use std::hash::{BuildHasher, RandomState};
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use http::{Request, Response, Version};
+use futures_util::future::{BoxFuture, Either};
+use http::header::UPGRADE;
+use http::{Extensions, Request, Response, Version};
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
+use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
@@ -43,6 +47,7 @@ use idle::{HeaderTimer, until_request};
 use request::{Call, RequestBody};
 use response::{Progress, Responding, ResponseBody};
 use socket::{Socket, Stream};
+use websocket::Upgrade;
 
 /// The first bytes that an HTTP/2 client sends.
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -182,7 +187,9 @@ async fn serve(established: Established, usage: Arc<Usage>, peer: SocketAddr, sh
     let monitor = Arc::new(StreamMonitor::new(stall_timeout, shared.registry.cutoffs.clone()));
     let replay: &[u8] = if is_http2 { PREFACE } else { &[] };
     let socket = Socket::new(stream, replay, usage.clone(), stall_timeout);
+    let upgrade = Arc::new(Mutex::new(None));
     let calls = Calls {
+        upgrade: upgrade.clone(),
         shared: shared.clone(),
         listener,
         is_http10: socket.is_http10.clone(),
@@ -192,11 +199,25 @@ async fn serve(established: Established, usage: Arc<Usage>, peer: SocketAddr, sh
         usage: usage.clone(),
     };
     let io = TokioIo::new(socket);
-    let connection = async {
+    // It is boxed, so that a WebSocket does not hold its memory.
+    let http = Box::pin(async {
         match is_http2 {
             true => until_end!(http2(&shared).serve_connection(io, calls), shared, usage, false),
-            false => until_end!(http1(&shared, &usage).serve_connection(io, calls), shared, usage, true),
+            false => until_end!(
+                http1(&shared, &usage).serve_connection(io, calls).with_upgrades(),
+                shared,
+                usage,
+                true
+            ),
         }
+    });
+    let connection = async {
+        http.await?;
+        let upgrade = upgrade.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if let Some(upgrade) = upgrade {
+            Box::pin(websocket::serve(upgrade, &shared)).await;
+        }
+        Ok::<(), hyper::Error>(())
     };
     let result = tokio::select! {
         result = connection => result,
@@ -286,34 +307,66 @@ struct Calls {
     peer: RemoteAddr,
     monitor: Arc<StreamMonitor>,
     usage: Arc<Usage>,
+    /// Set once a front end has accepted a WebSocket.
+    upgrade: Arc<Mutex<Option<Upgrade>>>,
+}
+
+type Responded = Result<Response<ResponseBody>, Infallible>;
+type Calling = Responding<<Middleware as tower::Service<Request<RequestBody>>>::Future>;
+
+impl Calls {
+    /// Adds what the middleware needs to know about the connection.
+    fn describe(&self, extensions: &mut Extensions) {
+        if self.listener == Listener::Web {
+            extensions.insert(Listener::Web);
+        }
+        extensions.insert(self.peer);
+        extensions.insert(self.monitor.clone());
+        if let Some(principal) = &self.principal {
+            extensions.insert(principal.clone());
+        }
+        if self.principal.as_ref().is_none_or(|principal| principal.identities.is_empty())
+            || !self.usage.is_named()
+        {
+            extensions.insert(self.usage.clone());
+        }
+    }
+
+    /// Responds to a request that asks for an upgrade, and keeps the upgrade if the response accepts it.
+    fn upgrading(&self, io: OnUpgrade, call: Arc<Call>, response: Calling) -> BoxFuture<'static, Responded> {
+        let (upgrade, mut extensions) = (self.upgrade.clone(), Extensions::new());
+        self.describe(&mut extensions);
+        Box::pin(async move {
+            let Ok(mut response) = response.await;
+            if let Some(accepted) = response.extensions_mut().remove() {
+                *upgrade.lock().unwrap_or_else(PoisonError::into_inner) =
+                    Some(Upgrade { io, accepted, extensions, call });
+            }
+            Ok(response)
+        })
+    }
 }
 
 impl hyper::service::Service<Request<Incoming>> for Calls {
     type Response = Response<ResponseBody>;
     type Error = Infallible;
-    type Future = Responding<<Middleware as tower::Service<Request<RequestBody>>>::Future>;
+    type Future = Either<Calling, BoxFuture<'static, Responded>>;
 
     fn call(&self, mut request: Request<Incoming>) -> Self::Future {
-        if self.listener == Listener::Web {
-            request.extensions_mut().insert(Listener::Web);
-        }
         if request.version() == Version::HTTP_10 {
             self.is_http10.store(true, Relaxed);
+            request.headers_mut().remove(UPGRADE);
         }
-        request.extensions_mut().insert(self.peer);
-        request.extensions_mut().insert(self.monitor.clone());
-        if let Some(principal) = &self.principal {
-            request.extensions_mut().insert(principal.clone());
-        }
-        if self.principal.as_ref().is_none_or(|principal| principal.identities.is_empty())
-            || !self.usage.is_named()
-        {
-            request.extensions_mut().insert(self.usage.clone());
-        }
+        self.describe(request.extensions_mut());
         let Shared { limits, middleware, .. } = &*self.shared;
         let call = Call::begin(self.usage.clone(), &request);
+        let upgrade = request.extensions_mut().remove::<OnUpgrade>().map(|io| (io, call.clone()));
         let progress = Progress::begin(call.clone(), limits.local_error_resets);
         let request = request.map(|body| RequestBody::new(body, call, limits.stream_stall_timeout));
-        progress.track(middleware.clone().call(request))
+        let response = progress.track(middleware.clone().call(request));
+        match upgrade {
+            None => Either::Left(response),
+            Some((io, call)) => Either::Right(self.upgrading(io, call, response)),
+        }
     }
 }

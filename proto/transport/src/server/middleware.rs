@@ -10,7 +10,7 @@
 //! 5. [`dispatch`] calls the service or the front end, and converts panics and tonic's statuses into Annals errors.
 //!
 //! Layer 4 is inside 3 so that rejected calls need no timer. Separately, [`stalled_streams`] terminates streams whose
-//! client has stopped reading.
+//! client has stopped reading, and [`websocket`] turns a WebSocket into a call.
 //!
 //! No layer spawns a task or moves a call to another thread.
 
@@ -19,11 +19,12 @@ mod authorize;
 mod body;
 pub(crate) mod count;
 pub(crate) mod deadline;
-mod dispatch;
+pub(crate) mod dispatch;
 mod lease;
 pub(crate) mod routing;
 pub(crate) mod stalled_streams;
 pub(crate) mod trace;
+mod websocket;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -51,6 +52,7 @@ pub(crate) struct Middleware(Arc<Layers>);
 
 struct Layers {
     front_ends: FrontEnds,
+    authenticator: Arc<Authenticator>,
     outermost: Trace,
 }
 
@@ -65,8 +67,8 @@ pub(crate) fn build(
     front_ends: FrontEnds,
 ) -> Middleware {
     let deadlines = Deadlines::new(router, readiness, call_timeout_max);
-    let outermost = Trace::new(Authorize::new(deadlines, authenticator), call_metrics, audit);
-    Middleware(Arc::new(Layers { front_ends, outermost }))
+    let outermost = Trace::new(Authorize::new(deadlines, authenticator.clone()), call_metrics, audit);
+    Middleware(Arc::new(Layers { front_ends, authenticator, outermost }))
 }
 
 impl<B> Service<Request<B>> for Middleware

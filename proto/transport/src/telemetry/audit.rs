@@ -5,6 +5,7 @@
 //! Writing never blocks or fails a request: see [`NonBlockingWriter`].
 
 mod file;
+mod live;
 mod record;
 
 use std::io;
@@ -19,6 +20,7 @@ use super::metrics::{Counter, Report};
 use super::writer::NonBlockingWriter;
 use crate::context::RequestContext;
 use file::AuditFile;
+pub use live::LiveAudit;
 pub(crate) use record::{Outcome, Record, failure};
 
 /// The `tracing` target of the records that go to the server's log.

@@ -4,6 +4,8 @@ mod access;
 mod browsers;
 mod failures;
 mod http1;
+mod websocket_client;
+mod websockets;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -96,6 +98,9 @@ async fn respond(fake: Arc<Fake>, mut exchange: Exchange) -> Result<Response, Er
     let behavior = head.uri.path().split('/').nth(3).unwrap_or_default();
     if let Some(route) = ROUTES.into_iter().find(|route| route.path[2..] == *behavior) {
         exchange.reroute(route)?;
+    }
+    if behavior == "socket" {
+        return exchange.accept_websocket(Arc::new(websockets::Echo(fake)));
     }
     fake.running.send_modify(|count| *count += 1);
     let work = Work(fake);

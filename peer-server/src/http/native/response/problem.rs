@@ -68,3 +68,12 @@ fn object<'a>(members: impl IntoIterator<Item = (&'a str, Option<Edn>)>) -> Edn 
 fn text(text: &str) -> Edn {
     Edn::string(&text[..text.floor_char_boundary(TEXT_BYTES_MAX)])
 }
+
+/// The content type and the body of the response that rejects the current request.
+pub fn rejection(error: &Error) -> (&'static str, Vec<u8>) {
+    let mut body = Vec::new();
+    // An error from a transactor can have the id of that server's request.
+    write(&mut body, error, RequestId::current());
+    body.push(b'\n');
+    (MEDIA_TYPE, body)
+}

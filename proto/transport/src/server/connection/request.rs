@@ -97,7 +97,7 @@ impl Call {
     }
 
     /// Charges a message as soon as its length is known, which is when the decoder allocates it.
-    fn reserve(&self, length: usize) -> Result<(), Error> {
+    pub(super) fn reserve(&self, length: usize) -> Result<(), Error> {
         let more = self.usage.cost(length).saturating_sub(self.message_bytes.load(Relaxed));
         if more == 0 {
             return Ok(());

@@ -37,6 +37,8 @@ pub(crate) struct Authenticator {
 /// The credential in a request.
 pub(super) enum Presented {
     None,
+    /// The first message of a WebSocket has none.
+    NoToken,
     /// The `authorization` header.
     Header(HeaderValue),
     /// What a front end has found.
@@ -86,6 +88,7 @@ impl Authenticator {
                 return self.signature(key, verify, usage);
             }
             (None, Presented::Malformed(error)) => Err(error),
+            (None, Presented::NoToken) => self.access.anonymous().ok_or_else(missing_token),
             (None, Presented::None) => match (self.access.anonymous(), certificate) {
                 (Some(anonymous), _) => Ok(anonymous),
                 (None, Some(foreign)) => self.holder(foreign),
@@ -95,6 +98,18 @@ impl Authenticator {
         Sender::Known(
             sender.inspect(|principal| usage.iter().for_each(|usage| usage.authenticated(principal))),
         )
+    }
+
+    /// Authenticates a further credential of an open call.
+    pub(super) async fn principal_of(
+        &self,
+        bearer: &str,
+        usage: Option<&Arc<Usage>>,
+    ) -> Result<Arc<Principal>, Error> {
+        match self.bearer(bearer, usage) {
+            Sender::Known(principal) => principal,
+            Sender::Pending(principal) => principal.await,
+        }
     }
 
     /// Counts `error` if it is a failed authentication.
@@ -208,6 +223,11 @@ fn missing(protocol: Protocol) -> Error {
              `annals access key create`",
             ),
     }
+}
+
+fn missing_token() -> Error {
+    rejected("missing", "the first message of a WebSocket requires an access key, a key pair or a JWT")
+        .hint("set its field `token`; headers, cookies and the URL are ignored")
 }
 
 fn malformed() -> Error {

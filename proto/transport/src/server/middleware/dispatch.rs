@@ -40,7 +40,7 @@ pub(super) fn dispatch(
     let Some((call, front_end)) = http.and_then(|call| Some((call, call.front_end.clone()?))) else {
         return Ok(Dispatched::Service { inner: router.clone().call(request) });
     };
-    let exchange = Exchange::new(call.clone(), route, request.into_body());
+    let exchange = Exchange::new(call.clone(), route, request);
     Ok(Dispatched::FrontEnd { inner: caught(|| front_end.serve(exchange))? })
 }
 
@@ -60,28 +60,36 @@ impl Future for Dispatched {
 
 /// The Annals error for a status that tonic produced before the call reached a service.
 fn foreign_error(headers: &HeaderMap) -> Option<Error> {
-    let code = headers.get("grpc-status")?.as_bytes();
-    if headers.contains_key("grpc-status-details-bin") {
+    if !headers.contains_key("grpc-status") || headers.contains_key("grpc-status-details-bin") {
         return None;
     }
-    let status = tonic::Status::from_header_map(headers)?;
+    error_of_tonic(&tonic::Status::from_header_map(headers)?)
+}
+
+/// The error of a message in a request stream that could not be read.
+#[must_use]
+pub fn unreadable_request(status: &tonic::Status) -> Error {
+    error_of_tonic(status).unwrap_or_else(|| annals_wire::from_status(status))
+}
+
+fn error_of_tonic(status: &tonic::Status) -> Option<Error> {
     let message = status.message();
-    match code {
-        b"11" if message.contains("message length too large") => {
+    match status.code() {
+        tonic::Code::OutOfRange if message.contains("message length too large") => {
             let limit = message.rsplit(": ").next().unwrap_or("unknown");
             Some(
                 Error::new(Code::MessageTooLarge, format!("the message exceeds the maximum size of {limit}"))
                     .hint("split the request"),
             )
         }
-        b"13" if message.contains("decode Protobuf") => Some(Error::new(
+        tonic::Code::Internal if message.contains("decode Protobuf") => Some(Error::new(
             Code::InvalidArgument,
             "the request is not a valid protobuf message for this method",
         )),
-        b"13" if message.contains("protocol error") || message.contains("Unexpected EOF") => {
+        tonic::Code::Internal if message.contains("protocol error") || message.contains("Unexpected EOF") => {
             Some(Error::new(Code::InvalidArgument, "the request has invalid gRPC framing"))
         }
-        b"12" if message.is_empty() => Some(
+        tonic::Code::Unimplemented if message.is_empty() => Some(
             Error::new(Code::Unsupported, "no such service or method")
                 .hint("use gRPC reflection to list the available methods"),
         ),

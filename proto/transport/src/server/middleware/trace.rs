@@ -27,6 +27,7 @@ use super::body::CallBody;
 use super::count::{CallMetrics, Counted};
 use super::routing::Routed;
 use crate::auth::identity::Principal;
+use crate::auth::routes::Lifetime;
 use crate::context::{TRACEPARENT_HEADER, TraceParent};
 use crate::front_end::{HttpCall, cause, status_of};
 use crate::server::RemoteAddr;
@@ -78,11 +79,13 @@ impl Trace {
             let address = request.extensions().get::<RemoteAddr>().map(|address| address.0);
             self.audit.begin(route, principal.cloned(), address)
         });
-        let shared_record = record.as_ref().filter(|_| is_shared).cloned();
+        // A live stream can carry transactions too.
+        let is_unbounded = route.is_some_and(|route| route.lifetime == Lifetime::Unbounded);
+        let shared_record = record.as_ref().filter(|_| is_shared || is_unbounded).cloned();
         let credential = match (principal, &routed.credential) {
             _ if is_shared => Credential::None,
             (Some(principal), _) => Credential::Verified(principal),
-            (None, Presented::None) => Credential::None,
+            (None, Presented::None | Presented::NoToken) => Credential::None,
             (None, _) => Credential::Unverified,
         };
         let headers = http.as_ref().map_or(request.headers(), |call| &call.head.headers);
@@ -115,6 +118,14 @@ impl Future for Tracing {
             None => call.respond_grpc(outcome),
         };
         Poll::Ready(Ok(response.map(|inner| TracedBody { inner, call })))
+    }
+}
+
+impl TracedBody {
+    /// Ends an HTTP call with `error`, unless it has ended. Returns the error with the request id.
+    pub(crate) fn fail(mut self, error: Error) -> Error {
+        self.call.end_http(Some(&error));
+        self.call.span.context().request_id().into_iter().fold(error, |error, id| error.with(REQUEST_ID, id))
     }
 }
 
