@@ -5,6 +5,7 @@ import inspect
 import json
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 from pathlib import Path
@@ -104,10 +105,34 @@ async def lockstep(db, transactions):
     return ts
 
 
+def snapshot(found):
+    if isinstance(found, annalsdb.Transaction):
+        return {"t": found.t, "datoms": encoded(found.datoms)}
+    if found.error:
+        return {"t": found.t, "error": found.error.code}
+    if isinstance(found, annalsdb.ScopeSnapshot):
+        fields = {name: getattr(found, name) for name in ("added", "removed", "entered", "left")}
+        fields["rows"] = [fact for facts in found.entities.values() for fact in facts]
+    else:
+        fields = {name: getattr(found, name) for name in ("added", "removed", "rows")}
+        fields = {name: [row if isinstance(row, tuple) else [row] for row in rows] for name, rows in fields.items()}
+    return {"t": found.t, **{name: encoded(value) for name, value in fields.items()}}
+
+
+async def submit(session, transactions):
+    with ThreadPoolExecutor(300) as threads:
+        if isinstance(session, annalsdb.LiveSession):
+            started = [asyncio.wrap_future(threads.submit(session.transact, data)) for data in transactions]
+        else:
+            started = map(session.transact, transactions)
+        outcomes = await asyncio.gather(*started, return_exceptions=True)
+    return [outcome.code if isinstance(outcome, Exception) else outcome.t for outcome in outcomes]
+
+
 class Runner:
     """Executes requests against the current client."""
 
-    client = None
+    client = session = None
 
     async def execute(self, request):
         """Returns the result of a request."""
@@ -117,6 +142,9 @@ class Runner:
                 connect = annalsdb.connect_async if "--async" in sys.argv else annalsdb.connect
                 timeout = request["timeout_ms"] / 1000
                 self.client = connect(request.get("profile"), access_key=access_key(request), timeout=timeout)
+                self.streams = {}
+            case "live" | "subscribe" | "unsubscribe" | "submit" | "follow" | "next":
+                return await self._live(request)
             case "whoami":
                 identity = await result(self.client.whoami())
                 grants = [[grant.role, grant.databases, grant.has_policy] for grant in identity.grants]
@@ -141,6 +169,31 @@ class Runner:
     async def close(self):
         """Closes the client."""
         await result(self.client and self.client.close())
+
+    async def _live(self, request):
+        name, query, pattern = (request.get(field) for field in ("name", "query", "pattern"))
+        match request["op"], request.get("kind"):
+            case "live", _:
+                await result(self.session and self.session.close())
+                self.session = self.client.database(request["db"]).live(request["min_interval_ms"] / 1000)
+            case "subscribe", "query":
+                self.streams[name] = self.session.subscribe(query, *request["args"])
+            case "subscribe", "pull":
+                self.streams[name] = self.session.subscribe_pull(pattern, request["entities"])
+            case "subscribe", "scope":
+                self.streams[name] = self.session.subscribe_scope(query, *request["args"], pattern=pattern)
+            case "unsubscribe", _:
+                await result(self.streams.pop(name).close())
+            case "submit", _:
+                return await submit(self.session, request["transactions"])
+            case "follow", _:
+                self.streams[name] = self.client.database(request["db"]).follow(request["after_t"])
+            case "next", _:
+                stream = self.streams[name]
+                read = next(
+                    getattr(stream, name) for name in ("next", "__next__", "__anext__") if hasattr(stream, name)
+                )
+                return snapshot(await result(read()))
 
     async def _view(self, request):
         view = self.client.database(request["db"])

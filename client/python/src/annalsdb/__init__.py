@@ -1,8 +1,8 @@
 """Client for Annals, an immutable, time-aware Datalog database.
 
 Start with `connect` or `connect_async`. A `Client` opens a `Database`, which commits transactions and is a `View` of
-the present; `View.as_of`, `View.since` and `View.history` derive other views. Reads return `Rows`. Failures raise a
-subclass of `AnnalsError`.
+the present; `View.as_of`, `View.since` and `View.history` derive other views. Reads return `Rows`, and
+`Database.live` opens a `LiveSession` for subscriptions. Failures raise a subclass of `AnnalsError`.
 """
 
 from annalsdb._access import Grant, Identity
@@ -20,15 +20,21 @@ from annalsdb._errors import (
     Unavailable,
     Unsupported,
 )
+from annalsdb._follow import Transaction
 from annalsdb._forms import add, attribute, cas, lookup, retract, retract_entity
+from annalsdb._live import LiveSession, Subscription
+from annalsdb._live_async import AsyncLiveSession, AsyncSubscription
 from annalsdb._results import Datom, LogEntry, Report
+from annalsdb._session import ConnectionState
+from annalsdb._snapshots import Fact, ScopeSnapshot, Snapshot
 from annalsdb._sync import Client, Database, Rows, View, connect
 from annalsdb._values import BigInt, Char, Edn, Entity, Entries, Keyword, Symbol, Tagged, TxData, Uri, kw
 
 __all__ = [
-    "AnnalsError", "AsyncClient", "AsyncDatabase", "AsyncRows", "AsyncView", "BigInt", "Busy", "Char", "Client",
-    "Conflict", "Database", "Datom", "Edn", "Entity", "Entries", "Fault", "Forbidden", "Grant", "Identity", "Incorrect",
-    "Interrupted", "Keyword", "LogEntry", "NotFound", "Position", "Report", "Rows", "Symbol", "Tagged", "TxData",
-    "Unavailable", "Unsupported", "Uri", "View", "add", "attribute", "cas", "connect", "connect_async", "kw", "lookup",
-    "retract", "retract_entity",
+    "AnnalsError", "AsyncClient", "AsyncDatabase", "AsyncLiveSession", "AsyncRows", "AsyncSubscription", "AsyncView",
+    "BigInt", "Busy", "Char", "Client", "Conflict", "ConnectionState", "Database", "Datom", "Edn", "Entity", "Entries",
+    "Fact", "Fault", "Forbidden", "Grant", "Identity", "Incorrect", "Interrupted", "Keyword", "LiveSession", "LogEntry",
+    "NotFound", "Position", "Report", "Rows", "ScopeSnapshot", "Snapshot", "Subscription", "Symbol", "Tagged",
+    "Transaction", "TxData", "Unavailable", "Unsupported", "Uri", "View", "add", "attribute", "cas", "connect",
+    "connect_async", "kw", "lookup", "retract", "retract_entity",
 ]  # fmt: skip

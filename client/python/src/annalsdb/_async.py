@@ -11,13 +11,17 @@ from uuid import UUID
 
 import grpc
 
-from annalsdb import _encode, _pipeline, _profile, _results
+from annalsdb import _encode, _pipeline, _profile, _results, _session
 from annalsdb._access import Identity
 from annalsdb._calls import Call, ListDatabases, whoami
-from annalsdb._pool import Attempts, Pool
+from annalsdb._follow import Follow, Transaction
+from annalsdb._live_async import AsyncLiveSession, AsyncSubscription, drive
+from annalsdb._pool import Attempts, Pool, record_statuses
 from annalsdb._profile import FilePath
 from annalsdb._requests import Handle, Index, Point, Reader, Seen, Source
 from annalsdb._results import Datom, LogEntry, Report, Shape
+from annalsdb._session import ConnectionState, Session
+from annalsdb._snapshots import Snapshot
 from annalsdb._values import Entity, TxData
 
 if TYPE_CHECKING:
@@ -66,7 +70,7 @@ class AsyncClient:
         await self.close()
 
     async def close(self) -> None:
-        """Closes the connections and cancels the calls in flight."""
+        """Closes the connections and live sessions, and cancels the calls in flight."""
         for channel in self._pool.close():
             await channel.close()
 
@@ -123,6 +127,14 @@ class AsyncView(Handle):
         A row is a tuple, a dictionary if the query has `:keys`, or a plain value for `[?x ...]` and `?x .`.
         """
         return AsyncRows(self._pool, self._source.query(query, args, limit, timeout), _results.as_written)
+
+    def subscribe(self, query: str, *args: Any, min_interval: float = 0) -> AsyncSubscription[Snapshot]:
+        """Subscribes to a query, on a live session of its own that ends with the subscription."""
+        message, session = _session.query(query, args), Session(self._source, min_interval, None)
+        subscription = AsyncSubscription[Snapshot](session, message)
+        session.closes_when_empty = True
+        AsyncLiveSession(self._pool, session)
+        return subscription
 
     async def explain(self, query: str, *args: Any, analyze: bool = False, timeout: float | None = None) -> str:
         """Returns the plan of a query. With `analyze`, runs it and reports the rows and time of each step."""
@@ -206,6 +218,22 @@ class AsyncDatabase(AsyncView):
         await _pipeline.run_async(pipeline, transactions, commit_window)
         return reports
 
+    def live(
+        self, min_interval: float = 0, *, on_state: Callable[[ConnectionState], object] | None = None
+    ) -> AsyncLiveSession:
+        """Opens a live session, whose updates are at least `min_interval` seconds apart.
+
+        `on_state` is called whenever `AsyncLiveSession.state` changes. It must not block.
+        """
+        return AsyncLiveSession(self._pool, Session(self._source, min_interval, on_state))
+
+    def follow(self, after_t: int | None = None) -> AsyncGenerator[Transaction, None]:
+        """Yields every transaction after `after_t` and waits for more, resuming after a failure without gap or repeat.
+
+        Without `after_t`, it starts at the current basis when the iteration begins.
+        """
+        return drive(self._pool, Follow(self._source, after_t))
+
     async def sync(self, t: int | None = None, *, timeout: float | None = None) -> int:
         """Makes later reads see `t`, or everything that any client has committed so far. Returns the `t` reached."""
         return await _run(self._pool, self._source.sync(t, timeout))
@@ -284,30 +312,12 @@ async def _collect(pool: Pool, call: Call[T]) -> list[T]:
     return [result async for result in _drive(pool, call)]
 
 
-def _statuses(sent: Any) -> list[grpc.RpcError]:
-    """Records each status of a call, because grpc.aio overwrites the server's with INTERNAL if a write then fails."""
-
-    def now(ready: Any) -> Any:
-        try:
-            ready.send(None)
-        except StopIteration as returned:
-            return returned.value
-
-    def record(_: Any) -> None:
-        code, trailers, details = now(sent.code()), now(sent.trailing_metadata()), now(sent.details())
-        statuses.append(grpc.aio.AioRpcError(code, grpc.aio.Metadata(), trailers, details))
-
-    statuses: list[grpc.RpcError] = []
-    sent.add_done_callback(record)
-    return statuses
-
-
 async def _drive(pool: Pool, call: Call[T]) -> AsyncGenerator[T, None]:
     """Yields the results of a call, retrying as `Attempts` decides. A stream is read to its status, not reset."""
     attempts = Attempts(pool, call)
     while not call.done:
         streams, sent = call.method.streams, attempts.send(await attempts.access_key_async())
-        statuses = _statuses(sent) if call.method.style == "stream_stream" else []
+        statuses = record_statuses(sent) if call.method.style == "stream_stream" else []
         try:
             while (response := await (sent.read() if streams else sent)) is not _END_OF_STREAM:
                 for result in call.accept(response):

@@ -10,7 +10,7 @@ from uuid import UUID
 
 from annalsdb import _access, _encode, _results
 from annalsdb._errors import AnnalsError, Interrupted, Unavailable
-from annalsdb._proto import access_pb2, database_pb2, query_pb2, transact_pb2
+from annalsdb._proto import access_pb2, database_pb2, live_pb2, query_pb2, transact_pb2
 from annalsdb._proto.common_pb2 import ResultHeader
 from annalsdb._results import Batch, Report
 from annalsdb._values import TxData
@@ -53,6 +53,8 @@ READ = _method(query_pb2, "Query", "Read", "unary_stream")
 READ_WHOLE = READ._replace(inline=True)
 TRANSACT = _method(transact_pb2, "Transact", "Transact")
 TRANSACT_STREAM = _method(transact_pb2, "Transact", "TransactStream", "stream_stream")
+LIVE = _method(live_pb2, "Live", "Live", "stream_stream")
+FOLLOW = _method(live_pb2, "Live", "Follow", "unary_stream")
 
 
 class Call(ABC, Generic[T]):
@@ -61,6 +63,8 @@ class Call(ABC, Generic[T]):
     method: Method
     timeout: float | None
     done = False
+    endless = False
+    """Whether the call has no deadline, and is retried for as long as its errors are transient."""
     in_doubt = False
     """Whether a failed attempt may have taken effect."""
 
@@ -79,6 +83,9 @@ class Call(ABC, Generic[T]):
     def recover(self, error: AnnalsError) -> bool:
         """Returns true if the error does not count as a failure."""
         return False
+
+    def disconnected(self, error: AnnalsError, may_have_applied: bool) -> None:
+        """Is called for every attempt that fails."""
 
     def final(self, error: AnnalsError) -> AnnalsError:
         """Returns the error that the caller sees."""

@@ -145,16 +145,9 @@ _TLS_FAILURE = re.compile(
 
 def from_rpc(failure: Any, request: Any, endpoint: str) -> AnnalsError:
     """Translates the `grpc.RpcError` of a call to `endpoint`."""
-    with suppress(DecodeError):
-        trailers = {key: value for key, value in failure.trailing_metadata() or ()}
-        status = Status.FromString(trailers.get("grpc-status-details-bin", b""))
-        details = {detail.type_url.rpartition("/")[2]: detail.value for detail in status.details}
-        info = ErrorInfo.FromString(details.get("google.rpc.ErrorInfo", b""))
-        if info.domain == "annals":
-            facts = {key: value for key, value in info.metadata.items() if key != "span"}
-            kind, hint = _KINDS.get(facts.pop("anomaly", ""), Fault), facts.pop("hint", None)
-            place = ErrorDetail.FromString(details.get("annals.v1.ErrorDetail", b"")).place
-            return kind(info.reason, status.message, hint, facts, _position(place, request))
+    trailers = {key: value for key, value in failure.trailing_metadata() or ()}
+    if error := from_status(trailers.get("grpc-status-details-bin", b""), request):
+        return error
     text = failure.details() or ""
     if _TLS_FAILURE.search(text):
         hint = "check ca, cert and key in the profile, and that the server's certificate has this host name"
@@ -162,6 +155,20 @@ def from_rpc(failure: Any, request: Any, endpoint: str) -> AnnalsError:
     if known := _FOREIGN.get(failure.code().name):
         return known[0](known[1], text)
     return unreachable(endpoint, text)
+
+
+def from_status(encoded: bytes, request: Any) -> AnnalsError | None:
+    """Translates a `google.rpc.Status`, if it comes from Annals."""
+    with suppress(DecodeError):
+        status = Status.FromString(encoded)
+        details = {detail.type_url.rpartition("/")[2]: detail.value for detail in status.details}
+        info = ErrorInfo.FromString(details.get("google.rpc.ErrorInfo", b""))
+        if info.domain == "annals":
+            facts = {key: value for key, value in info.metadata.items() if key != "span"}
+            kind, hint = _KINDS.get(facts.pop("anomaly", ""), Fault), facts.pop("hint", None)
+            place = ErrorDetail.FromString(details.get("annals.v1.ErrorDetail", b"")).place
+            return kind(info.reason, status.message, hint, facts, _position(place, request))
+    return None
 
 
 def unreachable(endpoint: str, reason: str) -> Unavailable:

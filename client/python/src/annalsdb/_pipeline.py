@@ -61,7 +61,7 @@ class Feed:
             return not self._stopped and self._pipeline.advance()
 
 
-def in_background(work: Callable[[], None]) -> Future[None]:
+def in_background(work: Callable[[], None], name: str = "annals-pipeline") -> Future[None]:
     """Runs `work` in the caller's context, on a thread that does not keep the program alive."""
     outcome = Future[None]()
 
@@ -72,7 +72,7 @@ def in_background(work: Callable[[], None]) -> Future[None]:
         except BaseException as error:
             outcome.set_exception(error)
 
-    threading.Thread(target=contextvars.copy_context().run, args=[run], name="annals-pipeline", daemon=True).start()
+    threading.Thread(target=contextvars.copy_context().run, args=[run], name=name, daemon=True).start()
     return outcome
 
 

@@ -1,6 +1,7 @@
 """Channels to the peer servers, and the retry policy. Nothing here blocks, so both clients use it."""
 
 import itertools
+import math
 import random
 import threading
 import time
@@ -11,7 +12,7 @@ from typing import Any
 import grpc
 
 from annalsdb._calls import MESSAGE_BYTES, Call, Method
-from annalsdb._errors import AnnalsError, Forbidden, Unavailable, from_rpc, unreachable
+from annalsdb._errors import AnnalsError, Fault, Forbidden, Unavailable, from_rpc, unreachable
 from annalsdb._profile import Profile
 
 # An endpoint that failed is skipped for this long, unless all have failed.
@@ -32,6 +33,8 @@ _CHANNEL_OPTIONS = (
 _INLINE_OPTIONS = (("SingleThreadedUnaryStream", 1),)
 # gRPC treats a deadline that overflows its clock as expired.
 MAX_TIMEOUT_SECONDS = 1e6
+# The server sends something every 10 seconds on an endless stream.
+SILENCE_S = 30.0
 
 
 class Pool:
@@ -48,6 +51,8 @@ class Pool:
         self._turns = itertools.count(random.randrange(len(self.endpoints)))
         self._channels: dict[tuple[int, bool], Any] = {}
         self._stubs: dict[tuple[int, Method], Any] = {}
+        self.sessions: set[Any] = set()
+        """The live sessions that are open."""
         self._lock = threading.Lock()
         self._closed = False
 
@@ -78,7 +83,9 @@ class Pool:
             return stub
 
     def close(self) -> list[Any]:
-        """Returns the channels for the caller to close."""
+        """Closes the live sessions, and returns the channels for the caller to close."""
+        for session in list(self.sessions):
+            session.close()
         with self._lock:
             self._closed = True
             return list(self._channels.values())
@@ -99,6 +106,8 @@ class Attempts:
     def __init__(self, pool: Pool, call: Call[Any]) -> None:
         self._pool, self._call = pool, call
         self._timeout = min(pool.timeout if call.timeout is None else call.timeout, MAX_TIMEOUT_SECONDS)
+        if call.endless:
+            self._timeout = math.inf
         self._at = pool.next_endpoint()
         self._deadline, self._failures = time.monotonic() + self._timeout, 0
         self._progressed = False
@@ -115,7 +124,8 @@ class Attempts:
         """As `access_key`, but it awaits an asynchronous callback."""
         try:
             source = self._pool.access_key
-            return await source.current_async(self._deadline - time.monotonic()) if source else None
+            timeout = self._pool.timeout if self._call.endless else self._deadline - time.monotonic()
+            return await source.current_async(timeout) if source else None
         except Forbidden as error:
             raise self._call.final(error) from error.__cause__
 
@@ -126,7 +136,8 @@ class Attempts:
         metadata = self._pool.metadata()
         if access_key:
             metadata += (("authorization", f"Bearer {access_key}"),)
-        return stub(self._call.request(), timeout=max(remaining, 0), metadata=metadata or None)
+        timeout = None if self._call.endless else max(remaining, 0)
+        return stub(self._call.request(), timeout=timeout, metadata=metadata or None)
 
     def progressed(self) -> None:
         """Records that the caller has consumed a result and waits for the next."""
@@ -134,9 +145,16 @@ class Attempts:
         self._progressed = True
 
     def failed(self, failure: Exception | None) -> float:
-        """Returns the pause before the next attempt, or raises. `None` is a stream that ended too early."""
+        """Returns the pause before the next attempt, or raises.
+
+        `None` is a stream that ended too early, and a `TimeoutError` one that stayed silent.
+        """
         endpoint, count = self._pool.endpoints[self._at], len(self._pool.endpoints)
-        error = from_rpc(failure, self._call.source(), endpoint) if failure else unreachable(endpoint, "stream ended")
+        if isinstance(failure, grpc.RpcError):
+            error = from_rpc(failure, self._call.source(), endpoint)
+        else:
+            error = unreachable(endpoint, f"the stream was silent for {SILENCE_S:g} s" if failure else "stream ended")
+        self._call.disconnected(error, self._progressed or _may_have_applied(error) or isinstance(error, Fault))
         if error.code == "DEADLINE_EXCEEDED" and self._progressed:
             return 0
         if self._pool.access_key and isinstance(failure, grpc.RpcError) and failure.code().name == "UNAUTHENTICATED":
@@ -148,7 +166,7 @@ class Attempts:
         if self._call.recover(error):
             return 0
         self._call.in_doubt |= _may_have_applied(error) or (self._progressed and error.code == "ACCESS_STALE")
-        if not _is_transient(error):
+        if not (_is_transient(error) or (self._call.endless and error.code == "DEADLINE_EXCEEDED")):
             raise self._call.final(error) from None
         now = time.monotonic()
         self._pool.resting_until[self._at] = now + _REST_S
@@ -157,9 +175,29 @@ class Attempts:
         rounds, into_round = divmod(self._failures, count)
         pause = max(0 if into_round else _backoff(rounds), self._not_before.get(self._at, now) - now)
         hopeless = rounds > 0 and error.code in ("UNAUTHENTICATED", "BASIS_NOT_REACHED")
+        if self._call.endless:
+            hopeless &= error.code == "UNAUTHENTICATED" and not self._progressed
         if hopeless or now + pause + _BACKOFF_FIRST_S >= self._deadline:
             raise self._call.final(error) from None
         return pause
+
+
+def record_statuses(sent: Any) -> list[grpc.RpcError]:
+    """Records each status of a call, because grpc.aio overwrites the server's with INTERNAL if a write then fails."""
+
+    def now(ready: Any) -> Any:
+        try:
+            ready.send(None)
+        except StopIteration as returned:
+            return returned.value
+
+    def record(_: Any) -> None:
+        code, trailers, details = now(sent.code()), now(sent.trailing_metadata()), now(sent.details())
+        statuses.append(grpc.aio.AioRpcError(code, grpc.aio.Metadata(), trailers, details))
+
+    statuses: list[grpc.RpcError] = []
+    sent.add_done_callback(record)
+    return statuses
 
 
 def _backoff(rounds: int) -> float:

@@ -22,7 +22,8 @@ Point: TypeAlias = int | datetime
 Reader: TypeAlias = Callable[[], Read]
 """Starts a read. Its arguments are already encoded, but it sees what the client has written since."""
 
-_OPTIONS = common_pb2.StreamOptions(row_format=3, chunk_bytes=1 << 20, answer_bytes=MESSAGE_BYTES)
+ROW_FORMAT = 3
+_OPTIONS = common_pb2.StreamOptions(row_format=ROW_FORMAT, chunk_bytes=1 << 20, answer_bytes=MESSAGE_BYTES)
 # No database has this incarnation, so a peer server that still knows the name catches up before it reads.
 _DELETED = bytes(16)
 
@@ -88,14 +89,14 @@ class Source:
 
     def sync(self, t: int | None, timeout: float | None) -> Call[int]:
         def finish(response: database_pb2.SyncResponse) -> int:
-            self._note(response.incarnation, response.t)
+            self.note(response.incarnation, response.t)
             return response.t
 
         return Unary(_calls.SYNC, database_pb2.SyncRequest(database=self.name, t=t), timeout, finish)
 
     def transact(self, data: TxData, tx_id: UUID | None, timeout: float | None) -> Call[Report]:
         def finish(response: transact_pb2.TransactResponse) -> Report:
-            self._note(response.report.incarnation, response.report.t)
+            self.note(response.report.incarnation, response.report.t)
             return _results.report(response.report)
 
         request = transact_pb2.TransactRequest(
@@ -107,7 +108,7 @@ class Source:
         return Transact(_calls.TRANSACT, request, timeout, finish)
 
     def pipeline(self, timeout: float | None) -> Pipeline:
-        return Pipeline(self.name, timeout, self._note)
+        return Pipeline(self.name, timeout, self.note)
 
     def speculate(self, data: TxData, timeout: float | None) -> Call[tuple[Source, Report]]:
         """The new source is pinned to a basis and a clock, so every read of it sees the same entity ids."""
@@ -119,7 +120,7 @@ class Source:
         value.speculated.append(_encode.transaction(data))
 
         def finish(response: query_pb2.SpeculateResponse) -> tuple[Source, Report]:
-            self._note(response.incarnation, response.basis_t)
+            self.note(response.incarnation, response.basis_t)
             value.incarnation, value.seen_incarnation = response.incarnation, b""
             value.read_level.exactly_t = response.basis_t
             return replace(self, view=value), _results.report(response.reports[-1])
@@ -128,7 +129,7 @@ class Source:
 
     def query(self, query: str, args: Sequence[Any], limit: int | None, timeout: float | None) -> Reader:
         request = query_pb2.QueryRequest(query=query)
-        _put_inputs(request, args)
+        put_inputs(request, args)
         # The header describes the first database of the query, which may be one of the inputs.
         own = not any(isinstance(x, Handle) or (isinstance(x, Edn) and "#annals/db" in x.text) for x in args)
         return self._reader("query", request, limit, timeout, own)
@@ -137,7 +138,7 @@ class Source:
         request = query_pb2.ExplainRequest(analyze=analyze)
         request.query.query = query
         self._fill(request.query.database)
-        _put_inputs(request.query, args)
+        put_inputs(request.query, args)
         return Unary(_calls.EXPLAIN, request, timeout, lambda response: str(response.text))
 
     def pull(self, pattern: str, entities: Iterable[Entity], timeout: float | None) -> Call[list[Any]]:
@@ -157,6 +158,20 @@ class Source:
     def log(self, start: Point | None, end: Point | None, timeout: float | None) -> Reader:
         first, last = (None if point is None else _encode.time_point(point) for point in (start, end))
         return self._reader("log", query_pb2.LogRequest(start=first, end=last), None, timeout)
+
+    def note(self, incarnation: bytes, t: int) -> None:
+        self.seen.note(self.name, incarnation, t)
+
+    def newest(self) -> tuple[bytes, int]:
+        return self.seen.newest.get(self.name, (b"", 0))
+
+    def fill_resumed(self, value: common_pb2.DatabaseValue, incarnation: bytes, t: int) -> None:
+        """Describes this source for a stream that continues from `t`, or for a new one if `incarnation` is empty."""
+        self._fill(value)
+        if incarnation:
+            seen_t = value.read_level.at_least_t if value.seen_incarnation == incarnation else 0
+            value.incarnation, value.seen_incarnation = incarnation, b""
+            value.read_level.at_least_t = max(t, seen_t)
 
     def _index(
         self, index: Index, mode: query_pb2.DatomsMode, values: list[Any], limit: int | None, timeout: float | None
@@ -198,19 +213,17 @@ class Source:
         if not value.speculated and (newest := self.seen.newest.get(self.name)):
             value.seen_incarnation, value.read_level.at_least_t = newest
 
-    def _note(self, incarnation: bytes, t: int) -> None:
-        self.seen.note(self.name, incarnation, t)
-
     def _note_change(self, incarnation: bytes, t: int) -> None:
         self.seen.changed = self.name
-        self._note(incarnation, t)
+        self.note(incarnation, t)
 
     def _note_read(self, incarnation: bytes, t: int) -> None:
         if self.view is None or not self.view.speculated:
-            self._note(incarnation, t)
+            self.note(incarnation, t)
 
 
-def _put_inputs(request: query_pb2.QueryRequest, args: Sequence[Any]) -> None:
+def put_inputs(request: Any, args: Sequence[Any]) -> None:
+    """Appends the arguments of a query to the `inputs` of a message."""
     for argument in args:
         if isinstance(argument, Handle):
             argument._source._fill(request.inputs.add().database)

@@ -50,7 +50,7 @@ class Report:
     @property
     def datoms(self) -> list[Datom]:
         """What was asserted and retracted. Empty for pipelined transactions and reports over 64 MiB; use the log."""
-        return list(map(Datom._make, _cells(self._datoms)))
+        return list(map(Datom._make, cells(self._datoms)))
 
 
 def report(message: pb.TransactionReport) -> Report:
@@ -85,7 +85,7 @@ def as_written(batch: Batch) -> Iterable[Any]:
 
 def tuples(batch: Batch) -> Iterable[tuple[Any, ...]]:
     """A tuple per row."""
-    return _cells(batch.chunk)
+    return cells(batch.chunk)
 
 
 def dicts(batch: Batch) -> Iterable[dict[str, Any]]:
@@ -116,5 +116,6 @@ def only(rows: list[T]) -> T:
     return rows[0]
 
 
-def _cells(chunk: Chunk) -> Iterable[tuple[Any, ...]]:
+def cells(chunk: Chunk) -> Iterable[tuple[Any, ...]]:
+    """Decodes the rows of a chunk."""
     return zip(*map(_decode.column, chunk.columns), strict=True) if chunk.row_count else ()

@@ -11,14 +11,18 @@ from uuid import UUID
 
 import grpc
 
-from annalsdb import _encode, _profile, _results
+from annalsdb import _encode, _profile, _results, _session
 from annalsdb._access import Identity
 from annalsdb._calls import Call, ListDatabases, whoami
+from annalsdb._follow import Follow, Transaction
+from annalsdb._live import Driver, LiveSession, Subscription
 from annalsdb._pipeline import Feed, in_background
 from annalsdb._pool import Attempts, Pool
 from annalsdb._profile import FilePath
 from annalsdb._requests import Handle, Index, Point, Reader, Seen, Source
 from annalsdb._results import Datom, LogEntry, Report, Shape
+from annalsdb._session import ConnectionState, Session
+from annalsdb._snapshots import Snapshot
 from annalsdb._values import Entity, TxData
 
 if TYPE_CHECKING:
@@ -71,7 +75,7 @@ class Client:
         self.close()
 
     def close(self) -> None:
-        """Closes the connections and cancels the calls in flight."""
+        """Closes the connections and live sessions, and cancels the calls in flight."""
         for channel in self._pool.close():
             channel.close()
 
@@ -128,6 +132,14 @@ class View(Handle):
         A row is a tuple, a dictionary if the query has `:keys`, or a plain value for `[?x ...]` and `?x .`.
         """
         return Rows(self._pool, self._source.query(query, args, limit, timeout), _results.as_written)
+
+    def subscribe(self, query: str, *args: Any, min_interval: float = 0) -> Subscription[Snapshot]:
+        """Subscribes to a query, on a live session of its own that ends with the subscription."""
+        message, session = _session.query(query, args), Session(self._source, min_interval, None)
+        subscription = Subscription[Snapshot](session, message)
+        session.closes_when_empty = True
+        LiveSession(self._pool, session)
+        return subscription
 
     def explain(self, query: str, *args: Any, analyze: bool = False, timeout: float | None = None) -> str:
         """Returns the plan of a query. With `analyze`, runs it and reports the rows and time of each step."""
@@ -221,6 +233,22 @@ class Database(View):
         finally:
             feed.stop()
         return reports
+
+    def live(
+        self, min_interval: float = 0, *, on_state: Callable[[ConnectionState], object] | None = None
+    ) -> LiveSession:
+        """Opens a live session, whose updates are at least `min_interval` seconds apart.
+
+        `on_state` is called whenever `LiveSession.state` changes. It must not block.
+        """
+        return LiveSession(self._pool, Session(self._source, min_interval, on_state))
+
+    def follow(self, after_t: int | None = None) -> Generator[Transaction, None, None]:
+        """Yields every transaction after `after_t` and waits for more, resuming after a failure without gap or repeat.
+
+        Without `after_t`, it starts at the current basis when the iteration begins.
+        """
+        return Driver(self._pool, Follow(self._source, after_t)).results()
 
     def sync(self, t: int | None = None, *, timeout: float | None = None) -> int:
         """Makes later reads see `t`, or everything that any client has committed so far. Returns the `t` reached."""
