@@ -17,6 +17,9 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
+// silenceLimit is how long an endless stream may be silent. The server sends something every 10 seconds.
+var silenceLimit = 30 * time.Second
+
 // A call is one operation with all its attempts. It owns the retry policy.
 type call struct {
 	ctx     context.Context
@@ -92,6 +95,62 @@ func (c *call) receive(start func(grpc.ClientStream) error, response proto.Messa
 	}
 }
 
+// await reads the next message of an endless stream, such as that of a session. It replaces a stream that fails, ends
+// or stays silent for as long as the error is transient, and passes each such error to failed.
+func (c *call) await(start func(grpc.ClientStream) error, response proto.Message, failed func(e *Error, maybeApplied bool)) error {
+	for c.failures = 0; ; {
+		c.deadline = time.Now().Add(silenceLimit)
+		ctx, err := c.ctx, error(nil)
+		if c.stream == nil {
+			if ctx, err = c.authorize(ctx); err != nil {
+				return err
+			}
+		}
+		if err = c.attempt(ctx, start, response, func() bool { return true }); err == nil {
+			return nil
+		}
+		e, sent := fromStatus(err, c.sources), c.stream != nil
+		c.close()
+		switch {
+		case c.ctx.Err() != nil:
+			return interrupted(c.ctx.Err())
+		case c.pool.endpoints[c.at].GetState() == connectivity.Shutdown:
+			return newError(KindInterrupted, Cancelled, "the client is closed")
+		case err == io.EOF:
+			e = unreachable("the stream ended")
+		case !time.Now().Before(c.deadline):
+			e = unreachable("the stream was silent for " + silenceLimit.String())
+		}
+		failed(e, c.responded || sent && (e.isLost() || e.Kind == KindFault))
+		if !c.reconnect(e) {
+			return e
+		}
+	}
+}
+
+// reconnect prepares the next attempt of an endless stream, or returns false if the error is permanent.
+func (c *call) reconnect(e *Error) bool {
+	switch {
+	case e.Details["cancelled-by"] != "":
+		return false
+	case e.Code == Unauthenticated && c.responded:
+		return true // the next attempt may have a new credential
+	case e.Code == Unauthenticated: // another server may accept a certificate, but not a key
+		if c.pool.accessKey != nil && e.status == codes.Unauthenticated || (c.failures+1)%len(c.pool.endpoints) == 0 {
+			return false
+		}
+	case !e.isTransient():
+		return false
+	}
+	now := time.Now()
+	c.pool.endpoints[c.at].failedAt.Store(&now)
+	select {
+	case <-time.After(c.moveOn(e.requestedDelay())):
+	case <-c.ctx.Done():
+	}
+	return true
+}
+
 // authorize adds the current access key, if the client has one, to the context of an attempt.
 func (c *call) authorize(ctx context.Context) (context.Context, error) {
 	if c.pool.accessKey == nil {
@@ -120,7 +179,8 @@ func (c *call) attempt(ctx context.Context, start func(grpc.ClientStream) error,
 	// The stream has no deadline of its own, because time in the caller's loop does not count.
 	defer time.AfterFunc(time.Until(c.deadline), c.cancel).Stop()
 	if c.stream == nil {
-		streams := &grpc.StreamDesc{ServerStreams: true, ClientStreams: c.method == "/annals.v1."+transactStream}
+		sends := c.method == "/annals.v1."+transactStream || c.method == "/annals.v1."+liveMethod
+		streams := &grpc.StreamDesc{ServerStreams: true, ClientStreams: sends}
 		if c.stream, err = c.pool.endpoints[c.at].NewStream(ctx, streams, c.method); err != nil {
 			return err
 		}
@@ -165,14 +225,12 @@ func (c *call) retry(cause error, sent bool) error {
 		c.maybeApplied = true
 		return nil
 	}
-	lost := e.Code == Unreachable || e.Code == UnknownOutcome || e.Kind == KindInterrupted
+	lost := e.isLost()
 	c.maybeApplied = c.maybeApplied || sent && lost || c.responded && e.Code == AccessStale
-	// The server's own limit on a stream also ends as "interrupted", while the caller still has time.
-	transient := lost || e.Kind == KindUnavailable || e.Code == Overloaded
 	// Another server may accept the certificate or have the requested t, but waiting does not help.
 	oneRound := e.Code == Unauthenticated || e.Code == BasisNotReached && e.status == codes.OutOfRange
 	switch {
-	case !transient && !oneRound, e.Details["cancelled-by"] != "": // the latter was stopped with `annals cancel`
+	case !e.isTransient() && !oneRound, e.Details["cancelled-by"] != "": // the latter was stopped with `annals cancel`
 		return e
 	case errors.Is(c.ctx.Err(), context.Canceled):
 		return interrupted(c.ctx.Err())

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"time"
 
@@ -248,6 +249,19 @@ func (db *Database) value() *pb.DatabaseValue {
 	} else if seen := db.client.observed(db.name); seen.incarnation != nil {
 		value.SeenIncarnation = seen.incarnation
 		value.ReadLevel = &pb.ReadLevel{Level: &pb.ReadLevel_AtLeastT{AtLeastT: seen.t}}
+	}
+	return value
+}
+
+// resumed describes the view for a stream that continues from a basis, or for a new one if that has no incarnation.
+func (db *Database) resumed(from basis) *pb.DatabaseValue {
+	value := db.value()
+	if len(from.incarnation) > 0 {
+		if slices.Equal(value.SeenIncarnation, from.incarnation) {
+			from.t = max(from.t, value.ReadLevel.GetAtLeastT())
+		}
+		value.Incarnation, value.SeenIncarnation = from.incarnation, nil
+		value.ReadLevel = &pb.ReadLevel{Level: &pb.ReadLevel_AtLeastT{AtLeastT: from.t}}
 	}
 	return value
 }

@@ -4,6 +4,8 @@
 // calls over the peer servers, reads its own writes, resumes broken result streams, and retries a transaction under
 // its id so that it commits at most once. It sends the OpenTelemetry span of a call's context as W3C trace context.
 //
+// [Database.Subscribe] and [Database.Live] subscribe to results that follow the database.
+//
 // # Values
 //
 // Values are passed as arguments and are never formatted into query text.

@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	spb "google.golang.org/genproto/googleapis/rpc/status"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -120,6 +121,24 @@ func (e *Error) withHint(hint string) *Error {
 	return e
 }
 
+// isLost reports whether a request that was sent has an unknown outcome.
+func (e *Error) isLost() bool {
+	return e.Code == Unreachable || e.Code == UnknownOutcome || e.Kind == KindInterrupted
+}
+
+// isTransient reports whether a retry may succeed. The server's own limit on a stream also ends as "interrupted",
+// while the caller still has time.
+func (e *Error) isTransient() bool {
+	return e.isLost() || e.Kind == KindUnavailable || e.Code == Overloaded
+}
+
+func asError(err error) (e *Error) {
+	if !errors.As(err, &e) {
+		e = newError(KindFault, Internal, "%w", err)
+	}
+	return e
+}
+
 // requestedDelay returns how long the server wants to be left alone. Older servers spell the detail with hyphens.
 func (e *Error) requestedDelay() time.Duration {
 	millis, _ := strconv.ParseUint(cmp.Or(e.Details["retry_after_ms"], e.Details["retry-after-ms"]), 10, 32)
@@ -156,6 +175,15 @@ func fromStatus(err error, sources texts) *Error {
 		}
 	}
 	return e
+}
+
+// fromEncodedStatus converts an error within a response.
+func fromEncodedStatus(encoded []byte, sources texts) *Error {
+	var decoded spb.Status
+	if err := proto.Unmarshal(encoded, &decoded); err != nil {
+		return newError(KindFault, Internal, "the response is malformed: %w", err)
+	}
+	return fromStatus(status.ErrorProto(&decoded), sources)
 }
 
 // foreign classifies a status that comes from the transport or a proxy.

@@ -6,7 +6,6 @@ import (
 
 	"github.com/google/uuid"
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/proto"
 
 	"annals.example/annals/internal/pb"
 )
@@ -98,11 +97,11 @@ func (p *pipeline) enqueue(ctx context.Context, forms []any) error {
 	}
 	transaction := &pb.StreamedTransaction{TxId: id[:], Data: data}
 	// A failure on the stream would be attributed to the oldest pending transaction.
-	encoded, err := proto.Marshal(transaction)
+	size, err := encodedSize(transaction)
 	if err != nil {
-		return invalid("%w", err)
+		return err
 	}
-	slots := min(1+len(encoded)/slotBytes, maxInFlight)
+	slots := min(1+size/slotBytes, maxInFlight)
 	for range slots {
 		select {
 		case p.slots <- struct{}{}:

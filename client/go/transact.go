@@ -107,6 +107,10 @@ func (c *call) outcome(err error, id uuid.UUID) error {
 	if e.Kind == KindIncorrect || e.Kind == KindConflict || e.Code == TxTooLarge || e.Code == PolicyDenied {
 		return err // the writer evaluated it, so its id was not committed
 	}
+	return unknownOutcome(e, id)
+}
+
+func unknownOutcome(e *Error, id uuid.UUID) *Error {
 	unknown := newError(KindUnavailable, UnknownOutcome, "transaction %s may have been committed: %s", id, e.Message)
 	unknown.cause, unknown.RequestID, unknown.Details = e.cause, e.RequestID, map[string]string{"tx-id": id.String()}
 	return unknown.withHint("send it again under the same id with TransactWithID")

@@ -30,6 +30,11 @@ type request struct {
 	Transactions, With, Args, Components []any
 	History, Lockstep                    bool
 	Count                                int
+
+	Name, Kind    string
+	Entities      []any
+	MinIntervalMS int   `json:"min_interval_ms"`
+	AfterT        int64 `json:"after_t"`
 }
 
 type object = map[string]any
@@ -38,6 +43,7 @@ type runner struct {
 	client     *annals.Client
 	open       *annals.Rows
 	count, sum int64
+	live       live
 }
 
 var (
@@ -76,7 +82,10 @@ func (r *runner) execute(q request) (result any, err error) {
 			r.client.Close()
 		}
 		r.client, err = connect(q)
+		r.live = newLive()
 		return nil, err
+	case "live", "subscribe", "unsubscribe", "submit", "follow", "next":
+		return r.live.execute(r.client.Database(q.DB), q)
 	case "whoami":
 		return identity(r.client.WhoAmI(ctx))
 	case "create":
