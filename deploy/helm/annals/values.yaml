@@ -177,8 +177,8 @@ web:
     # set, an HTTPRoute routes `web.hostNames` to the web listener
     # @schema {"items": {"type": "object", "required": ["name"]}}
     parentRefs: []
-    # -- Request timeout of the HTTPRoute. `0s` disables it, so that it does not end change feeds and large results. If
-    # empty, the gateway's default applies
+    # -- Request timeout of the HTTPRoute. `0s` disables it, so that it does not end WebSockets, change feeds and large
+    # results. If empty, the gateway's default applies
     # @schema {"pattern": "^([0-9]{1,5}(h|m|s|ms)){0,4}$"}
     timeout: 0s
 
@@ -197,6 +197,31 @@ http:
   cachePublic: false
   # -- Also serve Datahike's routes without the prefix `/datahike` on the web listener
   datahikeAtRoot: false
+
+live:
+  # -- Maximum number of subscriptions on each peer server (docs/live-queries.md). If 0, it is 100,000
+  # @schema {"minimum": 0}
+  subscriptions: 0
+  # -- Memory for the subscriptions of each peer server, such as `512Mi`. If empty, it is a quarter of what the segment
+  # cache leaves of the memory limit
+  # @schema {"pattern": "^([1-9][0-9]*(Mi|Gi|Ti))?$"}
+  memory: ""
+  # -- Maximum number of rows of one subscription. If 0, it is 1,000,000
+  # @schema {"minimum": 0}
+  rows: 0
+  # -- Maximum number of keys and ranges that one subscription watches. If 0, it is 4,000,000
+  # @schema {"minimum": 0}
+  reads: 0
+  # -- Time limit of one evaluation of a subscription, in milliseconds. If 0, it is one minute
+  # @schema {"minimum": 0}
+  timeoutMs: 0
+  perPrincipal:
+    # -- Maximum number of subscriptions of one principal on each peer server. If 0, it is 16,384
+    # @schema {"minimum": 0}
+    subscriptions: 0
+    # -- Memory for the subscriptions of one principal on each peer server. If empty, it is half of `live.memory`
+    # @schema {"pattern": "^([1-9][0-9]*(Mi|Gi|Ti))?$"}
+    memory: ""
 
 tls:
   # -- Source of the certificates. `generated`: the chart creates them once and preserves them across upgrades; this

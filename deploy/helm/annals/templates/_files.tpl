@@ -60,7 +60,26 @@
 {{- $_ := set $own "cache" (dict "folder" "/cache/segments" "disk" (div (mul (include "annals.bytes" .) 4) 5)) }}
 {{- end }}
 {{- include "annals.toml" (mergeOverwrite (include "annals.server" . | fromJson) $own (include "annals.auth.settings" . | fromJson)
-  (include "annals.web.settings" . | fromJson) (deepCopy .Values.peer.config)) }}
+  (include "annals.web.settings" . | fromJson) (include "annals.live.settings" . | fromJson) (deepCopy .Values.peer.config)) }}
+{{- end }}
+
+{{/* The tables `live` and `quotas`, as JSON. Defaults are omitted, so that the chart also runs an earlier image. */}}
+{{- define "annals.live.settings" -}}
+{{- $live := .Values.live | default dict }}
+{{- $each := $live.perPrincipal | default dict }}
+{{- $tables := dict
+  "live" (dict "subscriptions" $live.subscriptions "memory" $live.memory "rows" $live.rows "reads" $live.reads "timeout_ms" $live.timeoutMs)
+  "quotas" (dict "subscriptions" $each.subscriptions "subscription_memory" $each.memory) }}
+{{- $settings := dict }}
+{{- range $table, $given := $tables }}
+{{- range $key, $value := $given }}
+{{- if $value }}
+{{- if kindIs "string" $value }}{{ $value = include "annals.bytes" $value }}{{ end }}
+{{- $_ := merge $settings (dict $table (dict $key (int64 $value))) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- toJson $settings }}
 {{- end }}
 
 {{/* The client profile. */}}

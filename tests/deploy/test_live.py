@@ -1,0 +1,41 @@
+"""The values for the limits of live queries."""
+
+import os
+import subprocess
+from pathlib import Path
+
+import helm_python as helm
+import pytest
+
+from chart import ROOT, Object, render
+from test_access import settings
+
+LIVE = {
+    "subscriptions": 2_000_000,
+    "memory": "3Gi",
+    "rows": 10,
+    "reads": 20,
+    "timeoutMs": 30,
+    "perPrincipal": {"subscriptions": 40, "memory": "64Mi"},
+}
+
+
+@pytest.mark.parametrize("values", [{}, {"live": None}], ids=["defaults", "reused"])
+def test_defaults_are_left_to_the_server(values: Object) -> None:
+    assert not settings(render(values)).keys() & {"live", "quotas"}
+
+
+def test_the_server_accepts_the_limits_next_to_other_quotas(tmp_path: Path) -> None:
+    objects = render({"live": LIVE, "peer": {"config": {"quotas": {"queue": 5}}}})
+    live = {"subscriptions": 2_000_000, "memory": 3 << 30, "rows": 10, "reads": 20, "timeout_ms": 30}
+    assert settings(objects)["live"] == live
+    assert settings(objects)["quotas"] == {"subscriptions": 40, "subscription_memory": 64 << 20, "queue": 5}
+    file = tmp_path / "peer.toml"
+    file.write_text(objects.one("ConfigMap", "annals-peer")["data"]["peer.toml"])
+    subprocess.run([os.environ.get("ANNALS", ROOT / "target/debug/annals"), "config", "check", file], check=True)
+
+
+@pytest.mark.parametrize("live", [{"memory": "3 GB"}, {"rows": -1}, {"perPrincipal": {"rows": 1}}])
+def test_invalid_limits_are_rejected(live: Object) -> None:
+    with pytest.raises(helm.HelmError, match="live"):
+        render({"live": live})
