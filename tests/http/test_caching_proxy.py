@@ -34,6 +34,7 @@ http {
     server {
         listen LISTEN;
         keepalive_requests 100000;
+        LOCATIONS
         location / {
             proxy_pass UPSTREAM;
             proxy_http_version 1.1;
@@ -47,9 +48,10 @@ http {
 
 
 @contextmanager
-def nginx(directory, upstream):
+def nginx(directory, upstream, locations=""):
     proxy = Endpoint("127.0.0.1", free_port())
-    (directory / "nginx.conf").write_text(CONFIGURATION.replace("LISTEN", proxy.address).replace("UPSTREAM", upstream))
+    text = CONFIGURATION.replace("LISTEN", proxy.address).replace("UPSTREAM", upstream)
+    (directory / "nginx.conf").write_text(text.replace("LOCATIONS", locations))
     process = subprocess.Popen([program("nginx"), "-p", directory, "-c", "nginx.conf", "-e", "stderr"])
 
     def listens():

@@ -4,6 +4,10 @@
 mod access_table;
 #[path = "operations/commands.rs"]
 mod commands;
+#[path = "operations/follow.rs"]
+mod follow;
+#[path = "operations/live_streams.rs"]
+mod live_streams;
 #[path = "operations/metrics.rs"]
 mod metrics;
 #[path = "operations/plant.rs"]

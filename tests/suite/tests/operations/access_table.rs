@@ -19,6 +19,7 @@ use ring::signature::{Ed25519KeyPair, KeyPair};
 use tonic::Request;
 
 use self::Needs::{Credential, Everywhere, Named, Nothing, Somewhere, Unrestricted};
+use crate::live_streams::{opening, subscription};
 use crate::plant::{CLUSTER, Cluster, Folder, StoreKind};
 use crate::rights::{call, query, value};
 
@@ -69,7 +70,7 @@ struct Subject {
 const OWN: &str = "shop";
 const OTHER: &str = "wages";
 const LIST: [&str; 2] = ["shop", "shop-gone"];
-const PAIR: &str = "app:secret";
+pub(crate) const PAIR: &str = "app:secret";
 const ISSUER_SEED: [u8; 32] = [7; 32];
 
 /// A method, what it requires, and the error that it returned.
@@ -107,6 +108,11 @@ async fn on_database(channel: &Channel, bearer: Option<&Bearer>, database: &str)
         "QueryService/IndexPull" Named(Reader), IndexPullRequest { database: db() };
         "QueryService/Entity" Named(Reader), EntityRequest { database: db() };
         "QueryService/DbStats" Named(Reader), DbStatsRequest { database: db() };
+        "LiveService/Live" Named(Reader), LiveRequest { open: opening(database).open, subscribe: vec![subscription()] };
+        "LiveService/Follow" Named(Reader), FollowRequest { database: db() };
+        "LiveService/ExplainSubscription" Unrestricted(Reader), ExplainSubscriptionRequest {
+            database: db(), subscription: Some(subscription())
+        };
         "TransactService/Transact" Named(Writer), TransactRequest { database: name() };
         "TransactService/TransactStream" Named(Writer), TransactStreamRequest { request: start };
         "TransactService/TxStatus" Named(Reader), TxStatusRequest { database: name() };
@@ -323,7 +329,7 @@ fn grant(principal: &str, role: Role, scope: Scope) -> v1::Grant {
 
 /// Writes the issuer's key set into `folder`, and returns the settings that accept its tokens and one pair, and
 /// that open the web listener.
-fn peer_settings(folder: &Folder) -> String {
+pub(crate) fn peer_settings(folder: &Folder) -> String {
     let (public, file) = (URL_SAFE_NO_PAD.encode(issuer().public_key()), folder.0.join("jwks.json"));
     let keys = serde_json::json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": "1", "x": public}]});
     std::fs::create_dir_all(&folder.0)
@@ -340,9 +346,12 @@ fn issuer() -> Ed25519KeyPair {
 }
 
 fn token(subject: &str, audience: &str) -> String {
+    signed(&serde_json::json!({"iss": "test", "aud": audience, "sub": subject, "exp": 10_000_000_000_u64}))
+}
+
+/// A JWT of the issuer in [`peer_settings`].
+pub(crate) fn signed(claims: &serde_json::Value) -> String {
     let header = serde_json::json!({"alg": "EdDSA", "kid": "1"});
-    let claims =
-        serde_json::json!({"iss": "test", "aud": audience, "sub": subject, "exp": 10_000_000_000_u64});
-    let signed = [header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
+    let signed = [&header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
     format!("{signed}.{}", URL_SAFE_NO_PAD.encode(issuer().sign(signed.as_bytes())))
 }

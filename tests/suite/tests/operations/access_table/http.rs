@@ -1,5 +1,6 @@
 //! The table for every route of the HTTP protocols, on both listeners.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -16,12 +17,14 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::Needs::{self, Credential, Named, Nothing, Somewhere, Unrestricted};
 use super::{OTHER, OWN, PAIR, Subject, expected, start};
+use crate::live_streams::{Live, opening};
 use crate::plant::{Cluster, PATIENCE};
 
 const QUERY: &str = "[:find ?e :where [?e :db/ident :db/doc]]";
 const TRANSIT: &str = "application/transit+json";
 /// The status with which a permitted request is counted, where it is not `OK`.
-const UNFINISHED: [(&str, &str); 2] = [("v1/changes", "CANCELLED"), ("datomic/request", "INVALID_ARGUMENT")];
+const UNFINISHED: [(&str, &str); 3] =
+    [("v1/live", "CANCELLED"), ("v1/changes", "CANCELLED"), ("datomic/request", "INVALID_ARGUMENT")];
 
 /// What a request requires, its method and path, and its body as EDN.
 type Row = (Needs, String, String);
@@ -146,6 +149,9 @@ async fn every_http_route_is_permitted_exactly_as_the_table_says() {
     for subject in subjects.into_iter().filter(|subject| !is_repeated(&subject.label)) {
         let caller = |url| Caller::new(&cluster, url, subject.files.as_ref(), subject.credential.as_deref());
         runs.spawn(run(caller(&main), subject.clone(), databases.clone()));
+        if subject.files.is_none() {
+            runs.spawn(run_live(cluster.peer.web_addr().expect("a web listener"), subject.clone()));
+        }
         if subject.credential.is_some() {
             runs.spawn(run(Caller { is_native: false, ..caller(&web) }, subject.clone(), databases.clone()));
         }
@@ -199,6 +205,24 @@ async fn run(caller: Caller, subject: Subject, databases: Arc<[Database; 2]>) ->
                 let (label, url, (_, line, request)) = (&subject.label, &caller.url, row);
                 wrong.push(format!("{label} at {url}: {line} {request}: {status} {body}, not {expected:?}"));
             }
+        }
+    }
+    wrong
+}
+
+/// As [`run`], for a subscription and then a transaction on a WebSocket.
+async fn run_live(web: SocketAddr, subject: Subject) -> Vec<String> {
+    let mut wrong = Vec::new();
+    for database in [OWN, OTHER] {
+        let mut live = Live::connect(web, subject.credential.as_deref().unwrap_or_default()).await;
+        live.send(opening(database)).await;
+        let error = live.next().await.error;
+        let read = (!error.is_empty()).then(|| annals_wire::decode_error(error).code());
+        let write = if read.is_some() { read } else { live.transact("[]").await.err() };
+        let expected = [Reader, Writer].map(|role| expected(subject.rights, Named(role), database));
+        if [read, write] != expected {
+            wrong
+                .push(format!("{}, live on {database}: {read:?} {write:?}, not {expected:?}", subject.label));
         }
     }
     wrong
