@@ -13,6 +13,7 @@ mod maintenance;
 mod open;
 mod point;
 mod probe;
+mod recording;
 mod restriction;
 mod statistics;
 mod tally;
@@ -29,6 +30,7 @@ use crate::datoms::id::T;
 pub use crate::datoms::identity::{Incarnation, Options, Point, View};
 use crate::datoms::range::{BATCH_ROWS, Columns, Direction, Range};
 use crate::novelty::Tuning;
+use crate::reads::Recorder;
 pub use crate::scan::whole_attribute::{VisibleAttribute, VisibleAttribute as Dense};
 use crate::schema::{Attribute, Schema};
 use crate::segment::Base;
@@ -59,6 +61,8 @@ pub struct Db {
     last_instant: i64,
     /// who the functions that read this value run for
     actor: Option<Arc<Actor>>,
+    /// where reads are recorded
+    recorder: Option<Arc<Recorder>>,
 }
 
 impl Db {
@@ -78,6 +82,7 @@ impl Db {
             next_counter: options.first_counter(),
             last_instant: i64::MIN,
             actor: None,
+            recorder: None,
         }
     }
 

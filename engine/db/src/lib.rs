@@ -8,6 +8,7 @@
 //! | Layer | Contents |
 //! |---|---|
 //! | `datoms` | In-memory and binary representation of facts |
+//! | [`reads`] | Read sets |
 //! | [`transaction`] | An evaluated transaction |
 //! | [`schema`] | The declared schema and the bootstrap schema |
 //! | `excision` | The data that an excision removes |
@@ -27,6 +28,7 @@ mod datoms;
 mod excision;
 pub mod identify;
 mod novelty;
+pub mod reads;
 mod scan;
 pub mod schema;
 pub mod segment;

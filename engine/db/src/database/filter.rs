@@ -114,6 +114,7 @@ impl Db {
     /// Clamps the transaction range `start..end` to the view: after `since`, and up to `as_of` and the basis.
     #[must_use]
     pub fn log_range(&self, start: T, end: T) -> (T, T) {
+        self.record_log(end);
         let least = self.sources.view.since.map_or(1, |t| t.0.saturating_add(1));
         let last = self.sources.view.as_of.map_or(self.sources.basis.0, |t| t.0.min(self.sources.basis.0));
         (start.max(T(least)), end.min(T(last.saturating_add(1))))

@@ -8,7 +8,8 @@ use crate::Result;
 use crate::datoms::order::Index;
 use crate::datoms::packed_column::PackedColumn;
 use crate::datoms::range::{BATCH_ROWS, Batch, Columns, Direction, PackedBatch, Range};
-use crate::datoms::value::Value;
+use crate::datoms::value::{Value, ValueType};
+use crate::reads::Region;
 use crate::scan::ViewScan;
 use crate::scan::stepwise::StepwiseScan;
 use crate::segment::zone::Zone;
@@ -19,6 +20,8 @@ pub struct Scan<'a> {
     check: RowCheck<'a>,
     /// the requested columns; the check may need more
     columns: Columns,
+    /// for a recorded value: what is recorded when the first batch is read
+    unrecorded: Option<Box<(&'a Db, Region)>>,
 }
 
 /// The rows that are visible in the view.
@@ -74,7 +77,8 @@ impl<'a> Scan<'a> {
                 sources, range, read, direction, first_rows,
             ))),
         };
-        Scan { rows, check, columns }
+        let unrecorded = db.is_recorded().then(|| Box::new((db, Region::around(range))));
+        Scan { rows, check, columns, unrecorded }
     }
 
     /// Clears `batch` and fills it with at most [`BATCH_ROWS`] rows. For a filtered or restricted value,
@@ -91,6 +95,9 @@ impl<'a> Scan<'a> {
     /// # Errors
     /// As [`Scan::next`].
     pub fn next_packed(&mut self, batch: &mut PackedBatch) -> Result<bool> {
+        if let Some((Db { recorder: Some(recorder), .. }, region)) = self.unrecorded.take().map(|it| *it) {
+            recorder.region(region);
+        }
         if let RowCheck::None = self.check {
             return self.rows.next(batch);
         }
@@ -125,12 +132,34 @@ impl<'a> Scan<'a> {
     /// Hints that the reader discards values outside `wanted`, so that leaves with only such values can be skipped.
     #[must_use]
     pub fn wanting(mut self, wanted: (Bound<Value>, Bound<Value>)) -> Scan<'a> {
+        if let Some((db, region)) = self.unrecorded.as_deref_mut() {
+            narrow(db, region, &wanted);
+        }
         let zone = Zone::between(&wanted.0, &wanted.1);
         match &mut self.rows {
             VisibleScan::Plain(rows) => rows.wanted = zone,
             VisibleScan::Stepwise(rows) => rows.wanted = zone,
         }
         self
+    }
+}
+
+/// Restricts `region` to the `wanted` values, as far as the reader's comparisons are known to agree with index order.
+fn narrow(db: &Db, region: &mut Region, wanted: &(Bound<Value>, Bound<Value>)) {
+    use ValueType::{Boolean, Instant, Keyword, Long, Ref, String, Uuid};
+    let ty = region.attribute.and_then(|a| db.sources.value_type(a));
+    let [least, greatest] = [&wanted.0, &wanted.1].map(|bound| match bound {
+        Bound::Included(value) | Bound::Excluded(value) if Some(value.value_type()) == ty => Some(value),
+        _ => None,
+    });
+    let agrees = match ty {
+        Some(Long | Instant) => true,
+        Some(Boolean | Ref | Uuid | Keyword | String) => least == greatest,
+        _ => false,
+    };
+    // A filter can fail on a row that the reader would have discarded.
+    if agrees && region.has_all_values() && !db.is_filtered() {
+        (region.least, region.greatest) = (least.cloned(), greatest.cloned());
     }
 }
 

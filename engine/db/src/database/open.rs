@@ -34,6 +34,7 @@ impl Db {
             next_counter: root.next_counter,
             last_instant: root.last_instant,
             actor: None,
+            recorder: None,
         }
     }
 
@@ -110,6 +111,7 @@ impl Db {
             next_counter: self.next_counter,
             last_instant: self.last_instant,
             actor: self.actor.clone(),
+            recorder: self.recorder.clone(),
         }
     }
 

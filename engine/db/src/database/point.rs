@@ -25,6 +25,7 @@ impl Db {
     /// # Errors
     /// If the store fails.
     pub fn values(&self, e: EntityId, a: AttrId) -> Result<SmallVec<[(Value, T); 1]>> {
+        self.record_entity(e, a);
         let values = self.held_values(e, a)?;
         if self.hides() { self.shown_values(e, a, values) } else { Ok(values) }
     }
@@ -88,15 +89,15 @@ impl Db {
     }
 
     /// Calls `read` with the visible facts of `a` in the order of `index` (AEVT or AVET), if they are contiguous in
-    /// memory. Suited to looking up a few keys individually. Returns `None` if they are not contiguous; scans and
-    /// probes always work.
+    /// memory. Suited to looking up a few keys individually. Returns `None` if they are not contiguous, or if this
+    /// value hides facts or is recorded; scans and probes always work.
     pub fn dense<R>(
         &self,
         index: Index,
         a: AttrId,
         read: impl FnOnce(&VisibleAttribute<'_>) -> R,
     ) -> Option<R> {
-        if self.hides() { None } else { self.sources.dense(index, a, read) }
+        if self.hides() || self.is_recorded() { None } else { self.sources.dense(index, a, read) }
     }
 
     /// As [`Db::dense`], but also available shortly after `a` has changed. `read` may use only the rows that
@@ -109,7 +110,7 @@ impl Db {
         a: AttrId,
         read: impl FnOnce(&VisibleAttribute<'_>) -> R,
     ) -> Option<R> {
-        if self.hides() { None } else { self.sources.dense_by_key(index, a, read) }
+        if self.hides() || self.is_recorded() { None } else { self.sources.dense_by_key(index, a, read) }
     }
 
     /// As [`Db::dense`], for a restricted value whose policy depends only on the entity. `read` also receives the
@@ -121,7 +122,7 @@ impl Db {
         a: AttrId,
         read: impl FnOnce(&VisibleAttribute<'_>, &dyn Restriction) -> R,
     ) -> Option<R> {
-        let restriction = self.entity_restriction().filter(|_| !may_be_public(a))?;
+        let restriction = self.entity_restriction().filter(|_| !may_be_public(a) && !self.is_recorded())?;
         self.sources.dense(index, a, |dense| read(dense, restriction))
     }
 
@@ -136,6 +137,7 @@ impl Db {
     /// # Errors
     /// If the store fails.
     pub fn holds(&self, e: EntityId, a: AttrId, v: &ValueRef<'_>) -> Result<Option<T>> {
+        self.record_entity(e, a);
         match self.is_held(e, a, v)? {
             Some(t) if self.hides() => Ok(self.shows(e, a, *v, t)?.then_some(t)),
             held => Ok(held),
@@ -182,6 +184,7 @@ impl Db {
     /// # Errors
     /// If the store fails.
     pub fn lookup(&self, a: AttrId, v: &ValueRef<'_>) -> Result<Option<EntityId>> {
+        self.record_value(a, v);
         let holder = self.first_with(a, v)?;
         if holder.is_some() || !self.sources.view.history {
             return Ok(holder);
@@ -236,6 +239,7 @@ impl Db {
         let mut found = Vec::new();
         for a in attrs {
             if self.avet_is_whole(a) && !self.hides() {
+                self.record_value(a, &ValueRef::Ref(target));
                 let rows = self.entities_with(a, &ValueRef::Ref(target))?;
                 found.extend(rows.into_iter().map(|(e, t)| (a, e, t)));
             } else {

@@ -49,6 +49,9 @@ impl Db {
     /// # Errors
     /// If the store fails.
     pub fn probe_entities_packed(&self, a: AttrId, entities: &[u64], with_t: bool) -> Result<PackedProbe> {
+        if let Some(recorder) = &self.recorder {
+            recorder.entities(Some(a), entities);
+        }
         if !self.hides() {
             return self.held_by_entities(a, entities, with_t);
         }
@@ -78,6 +81,9 @@ impl Db {
     /// # Errors
     /// If the store fails.
     pub fn probe_values(&self, a: AttrId, values: &Column, with_t: bool) -> Result<Probe> {
+        if let Some(recorder) = &self.recorder {
+            recorder.values(a, (0..values.len()).map(|row| values.get(row)));
+        }
         if !self.hides() {
             return self.held_by_values(a, values, with_t).map(PackedProbe::boxed);
         }
@@ -237,6 +243,7 @@ impl Db {
     fn probe_by_scan(&self, a: AttrId, values: &Column, with_t: bool, probe: &mut PackedProbe) -> Result<()> {
         let ty = self.sources.value_type(a);
         let netting = self.unrestricted().with_view(View { history: false, ..self.sources.view });
+        let netting = Db { recorder: None, ..netting };
         let mut batch = Batch::new(ty);
         let mut scan = netting.scan(&Range::attr(a), Columns::E.with(Columns::V).with(Columns::T));
         let mut found: Vec<(u32, u64, u64)> = Vec::new();

@@ -69,6 +69,7 @@ impl Db {
             next_counter: body.next_counter,
             last_instant: body.instant,
             actor: self.actor.clone(),
+            recorder: self.recorder.clone(),
         })
     }
 
@@ -221,6 +222,7 @@ impl Db {
             next_counter: row.map_or_else(|| self.options().first_counter(), |row| row.next_counter),
             last_instant: row.map_or(i64::MIN, |row| row.instant),
             actor: self.actor.clone(),
+            recorder: self.recorder.clone(),
         };
         at.sources.schemas = match self.sources.schemas.at(t) {
             Some(schemas) => Arc::new(schemas),
@@ -250,6 +252,9 @@ impl Db {
             Point::T(t) => return Ok(t),
             Point::Instant(instant) => instant,
         };
+        if instant >= self.last_instant {
+            self.record_basis();
+        }
         let base = self.base_t().0.min(self.sources.basis.0);
         let (mut low, mut high) = (base, self.sources.basis.0);
         while low < high {
@@ -273,6 +278,7 @@ impl Db {
     /// # Errors
     /// If the store fails.
     pub fn log(&self, start: T, end: T, limit: usize) -> Result<Vec<Arc<TxBody>>> {
+        self.record_log(end);
         let start = start.0.max(1);
         let end = end.0.min(self.sources.basis.0 + 1);
         let old = self.base_t().0 + 1;
@@ -308,6 +314,7 @@ impl Db {
     /// # Errors
     /// If the store fails.
     pub fn transaction_by_client_id(&self, id: u128) -> Result<Option<Arc<TxBody>>> {
+        self.record_value(attr::TX_ID, &ValueRef::Uuid(id.into()));
         match self.t_of_client(id)? {
             Some(t) if self.permitted_client_id(t, Some(id))?.is_some() => {
                 Ok(self.log(t, T(t.0 + 1), 1)?.pop())
@@ -322,6 +329,7 @@ impl Db {
     /// # Errors
     /// If the store fails.
     pub fn transaction(&self, t: T) -> Result<Option<Transaction>> {
+        self.record_entity(EntityId::of_tx(t), attr::TX_INSTANT);
         match self.table_row(t)? {
             Some(row) if self.is_restricted() => {
                 let client_id = self.permitted_client_id(t, row.client_id)?;

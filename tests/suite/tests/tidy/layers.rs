@@ -10,7 +10,7 @@ use super::{is_test, root, sources};
 const LAYERS: &[(&str, &str)] = &[
     (
         "engine/db",
-        "datoms < transaction < schema < excision < attribute_columns < novelty < segment < sources < scan < \
+        "datoms < reads < transaction < schema < excision < attribute_columns < novelty < segment < sources < scan < \
          database < identify < build < tx < components",
     ),
     (
@@ -18,6 +18,7 @@ const LAYERS: &[(&str, &str)] = &[
         "governor < values < batches < functions < syntax < sources < pull < plan < run < explain < result < \
          prepared < database_hooks",
     ),
+    ("engine/live", "rows < answer < subject < evaluate < explain < registry"),
     (
         "proto/transport",
         "context < auth < telemetry < process < audit < jwt < tls < client < front_end < server < compat",

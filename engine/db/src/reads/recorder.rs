@@ -1,0 +1,131 @@
+//! Collects the reads of one computation, from any number of threads.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use super::{Entities, ReadSet, Region, value_hash};
+use crate::datoms::id::AttrId;
+use crate::datoms::value::ValueRef;
+
+/// Duplicates are not removed until there are this many reads.
+const FIRST_COMPACTION: usize = 4096;
+/// A list of entities is shared if it equals one of this many preceding lists.
+const COMPARED_LISTS: usize = 16;
+
+/// A read set under construction. Its memory is proportional to its limit at most.
+pub struct Recorder(Mutex<Reads>);
+
+#[derive(Default)]
+struct Reads {
+    /// by ascending attribute
+    entities: Vec<(Option<AttrId>, Vec<u64>)>,
+    values: Vec<(AttrId, u64)>,
+    regions: Vec<Region>,
+    /// the number of keys and regions above, including duplicates
+    held: usize,
+    next_compaction: usize,
+    /// the number of keys and regions that were ever recorded
+    total: usize,
+    limit: usize,
+    has_overflowed: bool,
+}
+
+impl Recorder {
+    /// Creates a recorder. Beyond `limit` distinct keys and regions, it keeps only the attributes that are read.
+    #[must_use]
+    pub fn new(limit: usize) -> Recorder {
+        Recorder(Mutex::new(Reads { limit, next_compaction: FIRST_COMPACTION, ..Reads::default() }))
+    }
+
+    /// The number of keys and regions that were recorded, including duplicates.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        self.reads().total
+    }
+
+    /// Removes and returns the reads so far, and whether they exceeded the limit.
+    #[must_use]
+    pub fn finish(&self) -> (ReadSet, bool) {
+        let mut reads = self.reads();
+        reads.compact();
+        (reads.take(), reads.has_overflowed)
+    }
+
+    /// Records a read of the values of `attribute` for each of `entities`.
+    pub(crate) fn entities(&self, attribute: Option<AttrId>, entities: &[u64]) {
+        let mut reads = self.reads();
+        let at = reads.entities.binary_search_by_key(&attribute, |(a, _)| *a).unwrap_or_else(|at| {
+            reads.entities.insert(at, (attribute, Vec::new()));
+            at
+        });
+        reads.entities[at].1.extend_from_slice(entities);
+        reads.grew(entities.len());
+    }
+
+    /// Records a read of the entities that have each of `values` for `attribute`.
+    pub(crate) fn values<'a>(&self, attribute: AttrId, values: impl ExactSizeIterator<Item = ValueRef<'a>>) {
+        let (mut reads, count) = (self.reads(), values.len());
+        reads.values.extend(values.map(|value| (attribute, value_hash(&value))));
+        reads.grew(count);
+    }
+
+    /// Records a read of `region`.
+    pub(crate) fn region(&self, region: Region) {
+        match (region.entity(), region.attribute.zip(region.value())) {
+            (Some(e), value) if value.is_some() || region.has_all_values() => {
+                self.entities(region.attribute, &[e]);
+            }
+            (_, Some((a, value))) if region.has_all_entities() => {
+                self.values(a, [value.as_ref()].into_iter())
+            }
+            _ => {
+                let mut reads = self.reads();
+                reads.regions.push(region);
+                reads.grew(1);
+            }
+        }
+    }
+
+    fn reads(&self) -> MutexGuard<'_, Reads> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Reads {
+    fn grew(&mut self, count: usize) {
+        self.total += count;
+        self.held += count;
+        if self.held >= self.next_compaction {
+            self.compact();
+        }
+    }
+
+    fn compact(&mut self) {
+        for (_, entities) in &mut self.entities {
+            entities.sort_unstable();
+            entities.dedup();
+        }
+        self.values.sort_unstable();
+        self.values.dedup();
+        self.regions.sort_by_key(|region| (region.attribute, *region.entities.start()));
+        self.regions.dedup();
+        let entities: usize = self.entities.iter().map(|(_, entities)| entities.len()).sum();
+        self.held = entities + self.values.len() + self.regions.len();
+        if self.held > self.limit {
+            self.regions = self.take().widened().regions.into();
+            (self.held, self.has_overflowed) = (self.regions.len(), true);
+        }
+        self.next_compaction = FIRST_COMPACTION.max(self.held * 2);
+    }
+
+    /// The reads, which must be compact.
+    fn take(&mut self) -> ReadSet {
+        let mut entities: Vec<Entities> = Vec::with_capacity(self.entities.len());
+        for (attribute, list) in self.entities.drain(..).filter(|(_, list)| !list.is_empty()) {
+            let equal = entities.iter().rev().take(COMPARED_LISTS).find(|(_, other)| **other == *list);
+            entities.push((attribute, equal.map_or_else(|| list.into(), |(_, other)| other.clone())));
+        }
+        self.held = 0;
+        let (values, regions) = (std::mem::take(&mut self.values), std::mem::take(&mut self.regions));
+        ReadSet { entities: entities.into(), values: values.into(), regions: regions.into() }
+    }
+}
