@@ -9,6 +9,7 @@ pub(crate) mod nested_queries;
 pub(crate) mod plan_cache;
 pub(crate) mod prepared_cell;
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use annals_db::segment::Reads;
@@ -32,7 +33,7 @@ use crate::run::budget::QueryCtx;
 use crate::run::context::BoundArguments;
 use crate::run::meter::{Meter, Spent, Timer};
 use crate::run::resources::Resources;
-use crate::syntax::ast::{Input, Query};
+use crate::syntax::ast::{FindShape, Input, Query};
 use crate::syntax::check::{CheckedQuery, InputShape, check};
 use crate::syntax::parse::{parse, parse_inputs, parse_text};
 use crate::syntax::stored::link::{Linked, calls_unknown, link};
@@ -154,6 +155,41 @@ impl Prepared {
         position: &Position,
     ) -> Result<Rows<'a>, Error> {
         self.start(args, ctx, Some(position), None)
+    }
+
+    /// The `:find` element by which the rows are sorted first, if the result is the concatenation of the results for
+    /// consecutive ranges of its values. An aggregate, `:order-by`, a limit or an offset prevents that.
+    #[must_use]
+    pub fn partitioning_column(&self) -> Option<usize> {
+        let query = &self.checked.query;
+        let is_whole = query.aggregates()
+            || !query.order_by.is_empty()
+            || query.limit.is_some()
+            || query.offset > 0
+            || matches!(query.find.shape, FindShape::Scalar | FindShape::Tuple);
+        let lead = query.basis()[self.checked.canonical.first().filter(|_| !is_whole)?.column];
+        query.find.elements.iter().position(|element| element.var() == lead)
+    }
+
+    /// Like [`Prepared::run`], but may skip reading for rows whose [`Prepared::partitioning_column`] is an entity id
+    /// outside `ids`. The caller must discard such rows. `seed` is for tests, as in [`Prepared::run_any_plan`].
+    ///
+    /// # Errors
+    /// The same as [`Prepared::run`].
+    pub fn run_within<'a>(
+        &self,
+        args: &'a [Argument],
+        ctx: QueryCtx<'a>,
+        ids: RangeInclusive<u64>,
+        seed: Option<u64>,
+    ) -> Result<Rows<'a>, Error> {
+        let mut bound = bind::bind(&self.checked, &self.logic, args)?;
+        if ids != (0..=u64::MAX) {
+            let lead = self.partitioning_column().map(|at| self.checked.query.find.elements[at].var());
+            bound.sources.window = lead.map(|lead| (lead, ids));
+        }
+        let (plan, _) = self.planned(&bound, seed.map(SeededChoices))?;
+        Ok(self.rows(plan, bound, args, ctx, None))
     }
 
     /// Like [`Prepared::run`], with the distinct rows of the relation at `input` given as columns.

@@ -5,7 +5,7 @@
 //! set of keys in one position. Both work with any subset of fixed positions. If a source does not support a lookup,
 //! the engine builds a hash table from a scan instead. Sources keep no state between calls.
 
-use std::ops::Bound;
+use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
 
 use annals_db::{Attribute, Db, Direction, Index, Range, Value};
@@ -15,6 +15,7 @@ use smallvec::SmallVec;
 use crate::batches::frame::FrameColumn;
 use crate::syntax::ast::SourceId;
 use crate::values::datum::{Datum, DatumColumn};
+use crate::values::variable::VarId;
 
 pub(crate) mod database;
 pub(crate) mod log;
@@ -64,6 +65,8 @@ pub(crate) struct ScanRequest {
     pub start: Option<Datum>,
     /// restricts the scan to one of the parts from [`Source::split`]
     pub part: Option<Box<Range>>,
+    /// a position, and the entity ids outside of which its rows may be skipped
+    pub window: Option<(usize, RangeInclusive<u64>)>,
 }
 
 /// Rows by position; positions that were not wanted are `None`.
@@ -139,6 +142,8 @@ pub(crate) trait Source<'a> {
 pub(crate) struct QuerySources<'a> {
     /// by source number
     pub kinds: Vec<SourceKind<'a>>,
+    /// a variable, and the entity ids outside of which the caller discards its rows
+    pub window: Option<(VarId, RangeInclusive<u64>)>,
 }
 
 /// One source of a run.
@@ -155,6 +160,17 @@ pub(crate) enum SourceKind<'a> {
 }
 
 impl<'a> QuerySources<'a> {
+    /// The [`ScanRequest::window`] of a pattern with these terms.
+    pub(crate) fn window_of(&self, terms: &[Option<VarId>]) -> Option<(usize, RangeInclusive<u64>)> {
+        let (var, ids) = self.window.as_ref()?;
+        Some((terms.iter().position(|term| *term == Some(*var))?, ids.clone()))
+    }
+
+    /// True if the reads of a database are recorded.
+    pub(crate) fn are_recorded(&self) -> bool {
+        self.kinds.iter().any(|kind| matches!(kind, SourceKind::Database(db) if db.0.is_recorded()))
+    }
+
     /// The database, if it is one.
     pub(crate) fn database(&self, source: SourceId) -> Option<&'a Db> {
         match self.kinds.get(source.0 as usize) {

@@ -62,6 +62,14 @@ impl Policies {
         Ok(db.restricted(Arc::new(ReadPolicy::new(present, predicates))))
     }
 
+    /// What the predicates in `read`, as defined in `present`, use of `actor`. Actors with the same result can read the
+    /// same datoms. `None` if a predicate may use anything, or is invalid. `present` must have no view and no filter.
+    #[must_use]
+    pub fn arguments(&self, present: &Db, read: &[Edn], actor: &Actor) -> Option<Edn> {
+        let of = |predicate| self.compiled(predicate, present).ok()?.arguments_for(actor).map(Edn::vector);
+        read.iter().map(of).collect::<Option<_>>().map(Edn::vector)
+    }
+
     /// Evaluates one predicate, as defined in `definitions`, on each of `datoms`. `$` is `db`. `$before` and `$after`
     /// are `around`, or `db` if it is `None`. The schema is not exempt.
     ///

@@ -17,6 +17,7 @@ use annals_db::{Actor, Batch, Columns, Db, Function, Schema, Value};
 use annals_edn::{Edn, Error, Kind};
 use smallvec::SmallVec;
 
+use crate::functions::Function as Callee;
 use crate::syntax::ast::{Binding, Input, SourceId};
 use crate::syntax::check::{CheckedQuery, Role};
 use crate::values::datum::Datum;
@@ -62,6 +63,8 @@ pub(super) struct DatomPredicate {
     identifiers: Vec<Option<SourceId>>,
     shape: Option<Shape>,
     prepared: PreparedQueries,
+    /// its body may call `annals/principal` or `annals/claim`
+    reads_actor: bool,
 }
 
 /// The values of the inputs of a predicate's query.
@@ -111,6 +114,7 @@ impl DatomPredicate {
             identifiers: Vec::new(),
             shape: None,
             prepared: PreparedQueries::default(),
+            reads_actor: true,
         };
         let prepared = compiled.prepare(States::of(present)).map_err(|error| compiled.blamed(error))?;
         let (checked, rows) = (prepared.checked(), compiled.call.rows_input());
@@ -122,7 +126,15 @@ impl DatomPredicate {
         let source = |input| identifier_source(checked, input).filter(|_| resolves);
         compiled.identifiers = inputs.iter().map(source).collect();
         compiled.shape = Shape::of(checked, &compiled.schema, rows, &compiled.call.parts);
+        let is_personal = |function| matches!(function, Callee::Principal | Callee::Claim | Callee::Query);
+        compiled.reads_actor = checked.query.find_call(is_personal).is_some();
         Ok(compiled)
+    }
+
+    /// The values of its arguments for `actor`; `None` if its body may read more of the actor.
+    pub(super) fn arguments_for(&self, actor: &Actor) -> Option<Vec<Edn>> {
+        let form = |given: &Given| given.value(Some(actor)).map_or_else(Edn::nil, |value| value.to_edn());
+        (!self.reads_actor).then(|| self.call.given.iter().map(form).collect())
     }
 
     /// The predicate as written.

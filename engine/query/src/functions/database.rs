@@ -129,7 +129,7 @@ fn one(
             Ok(identify::entity(database(function, operands)?, &args[1])?.map(Value::Ref).into())
         }
         Function::Entity => entity(database(function, operands)?, &args[1]),
-        Function::BasisT => Ok(Datum::long(database(function, operands)?.basis().0 as i64)),
+        Function::BasisT => Ok(basis_t(database(function, operands)?)),
         Function::Principal => {
             let actor = database(function, operands)?.actor();
             Ok(actor.map(|actor| Value::String(actor.principal.clone())).into())
@@ -151,6 +151,11 @@ fn database<'a>(function: Function, operands: &[Operand<'a>]) -> Result<&'a Db, 
         )
         .hint(format!("write ({} $ …)", function.name()))),
     }
+}
+
+fn basis_t(db: &Db) -> Datum {
+    db.record_basis();
+    Datum::long(db.basis().0 as i64)
 }
 
 /// A claim of the actor; nil without an actor or without the claim.
@@ -360,8 +365,7 @@ fn point(function: &str, db: &Db, datum: &Datum, open: T) -> Result<T, Error> {
 }
 
 fn tx_ids(db: &Db, start: &Datum, end: &Datum) -> Result<Datum, Error> {
-    let past = T(db.basis().0 + 1);
-    let (start, end) = (point("tx-ids", db, start, T(1))?, point("tx-ids", db, end, past)?);
+    let (start, end) = (point("tx-ids", db, start, T(1))?, point("tx-ids", db, end, T(u64::MAX))?);
     let (start, end) = db.log_range(start, end);
     if end.0.saturating_sub(start.0) > MAX_LOG_TRANSACTIONS as u64 {
         let message = format!("tx-ids can read at most {MAX_LOG_TRANSACTIONS} transactions per call");

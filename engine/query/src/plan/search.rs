@@ -155,6 +155,7 @@ pub(crate) fn plan(
         _ => None,
     });
     let ends = ends.collect();
+    statistics.anchors = statistics.are_recorded().then(|| cost::anchors(logic, wanted));
     let mut search =
         Search { statistics, fixed, ends, width: logic.width as u32, steps: 0, batches: 1.0, dice };
     let bounds = cost::bounds(&logic.main, &search.fixed, &search.ends);

@@ -24,7 +24,7 @@ use crate::sources::database::keys::value_of;
 use crate::syntax::ast::SourceId;
 use crate::values::datum::Datum;
 use crate::values::identify;
-use crate::values::variable::VarId;
+use crate::values::variable::{VarId, VarSet};
 
 /// The number of datoms sampled if a range count is not available.
 const SAMPLE: usize = 128;
@@ -78,9 +78,19 @@ pub(crate) struct Statistics<'a> {
     pub(crate) inputs: SmallVec<[usize; 4]>,
     /// the data may violate the schema's cardinality-one and uniqueness constraints
     pub(crate) loose: bool,
+    /// set if the reads are recorded
+    pub(crate) anchors: Option<Anchors>,
     /// cached distinct counts by attribute; the flag selects values rather than entities
     samples: FxHashMap<(SourceId, u32, bool), f64>,
     value_samples: ValueSamples,
+}
+
+/// The variables from which a plan should start if it is to read little.
+pub(crate) struct Anchors {
+    /// the fixed variables that may differ between runs
+    pub(crate) arguments: VarSet,
+    /// the first sort variable of the result
+    pub(crate) lead: Option<VarId>,
 }
 
 /// Value distributions by attribute, sampled during planning and stored with the plan.
@@ -104,6 +114,7 @@ impl<'a> Statistics<'a> {
             asked: Vec::new(),
             inputs: SmallVec::new(),
             loose: false,
+            anchors: None,
             samples: FxHashMap::default(),
             value_samples: ValueSamples::default(),
         }
@@ -117,6 +128,11 @@ impl<'a> Statistics<'a> {
     /// The database of a source.
     pub(crate) fn db(&self, source: SourceId) -> Option<&'a Db> {
         self.sources.database(source)
+    }
+
+    /// True if the reads of a database are recorded.
+    pub(crate) fn are_recorded(&self) -> bool {
+        self.sources.are_recorded()
     }
 
     /// Rows of a relation.

@@ -103,7 +103,7 @@ fn bound<'a>(
             None => return Err(missing(source.input)),
         });
     }
-    let sources = QuerySources { kinds };
+    let sources = QuerySources { kinds, window: None };
     constants(query, &sources)?;
     let mut binder = Binder { checked, args, sources: &sources, sketch, beside };
     let Some((fixed, has_result)) = binder.fixed(logic)? else {

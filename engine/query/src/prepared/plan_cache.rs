@@ -33,11 +33,12 @@ const MAX_CHANGES: u64 = 1024;
 type PlanKey = SmallVec<[u8; 24]>;
 
 /// The caches of a prepared query. A plan that was chosen from exact counts could reveal hidden values, so runs on
-/// restricted databases have their own.
+/// restricted databases have their own. So do recorded runs, which are planned to read little.
 #[derive(Default)]
 pub(crate) struct PlanCaches {
     unrestricted: PlanCache,
     restricted: PlanCache,
+    recorded: OnceLock<Box<PlanCaches>>,
 }
 
 impl PlanCaches {
@@ -47,7 +48,8 @@ impl PlanCaches {
             let is_such = |kind: &SourceKind<'_>| matches!(kind, SourceKind::Database(db) if db.0.is_restricted() == restricted);
             sources.kinds.iter().any(is_such)
         };
-        if any(true) { (!any(false)).then_some(&self.restricted) } else { Some(&self.unrestricted) }
+        let caches = if sources.are_recorded() { self.recorded.get_or_init(Box::default) } else { self };
+        if any(true) { (!any(false)).then_some(&caches.restricted) } else { Some(&caches.unrestricted) }
     }
 }
 

@@ -15,6 +15,7 @@ use annals_edn::{Code, Edn, Error};
 use smallvec::SmallVec;
 
 use super::layout::Layout;
+use crate::batches::radix_sort;
 use crate::governor::{Governor, Ungoverned};
 use crate::syntax::pull_pattern::Pattern;
 use crate::values::datum::Datum;
@@ -171,21 +172,38 @@ impl<'a> Pull<'a> {
     /// `PULL_TOO_DEEP`, `INVALID_ATTR_SPEC` for a subpattern on an attribute that is not a reference, `CANCELLED`, or
     /// an error from the store.
     pub fn run(&mut self, entities: &[u64]) -> Result<Vec<Edn>, Error> {
-        let mut layout = std::mem::replace(&mut self.layout, Layout { levels: Vec::new() });
-        let (visits, steps, lefts, bytes) = Default::default();
-        let mut run = PullRun { pull: self, layout: &mut layout, visits, steps, lefts, nodes: 0, bytes };
-        let shown = if entities.is_sorted_by(|x, y| x < y) {
-            run.read(entities).and_then(|()| run.assemble(None))
-        } else {
+        self.with_run(|run| {
+            if entities.is_sorted_by(|x, y| x < y) {
+                return run.read(entities).and_then(|()| run.assemble(None));
+            }
             let mut unique = entities.to_vec();
             unique.sort_unstable();
             unique.dedup();
             let at = |e: &u64| unique.binary_search(e).expect("every entity is listed") as u32;
             let order: Vec<u32> = entities.iter().map(at).collect();
             run.read(&unique).and_then(|()| run.assemble(Some(&order)))
-        };
+        })
+    }
+
+    /// The entities that a pull of `entities` (distinct, ascending) reads, including those: distinct and ascending.
+    ///
+    /// # Errors
+    /// The same as [`Pull::run`].
+    pub fn reach(&mut self, entities: &[u64]) -> Result<Vec<u64>, Error> {
+        self.with_run(|run| {
+            run.read(entities)?;
+            let nodes = run.visits.iter().flat_map(|visit| &visit.nodes);
+            Ok(radix_sort::distinct(nodes.map(|node| node.entity).collect()).0)
+        })
+    }
+
+    fn with_run<R>(&mut self, work: impl FnOnce(&mut PullRun<'_, 'a>) -> R) -> R {
+        let mut layout = std::mem::replace(&mut self.layout, Layout { levels: Vec::new() });
+        let (visits, steps, lefts, bytes) = Default::default();
+        let result =
+            work(&mut PullRun { pull: self, layout: &mut layout, visits, steps, lefts, nodes: 0, bytes });
         self.layout = layout;
-        shown
+        result
     }
 
     /// Like [`Pull::run`], for entities given by id, ident or lookup ref. An identifier that does not resolve yields

@@ -207,6 +207,7 @@ pub(crate) fn seed(checked: &CheckedQuery, args: &[Argument]) -> u64 {
     for argument in args {
         match argument {
             Argument::Db(db) => {
+                db.record_basis();
                 (db.incarnation(), db.basis(), db.view()).hash(&mut hasher);
                 db.filter_names().for_each(|name| name.hash(&mut hasher));
             }

@@ -115,7 +115,7 @@ impl BatchOperator for LookupJoin {
         if let Some(few) = FewKeysLookup::find(run, &frame, lookup, keep) {
             return Ok(few.join(run, frame, keep));
         }
-        let request = LookupRequest::new(&frame, lookup, keep);
+        let request = LookupRequest::new(&run.context.sources, &frame, lookup, keep);
         match self.strategy(run, &request, &frame).map_err(|error| error.at(lookup.pattern.at))? {
             Strategy::Index => self.join_by_index(run, &request, frame, keep),
             Strategy::Table(table) => {

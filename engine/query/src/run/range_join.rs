@@ -205,6 +205,7 @@ impl<'a> RangeReader<'a> {
             identity: false,
             start: None,
             part: None,
+            window: None,
         };
         let mut outs = Vec::new();
         for (position, term) in terms.iter().enumerate() {

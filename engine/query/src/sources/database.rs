@@ -7,6 +7,7 @@
 
 mod cursor;
 pub(crate) mod keys;
+mod window;
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -96,6 +97,9 @@ impl<'a> Source<'a> for Database<'a> {
             && request.fixed[OP].is_none()
             && (by == V || request.fixed[V].is_none() || request.attribute.is_some());
         match (&request.attribute, by) {
+            (Some(attribute), _) if window::narrows_lookup(request, attribute, by) => {
+                self.one_by_one(request, by, keys).map(Some)
+            }
             (Some(attribute), E) if plain => self.by_entity(request, attribute, keys).map(Some),
             (Some(attribute), V)
                 if plain
@@ -168,7 +172,7 @@ impl Database<'_> {
             },
             (None, None) => None,
         };
-        let parts = match attribute {
+        let mut parts: ScanRanges = match attribute {
             // If the attribute is a variable, an unresolved identifier matches nothing instead of failing.
             Some(attribute) if request.attribute.is_none() => {
                 unless_unidentified(self.known(request, entity, &attribute))?.into_iter().collect()
@@ -176,6 +180,9 @@ impl Database<'_> {
             Some(attribute) => self.known(request, entity, &attribute)?.into_iter().collect(),
             None => self.unknown(request, entity)?,
         };
+        if let Some((position, ids)) = &request.window {
+            parts.iter_mut().for_each(|part| window::narrow(part, *position, ids));
+        }
         Ok(Some((parts, residual)))
     }
 

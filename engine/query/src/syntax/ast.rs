@@ -473,6 +473,21 @@ impl Query {
     pub fn aggregates(&self) -> bool {
         self.find.elements.iter().any(|elem| matches!(elem, FindElem::Aggregate { .. }))
     }
+
+    /// The first call in the query or its rules whose function satisfies `is_wanted`.
+    pub fn find_call(&self, is_wanted: impl Fn(Function) -> bool) -> Option<&Call> {
+        let mut found = None;
+        let branches = self.rules.iter().flat_map(|rule| &rule.branches).map(|branch| &branch.clauses);
+        for clauses in std::iter::once(&self.clauses).chain(branches) {
+            visit_clauses(clauses, &mut |clause| match clause {
+                Clause::Predicate(call) | Clause::Function(call, _) if is_wanted(call.function) => {
+                    found.get_or_insert(call);
+                }
+                _ => {}
+            });
+        }
+        found
+    }
 }
 
 /// Calls `visit` for every clause, including those inside `not` and `or`, in pre-order.

@@ -6,6 +6,7 @@
 
 mod access_path;
 mod branches;
+mod narrow_reads;
 mod range_bounds;
 mod row_bounds;
 
@@ -24,6 +25,7 @@ use crate::plan::steps::LookupBy;
 use crate::syntax::ast::SourceId;
 use crate::values::variable::{VarId, VarSet};
 pub(crate) use access_path::{AccessMethod, AccessPath, PricedPath};
+pub(crate) use narrow_reads::anchors;
 pub(crate) use range_bounds::{RangeBounds, bounds, value_bounds};
 pub(crate) use row_bounds::{comparisons, row_bounds};
 
@@ -197,20 +199,23 @@ impl Pricing<'_, '_> {
             fixed_v,
             bounds: value_bounds(self.statistics, self.bounds, pattern),
         };
-        match &pattern.a {
+        let mut ways = match &pattern.a {
             AttributeTerm::Known(attribute) => {
                 let ways = self.known(pattern, attribute, &shape, before)?;
                 let datoms = self.statistics.attribute(pattern.source, attribute)?;
                 let key = if shape.e { pattern.e } else { pattern.v };
-                Ok(ways
-                    .into_iter()
+                ways.into_iter()
                     .map(|way| {
                         way.among(datoms, key, shape.e || (shape.v && attribute.is_ref())).priced(most)
                     })
-                    .collect())
+                    .collect()
             }
-            _ => self.any_attribute(pattern, &shape, before.unit, most),
+            _ => self.any_attribute(pattern, &shape, before.unit, most)?,
+        };
+        if let Some(anchors) = &self.statistics.anchors {
+            narrow_reads::prefer(anchors, pattern, &shape, &mut ways);
         }
+        Ok(ways)
     }
 
     /// The access paths of a pattern with a known attribute, excluding the cost of the output rows.

@@ -327,5 +327,6 @@ fn edge_request(pattern: &DataPattern, wanted: &[usize]) -> ScanRequest {
         identity: false,
         start: None,
         part: None,
+        window: None,
     }
 }

@@ -248,7 +248,7 @@ impl Adjacency {
     fn read_whole(&mut self, run: Execution<'_, '_>) -> Result<bool, Error> {
         let db = self.edges.database(run)?;
         // A filter must see only the datoms that are looked up: it may be slow, or fail on others.
-        if self.spent < LONG_LIST || db.filter_names().next().is_some() {
+        if self.spent < LONG_LIST || db.is_filtered() || db.is_recorded() {
             return Ok(false);
         }
         let size = match self.size {

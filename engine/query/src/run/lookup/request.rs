@@ -11,7 +11,7 @@ use crate::batches::pace::BULK;
 use crate::plan::steps::{LookupBy, LookupStep};
 use crate::run::budget::Budget;
 use crate::run::pipeline::positions;
-use crate::sources::{self, FoundRows, ScanRequest, Source};
+use crate::sources::{self, FoundRows, QuerySources, ScanRequest, Source};
 use crate::values::datum::DatumColumn;
 use crate::values::variable::{VarId, VarSet};
 
@@ -36,7 +36,12 @@ pub(super) struct LookupRequest {
 
 impl LookupRequest {
     /// The request of `lookup` for the rows of `frame`.
-    pub(super) fn new(frame: &DataFrame, lookup: &LookupStep, keep: &VarSet) -> LookupRequest {
+    pub(super) fn new(
+        sources: &QuerySources<'_>,
+        frame: &DataFrame,
+        lookup: &LookupStep,
+        keep: &VarSet,
+    ) -> LookupRequest {
         let (attribute, terms) = positions(&lookup.pattern);
         let by = match lookup.by {
             LookupBy::Entity => sources::E,
@@ -66,6 +71,7 @@ impl LookupRequest {
             identity: false,
             start: None,
             part: None,
+            window: sources.window_of(&terms),
         };
         LookupRequest { scan, by, outs, tests }
     }

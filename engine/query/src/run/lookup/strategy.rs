@@ -161,6 +161,7 @@ impl KeyBatch<'_> {
             && request.tests.is_empty()
             && (pattern.tx, pattern.op) == (None, None)
             && !db.is_filtered()
+            && !db.is_recorded()
     }
 
     /// Estimates the rows that a table would have to read.

@@ -78,7 +78,7 @@ impl<'a> PipelineScan<'a> {
             run.budget.count(step.id, 0, frame.rows)?;
             return Ok(Some(frame));
         }
-        let (request, outs) = request(&left, scan, start, |var| step.keep.has(var))?;
+        let (request, outs) = request(run.context, &left, scan, start, |var| step.keep.has(var))?;
         let request = ScanRequest { part: self.part.take(), ..request };
         let cursor = ask_source(run.context, scan, |source| match scan.page {
             Some(page) if page.descending => source.scan_from(&request, Direction::Backward, page.first),
@@ -149,7 +149,7 @@ fn repeat(left: &DataFrame, rows: usize) -> DataFrame {
 
 /// Splits a scan that depends only on constants into parts of about `rows` rows. Empty if it cannot be split.
 pub(crate) fn split(context: &RunContext<'_>, scan: &ScanStep, rows: usize) -> Result<Vec<Range>, Error> {
-    let (request, _) = request(&context.constants, scan, None, |_| false)?;
+    let (request, _) = request(context, &context.constants, scan, None, |_| false)?;
     ask_source(context, scan, |source| source.split(&request, rows))
 }
 
@@ -171,6 +171,7 @@ fn ask_source<'a, R>(
 
 /// The request that a scan sends to its source, and the positions that it binds.
 fn request(
+    context: &RunContext<'_>,
     left: &DataFrame,
     scan: &ScanStep,
     start: Option<Datum>,
@@ -215,6 +216,7 @@ fn request(
             identity: false,
             start,
             part: None,
+            window: context.sources.window_of(terms),
         },
         outs,
     ))
