@@ -20,13 +20,14 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("annals-edn", &[]),
     ("annals-db", &["annals-edn"]),
     ("annals-query", &["annals-db"]),
+    ("annals-live", &["annals-query"]),
     ("annals-store", &["annals-db"]),
     ("annals-wire", &["annals-edn", "annals-db"]),
     ("annals-formats", &["annals-wire"]),
     ("annals-transport", &["annals-wire"]),
     ("annals-peer", &["annals-query", "annals-store", "annals-wire", "annals-transport"]),
     ("annals-transactor", &["annals-query", "annals-store", "annals-wire", "annals-transport"]),
-    ("annals-peer-server", &["annals-peer", "annals-formats"]),
+    ("annals-peer-server", &["annals-peer", "annals-live", "annals-formats"]),
     ("annals-client", &["annals-edn", "annals-wire", "annals-transport"]),
     ("annals-files", &["annals-edn"]),
     ("annals", &["annals-client", "annals-files", "annals-transactor", "annals-peer-server"]),
@@ -36,7 +37,7 @@ const ARROWS: &[(&str, &[&str])] = &[
 const TEST_PACKAGES: &[&str] = &["annals-suite", "annals-bench", "annals-faults"];
 
 /// What the engine's core must not know, at any depth.
-const CORE: &[&str] = &["annals-edn", "annals-db", "annals-query"];
+const CORE: &[&str] = &["annals-edn", "annals-db", "annals-query", "annals-live"];
 const CORE_ABSENT: &[&str] = &["tokio", "tonic", "moka", "rand", "chrono", "time", "jiff"];
 
 /// What the thin client must not contain, at any depth.
@@ -197,7 +198,9 @@ fn the_core_reads_no_clock() {
 
 fn is_core(file: &Path) -> bool {
     let path = file.to_string_lossy().replace('\\', "/");
-    ["engine/edn/src", "engine/db/src", "engine/query/src"].iter().any(|part| path.contains(part))
+    ["engine/edn/src", "engine/db/src", "engine/query/src", "engine/live/src"]
+        .iter()
+        .any(|part| path.contains(part))
 }
 
 #[test]
