@@ -5,7 +5,7 @@
 //! converts; nothing here depends on tonic. The route table has already checked the caller's role, and each operation
 //! checks the databases that the request names against the caller's scope.
 //!
-//! Layout: [`read`] queries, pulls, indexes and the log; `write` transactions; `catalog` the list of databases;
+//! Layout: [`read`] queries, pulls, indexes and the log; [`live`] subscriptions; `write` transactions; `catalog` the list of databases;
 //! `admin` the server's status; `activity` running queries, their statistics and log levels; `access` keys, grants and
 //! the cluster version.
 
@@ -25,6 +25,7 @@ use annals_peer::Peer;
 use annals_peer::query::QueryLimits;
 use annals_transport::CancellationToken;
 
+use self::live::Live;
 use self::read::cursor::parked::Parked;
 use self::read::plans::Plans;
 use self::read::workers::Workers;
@@ -53,6 +54,8 @@ pub struct Api {
     pub workers: Workers,
     /// Cursors that are waiting for the request for their next chunk.
     pub parked: Parked,
+    /// The subscriptions of all live streams.
+    pub live: Live,
     /// Cancelled when the server starts draining, which ends transaction streams.
     pub draining: CancellationToken,
 }

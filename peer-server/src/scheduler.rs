@@ -160,6 +160,12 @@ impl Scheduler {
         self.memory.granted()
     }
 
+    /// The counter of the memory that subscriptions keep, which is not available to jobs.
+    #[must_use]
+    pub fn retained_bytes(&self) -> Arc<std::sync::atomic::AtomicUsize> {
+        self.memory.retained.clone()
+    }
+
     /// The number of jobs that were rejected for `reason`.
     #[must_use]
     pub fn rejected(&self, reason: Rejection) -> u64 {

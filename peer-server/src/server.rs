@@ -24,10 +24,11 @@ use self::web::Web;
 use crate::Result;
 use crate::activity::Activity;
 use crate::api::Api;
+use crate::api::live::Live;
 use crate::api::read::cursor::parked::Parked;
 use crate::api::read::plans::Plans;
 use crate::api::read::workers::Workers;
-use crate::config::{Config, Queries, Quotas};
+use crate::config::{Config, LiveLimits, Queries, Quotas};
 use crate::forward::Forward;
 use crate::grpc::routes;
 use crate::metrics;
@@ -57,6 +58,7 @@ struct Reads {
     limits: QueryLimits,
     resources: Resources,
     workers: Workers,
+    live: Live,
 }
 
 impl Reads {
@@ -74,8 +76,9 @@ impl Reads {
         }
         let capacity = Capacity { workers: WORKERS, cores: config.queries.cores(), memory };
         let scheduler = Scheduler::new(&capacity, Quotas::new(config.quotas, &config.principals)?);
+        let live = Live::new(config.live, &memory, &scheduler);
         let workers = Workers::scheduled_by(scheduler, Activity::new(config.slow_queries));
-        Ok(Reads { limits: config.limits.into(), resources: config.queries.resources()?, workers })
+        Ok(Reads { limits: config.limits.into(), resources: config.queries.resources()?, workers, live })
     }
 
     /// Those of a server without a configuration file.
@@ -87,9 +90,10 @@ impl Reads {
             query_bytes: limits.bytes,
         };
         let capacity = Capacity { workers: WORKERS, cores: queries.cores(), memory };
-        let workers =
-            Workers::scheduled_by(Scheduler::new(&capacity, Quotas::default()), Activity::default());
-        Ok(Reads { limits, resources: queries.resources()?, workers })
+        let scheduler = Scheduler::new(&capacity, Quotas::default());
+        let live = Live::new(LiveLimits::default(), &memory, &scheduler);
+        let workers = Workers::scheduled_by(scheduler, Activity::default());
+        Ok(Reads { limits, resources: queries.resources()?, workers, live })
     }
 }
 
@@ -183,7 +187,7 @@ impl PeerServer {
         peer: Peer,
         identity: TlsIdentity,
         names: Names,
-        Reads { limits, resources, workers }: Reads,
+        Reads { limits, resources, workers, live }: Reads,
         web: Web,
     ) -> Result<PeerServer> {
         let api = Arc::new(Api {
@@ -197,6 +201,7 @@ impl PeerServer {
             limits,
             workers,
             parked: Parked::default(),
+            live,
             draining: server.readiness().draining(),
         });
         metrics::add(&server.metrics(), api.clone());

@@ -5,7 +5,7 @@
 //! valid. [`request`] resolves the database values that a request names, `policy` restricts them, `context` validates
 //! the resume token, [`cursor`] produces the chunks, [`stream`] delivers them, and [`workers`] runs each read as a job.
 
-mod clock;
+pub(super) mod clock;
 mod context;
 pub mod cursor;
 mod pages;
@@ -139,8 +139,7 @@ impl Api {
         let context = ReadContext::new(self, &request, caller)?;
         let (query, mut resolver) = self.ask(caller, &request, &context).await?;
         if resolver.is_restricted() {
-            return Err(Error::new(Code::PolicyDenied, "a caller with a policy cannot see query plans")
-                .hint("plans depend on hidden facts; ask a reader without a policy to explain the query"));
+            return Err(plans_denied());
         }
         let (incarnation, basis_t) = query.basis();
         let (job, deadline) = (resolver.job("explain", request.query), context.options.deadline);
@@ -246,6 +245,11 @@ fn resolved(
     let (job, mut dependencies) = (resolver.job(operation, text), resolver.take_dependencies());
     dependencies.is_volatile |= context.options.want_stats;
     (Read { job, delivery: context.delivery(resolver), chunk_rows: context.chunk_rows, start }, dependencies)
+}
+
+pub(super) fn plans_denied() -> Error {
+    Error::new(Code::PolicyDenied, "a caller with a policy cannot see query plans")
+        .hint("plans depend on hidden facts; ask a reader without a policy to explain the query")
 }
 
 fn boxed(producer: impl Producer + 'static) -> Box<dyn Producer> {

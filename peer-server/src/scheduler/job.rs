@@ -28,7 +28,8 @@ pub struct JobId(u64);
 pub struct Work {
     /// Who asked.
     pub caller: Caller,
-    /// `query`, `explain`, `pull`, `entity`, `datoms`, `index-pull`, `log`, `db-stats`, `speculate` or `check-access`.
+    /// `query`, `explain`, `pull`, `entity`, `datoms`, `index-pull`, `log`, `db-stats`, `speculate`, `subscription` or
+    /// `check-access`.
     pub operation: &'static str,
     /// The name of the request's main database.
     pub database: String,

@@ -8,9 +8,9 @@
 //! therefore checked too: as it approaches the limit, jobs stop growing, new ones wait, and finally the largest is
 //! stopped.
 
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use annals_transport::process::memory::{avoid_huge_pages, release_free, resident};
@@ -58,6 +58,8 @@ pub(super) struct MemoryPool {
     budget: MemoryBudget,
     large_bytes: usize,
     shared_bytes: usize,
+    /// The memory that subscriptions keep between their jobs. It reduces what jobs can share.
+    pub(super) retained: Arc<AtomicUsize>,
     grants: Mutex<Grants>,
     released: Condvar,
     epoch: Instant,
@@ -95,6 +97,7 @@ impl MemoryPool {
             budget,
             large_bytes,
             shared_bytes: total - large_bytes,
+            retained: Arc::default(),
             grants: Mutex::default(),
             released: Condvar::new(),
             epoch: Instant::now(),
@@ -114,7 +117,11 @@ impl MemoryPool {
 
     /// The total of all grants, and its maximum.
     pub(super) fn granted(&self) -> (usize, usize) {
-        (self.grants().holders.iter().map(grant).sum(), self.large_bytes + self.shared_bytes)
+        (self.grants().holders.iter().map(grant).sum(), self.large_bytes + self.shareable())
+    }
+
+    fn shareable(&self) -> usize {
+        self.shared_bytes.saturating_sub(self.retained.load(Relaxed) / OVERHEAD as usize)
     }
 
     /// Grants `job` at least `bytes`, or its limit if that is less, if this is possible now.
@@ -166,12 +173,13 @@ impl MemoryPool {
             return Some(false);
         }
         // A principal takes at most twice what it leaves free, so something is always left for the next one.
-        let fits = shared <= self.shared_bytes && own_shared / 2 <= self.shared_bytes - shared;
+        let shareable = self.shareable();
+        let fits = shared <= shareable && own_shared / 2 <= shareable - shared;
         if !(fits && pressure == Pressure::Normal) && grants.large != Some(job.id) {
             // A job that became the large job during a short shortage can return to the shared memory.
             let large = grants.holders.iter().find(|other| grants.large == Some(other.id)).map(grant);
             let is_free = large.is_none_or(|large| {
-                pressure == Pressure::Normal && shared - wanted + large <= self.shared_bytes / 3 * 2
+                pressure == Pressure::Normal && shared - wanted + large <= shareable / 3 * 2
             });
             if !is_free || grants.next_large().is_some_and(|next| next != job.id) {
                 return None;

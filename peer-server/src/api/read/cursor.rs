@@ -8,8 +8,8 @@ pub mod log;
 pub mod parked;
 pub mod places;
 pub mod query;
-mod records;
-pub(super) mod seal;
+pub(crate) mod records;
+pub(crate) mod seal;
 pub mod token;
 mod types;
 

@@ -32,7 +32,7 @@ const LONGEST_TIMEOUT: Duration = Duration::from_secs(3600);
 /// The maximum number of filters on one database value.
 const MAX_FILTERS: usize = 16;
 /// How long a read waits for a basis that this peer has not reached.
-const BASIS_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const BASIS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One resolved input of a query.
 pub enum Argument {

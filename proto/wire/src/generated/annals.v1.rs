@@ -7112,12 +7112,13 @@ pub mod query_service_server {
 /// their first change in the same update.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LiveRequest {
-    /// WebSocket only: a JWT or an access key. Required in the first message, unless the server permits anonymous callers.
-    /// Later, a fresh token of the same principal extends the stream. A gRPC call uses the `authorization` header instead,
-    /// and ends when that credential expires.
+    /// WebSocket only: a JWT or an access key. The first message of a socket authenticates it, and may have at most 64 KiB,
+    /// so it usually has nothing else. Later, a fresh token of the same principal extends the stream. A gRPC call uses the
+    /// `authorization` header instead, and ends when that credential expires.
     #[prost(string, tag = "1")]
     pub token: ::prost::alloc::string::String,
-    /// Required in the first message, and invalid in any other.
+    /// Required in the first message that has more than a token, and invalid in any other. The server responds with an
+    /// update, even if there are no subscriptions.
     #[prost(message, optional, tag = "2")]
     pub open: ::core::option::Option<LiveOpen>,
     /// The ids of subscriptions to remove. Unknown ids are ignored. An update that is in transit may still mention them.
@@ -7201,8 +7202,8 @@ pub struct LiveScope {
     /// The inputs in the order of `:in`, excluding `$`.
     #[prost(message, repeated, tag = "2")]
     pub inputs: ::prost::alloc::vec::Vec<QueryInput>,
-    /// An optional pull pattern as EDN. Every entity that it reaches through a nested pattern or a recursion is a member
-    /// too. It does not select attributes.
+    /// An optional pull pattern as EDN. Every entity that it would read (through a nested pattern, a recursion or a
+    /// component) is a member too. It does not select attributes.
     #[prost(string, tag = "3")]
     pub pattern: ::prost::alloc::string::String,
 }
@@ -7231,7 +7232,7 @@ pub struct LiveResponse {
     #[prost(message, repeated, tag = "2")]
     pub outcomes: ::prost::alloc::vec::Vec<LiveOutcome>,
     /// Set in the last response of an update. An idle stream gets an update without changes every 10 seconds, so a client
-    /// can treat 30 seconds of silence as a broken connection.
+    /// can treat 30 seconds of silence as a broken connection. During a long update, the server sends empty responses.
     #[prost(message, optional, tag = "3")]
     pub advance: ::core::option::Option<LiveAdvance>,
     /// WebSocket only: the encoded google.rpc.Status that ends the stream. The server then closes the socket.
@@ -7260,7 +7261,7 @@ pub struct LiveChange {
     /// If true, the client discards the result that it has before it applies the rest of this change.
     #[prost(bool, tag = "2")]
     pub reset: bool,
-    /// The shape and the columns of a query or a pull. Set with `reset`, and valid until the next one.
+    /// The shape and the columns of a query or a pull, without column types. Set with `reset`.
     #[prost(message, optional, tag = "3")]
     pub header: ::core::option::Option<ResultHeader>,
     /// For a query or a pull: edits of the list of rows, to be applied in order.

@@ -1,12 +1,14 @@
 //! Queries and pulls, run by the engine.
 
+mod template;
+
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Edn, Error, read_one};
-use annals_peer::db::Db;
+use annals_peer::db::{Db, ValueType};
 use annals_peer::query::ast::{Binding, FindElem, FindShape, Input, KeyKind, Query};
 use annals_peer::query::{
     self, Argument, Datum, Explanation, Pattern, Position, Prepared, PreparedCell, Pull, QueryCtx,
@@ -20,6 +22,7 @@ use annals_wire::value::{from_edn, without_schema};
 use annals_wire::{Message, v1};
 use bytes::Bytes;
 
+pub(crate) use self::template::Template;
 use super::chunks::{Batch, Cells, Chunks};
 use super::places::{Texts, placed};
 use super::token::{self, Lead};
@@ -243,23 +246,9 @@ impl Ask {
         count().map_err(|error| self.texts.told(error))
     }
 
-    /// Prepares the query, and assigns types to untyped arguments. Also returns whether it was cached.
     fn prepare(&mut self) -> Result<(Arc<Prepared>, bool)> {
-        let (prepared, known) = self.prepared()?;
-        types::settle(prepared.checked(), &mut self.arguments).map_err(|error| self.texts.told(error))?;
-        Ok((prepared, known))
-    }
-
-    fn prepared(&self) -> Result<(Arc<Prepared>, bool)> {
-        let mut known = true;
-        let prepare = || {
-            known = false;
-            let prepared = read_one(self.texts.main()).and_then(|form| Prepared::new(&form, &self.arguments));
-            let prepared = prepared.map_err(|error| self.texts.told(error))?;
-            Ok((self.resources.iter().cloned().fold(prepared, Prepared::using), ()))
-        };
-        let found = self.plans.get(&self.arguments, |()| true, prepare)?;
-        Ok((found.prepared.clone(), known))
+        let prepared = prepare(self.texts.main(), &self.plans, self.resources.as_ref(), &mut self.arguments);
+        prepared.map_err(|error| self.texts.told(error))
     }
 
     /// The incarnation and basis of the first database that is read.
@@ -268,6 +257,24 @@ impl Ask {
         database(&self.arguments)
             .map_or_else(Default::default, |db| (incarnation_to_wire(db.incarnation()).into(), db.basis().0))
     }
+}
+
+/// Prepares the query `text`, and assigns types to untyped arguments. Also returns whether it was cached.
+fn prepare(
+    text: &str,
+    plans: &PreparedCell,
+    resources: Option<&Arc<Resources>>,
+    arguments: &mut [Argument],
+) -> Result<(Arc<Prepared>, bool)> {
+    let mut known = true;
+    let prepare = || {
+        known = false;
+        let prepared = Prepared::new(&read_one(text)?, arguments)?;
+        Ok((resources.into_iter().cloned().fold(prepared, Prepared::using), ()))
+    };
+    let prepared = plans.get(arguments, |()| true, prepare)?.prepared.clone();
+    types::settle(prepared.checked(), arguments)?;
+    Ok((prepared, known))
 }
 
 /// The first database among the arguments: its basis is the result's.
@@ -303,28 +310,15 @@ fn lead(position: &Position) -> Option<Lead> {
     Some(Lead::new(&value_to_wire(value.as_ref()), position.with_lead))
 }
 
-impl Run {
-    fn query(&self) -> &Query {
-        &self.prepared.checked().query
-    }
-}
-
 impl Producer for Run {
     fn header(&self) -> v1::ResultHeader {
-        let query = self.query();
+        let query = &self.prepared.checked().query;
         let db = database(&self.arguments);
         let types = Types::of(self.prepared.checked(), &self.arguments);
-        let column = |element: &FindElem| v1::ColumnInfo {
-            name: self.name(element),
-            r#type: types.of_column(element).map_or_else(String::new, |ty| ty.name().to_owned()),
-        };
         v1::ResultHeader {
-            shape: shape(query).into(),
-            columns: query.find.elements.iter().map(column).collect(),
-            return_keys: query.return_map.as_ref().map(return_keys),
             incarnation: db.map_or_else(Bytes::new, |db| incarnation_to_wire(db.incarnation())),
             basis_t: db.map_or(0, |db| db.basis().0),
-            ..v1::ResultHeader::default()
+            ..header(self.texts.main(), query, |element| types.of_column(element))
         }
     }
 
@@ -350,15 +344,23 @@ impl Run {
         delivered?;
         Ok(if self.want_stats { rows.explanation().to_edn().to_string() } else { String::new() })
     }
+}
 
-    /// A column's name as written in the query.
-    fn name(&self, element: &FindElem) -> String {
-        let at = match element {
-            FindElem::Var(_, at) | FindElem::Pull { at, .. } | FindElem::Aggregate { at, .. } => at.0,
-        };
-        let written =
-            self.texts.main().get(at.start as usize..at.end as usize).filter(|text| !text.is_empty());
-        written.map_or_else(|| self.query().name(element.var()).as_str().to_string(), str::to_string)
+/// The shape and the columns of a result. A column is named as it is written in `text`.
+fn header(text: &str, query: &Query, type_of: impl Fn(&FindElem) -> Option<ValueType>) -> v1::ResultHeader {
+    let column = |element: &FindElem| {
+        let (FindElem::Var(_, at) | FindElem::Pull { at, .. } | FindElem::Aggregate { at, .. }) = element;
+        let written = text.get(at.0.start as usize..at.0.end as usize).filter(|text| !text.is_empty());
+        v1::ColumnInfo {
+            name: written.unwrap_or_else(|| query.name(element.var()).as_str()).to_owned(),
+            r#type: type_of(element).map_or_else(String::new, |ty| ty.name().to_owned()),
+        }
+    };
+    v1::ResultHeader {
+        shape: shape(query).into(),
+        columns: query.find.elements.iter().map(column).collect(),
+        return_keys: query.return_map.as_ref().map(return_keys),
+        ..v1::ResultHeader::default()
     }
 }
 

@@ -87,19 +87,30 @@ impl Seal {
 
     /// The bytes of a token. Without a secret, they are those that earlier releases read.
     pub(crate) fn close(&self, token: &Token, terms: &Terms) -> Vec<u8> {
-        let Some(secret) = &self.secret else { return token.encode() };
+        self.close_as(FORMAT, |bytes| encode(bytes, token, terms)).unwrap_or_else(|| token.encode())
+    }
+
+    /// A token of any format, whose contents `append` adds after the principal. `None` without a secret.
+    pub(crate) fn close_as(&self, format: u8, append: impl FnOnce(&mut Vec<u8>)) -> Option<Vec<u8>> {
+        let secret = self.secret.as_ref()?;
         let mut bytes = Vec::with_capacity(TOKEN_BYTES / 2);
-        bytes.extend([FORMAT, ORDER]);
+        bytes.extend([format, ORDER]);
         bytes.extend(secret.fingerprint());
         put(&mut bytes, self.revision);
         bytes.extend([0; MAC_BYTES]);
         bytes.extend(secret.of_principal(&self.principal));
-        encode(&mut bytes, token, terms);
+        append(&mut bytes);
         let (header, rest) = bytes.split_at_mut(HEADER_BYTES);
         let (mac, body) = rest.split_at_mut(MAC_BYTES);
         mac.copy_from_slice(&secret.mac(header, body));
         secret.apply_key_stream(mac, body);
-        bytes
+        Some(bytes)
+    }
+
+    /// The contents of a token from [`Seal::close_as`]; `None` unless it is intact and belongs to this principal.
+    pub(crate) fn open_as(&self, format: u8, bytes: &[u8]) -> Option<Vec<u8>> {
+        let mut body = self.decrypt(bytes).ok().filter(|_| bytes[0] == format)?;
+        Some(body.split_off(8))
     }
 
     /// Reads a token at the time `now_ms`. The caller of this function checks the rights in its terms.

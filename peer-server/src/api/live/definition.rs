@@ -1,0 +1,270 @@
+//! What a subscription evaluates, and the keys under which its result is shared and resumed.
+
+use std::sync::{Arc, OnceLock};
+
+use annals_edn::{Code, Edn, Error, read_one};
+use annals_live::{Subject, ViewKey};
+use annals_peer::Database;
+use annals_peer::db::{Actor, Db, View};
+use annals_peer::query::{self, Pattern};
+use annals_transport::Caller;
+use annals_transport::auth::RowPolicy;
+use annals_wire::db::incarnation_to_wire;
+use annals_wire::error_location::in_field;
+use annals_wire::v1::read_level::Level;
+use annals_wire::v1::subscription::Subject as Asked;
+use annals_wire::{Message, v1};
+
+use crate::Result;
+use crate::api::Api;
+use crate::api::read::QUERY_BYTES;
+use crate::api::read::cursor::places::Texts;
+use crate::api::read::cursor::query::{Template, entities};
+use crate::api::read::plans::Plans;
+use crate::api::read::policy::actor_of;
+use crate::api::read::request::{Resolver, deadline};
+
+/// The memory of a definition for each byte of its request, which is parsed into forms.
+const BYTES_PER_REQUEST_BYTE: usize = 8;
+
+/// How the subscriptions of one stream see the database: its policy, view and filters.
+pub(super) struct Lens {
+    plans: Arc<Plans>,
+    /// The name and the incarnation.
+    database: v1::DatabaseValue,
+    policy: Option<Restriction>,
+    view: View,
+    filters: Vec<Edn>,
+    /// The basis that satisfies the read level.
+    pub(super) basis: u64,
+    /// A hash of the incarnation, the view and the filters.
+    visible: blake3::Hash,
+    /// A hash of what else can make the results of two callers differ.
+    rights: blake3::Hash,
+}
+
+struct Restriction {
+    policy: Arc<RowPolicy>,
+    actor: Actor,
+    /// Whether callers with the same arguments to the predicates share their results.
+    is_shared: bool,
+}
+
+/// One subject under one lens.
+pub(super) struct Definition {
+    lens: Arc<Lens>,
+    kind: Kind,
+    /// Set when the query is first prepared.
+    header: OnceLock<Option<Box<v1::ResultHeader>>>,
+    pub(super) key: ViewKey,
+    /// Identifies the subject, whoever asks for it.
+    pub(super) request: [u8; 16],
+    request_bytes: usize,
+}
+
+enum Kind {
+    Query(Template),
+    Scope(Template, Option<Arc<Pattern>>),
+    Pull(Texts, Arc<Pattern>, Vec<Edn>),
+}
+
+impl Lens {
+    /// Resolves the database of a stream.
+    ///
+    /// # Errors
+    /// As [`Resolver::database`]; `INVALID_ARGUMENT` for a value that cannot change.
+    pub(super) async fn open(
+        api: &Api,
+        caller: &Caller,
+        wanted: &v1::DatabaseValue,
+    ) -> Result<(Arc<Database>, Arc<Lens>)> {
+        let is_exact = matches!(wanted.read_level, Some(v1::ReadLevel { level: Some(Level::ExactlyT(_)) }));
+        if is_exact || !wanted.with.is_empty() || !wanted.speculated.is_empty() {
+            let message = "a subscription cannot read at an exact t or with speculative transactions";
+            let error = Error::new(Code::InvalidArgument, message).hint("use a query, or a current database");
+            return Err(in_field(error, "database", None));
+        }
+        let db = Resolver::for_caller(api, caller, deadline(0), None).database(Some(wanted)).await?;
+        let database = api.peer.database(&wanted.name)?;
+        if database.incarnation != db.incarnation() {
+            return Err(Error::new(Code::NotReady, format!("database '{}' is being recreated", wanted.name)));
+        }
+        let filters: Vec<Edn> = wanted.filters.iter().map(|text| read_one(text)).collect::<Result<_>>()?;
+        let visible = format!("{:?} {:?} {:?}", db.incarnation().to_bytes(), db.view(), wanted.filters);
+        // A limit that an evaluation exceeds is part of its result, and so is how much the error reveals.
+        let (quota, principal) = (api.workers.scheduler().quota(caller), caller.principal());
+        let mut rights = format!("{} {} {}", quota.memory, quota.timeout_ms, principal.has_policy());
+        let policy = caller.policy(&wanted.name).and_then(|policy| {
+            let (read, actor) = (policy.read.as_deref()?, actor_of(principal));
+            let arguments = api.plans.policies.arguments(&database.db(), read, &actor);
+            let claims = actor.claims.iter().map(|(name, value)| (Edn::string(name.as_str()), value.clone()));
+            let whole_actor =
+                || Edn::map(vec![(Edn::string(actor.principal.clone()), Edn::map(claims.collect()))]);
+            let is_shared = arguments.is_some();
+            rights += &Edn::vector(vec![Edn::vector(read.to_vec()), arguments.unwrap_or_else(whole_actor)])
+                .to_string();
+            Some(Restriction { policy, actor, is_shared })
+        });
+        let (name, incarnation) = (wanted.name.clone(), incarnation_to_wire(db.incarnation()));
+        let lens = Lens {
+            plans: api.plans.clone(),
+            database: v1::DatabaseValue { name, incarnation, ..Default::default() },
+            policy,
+            view: db.view(),
+            filters,
+            basis: db.basis().0,
+            visible: blake3::hash(visible.as_bytes()),
+            rights: blake3::hash(rights.as_bytes()),
+        };
+        Ok((database, Arc::new(lens)))
+    }
+
+    /// Parses a subscription.
+    ///
+    /// # Errors
+    /// An error in its text or its inputs, with the position.
+    pub(super) async fn define(
+        self: &Arc<Self>,
+        api: &Api,
+        resolver: &mut Resolver<'_>,
+        asked: Option<Asked>,
+    ) -> Result<Definition> {
+        let encoded = v1::Subscription { subject: asked.clone(), ..Default::default() }.encode_to_vec();
+        if encoded.len() > QUERY_BYTES {
+            let message =
+                format!("the subscription has {} bytes; the maximum is {QUERY_BYTES}", encoded.len());
+            return Err(Error::new(Code::MessageTooLarge, message).with("limit", QUERY_BYTES));
+        }
+        let database = Some(self.database.clone());
+        let request = |query, inputs| v1::QueryRequest {
+            database: database.clone(),
+            query,
+            inputs,
+            ..Default::default()
+        };
+        let kind = match asked.ok_or_else(no_subject)? {
+            Asked::Query(v1::LiveQuery { query, inputs }) => {
+                Kind::Query(Template::of(api, resolver, &request(query, inputs)).await?)
+            }
+            Asked::Scope(v1::LiveScope { query, inputs, pattern }) => {
+                let template = Template::of(api, resolver, &request(query, inputs)).await?;
+                Kind::Scope(template, (!pattern.is_empty()).then(|| parse_pattern(&pattern)).transpose()?)
+            }
+            Asked::Pull(v1::LivePull { pattern, entities: given }) => {
+                let (db, parsed) = (resolver.database(database.as_ref()).await?, parse_pattern(&pattern)?);
+                let (entities, texts) = entities(&db, Texts::new("pattern", &pattern), &[], &given)?;
+                Kind::Pull(texts, parsed, entities)
+            }
+        };
+        let request = blake3::keyed_hash(self.visible.as_bytes(), &encoded);
+        Ok(Definition {
+            lens: self.clone(),
+            kind,
+            header: OnceLock::new(),
+            key: blake3::keyed_hash(self.rights.as_bytes(), request.as_bytes()).into(),
+            request: *request.as_bytes().first_chunk().expect("a hash has 32 bytes"),
+            request_bytes: encoded.len(),
+        })
+    }
+
+    /// What the stream sees of the committed value `db`, which is also the value that the policy reads.
+    fn apply(&self, db: &Db) -> Result<Db> {
+        let mut seen = match &self.policy {
+            Some(restriction) => restriction.apply(&self.plans, db)?,
+            None => db.clone(),
+        };
+        let View { as_of, since, history } = self.view;
+        seen = as_of.into_iter().try_fold(seen, |db, t| db.known_at(t))?;
+        seen = since.into_iter().fold(seen, |db, t| db.since(t));
+        seen = if history { seen.history() } else { seen };
+        self.filters
+            .iter()
+            .try_fold(seen, |db, filter| query::filter(&db, filter).map_err(Error::without_span))
+    }
+}
+
+impl Restriction {
+    fn apply(&self, plans: &Plans, db: &Db) -> Result<Db> {
+        let read = self.policy.read.as_deref().unwrap_or_default();
+        let restricted = plans.policies.restrict(db, db, read, &self.actor)?;
+        // The actor is that of the first subscriber, so a predicate must not start to read more of it.
+        if self.is_shared && plans.policies.arguments(&db.present(), read, &self.actor).is_none() {
+            return Err(
+                Error::new(Code::AccessStale, "the row-level policy was redefined").hint("resume the stream")
+            );
+        }
+        Ok(restricted)
+    }
+}
+
+impl Definition {
+    /// The query or the pull pattern.
+    pub(super) fn text(&self) -> &str {
+        self.texts().main()
+    }
+
+    /// The shape and the columns, unless it is a scope or has never been prepared.
+    pub(super) fn header(&self) -> Option<v1::ResultHeader> {
+        self.header.get()?.as_deref().cloned()
+    }
+
+    /// Whether its query has ever been valid.
+    pub(super) fn was_prepared(&self) -> bool {
+        self.header.get().is_some()
+    }
+
+    /// Converts the span of an error of the engine to a position in the request.
+    pub(super) fn located(&self, error: Error) -> Error {
+        self.texts().told(error)
+    }
+
+    fn texts(&self) -> &Texts {
+        match &self.kind {
+            Kind::Query(template) | Kind::Scope(template, _) => template.texts(),
+            Kind::Pull(texts, ..) => texts,
+        }
+    }
+}
+
+impl annals_live::Definition for Definition {
+    fn bind(&self, db: &Db) -> Result<Subject> {
+        let db = self.lens.apply(db)?;
+        Ok(match &self.kind {
+            Kind::Query(template) => {
+                let (prepared, arguments) = template.bind(&db)?;
+                self.header.get_or_init(|| Some(Box::new(template.header(&prepared))));
+                Subject::Query(prepared, arguments)
+            }
+            Kind::Scope(template, pattern) => {
+                let (prepared, arguments) = template.bind(&db)?;
+                self.header.get_or_init(|| None);
+                Subject::Scope { prepared, arguments, db, pattern: pattern.clone() }
+            }
+            Kind::Pull(_, pattern, entities) => {
+                self.header.get_or_init(|| {
+                    let columns = vec![v1::ColumnInfo { name: "entity".to_owned(), r#type: String::new() }];
+                    let shape = v1::ResultShape::Collection.into();
+                    Some(Box::new(v1::ResultHeader { shape, columns, ..Default::default() }))
+                });
+                Subject::Pull(db, pattern.clone(), entities.clone())
+            }
+        })
+    }
+
+    fn bytes(&self) -> usize {
+        size_of::<Definition>() + self.request_bytes * BYTES_PER_REQUEST_BYTE
+    }
+}
+
+fn parse_pattern(text: &str) -> Result<Arc<Pattern>> {
+    let pattern = read_one(text).and_then(|form| Pattern::parse(&form));
+    pattern.map(Arc::new).map_err(|error| Texts::new("pattern", text).told(error))
+}
+
+fn no_subject() -> Error {
+    Error::new(
+        Code::InvalidArgument,
+        "the subscription is empty or of a kind that this server does not support",
+    )
+    .hint("set one of query, pull or scope")
+}
