@@ -1,4 +1,3 @@
-"use client";
 /**
  * React hooks for live queries. Wrap the application in a {@link LiveProvider}, and call {@link useQuery}.
  * @module

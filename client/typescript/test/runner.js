@@ -57,8 +57,7 @@ function step(value, row) {
   if (datoms) return { t, datoms: encoded(datoms) };
   const rows = entities ? [...entities.values()].flat() : value.rows;
   const [all, added, removed] = [rows, value.added, value.removed].map((some) => encoded(some.map(row)));
-  const ids = (some) => some?.map((id) => ({ long: `${id}` }));
-  return { t, rows: all, added, removed, entered: ids(entered), left: ids(left) };
+  return { t, rows: all, added, removed, entered: encoded(entered), left: encoded(left) };
 }
 
 const SUBSCRIBERS = {

@@ -98,7 +98,7 @@ export class WebSocketCarrier implements Carrier {
       const hint = "split the transaction, or pass fewer inputs";
       return new AnnalsError("busy", "MESSAGE_TOO_LARGE", `a message was too large for ${this.url}`, { hint });
     }
-    const hint = "check that this is the URL of a web listener, and that its http.cors_origins has the origin of the page";
+    const hint = "check that this is the URL of a running web listener, and that any proxy passes WebSockets on";
     return unreachable(this.url, `the WebSocket closed with the code ${code}`, hint);
   }
 }

@@ -28,16 +28,17 @@ export const file_annals_v1_live: GenFile = /*@__PURE__*/
  */
 export type LiveRequest = Message<"annals.v1.LiveRequest"> & {
   /**
-   * WebSocket only: a JWT or an access key. Required in the first message, unless the server permits anonymous callers.
-   * Later, a fresh token of the same principal extends the stream. A gRPC call uses the `authorization` header instead,
-   * and ends when that credential expires.
+   * WebSocket only: a JWT or an access key. The first message of a socket authenticates it, and may have at most 64 KiB,
+   * so it usually has nothing else. Later, a fresh token of the same principal extends the stream. A gRPC call uses the
+   * `authorization` header instead, and ends when that credential expires.
    *
    * @generated from field: string token = 1;
    */
   token: string;
 
   /**
-   * Required in the first message, and invalid in any other.
+   * Required in the first message that has more than a token, and invalid in any other. The server responds with an
+   * update, even if there are no subscriptions.
    *
    * @generated from field: annals.v1.LiveOpen open = 2;
    */
@@ -242,8 +243,8 @@ export type LiveScope = Message<"annals.v1.LiveScope"> & {
   inputs: QueryInput[];
 
   /**
-   * An optional pull pattern as EDN. Every entity that it reaches through a nested pattern or a recursion is a member
-   * too. It does not select attributes.
+   * An optional pull pattern as EDN. Every entity that it would read (through a nested pattern, a recursion or a
+   * component) is a member too. It does not select attributes.
    *
    * @generated from field: string pattern = 3;
    */
@@ -315,7 +316,7 @@ export type LiveResponse = Message<"annals.v1.LiveResponse"> & {
 
   /**
    * Set in the last response of an update. An idle stream gets an update without changes every 10 seconds, so a client
-   * can treat 30 seconds of silence as a broken connection.
+   * can treat 30 seconds of silence as a broken connection. During a long update, the server sends empty responses.
    *
    * @generated from field: annals.v1.LiveAdvance advance = 3;
    */
@@ -392,7 +393,7 @@ export type LiveChange = Message<"annals.v1.LiveChange"> & {
   reset: boolean;
 
   /**
-   * The shape and the columns of a query or a pull. Set with `reset`, and valid until the next one.
+   * The shape and the columns of a query or a pull, without column types. Set with `reset`.
    *
    * @generated from field: annals.v1.ResultHeader header = 3;
    */
