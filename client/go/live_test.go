@@ -2,6 +2,7 @@ package annals_test
 
 import (
 	"context"
+	"strings"
 	"sync"
 	"testing"
 
@@ -91,6 +92,7 @@ func invalidArgumentsDoNotEndTheSession(t *testing.T, db *annals.Database) {
 	fails(t, errorOf(session.Subscribe("\xff").Next(ctx)), annals.InvalidArgument)
 	fails(t, errorOf(session.SubscribeScope(numbers, "", func() {}).Next(ctx)), annals.InvalidArgument)
 	fails(t, errorOf(session.Transact(ctx, annals.EDN("\xff"))), annals.InvalidArgument)
+	fails(t, errorOf(session.Transact(ctx, annals.Entity{"db/doc": strings.Repeat("x", 17<<20)})), annals.MessageTooLarge)
 	equal(t, must(session.Transact(ctx)).T, int64(3))
 	fails(t, errorOf(db.Live(ctx, annals.MinInterval(-1)).Subscribe(numbers).Next(ctx)), annals.InvalidArgument)
 }

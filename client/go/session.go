@@ -15,7 +15,9 @@ const (
 	maxLiveInFlight = 256
 	// All transactions in flight must fit into the first request of the next stream.
 	maxLiveInFlightBytes = 8 << 20
-	maxInterval          = time.Hour
+	// A request over 16 MiB would end the stream, and with it the session.
+	maxLiveTransactionBytes = 15 << 20
+	maxInterval             = time.Hour
 )
 
 // A Session is one stream that carries subscriptions and transactions, and reconnects automatically. It is safe for
@@ -137,6 +139,10 @@ func (s *Session) enqueue(forms []any) (w *write, err error) {
 	}
 	if w.size, err = encodedSize(w.data); err != nil {
 		return nil, err
+	}
+	if w.size > maxLiveTransactionBytes {
+		return nil, newError(KindBusy, MessageTooLarge, "the transaction exceeds the maximum size of %d bytes", maxLiveTransactionBytes).
+			withHint("split it into smaller transactions")
 	}
 	if w.id, err = uuid.NewV7(); err != nil {
 		return nil, err

@@ -52,6 +52,13 @@ def test_the_rows_of_a_failing_query_raise_its_error(db):
         print(snapshot.rows)
 
 
+def test_an_oversized_transaction_does_not_end_the_session(db):
+    with db.live() as session:
+        with pytest.raises(annalsdb.Busy, match="MESSAGE_TOO_LARGE"):
+            session.transact([{"db/doc": "x" * (17 << 20)}])
+        assert session.transact([]).t == 3
+
+
 def test_a_timeout_leaves_the_subscription_open(db):
     with db.subscribe(NUMBERS) as subscription:
         subscription.next()

@@ -11,7 +11,7 @@ from typing import Any, Literal, NamedTuple, Protocol, TypeAlias
 from uuid import UUID
 
 from annalsdb import _calls, _encode, _results
-from annalsdb._errors import AnnalsError, Fault, Interrupted, Unavailable, from_status
+from annalsdb._errors import AnnalsError, Busy, Fault, Interrupted, Unavailable, from_status
 from annalsdb._proto import live_pb2 as pb
 from annalsdb._requests import ROW_FORMAT, Source, put_inputs
 from annalsdb._results import Report
@@ -23,6 +23,8 @@ ConnectionState: TypeAlias = Literal["connecting", "connected", "reconnecting", 
 MAX_IN_FLIGHT = 256
 # All transactions in flight must fit into the first request of the next stream.
 _MAX_IN_FLIGHT_BYTES = 8 << 20
+# A request over 16 MiB would end the stream, and with it the session.
+_MAX_TRANSACTION_BYTES = 15 << 20
 _MAX_INTERVAL_S = 3600
 
 
@@ -176,6 +178,9 @@ class Session(_calls.Call[None]):
     def transact(self, data: TxData, signal: Signal) -> Write:
         message = pb.LiveTransaction(tx_id=_calls.new_tx_id(), data=_encode.transaction(data))
         write = Write(message, signal, message.ByteSize())
+        if write.size > _MAX_TRANSACTION_BYTES:
+            text = f"the transaction exceeds the maximum size of {_MAX_TRANSACTION_BYTES} bytes"
+            raise Busy("MESSAGE_TOO_LARGE", text, "split it into smaller transactions")
         with self._lock:
             self._require_open()
             self._waiting.append(write)
