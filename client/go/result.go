@@ -33,6 +33,9 @@ type bucket struct{ datoms map[int64][]*row }
 
 var scopeHeader = &pb.ResultHeader{Columns: []*pb.ColumnInfo{{Name: "e"}, {Name: "a"}, {Name: "v"}}}
 
+// pullHeader replaces that of the server, so that the column fills a struct as a pull expression of a query does.
+var pullHeader = &pb.ResultHeader{Columns: []*pb.ColumnInfo{{Name: "(pull)"}}}
+
 // withSplices returns the result of a query or a pull after a change.
 func (r *result) withSplices(change *pb.LiveChange, d *decoder) *result {
 	next := &result{header: change.Header}

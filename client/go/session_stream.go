@@ -168,6 +168,9 @@ func (s *Session) stage(stream *liveStream, change *pb.LiveChange, d *decoder) {
 	}
 	base := cmp.Or(stream.staged[sub].result, sub.result, &result{})
 	s.mutex.Unlock()
+	if sub.message.GetPull() != nil {
+		change.Header = pullHeader
+	}
 	switch {
 	case len(change.Error) > 0:
 		stream.staged[sub] = stagedChange{result: &result{err: fromEncodedStatus(change.Error, sub.sources)}, ended: change.Ended}
