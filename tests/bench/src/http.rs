@@ -15,7 +15,7 @@ use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{Request, Version};
 use serde_json::json;
 
-use self::connection::HttpConnection;
+pub use self::connection::HttpConnection;
 use self::datomic::DatomicClient;
 use crate::measure::Figure;
 use crate::point_queries::{self, DATABASE, POINT, Target, point_key, runtime};
@@ -67,8 +67,8 @@ async fn points(report: &mut Report, target: &Target) -> Result<()> {
     for _ in 0..point_queries::ROUNDS {
         let mut grpc = target.connect_with(&bearer()?)?;
         let mut json = [
-            HttpConnection::open(target, Version::HTTP_11).await?,
-            HttpConnection::open(target, Version::HTTP_2).await?,
+            HttpConnection::open(&target.node, Version::HTTP_11).await?,
+            HttpConnection::open(&target.node, Version::HTTP_2).await?,
         ];
         let mut datomic = DatomicClient::connect(target).await?;
         let point = async |variant: usize, n: usize| {
@@ -87,7 +87,14 @@ async fn points(report: &mut Report, target: &Target) -> Result<()> {
         };
         rounds.push(point_queries::alternate(4, point).await?);
     }
-    point_queries::compare(report, SUITE, &["grpc", "json", "json-http2", "transit"], &rounds, |_| 0);
+    point_queries::compare(
+        report,
+        SUITE,
+        "point",
+        &["grpc", "json", "json-http2", "transit"],
+        &rounds,
+        |_| 0,
+    );
     Ok(())
 }
 
@@ -106,7 +113,7 @@ async fn load_rows(target: &Target) -> Result<()> {
 /// Neither client decodes the values: one adds up the row counts of chunks, and the other counts brackets.
 async fn streams(report: &mut Report, target: &Target) -> Result<()> {
     let mut grpc = target.connect_with(&bearer()?)?;
-    let mut json = HttpConnection::open(target, Version::HTTP_11).await?;
+    let mut json = HttpConnection::open(&target.node, Version::HTTP_11).await?;
     let (mut rates, mut first_bytes) = ([Vec::new(), Vec::new()], [Vec::new(), Vec::new()]);
     let mut peaks = Vec::new();
     for run in 0..=RUNS {

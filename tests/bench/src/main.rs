@@ -14,6 +14,8 @@ mod generate;
 mod group;
 mod http;
 mod import_memory;
+mod issuer;
+mod live;
 mod measure;
 mod node;
 mod opponents;
@@ -114,7 +116,7 @@ struct Run {
     #[arg(long, value_name = "N", default_value = "1000000")]
     largest: u64,
     /// An older `annals` binary; turns the rolling restart of the operation suite into an upgrade, and is the baseline
-    /// for tracing in the overload suite
+    /// for tracing in the overload suite, and for the part `unsubscribed` of the live suite
     #[arg(long, value_name = "PROGRAM")]
     before: Option<PathBuf>,
     /// Also run the queries with these storage layouts; comma-separated
@@ -125,11 +127,12 @@ struct Run {
     batch: u64,
     /// Also run baseline databases on the same data and queries, and print a table of ratios.
     /// The available ones are installed first: Datalevin (pip; includes Java), Datomic
-    /// (Maven and Java 17), DuckDB (pip), SQLite (Python's), etcd (Go)
+    /// (Maven and Java 17), DuckDB (pip), SQLite (Python's), etcd (Go), Zero (npm; Node.js 22 and
+    /// PostgreSQL)
     #[arg(long)]
     opponents: bool,
     /// The baselines to run; postgres needs its server installed [default: duckdb,postgres,kuzu with the application
-    /// suite, otherwise datalevin,datomic,duckdb,sqlite,etcd]
+    /// suite, zero for the live suite, otherwise datalevin,datomic,duckdb,sqlite,etcd]
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     systems: Vec<String>,
     /// Directory for the baselines, their data and the stored data sets [default: target/opponents]
@@ -137,6 +140,8 @@ struct Run {
     work: Option<PathBuf>,
     #[command(flatten)]
     workload: workload::Options,
+    #[command(flatten)]
+    live: live::Options,
 }
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
@@ -175,6 +180,8 @@ enum Suite {
     Credentials,
     /// point queries and a million rows as JSON and in Datomic's protocol, compared with gRPC
     Http,
+    /// the latency, throughput and memory of live queries, compared with Zero
+    Live,
     /// replicated writes to three transactors, compared with three etcd members
     Group,
     /// failover time, catch-up time of a new member, and the cost of 10,000 databases
@@ -230,6 +237,7 @@ fn run(run: &Run) -> Result<()> {
             Suite::Overload => overload::overload(&mut report, run.before.as_deref())?,
             Suite::Credentials => credentials::credentials(&mut report)?,
             Suite::Http => http::http(&mut report)?,
+            Suite::Live => live::live(&mut report, &run.live, opponents.as_ref(), run.before.as_deref())?,
             Suite::Group => {
                 group::group(&mut report, opponents.as_ref().and_then(Opponents::etcd).as_deref())?;
             }
@@ -248,13 +256,17 @@ fn run(run: &Run) -> Result<()> {
 }
 
 fn install_opponents(run: &Run, report: &mut Report, work: &Path, timing: Timing) -> Result<Opponents> {
-    let systems = match run.systems[..] {
+    let mut systems = match run.systems[..] {
+        [] if run.suites == [Suite::Live] => Vec::new(),
         [] if run.suites.contains(&Suite::Application) => {
             workload::baselines::SYSTEMS.map(String::from).to_vec()
         }
         [] => opponents::SYSTEMS.map(String::from).to_vec(),
         _ => run.systems.clone(),
     };
+    if run.systems.is_empty() && run.suites.contains(&Suite::Live) {
+        systems.push(opponents::ZERO.into());
+    }
     opponents::check(&systems)?;
     // Only Datomic reads the exported business data, which is large.
     let needs_business =

@@ -19,6 +19,8 @@ use crate::suites;
 pub const SYSTEMS: [&str; 5] = ["datalevin", "datomic", "duckdb", "sqlite", ETCD];
 /// Has no suite of its own: the suite group writes to it in turns with ours.
 const ETCD: &str = "etcd";
+/// Takes part only in the live suite.
+pub const ZERO: &str = "zero";
 /// The suites that they have.
 pub const SUITES: [&str; 8] =
     ["people20k", "rules", "debian", "mbrainz", "analytics", "reads", "writes", "storage"];
@@ -44,7 +46,10 @@ impl Opponents {
         largest: u64,
     ) -> Result<Opponents> {
         let work = work.to_path_buf();
-        suites::export(&work.join("data"), largest)?;
+        std::fs::create_dir_all(&work)?;
+        if systems != [ZERO] {
+            suites::export(&work.join("data"), largest)?;
+        }
         let mut opponents = Opponents { work, systems: Vec::new(), timing };
         for system in systems {
             let log = opponents.log(system)?;
@@ -67,25 +72,42 @@ impl Opponents {
             return Ok(());
         }
         for system in self.systems.iter().filter(|system| takes_part(system, suite)) {
-            let mut child = self
-                .script("run")
-                .args([system, suite])
-                .stdin(Stdio::null())
-                .stdout(Stdio::piped())
-                .stderr(self.log(system)?)
-                .spawn()
-                .with_context(|| format!("cannot run {system}"))?;
-            let output = child.stdout.take().context("the output is a pipe")?;
-            for line in BufReader::new(output).lines() {
-                let line = line?;
-                match line.strip_prefix("# ") {
-                    Some(note) => report.note(suite, &format!("{system}: {note}")),
-                    None => report.line(line_of(&line)?),
-                }
+            self.run_system(report, system, suite, &[suite])?;
+        }
+        Ok(())
+    }
+
+    /// Runs Zero's side of `suite` with `arguments`, if Zero is among the systems.
+    ///
+    /// # Errors
+    /// As [`Opponents::run`].
+    pub fn zero(&self, report: &mut Report, suite: &str, arguments: &[&str]) -> Result<()> {
+        match self.systems.iter().any(|system| system == ZERO) {
+            true => self.run_system(report, ZERO, suite, arguments),
+            false => Ok(()),
+        }
+    }
+
+    fn run_system(&self, report: &mut Report, system: &str, suite: &str, arguments: &[&str]) -> Result<()> {
+        let mut child = self
+            .script("run")
+            .arg(system)
+            .args(arguments)
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(self.log(system)?)
+            .spawn()
+            .with_context(|| format!("cannot run {system}"))?;
+        let output = child.stdout.take().context("the output is a pipe")?;
+        for line in BufReader::new(output).lines() {
+            let line = line?;
+            match line.strip_prefix("# ") {
+                Some(note) => report.note(suite, &format!("{system}: {note}")),
+                None => report.line(line_of(&line)?),
             }
-            if !child.wait()?.success() {
-                report.note(suite, &self.left_out(system, "failed"));
-            }
+        }
+        if !child.wait()?.success() {
+            report.note(suite, &self.left_out(system, "failed"));
         }
         Ok(())
     }
@@ -128,7 +150,7 @@ fn takes_part(system: &str, suite: &str) -> bool {
     match suite {
         "storage" => system == "datalevin",
         "analytics" => system == "datomic",
-        _ => system != ETCD && system != "kuzu",
+        _ => ![ETCD, ZERO, "kuzu"].contains(&system),
     }
 }
 
@@ -147,7 +169,7 @@ pub fn default_work_dir() -> Result<PathBuf> {
 /// # Errors
 /// An unknown name.
 pub fn check(systems: &[String]) -> Result<()> {
-    const KNOWN: [&str; 7] = ["datalevin", "datomic", "duckdb", "sqlite", "postgres", "kuzu", ETCD];
+    const KNOWN: [&str; 8] = ["datalevin", "datomic", "duckdb", "sqlite", "postgres", "kuzu", ETCD, ZERO];
     for system in systems {
         ensure!(KNOWN.contains(&system.as_str()), "{system} is not among {}", KNOWN.join(", "));
     }

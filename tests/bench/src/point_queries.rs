@@ -200,6 +200,7 @@ pub async fn alternate(
 pub fn compare(
     report: &mut Report,
     suite: &str,
+    row: &str,
     names: &[&str],
     rounds: &[Vec<Latency>],
     baseline: fn(usize) -> usize,
@@ -208,7 +209,7 @@ pub fn compare(
     for (statistic, of) in [("p50", p50), ("mean", |latency| latency.mean)] {
         for (at, name) in names.iter().enumerate() {
             let figure = Figure::of(rounds.iter().map(|round| of(round[at])).collect());
-            report.figure(suite, &format!("point-{statistic}-{name}"), figure, "us");
+            report.figure(suite, &format!("{row}-{statistic}-{name}"), figure, "us");
         }
         for (at, name) in names.iter().enumerate().skip(1) {
             let added = |round: &Vec<Latency>| 100.0 * (of(round[at]) / of(round[baseline(at)]) - 1.0);
@@ -216,7 +217,7 @@ pub fn compare(
             let base = names[baseline(at)];
             report.note(
                 suite,
-                &format!("{statistic}, {name} over {base}: {mean:+.1}%, standard error {error:.1}%"),
+                &format!("{row} {statistic}, {name} over {base}: {mean:+.1}%, standard error {error:.1}%"),
             );
         }
     }

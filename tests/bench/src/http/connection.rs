@@ -16,7 +16,7 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::point_queries::Target;
+use crate::node::Node;
 
 /// The host that requests name.
 pub const LOOPBACK: &str = "127.0.0.1";
@@ -29,8 +29,8 @@ pub enum HttpConnection {
 
 impl HttpConnection {
     /// Connects to the main port of the first peer server.
-    pub async fn open(target: &Target, version: Version) -> Result<HttpConnection> {
-        let Profile { endpoints, ca, .. } = Profile::load(&target.node.profile())?;
+    pub async fn open(node: &Node, version: Version) -> Result<HttpConnection> {
+        let Profile { endpoints, ca, .. } = Profile::load(&node.profile())?;
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(ca)?)?;
         let provider = Arc::new(rustls::crypto::ring::default_provider());

@@ -35,7 +35,7 @@ pub struct Received {
 impl DatomicClient {
     /// Resolves the database and its basis.
     pub async fn connect(target: &Target) -> Result<DatomicClient> {
-        let connection = HttpConnection::open(target, Version::HTTP_11).await?;
+        let connection = HttpConnection::open(&target.node, Version::HTTP_11).await?;
         let mut client =
             DatomicClient { connection, database: vec![entry("db-name", Edn::string(DATABASE))] };
         let resolved = client.call("datomic.catalog/resolve-db", Vec::new()).await?;

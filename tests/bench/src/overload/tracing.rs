@@ -33,7 +33,7 @@ pub async fn measure(report: &mut Report, before: Option<&Path>) -> Result<()> {
     }
     ensure!(received.load(Relaxed) > 0, "the collector received no spans");
     let names: Vec<&str> = variants.iter().map(|(name, ..)| *name).collect();
-    compare(report, SUITE, &names, &rounds, |at| at - 1);
+    compare(report, SUITE, "point", &names, &rounds, |at| at - 1);
     Ok(())
 }
 
