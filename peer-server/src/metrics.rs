@@ -16,6 +16,7 @@ pub(crate) fn add(metrics: &Metrics, api: Arc<Api>) {
         report.record(&metric::BUILD_INFO, &[env!("CARGO_PKG_VERSION"), "peer-server"], 1);
         record_databases(report, &api);
         record_results(report, &api);
+        record_live(report, &api);
         record_storage(report, &traffic::segments(), &traffic::requests());
         record_caches(report, &traffic::events(), &cache::sizes(), traffic::seconds(), traffic::retries());
         for (tier, count) in traffic::evictions() {
@@ -55,4 +56,20 @@ fn record_results(report: &mut Report, api: &Api) {
     report.record(&metric::CURSORS, &[], parked.count());
     report.record(&metric::RESUMED, &["kept"], parked.taken.get());
     report.record(&metric::RESUMED, &["anew"], done.resumed.get());
+}
+
+fn record_live(report: &mut Report, api: &Api) {
+    let (stats, tally) = (api.live.stats(), api.live.tally());
+    report.record(&metric::LIVE_STREAMS, &[], stats.streams);
+    report.record(&metric::LIVE_SUBSCRIPTIONS, &[], stats.subscriptions);
+    report.record(&metric::LIVE_VIEWS, &[], stats.views);
+    report.record(&metric::LIVE_MEMORY, &[], stats.memory_bytes);
+    report.record(&metric::LIVE_EVALUATIONS, &[], tally.evaluations.get());
+    report.record_durations(&metric::LIVE_EVALUATION_SECONDS, &[], &tally.durations);
+    report.record(&metric::LIVE_UPDATES, &[], tally.updates.get());
+    report.record(&metric::LIVE_RESUMED, &["difference"], tally.resumed.get());
+    report.record(&metric::LIVE_RESUMED, &["reset"], tally.reset.get());
+    for (setting, count) in stats.rejected {
+        report.record(&metric::LIVE_REJECTED, &[setting], count);
+    }
 }

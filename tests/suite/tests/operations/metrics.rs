@@ -9,9 +9,13 @@ use std::time::{Duration, Instant};
 
 use annals_transport::telemetry::metrics::definitions::all;
 use annals_wire::v1;
+use annals_wire::v1::live_service_client::LiveServiceClient;
 use annals_wire::v1::next_request::Request as Asked;
 use annals_wire::v1::query_service_client::QueryServiceClient;
+use tonic::Streaming;
+use tonic::codegen::tokio_stream;
 
+use crate::live_streams::opening;
 use crate::plant::{Cluster, PATIENCE};
 
 const MEMBERS: usize = 3;
@@ -29,6 +33,7 @@ const QUIET: &[&str] = &[
     "annals_clients_cut_off_total",
     "annals_connection_buffer_bytes",
     "annals_index_jobs_failed_total",
+    "annals_live_rejected_total",
     "annals_peer_lag_transactions",
     "annals_queries_queued",
     "annals_queries_rejected_total",
@@ -98,10 +103,21 @@ async fn work(cluster: &Cluster) {
     next(first).await;
 }
 
+/// Opens a live stream with a resume token that cannot be used.
+async fn subscribe(cluster: &Cluster) -> Streaming<v1::LiveResponse> {
+    let query = v1::LiveQuery { query: "[:find ?doc :where [_ :db/doc ?doc]]".into(), inputs: Vec::new() };
+    let subject = Some(v1::subscription::Subject::Query(query));
+    let subscribe = vec![v1::Subscription { id: 1, subject, resume_token: "damaged".into() }];
+    let requests = tokio_stream::iter([v1::LiveRequest { subscribe, ..opening("shop") }]);
+    let mut live = LiveServiceClient::new(cluster.channel(&cluster.admin, &cluster.endpoints().0));
+    live.live(requests).await.expect("a stream").into_inner()
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_metric_moves() {
     let cluster = Cluster::start("metrics", MEMBERS).await;
     work(&cluster).await;
+    let _live = subscribe(&cluster).await;
     let defined: BTreeSet<&str> = all().map(|metric| metric.name).collect();
     assert!(QUIET.iter().all(|name| defined.contains(name)), "{QUIET:?}");
     let until = Instant::now() + PATIENCE;

@@ -173,5 +173,17 @@ metrics! {
         CURSORS = Gauge "annals_cursors_kept" [] "Cached cursors waiting for their client to request the next page";
         RESUMED = Counter "annals_cursors_resumed_total" ["from"]
             "Requests resumed from a token, by whether the cursor was cached here (kept) or the query was run again (anew)";
+        LIVE_STREAMS = Gauge "annals_live_streams" [] "Open live streams, over gRPC and WebSockets";
+        LIVE_SUBSCRIPTIONS = Gauge "annals_live_subscriptions" [] "Subscriptions of all live streams";
+        LIVE_VIEWS = Gauge "annals_live_views" []
+            "Distinct results that are kept up to date. Equal subscriptions share one";
+        LIVE_MEMORY = Gauge "annals_live_memory_bytes" [] "Size of the results and read sets of all subscriptions";
+        LIVE_EVALUATIONS = Counter "annals_live_evaluations_total" [] "Evaluations of subscriptions, whole or in part";
+        LIVE_EVALUATION_SECONDS = Durations "annals_live_evaluation_seconds" [] "Duration of these evaluations";
+        LIVE_UPDATES = Counter "annals_live_updates_total" [] "Updates with a change or the outcome of a transaction";
+        LIVE_RESUMED = Counter "annals_live_resumed_total" ["outcome"]
+            "Subscriptions with a resume token, by whether they got only what has changed (difference) or the whole result (reset)";
+        LIVE_REJECTED = Counter "annals_live_rejected_total" ["setting"]
+            "Subscriptions that exceeded a limit, by its configuration key";
     }
 }
