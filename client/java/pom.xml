@@ -32,6 +32,9 @@
       <groupId>org.tomlj</groupId><artifactId>tomlj</artifactId><version>1.1.1</version>
     </dependency>
     <dependency>
+      <groupId>org.pcollections</groupId><artifactId>pcollections</artifactId><version>5.0.0</version>
+    </dependency>
+    <dependency>
       <groupId>io.opentelemetry</groupId><artifactId>opentelemetry-api</artifactId><version>1.40.0</version>
     </dependency>
   </dependencies>

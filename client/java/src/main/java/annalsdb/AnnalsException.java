@@ -16,6 +16,18 @@ public abstract sealed class AnnalsException extends RuntimeException
         this.failure = failure;
     }
 
+    /** Returns the error itself, or an internal error caused by it. */
+    static AnnalsException of(Throwable thrown) {
+        if (thrown instanceof AnnalsException known) return known;
+        var failure = new Failure("fault", "INTERNAL", "the client library failed: " + thrown, null);
+        return (AnnalsException) failure.exception().initCause(thrown);
+    }
+
+    /** Returns what stays the same when another request has the same error. */
+    String summary() {
+        return failure.code() + ": " + failure.message();
+    }
+
     /** Returns the kind, such as {@code not-found}. */
     public String kind() {
         return failure.kind();

@@ -18,10 +18,17 @@ import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Consumer;
 import java.util.function.Predicate;
 
-/** One operation with all its attempts. It owns the retry policy. Only {@link #cancel} is thread-safe. */
+/**
+ * One operation with all its attempts. It owns the retry policy. Only {@link #send} and {@link #cancel} are
+ * thread-safe.
+ */
 final class Call<R extends Message> {
+    /** Three of the heartbeats of an idle live stream. */
+    static final Duration MAX_SILENCE = Duration.ofSeconds(30);
+
     private static final long MIN_BACKOFF_NANOS = TimeUnit.MILLISECONDS.toNanos(50);
     private static final long MAX_BACKOFF_NANOS = TimeUnit.SECONDS.toNanos(1);
     private static final Metadata.Key<String> AUTHORIZATION =
@@ -33,9 +40,10 @@ final class Call<R extends Message> {
     boolean maybeApplied;
     /** The text in the fields of the request, for marking the position of an error. */
     Map<String, String> sources = Map.of();
+    /** Receives the error of each attempt before the next one starts. */
+    Consumer<Failure> onRetry = failure -> {};
 
     private final Pool pool;
-    private final Duration timeout;
     private final String method;
     private final R prototype;
     private final Context context = Context.current();
@@ -44,6 +52,8 @@ final class Call<R extends Message> {
     private final Map<Integer, Long> notBefore = new HashMap<>();
     private final CountDownLatch cancelled = new CountDownLatch(1);
     private volatile Attempt attempt;
+    private Duration timeout;
+    private boolean endless;
 
     private record End(Status status, Metadata trailers) {}
 
@@ -85,7 +95,13 @@ final class Call<R extends Message> {
     /** Restores the interrupt of the current thread, and returns the error for it. */
     static AnnalsException interrupted() {
         Thread.currentThread().interrupt();
-        return new Failure("interrupted", "CANCELLED", "the thread was interrupted", null).exception();
+        return Failure.cancelled("the thread was interrupted").exception();
+    }
+
+    /** Makes the call retry without a deadline. An attempt fails if the server is silent for the given time. */
+    void retryEndlessly(Duration silence) {
+        endless = true;
+        timeout = silence;
     }
 
     /** Sends an idempotent request until it gets a response or a permanent error. */
@@ -94,7 +110,7 @@ final class Call<R extends Message> {
     }
 
     /** Sends a request on the current attempt, if there is one. */
-    void send(Message request, boolean last) {
+    synchronized void send(Message request, boolean last) {
         var current = attempt;
         if (current == null) return;
         current.call.sendMessage(request);
@@ -103,7 +119,7 @@ final class Call<R extends Message> {
 
     /** Returns the next wanted response. On each new attempt, {@code start} sends what is still unanswered. */
     R receive(MethodDescriptor.MethodType type, Runnable start, Predicate<R> wanted) {
-        long deadline = System.nanoTime() + TimeUnit.NANOSECONDS.convert(timeout);
+        long deadline = nextDeadline();
         try {
             for (int failures = 0; ; ) {
                 checkCancelled();
@@ -112,6 +128,7 @@ final class Call<R extends Message> {
                     start.run();
                     checkCancelled();
                 }
+                if (endless) deadline = nextDeadline();
                 var current = attempt;
                 Object event = current.events.poll(deadline - System.nanoTime(), TimeUnit.NANOSECONDS);
                 if (event == null) event = new End(Status.DEADLINE_EXCEEDED, new Metadata());
@@ -131,6 +148,10 @@ final class Call<R extends Message> {
         } finally {
             if (Thread.currentThread().isInterrupted() || cancelled.getCount() == 0) abandon();
         }
+    }
+
+    private long nextDeadline() {
+        return System.nanoTime() + TimeUnit.NANOSECONDS.convert(timeout);
     }
 
     private void open(MethodDescriptor.MethodType type, long deadline) {
@@ -155,10 +176,12 @@ final class Call<R extends Message> {
         abandon();
         var failure = Failure.of(end.status(), end.trailers(), sources);
         if (failure.details().containsKey("cancelled-by")) throw failure.exception(); // stopped with `annals cancel`
-        if (pool.accessKey != null && end.status().getCode() == Status.Code.UNAUTHENTICATED) {
+        boolean renewable = pool.accessKey != null || endless && responded;
+        if (renewable && end.status().getCode() == Status.Code.UNAUTHENTICATED) {
             if (!responded) throw failure.exception();
-            // The key expired or was revoked during a stream. The next attempt may have a new one.
+            // The credential expired or was revoked during a stream. The next attempt may have a new one.
             maybeApplied = true;
+            onRetry.accept(failure);
             return;
         }
         boolean interrupted = failure.kind().equals("interrupted");
@@ -166,12 +189,13 @@ final class Call<R extends Message> {
         maybeApplied |= sent && lost || responded && failure.code().equals("ACCESS_STALE");
         if (interrupted && !sent) failure = Failure.unreachable("timed out while connecting");
         // Another server may accept the certificate or have the requested t, but waiting does not help.
-        boolean oneRound = failure.code().equals("UNAUTHENTICATED")
-            || failure.code().equals("BASIS_NOT_REACHED") && end.status().getCode() == Status.Code.OUT_OF_RANGE;
+        boolean oneRound = failure.code().equals("UNAUTHENTICATED") || !endless
+            && failure.code().equals("BASIS_NOT_REACHED") && end.status().getCode() == Status.Code.OUT_OF_RANGE;
         if (!(lost || oneRound || failure.kind().equals("unavailable") || failure.code().equals("OVERLOADED"))) {
             throw failure.exception();
         }
         checkCancelled();
+        onRetry.accept(failure);
         pool.failed(at);
         long now = System.nanoTime(), delay = failure.requestedDelayNanos();
         notBefore.put(at, now + delay + ThreadLocalRandom.current().nextLong(delay / 2 + 1));
@@ -182,21 +206,20 @@ final class Call<R extends Message> {
             long limit = Math.min(MIN_BACKOFF_NANOS << Math.min(failures / pool.size() - 1, 10), MAX_BACKOFF_NANOS);
             pause = Math.max(pause, ThreadLocalRandom.current().nextLong(limit / 2, limit));
         }
-        cancelled.await(Math.min(pause, deadline - now), TimeUnit.NANOSECONDS);
+        cancelled.await(endless ? pause : Math.min(pause, deadline - now), TimeUnit.NANOSECONDS);
         // A shorter attempt could only hide this failure.
-        if (deadline - System.nanoTime() < MIN_BACKOFF_NANOS) throw failure.exception();
+        if (!endless && deadline - System.nanoTime() < MIN_BACKOFF_NANOS) throw failure.exception();
     }
 
     /** Throws if the call, its gRPC context or the client has ended. */
     void checkCancelled() {
         if (context.getDeadline() != null && context.getDeadline().isExpired()) throw Failure.timedOut().exception();
         if (cancelled.getCount() == 0 || context.isCancelled() || pool.isClosed()) {
-            String message = pool.isClosed() ? "the client is closed" : "the call was cancelled";
-            throw new Failure("interrupted", "CANCELLED", message, null).exception();
+            throw Failure.cancelled(pool.isClosed() ? "the client is closed" : "the call was cancelled").exception();
         }
     }
 
-    private void abandon() {
+    private synchronized void abandon() {
         if (attempt != null) attempt.call.cancel("abandoned by the client", null);
         attempt = null;
     }

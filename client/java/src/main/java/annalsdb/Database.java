@@ -7,10 +7,14 @@ import annalsdb.internal.EntityRequest;
 import annalsdb.internal.EntityResponse;
 import annalsdb.internal.ExplainRequest;
 import annalsdb.internal.ExplainResponse;
+import annalsdb.internal.FollowRequest;
+import annalsdb.internal.FollowResponse;
 import annalsdb.internal.IndexKind;
+import annalsdb.internal.LiveResponse;
 import annalsdb.internal.LogRequest;
 import annalsdb.internal.PullRequest;
 import annalsdb.internal.PullResponse;
+import annalsdb.internal.QueryInput;
 import annalsdb.internal.QueryRequest;
 import annalsdb.internal.ReadLevel;
 import annalsdb.internal.ReadRequest;
@@ -29,6 +33,7 @@ import com.google.protobuf.ByteString;
 import com.google.protobuf.Message;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -43,7 +48,7 @@ import java.util.function.Consumer;
 public final class Database {
     /** The time limit is the longest that a server runs one stream. A longer result continues on another. */
     private static final StreamOptions OPTIONS = StreamOptions.newBuilder()
-        .setTimeoutMs(3_600_000).setRowFormat(3).setAnswerBytes(Pool.MAX_MESSAGE_BYTES).build();
+        .setTimeoutMs(3_600_000).setRowFormat(Decoder.ROW_FORMAT).setAnswerBytes(Pool.MAX_MESSAGE_BYTES).build();
 
     private final Client client;
     private final DatabaseValue view;
@@ -220,6 +225,48 @@ public final class Database {
         return log(LogRequest.newBuilder().setStart(point(start)).setEnd(point(end)));
     }
 
+    /** Opens a live session that receives changes as soon as possible. It connects in the background. */
+    public LiveSession live() {
+        return live(Duration.ZERO);
+    }
+
+    /** Opens a live session whose updates are at least the interval apart, which is at most one hour. */
+    public LiveSession live(Duration minInterval) {
+        return live(minInterval, false);
+    }
+
+    /** Subscribes to a query in a session of its own, which closes with the subscription. */
+    public Subscription<Snapshot<Row>> subscribe(String query, Object... args) {
+        var session = live(Duration.ZERO, true);
+        try {
+            return session.subscribe(query, args);
+        } catch (RuntimeException e) {
+            session.close();
+            throw e;
+        }
+    }
+
+    /** Returns every transaction after the current basis, as it is committed. */
+    public Transactions follow() {
+        return follow(FollowRequest.newBuilder());
+    }
+
+    /** Returns every transaction after a t, and then the new ones as they are committed. */
+    public Transactions follow(long afterT) {
+        if (afterT < 0) throw Failure.invalid("afterT is " + afterT + ", but must be at least 0");
+        return follow(FollowRequest.newBuilder().setAfterT(afterT));
+    }
+
+    private LiveSession live(Duration minInterval, boolean exclusive) {
+        var call = call("LiveService/Live", LiveResponse.getDefaultInstance(), Map.of());
+        return new LiveSession(this, call, new LiveCore(this, minInterval, timeout, exclusive, call::cancel));
+    }
+
+    private Transactions follow(FollowRequest.Builder request) {
+        var call = call("LiveService/Follow", FollowResponse.getDefaultInstance(), Map.of());
+        return new Transactions(this, call, request.setDatabase(value()).setRowFormat(Decoder.ROW_FORMAT));
+    }
+
     Report committed(TransactResponse response) {
         observe(response.getReport().getIncarnation(), response.getReport().getT());
         return Decoder.report(response.getReport());
@@ -243,36 +290,54 @@ public final class Database {
     }
 
     private QueryRequest queryRequest(String query, Object[] args) {
-        var request = QueryRequest.newBuilder().setDatabase(value()).setQuery(Encoder.text(query)).setOptions(OPTIONS);
+        return QueryRequest.newBuilder().setDatabase(value()).setQuery(Encoder.text(query)).setOptions(OPTIONS)
+            .addAllInputs(inputs(args)).build();
+    }
+
+    static List<QueryInput> inputs(Object[] args) {
+        var inputs = new ArrayList<QueryInput>();
         for (Object arg : args) {
-            if (arg instanceof Database other) request.addInputsBuilder().setDatabase(other.value());
-            else if (arg instanceof Edn edn) request.addInputsBuilder().setEdn(Encoder.text(edn.text()));
-            else request.addInputsBuilder().setValue(Encoder.value(arg, 0));
+            var input = QueryInput.newBuilder();
+            if (arg instanceof Database other) input.setDatabase(other.value());
+            else if (arg instanceof Edn edn) input.setEdn(Encoder.text(edn.text()));
+            else input.setValue(Encoder.value(arg, 0));
+            inputs.add(input.build());
         }
-        return request.build();
+        return inputs;
     }
 
     private static Map<String, String> sources(QueryRequest request) {
-        var sources = new HashMap<>(Map.of("query", request.getQuery()));
-        for (int i = 0; i < request.getInputsCount(); i++) {
-            sources.put("inputs[" + i + "]", request.getInputs(i).getEdn());
-        }
+        return sources(request.getQuery(), request.getInputsList());
+    }
+
+    static Map<String, String> sources(String query, List<QueryInput> inputs) {
+        var sources = new HashMap<>(Map.of("query", query));
+        for (int i = 0; i < inputs.size(); i++) sources.put("inputs[" + i + "]", inputs.get(i).getEdn());
         return sources;
     }
 
-    private DatabaseValue value() {
+    /** Selects the view at a basis that includes what the client has written or read. */
+    DatabaseValue value() {
         var seen = client.observed(name());
         if (seen == null || view.getSpeculatedCount() > 0) return view;
         var level = ReadLevel.newBuilder().setAtLeastT(seen.t());
         return view.toBuilder().setSeenIncarnation(seen.incarnation()).setReadLevel(level).build();
     }
 
+    /** Selects the view in one incarnation, at a basis that includes a t and what the client has written or read. */
+    DatabaseValue resumed(ByteString incarnation, long t) {
+        var latest = value();
+        long seen = latest.getSeenIncarnation().equals(incarnation) ? latest.getReadLevel().getAtLeastT() : 0;
+        return view.toBuilder().setIncarnation(incarnation)
+            .setReadLevel(ReadLevel.newBuilder().setAtLeastT(Math.max(t, seen))).build();
+    }
+
     /** Records the basis of a read, unless nobody has committed it. */
-    private void observe(ByteString incarnation, long t) {
+    void observe(ByteString incarnation, long t) {
         if (view.getSpeculatedCount() == 0) client.observe(name(), incarnation, t);
     }
 
-    private void checkWritable() {
+    void checkWritable() {
         if (view.hasView() || view.getSpeculatedCount() > 0) {
             throw new Failure("incorrect", "INVALID_VIEW", "cannot commit to a past or speculative view",
                 "use the value that Client.database returns").exception();

@@ -3,6 +3,7 @@ package annalsdb;
 import annalsdb.internal.Chunk;
 import annalsdb.internal.Column;
 import annalsdb.internal.RecordColumn;
+import annalsdb.internal.ResultHeader;
 import annalsdb.internal.TextColumn;
 import annalsdb.internal.TextKind;
 import annalsdb.internal.TransactionReport;
@@ -29,10 +30,20 @@ import java.util.stream.Stream;
 
 /** Converts responses to Java values. */
 final class Decoder {
+    /** The latest row format that this class can read. */
+    static final int ROW_FORMAT = 3;
+
     private Decoder() {}
 
     static Object[][] chunk(Chunk chunk) {
         return chunk.getColumnsList().stream().map(Decoder::column).toArray(Object[][]::new);
+    }
+
+    /** Returns the names that {@link Rows#columns} describes. */
+    static List<String> names(ResultHeader header) {
+        if (header.getReturnKeys().getNamesCount() > 0) return List.copyOf(header.getReturnKeys().getNamesList());
+        return header.getColumnsList().stream().map(c -> c.getName().substring(c.getName().startsWith("?") ? 1 : 0))
+            .toList();
     }
 
     static Report report(TransactionReport report) {
@@ -48,8 +59,13 @@ final class Decoder {
 
     /** Returns a pulled map, which is empty if nothing was found. */
     static Map<Object, Object> entity(Value value) {
+        return pulled(value(value));
+    }
+
+    /** As {@link #entity}, for a value that is already decoded. */
+    static Map<Object, Object> pulled(Object value) {
         var entity = new LinkedHashMap<Object, Object>();
-        if (value(value) instanceof Map<?, ?> map) {
+        if (value instanceof Map<?, ?> map) {
             map.forEach((key, item) -> entity.put(key instanceof Keyword keyword ? keyword.name() : key, item));
         }
         return entity;

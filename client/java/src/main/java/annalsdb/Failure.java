@@ -12,6 +12,7 @@ import java.io.Serializable;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.Objects;
+import java.util.UUID;
 import java.util.concurrent.TimeUnit;
 import javax.net.ssl.SSLException;
 
@@ -34,6 +35,29 @@ record Failure(String kind, String code, String message, String hint, Map<String
 
     static Failure timedOut() {
         return new Failure("interrupted", "DEADLINE_EXCEEDED", "no response in time", null);
+    }
+
+    static Failure cancelled(String message) {
+        return new Failure("interrupted", "CANCELLED", message, null);
+    }
+
+    /** Returns the error of a transaction that may have been committed before the cause occurred. */
+    static Failure unknownOutcome(UUID id, AnnalsException cause) {
+        var details = new HashMap<>(Map.of("tx-id", id.toString()));
+        cause.requestId().ifPresent(request -> details.put("request_id", request));
+        return new Failure("unavailable", "UNKNOWN_OUTCOME",
+            "transaction " + id + " may have been committed: " + cause.code(),
+            "send it again under the same id", Map.copyOf(details), "");
+    }
+
+    /** Converts an encoded google.rpc.Status. */
+    static Failure of(ByteString encoded, Map<String, String> sources) {
+        try {
+            var error = StatusProto.toStatusRuntimeException(com.google.rpc.Status.parseFrom(encoded));
+            return of(error.getStatus(), error.getTrailers(), sources);
+        } catch (InvalidProtocolBufferException | IllegalArgumentException malformed) {
+            return new Failure("fault", "INTERNAL", "the server sent a malformed error: " + malformed, null);
+        }
     }
 
     /** Converts a status. The sources map the fields of the request to the text that they hold. */

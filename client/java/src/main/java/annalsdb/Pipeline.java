@@ -8,7 +8,6 @@ import io.grpc.MethodDescriptor;
 import io.opentelemetry.context.Context;
 import java.lang.reflect.UndeclaredThrowableException;
 import java.util.ArrayDeque;
-import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.UUID;
@@ -58,11 +57,7 @@ final class Pipeline {
     static AnnalsException outcome(AnnalsException e, Call<?> call, UUID id) {
         if (!call.maybeApplied || e instanceof IncorrectException || e instanceof ConflictException) return e;
         if (e.code().equals("POLICY_DENIED")) return e; // the writer evaluated it, so its id was not committed
-        var details = new HashMap<>(Map.of("tx-id", id.toString()));
-        e.requestId().ifPresent(request -> details.put("request_id", request));
-        return new Failure("unavailable", "UNKNOWN_OUTCOME",
-            "transaction " + id + " may have been committed: " + e.code(),
-            "send it again under the same id", Map.copyOf(details), "").exception();
+        return Failure.unknownOutcome(id, e).exception();
     }
 
     void run(Iterable<? extends List<?>> transactions) {

@@ -31,9 +31,7 @@ public final class Rows implements Iterable<Row>, AutoCloseable {
         this.call = call;
         this.request = request;
         fetch();
-        names = header.getReturnKeys().getNamesCount() > 0 ? List.copyOf(header.getReturnKeys().getNamesList())
-            : header.getColumnsList().stream().map(c -> c.getName().substring(c.getName().startsWith("?") ? 1 : 0))
-                .toList();
+        names = Decoder.names(header);
     }
 
     /**

@@ -1,5 +1,8 @@
 package annalsdb;
 
+import static annalsdb.Checks.equal;
+import static annalsdb.Checks.fails;
+
 import io.grpc.Metadata;
 import io.opentelemetry.api.trace.Span;
 import io.opentelemetry.api.trace.SpanContext;
@@ -88,19 +91,5 @@ final class ClientTest {
         equal(Call.traceHeaders().get(Metadata.Key.of("traceparent", Metadata.ASCII_STRING_MARSHALLER)),
             "00-" + trace + "-" + span + "-01");
         scope.close();
-    }
-
-    private static void equal(Object got, Object expected) {
-        if (!expected.equals(got)) throw new AssertionError("got " + got + ", expected " + expected);
-    }
-
-    private static void fails(String code, Runnable call) {
-        try {
-            call.run();
-        } catch (AnnalsException e) {
-            equal(e.code(), code);
-            return;
-        }
-        throw new AssertionError("expected " + code);
     }
 }

@@ -33,6 +33,7 @@ import java.util.stream.Stream;
 /** Executes the requests of the conformance suite in tests/clients/conformance. */
 final class Runner {
     private Client client;
+    private final LiveRunner live = new LiveRunner();
     private Iterator<Row> open;
     private long count;
     private long sum;
@@ -58,6 +59,7 @@ final class Runner {
         String name = (String) q.get("db"), query = (String) q.get("query");
         switch ((String) q.get("op")) {
             case "connect" -> {
+                live.close();
                 if (client != null) client.close();
                 var profile = q.get("profile") instanceof String file ? Profile.load(Path.of(file)) : Profile.find();
                 var timeout = Duration.ofMillis(number(q.get("timeout_ms")));
@@ -81,6 +83,9 @@ final class Runner {
                     sum += open.next().longValue(0);
                 }
                 return Map.of("count", count, "sum", Long.toString(sum));
+            }
+            case "live", "subscribe", "unsubscribe", "submit", "follow", "next" -> {
+                return live.execute(view(q), q);
             }
             case "list" -> {
                 return client.listDatabases();
@@ -156,11 +161,11 @@ final class Runner {
         return Boolean.TRUE.equals(q.get("history")) ? db.history() : db;
     }
 
-    private static long number(Object json) {
+    static long number(Object json) {
         return json == null ? 0 : ((Number) json).longValue();
     }
 
-    private static List<?> list(Object json) {
+    static List<?> list(Object json) {
         return json == null ? List.of() : value(json) instanceof List<?> list ? list : List.of(value(json));
     }
 
@@ -190,7 +195,7 @@ final class Runner {
         };
     }
 
-    private static Object json(Object value) {
+    static Object json(Object value) {
         if (value == null || value instanceof String || value instanceof Boolean) return value;
         if (value instanceof Collection<?> items) return items.stream().map(Runner::json).toList();
         if (value instanceof Map<?, ?> map) {
@@ -208,7 +213,7 @@ final class Runner {
         return Map.of(value.getClass().getSimpleName().toLowerCase(Locale.ROOT), value.toString());
     }
 
-    private static Object entity(Map<Object, Object> map) {
+    static Object entity(Map<Object, Object> map) {
         return map.isEmpty() ? null : json(map);
     }
 
