@@ -48,7 +48,8 @@ function socketUrl(given: string | URL): string {
   } catch {
     // Reported below.
   }
-  throw invalid(`"${given}" is not an HTTP or WebSocket URL`, "pass the URL of a web listener, such as http://127.0.0.1:7090");
+  const hint = "pass the URL of a web listener, such as http://127.0.0.1:7090";
+  throw invalid(`"${given}" is not an HTTP or WebSocket URL`, hint);
 }
 
 function invalid(message: string, hint: string): AnnalsError {

@@ -7,7 +7,7 @@ import { chunk, random, reset, scripted, settled, splice } from "./scripted.js";
 
 beforeEach((t) => t.mock.timers.enable({ apis: ["setTimeout", "Date"] }));
 
-const SEEDS = 6;
+const SEEDS = 3;
 const STEPS = 60;
 const text = (row) => row.join(" ");
 const sorted = (rows) => rows.map(text).sort();

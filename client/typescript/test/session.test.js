@@ -100,6 +100,7 @@ test("invalid arguments fail the call and not the session", async (t) => {
   assert.throws(() => session.subscribe("q", undefined), TypeError);
   assert.throws(() => session.subscribePull("[*]", [-1]), /fixed64|uint64/);
   await assert.rejects(session.transact({}), TypeError);
+  await assert.rejects(session.transact([{ bytes: new Uint8Array(16 << 20) }]), { code: "MESSAGE_TOO_LARGE" });
   assert.throws(() => scripted(t, { minIntervalMs: -1 }), RangeError);
   assert.equal(session.state, "idle");
 });

@@ -12,6 +12,8 @@ import { sameBytes } from "./basis.js";
 const WINDOW_TRANSACTIONS = 256;
 /** All transactions in flight are resent in one request, which must stay under the server's size limit. */
 const WINDOW_BYTES = 8 << 20;
+/** The server ends the whole stream after a larger request. */
+const REQUEST_BYTES = 16 << 20;
 
 interface Pending {
   txId: Uint8Array;
@@ -40,6 +42,10 @@ export class Outbox {
     const message = create(LiveRequestSchema, { transactions: [{ txId, data: encode.transaction(data) }] });
     const edn = data instanceof Edn ? data.text : undefined;
     const pending: Pending = { txId, request: toBinary(LiveRequestSchema, message), edn, resent: false };
+    if (pending.request.length > REQUEST_BYTES) {
+      const text = `the transaction has ${pending.request.length} bytes, and the maximum is ${REQUEST_BYTES}`;
+      throw new AnnalsError("busy", "MESSAGE_TOO_LARGE", text, { hint: "split the transaction" });
+    }
     this.#waiting.add(pending);
     return new Promise((resolve, reject) => {
       // One that is in flight keeps its place in the window, because the server still counts it.

@@ -44,14 +44,16 @@ const site = await servePage("dist");
 after(() => site.close());
 const browser = await chromium.launch({ executablePath: process.env.CHROMIUM });
 after(() => browser.close());
-const [ana, bob] = [await open(`${site.url}/?user=ana&url=${server.url}`), await open(`${site.url}/?user=bob&url=${server.url}`)];
+const [ana, bob] = await Promise.all(["ana", "bob"].map((user) => open(`${site.url}/?user=${user}&url=${server.url}`)));
 const firstTokenEnd = Date.now() + (TOKEN_SECONDS + LEEWAY_SECONDS) * 1000;
 
 /** Opens a page in a context of its own, and records its errors and the requests on each of its sockets. */
 async function open(url) {
   const page = Object.assign(await browser.newPage(), { sockets: [], problems: [] });
   page.on("pageerror", (error) => page.problems.push(error.message));
-  page.on("console", (line) => line.type() === "error" && !/WebSocket|ERR_INTERNET/.test(line.text()) && page.problems.push(line.text()));
+  page.on("console", (line) => {
+    if (line.type() === "error" && !/WebSocket|ERR_INTERNET/.test(line.text())) page.problems.push(line.text());
+  });
   page.on("websocket", (socket) => {
     const requests = [];
     page.sockets.push(requests);
