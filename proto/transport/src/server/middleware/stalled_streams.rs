@@ -100,9 +100,11 @@ impl Stream {
         if state.body.is_none() {
             return;
         }
-        let stalled = self.handed_over.load(Ordering::Relaxed)
-            && now.saturating_duration_since(state.last_frame) >= stall_timeout;
+        let is_handed_over = self.handed_over.load(Ordering::Relaxed);
+        let stalled = is_handed_over && now.saturating_duration_since(state.last_frame) >= stall_timeout;
         state.reason = Some(match state.lease.check() {
+            // A body that waits is polled again, and may then end normally.
+            Err(reason) if reason.code() == Code::Draining && !is_handed_over => return,
             Err(reason) => reason,
             Ok(()) if stalled => {
                 cutoffs.count(Reason::StreamStalled);
