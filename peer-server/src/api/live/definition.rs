@@ -252,7 +252,11 @@ impl annals_live::Definition for Definition {
     }
 
     fn bytes(&self) -> usize {
-        size_of::<Definition>() + self.request_bytes * BYTES_PER_REQUEST_BYTE
+        let prepared = match &self.kind {
+            Kind::Query(template) | Kind::Scope(template, _) => template.prepared_bytes,
+            Kind::Pull(..) => 0,
+        };
+        size_of::<Definition>() + self.request_bytes * BYTES_PER_REQUEST_BYTE + prepared
     }
 }
 

@@ -14,6 +14,9 @@ use crate::api::read::cursor::Page;
 use crate::api::read::cursor::places::Texts;
 use crate::api::read::request::{Options, Resolver};
 
+/// The memory of a prepared query and its plans, for each byte of its text.
+const PREPARED_BYTES_PER_BYTE: usize = 128;
+
 /// A query and its inputs. It holds no database value.
 pub(crate) struct Template {
     texts: Texts,
@@ -21,6 +24,8 @@ pub(crate) struct Template {
     resources: Option<Arc<Resources>>,
     /// `None` for `$`
     inputs: Box<[Option<Edn>]>,
+    /// The estimated memory of the prepared query, if no other template had kept it alive.
+    pub(crate) prepared_bytes: usize,
 }
 
 impl Template {
@@ -45,7 +50,10 @@ impl Template {
             )
             .hint("subscribe to each database separately, or pass the other data as a relation"));
         }
-        Ok(Template { texts, plans, resources, inputs })
+        // The other reference is that of the cache.
+        let is_first = Arc::strong_count(&plans) <= 2;
+        let prepared_bytes = if is_first { request.query.len() * PREPARED_BYTES_PER_BYTE } else { 0 };
+        Ok(Template { texts, plans, resources, inputs, prepared_bytes })
     }
 
     pub(crate) fn texts(&self) -> &Texts {
