@@ -12,11 +12,13 @@ use std::time::Duration;
 
 use annals_edn::{Code, Error, Kind};
 use annals_peer::Database;
+use annals_peer::db::{EntityId, T};
 use annals_transport::Caller;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1::live_outcome::Outcome;
 use annals_wire::v1::transact_stream_request::Request;
 use annals_wire::{Message, encode_error, v1};
+use bytes::Bytes;
 use futures_util::StreamExt;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -176,32 +178,55 @@ impl Writes {
     }
 
     /// Makes `error` the final outcome of the first transaction, unless another copy of it has been committed.
-    async fn reject_first(&self, api: &Api, caller: &Caller, mut error: Error) -> Result<()> {
+    async fn reject_first(&self, api: &Api, caller: &Caller, error: Error) -> Result<()> {
         if !is_rejection(&error) {
             return Err(retryable(error));
         }
         let resent = self.state().queue.front().filter(|first| first.resent).map(|first| first.tx_id.clone());
-        if let Some(tx_id) = resent {
-            let v1::TransactStreamStart { database, incarnation, .. } = self.start.clone();
-            let empty = v1::TransactRequest {
-                database,
-                incarnation,
-                tx_id,
-                tx_data: "[]".into(),
-                ..Default::default()
-            };
-            let is_reused = |error: &Error| error.code() == Code::TransactionIdReused;
-            match api.transact(&caller.as_writer()?, empty).await {
-                Ok(_) if is_reused(&error) => error = abandoned(),
-                Ok(_) => {}
-                Err(taken) if is_reused(&taken) && is_reused(&error) => {}
-                // A delayed copy was committed in the meantime. Sending it again returns its report.
-                Err(taken) if is_reused(&taken) => return Ok(()),
-                Err(other) => return Err(retryable(other)),
-            }
-        }
-        self.resolve(Outcome::Rejected(encode_error(&error)));
+        let outcome = match resent {
+            Some(tx_id) => self.abandon(api, caller, tx_id, error).await.map_err(retryable)?,
+            None => Some(rejected(&error)),
+        };
+        outcome.into_iter().for_each(|outcome| self.resolve(outcome));
         Ok(())
+    }
+
+    /// Uses up the id of a transaction that was rejected with `error`, and returns its outcome. `None` if a delayed
+    /// copy was committed first, in which case sending it again returns its report.
+    async fn abandon(
+        &self,
+        api: &Api,
+        caller: &Caller,
+        tx_id: Bytes,
+        error: Error,
+    ) -> Result<Option<Outcome>> {
+        let v1::TransactStreamStart { database, incarnation, .. } = self.start.clone();
+        let status = v1::TxStatusRequest {
+            database: database.clone(),
+            incarnation: incarnation.clone(),
+            tx_id: tx_id.clone(),
+        };
+        let empty =
+            v1::TransactRequest { database, incarnation, tx_id, tx_data: "[]".into(), ..Default::default() };
+        let is_reused = |error: &Error| error.code() == Code::TransactionIdReused;
+        Ok(match async { api.transact(&caller.as_writer()?, empty).await }.await {
+            Ok(_) if is_reused(&error) => Some(rejected(&abandoned())),
+            Ok(_) => Some(rejected(&error)),
+            Err(taken) if is_reused(&taken) => is_reused(&error).then(|| rejected(&error)),
+            Err(invalid) if invalid.code() == Code::TransactionIdInvalid => Some(rejected(&invalid)),
+            // The caller can no longer write, so a delayed copy cannot be committed either. An earlier one may have been.
+            Err(denied) if matches!(denied.code(), Code::RoleMissing | Code::PolicyDenied) => {
+                let v1::TxStatusResponse { t, incarnation } = api.tx_status(caller, status).await?;
+                let report = |t| v1::TransactionReport {
+                    incarnation,
+                    t,
+                    tx: EntityId::of_tx(T(t)).0,
+                    ..Default::default()
+                };
+                Some(t.map_or_else(|| rejected(&error), |t| Outcome::Committed(report(t))))
+            }
+            Err(other) => return Err(other),
+        })
     }
 
     fn resolve(&self, outcome: Outcome) {
@@ -216,6 +241,10 @@ impl Writes {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn rejected(error: &Error) -> Outcome {
+    Outcome::Rejected(encode_error(error))
 }
 
 /// The t of a committed transaction, and 0 for a rejected one.
