@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use annals_edn::{Code, Edn, Error, read_one};
 use annals_live::{Subject, ViewKey};
 use annals_peer::Database;
-use annals_peer::db::{Actor, Db, View};
+use annals_peer::db::{Actor, Db};
 use annals_peer::query::{self, Pattern};
 use annals_transport::Caller;
 use annals_transport::auth::RowPolicy;
@@ -22,7 +22,7 @@ use crate::api::read::cursor::places::Texts;
 use crate::api::read::cursor::query::{Template, entities};
 use crate::api::read::plans::Plans;
 use crate::api::read::policy::actor_of;
-use crate::api::read::request::{Resolver, deadline};
+use crate::api::read::request::{Resolver, deadline, point_of};
 
 /// The memory of a definition for each byte of its request, which is parsed into forms.
 const BYTES_PER_REQUEST_BYTE: usize = 8;
@@ -33,7 +33,8 @@ pub(super) struct Lens {
     /// The name and the incarnation.
     database: v1::DatabaseValue,
     policy: Option<Restriction>,
-    view: View,
+    /// Resolved at every basis, because later transactions can still precede an instant.
+    view: v1::View,
     filters: Vec<Edn>,
     /// The basis that satisfies the read level.
     pub(super) basis: u64,
@@ -90,7 +91,9 @@ impl Lens {
             return Err(Error::new(Code::NotReady, format!("database '{}' is being recreated", wanted.name)));
         }
         let filters: Vec<Edn> = wanted.filters.iter().map(|text| read_one(text)).collect::<Result<_>>()?;
-        let visible = format!("{:?} {:?} {:?}", db.incarnation().to_bytes(), db.view(), wanted.filters);
+        let view = wanted.view.unwrap_or_default();
+        let visible =
+            format!("{:?} {:?} {:?}", db.incarnation().to_bytes(), view.encode_to_vec(), wanted.filters);
         // A limit that an evaluation exceeds is part of its result, and so is how much the error reveals.
         let (quota, principal) = (api.workers.scheduler().quota(caller), caller.principal());
         let mut rights = format!("{} {} {}", quota.memory, quota.timeout_ms, principal.has_policy());
@@ -110,7 +113,7 @@ impl Lens {
             plans: api.plans.clone(),
             database: v1::DatabaseValue { name, incarnation, ..Default::default() },
             policy,
-            view: db.view(),
+            view,
             filters,
             basis: db.basis().0,
             visible: blake3::hash(visible.as_bytes()),
@@ -173,10 +176,13 @@ impl Lens {
             Some(restriction) => restriction.apply(&self.plans, db)?,
             None => db.clone(),
         };
-        let View { as_of, since, history } = self.view;
-        seen = as_of.into_iter().try_fold(seen, |db, t| db.known_at(t))?;
-        seen = since.into_iter().fold(seen, |db, t| db.since(t));
-        seen = if history { seen.history() } else { seen };
+        if let Some(point) = &self.view.as_of {
+            seen = seen.known_at(point_of(&seen, point)?)?;
+        }
+        if let Some(point) = &self.view.since {
+            seen = seen.since(point_of(&seen, point)?);
+        }
+        seen = if self.view.history { seen.history() } else { seen };
         self.filters
             .iter()
             .try_fold(seen, |db, filter| query::filter(&db, filter).map_err(Error::without_span))
