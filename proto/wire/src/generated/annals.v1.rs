@@ -7317,7 +7317,7 @@ pub struct LiveOutcome {
 pub mod live_outcome {
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Outcome {
-        /// The report, without datoms.
+        /// The report, without datoms. It has only the t if the caller has lost the right to write since the commit.
         #[prost(message, tag = "2")]
         Committed(super::TransactionReport),
         /// The encoded google.rpc.Status of a transaction that was not committed and never will be. Later transactions of

@@ -518,7 +518,7 @@ export type LiveOutcome = Message<"annals.v1.LiveOutcome"> & {
    */
   outcome: {
     /**
-     * The report, without datoms.
+     * The report, without datoms. It has only the t if the caller has lost the right to write since the commit.
      *
      * @generated from field: annals.v1.TransactionReport committed = 2;
      */
