@@ -186,7 +186,7 @@ async fn serve(
     let (open, first) = requests::first(&mut inputs, &caller).await?;
     let (wanted, opener) = (open.database.clone().unwrap_or_default(), caller.borrow().clone());
     let (database, lens) = Box::pin(Lens::open(api, &opener, &wanted)).await?;
-    let writes = Writes::new(&database);
+    let writes = Writes::new(database.clone());
     let (commands, received) = mpsc::channel(1);
     // Resent transactions must be known before the first update chooses its basis.
     requests::accept(first, &writes, &commands).await?;

@@ -7,12 +7,13 @@
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use annals_edn::{Code, Error, Kind};
 use annals_peer::Database;
-use annals_peer::db::{EntityId, T};
+use annals_peer::db::bootstrap::is_reserved;
+use annals_peer::db::{Datom, EntityId, T};
 use annals_transport::Caller;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1::live_outcome::Outcome;
@@ -26,6 +27,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use super::requests::invalid;
 use crate::Result;
 use crate::api::Api;
+use crate::api::read::request::BASIS_TIMEOUT;
 
 /// The maximum number of transactions whose outcome has not been sent.
 const MAX_PENDING: usize = 256;
@@ -38,6 +40,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The transactions of one stream whose outcome has not been sent.
 pub(super) struct Writes {
+    database: Arc<Database>,
     start: v1::TransactStreamStart,
     state: Mutex<State>,
     /// Notifies the forwarder of a new transaction.
@@ -51,20 +54,27 @@ struct State {
     /// The transactions without an outcome.
     queue: VecDeque<v1::LiveTransaction>,
     queue_bytes: usize,
-    outcomes: VecDeque<v1::LiveOutcome>,
+    /// Each with the least basis of an update that may include it.
+    outcomes: VecDeque<(u64, v1::LiveOutcome)>,
     /// The number of transactions that have ever had an outcome.
     resolved: u64,
 }
 
 impl Writes {
-    pub(super) fn new(database: &Database) -> Writes {
+    pub(super) fn new(database: Arc<Database>) -> Writes {
         let start = v1::TransactStreamStart {
             database: database.name.clone(),
             incarnation: incarnation_to_wire(database.incarnation),
             omit_datoms: true,
             answer_bytes: REPORT_BYTES,
         };
-        Writes { start, state: Mutex::default(), queued: Notify::new(), resolved: Default::default() }
+        Writes {
+            database,
+            start,
+            state: Mutex::default(),
+            queued: Notify::new(),
+            resolved: Default::default(),
+        }
     }
 
     /// Queues transactions.
@@ -94,8 +104,8 @@ impl Writes {
     /// Waits for an outcome that has not been sent, and returns the basis that an update needs in order to include it.
     pub(super) async fn next_basis(&self) -> u64 {
         loop {
-            if let Some(outcome) = self.state().outcomes.front() {
-                return t_of(outcome);
+            if let Some((t, _)) = self.state().outcomes.front() {
+                return *t;
             }
             self.resolved[0].notified().await;
         }
@@ -110,9 +120,9 @@ impl Writes {
         loop {
             {
                 let mut state = self.state();
-                let count = state.outcomes.iter().take_while(|outcome| t_of(outcome) <= basis).count();
+                let count = state.outcomes.iter().take_while(|(t, _)| *t <= basis).count();
                 if count < state.outcomes.len() || state.resolved >= sent {
-                    return state.outcomes.drain(..count).collect();
+                    return state.outcomes.drain(..count).map(|(_, outcome)| outcome).collect();
                 }
             }
             self.resolved[0].notified().await;
@@ -172,69 +182,76 @@ impl Writes {
                 return Ok(());
             }
             let report = commit.transpose()?.and_then(|commit| commit.committed?.report);
-            self.resolve(Outcome::Committed(report.ok_or_else(|| unknown("the writer closed the call"))?));
+            let report = report.ok_or_else(|| unknown("the writer closed the call"))?;
+            self.resolve(report.t, Outcome::Committed(report));
             in_flight -= 1;
         }
     }
 
     /// Makes `error` the final outcome of the first transaction, unless another copy of it has been committed.
+    ///
+    /// The writer does not remember rejections. An empty transaction therefore uses up the id before any successor is
+    /// forwarded, so that no copy can be committed later and out of order.
     async fn reject_first(&self, api: &Api, caller: &Caller, error: Error) -> Result<()> {
         if !is_rejection(&error) {
             return Err(retryable(error));
         }
-        let resent = self.state().queue.front().filter(|first| first.resent).map(|first| first.tx_id.clone());
-        let outcome = match resent {
-            Some(tx_id) => self.abandon(api, caller, tx_id, error).await.map_err(retryable)?,
-            None => Some(rejected(&error)),
+        let first = self.state().queue.front().map(|first| (first.tx_id.clone(), first.resent));
+        let Some((tx_id, is_resent)) = first else { return Ok(()) };
+        let v1::TransactStreamStart { database, incarnation, .. } = self.start.clone();
+        let empty = v1::TransactRequest {
+            database,
+            incarnation,
+            tx_id: tx_id.clone(),
+            tx_data: "[]".into(),
+            ..Default::default()
         };
-        outcome.into_iter().for_each(|outcome| self.resolve(outcome));
+        let is_reused = |error: &Error| error.code() == Code::TransactionIdReused;
+        match async { api.transact(&caller.as_writer()?, empty).await }.await {
+            // The update with the outcome also has the data that caused the rejection.
+            Ok(response) => {
+                let t = response.report.map_or(0, |report| report.t);
+                self.resolve(t, rejected(&if is_reused(&error) { abandoned() } else { error }));
+            }
+            // A delayed copy was committed first, and sending it again returns its report.
+            Err(taken) if is_reused(&taken) && !is_reused(&error) => {}
+            Err(other) if !is_rejection(&other) => return Err(retryable(other)),
+            // No copy can be committed from now on, for example because the caller has lost the right to write.
+            Err(other) if is_resent && !is_reused(&other) && other.code() != Code::TransactionIdInvalid => {
+                match self.earlier_commit(api, caller, tx_id).await.map_err(retryable)? {
+                    Some(report) => self.resolve(report.t, Outcome::Committed(report)),
+                    None => self.resolve(0, rejected(&error)),
+                }
+            }
+            Err(_) => self.resolve(0, rejected(&error)),
+        }
         Ok(())
     }
 
-    /// Uses up the id of a transaction that was rejected with `error`, and returns its outcome. `None` if a delayed
-    /// copy was committed first, in which case sending it again returns its report.
-    async fn abandon(
+    /// The commit of `tx_id`, unless there is none or it is the empty transaction that followed a rejection.
+    async fn earlier_commit(
         &self,
         api: &Api,
         caller: &Caller,
         tx_id: Bytes,
-        error: Error,
-    ) -> Result<Option<Outcome>> {
+    ) -> Result<Option<v1::TransactionReport>> {
         let v1::TransactStreamStart { database, incarnation, .. } = self.start.clone();
-        let status = v1::TxStatusRequest {
-            database: database.clone(),
-            incarnation: incarnation.clone(),
-            tx_id: tx_id.clone(),
+        let status = api.tx_status(caller, v1::TxStatusRequest { database, incarnation, tx_id }).await?;
+        let v1::TxStatusResponse { t: Some(t), incarnation } = status else { return Ok(None) };
+        let (db, tx) = (self.database.reached(t, BASIS_TIMEOUT).await?, EntityId::of_tx(T(t)));
+        let is_metadata = |datom: &Datom| {
+            datom.e == tx && db.schema().attribute(datom.a).is_some_and(|it| is_reserved(&it.ident))
         };
-        let empty =
-            v1::TransactRequest { database, incarnation, tx_id, tx_data: "[]".into(), ..Default::default() };
-        let is_reused = |error: &Error| error.code() == Code::TransactionIdReused;
-        Ok(match async { api.transact(&caller.as_writer()?, empty).await }.await {
-            Ok(_) if is_reused(&error) => Some(rejected(&abandoned())),
-            Ok(_) => Some(rejected(&error)),
-            Err(taken) if is_reused(&taken) => is_reused(&error).then(|| rejected(&error)),
-            Err(invalid) if invalid.code() == Code::TransactionIdInvalid => Some(rejected(&invalid)),
-            // The caller can no longer write, so a delayed copy cannot be committed either. An earlier one may have been.
-            Err(denied) if matches!(denied.code(), Code::RoleMissing | Code::PolicyDenied) => {
-                let v1::TxStatusResponse { t, incarnation } = api.tx_status(caller, status).await?;
-                let report = |t| v1::TransactionReport {
-                    incarnation,
-                    t,
-                    tx: EntityId::of_tx(T(t)).0,
-                    ..Default::default()
-                };
-                Some(t.map_or_else(|| rejected(&error), |t| Outcome::Committed(report(t))))
-            }
-            Err(other) => return Err(other),
-        })
+        let has_effect = !db.log(T(t), T(t + 1), 1)?.iter().flat_map(|body| &body.datoms).all(is_metadata);
+        Ok(has_effect.then(|| v1::TransactionReport { incarnation, t, tx: tx.0, ..Default::default() }))
     }
 
-    fn resolve(&self, outcome: Outcome) {
+    fn resolve(&self, t: u64, outcome: Outcome) {
         let mut state = self.state();
         let Some(transaction) = state.queue.pop_front() else { return };
         state.queue_bytes -= transaction.encoded_len();
         state.resolved += 1;
-        state.outcomes.push_back(v1::LiveOutcome { tx_id: transaction.tx_id, outcome: Some(outcome) });
+        state.outcomes.push_back((t, v1::LiveOutcome { tx_id: transaction.tx_id, outcome: Some(outcome) }));
         self.resolved.iter().for_each(Notify::notify_one);
     }
 
@@ -245,11 +262,6 @@ impl Writes {
 
 fn rejected(error: &Error) -> Outcome {
     Outcome::Rejected(encode_error(error))
-}
-
-/// The t of a committed transaction, and 0 for a rejected one.
-fn t_of(outcome: &v1::LiveOutcome) -> u64 {
-    if let Some(Outcome::Committed(report)) = &outcome.outcome { report.t } else { 0 }
 }
 
 /// Whether the transaction was certainly not applied, and would fail again.
