@@ -52,7 +52,6 @@ pub struct Evaluation<D> {
     previous: Arc<Answer>,
     stale: Vec<u64>,
     previous_bytes: usize,
-    is_shared: bool,
 }
 
 impl<D: Definition> Evaluation<D> {
@@ -66,12 +65,6 @@ impl<D: Definition> Evaluation<D> {
     #[must_use]
     pub fn previous_bytes(&self) -> usize {
         self.previous_bytes
-    }
-
-    /// Whether several streams subscribe to the view.
-    #[must_use]
-    pub fn is_shared(&self) -> bool {
-        self.is_shared
     }
 
     /// Evaluates the stale slices.
@@ -138,17 +131,9 @@ impl<D: Definition> View<D> {
         let previous =
             if self.all_stale.as_ref().is_some_and(is_due) { Arc::default() } else { self.answer.clone() };
         let stale = self.stale.iter().filter(|(_, t)| is_due(t)).map(|(start, _)| *start).collect();
-        let (previous_bytes, is_shared) = (self.answer.bytes(), self.subscribers.len() > 1);
+        let previous_bytes = self.answer.bytes();
         self.is_running = true;
-        Evaluation {
-            view,
-            definition: self.definition.clone(),
-            db,
-            previous,
-            stale,
-            previous_bytes,
-            is_shared,
-        }
+        Evaluation { view, definition: self.definition.clone(), db, previous, stale, previous_bytes }
     }
 
     /// Adopts the outcome of `evaluation`. `all_changed` is the latest t at which everything may have changed.

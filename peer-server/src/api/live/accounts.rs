@@ -38,6 +38,8 @@ pub(super) struct Accounts {
 struct Usage {
     subscriptions: usize,
     principals: HashMap<Arc<str>, Account>,
+    /// The number of principals that subscribe to each view.
+    payers: HashMap<ViewKey, u32>,
 }
 
 #[derive(Default)]
@@ -101,6 +103,7 @@ impl Accounts {
         self.check_growth(growth)?;
         self.check_quota(payer, account.map_or(0, |account| account.bytes), growth)?;
         usage.subscriptions += 1;
+        *usage.payers.entry(*key).or_default() += u32::from(is_new);
         let account = usage.principals.entry(payer.name.clone()).or_default();
         let charge = account.views.entry(*key).or_default();
         (charge.subscriptions, charge.bytes) = (charge.subscriptions + 1, charge.bytes + growth);
@@ -110,7 +113,7 @@ impl Accounts {
 
     /// Reverts [`Accounts::add`].
     pub(super) fn remove(&self, payer: &Payer, key: &ViewKey) {
-        let Usage { subscriptions, principals } = &mut *self.usage();
+        let Usage { subscriptions, principals, payers } = &mut *self.usage();
         let Some(account) = principals.get_mut(&payer.name) else { return };
         let Some(charge) = account.views.get_mut(key) else { return };
         *subscriptions -= 1;
@@ -118,10 +121,18 @@ impl Accounts {
         if charge.subscriptions == 0 {
             account.bytes -= charge.bytes;
             account.views.remove(key);
+            if let Some(count) = payers.remove(key).filter(|count| *count > 1) {
+                payers.insert(*key, count - 1);
+            }
         }
         if account.subscriptions == 0 {
             principals.remove(&payer.name);
         }
+    }
+
+    /// Whether several principals subscribe to the view `key`.
+    pub(super) fn is_shared(&self, key: &ViewKey) -> bool {
+        self.usage().payers.get(key).is_some_and(|count| *count > 1)
     }
 
     /// Charges `bytes` for a view that the principal subscribes to, in place of the previous amount.

@@ -145,8 +145,8 @@ impl Runner {
         };
         let mut fits =
             accounts.check_growth(evaluated.answer.bytes().saturating_sub(evaluation.previous_bytes()));
-        // If others share the view, only the subscriptions of the principal that exceeds its quota end, on delivery.
-        if fits.is_ok() && !evaluation.is_shared() {
+        // If principals share the view, only the subscriptions of the principal that exceeds its quota end, on delivery.
+        if fits.is_ok() && !accounts.is_shared(&definition.key) {
             fits = accounts.resize(payer, &definition.key, definition.bytes() + evaluated.answer.bytes());
         }
         Ok(fits.map_or_else(|error| evaluation.fail(error), |()| evaluated))
