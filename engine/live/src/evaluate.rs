@@ -20,6 +20,8 @@ const SPLIT_OVERHEAD: u64 = 4;
 const SLICE_OVERHEAD: u64 = 16;
 /// A failed run that has read more keys than this watches their attributes instead.
 const FAILED_READS: usize = 4096;
+/// So does a slice that has read more than this, because indexing its keys would hold up the other streams.
+const SLICE_READS: usize = 65_536;
 /// The memory of a slice in the registry, apart from its rows and keys.
 const WATCH_BYTES: usize = 256;
 
@@ -214,11 +216,13 @@ impl<'e> Evaluator<'e> {
         self.whole_run = (run.window == ALL).then(|| run.recorder.clone());
         let slice = run.subject.fill(&run.found, self.context)?.shared();
         let (reads, has_overflowed) = run.recorder.finish();
+        let count = if has_overflowed { self.context.limits.reads + 1 } else { reads.len() };
+        let reads = if count > SLICE_READS { reads.widened() } else { reads };
         let part = Part {
             start: *run.window.start(),
             rows: slice.len(),
             found: run.found.rows,
-            reads: if has_overflowed { self.context.limits.reads + 1 } else { reads.len() },
+            reads: count,
             bytes: slice.size() + watch_bytes(&reads),
             whole_up_to,
             slice,
