@@ -18,7 +18,7 @@ use annals_wire::{Message, v1};
 use crate::Result;
 use crate::api::Api;
 use crate::api::read::QUERY_BYTES;
-use crate::api::read::cursor::places::Texts;
+use crate::api::read::cursor::places::{Texts, placed};
 use crate::api::read::cursor::query::{Template, entities};
 use crate::api::read::plans::Plans;
 use crate::api::read::policy::actor_of;
@@ -66,7 +66,8 @@ pub(super) struct Definition {
 enum Kind {
     Query(Template),
     Scope(Template, Option<Arc<Pattern>>),
-    Pull(Texts, Arc<Pattern>, Vec<Edn>),
+    /// The value of a lookup ref is converted for each evaluation, because its attribute may not exist yet.
+    Pull(Texts, Arc<Pattern>, Vec<v1::EntityRef>),
 }
 
 impl Lens {
@@ -155,8 +156,8 @@ impl Lens {
             }
             Asked::Pull(v1::LivePull { pattern, entities: given }) => {
                 let (db, parsed) = (resolver.database(database.as_ref()).await?, parse_pattern(&pattern)?);
-                let (entities, texts) = entities(&db, Texts::new("pattern", &pattern), &[], &given)?;
-                Kind::Pull(texts, parsed, entities)
+                let (_, texts) = entities(&db, Texts::new("pattern", &pattern), &[], &given)?;
+                Kind::Pull(texts, parsed, given)
             }
         };
         let request = blake3::keyed_hash(self.visible.as_bytes(), &encoded);
@@ -252,7 +253,9 @@ impl annals_live::Definition for Definition {
                     let shape = v1::ResultShape::Collection.into();
                     Some(Box::new(v1::ResultHeader { shape, columns, ..Default::default() }))
                 });
-                Subject::Pull(db, pattern.clone(), entities.clone())
+                let form = |(at, given)| Ok(placed(annals_wire::db::entity(&db, given)?, at));
+                let forms = entities.iter().enumerate().map(form).collect::<Result<_>>()?;
+                Subject::Pull(db, pattern.clone(), forms)
             }
         })
     }

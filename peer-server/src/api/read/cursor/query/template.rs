@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use annals_edn::{Code, Edn, Error};
+use annals_edn::{Code, Edn, Error, Node, read_one};
 use annals_peer::db::Db;
 use annals_peer::query::{Argument, Prepared, PreparedCell, Resources};
 use annals_wire::v1;
+use annals_wire::v1::query_input::Input;
 
 use super::{Ask, ask, header, prepare};
 use crate::Result;
@@ -38,18 +39,18 @@ impl Template {
         resolver: &mut Resolver<'_>,
         request: &v1::QueryRequest,
     ) -> Result<Template> {
-        let window = Page { skip: 0, limit: None, lead: None };
-        let Ask { texts, plans, resources, arguments, .. } =
-            ask(request, &Options::of(None)?, window, resolver, (&api.plans, api.limits)).await?;
-        let form = |argument| if let Argument::Form(form) = argument { Some(form) } else { None };
-        let inputs: Box<[Option<Edn>]> = arguments.into_iter().map(form).collect();
-        if inputs.iter().flatten().count() < request.inputs.len() {
+        if request.inputs.iter().any(is_database) {
             return Err(Error::new(
                 Code::Unsupported,
                 "a subscription can read only the database of its stream",
             )
             .hint("subscribe to each database separately, or pass the other data as a relation"));
         }
+        let window = Page { skip: 0, limit: None, lead: None };
+        let Ask { texts, plans, resources, arguments, .. } =
+            ask(request, &Options::of(None)?, window, resolver, (&api.plans, api.limits)).await?;
+        let form = |argument| if let Argument::Form(form) = argument { Some(form) } else { None };
+        let inputs: Box<[Option<Edn>]> = arguments.into_iter().map(form).collect();
         // The other reference is that of the cache.
         let is_first = Arc::strong_count(&plans) <= 2;
         let prepared_bytes = if is_first { request.query.len() * PREPARED_BYTES_PER_BYTE } else { 0 };
@@ -75,5 +76,13 @@ impl Template {
     /// The shape and the columns of the result. They have no types, which a change of the schema could invalidate.
     pub(crate) fn header(&self, prepared: &Prepared) -> v1::ResultHeader {
         header(self.texts.main(), &prepared.checked().query, |_| None)
+    }
+}
+
+fn is_database(input: &v1::QueryInput) -> bool {
+    let is_tagged = |form: Edn| matches!(&form.node, Node::Tagged(tag, _) if tag.as_str() == "annals/db");
+    match &input.input {
+        Some(Input::Edn(text)) => read_one(text).is_ok_and(is_tagged),
+        other => matches!(other, Some(Input::Database(_))),
     }
 }
