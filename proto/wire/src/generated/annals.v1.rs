@@ -7216,8 +7216,7 @@ pub struct LiveTransaction {
     #[prost(message, optional, tag = "2")]
     pub data: ::core::option::Option<TransactionData>,
     /// Must be true if the transaction was sent on an earlier stream. Such transactions belong in the first request of the
-    /// new stream, in their original order and with the same bytes. Before the server reports one as rejected, it commits
-    /// an empty transaction with its id, so that a delayed copy cannot be committed later.
+    /// new stream, in their original order and with the same bytes.
     #[prost(bool, tag = "3")]
     pub resent: bool,
 }
@@ -7320,8 +7319,8 @@ pub mod live_outcome {
         /// The report, without datoms. It has only the t if the caller has lost the right to write since the commit.
         #[prost(message, tag = "2")]
         Committed(super::TransactionReport),
-        /// The encoded google.rpc.Status of a transaction that was not committed and never will be. Later transactions of
-        /// the stream are not affected.
+        /// The encoded google.rpc.Status of a transaction that was not committed and never will be: the server has
+        /// committed an empty transaction with its id. Later transactions of the stream are not affected.
         #[prost(bytes, tag = "3")]
         Rejected(::prost::bytes::Bytes),
     }

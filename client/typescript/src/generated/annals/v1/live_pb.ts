@@ -278,8 +278,7 @@ export type LiveTransaction = Message<"annals.v1.LiveTransaction"> & {
 
   /**
    * Must be true if the transaction was sent on an earlier stream. Such transactions belong in the first request of the
-   * new stream, in their original order and with the same bytes. Before the server reports one as rejected, it commits
-   * an empty transaction with its id, so that a delayed copy cannot be committed later.
+   * new stream, in their original order and with the same bytes.
    *
    * @generated from field: bool resent = 3;
    */
@@ -526,8 +525,8 @@ export type LiveOutcome = Message<"annals.v1.LiveOutcome"> & {
     case: "committed";
   } | {
     /**
-     * The encoded google.rpc.Status of a transaction that was not committed and never will be. Later transactions of
-     * the stream are not affected.
+     * The encoded google.rpc.Status of a transaction that was not committed and never will be: the server has
+     * committed an empty transaction with its id. Later transactions of the stream are not affected.
      *
      * @generated from field: bytes rejected = 3;
      */
