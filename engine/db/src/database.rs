@@ -147,6 +147,10 @@ impl Db {
                 .with("basis", self.sources.basis.0)
                 .hint("read the current state, or read past transactions from the log"));
         }
+        if !self.options().keep_history {
+            // A later transaction makes this fail.
+            self.record_basis();
+        }
         Ok(self.as_of(t))
     }
 

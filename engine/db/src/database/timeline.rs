@@ -197,6 +197,7 @@ impl Db {
     /// `BASIS_NOT_REACHED` if `t` is in the future; `BASIS_COLLECTED` if its rows have been dropped; store errors.
     pub fn at(&self, t: T) -> Result<Db> {
         if t > self.sources.basis {
+            self.record_basis();
             let message = format!("t {} is after the current basis {}", t.0, self.sources.basis.0);
             return Err(Error::new(Code::BasisNotReached, message)
                 .with("t", t.0)

@@ -255,7 +255,7 @@ impl Walk {
         View { as_of: point(2), since: point(2), history: self.random.one_in(2) }
     }
 
-    fn apply(&mut self, on: usize, facts: Vec<(EntityId, AttrId, Value, bool)>) {
+    pub(super) fn apply(&mut self, on: usize, facts: Vec<(EntityId, AttrId, Value, bool)>) {
         let (db, model) = &self.held[on];
         let t = T(db.basis().0 + 1);
         let mut datoms: Vec<Datom> =
@@ -319,7 +319,7 @@ impl Walk {
     }
 
     /// Facts free of redundancy: what holds is retracted, what does not hold is asserted, each at most once.
-    fn facts(&mut self, on: usize) -> Vec<(EntityId, AttrId, Value, bool)> {
+    pub(super) fn facts(&mut self, on: usize) -> Vec<(EntityId, AttrId, Value, bool)> {
         let (db, _) = self.held[on].clone();
         let mut facts: Vec<(EntityId, AttrId, Value, bool)> = Vec::new();
         for _ in 0..self.random.below(8) {
