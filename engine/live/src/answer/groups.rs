@@ -24,7 +24,7 @@ struct Gap<'a> {
 /// Calls `visit` for each difference, by ascending key.
 pub(super) fn each_change<'a>(old: &'a Answer, new: &'a Answer, mut visit: impl FnMut(GroupChange<'a>)) {
     let gaps = gaps(&old.parts, &new.parts);
-    if new.shape != Shape::SharedEntities {
+    if old.shape != Shape::SharedEntities && new.shape != Shape::SharedEntities {
         return gaps.iter().for_each(|gap| merge(gap.position, groups(gap.old), groups(gap.new), &mut visit));
     }
     let distinct = |side: fn(&Gap<'a>) -> &'a [Part]| {
