@@ -333,6 +333,7 @@ impl<D: Definition> Registry<D> {
             self.bytes -= view.bytes();
             view.unwatch(&mut self.watches);
             view.demands.iter().for_each(|demand| self.recent.release(demand.db.basis()));
+            debug_assert!(!self.views.is_empty() || (self.watches.is_empty() && self.recent.is_empty()));
         }
     }
 

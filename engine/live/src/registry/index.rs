@@ -88,7 +88,6 @@ impl Index {
         }
     }
 
-    #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {
         self.entries.is_empty() && self.grids.values().all(Vec::is_empty)
     }

@@ -55,7 +55,6 @@ impl Watches {
         });
     }
 
-    #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {
         self.slots.is_empty() && self.index.is_empty()
     }
@@ -85,6 +84,10 @@ impl RecentLog {
             let oldest = self.pending.keys().next().copied().unwrap_or(T(u64::MAX));
             self.datoms.drain(..self.datoms.partition_point(|datom| datom.t <= oldest));
         }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.pending.is_empty() && self.datoms.is_empty()
     }
 
     /// Adds the datoms up to `basis`.
