@@ -1,0 +1,60 @@
+//! A database in memory that takes transactions and index jobs.
+
+use std::sync::Arc;
+
+use annals_db::build::{SegmentSink, build};
+use annals_db::segment::{Base, Build, Hash, MemoryPort};
+use annals_db::{Context, Db, Incarnation, Limits, Lineage, Options, transact};
+use annals_edn::{Error, read_one};
+use annals_query::Datalog;
+
+/// The newest value of a database, and its segments.
+pub struct Timeline {
+    pub db: Db,
+    port: Arc<MemoryPort>,
+}
+
+impl Timeline {
+    /// Continues from `db`.
+    pub fn at(db: Db) -> Timeline {
+        Timeline { db, port: Arc::default() }
+    }
+
+    /// A new database after `transactions`.
+    pub fn of(options: Options, transactions: &[&str]) -> Timeline {
+        let mut timeline = Timeline::at(Db::empty(Incarnation(7), options));
+        transactions.iter().for_each(|text| timeline.commit(text));
+        timeline
+    }
+
+    /// Commits a transaction whose instant and client id are its t.
+    pub fn try_commit(&mut self, text: &str) -> Result<(), Error> {
+        let (t, functions) = (self.db.basis().0 + 1, &Datalog::default());
+        let (now, client_id) = (t as i64, Some(t.into()));
+        let context = Context { now, limits: Limits::default(), functions, client_id, request_hash: 0 };
+        let form = read_one(text).unwrap_or_else(|error| panic!("{text}: {error}"));
+        self.db = self.db.apply(&transact(&self.db, &form, &context)?)?;
+        Ok(())
+    }
+
+    pub fn commit(&mut self, text: &str) {
+        self.try_commit(text).unwrap_or_else(|error| panic!("{text}: {error}"));
+    }
+
+    /// Moves all novelty to segments.
+    pub fn index(&mut self) {
+        let job = Build { incarnation: self.db.incarnation(), raft_index: self.db.basis().0 };
+        let root = build(&self.db, job, Lineage::default(), &mut Sink(&self.port)).expect("it is indexed");
+        let base = Base::open(root, self.port.clone()).expect("the index opens");
+        self.db = self.db.adopt(base).expect("the index is of this database");
+    }
+}
+
+struct Sink<'a>(&'a MemoryPort);
+
+impl SegmentSink for Sink<'_> {
+    fn put(&mut self, hash: Hash, stored: &[u8]) -> Result<(), Error> {
+        self.0.put(hash, stored);
+        Ok(())
+    }
+}
