@@ -1,9 +1,10 @@
 //! The in-process engine as a system under test. It reads from novelty, or optionally from an index that is rebuilt
-//! after every transaction.
+//! after every transaction. It can also run queries and pulls as subscriptions.
 
+mod live;
 mod queries;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use annals_db::build::{SegmentSink, build};
@@ -21,12 +22,16 @@ use crate::data;
 use crate::system::{
     self, Attribute, Committed, Count, Database, Datom, Datoms, Feature, Point, Source, System, View,
 };
+pub use live::LiveCounts;
+use live::{Step, Subscriptions};
 
 /// Makes databases in memory.
 #[derive(Default)]
 pub struct Engine {
     /// An index job runs after every transaction.
     indexes: bool,
+    /// Set if queries and pulls are subscribed to.
+    live: Option<Arc<LiveCounts>>,
     /// Loaded once, then shared: a database value never changes.
     mbrainz: OnceLock<Result<Option<Db>, Error>>,
 }
@@ -37,6 +42,12 @@ impl Engine {
     pub fn that_indexes() -> Engine {
         Engine { indexes: true, ..Engine::default() }
     }
+
+    /// One that also subscribes to every query and pull, and panics if a subscription differs from an ordinary run.
+    #[must_use]
+    pub fn that_subscribes(counts: Arc<LiveCounts>) -> Engine {
+        Engine { live: Some(counts), ..Engine::default() }
+    }
 }
 
 /// A database value, and how it goes on.
@@ -46,6 +57,7 @@ pub(crate) struct EngineDatabase {
     now: i64,
     /// Where its index is, if it has one.
     index: Option<Arc<MemoryPort>>,
+    subscriptions: Option<Mutex<Subscriptions>>,
 }
 
 impl System for Engine {
@@ -53,7 +65,9 @@ impl System for Engine {
         let system::Options { schema_on_write, keep_history } = options;
         let db = Db::empty(Incarnation(1), Options { schema_on_write, keep_history });
         let index = self.indexes.then(Arc::default);
-        Ok(Box::new(EngineDatabase { index, ..EngineDatabase::of(db) }))
+        let subscriptions =
+            self.live.clone().map(|counts| Mutex::new(Subscriptions::new(db.clone(), counts)));
+        Ok(Box::new(EngineDatabase { index, subscriptions, ..EngineDatabase::of(db) }))
     }
 
     fn open(&self, name: &str) -> Result<Option<Box<dyn Database>>, Error> {
@@ -63,7 +77,7 @@ impl System for Engine {
             Ok(found.then_some(database.db))
         });
         let database = |db: Db| {
-            let database = EngineDatabase { now: db.last_instant(), db, index: None };
+            let database = EngineDatabase { now: db.last_instant(), db, index: None, subscriptions: None };
             Box::new(database) as Box<dyn Database>
         };
         Ok(loaded.clone()?.map(database))
@@ -79,7 +93,11 @@ impl EngineDatabase {
     pub(crate) fn of(db: Db) -> Self {
         let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let now = i64::try_from(since_1970.as_millis()).unwrap_or(i64::MAX / 2);
-        EngineDatabase { db, now, index: None }
+        EngineDatabase { db, now, index: None, subscriptions: None }
+    }
+
+    fn subscriptions(&self) -> Option<MutexGuard<'_, Subscriptions>> {
+        Some(self.subscriptions.as_ref()?.lock().expect("a panic ends the case"))
     }
 
     fn decide(&self, db: &Db, tx_data: &Edn) -> Result<(Db, Arc<TxBody>), Error> {
@@ -197,6 +215,9 @@ impl Database for EngineDatabase {
             Some(port) => indexed(&after, port)?,
             None => after,
         };
+        if let Some(mut subscriptions) = self.subscriptions() {
+            subscriptions.follow(&self.db);
+        }
         Ok(committed)
     }
 
@@ -208,11 +229,17 @@ impl Database for EngineDatabase {
     }
 
     fn query(&self, source: &Source, query: &Edn, args: &[Edn]) -> Result<Edn, Error> {
+        if let Some(mut subscriptions) = self.subscriptions() {
+            subscriptions.add(Step::Query(source.clone(), query.clone(), args.to_vec()));
+        }
         let base = Source { view: View::default(), with: source.with.clone(), filters: Vec::new() };
         queries::answer(&self.source(source)?, &self.source(&base)?, query, args)
     }
 
     fn pull(&self, source: &Source, pattern: &Edn, entities: &[Edn]) -> Result<Vec<Edn>, Error> {
+        if let Some(mut subscriptions) = self.subscriptions() {
+            subscriptions.add(Step::Pull(source.clone(), pattern.clone(), entities.to_vec()));
+        }
         annals_query::pull_many(&self.source(source)?, &annals_query::Pattern::parse(pattern)?, entities)
     }
 

@@ -7,10 +7,11 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use annals_suite::case::read_cases;
 use annals_suite::data::shared;
-use annals_suite::engine::Engine;
+use annals_suite::engine::{Engine, LiveCounts};
 use annals_suite::{Differences, Pending, Selection, run_files};
 
 fn root() -> PathBuf {
@@ -52,11 +53,27 @@ fn differences() -> Differences {
 /// The same answers from an index that is written after every transaction.
 #[test]
 fn the_engine_answers_the_cases_from_an_index() {
+    run_written_cases(Engine::that_indexes());
+}
+
+/// Every query and pull stays equal to an ordinary run while the transactions of its case are committed.
+#[test]
+fn the_cases_hold_as_subscriptions() {
+    let counts = Arc::new(LiveCounts::default());
+    run_written_cases(Engine::that_subscribes(counts.clone()));
+    println!("{counts:?}");
+    let least = [(&counts.subscriptions, 1000), (&counts.changes, 1000), (&counts.sliced, 100)];
+    let is_enough = least.iter().all(|(count, least)| count.load(Relaxed) >= *least);
+    assert!(is_enough || std::env::var("ANNALS_CASE").is_ok(), "{counts:?}");
+}
+
+/// Runs the cases that write their own data.
+fn run_written_cases(engine: Engine) {
     let pending = Pending::read(&root().join("tests/conformance/pending.edn")).expect("the list");
     let only = std::env::var("ANNALS_CASE").ok();
     let files: Vec<PathBuf> = ["oracle", "annals"].iter().flat_map(|folder| case_files(folder)).collect();
     let selection = Selection { only, pending, differences: differences() };
-    let tally = run_files(Arc::new(Engine::that_indexes()), &files, &selection).expect("the case files");
+    let tally = run_files(Arc::new(engine), &files, &selection).expect("the case files");
     assert!(tally.is_good(), "cases failed, or passed although pending; see above");
 }
 

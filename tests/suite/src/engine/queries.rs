@@ -16,16 +16,26 @@ const SMALL: T = T(20);
 
 /// Runs `query`; `$` is `db`, the other inputs are `args` in their order, databases among them views of `base`.
 pub(super) fn answer(db: &Db, base: &Db, query: &Edn, args: &[Edn]) -> Result<Edn, Error> {
+    let (prepared, arguments) = prepare(db, base, query, args)?;
+    if db.basis() <= SMALL {
+        try_other_plans(&prepared, &arguments)?;
+    }
+    annals_query::answer(&prepared, &arguments, QueryCtx::default())
+}
+
+/// The compiled query and all of its arguments, for the parameters of [`answer`].
+pub(super) fn prepare(
+    db: &Db,
+    base: &Db,
+    query: &Edn,
+    args: &[Edn],
+) -> Result<(Prepared, Vec<Argument>), Error> {
     let text = query.as_str().map(annals_edn::read_one).transpose()?;
     let parts = Query::of(text.as_ref().unwrap_or(query));
     let parts =
         parts.map_err(|trouble| Error::new(annals_edn::Code::InvalidQuery, format!("{trouble:?}")))?;
     let arguments = arguments(db, base, &parts, args)?;
-    let prepared = Prepared::new(query, &arguments)?;
-    if db.basis() <= SMALL {
-        try_other_plans(&prepared, &arguments)?;
-    }
-    annals_query::answer(&prepared, &arguments, QueryCtx::default())
+    Ok((Prepared::new(query, &arguments)?, arguments))
 }
 
 fn try_other_plans(prepared: &Prepared, arguments: &[Argument]) -> Result<(), Error> {
