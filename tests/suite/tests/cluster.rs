@@ -46,6 +46,8 @@ mod imports;
 mod key_pairs;
 #[path = "cluster/limits.rs"]
 mod limits;
+#[path = "cluster/live.rs"]
+mod live;
 #[path = "cluster/load.rs"]
 mod load;
 #[path = "cluster/old_programs.rs"]

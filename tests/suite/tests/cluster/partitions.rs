@@ -80,7 +80,7 @@ fn metric(health: &str, sample: &str) -> u64 {
 }
 
 /// Starts a peer server in this process, with the settings of the first one of `annals dev`.
-async fn peer_server(folder: &Folder, id: &str, transactor: &str) -> PeerServer {
+pub(crate) async fn peer_server(folder: &Folder, id: &str, transactor: &str) -> PeerServer {
     let mut config = Config::load(&folder.path().join("peer-1.toml")).expect("a valid file");
     (config.id, config.listen, config.transactors) =
         (id.into(), "127.0.0.1:0".into(), vec![transactor.into()]);
@@ -90,7 +90,10 @@ async fn peer_server(folder: &Folder, id: &str, transactor: &str) -> PeerServer 
 }
 
 /// Starts a transactor that announces the address of a relay. Returns it, with its own and the relay's address.
-async fn relayed_transactor(folder: &Folder, dropping: watch::Receiver<bool>) -> (Process, [String; 2]) {
+pub(crate) async fn relayed_transactor(
+    folder: &Folder,
+    dropping: watch::Receiver<bool>,
+) -> (Process, [String; 2]) {
     let dev = folder.dev(&["--nodes", "1", "--peers", "1"]);
     // `annals dev` removes its profile when it stops.
     let profile = std::fs::read(folder.profile_file()).expect("the profile");

@@ -113,6 +113,21 @@ fn ctrl_c_stops_the_query_on_the_server_and_keeps_the_shell() {
 }
 
 #[test]
+fn ctrl_c_ends_a_watch_and_returns_to_the_prompt() {
+    let (folder, _server) = start("repl-watch");
+    let mut terminal = Terminal::open(&folder, &folder.profile().endpoints[0], 200);
+    let query = "[:find ?name :in $ ?not :where [_ :pet/name ?name] [(not= ?name ?not)]] \"Tom\"";
+    terminal.send(&format!("\\watch {query}\r"));
+    terminal.expect("t 1: 0 rows");
+    script(&folder, "edn", "[{:pet/name \"Rex\"} {:pet/name \"Tom\"}]");
+    terminal.expect("t 2: 0 removed, 1 added");
+    terminal.expect("│ + ┆ Rex   │");
+    terminal.send("\x03");
+    assert!(!terminal.expect(PROMPT).contains("error"));
+    assert!(terminal.run(&format!("\\explain watch {query}")).contains(":pet/name"));
+}
+
+#[test]
 fn a_terminal_has_completion_history_and_no_control_characters_from_data() {
     let (folder, _server) = start("repl-terminal");
     let endpoint = &folder.profile().endpoints[0];
