@@ -222,11 +222,11 @@ impl<'a> Simulation<'a> {
             Some((_, last)) => assert!(std::mem::replace(last, basis) < basis, "seed {}", self.seed),
             None => self.evaluated.push((definition.clone(), basis)),
         }
-        let mut subscriptions = self.streams.iter().flat_map(|stream| stream.subscriptions.values());
-        let is_subscribed = subscriptions.any(|it| Arc::ptr_eq(&it.definition, definition));
-        self.count("an outcome for a removed view", !is_subscribed);
+        let subscriptions = self.streams.iter().flat_map(|stream| stream.subscriptions.values());
+        let subscribers = subscriptions.filter(|it| Arc::ptr_eq(&it.definition, definition)).count();
+        self.count("an outcome for a removed view", subscribers == 0);
         self.count("a late outcome", basis < self.registry.db().basis());
-        self.count("a shared evaluation", evaluation.is_shared());
+        self.count("a shared evaluation", subscribers > 1);
     }
 
     /// No wake-up is lost: a stream that sleeps either must wait, or is current.
