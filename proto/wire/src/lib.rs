@@ -5,14 +5,17 @@
 //! [`maybe_applied`] (retried requests), [`sizes`] (response size limits), [`lag`] (replication lag), [`value`] (EDN as
 //! protobuf values), [`rows`] (reading chunks), [`services`] (service and method names) and [`v1`] (generated code,
 //! checked in so that the build needs no protobuf compiler). The feature `db` adds [`db`] (database values, columns and
-//! datoms). The thin client builds without it.
+//! datoms). The thin client builds without it. The default feature `grpc` adds the services and everything else that
+//! needs tonic. The WebAssembly module builds without it.
 
 #[cfg(feature = "db")]
 pub mod db;
 pub mod error;
 pub mod error_location;
+#[cfg(feature = "grpc")]
 pub mod feed;
 pub mod lag;
+#[cfg(feature = "grpc")]
 pub mod maybe_applied;
 pub mod rows;
 pub mod services;
@@ -20,8 +23,11 @@ pub mod sizes;
 pub mod v1;
 pub mod value;
 
-pub use error::{decode_error, encode_error, from_status, is_broken, may_have_acted, to_status};
+pub use error::{decode_error, encode_error};
+#[cfg(feature = "grpc")]
+pub use error::{from_status, is_broken, may_have_acted, to_status};
 pub use lag::fill_lag;
+#[cfg(feature = "grpc")]
 pub use maybe_applied::MaybeApplied;
 pub use prost::Message;
 pub use rows::{Cell, Rows};
@@ -29,9 +35,13 @@ pub use services::{method_names, service_names};
 
 // Names from earlier releases.
 #[doc(hidden)]
-pub use {error_location as place, maybe_applied::MaybeApplied as Doubt};
+pub use error_location as place;
+#[cfg(feature = "grpc")]
+#[doc(hidden)]
+pub use maybe_applied::MaybeApplied as Doubt;
 
 /// The former name of [`maybe_applied`].
+#[cfg(feature = "grpc")]
 #[doc(hidden)]
 pub mod doubt {
     pub use crate::Doubt;

@@ -278,7 +278,7 @@ impl<'a> Texts<'a> {
         let mut ends = Vec::with_capacity(column.lengths.len());
         let mut end = 0_usize;
         for &len in &column.lengths {
-            end += len as usize;
+            end = end.saturating_add(len as usize);
             ends.push(end);
         }
         if end != column.data.len() {

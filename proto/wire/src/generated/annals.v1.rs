@@ -289,6 +289,7 @@ impl AccessRole {
     }
 }
 /// Generated client implementations.
+#[cfg(feature = "grpc")]
 pub mod access_service_client {
     #![allow(
         unused_variables,
@@ -469,6 +470,7 @@ pub mod access_service_client {
     }
 }
 /// Generated server implementations.
+#[cfg(feature = "grpc")]
 pub mod access_service_server {
     #![allow(
         unused_variables,
@@ -950,6 +952,7 @@ impl SchemaFlexibility {
     }
 }
 /// Generated client implementations.
+#[cfg(feature = "grpc")]
 pub mod database_service_client {
     #![allow(
         unused_variables,
@@ -1153,6 +1156,7 @@ pub mod database_service_client {
     }
 }
 /// Generated server implementations.
+#[cfg(feature = "grpc")]
 pub mod database_service_server {
     #![allow(
         unused_variables,
@@ -2000,6 +2004,7 @@ impl QueryState {
     }
 }
 /// Generated client implementations.
+#[cfg(feature = "grpc")]
 pub mod admin_service_client {
     #![allow(
         unused_variables,
@@ -2358,6 +2363,7 @@ pub mod admin_service_client {
     }
 }
 /// Generated server implementations.
+#[cfg(feature = "grpc")]
 pub mod admin_service_server {
     #![allow(
         unused_variables,
@@ -3072,6 +3078,7 @@ pub mod admin_service_server {
     }
 }
 /// Generated client implementations.
+#[cfg(feature = "grpc")]
 pub mod activity_service_client {
     #![allow(
         unused_variables,
@@ -3256,6 +3263,7 @@ pub mod activity_service_client {
     }
 }
 /// Generated server implementations.
+#[cfg(feature = "grpc")]
 pub mod activity_service_server {
     #![allow(
         unused_variables,
@@ -5045,6 +5053,7 @@ pub struct FeedHeartbeat {
     pub silence_ms: ::core::option::Option<u32>,
 }
 /// Generated client implementations.
+#[cfg(feature = "grpc")]
 pub mod feed_service_client {
     #![allow(
         unused_variables,
@@ -5154,6 +5163,7 @@ pub mod feed_service_client {
     }
 }
 /// Generated server implementations.
+#[cfg(feature = "grpc")]
 pub mod feed_service_server {
     #![allow(
         unused_variables,
@@ -5891,6 +5901,7 @@ impl DatomsMode {
     }
 }
 /// Generated client implementations.
+#[cfg(feature = "grpc")]
 pub mod query_service_client {
     #![allow(
         unused_variables,
@@ -6290,6 +6301,7 @@ pub mod query_service_client {
     }
 }
 /// Generated server implementations.
+#[cfg(feature = "grpc")]
 pub mod query_service_server {
     #![allow(
         unused_variables,
@@ -7250,6 +7262,12 @@ pub struct LiveAdvance {
     /// The `:db/txInstant` of the basis, in milliseconds since 1970-01-01T00:00:00Z, or 0 for an empty database.
     #[prost(sint64, tag = "3")]
     pub instant_ms: i64,
+    /// The t of the latest excision, or 0. A client that stores data should rewrite it when this grows.
+    #[prost(uint64, tag = "4")]
+    pub excised_t: u64,
+    /// Whether the database creates attributes on first use.
+    #[prost(bool, tag = "5")]
+    pub schema_on_read: bool,
 }
 /// A change of one subscription. Every new subscription gets one, even if it is empty.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7289,6 +7307,10 @@ pub struct LiveChange {
     /// result cannot be resumed. It is valid for 30 days, for the same principal and subject.
     #[prost(bytes = "bytes", tag = "11")]
     pub resume_token: ::prost::bytes::Bytes,
+    /// For a scope, together with `resume_token`: a hash of all of its datoms (16 bytes), against which a replica checks
+    /// its copy.
+    #[prost(bytes = "bytes", tag = "12")]
+    pub digest: ::prost::bytes::Bytes,
 }
 /// Replaces consecutive rows of a result.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7376,6 +7398,7 @@ pub struct ExplainSubscriptionResponse {
     pub data: ::prost::alloc::string::String,
 }
 /// Generated client implementations.
+#[cfg(feature = "grpc")]
 pub mod live_service_client {
     #![allow(
         unused_variables,
@@ -7542,6 +7565,7 @@ pub mod live_service_client {
     }
 }
 /// Generated server implementations.
+#[cfg(feature = "grpc")]
 pub mod live_service_server {
     #![allow(
         unused_variables,
@@ -8158,6 +8182,7 @@ impl MemberStanding {
     }
 }
 /// Generated client implementations.
+#[cfg(feature = "grpc")]
 pub mod raft_service_client {
     #![allow(
         unused_variables,
@@ -8410,6 +8435,7 @@ pub mod raft_service_client {
     }
 }
 /// Generated server implementations.
+#[cfg(feature = "grpc")]
 pub mod raft_service_server {
     #![allow(
         unused_variables,
@@ -9010,6 +9036,7 @@ pub struct RenewLeasesRequest {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RenewLeasesResponse {}
 /// Generated client implementations.
+#[cfg(feature = "grpc")]
 pub mod segment_service_client {
     #![allow(
         unused_variables,
@@ -9240,6 +9267,7 @@ pub mod segment_service_client {
     }
 }
 /// Generated server implementations.
+#[cfg(feature = "grpc")]
 pub mod segment_service_server {
     #![allow(
         unused_variables,
@@ -9850,6 +9878,7 @@ pub mod numbered_outcome {
     }
 }
 /// Generated client implementations.
+#[cfg(feature = "grpc")]
 pub mod transact_service_client {
     #![allow(
         unused_variables,
@@ -10045,6 +10074,7 @@ pub mod transact_service_client {
     }
 }
 /// Generated server implementations.
+#[cfg(feature = "grpc")]
 pub mod transact_service_server {
     #![allow(
         unused_variables,
