@@ -38,7 +38,8 @@ impl EntityDirectory {
     /// The lines of `word`. O(1).
     #[inline]
     pub(crate) fn lines(&self, word: u64) -> Range<u32> {
-        match self.lines.get(word.wrapping_sub(self.first) as usize..) {
+        let distance = usize::try_from(word.wrapping_sub(self.first)).unwrap_or(usize::MAX);
+        match self.lines.get(distance..) {
             Some(&[start, end, ..]) => start..end,
             _ => 0..0,
         }

@@ -3,6 +3,7 @@
 
 use crate::batches::key_table::{finish_hash, mix};
 use crate::batches::sharded_table::ShardedTable;
+use crate::values::saturating_usize;
 
 /// The minimum number of words before direct addressing is considered.
 const MIN_DENSE: usize = 256;
@@ -49,7 +50,7 @@ impl IntMap {
     #[inline]
     pub(crate) fn get(&self, word: u64) -> Option<u32> {
         let place = word.wrapping_sub(self.first);
-        match self.places.get(place as usize) {
+        match self.places.get(saturating_usize(place)) {
             Some(&number) => number.checked_sub(1),
             None if self.beyond.len() == 0 => None,
             None => self.beyond.find(hash(word), |item| item.0 == word).map(|(_, number)| number),
@@ -61,7 +62,7 @@ impl IntMap {
     pub(crate) fn insert(&mut self, word: u64) -> (u32, bool) {
         let next = self.len;
         let place = word.wrapping_sub(self.first);
-        let number = match self.places.get_mut(place as usize) {
+        let number = match self.places.get_mut(saturating_usize(place)) {
             Some(number) if *number != 0 => return (*number - 1, false),
             Some(number) => {
                 *number = next + 1;
@@ -118,7 +119,7 @@ impl IntMap {
         let (first, places, mut done) = (self.first, &mut self.places[..], 0);
         for (key, number) in keys.iter().zip(numbers) {
             let word = word(*key);
-            let Some(place) = places.get_mut(word.wrapping_sub(first) as usize) else { break };
+            let Some(place) = places.get_mut(saturating_usize(word.wrapping_sub(first))) else { break };
             if *place == 0 {
                 self.len += 1;
                 (*place, self.ends) = (self.len, (self.ends.0.min(word), self.ends.1.max(word)));
@@ -131,7 +132,7 @@ impl IntMap {
 
     /// Prepares for up to `count` words in the range `least..=most`.
     pub(crate) fn expect(&mut self, least: u64, most: u64, count: usize) {
-        let known = |word: u64| (word.wrapping_sub(self.first) as usize) < self.places.len();
+        let known = |word: u64| saturating_usize(word.wrapping_sub(self.first)) < self.places.len();
         if known(least) && known(most) {
             return;
         }
@@ -162,8 +163,8 @@ impl IntMap {
         let Ok(len) = usize::try_from(len) else { return };
         let mut places = vec![0; len];
         let from = self.first.max(first);
-        let old = self.places.get((from - self.first) as usize..).unwrap_or_default();
-        let new = places.get_mut((from - first) as usize..).unwrap_or_default();
+        let old = self.places.get(saturating_usize(from - self.first)..).unwrap_or_default();
+        let new = places.get_mut(saturating_usize(from - first)..).unwrap_or_default();
         new.iter_mut().zip(old).for_each(|(new, old)| *new = *old);
         self.beyond.iter().for_each(|(word, number)| places[(word - first) as usize] = number + 1);
         (self.first, self.places, self.beyond) = (first, places, ShardedTable::default());

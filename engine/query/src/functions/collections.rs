@@ -7,6 +7,7 @@ use super::refusal::{MAX_PARTS, too_large, wrong};
 use crate::functions::CallResult;
 use crate::values::compare::equal;
 use crate::values::datum::Datum;
+use crate::values::saturating_usize;
 
 /// The maximum number of elements that `range` returns.
 pub(super) const MAX_RANGE: i64 = 1_000_000;
@@ -64,7 +65,7 @@ pub(super) fn rest(args: &[Datum]) -> CallResult {
 
 fn index(datum: &Datum) -> Option<usize> {
     match datum {
-        Datum::Value(Value::Long(n)) => usize::try_from(*n).ok(),
+        Datum::Value(Value::Long(n)) => u64::try_from(*n).ok().map(saturating_usize),
         _ => None,
     }
 }
@@ -132,7 +133,7 @@ pub(super) fn get_in(args: &[Datum]) -> CallResult {
 fn in_tuples<'v>(mut inside: &'v Value, path: &[Option<Value>]) -> Option<Option<&'v Value>> {
     for key in path {
         let (Value::Tuple(slots), Some(Value::Long(at))) = (inside, key) else { return None };
-        let Some(slot) = slots.get(usize::try_from(*at).ok()?) else { return Some(None) };
+        let Some(slot) = slots.get(saturating_usize(u64::try_from(*at).ok()?)) else { return Some(None) };
         inside = slot.as_ref()?;
     }
     Some(Some(inside))

@@ -10,6 +10,7 @@ use super::refusal::wrong;
 use super::text_builder::TextBuilder;
 use crate::functions::CallResult;
 use crate::values::datum::Datum;
+use crate::values::saturating_usize;
 
 /// The text of a string.
 pub(super) fn text<'a>(function: &str, datum: &'a Datum) -> Result<&'a str, Error> {
@@ -156,7 +157,7 @@ pub(super) fn str(args: &[Datum]) -> CallResult {
 pub(super) fn subs(args: &[Datum]) -> CallResult {
     let whole = text("subs", &args[0])?;
     let index = |datum: &Datum| match datum {
-        Datum::Value(Value::Long(n)) if *n >= 0 => Ok(*n as usize),
+        Datum::Value(Value::Long(n)) if *n >= 0 => Ok(saturating_usize(*n as u64)),
         _ => Err(wrong("subs", "indexes within the string", datum)),
     };
     let start = index(&args[1])?;
@@ -313,7 +314,7 @@ pub(super) fn index_of(args: &[Datum]) -> CallResult {
     let (whole, part) = two("index-of", args)?;
     let from = match args.get(2) {
         None => 0,
-        Some(Datum::Value(Value::Long(n))) => usize::try_from(*n).unwrap_or(0),
+        Some(Datum::Value(Value::Long(n))) => u64::try_from(*n).map_or(0, saturating_usize),
         Some(datum) => return Err(wrong("index-of", "an index within the string", datum)),
     };
     let start = whole.char_indices().map(|(at, _)| at).chain([whole.len()]).nth(from);

@@ -14,6 +14,7 @@ use super::Pull;
 use crate::syntax::pull_pattern::Pattern;
 use crate::values::datum::Datum;
 use crate::values::identify;
+use crate::values::saturating_usize;
 
 /// An index pull on one attribute. `:avet` yields the entities that have the attribute, ordered by value. `:aevt`
 /// yields the referenced entities, ordered by the referencing entity.
@@ -65,7 +66,7 @@ impl IndexPull {
         let number = |key: &str| match request.get(key).filter(|form| !form.is_nil()) {
             None => Ok(None),
             Some(form) => match form.as_long() {
-                Some(n) if n >= 0 => Ok(Some(n as usize)),
+                Some(n) if n >= 0 => Ok(Some(saturating_usize(n as u64))),
                 Some(-1) => Ok(None),
                 _ => Err(invalid("offset and limit must be non-negative integers")),
             },

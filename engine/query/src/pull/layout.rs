@@ -6,6 +6,7 @@ use annals_db::{Attribute, Cardinality, Schema};
 use annals_edn::Edn;
 
 use crate::syntax::pull_pattern::{Pattern, Spec, Sub, Wildcard, Xform};
+use crate::values::saturating_usize;
 
 /// All levels of a pattern. Number 0 is the pattern itself.
 pub(super) struct Layout {
@@ -73,7 +74,7 @@ impl AttributeSlot {
         match self.limit {
             _ if !self.is_many() => usize::MAX,
             None => usize::MAX,
-            Some(limit) => usize::try_from(limit).unwrap_or(0),
+            Some(limit) => u64::try_from(limit).map_or(0, saturating_usize),
         }
     }
 }

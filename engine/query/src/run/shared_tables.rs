@@ -1,5 +1,6 @@
 //! Tables that are built once per run and shared by all of its threads.
 
+use std::hash::Hash;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use annals_edn::Error;
@@ -17,23 +18,23 @@ pub(crate) struct SharedTables {
     /// the progress and the tables of large lookups
     pub lookups: BuiltOnce<SharedLookup>,
     /// reference attributes that are intersected, by attribute and direction
-    pub edges: BuiltOnce<AdjacencyLists>,
+    pub edges: BuiltOnce<AdjacencyLists, u64>,
 }
 
 /// Tables by step number; `None` if the step's table could not be built.
-pub(crate) struct BuiltOnce<T>(Mutex<FxHashMap<usize, Option<Arc<T>>>>);
+pub(crate) struct BuiltOnce<T, K = usize>(Mutex<FxHashMap<K, Option<Arc<T>>>>);
 
-impl<T> Default for BuiltOnce<T> {
+impl<T, K> Default for BuiltOnce<T, K> {
     fn default() -> Self {
         BuiltOnce(Mutex::default())
     }
 }
 
-impl<T> BuiltOnce<T> {
+impl<T, K: Eq + Hash> BuiltOnce<T, K> {
     /// The table of `step`. The first caller builds it under the lock, so `build` must not request another table.
     pub(crate) fn get(
         &self,
-        step: usize,
+        step: K,
         build: impl FnOnce() -> Result<Option<T>, Error>,
     ) -> Result<Option<Arc<T>>, Error> {
         let mut built = self.0.lock().unwrap_or_else(PoisonError::into_inner);

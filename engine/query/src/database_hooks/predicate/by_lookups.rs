@@ -20,6 +20,7 @@ use super::shape::Shape;
 use crate::batches::frame::selected;
 use crate::batches::radix_sort;
 use crate::batches::text_places::TextPlaces;
+use crate::values::saturating_usize;
 
 /// Up to this many keys are tested one at a time.
 const FEW_KEYS: usize = 4;
@@ -273,7 +274,7 @@ fn mark(keys: &[u64], entities: &[u64], verdicts: &mut [bool]) {
         && last - first == keys.len() as u64 - 1
     {
         for e in entities {
-            if let Some(verdict) = verdicts.get_mut(e.wrapping_sub(*first) as usize) {
+            if let Some(verdict) = verdicts.get_mut(saturating_usize(e.wrapping_sub(*first))) {
                 *verdict = true;
             }
         }
@@ -283,7 +284,7 @@ fn mark(keys: &[u64], entities: &[u64], verdicts: &mut [bool]) {
     for e in entities {
         // Keys are distinct, so `e` is at most this far ahead, and exactly there if the ids are consecutive.
         let Some(key) = keys.get(at) else { return };
-        let last = at.saturating_add(e.saturating_sub(*key) as usize).min(keys.len() - 1);
+        let last = at.saturating_add(saturating_usize(e.saturating_sub(*key))).min(keys.len() - 1);
         at = if keys[last] == *e { last } else { at + keys[at..=last].partition_point(|key| key < e) };
         if keys.get(at) == Some(e) {
             verdicts[at] = true;

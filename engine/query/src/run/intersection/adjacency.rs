@@ -341,9 +341,8 @@ impl Edges {
     }
 
     /// Identifies these edges among the tables of a run, so that all threads and steps share one copy.
-    fn number(self) -> usize {
-        ((self.attribute.0 as usize) << u16::BITS | usize::from(self.source.0)) << 1
-            | usize::from(self.forward)
+    fn number(self) -> u64 {
+        (u64::from(self.attribute.0) << u16::BITS | u64::from(self.source.0)) << 1 | u64::from(self.forward)
     }
 
     /// The index range of the list of `key`, or of all lists.

@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use crate::values::saturating_usize;
+
 /// If one list is this many times longer than the other, searching it is faster than a merge.
 const SEARCH_RATIO: usize = 8;
 /// The same ratio for testing each entry of the longer list in a bitmap.
@@ -61,7 +63,7 @@ impl RepeatedList {
             return intersect(part, other, common);
         }
         let (first, bits) = (self.marked[0], &self.bits[..]);
-        let is_set = |bit: u64| bits.get((bit / 64) as usize).map_or(0, |word| word >> (bit % 64) & 1);
+        let is_set = |bit: u64| bits.get(saturating_usize(bit / 64)).map_or(0, |word| word >> (bit % 64) & 1);
         for chunk in other.chunks(64) {
             let mut found: u64 =
                 chunk.iter().rev().fold(0, |found, id| found << 1 | is_set(id.wrapping_sub(first)));

@@ -7,6 +7,7 @@ use crate::batches::frame::FrameColumn;
 use crate::batches::key_table::{self, IntegerColumn, KeyTable, NONE};
 use crate::batches::{pace, radix_sort};
 use crate::run::budget::Budget;
+use crate::values::saturating_usize;
 
 /// The number of ids per block of a bitmap.
 const BLOCK_IDS: u64 = 32;
@@ -166,7 +167,7 @@ impl KeyIndex {
             }
             KeyForm::Bitmap { first, blocks } => {
                 let number = |offset: u64| {
-                    let block = blocks.get((offset / BLOCK_IDS) as usize).copied().unwrap_or_default();
+                    let block = blocks.get(saturating_usize(offset / BLOCK_IDS)).copied().unwrap_or_default();
                     let place = offset % BLOCK_IDS;
                     // All ones if the bit is clear. A branch on it would often be mispredicted.
                     let absent = ((block.bits >> place) & 1).wrapping_sub(1);
