@@ -15,6 +15,7 @@
 //! | `attribute_columns` | A read-optimized layout of one attribute |
 //! | `novelty` | Facts since the last index job |
 //! | [`segment`] | Stored facts |
+//! | [`layout`] | The other files of a store |
 //! | `sources` | All data sources of one database value |
 //! | `scan` | Merged scans over the sources |
 //! | [`database`] | The public database value |
@@ -27,6 +28,7 @@ pub mod database;
 mod datoms;
 mod excision;
 pub mod identify;
+pub mod layout;
 mod novelty;
 pub mod reads;
 mod scan;

@@ -22,7 +22,7 @@ use crate::Result;
 use crate::inventory::Witnesses;
 use crate::owned;
 
-pub(crate) const FORMAT: &str = "annals store 1\n";
+pub(crate) use annals_db::layout::{FORMAT, check_format, name, parts, root, segment};
 
 /// A set of write-once files with names that the store chooses. All calls may block.
 pub(crate) trait Backend: Send + Sync {
@@ -135,12 +135,6 @@ pub struct Listed {
     pub numbers: Vec<u64>,
 }
 
-/// The file name of a segment.
-pub(crate) fn segment(hash: &Hash) -> String {
-    let hex = hash.to_hex();
-    format!("seg/{}/{hex}", &hex[..2])
-}
-
 /// The hash of the segment that is stored under exactly this name.
 pub(crate) fn segment_hash(name: &str) -> Option<Hash> {
     Hash::from_hex(name.rsplit('/').next()?).filter(|hash| segment(hash) == name)
@@ -152,37 +146,12 @@ pub(crate) fn list_files(backend: &dyn Backend, folder: &str) -> Result<Vec<Stri
     Ok(names.filter(|name| owned::is_listable(name)).collect())
 }
 
-/// The database that a root or a piece of a tail belongs to, and the last part of its name.
-pub(crate) fn parts(file: &str) -> Option<(Incarnation, &str)> {
-    let (incarnation, last) = file.split_once('/')?.1.split_once('/')?;
-    Some((Incarnation(u128::from_str_radix(incarnation, 16).ok()?), last))
-}
-
-pub(crate) fn root(incarnation: Incarnation, number: u64) -> String {
-    format!("roots/{}/{number}", incarnation.to_hex())
-}
-
-pub(crate) fn name(incarnation: Incarnation) -> String {
-    format!("databases/{}", incarnation.to_hex())
-}
-
 /// The error for a location where an expected store is missing.
 pub(crate) fn out_of_reach(location: impl Display) -> Error {
     let message = format!("there is no store in {location}, but one is expected");
     Error::new(Code::SegmentUnavailable, message).hint(
         "mount the volume, correct `store` in the configuration, or prepare a new store with 'annals store move'",
     )
-}
-
-/// # Errors
-/// `FORMAT_UNSUPPORTED`, unless `format` is what this version writes.
-pub(crate) fn check_format(location: impl Display, format: &str) -> Result<()> {
-    if format == FORMAT {
-        return Ok(());
-    }
-    let (held, known) = (format.trim(), FORMAT.trim());
-    let message = format!("{location} has the format '{held}', but this version reads '{known}'");
-    Err(Error::new(Code::FormatUnsupported, message))
 }
 
 /// Records a root under its number. The first writer of a number wins.
@@ -206,8 +175,7 @@ pub(crate) fn root_hash(
 ) -> Result<Option<Hash>> {
     let name = root(incarnation, number);
     let Some(text) = backend.text(&name)? else { return Ok(None) };
-    let hash = Hash::from_hex(text.trim()).filter(|hash| hash.to_hex() == text.trim());
-    hash.map(Some).ok_or_else(|| Error::new(Code::DataLoss, format!("{name} does not contain a valid hash")))
+    annals_db::layout::root_hash(&name, &text).map(Some)
 }
 
 /// Lists every database that has a root, with its recorded name, if any, and its root numbers in order.

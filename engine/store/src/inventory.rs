@@ -10,22 +10,17 @@
 use std::collections::{BTreeSet, HashMap};
 
 use annals_db::Incarnation;
+use annals_db::layout::{DATABASES, HASH_LINE, LISTED, damaged};
+pub(crate) use annals_db::layout::{LISTING, ROOTS, listed};
 use annals_db::segment::Hash;
 use annals_edn::{Code, Error};
 
 use crate::Result;
 use crate::backend::{self, Backend, Listed};
 use crate::backup::lost_files::LOST;
-use crate::backup::tail;
 use crate::owned;
 use crate::store::Store;
 
-/// The file that lists file names, one per line.
-pub(crate) const LISTING: &str = "listing";
-const DATABASES: &str = "databases";
-pub(crate) const ROOTS: &str = "roots";
-const LISTED: [&str; 3] = [DATABASES, ROOTS, tail::FOLDER];
-const HASH_LINE: &str = "blake3 ";
 /// A corrupt segment hash with more wrong digits than this is not recognised.
 const WRONG_DIGITS: usize = 8;
 
@@ -139,27 +134,10 @@ impl Store {
     }
 }
 
-/// The file names in a listing. Listings of earlier versions have no hash.
-///
-/// # Errors
-/// `DATA_LOSS`.
-pub(crate) fn listed(text: &str) -> Result<impl Iterator<Item = &str>> {
-    let (names, is_whole) = match text.strip_prefix(HASH_LINE).and_then(|rest| rest.split_once('\n')) {
-        Some((hash, names)) => (names, hash == Hash::of(names.as_bytes()).to_hex()),
-        None => (text, text.lines().all(|name| LISTED.iter().any(|folder| name.starts_with(folder)))),
-    };
-    if is_whole { Ok(names.lines()) } else { Err(damaged(LISTING)) }
-}
-
 /// Whether a listing belongs to a backup. One without a hash may be left over from a cluster move by an earlier
 /// version.
 pub(crate) fn is_of_copy(listing: &str) -> bool {
     listing.starts_with(HASH_LINE)
-}
-
-fn damaged(file: &str) -> Error {
-    Error::new(Code::DataLoss, format!("{file} is corrupt"))
-        .hint("run 'annals verify --repair' to rewrite it")
 }
 
 /// Database names as recorded in the names of witness files, by incarnation.

@@ -11,6 +11,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use annals_db::layout::Piece;
 use annals_db::segment::Hash;
 use annals_db::{Db, Incarnation, Lineage, T, TxBody, TxHead};
 use annals_edn::{Code, Error};
@@ -23,25 +24,8 @@ use crate::backend;
 use crate::listing::Point;
 use crate::store::Store;
 
-pub(crate) const FOLDER: &str = "tails";
-
-/// A position in the history of a database.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Position {
-    /// the last transaction
-    pub t: T,
-    /// the lineage at that transaction
-    pub lineage: Lineage,
-}
-
-impl Position {
-    /// The position after the encoded transactions `bodies`.
-    #[must_use]
-    pub fn after(self, bodies: &[Bytes]) -> Position {
-        let lineage = bodies.iter().fold(self.lineage, |lineage, body| lineage.next(body));
-        Position { t: T(self.t.0 + bodies.len() as u64), lineage }
-    }
-}
+pub use annals_db::layout::Position;
+pub(crate) use annals_db::layout::TAILS as FOLDER;
 
 /// The most recent state of a database in a store.
 #[derive(Clone, Copy, Debug)]
@@ -52,34 +36,6 @@ pub struct End {
     pub pieces: usize,
     /// the position after those pieces
     pub position: Position,
-}
-
-/// A file of a tail, as described by its name.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Piece {
-    first: u64,
-    last: u64,
-}
-
-impl Piece {
-    fn named(name: &str) -> Option<Piece> {
-        let (first, last) = name.split_once('-')?;
-        let (first, last) = (first.parse().ok()?, last.parse().ok()?);
-        (1..=last).contains(&first).then_some(Piece { first, last })
-    }
-
-    fn file(self, incarnation: Incarnation) -> String {
-        format!("{FOLDER}/{}/{}-{}", incarnation.to_hex(), self.first, self.last)
-    }
-
-    /// Decodes the start position and the transactions; `None` if `text` is corrupt.
-    fn decode(self, text: &str) -> Option<(Position, Vec<Bytes>)> {
-        let lines = text.split_terminator('\n').map(|line| STANDARD.decode(line).ok().map(Bytes::from));
-        let [before, bodies @ .., after] = &lines.collect::<Option<Vec<_>>>()?[..] else { return None };
-        let at = |t, line: &[u8]| Some(Position { t: T(t), lineage: Lineage(line.try_into().ok()?) });
-        let start = at(self.first - 1, before)?;
-        (start.after(bodies) == at(self.last, after)?).then(|| (start, bodies.to_vec()))
-    }
 }
 
 impl Store {
@@ -136,15 +92,7 @@ impl Store {
         let (mut at, mut tail) = (from, Vec::new());
         for piece in self.pieces_after(incarnation, from.t)? {
             let (start, bodies) = self.read_piece(incarnation, piece)?;
-            let (known, new) = bodies.split_at((at.t.0 - start.t.0) as usize);
-            if start.after(known) != at {
-                let message = format!(
-                    "{} has a different transaction history at t {}",
-                    piece.file(incarnation),
-                    at.t.0
-                );
-                return Err(Error::new(Code::Diverged, message));
-            }
+            let new = at.unseen(start, &bodies, &piece.file(incarnation))?;
             at = at.after(new);
             tail.extend_from_slice(new);
         }
@@ -293,14 +241,7 @@ impl Store {
 
     /// The contiguous pieces that continue from `t`, in order.
     fn pieces_after(&self, incarnation: Incarnation, t: T) -> Result<Vec<Piece>> {
-        let (mut pieces, mut reached) = (self.pieces(incarnation)?, t.0);
-        pieces.sort_unstable();
-        pieces.retain(|piece| {
-            let leads_on = (piece.first - 1..piece.last).contains(&reached);
-            reached = if leads_on { piece.last } else { reached };
-            leads_on
-        });
-        Ok(pieces)
+        Ok(Piece::after(self.pieces(incarnation)?, t))
     }
 
     fn read_piece(&self, incarnation: Incarnation, piece: Piece) -> Result<(Position, Vec<Bytes>)> {
