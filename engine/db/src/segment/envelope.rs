@@ -14,7 +14,6 @@
 //! ```
 
 use annals_edn::{Code, Error};
-use lz4::block::CompressionMode;
 
 use super::hash::Hash;
 use crate::Result;
@@ -36,9 +35,6 @@ const MAGIC: [u8; 4] = *b"ANSG";
 const HEADER_BYTES: usize = 40;
 const CODEC_NONE: u8 = 0;
 const CODEC_LZ4: u8 = 1;
-/// About 7% smaller than the fastest level, at 0.1 us per datom. Only the reference encoder supports it; decoding
-/// handles untrusted input, so it uses a safe Rust implementation.
-const LZ4_LEVEL: CompressionMode = CompressionMode::HIGHCOMPRESSION(2);
 /// The maximum compression ratio of LZ4. A header that claims more is corrupt.
 const LZ4_MAX_RATIO: usize = 256;
 
@@ -84,8 +80,7 @@ pub(crate) fn seal(kind: Kind, build: Build, payload: &[u8]) -> (Hash, Vec<u8>) 
 
 /// Like `seal`, with an explicit format version.
 pub(crate) fn seal_as(version: u8, kind: Kind, build: Build, payload: &[u8]) -> (Hash, Vec<u8>) {
-    let packed = lz4::block::compress(payload, Some(LZ4_LEVEL), false).ok();
-    let packed = packed.filter(|packed| packed.len() < payload.len() - payload.len() / 8);
+    let packed = compress(payload).filter(|packed| packed.len() < payload.len() - payload.len() / 8);
     let (codec, body) = packed.as_deref().map_or((CODEC_NONE, payload), |packed| (CODEC_LZ4, packed));
     let mut stored = Vec::with_capacity(HEADER_BYTES + body.len());
     stored.extend_from_slice(&MAGIC);
@@ -96,6 +91,19 @@ pub(crate) fn seal_as(version: u8, kind: Kind, build: Build, payload: &[u8]) -> 
     stored.extend_from_slice(&(body.len() as u32).to_le_bytes());
     stored.extend_from_slice(body);
     (Hash::of(&stored), stored)
+}
+
+/// About 7% smaller than the fastest level, at 0.1 us per datom. Only the reference encoder supports this level;
+/// decoding handles untrusted input, so it uses a safe Rust implementation.
+#[cfg(not(target_family = "wasm"))]
+fn compress(payload: &[u8]) -> Option<Vec<u8>> {
+    lz4::block::compress(payload, Some(lz4::block::CompressionMode::HIGHCOMPRESSION(2)), false).ok()
+}
+
+/// The reference encoder is written in C, and segments that are built in WebAssembly never leave its memory.
+#[cfg(target_family = "wasm")]
+fn compress(_: &[u8]) -> Option<Vec<u8>> {
+    None
 }
 
 /// Unwraps a segment after verifying that its hash is `name`.
