@@ -1,0 +1,233 @@
+/** The public interface of a replica. */
+/// <reference lib="esnext.disposable" preserve="true" />
+import type {
+  AccessKey, AnnalsError, Entity, EntityId, EntityMap, Report, RowsSnapshot, Subscription, TxData, Uuid, Value, WebSocketClass,
+} from "annalsdb/browser";
+import type { WasmSource } from "./engine/module.js";
+import type { Store } from "./stores/store.js";
+
+/** The settings of a replica. */
+export interface ReplicaOptions {
+  /** The URL of a web listener, such as `https://db.example.com`. In a page, it can also be a path on the same origin. */
+  url: string | URL;
+  database: string;
+  /** A JWT or an access key. A function is called for every connection, and again before a JWT expires. */
+  token?: AccessKey;
+  /**
+   * The subject of the JWTs, or any name for an access key. Each user has a separate store, and a JWT of another subject is
+   * not used. Required if `token` is a function, because a replica must open without the network.
+   */
+  user?: string;
+  /** What `annals/claim` returns in predictions. Defaults to the claims of `token`, unless that is a function. */
+  claims?: Readonly<Record<string, Value>>;
+  /** Defaults to `indexedDbStore()` where IndexedDB exists, and otherwise to `memoryStore()`. */
+  store?: Store;
+  /** Keeps past bases in memory for `asOf`: at most `count`, each for `ms` after it was superseded. None by default. */
+  history?: { count?: number; ms?: number };
+  /** How long a released or previously stored scope is kept, counted only while connected. Defaults to 30 seconds. */
+  lingerMs?: number;
+  /** The maximum number of pending transactions. Defaults to 10,000. */
+  maxPending?: number;
+  /** Called once, in one tab, for each transaction that fails, including those from before a reload. */
+  onRejected?: (rejection: Rejection) => void;
+  /** An implementation for runtimes without a global one, such as the package `ws` in Node.js 20. */
+  WebSocket?: WebSocketClass;
+  /** The engine, if a bundler cannot find `annalsdb-replica/annals.wasm` by itself. */
+  wasm?: WasmSource;
+}
+
+/** What every local result says about itself. */
+export interface Freshness {
+  /** The basis of the confirmed data from which it was computed. */
+  readonly t: number;
+  /** Whether the schema and all scopes that this replica holds are loaded, from the server or from the store. */
+  readonly complete: boolean;
+  /** Whether it depends on a transaction that is not committed yet. */
+  readonly pending: boolean;
+}
+
+/** The result of a local query. */
+export interface QueryResult<T> extends Freshness {
+  /** The rows, in the shape of the query's `:find`. */
+  readonly rows: readonly T[];
+}
+
+/** The result of a local pull. */
+export interface PullResult<T> extends Freshness {
+  /** `null` if the entity has none of the attributes. */
+  readonly value: T | null;
+}
+
+/** One result of a local subscription. It never changes, and shares its unchanged rows with the previous one. */
+export interface LocalSnapshot<T> extends RowsSnapshot<T>, Freshness {}
+
+/** A local result that follows every change. Its listeners run before `transact` returns. */
+export interface LocalSubscription<T> extends Subscription<LocalSnapshot<T>> {
+  /** The latest result. It is available at once. */
+  readonly current: LocalSnapshot<T>;
+}
+
+/** Synchronous reads of local data. They throw an `AnnalsError` if the query fails. The type `T` is not checked. */
+export interface Reader {
+  /** Runs a query. `inputs` are its `:in` inputs, except `$`. */
+  query<T = Value[]>(query: string, ...inputs: Value[]): QueryResult<T>;
+  /** Returns the attributes of an entity that `pattern` selects. */
+  pull<T = EntityMap>(pattern: string, entity: Entity): PullResult<T>;
+}
+
+/** Local data that changes: the database or a draft. */
+export interface View extends Reader {
+  /** Subscribes to a query. Invalid text throws. An error that depends on the data is in the snapshot. */
+  subscribe<T = Value[]>(query: string, ...inputs: Value[]): LocalSubscription<T>;
+  /** Subscribes to a pull. It has one row per entity, which is `null` if the entity has none of the attributes. */
+  subscribePull<T = EntityMap>(pattern: string, entities: readonly Entity[]): LocalSubscription<T | null>;
+}
+
+/** A partial copy of a database: its schema, the scopes that it holds, and the pending transactions on top. */
+export interface Replica extends View, AsyncDisposable {
+  /** The current state. It is a new object after each change. */
+  readonly status: Status;
+  /** Calls `listener` after each change of `status` or of a scope's state. Returns a function that stops it. */
+  listen(listener: () => void): () => void;
+  /**
+   * Keeps all datoms of the entities that a query finds on the server, and of those that the pull `pattern` reaches from
+   * them. Equal scopes are loaded once, and dropped `lingerMs` after their last handle is released.
+   */
+  scope(query: string, inputs?: readonly Value[], pattern?: string): Scope;
+  /**
+   * Applies a transaction locally, stores it, and commits it exactly once, in order, when the server is reachable. Throws
+   * if it is malformed or the queue is full.
+   */
+  transact(data: TxData, options?: TransactOptions): Transaction;
+  /** Returns a key for an entity that stays the same when its provisional id is replaced, while this replica is open. */
+  key(id: EntityId): string;
+  /** Returns the draft with this name, which need not exist yet. */
+  draft(name: string): Draft;
+  /** Returns the confirmed data at one of `bases()`. Reading at any other basis throws `BASIS_COLLECTED`. */
+  asOf(t: number): Reader;
+  /** Returns the bases in the history window, ascending. The last is the current one. */
+  bases(): number[];
+  /** Describes the confirmed data. */
+  inspect(): Inspection;
+  /** Removes a rejection from `status.rejections`. */
+  dismiss(rejection: Rejection): void;
+  /** Finishes the writes to the store, and ends all subscriptions. Pending transactions are sent by the next replica. */
+  close(): Promise<void>;
+}
+
+/** The state of a replica. */
+export interface Status {
+  /** The state of the connection that all tabs share. It is `offline` from a failure until the next success. */
+  readonly connection: "connecting" | "connected" | "offline" | "closed";
+  /** Why it is offline, or the latest failure of the replica itself. */
+  readonly error?: AnnalsError;
+  /** Set while the store fails. The replica keeps trying. */
+  readonly storageError?: AnnalsError;
+  /** The basis of the confirmed data. */
+  readonly t: number;
+  /** Whether the schema and all scopes that this replica holds are loaded. */
+  readonly complete: boolean;
+  /** The number of transactions without an outcome, in all tabs. */
+  readonly pending: number;
+  /** The failed transactions of this tab and of closed tabs, oldest first, until they are dismissed. */
+  readonly rejections: readonly Rejection[];
+  /** Whether this tab has the connection. */
+  readonly owner: boolean;
+}
+
+/** A reference to a scope. */
+export interface Scope extends Disposable {
+  /** Resolves when the scope is first loaded. Rejects if it fails or is released before that. */
+  readonly loaded: Promise<void>;
+  /** Whether its data is in the replica now. */
+  readonly complete: boolean;
+  /** Set while its query fails on the server. */
+  readonly error: AnnalsError | undefined;
+  /** Gives up this reference. Further calls do nothing. */
+  release(): void;
+}
+
+/** How a transaction is applied. */
+export interface TransactOptions {
+  /** If true, local results show it only once it is committed. */
+  strong?: boolean;
+  /** If true, it fails if a value that it replaces has changed on the server. Otherwise the last commit wins. */
+  checked?: boolean;
+  /**
+   * Implies `checked`. If it returns data, that is transacted with the same options, and `committed` follows the new
+   * transaction. After a reload the handler is gone, and the conflicts are in the `Rejection`.
+   */
+  onConflict?: (conflicts: readonly Conflict[]) => TxData | undefined;
+  /** The name of a draft that gets its effects instead of the database. It cannot be combined with a check. */
+  draft?: string;
+}
+
+/** A transaction in the queue. Its promises may be ignored, because a failure also appears in `status.rejections`. */
+export interface Transaction {
+  readonly id: Uuid;
+  /** The predicted ids of its tempids. A new entity has a provisional id, which is valid while this replica is open. */
+  readonly tempids: Readonly<Record<string, EntityId>>;
+  /** Why it has no local effect, if it could not be predicted from the local data. The server decides. */
+  readonly unpredicted?: AnnalsError;
+  /** Resolves when it survives a reload or a crash. If that fails, its effects are withdrawn. */
+  readonly stored: Promise<void>;
+  /** Resolves when it is committed and local results show it. Rejects with `UNKNOWN_OUTCOME` if the replica closes first. */
+  readonly committed: Promise<Report>;
+}
+
+/** A transaction that was not committed and never will be. */
+export interface Rejection {
+  readonly id: Uuid;
+  /** Its data, in a form that `transact` accepts. */
+  readonly data: TxData;
+  readonly error: AnnalsError;
+  /** For a checked transaction, the values that had changed. */
+  readonly conflicts: readonly Conflict[];
+}
+
+/** A value that both a checked transaction and someone else have changed. `null` stands for no value. */
+export interface Conflict {
+  readonly entity: EntityId;
+  readonly attribute: string;
+  /** The value that the transaction replaced locally. */
+  readonly base: Value;
+  readonly mine: Value;
+  readonly theirs: Value;
+}
+
+/** Shared work in progress. Its reads see the database with its edits. The database needs `DRAFT_SCHEMA`. */
+export interface Draft extends View {
+  readonly name: string;
+  /** Holds the scope of this draft. Alternatively, hold any scope that finds its entity, with `DRAFT_PATTERN`. */
+  scope(): Scope;
+  /** Creates the draft. Its entity also gets `attributes`, such as its team. */
+  create(attributes?: EntityMap): Transaction;
+  /** Adds the effects of a transaction to the draft. */
+  transact(data: TxData): Transaction;
+  /** Returns its edits. */
+  diff(): Edit[];
+  /** Commits its edits as one transaction, and removes it. This fails if a base value or the draft has changed. */
+  commit(): Transaction;
+  discard(): Transaction;
+}
+
+/** The change of one attribute of an entity, or of one value if it has cardinality many. `null` stands for no value. */
+export interface Edit {
+  readonly entity: EntityId;
+  readonly attribute: string;
+  readonly base: Value;
+  readonly value: Value;
+}
+
+/** A description of the confirmed data. */
+export interface Inspection {
+  readonly t: number;
+  readonly entities: number;
+  readonly datoms: number;
+  /** A hash in hexadecimal. Replicas with the same scopes, rights and basis have the same. */
+  readonly digest: string;
+  /** The scopes that have data here, including those of other tabs and those that linger. */
+  readonly scopes: readonly { query: string; inputs: Value[]; pattern: string }[];
+  /** The size of the engine's memory. It is reused, but never shrinks. */
+  readonly memoryBytes: number;
+}

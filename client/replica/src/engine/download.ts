@@ -1,0 +1,11 @@
+/** Fetches and compiles a WebAssembly module. */
+
+const TIMEOUT_MS = 300_000;
+
+export async function download(url: string | URL): Promise<WebAssembly.Module> {
+  const response = await fetch(url, { signal: AbortSignal.timeout(TIMEOUT_MS) });
+  if (!response.ok) throw new Error(`${url} responded with the status ${response.status}`);
+  // Streaming requires this exact type, which not every web server sets.
+  if (response.headers.get("content-type") === "application/wasm") return WebAssembly.compileStreaming(response);
+  return WebAssembly.compile(await response.arrayBuffer());
+}

@@ -1,0 +1,14 @@
+/**
+ * A local replica of an Annals database, for browsers and Node.js. Start with {@link openReplica}.
+ * @module
+ */
+export { AnnalsError, BigInteger, Decimal, Edn, Keyword, Sym, Tagged, Uri, Uuid, kw } from "annalsdb/browser";
+export { add, attribute, cas, lookup, retract, retractEntity } from "annalsdb/browser";
+export type { Entity, EntityId, EntityMap, Report, TxData, Value } from "annalsdb/browser";
+export type * from "./api.js";
+export { DRAFT_PATTERN, DRAFT_SCHEMA } from "./drafts.js";
+export type { WasmSource } from "./engine/module.js";
+export { openReplica } from "./replica.js";
+export { indexedDbStore } from "./stores/indexeddb.js";
+export { memoryStore } from "./stores/memory.js";
+export type { Change, Contents, Entry, OpenStore, Store } from "./stores/store.js";

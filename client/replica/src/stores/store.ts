@@ -1,0 +1,51 @@
+/** The interface of persistent storage. A store does not look into the bytes that it keeps. */
+
+/** A place for the data of replicas. */
+export interface Store {
+  /** Opens or creates the part with this name, which identifies a database and a user. */
+  open(name: string): Promise<OpenStore>;
+}
+
+/**
+ * The records and the queue of one replica. Its methods are called one at a time. Each is atomic, and a change is durable
+ * when its promise resolves.
+ */
+export interface OpenStore {
+  /** If several tabs can open it at once, the name of their lock and their channel. */
+  readonly sharedAs?: string;
+  /** Returns everything if `whole` is true. Otherwise it may omit what this object has read, and records that it wrote. */
+  read(whole: boolean): Promise<Contents>;
+  /** Adds transactions to the end of the queue. */
+  append(entries: readonly Entry[]): Promise<void>;
+  /** Starts a new epoch, in which only this object can write records. */
+  acquire(): Promise<void>;
+  /** Writes records. Returns false, and changes nothing, if the epoch of this object has ended. */
+  write(change: Change): Promise<boolean>;
+  close(): Promise<void>;
+}
+
+/** A pending transaction. */
+export interface Entry {
+  /** The id of the transaction, as a UUID. */
+  id: string;
+  bytes: Uint8Array;
+}
+
+/** A change of the confirmed data. */
+export interface Change {
+  /** If true, `records` replace all records. Otherwise they are appended. */
+  replace: boolean;
+  records: Uint8Array[];
+  /** The ids of the entries to remove. Unknown ids are ignored. */
+  dequeue: string[];
+}
+
+/** The result of a read. */
+export interface Contents {
+  /** Whether these are all records and entries. */
+  whole: boolean;
+  records: Uint8Array[];
+  entries: Entry[];
+  /** Whether the epoch of this object has ended since the previous call. The contents are then whole. */
+  fenced: boolean;
+}
