@@ -96,7 +96,8 @@ impl TxBody {
     }
 
     /// True if it requests an excision.
-    pub(crate) fn excises(&self) -> bool {
+    #[must_use]
+    pub fn excises(&self) -> bool {
         self.datoms.iter().any(|datom| datom.added && datom.a == EXCISE)
     }
 

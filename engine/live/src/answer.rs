@@ -76,6 +76,12 @@ impl Answer {
         Answer { error: Some(error), bytes, ..Answer::default() }
     }
 
+    /// The answer that is only `error`.
+    #[must_use]
+    pub fn of_error(error: Error) -> Answer {
+        Answer::failed(error, 0)
+    }
+
     /// The error, if the evaluation failed.
     #[must_use]
     pub fn error(&self) -> Option<&Error> {
@@ -92,6 +98,12 @@ impl Answer {
     #[must_use]
     pub fn rows(&self) -> usize {
         self.rows
+    }
+
+    /// Whether it is the answer to a scope.
+    #[must_use]
+    pub fn is_scope(&self) -> bool {
+        self.shape != Shape::List
     }
 
     /// The number of slices.

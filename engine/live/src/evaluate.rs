@@ -6,8 +6,8 @@
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
-use annals_db::Db;
 use annals_db::reads::{ReadSet, Recorder};
+use annals_db::{Datom, Db};
 use annals_edn::{Code, Error, Kind};
 
 use crate::Result;
@@ -34,6 +34,12 @@ pub struct Evaluated {
 }
 
 impl Evaluated {
+    /// Whether the new slices have read `datom`.
+    #[must_use]
+    pub fn has_read(&self, datom: &Datom) -> bool {
+        self.watches.iter().any(|(_, reads)| reads.contains(&datom.as_ref()))
+    }
+
     /// Replaces the error of a failed answer.
     #[must_use]
     pub fn map_error(self, convert: impl FnOnce(Error) -> Error) -> Evaluated {

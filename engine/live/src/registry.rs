@@ -21,7 +21,7 @@ mod watches;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use annals_db::{Db, T};
+use annals_db::{Datom, Db, T};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::answer::Answer;
@@ -124,6 +124,35 @@ impl<D: Definition> Registry<D> {
     pub fn advance(&mut self, changes: Changes) {
         let Changes { since, db, datoms } = changes;
         assert_eq!(since, self.db.basis(), "the changes must follow the basis of the registry");
+        self.invalidate(datoms.as_deref(), T(since.0 + 1));
+        match datoms {
+            Some(datoms) => self.recent.extend(datoms, db.basis()),
+            None => self.all_changed = db.basis(),
+        }
+        self.db = db;
+    }
+
+    /// Moves to any value, such as another branch, while no update is in progress. It must differ from the current one
+    /// only in the facts of `changed`; `None` stands for anything.
+    pub fn jump(&mut self, db: Db, changed: Option<&[Datom]>) {
+        // Everything that is stale must be so at the new basis, which may be earlier.
+        let at_start = |datom: &Datom| Datom { t: T(0), ..datom.clone() };
+        let changed = changed.filter(|changed| !changed.iter().any(changes::changes_everything));
+        let datoms: Option<Vec<Datom>> = changed.map(|changed| changed.iter().map(at_start).collect());
+        self.invalidate(datoms.as_deref(), T(0));
+        self.db = db;
+    }
+
+    /// The views that have read any of `datoms`.
+    #[must_use]
+    pub fn readers(&self, datoms: &[Datom]) -> FxHashSet<ViewId> {
+        let mut readers = FxHashSet::default();
+        datoms.iter().for_each(|datom| self.watches.each_hit(datom, |watch| _ = readers.insert(watch.view)));
+        readers
+    }
+
+    /// Marks the slices that have read `datoms` as stale or, without datoms, all slices from `first` on.
+    fn invalidate(&mut self, datoms: Option<&[Datom]>, first: T) {
         let Registry { views, streams, watches, .. } = self;
         let mut invalidate = |id: ViewId, view: &mut View<D>, start: Option<u64>, t: T| {
             if !view.is_stale() {
@@ -131,19 +160,15 @@ impl<D: Definition> Registry<D> {
             }
             view.invalidate(start, t);
         };
-        if let Some(datoms) = datoms {
-            for datom in &datoms {
-                watches.each_hit(datom, |watch| {
-                    let view = views.get_mut(&watch.view).expect(SUBSCRIBED);
-                    invalidate(watch.view, view, Some(watch.start), datom.t);
-                });
-            }
-            self.recent.extend(datoms, db.basis());
-        } else {
-            views.iter_mut().for_each(|(id, view)| invalidate(*id, view, None, T(since.0 + 1)));
-            self.all_changed = db.basis();
+        let Some(datoms) = datoms else {
+            return views.iter_mut().for_each(|(id, view)| invalidate(*id, view, None, first));
+        };
+        for datom in datoms {
+            watches.each_hit(datom, |watch| {
+                let view = views.get_mut(&watch.view).expect(SUBSCRIBED);
+                invalidate(watch.view, view, Some(watch.start), datom.t);
+            });
         }
-        self.db = db;
     }
 
     /// Adds a stream. `wake` is called when it becomes touched, and when its update can make progress. It must not

@@ -9,7 +9,7 @@ mod cell;
 use std::ops::Range;
 use std::sync::Arc;
 
-use annals_db::ValueRef;
+use annals_db::{EntityId, ValueRef};
 use annals_edn::Edn;
 
 pub use cell::Cell;
@@ -121,9 +121,23 @@ impl<'a> Group<'a> {
 
     /// Its term in the digest of a result.
     pub(crate) fn hash(&self) -> u128 {
-        let hash = blake3::Hasher::new().update(&self.key.to_le_bytes()).update(self.bytes()).finalize();
-        u128::from_le_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))
+        hash(self.key, self.bytes())
     }
+}
+
+fn hash(key: u64, bytes: &[u8]) -> u128 {
+    let hash = blake3::Hasher::new().update(&key.to_le_bytes()).update(bytes).finalize();
+    u128::from_le_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))
+}
+
+/// The term of one entity in the digest of a scope, which is the wrapping sum of these. `facts` are the idents of its
+/// attributes with their values, in index order.
+pub fn entity_digest<'a>(e: EntityId, facts: impl Iterator<Item = (&'a str, ValueRef<'a>)>) -> u128 {
+    let mut bytes = Vec::with_capacity(256);
+    for cell in facts.flat_map(|(ident, value)| [ValueRef::Ref(e), ValueRef::Keyword(ident), value]) {
+        cell::put_value(&mut bytes, cell);
+    }
+    hash(e.0, &bytes)
 }
 
 impl<'a> Row<'a> {

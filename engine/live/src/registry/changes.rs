@@ -22,6 +22,18 @@ impl Changes {
     pub fn read(since: T, db: Db) -> Changes {
         Changes { since, datoms: datoms_after(since, &db), db }
     }
+
+    /// Whether every subscription must be evaluated, as after an excision or a change of the schema.
+    #[must_use]
+    pub fn is_everything(&self) -> bool {
+        self.datoms.is_none()
+    }
+
+    /// The new datoms, unless every subscription must be evaluated.
+    #[must_use]
+    pub fn datoms(&self) -> Option<&[Datom]> {
+        self.datoms.as_deref()
+    }
 }
 
 fn datoms_after(mut t: T, db: &Db) -> Option<Vec<Datom>> {
@@ -41,7 +53,7 @@ fn datoms_after(mut t: T, db: &Db) -> Option<Vec<Datom>> {
 }
 
 /// True for the datoms whose effects are read without being recorded: the schema, stored functions and excisions.
-fn changes_everything(datom: &Datom) -> bool {
+pub(super) fn changes_everything(datom: &Datom) -> bool {
     datom.a <= LAST_PROPERTY
         || datom.e.partition() == Partition::DB
         || matches!(datom.a, attr::FN | attr::EXCISE)
