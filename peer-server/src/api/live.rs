@@ -40,7 +40,6 @@ use self::session::Session;
 use self::writes::Writes;
 use super::Api;
 use super::follow::draining;
-use super::read::request::{Resolver, deadline};
 use crate::Result;
 use crate::config::LiveLimits;
 use crate::scheduler::{MemoryBudget, Scheduler};
@@ -159,15 +158,14 @@ impl Api {
         if caller.policy(&database.name).is_some() {
             return Err(super::read::plans_denied());
         }
-        let mut resolver = Resolver::for_caller(self, caller, deadline(0), None);
         let subject = request.subscription.unwrap_or_default().subject;
-        let definition = lens.define(self, &mut resolver, subject).await?;
-        let (db, text) = (database.db(), definition.text().to_owned());
+        let definition = lens.define(subject, &database.db())?;
+        let (db, text) = (database.db(), definition.statement.text().to_owned());
         let (incarnation, basis_t) = (incarnation_to_wire(db.incarnation()), db.basis().0);
         let evaluator = Evaluator::new(self, caller, &database.name);
         let report = evaluator.call("explain", text, move |runner| {
             let report = runner.run(|context| annals_live::explain(&definition, &db, context));
-            report.map_err(|error| definition.located(error))
+            report.map_err(|error| definition.statement.located(error))
         });
         let report = report.await?;
         let (text, data) = (report.to_string(), report.to_edn().to_string());

@@ -21,6 +21,7 @@ pub mod workers;
 use annals_edn::{Code, Error};
 use annals_peer::db::components::NamedIndex;
 use annals_peer::db::{Db, T};
+pub use annals_results::QUERY_BYTES;
 use annals_transport::Caller;
 use annals_wire::v1;
 pub use annals_wire::v1::next_request::Request as AnyRead;
@@ -35,9 +36,6 @@ pub use self::unary::Description;
 use super::Api;
 use crate::Result;
 use crate::scheduler::Job;
-
-/// The maximum size of a read request.
-pub const QUERY_BYTES: usize = 1 << 20;
 
 /// Creates the producer of a result, on its worker thread.
 type Start = Box<dyn FnOnce(Job) -> Result<Box<dyn Producer>> + Send>;

@@ -1,15 +1,15 @@
 //! What a subscription evaluates, and the keys under which its result is shared and resumed.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use annals_edn::{Code, Edn, Error, read_one};
 use annals_live::{Subject, ViewKey};
 use annals_peer::Database;
 use annals_peer::db::{Actor, Db};
-use annals_peer::query::{self, Pattern};
+use annals_peer::query;
+use annals_results::Statement;
 use annals_transport::Caller;
 use annals_transport::auth::RowPolicy;
-use annals_wire::db::incarnation_to_wire;
 use annals_wire::error_location::in_field;
 use annals_wire::v1::read_level::Level;
 use annals_wire::v1::subscription::Subject as Asked;
@@ -18,20 +18,18 @@ use annals_wire::{Message, v1};
 use crate::Result;
 use crate::api::Api;
 use crate::api::read::QUERY_BYTES;
-use crate::api::read::cursor::places::{Texts, placed};
-use crate::api::read::cursor::query::{Template, entities};
 use crate::api::read::plans::Plans;
 use crate::api::read::policy::actor_of;
 use crate::api::read::request::{Resolver, deadline, point_of};
 
 /// The memory of a definition for each byte of its request, which is parsed into forms.
 const BYTES_PER_REQUEST_BYTE: usize = 8;
+/// The memory of a prepared query and its plans, for each byte of its text.
+const PREPARED_BYTES_PER_BYTE: usize = 128;
 
 /// How the subscriptions of one stream see the database: its policy, view and filters.
 pub(super) struct Lens {
     plans: Arc<Plans>,
-    /// The name and the incarnation.
-    database: v1::DatabaseValue,
     policy: Option<Restriction>,
     /// Resolved at every basis, because later transactions can still precede an instant.
     view: v1::View,
@@ -54,20 +52,11 @@ struct Restriction {
 /// One subject under one lens.
 pub(super) struct Definition {
     lens: Arc<Lens>,
-    kind: Kind,
-    /// Set when the query is first prepared.
-    header: OnceLock<Option<Box<v1::ResultHeader>>>,
+    pub(super) statement: Statement,
     pub(super) key: ViewKey,
     /// Identifies the subject, whoever asks for it.
     pub(super) request: [u8; 16],
-    request_bytes: usize,
-}
-
-enum Kind {
-    Query(Template),
-    Scope(Template, Option<Arc<Pattern>>),
-    /// The value of a lookup ref is converted for each evaluation, because its attribute may not exist yet.
-    Pull(Texts, Arc<Pattern>, Vec<v1::EntityRef>),
+    bytes: usize,
 }
 
 impl Lens {
@@ -109,10 +98,8 @@ impl Lens {
                 .to_string();
             Some(Restriction { policy, actor, is_shared })
         });
-        let (name, incarnation) = (wanted.name.clone(), incarnation_to_wire(db.incarnation()));
         let lens = Lens {
             plans: api.plans.clone(),
-            database: v1::DatabaseValue { name, incarnation, ..Default::default() },
             policy,
             view,
             filters,
@@ -127,47 +114,28 @@ impl Lens {
     ///
     /// # Errors
     /// An error in its text or its inputs, with the position.
-    pub(super) async fn define(
-        self: &Arc<Self>,
-        api: &Api,
-        resolver: &mut Resolver<'_>,
-        asked: Option<Asked>,
-    ) -> Result<Definition> {
-        let encoded = v1::Subscription { subject: asked.clone(), ..Default::default() }.encode_to_vec();
+    pub(super) fn define(self: &Arc<Self>, subject: Option<Asked>, db: &Db) -> Result<Definition> {
+        let subscription = v1::Subscription { subject, ..Default::default() };
+        let encoded = subscription.encode_to_vec();
         if encoded.len() > QUERY_BYTES {
             let message =
                 format!("the subscription has {} bytes; the maximum is {QUERY_BYTES}", encoded.len());
             return Err(Error::new(Code::MessageTooLarge, message).with("limit", QUERY_BYTES));
         }
-        let database = Some(self.database.clone());
-        let request = |query, inputs| v1::QueryRequest {
-            database: database.clone(),
-            query,
-            inputs,
-            ..Default::default()
-        };
-        let kind = match asked.ok_or_else(no_subject)? {
-            Asked::Query(v1::LiveQuery { query, inputs }) => {
-                Kind::Query(Template::of(api, resolver, &request(query, inputs)).await?)
-            }
-            Asked::Scope(v1::LiveScope { query, inputs, pattern }) => {
-                let template = Template::of(api, resolver, &request(query, inputs)).await?;
-                Kind::Scope(template, (!pattern.is_empty()).then(|| parse_pattern(&pattern)).transpose()?)
-            }
-            Asked::Pull(v1::LivePull { pattern, entities: given }) => {
-                let (db, parsed) = (resolver.database(database.as_ref()).await?, parse_pattern(&pattern)?);
-                let (_, texts) = entities(&db, Texts::new("pattern", &pattern), &[], &given)?;
-                Kind::Pull(texts, parsed, given)
-            }
-        };
+        let mut bytes = size_of::<Definition>() + encoded.len() * BYTES_PER_REQUEST_BYTE;
+        let statement = Statement::parse(subscription.subject.as_ref(), db, |text| {
+            let plans = self.plans.of(text);
+            // The first subscription keeps the prepared query alive. The other reference is that of the cache.
+            bytes += if Arc::strong_count(&plans) <= 2 { text.len() * PREPARED_BYTES_PER_BYTE } else { 0 };
+            plans
+        })?;
         let request = blake3::keyed_hash(self.visible.as_bytes(), &encoded);
         Ok(Definition {
             lens: self.clone(),
-            kind,
-            header: OnceLock::new(),
+            statement,
             key: blake3::keyed_hash(self.rights.as_bytes(), request.as_bytes()).into(),
             request: *request.as_bytes().first_chunk().expect("a hash has 32 bytes"),
-            request_bytes: encoded.len(),
+            bytes,
         })
     }
 
@@ -204,80 +172,12 @@ impl Restriction {
     }
 }
 
-impl Definition {
-    /// The query or the pull pattern.
-    pub(super) fn text(&self) -> &str {
-        self.texts().main()
-    }
-
-    /// The shape and the columns, unless it is a scope or has never been prepared.
-    pub(super) fn header(&self) -> Option<v1::ResultHeader> {
-        self.header.get()?.as_deref().cloned()
-    }
-
-    /// Whether its query has ever been valid.
-    pub(super) fn was_prepared(&self) -> bool {
-        self.header.get().is_some()
-    }
-
-    /// Converts the span of an error of the engine to a position in the request.
-    pub(super) fn located(&self, error: Error) -> Error {
-        self.texts().told(error)
-    }
-
-    fn texts(&self) -> &Texts {
-        match &self.kind {
-            Kind::Query(template) | Kind::Scope(template, _) => template.texts(),
-            Kind::Pull(texts, ..) => texts,
-        }
-    }
-}
-
 impl annals_live::Definition for Definition {
     fn bind(&self, db: &Db) -> Result<Subject> {
-        let db = self.lens.apply(db)?;
-        Ok(match &self.kind {
-            Kind::Query(template) => {
-                let (prepared, arguments) = template.bind(&db)?;
-                self.header.get_or_init(|| Some(Box::new(template.header(&prepared))));
-                Subject::Query(prepared, arguments)
-            }
-            Kind::Scope(template, pattern) => {
-                let (prepared, arguments) = template.bind(&db)?;
-                self.header.get_or_init(|| None);
-                Subject::Scope { prepared, arguments, db, pattern: pattern.clone() }
-            }
-            Kind::Pull(_, pattern, entities) => {
-                self.header.get_or_init(|| {
-                    let columns = vec![v1::ColumnInfo { name: "entity".to_owned(), r#type: String::new() }];
-                    let shape = v1::ResultShape::Collection.into();
-                    Some(Box::new(v1::ResultHeader { shape, columns, ..Default::default() }))
-                });
-                let form = |(at, given)| Ok(placed(annals_wire::db::entity(&db, given)?, at));
-                let forms = entities.iter().enumerate().map(form).collect::<Result<_>>()?;
-                Subject::Pull(db, pattern.clone(), forms)
-            }
-        })
+        self.statement.bind(self.lens.apply(db)?, self.lens.plans.resources.as_ref())
     }
 
     fn bytes(&self) -> usize {
-        let prepared = match &self.kind {
-            Kind::Query(template) | Kind::Scope(template, _) => template.prepared_bytes,
-            Kind::Pull(..) => 0,
-        };
-        size_of::<Definition>() + self.request_bytes * BYTES_PER_REQUEST_BYTE + prepared
+        self.bytes
     }
-}
-
-fn parse_pattern(text: &str) -> Result<Arc<Pattern>> {
-    let pattern = read_one(text).and_then(|form| Pattern::parse(&form));
-    pattern.map(Arc::new).map_err(|error| Texts::new("pattern", text).told(error))
-}
-
-fn no_subject() -> Error {
-    Error::new(
-        Code::InvalidArgument,
-        "the subscription is empty or of a kind that this server does not support",
-    )
-    .hint("set one of query, pull or scope")
 }

@@ -73,10 +73,10 @@ impl<'a> Evaluator<'a> {
     pub(super) async fn work(&self, hub: &Arc<Hub>, stream: StreamId, payer: &Payer) -> Result<Duration> {
         let Some(next) = hub.with(|registry| registry.peek(stream)) else { return Ok(Duration::ZERO) };
         let (hub, payer) = (hub.clone(), payer.clone());
-        let worked = self.call(OPERATION, next.text().to_owned(), move |runner| {
+        let worked = self.call(OPERATION, next.statement.text().to_owned(), move |runner| {
             let (started, mut longest) = (Instant::now(), Duration::ZERO);
             // Statistics are kept by query text.
-            let is_alike = |other: &Definition| other.text() == runner.job.work.text;
+            let is_alike = |other: &Definition| other.statement.text() == runner.job.work.text;
             while started.elapsed() < JOB_TIME
                 && !runner.job.is_set()
                 && let Some(evaluation) = hub.with(|registry| registry.claim(stream, is_alike))
@@ -105,7 +105,7 @@ impl<'a> Evaluator<'a> {
         db: &Db,
         t: T,
     ) -> Result<Option<Arc<Answer>>> {
-        let (definition, db, text) = (definition.clone(), db.clone(), definition.text().to_owned());
+        let (definition, db, text) = (definition.clone(), db.clone(), definition.statement.text().to_owned());
         let evaluated = self.call(OPERATION, text, move |runner| {
             // An index job may have dropped a value of a :db/noHistory attribute that this subscription never read.
             let then = db.at(t).unwrap_or_else(|_| db.as_of(t));
@@ -138,9 +138,13 @@ impl Runner {
     fn evaluate(&self, evaluation: &Evaluation<Definition>, payer: &Payer) -> Result<Evaluated> {
         let (definition, accounts) = (evaluation.definition(), &self.api.live.accounts);
         let evaluated = match self.run(|context| evaluation.run(context)) {
-            Ok(evaluated) => evaluated.map_error(|error| self.job.failure(definition.located(error))),
+            Ok(evaluated) => {
+                evaluated.map_error(|error| self.job.failure(definition.statement.located(error)))
+            }
             Err(error) => {
-                return self.interrupted(definition.located(error)).map(|error| evaluation.fail(error));
+                return self
+                    .interrupted(definition.statement.located(error))
+                    .map(|error| evaluation.fail(error));
             }
         };
         let mut fits =

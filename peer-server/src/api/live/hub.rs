@@ -4,8 +4,8 @@
 //! transactors, because their results would silently stop following the database.
 
 use std::collections::HashMap;
-use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
@@ -38,6 +38,8 @@ pub(super) struct Hub {
     registry: Mutex<Registry<Definition>>,
     /// The basis of the registry.
     matched: watch::Sender<u64>,
+    /// The t of the latest excision.
+    excised_t: AtomicU64,
     failure: Mutex<Option<Error>>,
     has_failed: CancellationToken,
     used_bytes: Arc<AtomicUsize>,
@@ -60,6 +62,7 @@ impl Hubs {
             database,
             matched: watch::Sender::new(db.basis().0),
             registry: Mutex::new(Registry::new(db)),
+            excised_t: 0.into(),
             failure: Mutex::default(),
             has_failed: CancellationToken::new(),
             used_bytes: self.used_bytes.clone(),
@@ -110,8 +113,20 @@ impl Hub {
             .unwrap_or_else(|| Error::new(Code::NotReady, "the subscriptions to this database have failed"))
     }
 
+    pub(super) fn excised_t(&self) -> u64 {
+        self.excised_t.load(Relaxed)
+    }
+
+    /// Can block. If the store fails, the next change of the schema or the next hub notices the excision.
+    fn note_excisions(&self, db: &Db) {
+        self.excised_t.fetch_max(db.last_excision().map_or(0, |t| t.0), Relaxed);
+    }
+
     fn advance(&self, since: T, db: Db) {
-        let (basis, changes) = (db.basis().0, Changes::read(since, db));
+        let (basis, changes) = (db.basis().0, Changes::read(since, db.clone()));
+        if changes.is_everything() {
+            self.note_excisions(&db);
+        }
         self.with(|registry| registry.advance(changes));
         self.matched.send_replace(basis);
     }
@@ -132,6 +147,8 @@ async fn follow(api: &Api, weak: &Weak<Hub>) -> Result<()> {
     else {
         return Ok(());
     };
+    let (hub, db) = (weak.upgrade(), matched.clone());
+    let _ = tokio::task::spawn_blocking(move || hub.inspect(|hub| hub.note_excisions(&db)).is_some()).await;
     loop {
         let since = matched.basis();
         let db = match database.reached(since.0 + 1, CHECK_INTERVAL).await {

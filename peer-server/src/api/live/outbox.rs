@@ -2,16 +2,14 @@
 
 use std::mem::take;
 
-use annals_edn::{Code, Edn, Error};
-use annals_live::{Cell, Difference, Row};
-use annals_peer::db::Column;
-use annals_wire::db::column_in_format;
+use annals_edn::{Code, Error};
+use annals_live::{Difference, Row};
+use annals_results::chunk;
 use annals_wire::{Message, v1};
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
 use crate::Result;
-use crate::api::read::cursor::records;
 
 /// A response is sent once its contents have this size. Rows count as the engine stores them, which on the wire is up
 /// to six times as much.
@@ -32,10 +30,10 @@ pub(super) struct Outbox<'a> {
     has_content: bool,
 }
 
-/// A change under construction, with the cells of its inserted, retracted and asserted rows by column.
-struct Draft {
+/// A change under construction, with its inserted, retracted and asserted rows.
+struct Draft<'r> {
     change: v1::LiveChange,
-    tables: [Vec<Vec<Cell>>; 3],
+    tables: [Vec<Row<'r>>; 3],
 }
 
 impl<'a> Outbox<'a> {
@@ -65,12 +63,12 @@ impl<'a> Outbox<'a> {
         Ok(())
     }
 
-    /// Adds `difference` as one or more changes. The first is `first`, and the last has `token`.
+    /// Adds `difference` as one or more changes. The first is `first`, and the last has `token` and `digest`.
     pub(super) async fn change(
         &mut self,
         first: v1::LiveChange,
         difference: &Difference,
-        token: Bytes,
+        (token, digest): (Bytes, Bytes),
     ) -> Result<()> {
         self.make_room(first.encoded_len() + token.len()).await?;
         let (mut draft, mut rows) =
@@ -85,7 +83,7 @@ impl<'a> Outbox<'a> {
                     Some(last) => last.inserted += 1,
                     None => draft.change.splices.push(v1::Splice { inserted: 1, ..empty_at(at) }),
                 }
-                draft.push(0, row);
+                draft.tables[0].push(row);
             }
         }
         for entity in &difference.left {
@@ -95,10 +93,14 @@ impl<'a> Outbox<'a> {
         for (table, rows) in [(1, &difference.retracted), (2, &difference.asserted)] {
             for row in rows.iter() {
                 self.grow(&mut draft, row.size()).await?;
-                draft.push(table, row);
+                draft.tables[table].push(row);
             }
         }
-        self.response.changes.push(v1::LiveChange { resume_token: token, ..draft.finish(self.row_format) });
+        self.response.changes.push(v1::LiveChange {
+            resume_token: token,
+            digest,
+            ..draft.finish(self.row_format)
+        });
         Ok(())
     }
 
@@ -109,7 +111,7 @@ impl<'a> Outbox<'a> {
     }
 
     /// Counts `bytes` that are about to be added to `draft`, after sending what it has if they do not fit.
-    async fn grow(&mut self, draft: &mut Draft, bytes: usize) -> Result<()> {
+    async fn grow(&mut self, draft: &mut Draft<'_>, bytes: usize) -> Result<()> {
         if self.bytes + bytes > RESPONSE_BYTES {
             self.response.changes.push(draft.finish(self.row_format));
             self.flush().await?;
@@ -132,39 +134,13 @@ impl<'a> Outbox<'a> {
     }
 }
 
-impl Draft {
-    fn push(&mut self, table: usize, row: Row<'_>) {
-        let columns = &mut self.tables[table];
-        for (at, cell) in row.cells().enumerate() {
-            match columns.get_mut(at) {
-                Some(column) => column.push(cell),
-                None => columns.push(vec![cell]),
-            }
-        }
-    }
-
+impl Draft<'_> {
     /// Removes the change so far. What remains continues it.
     fn finish(&mut self, row_format: u32) -> v1::LiveChange {
-        let [rows, retracted, asserted] = take(&mut self.tables).map(|columns| {
-            let row_count = columns.first()?.len() as u32;
-            let columns = columns.into_iter().map(|cells| column(cells, row_format)).collect();
-            Some(v1::Chunk { row_count, columns, ..Default::default() })
-        });
+        let [rows, retracted, asserted] = take(&mut self.tables).map(|rows| chunk(rows, row_format));
         let rest = v1::LiveChange { id: self.change.id, ..Default::default() };
         v1::LiveChange { rows, retracted, asserted, ..std::mem::replace(&mut self.change, rest) }
     }
-}
-
-/// The encoding depends only on the cells, and not on the plan that found them.
-fn column(cells: Vec<Cell>, row_format: u32) -> v1::Column {
-    let values = cells.iter().map(|cell| if let Cell::Value(value) = cell { Some(value) } else { None });
-    if let Some(values) = values.collect::<Option<Vec<_>>>() {
-        let mut column = Column::of(values.first().map(|value| value.value_type()));
-        values.iter().for_each(|value| column.push(value.as_ref()));
-        return column_in_format(&column, 0..column.len(), row_format);
-    }
-    let forms: Vec<Edn> = cells.into_iter().map(Cell::into_form).collect();
-    records::column(&forms.iter().collect::<Vec<_>>(), row_format)
 }
 
 fn closed() -> Error {

@@ -159,14 +159,17 @@ impl<'a> Session<'a> {
         self.hub.reach(required.unwrap_or(0)).await?;
         let (update, longest) = self.evaluate().await?;
         let outcomes = self.writes.take_through(update.db.basis().0).await;
-        self.advance = advance_to(&update.db);
+        // The hub may be ahead, and a client must not rewrite its data before it has the effects of an excision.
+        let (excised_t, seen_t) = (self.hub.excised_t(), self.advance.excised_t);
+        let excised_t = if excised_t <= update.db.basis().0 { excised_t } else { seen_t };
+        self.advance = advance_to(&update.db, excised_t);
         let has_new = self.deliver(update).await?;
         for outcome in outcomes {
             self.outbox.outcome(outcome).await?;
         }
         let has_content = self.outbox.has_content();
         self.api.live.tally.updates.add(has_content.into());
-        if has_content || required.is_some() {
+        if has_content || required.is_some() || excised_t > seen_t {
             self.end_update().await?;
         }
         // A heartbeat must not delay the next change.
@@ -234,7 +237,12 @@ async fn keep_alive(out: &outbox::Sender) -> Infallible {
     }
 }
 
-fn advance_to(db: &Db) -> v1::LiveAdvance {
-    let instant_ms = if db.basis().0 == 0 { 0 } else { db.last_instant() };
-    v1::LiveAdvance { incarnation: incarnation_to_wire(db.incarnation()), basis_t: db.basis().0, instant_ms }
+fn advance_to(db: &Db, excised_t: u64) -> v1::LiveAdvance {
+    v1::LiveAdvance {
+        incarnation: incarnation_to_wire(db.incarnation()),
+        basis_t: db.basis().0,
+        instant_ms: if db.basis().0 == 0 { 0 } else { db.last_instant() },
+        excised_t,
+        schema_on_read: !db.options().schema_on_write,
+    }
 }

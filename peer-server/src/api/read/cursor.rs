@@ -6,13 +6,11 @@ pub mod datoms;
 pub mod index_pull;
 pub mod log;
 pub mod parked;
-pub mod places;
 pub mod query;
-pub(crate) mod records;
 pub(crate) mod seal;
 pub mod token;
-mod types;
 
+pub use annals_results::texts as places;
 use annals_wire::v1;
 
 use self::token::Lead;

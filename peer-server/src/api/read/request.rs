@@ -7,6 +7,7 @@ use annals_edn::{Code, Edn, Error, Keyword, Node, read_one};
 use annals_peer::Database;
 use annals_peer::databases::incarnation_of;
 use annals_peer::db::{Db, EntityId, Incarnation, Partition, Point, T};
+pub use annals_results::queries::one_of;
 use annals_transport::{Caller, child_span};
 use annals_wire::error::AS_OF;
 use annals_wire::error_location::in_field;
@@ -15,7 +16,6 @@ use annals_wire::v1::query_input::Input as Given;
 use annals_wire::v1::read_level::Level;
 use annals_wire::v1::time_point::Point as WirePoint;
 use annals_wire::v1::transaction_data::Data;
-use annals_wire::value::requested;
 
 use crate::Result;
 use crate::api::Api;
@@ -330,19 +330,13 @@ impl<'a> Resolver<'a> {
     pub async fn input(&mut self, at: usize, given: &v1::QueryInput, is_column: bool) -> Result<Argument> {
         match &given.input {
             Some(Given::Edn(text)) => self.argument(text).await,
-            Some(Given::Value(value)) => requested(value).map(Argument::Form),
             Some(Given::Database(wanted)) => {
                 let outer = std::mem::replace(&mut self.within, format!("inputs[{at}].database"));
                 let db = self.database(Some(wanted)).await?;
                 self.within = outer;
                 Ok(Argument::Database(db))
             }
-            Some(Given::Rows(chunk)) => annals_wire::db::rows(chunk, is_column).map(Argument::Form),
-            None => Err(Error::new(
-                Code::InvalidArgument,
-                "the input is empty or of a type that this server does not support",
-            )
-            .hint("set one of value, database, rows or edn in QueryInput")),
+            _ => annals_results::queries::data(given, is_column).map(Argument::Form),
         }
     }
 
@@ -442,18 +436,6 @@ fn transactions(wanted: &v1::DatabaseValue) -> Result<Vec<v1::TransactionData>> 
     one_of("with", &wanted.with, "speculated", &wanted.speculated)?;
     let text = |text: &String| v1::TransactionData { data: Some(Data::Edn(text.clone())) };
     Ok(wanted.with.iter().map(text).chain(wanted.speculated.iter().cloned()).collect())
-}
-
-/// Rejects a request that sets both the text form and the typed form of a field.
-///
-/// # Errors
-/// `INVALID_ARGUMENT`.
-pub fn one_of<T, V>(name: &str, texts: &[T], typed_name: &str, values: &[V]) -> Result<()> {
-    if texts.is_empty() || values.is_empty() {
-        return Ok(());
-    }
-    Err(Error::new(Code::InvalidArgument, format!("{name} and {typed_name} cannot both be set"))
-        .hint("use either the text field or the typed field"))
 }
 
 /// The t that a point in time means in `db`.

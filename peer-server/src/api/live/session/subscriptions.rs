@@ -14,7 +14,6 @@ use crate::api::live::definition::Definition;
 use crate::api::live::requests::{Command, invalid};
 use crate::api::live::token::Receipt;
 use crate::api::read::cursor::seal::Seal;
-use crate::api::read::request::{Resolver, deadline};
 use crate::api::read::speculate::clock;
 
 /// The subscriptions of one stream.
@@ -61,8 +60,7 @@ impl Session<'_> {
             if self.subscriptions.by_id.contains_key(&id) {
                 return Err(invalid(format!("the stream already has a subscription with the id {id}")));
             }
-            match self.add(subscription, &seal).await {
-                Err(error) if error.kind() == Kind::Unavailable => return Err(error),
+            match self.add(subscription, &seal) {
                 Err(error) => self.report(id, &error, true).await?,
                 Ok(()) => {}
             }
@@ -71,11 +69,9 @@ impl Session<'_> {
         Ok(())
     }
 
-    async fn add(&mut self, subscription: v1::Subscription, seal: &Seal) -> Result<()> {
+    fn add(&mut self, subscription: v1::Subscription, seal: &Seal) -> Result<()> {
         let v1::Subscription { id, subject, resume_token } = subscription;
-        let caller = self.caller.borrow().clone();
-        let mut resolver = Resolver::for_caller(self.api, &caller, deadline(0), None);
-        let definition = self.lens.define(self.api, &mut resolver, subject).await?;
+        let definition = self.lens.define(subject, &self.hub.database.db())?;
         self.api.live.accounts.add(&self.payer, &definition.key, definition.bytes())?;
         let (view, definition) =
             self.hub.with(|registry| registry.subscribe(self.stream, definition.key, definition));
@@ -147,12 +143,13 @@ impl Session<'_> {
         if difference.is_empty() && !reset && !is_first {
             return Ok(());
         }
-        let header = reset.then(|| definition.header()).flatten();
-        let token =
-            Receipt { digest: answer.digest(), basis: db.basis() }.seal(seal, &definition.request, clock());
-        self.outbox
-            .change(v1::LiveChange { id, reset, header, ..Default::default() }, &difference, token)
-            .await
+        let header = reset.then(|| definition.statement.header()).flatten();
+        let receipt = Receipt { digest: answer.digest(), basis: db.basis() };
+        let token = receipt.seal(seal, &definition.request, clock());
+        // The digest of a list also covers entities that are not in its rows.
+        let digest = answer.is_scope().then(|| answer.digest().to_be_bytes().to_vec()).unwrap_or_default();
+        let first = v1::LiveChange { id, reset, header, ..Default::default() };
+        self.outbox.change(first, &difference, (token, digest.into())).await
     }
 
     /// The result that a client received on another stream, if this server can reproduce it.
@@ -205,6 +202,10 @@ fn is_final(error: &Error, definition: &Definition, seen: &Seen) -> bool {
     match error.code() {
         Code::Unsupported | Code::Overloaded => true,
         Code::NotAnEntity | Code::NotAnAttribute | Code::PolicyDenied => false,
-        _ => error.kind() == Kind::Incorrect && !definition.was_prepared() && matches!(seen, Seen::Nothing),
+        _ => {
+            error.kind() == Kind::Incorrect
+                && !definition.statement.was_prepared()
+                && matches!(seen, Seen::Nothing)
+        }
     }
 }

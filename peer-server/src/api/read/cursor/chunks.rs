@@ -8,10 +8,11 @@ use std::ops::Range;
 use annals_edn::{Edn, Node};
 use annals_peer::db::Column;
 use annals_peer::query::{Datum, DatumColumn, RowBatch};
+use annals_results::records;
 use annals_wire::db::column_in_format;
 use annals_wire::{Message, v1};
 
-use super::{Sink, records};
+use super::Sink;
 use crate::Result;
 
 /// Smaller batches are merged until they reach this number of rows.

@@ -1,32 +1,30 @@
 //! Queries and pulls, run by the engine.
 
-mod template;
-
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use annals_edn::{Code, Edn, Error, read_one};
-use annals_peer::db::{Db, ValueType};
-use annals_peer::query::ast::{Binding, FindElem, FindShape, Input, KeyKind, Query};
+use annals_edn::{Code, Error, read_one};
+use annals_peer::db::Db;
+use annals_peer::query::ast::Input;
 use annals_peer::query::{
-    self, Argument, Datum, Explanation, Pattern, Position, Prepared, PreparedCell, Pull, QueryCtx,
-    QueryLimits, Resources, RowBatch, Rows, Shaper, Timer,
+    Argument, Datum, Explanation, Pattern, Position, Prepared, PreparedCell, Pull, QueryCtx, QueryLimits,
+    Resources, RowBatch, Rows, Shaper, Timer,
 };
+pub use annals_results::queries::entities;
+use annals_results::queries::{self, header, is_main, prepare, text_of, too_few};
+use annals_results::types::Types;
 use annals_transport::child_span;
 use annals_wire::db::{incarnation_to_wire, value_from_wire, value_to_wire};
-use annals_wire::v1::entity_ref::Ref;
 use annals_wire::v1::query_input::Input as Given;
-use annals_wire::value::{from_edn, without_schema};
+use annals_wire::value::from_edn;
 use annals_wire::{Message, v1};
 use bytes::Bytes;
 
-pub(crate) use self::template::Template;
 use super::chunks::{Batch, Cells, Chunks};
-use super::places::{Texts, placed};
+use super::places::Texts;
 use super::token::{self, Lead};
-use super::types::{self, Types};
 use super::{Page, Producer, Sink};
 use crate::Result;
 use crate::api::read::QUERY_BYTES;
@@ -84,17 +82,8 @@ pub async fn ask(
     let field = if request.args.is_empty() { "inputs" } else { "args" };
     let texts = Texts::new("query", &request.query).and("argument", field, inputs.iter().map(text_of));
     let (resources, plans) = (plans.resources.clone(), plans.of(&request.query));
-    let known = plans.newest();
-    let parsed;
-    let query = match &known {
-        Some(prepared) => &prepared.checked().query,
-        None => {
-            // Only the inputs are parsed: the query may call functions that are stored in its databases.
-            let read = read_one(&request.query).and_then(|form| query::parse_inputs(&form));
-            parsed = read.map_err(|error| texts.told(error))?;
-            &parsed
-        }
-    };
+    let (known, mut parsed) = (plans.newest(), None);
+    let query = queries::with_inputs(&texts, known.as_deref(), &mut parsed)?;
     let mut given = inputs.iter().enumerate();
     let mut arguments = Vec::with_capacity(query.inputs.len());
     for input in &query.inputs {
@@ -106,8 +95,7 @@ pub async fn ask(
         arguments.push(argument(resolver, input, at, one).await.map_err(|error| texts.told_of(&error, at))?);
     }
     if given.next().is_some() {
-        let message = format!("the query takes fewer arguments than the {} given", inputs.len());
-        return Err(Error::new(Code::ArgsMismatch, message).hint("add an input to :in for each argument"));
+        return Err(queries::too_many(inputs.len()));
     }
     // Two speculations may have different schemas of one revision, so plans are made for each.
     let plans = if resolver.speculates() { Arc::default() } else { plans };
@@ -125,22 +113,13 @@ async fn argument(
     at: usize,
     given: &v1::QueryInput,
 ) -> Result<Argument> {
-    let is_code = matches!(input, Input::Rules(_) | Input::Pull(..));
-    if is_code {
+    if queries::is_code(input) {
         check_size("argument", given.encoded_len())?;
     }
-    let is_column = matches!(input, Input::Binding(Binding::Collection(_), _));
-    let mut form = match resolver.input(at, given, is_column).await? {
-        Resolved::Database(db) => return Ok(Argument::Db(db)),
-        Resolved::Form(form) => form,
-    };
-    if is_code && text_of(given).is_none() {
-        without_schema(&mut form);
-        if let Some(text) = form.as_str() {
-            form = read_one(text)?.without_spans();
-        }
+    match resolver.input(at, given, queries::is_column(input)).await? {
+        Resolved::Database(db) => Ok(Argument::Db(db)),
+        Resolved::Form(form) => queries::argument(input, at, given, form).map(Argument::Form),
     }
-    Ok(Argument::Form(placed(form, at)))
 }
 
 /// Queries, rules and patterns are cached with their plans. An HTTP request can exceed their size limit.
@@ -162,31 +141,6 @@ fn inputs(request: &v1::QueryRequest) -> Result<Cow<'_, [v1::QueryInput]>> {
         true => Cow::Borrowed(&request.inputs),
         false => request.args.iter().map(text).collect(),
     })
-}
-
-fn text_of(input: &v1::QueryInput) -> Option<&str> {
-    match &input.input {
-        Some(Given::Edn(text)) => Some(text),
-        _ => None,
-    }
-}
-
-fn is_main(query: &Query, input: &Input) -> bool {
-    matches!(input, Input::Source(id, _) if query.sources[usize::from(id.0)].name.as_str() == "$")
-}
-
-fn too_few(query: &Query, given: usize, is_positional: bool) -> Error {
-    if is_positional {
-        let message = format!("the query takes {} arguments, but got {given}", query.inputs.len());
-        return Error::new(Code::TooFewInputs, message)
-            .hint("pass one argument for each input in :in, including $");
-    }
-    let wanted = query.inputs.iter().filter(|input| !is_main(query, input)).count();
-    Error::new(
-        Code::TooFewInputs,
-        format!("the query takes {wanted} arguments in addition to $, but got {given}"),
-    )
-    .hint("pass one argument for each input in :in other than $")
 }
 
 impl Ask {
@@ -259,24 +213,6 @@ impl Ask {
     }
 }
 
-/// Prepares the query `text`, and assigns types to untyped arguments. Also returns whether it was cached.
-fn prepare(
-    text: &str,
-    plans: &PreparedCell,
-    resources: Option<&Arc<Resources>>,
-    arguments: &mut [Argument],
-) -> Result<(Arc<Prepared>, bool)> {
-    let mut known = true;
-    let prepare = || {
-        known = false;
-        let prepared = Prepared::new(&read_one(text)?, arguments)?;
-        Ok((resources.into_iter().cloned().fold(prepared, Prepared::using), ()))
-    };
-    let prepared = plans.get(arguments, |()| true, prepare)?.prepared.clone();
-    types::settle(prepared.checked(), arguments)?;
-    Ok((prepared, known))
-}
-
 /// The first database among the arguments: its basis is the result's.
 fn database(arguments: &[Argument]) -> Option<&Db> {
     arguments.iter().find_map(|argument| match argument {
@@ -346,24 +282,6 @@ impl Run {
     }
 }
 
-/// The shape and the columns of a result. A column is named as it is written in `text`.
-fn header(text: &str, query: &Query, type_of: impl Fn(&FindElem) -> Option<ValueType>) -> v1::ResultHeader {
-    let column = |element: &FindElem| {
-        let (FindElem::Var(_, at) | FindElem::Pull { at, .. } | FindElem::Aggregate { at, .. }) = element;
-        let written = text.get(at.0.start as usize..at.0.end as usize).filter(|text| !text.is_empty());
-        v1::ColumnInfo {
-            name: written.unwrap_or_else(|| query.name(element.var()).as_str()).to_owned(),
-            r#type: type_of(element).map_or_else(String::new, |ty| ty.name().to_owned()),
-        }
-    };
-    v1::ResultHeader {
-        shape: shape(query).into(),
-        columns: query.find.elements.iter().map(column).collect(),
-        return_keys: query.return_map.as_ref().map(return_keys),
-        ..v1::ResultHeader::default()
-    }
-}
-
 fn deliver(
     rows: &mut Rows<'_>,
     shaper: &mut Shaper<'_>,
@@ -409,54 +327,6 @@ fn pull_and_take(
         }
     }
     Ok(true)
-}
-
-fn shape(query: &Query) -> v1::ResultShape {
-    match query.find.shape {
-        FindShape::Relation if query.is_set() => v1::ResultShape::Set,
-        FindShape::Relation => v1::ResultShape::Bag,
-        FindShape::Collection => v1::ResultShape::Collection,
-        FindShape::Tuple => v1::ResultShape::Tuple,
-        FindShape::Scalar => v1::ResultShape::Scalar,
-    }
-}
-
-fn return_keys(map: &annals_peer::query::ast::ReturnMap) -> v1::ReturnKeys {
-    let kind = match map.kind {
-        KeyKind::Keys => v1::ReturnKeyKind::Keyword,
-        KeyKind::Syms => v1::ReturnKeyKind::Symbol,
-        KeyKind::Strs => v1::ReturnKeyKind::String,
-    };
-    v1::ReturnKeys {
-        kind: kind.into(),
-        names: map.names.iter().map(|name| name.as_str().to_string()).collect(),
-    }
-}
-
-/// Parses the entity identifiers of a request, given as text or as values, and adds them to its texts.
-///
-/// # Errors
-/// An invalid identifier, with its position.
-pub fn entities(db: &Db, main: Texts, texts: &[String], refs: &[v1::EntityRef]) -> Result<(Vec<Edn>, Texts)> {
-    one_of("entities", texts, "entity_refs", refs)?;
-    fn text_of(given: &v1::EntityRef) -> Option<&str> {
-        match &given.r#ref {
-            Some(Ref::Edn(text)) => Some(text),
-            _ => None,
-        }
-    }
-    let all = match refs {
-        [] => main.and("argument", "entities", texts.iter().map(|text| Some(text.as_str()))),
-        refs => main.and("argument", "entity_refs", refs.iter().map(text_of)),
-    };
-    let texts = texts.iter().map(|text| read_one(text));
-    let refs = refs.iter().map(|given| annals_wire::db::entity(db, given));
-    let read = |(at, form): (usize, Result<Edn>)| match form {
-        Ok(form) => Ok(placed(form, at)),
-        Err(error) => Err(all.told_of(&error, at)),
-    };
-    let forms = texts.chain(refs).enumerate().map(read).collect::<Result<_>>()?;
-    Ok((forms, all))
 }
 
 /// Pulls each entity of a request.

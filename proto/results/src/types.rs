@@ -3,11 +3,11 @@
 
 use std::collections::HashSet;
 
+use annals_db::{Attribute, Db, ValueType};
 use annals_edn::{Edn, Node};
-use annals_peer::db::{Attribute, Db, ValueType};
-use annals_peer::query::ast::{Binding, Clause, FindElem, Input, Pattern, SourceId, Term, VarId};
-use annals_peer::query::functions::Aggregate;
-use annals_peer::query::{Argument, CheckedQuery};
+use annals_query::ast::{Binding, Clause, FindElem, Input, Pattern, SourceId, Term, VarId};
+use annals_query::functions::Aggregate;
+use annals_query::{Argument, CheckedQuery};
 use annals_wire::db::Untyped;
 use annals_wire::value::without_schema;
 
@@ -17,7 +17,7 @@ use crate::Result;
 ///
 /// # Errors
 /// If a value cannot be converted to the type of its attribute. The span is that of its argument.
-pub(super) fn settle(checked: &CheckedQuery, arguments: &mut [Argument]) -> Result<()> {
+pub fn settle(checked: &CheckedQuery, arguments: &mut [Argument]) -> Result<()> {
     let has_untyped = |argument: &Argument| matches!(argument, Argument::Form(form) if Untyped::are_in(form));
     if !arguments.iter().any(has_untyped) {
         return Ok(());
@@ -37,14 +37,16 @@ pub(super) fn settle(checked: &CheckedQuery, arguments: &mut [Argument]) -> Resu
 }
 
 /// What is known of a query's variables.
-pub(super) struct Types<'a> {
+pub struct Types<'a> {
     checked: &'a CheckedQuery,
     /// Indexed by source number.
     databases: Vec<Option<Db>>,
 }
 
 impl<'a> Types<'a> {
-    pub(super) fn of(checked: &'a CheckedQuery, arguments: &[Argument]) -> Types<'a> {
+    /// The types in `checked`, given the databases among `arguments`.
+    #[must_use]
+    pub fn of(checked: &'a CheckedQuery, arguments: &[Argument]) -> Types<'a> {
         let database = |input: usize| match arguments.get(input) {
             Some(Argument::Db(db)) => Some(db.clone()),
             _ => None,
@@ -54,7 +56,7 @@ impl<'a> Types<'a> {
     }
 
     /// The type that all values of a column have, if that is known.
-    pub(super) fn of_column(&self, element: &FindElem) -> Option<ValueType> {
+    pub fn of_column(&self, element: &FindElem) -> Option<ValueType> {
         match element {
             FindElem::Var(var, _) => self.of_var(*var),
             FindElem::Aggregate { aggregate: Aggregate::Count | Aggregate::CountDistinct, .. } => {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use annals_edn::{Edn, Error, Span};
 use annals_wire::error_location::in_field;
 
-use crate::api::read::QUERY_BYTES;
+use crate::QUERY_BYTES;
 
 /// The maximum length of a text in a request.
 const STRIDE: u32 = QUERY_BYTES as u32;

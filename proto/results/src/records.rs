@@ -1,7 +1,7 @@
 //! Encodes pulled maps in columnar form, with one column per attribute (`RecordColumn`).
 
 use annals_edn::{Edn, Keyword, Node};
-use annals_peer::query::{Datum, DatumColumn};
+use annals_query::{Datum, DatumColumn};
 use annals_wire::db::column_in_format;
 use annals_wire::v1;
 use annals_wire::v1::column::Kind;

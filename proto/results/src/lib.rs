@@ -1,0 +1,21 @@
+//! Converts between the messages of the API and the query engine: inputs on the way in, results on the way out.
+//!
+//! A peer server and a replica both use it, so that they read the same request alike. It has no I/O. [`texts`] locates
+//! errors in a request, [`types`] infers the types of inputs and columns, [`queries`] prepares a query and describes
+//! its result, [`records`] encodes pulled maps, and [`Statement`] and [`change`] do all of that for a subscription.
+
+mod changes;
+pub mod queries;
+pub mod records;
+mod statement;
+pub mod texts;
+pub mod types;
+
+pub use changes::{change, chunk};
+pub use statement::Statement;
+
+/// The maximum size of a read request.
+pub const QUERY_BYTES: usize = 1 << 20;
+
+/// The result type of this crate.
+pub type Result<T, E = annals_edn::Error> = std::result::Result<T, E>;

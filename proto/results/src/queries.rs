@@ -1,0 +1,216 @@
+//! The inputs and the result header of a query.
+
+use std::sync::Arc;
+
+use annals_db::{Db, ValueType};
+use annals_edn::{Code, Edn, Error, read_one};
+use annals_query::ast::{Binding, FindElem, FindShape, Input, KeyKind, Query, ReturnMap};
+use annals_query::{Argument, Prepared, PreparedCell, Resources, parse_inputs};
+use annals_wire::v1;
+use annals_wire::v1::entity_ref::Ref;
+use annals_wire::v1::query_input::Input as Given;
+use annals_wire::value::{requested, without_schema};
+
+use crate::texts::{Texts, placed};
+use crate::{Result, types};
+
+/// The main text as a query whose inputs are known: that of `known`, or else one that is parsed into `parsed`.
+///
+/// # Errors
+/// A syntax error, with its position.
+pub fn with_inputs<'q>(
+    texts: &Texts,
+    known: Option<&'q Prepared>,
+    parsed: &'q mut Option<Query>,
+) -> Result<&'q Query> {
+    if let Some(prepared) = known {
+        return Ok(&prepared.checked().query);
+    }
+    // Only the inputs are parsed: the query may call functions that are stored in its databases.
+    let read = read_one(texts.main()).and_then(|form| parse_inputs(&form));
+    Ok(parsed.insert(read.map_err(|error| texts.told(error))?))
+}
+
+/// Whether `input` takes rules or a pull pattern.
+#[must_use]
+pub fn is_code(input: &Input) -> bool {
+    matches!(input, Input::Rules(_) | Input::Pull(..))
+}
+
+/// Whether `input` binds a collection.
+#[must_use]
+pub fn is_column(input: &Input) -> bool {
+    matches!(input, Input::Binding(Binding::Collection(_), _))
+}
+
+/// The form of an input that is not a database. `is_column` is true if it binds a collection.
+///
+/// # Errors
+/// A syntax error, with its span; `INVALID_ARGUMENT` for an invalid value.
+pub fn data(given: &v1::QueryInput, is_column: bool) -> Result<Edn> {
+    match &given.input {
+        Some(Given::Edn(text)) => read_one(text),
+        Some(Given::Value(value)) => requested(value),
+        Some(Given::Rows(chunk)) => annals_wire::db::rows(chunk, is_column),
+        Some(Given::Database(_)) | None => Err(Error::new(
+            Code::InvalidArgument,
+            "the input is empty or of a type that this server does not support",
+        )
+        .hint("set one of value, database, rows or edn in QueryInput")),
+    }
+}
+
+/// Argument number `at` as the engine takes it, given the `form` that [`data`] returned.
+///
+/// # Errors
+/// A syntax error in rules or a pattern that are given as a string.
+pub fn argument(input: &Input, at: usize, given: &v1::QueryInput, mut form: Edn) -> Result<Edn> {
+    if is_code(input) && text_of(given).is_none() {
+        without_schema(&mut form);
+        if let Some(text) = form.as_str() {
+            form = read_one(text)?.without_spans();
+        }
+    }
+    Ok(placed(form, at))
+}
+
+/// The text of an input that is given as EDN.
+#[must_use]
+pub fn text_of(input: &v1::QueryInput) -> Option<&str> {
+    match &input.input {
+        Some(Given::Edn(text)) => Some(text),
+        _ => None,
+    }
+}
+
+/// Whether `input` is `$`.
+#[must_use]
+pub fn is_main(query: &Query, input: &Input) -> bool {
+    matches!(input, Input::Source(id, _) if query.sources[usize::from(id.0)].name.as_str() == "$")
+}
+
+/// The error for a request with only `given` arguments.
+#[must_use]
+pub fn too_few(query: &Query, given: usize, is_positional: bool) -> Error {
+    if is_positional {
+        let message = format!("the query takes {} arguments, but got {given}", query.inputs.len());
+        return Error::new(Code::TooFewInputs, message)
+            .hint("pass one argument for each input in :in, including $");
+    }
+    let wanted = query.inputs.iter().filter(|input| !is_main(query, input)).count();
+    Error::new(
+        Code::TooFewInputs,
+        format!("the query takes {wanted} arguments in addition to $, but got {given}"),
+    )
+    .hint("pass one argument for each input in :in other than $")
+}
+
+/// The error for a request with `given` arguments, which are more than the query takes.
+#[must_use]
+pub fn too_many(given: usize) -> Error {
+    let message = format!("the query takes fewer arguments than the {given} given");
+    Error::new(Code::ArgsMismatch, message).hint("add an input to :in for each argument")
+}
+
+/// Prepares the query `text`, and assigns types to untyped arguments. Also returns whether it was cached.
+///
+/// # Errors
+/// An error in the query or an argument. Its span is not yet relative to its text.
+pub fn prepare(
+    text: &str,
+    plans: &PreparedCell,
+    resources: Option<&Arc<Resources>>,
+    arguments: &mut [Argument],
+) -> Result<(Arc<Prepared>, bool)> {
+    let mut known = true;
+    let prepare = || {
+        known = false;
+        let prepared = Prepared::new(&read_one(text)?, arguments)?;
+        Ok((resources.into_iter().cloned().fold(prepared, Prepared::using), ()))
+    };
+    let prepared = plans.get(arguments, |()| true, prepare)?.prepared.clone();
+    types::settle(prepared.checked(), arguments)?;
+    Ok((prepared, known))
+}
+
+/// The shape and the columns of a result. A column is named as it is written in `text`.
+pub fn header(
+    text: &str,
+    query: &Query,
+    type_of: impl Fn(&FindElem) -> Option<ValueType>,
+) -> v1::ResultHeader {
+    let column = |element: &FindElem| {
+        let (FindElem::Var(_, at) | FindElem::Pull { at, .. } | FindElem::Aggregate { at, .. }) = element;
+        let written = text.get(at.0.start as usize..at.0.end as usize).filter(|text| !text.is_empty());
+        v1::ColumnInfo {
+            name: written.unwrap_or_else(|| query.name(element.var()).as_str()).to_owned(),
+            r#type: type_of(element).map_or_else(String::new, |ty| ty.name().to_owned()),
+        }
+    };
+    v1::ResultHeader {
+        shape: shape(query).into(),
+        columns: query.find.elements.iter().map(column).collect(),
+        return_keys: query.return_map.as_ref().map(return_keys),
+        ..v1::ResultHeader::default()
+    }
+}
+
+fn shape(query: &Query) -> v1::ResultShape {
+    match query.find.shape {
+        FindShape::Relation if query.is_set() => v1::ResultShape::Set,
+        FindShape::Relation => v1::ResultShape::Bag,
+        FindShape::Collection => v1::ResultShape::Collection,
+        FindShape::Tuple => v1::ResultShape::Tuple,
+        FindShape::Scalar => v1::ResultShape::Scalar,
+    }
+}
+
+fn return_keys(map: &ReturnMap) -> v1::ReturnKeys {
+    let kind = match map.kind {
+        KeyKind::Keys => v1::ReturnKeyKind::Keyword,
+        KeyKind::Syms => v1::ReturnKeyKind::Symbol,
+        KeyKind::Strs => v1::ReturnKeyKind::String,
+    };
+    v1::ReturnKeys {
+        kind: kind.into(),
+        names: map.names.iter().map(|name| name.as_str().to_string()).collect(),
+    }
+}
+
+/// Parses the entity identifiers of a request, given as text or as values, and adds them to its texts.
+///
+/// # Errors
+/// An invalid identifier, with its position.
+pub fn entities(db: &Db, main: Texts, texts: &[String], refs: &[v1::EntityRef]) -> Result<(Vec<Edn>, Texts)> {
+    one_of("entities", texts, "entity_refs", refs)?;
+    fn text_of(given: &v1::EntityRef) -> Option<&str> {
+        match &given.r#ref {
+            Some(Ref::Edn(text)) => Some(text),
+            _ => None,
+        }
+    }
+    let all = match refs {
+        [] => main.and("argument", "entities", texts.iter().map(|text| Some(text.as_str()))),
+        refs => main.and("argument", "entity_refs", refs.iter().map(text_of)),
+    };
+    let texts = texts.iter().map(|text| read_one(text));
+    let refs = refs.iter().map(|given| annals_wire::db::entity(db, given));
+    let read = |(at, form): (usize, Result<Edn>)| match form {
+        Ok(form) => Ok(placed(form, at)),
+        Err(error) => Err(all.told_of(&error, at)),
+    };
+    let forms = texts.chain(refs).enumerate().map(read).collect::<Result<_>>()?;
+    Ok((forms, all))
+}
+
+/// Rejects a request that sets both the text form and the typed form of a field.
+///
+/// # Errors
+/// `INVALID_ARGUMENT`.
+pub fn one_of<T, V>(name: &str, texts: &[T], typed_name: &str, values: &[V]) -> Result<()> {
+    if texts.is_empty() || values.is_empty() {
+        return Ok(());
+    }
+    Err(Error::new(Code::InvalidArgument, format!("{name} and {typed_name} cannot both be set"))
+        .hint("use either the text field or the typed field"))
+}
