@@ -1,0 +1,163 @@
+//! Transaction data as messages. It stays in that form, because only the writer's schema can settle untyped values.
+
+use annals_db::EntityId;
+use annals_edn::{Code, Error, read_one};
+use annals_wire::v1::transaction_data::Data;
+use annals_wire::v1::value::Kind;
+use annals_wire::v1::{TaggedValue, TransactionData, Value, ValueList, ValueMap};
+use annals_wire::value::{from_edn, requested};
+use bytes::Bytes;
+
+use crate::Result;
+
+/// The tag of a reference to an entity that an earlier transaction creates.
+const TEMPID_TAG: &str = "annals/tempid";
+
+/// The forms of `data`, in which every entity map has a `:db/id`.
+///
+/// # Errors
+/// If `data` is malformed whatever the database holds.
+pub(crate) fn parse(data: Option<TransactionData>) -> Result<Vec<Value>> {
+    let not_forms =
+        || Error::new(Code::NotTransactionData, "transaction data must be a vector of maps and vectors");
+    let mut forms = match data.and_then(|data| data.data).ok_or_else(not_forms)? {
+        Data::Edn(text) => read_one(&text)?.as_seq().ok_or_else(not_forms)?.iter().map(from_edn).collect(),
+        Data::Forms(list) => list.values,
+    };
+    let mut unnamed = 0;
+    for (at, form) in forms.iter_mut().enumerate() {
+        requested(form).map_err(|error| error.with("form", at))?;
+        match &mut form.kind {
+            Some(Kind::MapValue(map)) => name_entities(map, &mut unnamed),
+            Some(Kind::VectorValue(_) | Kind::ListValue(_) | Kind::TupleValue(_)) => {}
+            _ => return Err(not_forms().with("form", at)),
+        }
+    }
+    Ok(forms)
+}
+
+/// Gives a tempid to `map` and the maps within it, so that the outcome reports their ids.
+fn name_entities(map: &mut ValueMap, unnamed: &mut usize) {
+    let name = |key: &Value| match &key.kind {
+        Some(Kind::KeywordValue(name) | Kind::TextValue(name) | Kind::StringValue(name)) => {
+            name.trim_start_matches(':').to_owned()
+        }
+        _ => String::new(),
+    };
+    let keys: Vec<String> = map.keys.iter().map(name).collect();
+    // The values of these are maps of tempids, and not entities.
+    if keys.iter().any(|key| key == "db/force-partition" || key == "db/match-partition") {
+        return;
+    }
+    for value in &mut map.values {
+        let nested = match &mut value.kind {
+            Some(Kind::VectorValue(list) | Kind::ListValue(list) | Kind::SetValue(list)) => {
+                &mut list.values[..]
+            }
+            _ => std::slice::from_mut(value),
+        };
+        for item in nested {
+            if let Some(Kind::MapValue(map)) = &mut item.kind {
+                name_entities(map, unnamed);
+            }
+        }
+    }
+    if !keys.is_empty() && !keys.iter().any(|key| key == "db/id") {
+        *unnamed += 1;
+        map.keys.push(keyword("db/id"));
+        map.values.push(string(format!("annals/{unnamed}")));
+    }
+}
+
+/// Calls `replace` with `value` and, unless it returns a replacement, with the values within it.
+pub(crate) fn rewrite(
+    value: &mut Value,
+    replace: &mut impl FnMut(&Value) -> Result<Option<Value>>,
+) -> Result<()> {
+    if let Some(replacement) = replace(value)? {
+        *value = replacement;
+        return Ok(());
+    }
+    match &mut value.kind {
+        Some(
+            Kind::VectorValue(list) | Kind::ListValue(list) | Kind::SetValue(list) | Kind::TupleValue(list),
+        ) => list.values.iter_mut().try_for_each(|item| rewrite(item, replace)),
+        Some(Kind::MapValue(map)) => map.values.iter_mut().try_for_each(|item| rewrite(item, replace)),
+        _ => Ok(()),
+    }
+}
+
+/// The entity that a value may stand for.
+pub(crate) fn entity_of(value: &Value) -> Option<EntityId> {
+    EntityId::from_long(match value.kind.as_ref()? {
+        Kind::RefValue(id) => id.cast_signed(),
+        Kind::LongValue(id) => *id,
+        Kind::NumberValue(id) if id.fract() == 0.0 => *id as i64,
+        Kind::DecimalValue(id) => id.parse().ok()?,
+        _ => return None,
+    })
+}
+
+/// `#annals/tempid [tx "name"]`
+pub(crate) fn tempid(tx: u128, name: &str) -> Value {
+    let value = Some(Box::new(vector(vec![uuid(tx), string(name.to_owned())])));
+    of(Kind::TaggedValue(Box::new(TaggedValue { tag: TEMPID_TAG.to_owned(), value })))
+}
+
+/// The parts of a value from [`tempid`].
+pub(crate) fn tempid_of(value: &Value) -> Option<(u128, &str)> {
+    let Some(Kind::TaggedValue(tagged)) = &value.kind else { return None };
+    match items(tagged.value.as_ref().filter(|_| tagged.tag == TEMPID_TAG)?) {
+        [Value { kind: Some(Kind::UuidValue(tx)) }, Value { kind: Some(Kind::StringValue(name)) }] => {
+            Some((tx_id(tx).ok()?, name))
+        }
+        _ => None,
+    }
+}
+
+/// The elements of a vector; none for another value.
+pub(crate) fn items(value: &Value) -> &[Value] {
+    if let Some(Kind::VectorValue(list)) = &value.kind { &list.values } else { &[] }
+}
+
+pub(crate) fn tx_id(bytes: &[u8]) -> Result<u128> {
+    let invalid = |_| Error::new(Code::TransactionIdInvalid, "a transaction id must have 16 bytes");
+    bytes.try_into().map(u128::from_be_bytes).map_err(invalid)
+}
+
+pub(crate) fn id_bytes(id: u128) -> Bytes {
+    Bytes::copy_from_slice(&id.to_be_bytes())
+}
+
+pub(crate) fn data(values: Vec<Value>) -> TransactionData {
+    TransactionData { data: Some(Data::Forms(ValueList { values })) }
+}
+
+pub(crate) fn entity(e: EntityId) -> Value {
+    of(Kind::LongValue(e.as_long()))
+}
+
+pub(crate) fn keyword(name: &str) -> Value {
+    of(Kind::KeywordValue(name.to_owned()))
+}
+
+pub(crate) fn string(text: String) -> Value {
+    of(Kind::StringValue(text))
+}
+
+pub(crate) fn uuid(id: u128) -> Value {
+    of(Kind::UuidValue(id_bytes(id)))
+}
+
+pub(crate) fn vector(values: Vec<Value>) -> Value {
+    of(Kind::VectorValue(ValueList { values }))
+}
+
+pub(crate) fn map(entries: Vec<(&str, Value)>) -> Value {
+    let (keys, values) = entries.into_iter().map(|(key, value)| (keyword(key), value)).unzip();
+    of(Kind::MapValue(ValueMap { keys, values }))
+}
+
+fn of(kind: Kind) -> Value {
+    Value { kind: Some(kind) }
+}

@@ -1,0 +1,70 @@
+//! Decides what is written to the store, and tracks which outcomes are not yet durable.
+//!
+//! The store has a snapshot and the records since. A new snapshot replaces them when they have outgrown it, and when
+//! data must disappear from the device.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+
+use crate::forms;
+use crate::v1::{Record, StoreWrite};
+
+/// Records may exceed the size of their snapshot by this much.
+const SLACK_BYTES: usize = 64 << 10;
+/// The maximum number of records after a snapshot, which bounds the time to start.
+const MAX_RECORDS: usize = 512;
+
+/// The state of the store.
+#[derive(Default)]
+pub(crate) struct Journal {
+    /// The size of the snapshot, and of the records that loaded a new scope.
+    base_bytes: usize,
+    change_bytes: usize,
+    records: usize,
+    /// Set if the stored records no longer lead to the state in memory.
+    pub(crate) needs_snapshot: bool,
+    last_write: u64,
+    /// The transactions whose outcome is not yet durable, each with the number of its write.
+    undurable: VecDeque<(u64, u128)>,
+}
+
+impl Journal {
+    /// Counts a record of `bytes` that is or will be in the store. `is_load` is true if it has a new scope.
+    pub(crate) fn count(&mut self, record: &Record, bytes: usize, is_load: bool) {
+        if record.is_snapshot {
+            (self.base_bytes, self.change_bytes, self.records, self.needs_snapshot) = (0, 0, 0, false);
+        }
+        *(if record.is_snapshot || is_load { &mut self.base_bytes } else { &mut self.change_bytes }) += bytes;
+        self.records += 1;
+    }
+
+    pub(crate) fn is_snapshot_due(&self) -> bool {
+        self.needs_snapshot || self.records > MAX_RECORDS || self.change_bytes > self.base_bytes + SLACK_BYTES
+    }
+
+    /// The write of an encoded record, which has the outcomes of the transactions `settled`.
+    pub(crate) fn write(&mut self, record: Bytes, is_snapshot: bool, settled: &[u128]) -> StoreWrite {
+        self.last_write += 1;
+        // A snapshot also makes up for the writes that have failed.
+        let first = if is_snapshot { 0 } else { self.undurable.len() };
+        self.undurable.extend(settled.iter().map(|id| (self.last_write, *id)));
+        let dequeue = self.undurable.range(first..).map(|(_, id)| forms::id_bytes(*id)).collect();
+        StoreWrite { record, is_snapshot, dequeue, number: self.last_write }
+    }
+
+    /// Records that the write `number` is durable, and so the outcomes of all earlier ones.
+    pub(crate) fn written(&mut self, number: u64) {
+        self.undurable.drain(..self.undurable.partition_point(|(write, _)| *write <= number));
+    }
+
+    /// The transactions that have an outcome and are still in the store's queue.
+    pub(crate) fn undurable(&self) -> impl ExactSizeIterator<Item = u128> {
+        self.undurable.iter().map(|(_, id)| *id)
+    }
+
+    /// Forgets the writes of this replica, because it has read the store from its start.
+    pub(crate) fn restart(&mut self) {
+        *self = Journal { last_write: self.last_write, ..Journal::default() };
+    }
+}

@@ -1,0 +1,28 @@
+//! A partial replica of a database: local queries, optimistic transactions, offline work and drafts
+//! (docs/design/replica.md).
+//!
+//! [`Replica`] is a state machine without I/O or a clock. A driver passes it messages, stored records and the commands
+//! of the application, and performs the requests and writes that it returns. It runs natively and in WebAssembly.
+//!
+//! From lowest to highest, the layers are [`v1`] (the interface and the stored format), `forms` (transaction data),
+//! `confirmed` (what the server has sent), `history`, `queue` (pending transactions), `ids` (provisional ids),
+//! `prediction`, `drafts`, `local` (local subscriptions), `journal` (store writes), `connection` and `replica`.
+
+mod confirmed;
+mod connection;
+mod drafts;
+mod forms;
+mod history;
+mod ids;
+mod journal;
+mod local;
+mod prediction;
+mod queue;
+mod replica;
+pub mod v1;
+
+pub use drafts::DRAFT_SCHEMA;
+pub use replica::Replica;
+
+/// The result type of this crate.
+pub type Result<T, E = annals_edn::Error> = std::result::Result<T, E>;

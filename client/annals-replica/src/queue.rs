@@ -1,0 +1,172 @@
+//! The transactions without an outcome, in the order in which they commit, and the latest outcomes.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use annals_db::EntityId;
+use annals_edn::{Code, Error};
+use annals_wire::v1::live_outcome::Outcome;
+use annals_wire::v1::{LiveOutcome, Value};
+use annals_wire::{Message, v1 as wire};
+use bytes::Bytes;
+use rustc_hash::FxHashMap;
+
+use crate::v1::{FORMAT, QueueEntry};
+use crate::{Result, forms};
+
+/// The number of outcomes that are kept for tabs that lag, in addition to those that are needed.
+const RECENT_OUTCOMES: usize = 256;
+
+/// Stored entries in the order of the store, followed by those that this replica has yet to store.
+#[derive(Default)]
+pub(crate) struct Queue {
+    pub(crate) entries: VecDeque<Entry>,
+    outcomes: FxHashMap<u128, LiveOutcome>,
+    /// The ids of `outcomes`, oldest first.
+    settled: VecDeque<u128>,
+}
+
+/// A pending transaction.
+pub(crate) struct Entry {
+    pub(crate) id: u128,
+    pub(crate) stored: QueueEntry,
+    /// The transactions whose entities it refers to.
+    pub(crate) dependencies: BTreeSet<u128>,
+    pub(crate) is_stored: bool,
+}
+
+impl Entry {
+    pub(crate) fn new(mut stored: QueueEntry) -> Result<Entry> {
+        let mut dependencies = BTreeSet::new();
+        for form in stored.forms.iter_mut().flat_map(|forms| &mut forms.values) {
+            forms::rewrite(form, &mut |value| {
+                dependencies.extend(forms::tempid_of(value).map(|(tx, _)| tx));
+                Ok(None)
+            })?;
+        }
+        Ok(Entry { id: forms::tx_id(&stored.tx_id)?, stored, dependencies, is_stored: false })
+    }
+
+    /// An entry from the store. One that cannot be read keeps its place, so that no later one overtakes it.
+    pub(crate) fn decode(bytes: Bytes) -> Entry {
+        let known = QueueEntry::decode(bytes.clone()).ok().filter(|entry| entry.format == FORMAT);
+        let entry = known.and_then(|entry| Entry::new(entry).ok()).unwrap_or_else(|| Entry {
+            id: u128::from_le_bytes(
+                *blake3::hash(&bytes).as_bytes().first_chunk().expect("a hash has 32 bytes"),
+            ),
+            stored: QueueEntry::default(),
+            dependencies: BTreeSet::new(),
+            is_stored: true,
+        });
+        Entry { is_stored: true, ..entry }
+    }
+
+    pub(crate) fn is_readable(&self) -> bool {
+        self.stored.format == FORMAT
+    }
+
+    /// Whether it was made for the database with this incarnation, as far as that is known.
+    pub(crate) fn belongs_to(&self, incarnation: &[u8]) -> bool {
+        self.stored.incarnation.is_empty() || incarnation.is_empty() || self.stored.incarnation == incarnation
+    }
+
+    pub(crate) fn forms(&self) -> &[Value] {
+        self.stored.forms.as_ref().map_or(&[], |forms| &forms.values)
+    }
+
+    /// Its forms, with the ids that `id_of` gives to the entities of earlier transactions.
+    ///
+    /// # Errors
+    /// `NOT_AN_ENTITY` if one has none.
+    pub(crate) fn resolved(&self, id_of: impl Fn(u128, &str) -> Option<EntityId>) -> Result<Vec<Value>> {
+        let mut resolved = self.forms().to_vec();
+        let mut replace = |value: &Value| {
+            let found = forms::tempid_of(value).map(|(tx, name)| id_of(tx, name).ok_or_else(never_created));
+            Ok(found.transpose()?.map(forms::entity))
+        };
+        if !self.dependencies.is_empty() {
+            resolved.iter_mut().try_for_each(|form| forms::rewrite(form, &mut replace))?;
+        }
+        Ok(resolved)
+    }
+}
+
+impl Queue {
+    pub(crate) fn contains(&self, id: u128) -> bool {
+        self.entries.iter().rev().any(|entry| entry.id == id)
+    }
+
+    pub(crate) fn outcome(&self, id: u128) -> Option<&LiveOutcome> {
+        self.outcomes.get(&id)
+    }
+
+    /// The id of the tempid `name` of a committed transaction.
+    pub(crate) fn committed_id(&self, tx: u128, name: &str) -> Option<EntityId> {
+        tempids(self.outcome(tx)?)
+            .iter()
+            .find(|tempid| tempid.name == name)
+            .map(|tempid| EntityId(tempid.entity))
+    }
+
+    /// Adds the next entry of the store. Returns false if that changes neither the transactions nor their order.
+    pub(crate) fn add_stored(&mut self, entry: Entry) -> bool {
+        let stored = self.entries.partition_point(|entry| entry.is_stored);
+        let known = self.entries.iter().rposition(|known| known.id == entry.id);
+        if self.outcomes.contains_key(&entry.id) || known.is_some_and(|at| at < stored) {
+            return false;
+        }
+        known.and_then(|at| self.entries.remove(at));
+        self.entries.insert(stored, entry);
+        known != Some(stored)
+    }
+
+    /// Records an outcome, and removes and returns its entry.
+    pub(crate) fn settle(&mut self, outcome: &LiveOutcome) -> Result<Option<Entry>> {
+        let id = forms::tx_id(&outcome.tx_id)?;
+        if self.outcomes.insert(id, outcome.clone()).is_none() {
+            self.settled.push_back(id);
+        }
+        Ok(self.remove(id))
+    }
+
+    pub(crate) fn remove(&mut self, id: u128) -> Option<Entry> {
+        self.entries.remove(self.entries.iter().position(|entry| entry.id == id)?)
+    }
+
+    /// Forgets the outcomes of the transactions that the store's queue still has, because they never became durable.
+    pub(crate) fn reopen(&mut self, stored: &BTreeSet<u128>) {
+        self.settled.retain(|id| !stored.contains(id) || self.outcomes.remove(id).is_none());
+    }
+
+    /// Forgets the old outcomes that no entry depends on, unless they are `needed`.
+    pub(crate) fn prune(&mut self, needed: impl Fn(u128) -> bool) {
+        let mut excess = self.settled.len().saturating_sub(RECENT_OUTCOMES);
+        if excess < RECENT_OUTCOMES {
+            return;
+        }
+        let dependencies: BTreeSet<u128> =
+            self.entries.iter().flat_map(|entry| &entry.dependencies).copied().collect();
+        self.settled.retain(|id| {
+            let is_kept = excess == 0 || dependencies.contains(id) || needed(*id);
+            excess = excess.saturating_sub(1);
+            is_kept || self.outcomes.remove(id).is_none()
+        });
+    }
+
+    /// The outcomes that are kept, oldest first.
+    pub(crate) fn outcomes(&self) -> Vec<LiveOutcome> {
+        self.settled.iter().map(|id| self.outcomes[id].clone()).collect()
+    }
+}
+
+/// The tempids of a committed transaction; none for a rejected one.
+pub(crate) fn tempids(outcome: &LiveOutcome) -> &[wire::Tempid] {
+    if let Some(Outcome::Committed(report)) = &outcome.outcome { &report.tempids } else { &[] }
+}
+
+pub(crate) fn never_created() -> Error {
+    Error::new(
+        Code::NotAnEntity,
+        "the transaction refers to an entity that an earlier transaction did not create",
+    )
+    .hint("that transaction was rejected or withdrawn; create the entity again")
+}

@@ -1,0 +1,267 @@
+//! Keeps the confirmed data in step with the server and with the store.
+
+use std::collections::BTreeSet;
+
+use annals_db::EntityId;
+use annals_edn::{Code, Error};
+use annals_wire::{Message, decode_error, v1 as wire};
+use bytes::Bytes;
+
+use super::Replica;
+use crate::confirmed::{Confirmed, schema_scope};
+use crate::connection::Connection;
+use crate::queue::{Entry, tempids};
+use crate::v1::{FORMAT, Record, StoreRead};
+use crate::{Result, forms};
+
+impl Replica {
+    /// Applies what the driver has read from the store.
+    pub(super) fn load(&mut self, read: StoreRead) -> Result<()> {
+        let entries: Vec<Entry> = read.entries.into_iter().map(Entry::decode).collect();
+        if read.is_whole {
+            self.replace_confirmed(None);
+            self.journal.restart();
+            self.reconnect();
+        }
+        for bytes in read.records {
+            let (size, record) =
+                (bytes.len(), Record::decode(bytes).ok().filter(|record| record.format == FORMAT));
+            // A record cannot be applied after one that was lost.
+            if self.journal.needs_snapshot && record.as_ref().is_none_or(|record| !record.is_snapshot) {
+                continue;
+            }
+            let unreadable =
+                || Error::new(Code::FormatUnsupported, "it is corrupt, or a later version wrote it");
+            if let Err(cause) = record.ok_or_else(unreadable).and_then(|record| self.apply(&record, size)) {
+                self.discard(&cause);
+            }
+        }
+        if read.is_whole {
+            // An entry that the store no longer has was settled too long ago for its outcome to be known.
+            let stored: BTreeSet<u128> = entries.iter().map(|entry| entry.id).collect();
+            self.queue.entries.retain(|entry| !entry.is_stored || stored.contains(&entry.id));
+            self.queue.reopen(&stored);
+        }
+        let is_blocked = entries.iter().any(|entry| !entry.is_readable());
+        for entry in entries {
+            if self.queue.add_stored(entry) {
+                self.rebase(Some(Vec::new()));
+            }
+        }
+        match is_blocked {
+            true => Err(Error::new(
+                Code::FormatUnsupported,
+                "a pending transaction in the store cannot be read",
+            )
+            .hint("it and all later ones are kept, and are not sent; reload with the version that wrote it")),
+            false => Ok(()),
+        }
+    }
+
+    pub(super) fn hold(&mut self, held: BTreeSet<Bytes>) -> Result<()> {
+        let dropped: Vec<Bytes> =
+            self.confirmed.scopes.keys().filter(|key| !held.contains(*key)).cloned().collect();
+        self.link.held = Some(held);
+        if dropped.is_empty() {
+            return Ok(());
+        }
+        self.commit(&Record {
+            format: FORMAT,
+            dropped,
+            advance: self.confirmed.advance.clone(),
+            ..Record::default()
+        })
+    }
+
+    pub(super) fn connect(&mut self) -> Result<()> {
+        let (connection, open) =
+            Connection::open(&self.link.database, &self.confirmed, &self.queue, self.link.is_in_doubt);
+        self.link.connection = Some(connection);
+        self.request(wire::LiveRequest { open: Some(open), ..Default::default() })
+    }
+
+    /// Sends the subscriptions and transactions that the connection does not have yet.
+    pub(super) fn synchronize(&mut self) -> Result<()> {
+        self.request(wire::LiveRequest::default())
+    }
+
+    fn request(&mut self, mut request: wire::LiveRequest) -> Result<()> {
+        while let Some(connection) = &mut self.link.connection {
+            let stored = || self.confirmed.scopes.keys().cloned().chain([schema_scope()]).collect();
+            match &self.link.held {
+                Some(held) => connection.hold(held, &self.confirmed, &mut request),
+                None => connection.hold(&stored(), &self.confirmed, &mut request),
+            }
+            let Some(rejected) = connection.send(&self.queue, &self.journal, &mut request) else { break };
+            let advance = self.confirmed.advance.clone();
+            self.commit(&Record { format: FORMAT, outcomes: vec![rejected], advance, ..Record::default() })?;
+        }
+        if self.link.connection.is_some() && request != wire::LiveRequest::default() {
+            self.step.output.requests.push(request);
+        }
+        Ok(())
+    }
+
+    pub(super) fn receive(&mut self, response: wire::LiveResponse) -> Result<()> {
+        let Some(connection) = &mut self.link.connection else { return Ok(()) };
+        let (is_probe, Some(update)) = (connection.is_probe, connection.receive(response)) else {
+            return Ok(());
+        };
+        let advance = update.advance.clone().unwrap_or_default();
+        if is_probe {
+            self.link.is_in_doubt = false;
+            self.reconnect();
+            if advance.incarnation == self.confirmed.incarnation() {
+                return Ok(());
+            }
+            self.keep_held();
+            self.replace_confirmed(Some(advance));
+            self.history.follow(self.confirmed.advance.as_ref());
+            return self.write_snapshot(&[]);
+        }
+        let was = self.confirmed.advance.clone().unwrap_or_default();
+        let is_news = advance.incarnation != was.incarnation || advance.excised_t > was.excised_t;
+        if update.changes.is_empty() && update.outcomes.is_empty() && !is_news {
+            self.keep_past(advance.basis_t);
+            self.confirmed.advance = Some(wire::LiveAdvance { excised_t: was.excised_t, ..advance });
+            return Ok(());
+        }
+        self.commit(&update)?;
+        self.check_digests(&update)
+    }
+
+    /// Loads the scopes again whose data differs from the server's.
+    fn check_digests(&mut self, update: &Record) -> Result<()> {
+        let changes = || update.changes.iter().filter_map(|it| Some((&it.scope, it.change.as_ref()?)));
+        let mut checked = changes().filter(|(_, change)| !change.digest.is_empty());
+        let differs = |(key, change): &(&Bytes, &wire::LiveChange)| {
+            change.digest != forms::id_bytes(self.confirmed.digest_of(key))
+        };
+        let Some((key, _)) = checked.find(differs) else { return Ok(()) };
+        // If a scope differs as soon as it is loaded, loading it again would not help.
+        if !changes().any(|(other, change)| other == key && change.reset) {
+            self.confirmed.scopes.values_mut().for_each(|scope| scope.token.clear());
+            self.reconnect();
+        }
+        Err(Error::new(Code::Diverged, "the data of a scope differs from the server's")
+            .hint("the replica loads its scopes again; report this if it recurs"))
+    }
+
+    pub(super) fn disconnect(&mut self, error: Bytes) -> Result<()> {
+        self.link.connection = None;
+        match (!error.is_empty()).then(|| decode_error(error).code()) {
+            Some(Code::DbNotFound) => self.link.is_in_doubt = true,
+            // The caller may no longer read the database.
+            Some(Code::RoleMissing) if self.confirmed.advance.is_some() => {
+                self.keep_held();
+                self.replace_confirmed(None);
+                self.history.follow(self.confirmed.advance.as_ref());
+                self.write_snapshot(&[])?;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn reconnect(&mut self) {
+        self.step.output.reconnect |= self.link.connection.take().is_some();
+    }
+
+    /// Applies a record that this replica has made or received, and stores it.
+    fn commit(&mut self, record: &Record) -> Result<()> {
+        let excised_t =
+            |advance: &Option<wire::LiveAdvance>| advance.as_ref().map(|advance| advance.excised_t);
+        let is_reloaded = |it: &crate::v1::ScopeChange| {
+            it.change.as_ref().is_some_and(|change| change.reset || !change.error.is_empty())
+                && self.confirmed.scopes.contains_key(&it.scope)
+        };
+        // Data that was excised or is no longer wanted must not stay in earlier records.
+        self.journal.needs_snapshot |= excised_t(&self.confirmed.advance)
+            .is_some_and(|was| Some(was) < excised_t(&record.advance))
+            || !record.dropped.is_empty()
+            || record.changes.iter().any(is_reloaded);
+        let settled: Vec<u128> =
+            record.outcomes.iter().map(|outcome| forms::tx_id(&outcome.tx_id)).collect::<Result<_>>()?;
+        let bytes = Bytes::from(record.encode_to_vec());
+        if let Err(cause) = self.apply(record, bytes.len()) {
+            self.discard(&cause);
+            return Ok(());
+        }
+        if self.journal.is_snapshot_due() {
+            return self.write_snapshot(&settled);
+        }
+        self.step.output.writes.push(self.journal.write(bytes, false, &settled));
+        Ok(())
+    }
+
+    /// Applies a record of `size` bytes.
+    fn apply(&mut self, record: &Record, size: usize) -> Result<()> {
+        let (was, now) = (self.confirmed.advance.clone(), record.advance.clone().unwrap_or_default());
+        let is_load = record.changes.iter().any(|change| !self.confirmed.scopes.contains_key(&change.scope));
+        self.keep_past(now.basis_t);
+        let changed = self.confirmed.apply(record)?;
+        if let Some((was, advance)) = was.zip(self.confirmed.advance.as_mut()) {
+            advance.excised_t = if was.incarnation == now.incarnation {
+                now.excised_t.max(was.excised_t)
+            } else {
+                now.excised_t
+            };
+        }
+        self.history.follow(self.confirmed.advance.as_ref());
+        self.rebase(changed);
+        self.journal.count(record, size, is_load);
+        let undurable: BTreeSet<u128> = self.journal.undurable().collect();
+        self.queue.prune(|id| undurable.contains(&id));
+        for outcome in &record.outcomes {
+            let (tx, entry) = (forms::tx_id(&outcome.tx_id)?, self.queue.settle(outcome)?);
+            for tempid in tempids(outcome) {
+                self.predictor.ids.resolve(tx, &tempid.name.as_str().into(), EntityId(tempid.entity), true);
+            }
+            if let Some(entry) = entry {
+                self.step.output.settled.push(self.settled(&entry, outcome));
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the confirmed value to the history, if the next one has the later basis `next`.
+    fn keep_past(&mut self, next: u64) {
+        if self.confirmed.advance.is_some() && self.confirmed.basis() < next {
+            self.history.push(self.confirmed.basis(), self.confirmed.db().clone(), self.step.now_ms);
+        }
+    }
+
+    pub(super) fn write_snapshot(&mut self, settled: &[u128]) -> Result<()> {
+        let record = Record { outcomes: self.queue.outcomes(), ..self.confirmed.snapshot()? };
+        let bytes = Bytes::from(record.encode_to_vec());
+        self.journal.count(&record, bytes.len(), true);
+        self.step.output.writes.push(self.journal.write(bytes, true, settled));
+        Ok(())
+    }
+
+    /// Drops the confirmed data because a record could not be applied. The queue is kept.
+    fn discard(&mut self, cause: &Error) {
+        self.keep_held();
+        self.replace_confirmed(None);
+        self.journal.needs_snapshot = true;
+        self.reconnect();
+        let message = format!("the local copy of the data cannot be used: {}", cause.message());
+        self.report(
+            &Error::new(cause.code(), message)
+                .hint("the replica loads it again; pending transactions are kept"),
+        );
+    }
+
+    /// Keeps subscribing to the stored scopes, which are about to be lost, until the driver names others.
+    fn keep_held(&mut self) {
+        self.link
+            .held
+            .get_or_insert_with(|| self.confirmed.scopes.keys().cloned().chain([schema_scope()]).collect());
+    }
+
+    fn replace_confirmed(&mut self, advance: Option<wire::LiveAdvance>) {
+        self.confirmed = Confirmed::default();
+        self.confirmed.advance = advance;
+        self.rebase(None);
+    }
+}
