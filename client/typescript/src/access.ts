@@ -32,7 +32,6 @@ export interface Identity {
 /** Returns the key for the next attempt. As a closure, it keeps the key out of `util.inspect` and JSON. */
 export type Bearer = (deadline: number, signal?: AbortSignal) => string | Promise<string>;
 
-/** @internal */
 export function bearer(source: AccessKey, origin: string): Bearer {
   if (typeof source === "function") return (deadline, signal) => fromCallback(source, deadline, signal);
   try {

@@ -6,7 +6,7 @@ import { bearer, type AccessKey } from "./access.js";
 import { AnnalsError } from "./errors.js";
 import { LiveSession, type LiveOptions } from "./live/session.js";
 import { LiveStream } from "./live/stream.js";
-import { WebSocketCarrier, type WebSocketClass } from "./live/websocket.js";
+import { WebSocketCarrier, socketUrl, type WebSocketClass } from "./live/websocket.js";
 
 export * from "./portable.js";
 export type { WebSocketClass };
@@ -27,31 +27,13 @@ export interface BrowserOptions extends LiveOptions {
   WebSocket?: WebSocketClass;
 }
 
-const PATH = "/v1/live";
-
 /** Returns a live session. It connects on first use, so it is safe to create when a module is loaded. */
 export function connect(options: BrowserOptions): LiveSession {
   const { database, token, minIntervalMs, timeoutMs = 60_000 } = options;
-  if (typeof database !== "string" || !database) throw invalid("the database is missing", "pass its name as database");
+  if (typeof database !== "string" || !database) {
+    throw new AnnalsError("incorrect", "CONFIG", "the database is missing", { hint: "pass its name as database" });
+  }
   const credential = token === undefined ? token : bearer(token, "token");
   const carrier = new WebSocketCarrier(socketUrl(options.url), options.WebSocket, credential, typeof token === "function");
   return new LiveSession(new LiveStream(carrier, { database, minIntervalMs, timeoutMs }));
-}
-
-function socketUrl(given: string | URL): string {
-  const base = (globalThis as { location?: { href: string } }).location?.href;
-  try {
-    const url = new URL(given, `${given}`.startsWith("/") ? base : undefined);
-    const [, secure] = /^(?:http|ws)(s?):$/.exec(url.protocol) ?? [];
-    const path = url.pathname.replace(/\/$/, "");
-    if (secure !== undefined) return `ws${secure}://${url.host}${path}${path.endsWith(PATH) ? "" : PATH}${url.search}`;
-  } catch {
-    // Reported below.
-  }
-  const hint = "pass the URL of a web listener, such as http://127.0.0.1:7090";
-  throw invalid(`"${given}" is not an HTTP or WebSocket URL`, hint);
-}
-
-function invalid(message: string, hint: string): AnnalsError {
-  return new AnnalsError("incorrect", "CONFIG", message, { hint });
 }

@@ -68,12 +68,12 @@ export function parseStatus(encoded: Uint8Array | undefined, request: unknown): 
   return new AnnalsError(anomaly as ErrorKind, text(info[1]?.[0]), message, more);
 }
 
-/** @internal Returns the error in a field of a response. */
+/** Returns the error in a field of a response. */
 export function embeddedError(encoded: Uint8Array, request?: unknown): AnnalsError {
   return parseStatus(encoded, request) ?? new AnnalsError("fault", "INTERNAL", text(fields(encoded)[2]?.[0]));
 }
 
-/** @internal Returns the error for a write that got no response because of `cause`. */
+/** Returns the error for a write that got no response because of `cause`. */
 export function unknownOutcome(cause: AnnalsError, hint: string, details: Record<string, string>): AnnalsError {
   // The message of `cause` already ends with its request id.
   const message = `the write may have been committed: ${cause.message}`;
@@ -91,7 +91,7 @@ export function unreachable(
 }
 
 /** The length-delimited fields of a message by number: enough to read google.rpc.Status without its schema. */
-function fields(message?: Uint8Array): Partial<Record<number, Uint8Array[]>> {
+export function fields(message?: Uint8Array): Partial<Record<number, Uint8Array[]>> {
   const found: Record<number, Uint8Array[]> = {};
   for (const reader = new BinaryReader(message ?? new Uint8Array()); reader.pos < reader.len; ) {
     const [number, type] = reader.tag();

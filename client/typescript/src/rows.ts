@@ -2,7 +2,7 @@
 import { ResultShape, type ResultHeader } from "./generated/annals/v1/common_pb.js";
 import type { Value } from "./values.js";
 
-/** @internal Some rows of a result. */
+/** Some rows of a result. */
 export interface Batch {
   header: ResultHeader;
   rows: Value[][];
@@ -64,7 +64,7 @@ export class Rows<T> implements AsyncIterable<T> {
   }
 }
 
-/** @internal Returns the rows in the shape of the query's `:find`. */
+/** Returns the rows in the shape of the query's `:find`. */
 export function asWritten(batch: Batch): unknown[] {
   const { shape, returnKeys } = batch.header;
   if (returnKeys?.names.length) return asObjects(batch);

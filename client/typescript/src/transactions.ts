@@ -19,7 +19,6 @@ export interface Report {
   datoms: Datom[];
 }
 
-/** @internal */
 export function report(message?: TransactionReport): Report {
   if (!message) throw new AnnalsError("fault", "INTERNAL", "the response has no report");
   return {
@@ -31,7 +30,7 @@ export function report(message?: TransactionReport): Report {
   };
 }
 
-/** @internal Returns a version 7 UUID. */
+/** Returns a version 7 UUID. */
 export function newTxId(): Uint8Array {
   const id = crypto.getRandomValues(new Uint8Array(16));
   for (let [at, millis] = [5, Date.now()]; at >= 0; at--, millis /= 256) id[at] = millis % 256;

@@ -1,21 +1,27 @@
 /** One connection of a live stream. */
 import * as decode from "../decode.js";
 import { AnnalsError, embeddedError } from "../errors.js";
-import { LiveResponseSchema, type LiveAdvance, type LiveResponse } from "../generated/annals/v1/live_pb.js";
+import { LiveResponseSchema, type LiveResponse } from "../generated/annals/v1/live_pb.js";
 import type { Connection } from "./carrier.js";
 
 /** An idle server sends an update every 10 seconds. */
 export const SILENCE_MS = 30_000;
 
+/** The fields of a response that a link needs. */
+export interface Parsed {
+  error: Uint8Array;
+  advance?: unknown;
+}
+
 /** What a link reports to its stream. An exception in `opened` or `update` fails the link. */
-export interface LinkEvents {
+export interface LinkEvents<R extends Parsed> {
   opened(): void;
-  update(responses: LiveResponse[], advance: LiveAdvance): void;
+  update(responses: R[], advance: NonNullable<R["advance"]>): void;
   failed(error: unknown): void;
 }
 
 /** Assembles responses into complete updates, and fails when the server is silent. It reports nothing after its end. */
-export class Link implements Connection {
+export class Link<R extends Parsed = LiveResponse> implements Connection {
   /** Set while the connection is open. */
   send?: (request: Uint8Array) => void;
   /** When the first update arrived. */
@@ -23,10 +29,13 @@ export class Link implements Connection {
   /** When the latest response arrived, or else when the attempt began. */
   heardAt = 0;
   readonly #controller = new AbortController();
-  #responses: LiveResponse[] = [];
+  #responses: R[] = [];
   #silence?: ReturnType<typeof setTimeout>;
 
-  constructor(private readonly events: LinkEvents) {
+  constructor(
+    private readonly parse: (response: Uint8Array) => R,
+    private readonly events: LinkEvents<R>,
+  ) {
     this.#heard();
   }
 
@@ -44,7 +53,7 @@ export class Link implements Connection {
   received(bytes: Uint8Array): void {
     this.#guarded(() => {
       this.#heard();
-      const response = decode.message(LiveResponseSchema, bytes) as LiveResponse;
+      const response = this.parse(bytes);
       if (response.error.length) throw embeddedError(response.error);
       this.#responses.push(response);
       if (!response.advance) return;
@@ -78,6 +87,10 @@ export class Link implements Connection {
       this.failed(error);
     }
   }
+}
+
+export function parseResponse(bytes: Uint8Array): LiveResponse {
+  return decode.message(LiveResponseSchema, bytes) as LiveResponse;
 }
 
 /** Returns the error for a connection that the client gives up. */

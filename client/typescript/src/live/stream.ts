@@ -10,17 +10,17 @@ import type { Report } from "../transactions.js";
 import type { TxData } from "../values.js";
 import { databaseValue, newest, type Basis, type ClientBasis } from "./basis.js";
 import { concatenate, type Carrier } from "./carrier.js";
-import { Link, broken } from "./link.js";
+import { Link, broken, parseResponse } from "./link.js";
 import { Listeners } from "./listeners.js";
 import { Outbox } from "./outbox.js";
 
 /** A session is `idle` until its first use, and `connected` once an update has arrived on its current connection. */
 export type ConnectionState = "idle" | "connecting" | "connected" | "reconnecting" | "closed";
 
-/** @internal What a subscription watches. */
+/** What a subscription watches. */
 export type Subject = NonNullable<Init<typeof pb.SubscriptionSchema>["subject"]>;
 
-/** @internal The receiver of the changes of one subscription. Only `notify` may call the application. */
+/** The receiver of the changes of one subscription. Only `notify` may call the application. */
 export interface Sink {
   /** Applies the changes of one update. An exception ends the subscription. */
   apply(changes: pb.LiveChange[], t: number): void;
@@ -168,7 +168,7 @@ export class LiveStream {
   #connect(): void {
     clearTimeout(this.#backoff);
     if (this.state === "closed") return;
-    const link: Link = new Link({
+    const link: Link = new Link(parseResponse, {
       opened: () => this.#open(),
       update: (responses, advance) => this.#update(responses, advance),
       failed: (error) => this.#failed(link, error),

@@ -16,7 +16,7 @@ export class Subscription<S> implements AsyncIterableIterator<S>, Disposable {
   /** The version of the latest snapshot that `next` returned. */
   #seen?: Version<unknown>;
 
-  /** @internal */
+  /** @hidden */
   constructor(result: Result<unknown, S>, unsubscribe: () => void) {
     [this.#result, this.#unsubscribe] = [result, unsubscribe];
   }

@@ -15,6 +15,7 @@ export type WebSocketClass = new (url: string) => {
   addEventListener(type: "close", listener: (event: { code: number }) => void): void;
 };
 
+const PATH = "/v1/live";
 /** Higher than for gRPC, because a server has many more browsers than backends. */
 const BACKOFF_MAX_MS = 5000;
 const TOKEN_TIMEOUT_MS = 20_000;
@@ -25,7 +26,7 @@ const RENEW_MIN_MS = 250;
 const RENEW_EXPIRED_MS = 10_000;
 const CLOSE_MESSAGE_TOO_BIG = 1009;
 
-/** @internal Each connection is one socket, whose token is replaced before it expires. */
+/** Each connection is one socket, whose token is replaced before it expires. */
 export class WebSocketCarrier implements Carrier {
   readonly failover = new Failover(1, 0, undefined, BACKOFF_MAX_MS);
 
@@ -101,6 +102,21 @@ export class WebSocketCarrier implements Carrier {
     const hint = "check that this is the URL of a running web listener, and that any proxy passes WebSockets on";
     return unreachable(this.url, `the WebSocket closed with the code ${code}`, hint);
   }
+}
+
+/** Returns the URL of the live endpoint of a web listener. */
+export function socketUrl(given: string | URL): string {
+  const base = (globalThis as { location?: { href: string } }).location?.href;
+  try {
+    const url = new URL(given, `${given}`.startsWith("/") ? base : undefined);
+    const [, secure] = /^(?:http|ws)(s?):$/.exec(url.protocol) ?? [];
+    const path = url.pathname.replace(/\/$/, "");
+    if (secure !== undefined) return `ws${secure}://${url.host}${path}${path.endsWith(PATH) ? "" : PATH}${url.search}`;
+  } catch {
+    // Reported below.
+  }
+  const hint = "pass the URL of a web listener, such as http://127.0.0.1:7090";
+  throw new AnnalsError("incorrect", "CONFIG", `"${given}" is not an HTTP or WebSocket URL`, { hint });
 }
 
 /** Returns the claim `exp` of a JWT in milliseconds, or NaN for any other token. */

@@ -13,14 +13,16 @@ export interface Snapshot {
   readonly error?: AnnalsError;
 }
 
-/** @internal A result as a list of rows or entities. */
+/** A result as a list of rows or entities. */
 export interface Version<Item> {
   t: number;
   items: List<Item>;
   error?: AnnalsError;
+  /** Further state, such as whether a replica's result is complete. Versions with different flags are different. */
+  flags?: number;
 }
 
-/** @internal One kind of result. */
+/** One kind of result. */
 export interface Model<Item, S> {
   /** Applies the edits in a change. The caller has already handled `reset` and `error`. */
   edit(items: List<Item>, change: LiveChange): List<Item>;
@@ -30,7 +32,7 @@ export interface Model<Item, S> {
   snapshot(version: Version<Item>, previous: List<Item>): S;
 }
 
-/** @internal Returns a function that calls `compute` at most once. */
+/** Returns a function that calls `compute` at most once. */
 export function lazy<T extends object>(compute: () => T): () => T {
   let value: T | undefined;
   return () => (value ??= compute());

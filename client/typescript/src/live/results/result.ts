@@ -26,7 +26,7 @@ export class Result<Item, S> implements Sink {
     private readonly source: unknown,
   ) {}
 
-  apply(changes: LiveChange[], t: number): void {
+  apply(changes: LiveChange[], t: number, flags?: number): void {
     const before = this.version?.items ?? new List<Item>();
     let [items, error] = [before, this.version?.error];
     for (const change of changes) {
@@ -34,7 +34,7 @@ export class Result<Item, S> implements Sink {
       else if (change.reset) [items, error] = [this.model.edit(new List(), change), undefined];
       else items = this.model.edit(items, change);
     }
-    const version = { t, items: this.#reuse(before, items), error };
+    const version = { t, items: this.#reuse(before, items), error, flags };
     if (this.version && this.#same(this.version, version)) return;
     [this.version, this.current, this.#changed] = [version, this.model.snapshot(version, before), true];
   }
@@ -66,7 +66,7 @@ export class Result<Item, S> implements Sink {
   #same(a: Version<Item>, b: Version<Item>): boolean {
     if (a === b) return true;
     const sameItem = (x: Item, y: Item) => Object.is(x, y) || this.model.key(x) === this.model.key(y);
-    return describe(a.error) === describe(b.error) && a.items.equals(b.items, sameItem);
+    return a.flags === b.flags && describe(a.error) === describe(b.error) && a.items.equals(b.items, sameItem);
   }
 }
 

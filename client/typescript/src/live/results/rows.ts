@@ -17,7 +17,6 @@ export interface RowsSnapshot<T> extends Snapshot {
   readonly removed: readonly T[];
 }
 
-/** @internal */
 export class RowsModel<T> implements Model<T, RowsSnapshot<T>> {
   readonly key = keyOf;
   #header?: ResultHeader;
