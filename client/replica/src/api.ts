@@ -1,9 +1,7 @@
 /** The public interface of a replica. */
 /// <reference lib="esnext.disposable" preserve="true" />
-import type {
-  AccessKey, AnnalsError, Entity, EntityId, EntityMap, Report, RowsSnapshot, Subscription, TxData, Uuid, Value, WebSocketClass,
-} from "annalsdb/browser";
-import type { WasmSource } from "./engine/module.js";
+import type { AccessKey, AnnalsError, Report, RowsSnapshot, Subscription, WebSocketClass } from "annalsdb/browser";
+import type { Entity, EntityId, EntityMap, TxData, Uuid, Value } from "annalsdb/browser";
 import type { Store } from "./stores/store.js";
 
 /** The settings of a replica. */
@@ -35,6 +33,9 @@ export interface ReplicaOptions {
   /** The engine, if a bundler cannot find `annalsdb-replica/annals.wasm` by itself. */
   wasm?: WasmSource;
 }
+
+/** The engine: its URL, its bytes, or a `WebAssembly.Module`, whose type a project for Node.js may not have. */
+export type WasmSource = string | URL | ArrayBuffer | Uint8Array | object;
 
 /** What every local result says about itself. */
 export interface Freshness {

@@ -6,8 +6,7 @@ export { AnnalsError, BigInteger, Decimal, Edn, Keyword, Sym, Tagged, Uri, Uuid,
 export { add, attribute, cas, lookup, retract, retractEntity } from "annalsdb/browser";
 export type { Entity, EntityId, EntityMap, Report, TxData, Value } from "annalsdb/browser";
 export type * from "./api.js";
-export { DRAFT_PATTERN, DRAFT_SCHEMA } from "./drafts.js";
-export type { WasmSource } from "./engine/module.js";
+export { DRAFT_PATTERN, DRAFT_SCHEMA } from "./draft-schema.js";
 export { openReplica } from "./replica.js";
 export { indexedDbStore } from "./stores/indexeddb.js";
 export { memoryStore } from "./stores/memory.js";

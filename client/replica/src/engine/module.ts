@@ -1,9 +1,9 @@
 /** Loads the WebAssembly module, and calls it on bytes. */
 import { AnnalsError } from "annalsdb/browser";
 import { download } from "#download";
+import type { WasmSource } from "../api.js";
 
-/** The engine: its URL, its bytes, or the compiled module. */
-export type WasmSource = string | URL | BufferSource | WebAssembly.Module;
+export type { WasmSource };
 
 interface Exports {
   memory: WebAssembly.Memory;
@@ -21,7 +21,8 @@ export async function compile(source?: WasmSource): Promise<WebAssembly.Module> 
   try {
     if (source instanceof WebAssembly.Module) return source as WebAssembly.Module;
     if (source === undefined) return await (bundled ??= download(new URL("../annals.wasm", import.meta.url)));
-    return await (typeof source === "string" || source instanceof URL ? download(source) : WebAssembly.compile(source));
+    if (typeof source === "string" || source instanceof URL) return await download(source);
+    return await WebAssembly.compile(source as BufferSource);
   } catch (cause) {
     bundled = undefined;
     const hint = "serve the file annalsdb-replica/annals.wasm, and pass its URL as the option wasm";

@@ -47,5 +47,7 @@ export interface Contents {
   records: Uint8Array[];
   entries: Entry[];
   /** Whether the epoch of this object has ended since the previous call. The contents are then whole. */
-  fenced: boolean;
+  fenced?: boolean;
+  /** Whether someone else has deleted the store since the previous read. The contents are then whole. */
+  erased?: boolean;
 }

@@ -1,0 +1,124 @@
+/** The connection of a replica. It reconnects after every error, and does not look into the messages. */
+import { AnnalsError } from "annalsdb/browser";
+import { Link, broken, fields, isTransient, type Carrier } from "annalsdb/internal";
+import { LiveResponseSchema } from "annalsdb/internal/annals/v1/live_pb.js";
+
+export interface ConnectionEvents {
+  opened(): void;
+  /** The encoded responses of one update. */
+  update(responses: Uint8Array[]): void;
+  /** The connection has ended, with the encoded status of the server if it sent one. */
+  failed(status: Uint8Array): void;
+}
+
+/** A connection that has worked for this long resets the backoff. */
+const STABLE_MS = 1000;
+/** A connection that has been silent for this long has missed a heartbeat. */
+const STALE_MS = 15_000;
+/** The delays after errors that usually need a person, such as a missing role. */
+const SLOW_FIRST_MS = 1000;
+const SLOW_MAX_MS = 30_000;
+
+export class Connection {
+  state: "connecting" | "connected" | "offline" = "connecting";
+  /** Why it is offline. */
+  error?: AnnalsError;
+  readonly #lifetime = new AbortController();
+  #link?: Link<Response>;
+  #timer?: ReturnType<typeof setTimeout>;
+  #slowMs = SLOW_FIRST_MS;
+
+  constructor(
+    private readonly carrier: Carrier,
+    private readonly events: ConnectionEvents,
+  ) {
+    const { signal } = this.#lifetime;
+    carrier.watchNetwork?.((changed) => this.#wake(changed), signal);
+    globalThis.addEventListener?.("offline", () => this.#link?.failed(broken("the device is offline")), { signal });
+    this.#connect();
+  }
+
+  send(request: Uint8Array): void {
+    this.#link?.send?.(request);
+  }
+
+  /** Replaces the connection without reporting its end. */
+  reconnect(): void {
+    if (this.#link?.signal.aborted) return;
+    this.#link?.close();
+    if (this.state === "connected") this.state = "connecting";
+    this.#retry(this.#backoff(broken("the replica needs a new connection")));
+  }
+
+  close(): void {
+    clearTimeout(this.#timer);
+    this.#link?.close();
+    this.#lifetime.abort();
+  }
+
+  #connect(): void {
+    clearTimeout(this.#timer);
+    let status: Uint8Array = new Uint8Array();
+    const read = (bytes: Uint8Array) => {
+      const response = parse(bytes);
+      status = response.error;
+      return response;
+    };
+    const link: Link<Response> = new Link(read, {
+      opened: () => this.events.opened(),
+      update: (responses) => {
+        [this.state, this.error, this.#slowMs] = ["connected", undefined, SLOW_FIRST_MS];
+        this.events.update(responses.map(({ bytes }) => bytes));
+      },
+      failed: (error) => {
+        this.#failed(explained(error));
+        this.events.failed(status);
+      },
+    });
+    this.#link = link;
+    this.carrier.connect(link).catch((error: unknown) => link.failed(error));
+  }
+
+  #failed(error: AnnalsError): void {
+    [this.state, this.error] = ["offline", error];
+    // A credential that has worked may have expired, so the next one gets a chance at once.
+    const isBrief = error.code === "UNAUTHENTICATED" ? this.#link?.workingSince !== undefined : isTransient(error);
+    if (isBrief || error.code === "DB_NOT_FOUND") return this.#retry(this.#backoff(error));
+    this.#retry(this.#slowMs * (0.5 + Math.random() / 2));
+    this.#slowMs = Math.min(2 * this.#slowMs, SLOW_MAX_MS);
+  }
+
+  #backoff(error: AnnalsError): number {
+    if (Date.now() - (this.#link?.workingSince ?? Infinity) >= STABLE_MS) this.carrier.failover.failures = 0;
+    return this.carrier.failover.next(error);
+  }
+
+  #retry(delayMs: number): void {
+    if (!this.#lifetime.signal.aborted) this.#timer = setTimeout(() => this.#connect(), delayMs);
+  }
+
+  #wake(changed: boolean): void {
+    const link = this.#link;
+    if (link && (changed || Date.now() - link.heardAt > STALE_MS)) link.failed(broken("the network was interrupted"));
+    this.carrier.failover.failures = 0;
+    if (link?.signal.aborted && !this.#lifetime.signal.aborted) this.#connect();
+  }
+}
+
+/** A response, of which only the end of an update and of the stream are decoded. */
+interface Response {
+  bytes: Uint8Array;
+  error: Uint8Array;
+  advance?: Uint8Array;
+}
+
+function parse(bytes: Uint8Array): Response {
+  const [found, { error, advance }] = [fields(bytes), LiveResponseSchema.field];
+  return { bytes, error: found[error.number]?.[0] ?? new Uint8Array(), advance: found[advance.number]?.[0] };
+}
+
+/** The carrier reports any failure of the token callback as a network failure, with the original as its cause. */
+function explained(error: unknown): AnnalsError {
+  if (!(error instanceof AnnalsError)) return Object.assign(broken(`the connection failed: ${error}`), { cause: error });
+  return error.cause instanceof AnnalsError ? error.cause : error;
+}

@@ -1,0 +1,5 @@
+/**
+ * The parts of annalsdb-replica that need Node.js.
+ * @module
+ */
+export { fileStore } from "./stores/file.js";

@@ -1,0 +1,99 @@
+/** The application's handle to a replica. */
+import { AnnalsError, Edn, type EntityId, type Value } from "annalsdb/browser";
+import { decode } from "annalsdb/internal";
+import type { LiveScope } from "annalsdb/internal/annals/v1/live_pb.js";
+import type { Draft, Inspection, Reader, Rejection, Replica, ReplicaOptions, Scope, Status } from "./api.js";
+import { LocalDraft } from "./drafts.js";
+import { Driver } from "./driver.js";
+import { Instance, compile } from "./engine/module.js";
+import type { Report } from "./generated/annals/replica/v1/replica_pb.js";
+import { storageError } from "./persistence.js";
+import { settingsOf } from "./settings.js";
+import { indexedDbStore } from "./stores/indexeddb.js";
+import { memoryStore } from "./stores/memory.js";
+import { LocalReader, LocalView } from "./views.js";
+
+/** Opens a replica with the data and the pending transactions in its store. It does not wait for the server. */
+export async function openReplica(options: ReplicaOptions): Promise<Replica> {
+  const settings = settingsOf(options);
+  const { store = globalThis.indexedDB ? indexedDbStore() : memoryStore() } = options;
+  const rethrow = (error: unknown) => Promise.reject(storageError(error));
+  const opening = store.open(settings.storeName).catch(rethrow);
+  try {
+    const reading = opening.then((open) => open.read(true).catch(rethrow));
+    const [module, open, contents] = await Promise.all([compile(options.wasm), opening, reading]);
+    const driver = new Driver(settings, open, module, await Instance.of(module));
+    driver.start(contents, open.sharedAs);
+    return new LocalReplica(driver);
+  } catch (error) {
+    await opening.then((open) => open.close()).catch(() => {});
+    throw error;
+  }
+}
+
+class LocalReplica extends LocalView implements Replica {
+  get status(): Status {
+    return this.driver.status;
+  }
+
+  listen(listener: () => void): () => void {
+    return this.driver.listeners.add(listener);
+  }
+
+  scope(query: string, inputs: readonly Value[] = [], pattern = ""): Scope {
+    this.driver.checkOpen();
+    const scope = this.driver.scopes.add(query, inputs, pattern);
+    this.driver.publish();
+    return scope;
+  }
+
+  key(id: EntityId): string {
+    return this.driver.ids.key(id);
+  }
+
+  draft(name: string): Draft {
+    return new LocalDraft(this.driver, this, name);
+  }
+
+  asOf(t: number): Reader {
+    if (Number.isSafeInteger(t) && t >= 0) return new LocalReader(this.driver, { asOfT: BigInt(t) });
+    throw new AnnalsError("incorrect", "INVALID_ARGUMENT", `${t} is not a basis`, { hint: "pass one of bases()" });
+  }
+
+  bases(): number[] {
+    return this.#report().bases.map(Number);
+  }
+
+  inspect(): Inspection {
+    const { entities, datoms, digest, scopes } = this.#report();
+    return {
+      t: this.status.t,
+      entities: Number(entities),
+      datoms: Number(datoms),
+      digest: decode.uuid(digest).text.replaceAll("-", ""),
+      scopes: scopes.map(({ query, inputs, pattern }) => ({ query, inputs: inputs.map(inputOf), pattern })),
+      memoryBytes: this.driver.engine.memoryBytes,
+    };
+  }
+
+  dismiss(rejection: Rejection): void {
+    this.driver.transactions.dismiss(rejection);
+    this.driver.publish();
+  }
+
+  close(): Promise<void> {
+    return this.driver.close();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  #report(): Report {
+    return this.driver.call({ case: "inspect", value: {} }).report as Report;
+  }
+}
+
+function inputOf({ input }: LiveScope["inputs"][number]): Value {
+  return input.case === "value" ? decode.value(input.value) : input.case === "edn" ? new Edn(input.value) : null;
+}

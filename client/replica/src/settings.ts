@@ -1,0 +1,91 @@
+/** Checks the options of a replica, and derives its settings from them. */
+import type { MessageInitShape as Init } from "@bufbuild/protobuf";
+import { base64Decode } from "@bufbuild/protobuf/wire";
+import { AnnalsError, type AccessKey, type Value } from "annalsdb/browser";
+import { WebSocketCarrier, bearer, encode, socketUrl, type Carrier } from "annalsdb/internal";
+import type { ReplicaOptions } from "./api.js";
+import type { SettingsSchema } from "./generated/annals/replica/v1/replica_pb.js";
+
+export interface Settings {
+  /** Identifies the database and the user in a store. */
+  storeName: string;
+  carrier: Carrier;
+  engine: Init<typeof SettingsSchema>;
+  lingerMs: number;
+  maxPending: number;
+  onRejected: ReplicaOptions["onRejected"];
+}
+
+const COUNT_MAX = 2 ** 32 - 1;
+
+export function settingsOf(options: ReplicaOptions): Settings {
+  const { database, token, history = {}, lingerMs = 30_000, maxPending = 10_000, onRejected } = options;
+  if (typeof database !== "string" || !database) throw invalid("the database is missing", "pass its name as database");
+  const url = socketUrl(options.url);
+  if (!options.WebSocket && !globalThis.WebSocket) {
+    throw invalid("this runtime has no WebSocket", "pass one, such as that of the package ws, as the option WebSocket");
+  }
+  const own = typeof token === "string" ? claimsOf(token) : undefined;
+  const user = options.user ?? (typeof own?.sub === "string" ? own.sub : undefined);
+  if (typeof token === "function" && !user) {
+    throw invalid("the user is missing", "if token is a function, pass the subject of its JWTs, or any name, as user");
+  }
+  const credential = token === undefined ? token : bearer(ofUser(token, user), "token");
+  const isKey = typeof token === "string" && !own;
+  const engine = {
+    database,
+    historyCount: count("history.count", history.count ?? 0, 0),
+    historyMs: BigInt(count("history.ms", history.ms ?? 0, 0)),
+    principal: user ? `${isKey ? "key" : "jwt"}:${user}` : "",
+    claims: encode.value(new Map(Object.entries(options.claims ?? own ?? {}))),
+  };
+  return {
+    storeName: `${escaped(database)}@${user === undefined && isKey ? fingerprint(token.trim()) : escaped(user ?? "")}`,
+    carrier: new WebSocketCarrier(url, options.WebSocket, credential, typeof token === "function"),
+    engine,
+    lingerMs: lingerMs === Infinity ? lingerMs : count("lingerMs", lingerMs, 0),
+    maxPending: count("maxPending", maxPending, 1),
+    onRejected,
+  };
+}
+
+/** A page can outlive its user's session. The next user must neither send the queue nor fill the store. */
+function ofUser(token: AccessKey, user?: string): AccessKey {
+  const checked = (given: string) => {
+    const subject = claimsOf(given)?.sub;
+    if (subject === undefined || subject === user) return given;
+    const message = `the token is for the user ${JSON.stringify(subject)}, and the replica for ${JSON.stringify(user)}`;
+    throw new AnnalsError("forbidden", "UNAUTHENTICATED", message, { hint: "pass the token's subject as user" });
+  };
+  return typeof token === "function" ? async () => checked(await token()) : checked(token);
+}
+
+/** Returns the claims of a JWT, without verifying it. */
+function claimsOf(token: string): Record<string, Value> | undefined {
+  try {
+    const claims = JSON.parse(new TextDecoder().decode(base64Decode(token.split(".")[1])));
+    return typeof claims === "object" && claims ? claims : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Keeps different names different, also as file names on a file system that ignores case. */
+function escaped(name: string): string {
+  return name.replace(/[^a-z\d_-]/g, (unit) => `%${unit.charCodeAt(0).toString(16)}%`);
+}
+
+/** Tells access keys apart with 32 bits of FNV-1a, which cannot reveal one. */
+function fingerprint(key: string): string {
+  const hash = [...key].reduce((sum, character) => Math.imul(sum ^ character.charCodeAt(0), 0x01000193), 0x811c9dc5);
+  return `key.${(hash >>> 0).toString(16)}`;
+}
+
+function count(name: string, value: number, min: number): number {
+  if (Number.isInteger(value) && value >= min && value <= COUNT_MAX) return value;
+  throw invalid(`${name} is invalid: ${value}`, `use an integer from ${min} to ${COUNT_MAX}`);
+}
+
+function invalid(message: string, hint: string): AnnalsError {
+  return new AnnalsError("incorrect", "CONFIG", message, { hint });
+}

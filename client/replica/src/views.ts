@@ -1,0 +1,103 @@
+/** The reads and writes of the application, as inputs of the engine. */
+import { AnnalsError, Edn, type Entity, type EntityMap, type TxData, type Value } from "annalsdb/browser";
+import { encode, type Subject } from "annalsdb/internal";
+import type { LocalSubscription, PullResult, QueryResult, Reader, TransactOptions, Transaction, View } from "./api.js";
+import type { Driver } from "./driver.js";
+import type { Command } from "./engine/machine.js";
+import { isMissingData, pullSubject, querySubject, rowsOf } from "./results.js";
+import type { Intent } from "./transactions.js";
+
+/** Which value of the database is read. */
+interface Source {
+  draft?: string;
+  asOfT?: bigint;
+}
+
+export class LocalReader implements Reader {
+  constructor(
+    protected readonly driver: Driver,
+    protected readonly source: Source = {},
+  ) {}
+
+  query<T = Value[]>(query: string, ...inputs: Value[]): QueryResult<T> {
+    return this.#read(querySubject(query, inputs));
+  }
+
+  pull<T = EntityMap>(pattern: string, entity: Entity): PullResult<T> {
+    const { rows, ...freshness } = this.#read<T | null>(pullSubject(pattern, [entity]));
+    return { value: rows[0] ?? null, ...freshness };
+  }
+
+  #read<T>(subject: Subject): QueryResult<T> {
+    const { complete, basisT } = this.driver.state;
+    const t = Number(this.source.asOfT ?? basisT);
+    try {
+      const value = { subscription: { subject }, ...this.source };
+      const { result } = this.driver.call({ case: "read", value }, subject.value);
+      return { rows: result ? rowsOf<T>(result, subject) : [], t, complete, pending: result?.pending ?? false };
+    } catch (error) {
+      if (complete || !isMissingData(error as AnnalsError)) throw error;
+      return { rows: [], t, complete, pending: false };
+    }
+  }
+}
+
+export class LocalView extends LocalReader implements View {
+  subscribe<T = Value[]>(query: string, ...inputs: Value[]): LocalSubscription<T> {
+    return this.#subscribe(querySubject(query, inputs));
+  }
+
+  subscribePull<T = EntityMap>(pattern: string, entities: readonly Entity[]): LocalSubscription<T | null> {
+    return this.#subscribe(pullSubject(pattern, entities));
+  }
+
+  /** Queues a transaction. `command` returns the input for its id. */
+  protected enqueue(command: (txId: Uint8Array) => Command, intent: Intent = {}, source?: unknown): Transaction {
+    const { driver } = this;
+    if (driver.state.pending >= driver.settings.maxPending) {
+      const hint = "wait until some are committed, or raise the option maxPending";
+      throw new AnnalsError("busy", "OVERLOADED", `the replica has ${driver.state.pending} pending transactions`, { hint });
+    }
+    const txId = driver.transactions.newId();
+    const { queued } = driver.call(command(txId), source);
+    if (!queued) throw new AnnalsError("fault", "INTERNAL", "the engine has not queued the transaction");
+    const [transaction, entry] = driver.transactions.add(txId, queued, intent);
+    driver.persistence.append(entry);
+    driver.publish();
+    return transaction;
+  }
+
+  transact(data: TxData, options: TransactOptions = {}): Transaction {
+    const { strong, onConflict, checked = onConflict !== undefined, draft = this.source.draft } = options;
+    if (draft !== undefined && (checked || !draft)) {
+      const message = draft ? "an edit of a draft cannot be checked" : "the name of the draft is empty";
+      throw new AnnalsError("incorrect", "INVALID_ARGUMENT", message, { hint: "a draft is checked when it is committed" });
+    }
+    const retry: Intent["retry"] = (conflicts) => {
+      const next = onConflict?.(conflicts);
+      return next && this.transact(next, options);
+    };
+    const value = { data: encode.transaction(data), strong, checked, draft };
+    const source = { data: data instanceof Edn ? data.text : undefined };
+    return this.enqueue((txId) => ({ case: "transact", value: { txId, ...value } }), draft ? {} : { data, retry }, source);
+  }
+
+  #subscribe<T>(subject: Subject): LocalSubscription<T> {
+    const { driver } = this;
+    driver.checkOpen();
+    const { id, subscription } = driver.subscriptions.add<T>(subject, (value) => {
+      if (driver.subscribed.delete(value)) driver.feed({ case: "unsubscribe", value });
+    });
+    const command: Command = { case: "subscribe", value: { subscription: { id, subject }, ...this.source } };
+    try {
+      // While the engine restarts, the result stays empty and incomplete.
+      if (driver.engine.isRunning) driver.call(command, subject.value);
+    } catch (error) {
+      subscription.close();
+      throw error;
+    }
+    driver.subscribed.set(id, command);
+    driver.publish();
+    return subscription;
+  }
+}

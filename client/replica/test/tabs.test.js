@@ -1,0 +1,117 @@
+// Replicas that share an IndexedDB store, as tabs do. IndexedDB and Web Locks are simulated; tests/replica uses Chromium.
+import "fake-indexeddb/auto";
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { add, cas, indexedDbStore } from "../dist/index.js";
+import { Network, TASKS, caughtUp, database, intercepted, loaded, open, titles, titlesOn, until } from "./fixtures.js";
+import { Locks } from "./locks.js";
+
+const OF_TEAM = "[:find ?e :in $ ?team :where [?e :task/team ?team]]";
+const task = (title, team = "red") => ({ "task/code": title, "task/title": title, "task/team": team });
+const navigator = { locks: new Locks() };
+Object.defineProperty(globalThis, "navigator", { value: navigator });
+
+function browser() {
+  const network = new Network();
+  return [{ store: indexedDbStore(), WebSocket: network.WebSocket }, network];
+}
+
+test("tabs share one connection and their pending transactions", async (t) => {
+  const [db, [options, network]] = [await database(), browser()];
+  const [first, second] = [await loaded(t, db, options), await loaded(t, db, options)];
+  assert.deepEqual([first.status.owner, second.status.owner, network.sockets.size], [true, false, 1]);
+  network.disconnect();
+  await until(second, () => second.status.error?.code === "UNREACHABLE");
+  const created = second.transact([task("a")]);
+  await until(first, () => first.status.pending);
+  const changed = first.transact([add(first.query(TASKS).rows[0][0], "task/title", "b")]);
+  await until(second, () => titles(second)[0] === "b");
+  network.connect();
+  await Promise.all([created.committed, changed.committed]);
+  await until(second, () => !second.status.pending);
+  assert.deepEqual([await titlesOn(db), second.inspect().digest], [["b"], first.inspect().digest]);
+});
+
+test("the connection has the scopes of all tabs, until they close", async (t) => {
+  const [db, [shared]] = [await database([task("a"), task("b", "blue")]), browser()];
+  const options = { ...shared, lingerMs: 0 };
+  const first = await open(t, db, options);
+  await first.scope(OF_TEAM, ["red"]).loaded;
+  const second = await open(t, db, options);
+  await second.scope(OF_TEAM, ["blue"]).loaded;
+  const rows = first.subscribe(TASKS);
+  assert.deepEqual([titles(first), titles(second)], [["a", "b"], ["a", "b"]]);
+  await second.close();
+  await until(rows, () => rows.current.size === 1);
+  assert.deepEqual(titles(first), ["a"]);
+});
+
+test("another tab takes over when the owner closes, and commits each transaction once", async (t) => {
+  const [db, [options, network]] = [await database(), browser()];
+  const tabs = [await loaded(t, db, options), await loaded(t, db, options), await loaded(t, db, options)];
+  network.deaf = true;
+  const sent = Array.from({ length: 300 }, (_, n) => tabs[n % 3].transact([{ "task/title": `t${n}` }]));
+  const witness = await loaded(t, db);
+  await until(witness, () => witness.query(TASKS).rows.length);
+  await tabs[0].close();
+  network.connect();
+  await Promise.all(sent.filter((_, n) => n % 3).map(({ committed }) => committed));
+  await caughtUp(tabs[2], db);
+  assert.deepEqual([tabs[1].status.owner, tabs[2].status.owner], [true, false]);
+  assert.deepEqual([(await db.query(TASKS).all()).length, titles(tabs[2]).length], [300, 300]);
+});
+
+test("a rejection is reported by its own tab, or once by the owner if that has closed", async (t) => {
+  const [db, [options, network], heard] = [await database([task("a")]), browser(), []];
+  const tabs = [];
+  for (const n of [0, 1, 2]) tabs.push(await loaded(t, db, { ...options, onRejected: ({ id }) => heard.push([n, id]) }));
+  network.disconnect();
+  const [own, orphan] = [1, 2].map((n) => tabs[n].transact([cas(["task/code", "a"], "task/title", "wrong", "b")]));
+  await tabs[2].close();
+  await until(tabs[0], () => tabs[0].status.pending === 2);
+  network.connect();
+  await until(tabs[1], () => tabs[1].status.rejections.length === 2);
+  assert.deepEqual(heard.sort(), [[0, orphan.id], [1, own.id]]);
+  assert.deepEqual(tabs[0].status.rejections.map(({ id }) => id), [orphan.id]);
+});
+
+test("a tab takes over from a frozen owner, whose late write is refused", async (t) => {
+  t.mock.timers.enable({ apis: ["setInterval"] });
+  let thaw, frozen;
+  const [db, [options]] = [await database(), browser()];
+  const first = await loaded(t, db, { ...options, store: intercepted(options.store, () => frozen) });
+  const second = await loaded(t, db, options);
+  frozen = new Promise((resolve) => (thaw = resolve));
+  await db.transact([task("a")]);
+  await until(first, () => titles(first).length);
+  t.mock.timers.tick(8000); // Two pings, without time for an answer.
+  await second.transact([add(["task/code", "a"], "task/title", "b")]).committed;
+  thaw();
+  await first.transact([task("c")]).committed;
+  assert.deepEqual([first.status.owner, second.status.owner], [false, true]);
+  assert.deepEqual([titles(first), titles(second)], [["b", "c"], ["b", "c"]]);
+});
+
+test("without Web Locks, the newest tab takes over", async (t) => {
+  const { locks } = navigator;
+  navigator.locks = undefined;
+  t.after(() => (navigator.locks = locks));
+  const [db, [options]] = [await database(), browser()];
+  const [first, second] = [await loaded(t, db, options), await loaded(t, db, options)];
+  await Promise.all([first.transact([task("a")]).committed, second.transact([task("b")]).committed]);
+  assert.deepEqual([first.status.owner, second.status.owner, await titlesOn(db)], [false, true, ["a", "b"]]);
+});
+
+test("an erased store is reported, and filled again", async (t) => {
+  const [db, [options, network]] = [await database([task("a")]), browser()];
+  const replica = await loaded(t, db, { ...options, user: "ana" });
+  network.disconnect();
+  const lost = replica.transact([task("lost")]);
+  await lost.stored;
+  await new Promise((resolve) => (globalThis.indexedDB.deleteDatabase(`annals/${db.name}@ana`).onsuccess = resolve));
+  const kept = replica.transact([task("b")]);
+  await assert.rejects(lost.committed, { code: "UNKNOWN_OUTCOME" });
+  network.connect();
+  await kept.committed;
+  assert.deepEqual([titles(replica), replica.status.error.code], [["a", "b"], "DATA_LOSS"]);
+});

@@ -1,0 +1,44 @@
+// The packed library in a new Vite project without a configuration. `check full` runs this.
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { after, test } from "node:test";
+import { startServer } from "annalsdb/testing";
+import { chromium } from "playwright-core";
+import { build, createServer, preview } from "vite";
+
+const server = await startServer();
+after(() => server.close());
+const { urls, key } = JSON.parse(readFileSync(join(dirname(server.profile), "web.json"), "utf8"));
+const browser = await chromium.launch({ executablePath: process.env.CHROMIUM });
+after(() => browser.close());
+
+const proxy = { "/v1": { target: urls[0], ws: true, rewriteWsOrigin: true, changeOrigin: true } };
+const address = { host: "127.0.0.1", port: 0, proxy };
+const SITES = {
+  dev: async () => (await createServer({ logLevel: "error", server: address })).listen(),
+  build: async () => (await build({ logLevel: "error" })) && preview({ logLevel: "error", preview: address }),
+};
+
+for (const [database, serve] of Object.entries(SITES)) {
+  test(`vite ${database}: two tabs find the engine, share a store, and hand over the connection`, async (t) => {
+    await server.client.createDatabase(database);
+    const [site, context, errors] = [await serve(), await browser.newContext(), []];
+    t.after(() => context.close().then(() => site.close()));
+    const open = async (note) => {
+      const page = (await context.newPage()).on("pageerror", (error) => errors.push(error.message));
+      await page.goto(`${site.resolvedUrls.local[0]}?${new URLSearchParams({ url: "/", database, token: key, note })}`);
+      return page;
+    };
+    const fail = (error) => assert.fail(`${error} ${errors}`);
+    const shows = (page, text) => page.getByText(text, { exact: true }).waitFor().catch(fail);
+    const first = await open("a");
+    await shows(first, "a 0 owner");
+    const second = await open("b");
+    await Promise.all([shows(first, "a,b 0 owner"), shows(second, "a,b 0 reader")]);
+    await first.close();
+    await shows(await open("c"), "a,b,c 0 reader");
+    await shows(second, "a,b,c 0 owner");
+    assert.deepEqual(errors, []);
+  });
+}
