@@ -78,6 +78,9 @@ pub struct Settings {
     pub principal: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "5")]
     pub claims: ::core::option::Option<::annals_wire::v1::Value>,
+    /// Counts the state machines that an application has used, so that their provisional ids differ. Modulo 256.
+    #[prost(uint32, tag = "6")]
+    pub generation: u32,
 }
 /// What one read-only transaction on the store has found.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
