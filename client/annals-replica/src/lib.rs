@@ -7,10 +7,12 @@
 //! From lowest to highest, the layers are [`v1`] (the interface and the stored format), `forms` (transaction data),
 //! `confirmed` (what the server has sent), `history`, `queue` (pending transactions), `ids` (provisional ids),
 //! `prediction`, `drafts`, `local` (local subscriptions), `journal` (store writes), `connection` and `replica`.
+//! [`Follower`] shares `local`, and reads a published store instead of a server.
 
 mod confirmed;
 mod connection;
 mod drafts;
+mod follower;
 mod forms;
 mod history;
 mod ids;
@@ -22,6 +24,7 @@ mod replica;
 pub mod v1;
 
 pub use drafts::DRAFT_SCHEMA;
+pub use follower::Follower;
 pub use replica::Replica;
 
 /// The result type of this crate.
