@@ -1,6 +1,7 @@
 //! The shared data sets: transaction files next to the repository, loaded in dependency order.
 
 use std::path::{Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use annals_edn::{Edn, Error, Forms};
 
@@ -18,6 +19,12 @@ const MBRAINZ: &[&str] = &[
     "releases",
     "releases-artists",
 ];
+
+/// The current time in milliseconds since 1970. It is in this module because tests/wasm replaces the module.
+pub(crate) fn now_ms() -> i64 {
+    let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since_1970.as_millis()).unwrap_or(i64::MAX / 2)
+}
 
 /// The folder of shared data, which may not be there.
 #[must_use]

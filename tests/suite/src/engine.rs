@@ -5,7 +5,6 @@ mod live;
 mod queries;
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use annals_db::build::{SegmentSink, build};
 use annals_db::components::{NamedIndex, Selection, select, select_values};
@@ -91,9 +90,7 @@ impl System for Engine {
 impl EngineDatabase {
     /// Goes on from `db`.
     pub(crate) fn of(db: Db) -> Self {
-        let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let now = i64::try_from(since_1970.as_millis()).unwrap_or(i64::MAX / 2);
-        EngineDatabase { db, now, index: None, subscriptions: None }
+        EngineDatabase { db, now: data::now_ms(), index: None, subscriptions: None }
     }
 
     fn subscriptions(&self) -> Option<MutexGuard<'_, Subscriptions>> {

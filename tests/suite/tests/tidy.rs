@@ -25,6 +25,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("annals-wire", &["annals-edn", "annals-db"]),
     ("annals-results", &["annals-live", "annals-wire"]),
     ("annals-replica", &["annals-results"]),
+    ("annals-replica-wasm", &["annals-replica"]),
     ("annals-formats", &["annals-wire"]),
     ("annals-transport", &["annals-wire"]),
     ("annals-peer", &["annals-query", "annals-store", "annals-wire", "annals-transport"]),
@@ -36,7 +37,7 @@ const ARROWS: &[(&str, &[&str])] = &[
 ];
 
 /// Packages of tests: anything goes, nothing depends on them.
-const TEST_PACKAGES: &[&str] = &["annals-suite", "annals-bench", "annals-faults"];
+const TEST_PACKAGES: &[&str] = &["annals-suite", "annals-bench", "annals-faults", "annals-wasm-conformance"];
 
 /// What the engine's core must not know, at any depth.
 const CORE: &[&str] = &["annals-edn", "annals-db", "annals-query", "annals-live"];
