@@ -7,6 +7,7 @@ export { add, attribute, cas, lookup, retract, retractEntity } from "annalsdb/br
 export type { Entity, EntityId, EntityMap, Report, TxData, Value } from "annalsdb/browser";
 export type * from "./api.js";
 export { DRAFT_PATTERN, DRAFT_SCHEMA } from "./draft-schema.js";
+export { followStore, type FollowOptions, type Follower } from "./follower.js";
 export { openReplica } from "./replica.js";
 export { indexedDbStore } from "./stores/indexeddb.js";
 export { memoryStore } from "./stores/memory.js";

@@ -1,0 +1,142 @@
+// Follows a store that `annals` writes, served from loopback.
+import assert from "node:assert/strict";
+import { execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtemp, readFile, rm } from "node:fs/promises";
+import { createServer } from "node:http";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, before, test } from "node:test";
+import { promisify } from "node:util";
+import { startServer } from "annalsdb/testing";
+import { attribute, followStore, lookup } from "../dist/index.js";
+
+const ANNALS = process.env.ANNALS || "annals";
+const ITEMS = 20_000;
+const TOTAL = "[:find (sum ?n) :with ?e :where [?e :item/n ?n]]";
+const VALUE = "[:find ?n :in $ ?id :where [?e :item/id ?id] [?e :item/n ?n]]";
+let server, db, directory, web, url;
+/** The paths that were requested, and a function that can answer a request first. */
+let [requests, intercept] = [[], undefined];
+
+const annals = (...args) => promisify(execFile)(ANNALS, [...args, "--profile", server.profile]);
+const setItem = (id, n) => db.transact([{ "item/id": id, "item/n": n }]);
+
+before(async () => {
+  [server, directory] = await Promise.all([startServer(), mkdtemp(join(tmpdir(), "annals-follower-"))]);
+  db = await server.client.createDatabase("shop");
+  await db.transact([attribute("item/id", "long", { unique: "identity" }), attribute("item/n", "long")]);
+  await db.transact(Array.from({ length: ITEMS }, (_, id) => ({ "item/id": id, "item/n": id % 10 })));
+  await annals("backup", "shop", join(directory, "store"));
+  web = createServer(async (request, response) => {
+    requests.push(request.url);
+    const path = new URL(request.url, url).pathname;
+    const content = await readFile(join(directory, path)).catch(() => undefined);
+    if (!intercept?.(path, response, content)) response.writeHead(content ? 200 : 404).end(content);
+  });
+  await once(web.listen(0, "127.0.0.1"), "listening");
+  url = `http://127.0.0.1:${web.address().port}/store`;
+});
+
+after(async () => {
+  web?.closeAllConnections();
+  web?.close();
+  await server?.close();
+  await rm(directory, { recursive: true, force: true });
+});
+
+async function open(t, options, at = url) {
+  [requests, intercept] = [[], undefined];
+  const follower = await followStore(at, { pollMs: 0, ...options });
+  t.after(() => follower.close());
+  return follower;
+}
+
+function rowsBecome(subscription, expected) {
+  return new Promise((resolve) => subscription.listen(() => `${subscription.current.rows}` === `${expected}` && resolve()));
+}
+
+test("reads fetch only the segments that they need, once", async (t) => {
+  const follower = await open(t, {}, `${url}/?token=secret`);
+  assert.deepEqual(await follower.query(VALUE, 17), { rows: [[7]], t: 2, complete: true, pending: false });
+  const forOne = requests.length;
+  const [total, pulled] = await Promise.all([follower.query(TOTAL), follower.pull("[:item/n]", lookup("item/id", 19_999))]);
+  assert.deepEqual([total.rows, pulled.value], [[[ITEMS * 4.5]], { "item/n": 9 }]);
+  assert.ok(requests.length > forOne);
+  assert.equal(new Set(requests).size, requests.length);
+  assert.ok(requests.every((path) => path.endsWith("?token=secret")));
+});
+
+test("bad input has a code and a position", async (t) => {
+  const follower = await open(t);
+  for (const read of [follower.query("[:find ?e :where\n[?e"), follower.subscribe("[:find ?e :where\n[?e")]) {
+    await assert.rejects(read, (error) => error.kind === "incorrect" && error.position.line === 2);
+  }
+  await assert.rejects(followStore(url, { database: "other" }), { code: "DB_NOT_FOUND", hint: /shop/ });
+  await assert.rejects(followStore(`${url}/elsewhere`), { code: "CONFIG" });
+  await assert.rejects(followStore("file:///store"), { code: "INVALID_ARGUMENT" });
+  await assert.rejects(followStore(url, { pollMs: -1 }), { code: "INVALID_ARGUMENT" });
+  await assert.rejects(followStore(url, { cacheBytes: 10_000 }).then((small) => small.query(TOTAL)), {
+    code: "MEMORY_BUDGET_EXCEEDED",
+  });
+});
+
+test("a corrupt, failing or silent web server fails the read, and the next one succeeds", async (t) => {
+  const follower = await open(t, { timeoutMs: 2_000 }, `${url}?token=secret`);
+  const faults = [
+    ["DATA_LOSS", (response, content) => response.end(Buffer.concat([content, Buffer.of(0)]))],
+    ["SEGMENT_UNAVAILABLE", (response) => response.writeHead(403).end()],
+    ["UNREACHABLE", (response) => response.writeHead(503).end()],
+    ["UNREACHABLE", () => true],
+  ];
+  for (const [code, respond] of faults) {
+    intercept = (path, response, content) => path.includes("/seg/") && respond(response, content);
+    const read = code === "UNREACHABLE" ? follower.subscribe(TOTAL) : follower.query(TOTAL);
+    await assert.rejects(read, (error) => error.code === code && !error.message.includes("secret"));
+  }
+  intercept = undefined;
+  assert.deepEqual((await follower.query(TOTAL)).rows, [[ITEMS * 4.5]]);
+});
+
+test("closing cancels a waiting read", async (t) => {
+  const follower = await open(t);
+  intercept = () => follower.close();
+  await assert.rejects(follower.query(TOTAL), { code: "CANCELLED" });
+  await assert.rejects(follower.refresh(), { code: "CANCELLED" });
+});
+
+test("a read whose root was pruned moves to the newest root", async (t) => {
+  const follower = await open(t);
+  await setItem(0, 100);
+  await annals("backup", "shop", join(directory, "store"));
+  await annals("backup", "prune", join(directory, "store"), "--keep", "1");
+  assert.deepEqual(await follower.query(VALUE, 0), { rows: [[100]], t: 3, complete: true, pending: false });
+});
+
+test("subscriptions follow new roots and tail files, and survive a failed check", { timeout: 60_000 }, async (t) => {
+  let onError;
+  const failure = new Promise((resolve) => (onError = resolve));
+  const follower = await open(t, { pollMs: 20, onError });
+  const [total, one] = [await follower.subscribe(TOTAL), await follower.subscribePull("[:item/n]", [lookup("item/id", 1)])];
+  const [[[first]], unchanged] = [total.current.rows, one.current];
+
+  intercept = (_, response) => response.writeHead(500).end();
+  assert.equal((await failure).code, "UNREACHABLE");
+  intercept = undefined;
+
+  const copier = spawn(ANNALS, ["follow", "cluster", join(directory, "store"), "--every", "100ms", "--profile", server.profile]);
+  const stopped = once(copier, "close");
+  t.after(() => copier.kill("SIGKILL") && stopped);
+  for (let n = 1; !requests.some((path) => path.includes("/tails/")); n++) {
+    await Promise.all([rowsBecome(total, first + n), setItem(10, n)]);
+  }
+  assert.equal(one.current, unchanged);
+  copier.kill("SIGTERM");
+  await stopped;
+
+  const { t: basis } = await setItem(1, 1000);
+  await annals("backup", "shop", join(directory, "store"));
+  assert.equal(await follower.refresh(), basis);
+  assert.deepEqual(one.current.rows, [{ "item/n": 1000 }]);
+  assert.deepEqual(total.current.rows, await db.query(TOTAL));
+});
