@@ -24,8 +24,6 @@ export interface ReplicaOptions {
   history?: { count?: number; ms?: number };
   /** How long a released or previously stored scope is kept, counted only while connected. Defaults to 30 seconds. */
   lingerMs?: number;
-  /** The maximum number of pending transactions. Defaults to 10,000. */
-  maxPending?: number;
   /** Called once, in one tab, for each transaction that fails, including those from before a reload. */
   onRejected?: (rejection: Rejection) => void;
   /** An implementation for runtimes without a global one, such as the package `ws` in Node.js 20. */
@@ -97,7 +95,7 @@ export interface Replica extends View, AsyncDisposable {
   scope(query: string, inputs?: readonly Value[], pattern?: string): Scope;
   /**
    * Applies a transaction locally, stores it, and commits it exactly once, in order, when the server is reachable. Throws
-   * if it is malformed or the queue is full.
+   * if it is malformed or the queue has 10,000 transactions.
    */
   transact(data: TxData, options?: TransactOptions): Transaction;
   /** Returns a key for an entity that stays the same when its provisional id is replaced, while this replica is open. */
@@ -207,7 +205,10 @@ export interface Draft extends View {
   transact(data: TxData): Transaction;
   /** Returns its edits. */
   diff(): Edit[];
-  /** Commits its edits as one transaction, and removes it. This fails if a base value or the draft has changed. */
+  /**
+   * Commits its edits as one transaction, and removes it. That fails if a base value or the draft has changed. Throws
+   * `NOT_READY` while this replica has pending edits of the draft.
+   */
   commit(): Transaction;
   discard(): Transaction;
 }

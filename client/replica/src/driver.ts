@@ -50,8 +50,7 @@ export class Driver {
     instance: Instance,
   ) {
     const isOpen = (tab: string) => this.#tabs?.scopes.has(tab) ?? false;
-    const audience = { isOpen, isOwner: () => this.#role === "owner", onRejected: settings.onRejected };
-    this.transactions = new Transactions(audience, settings.maxPending);
+    this.transactions = new Transactions({ isOpen, isOwner: () => this.#role === "owner", onRejected: settings.onRejected });
     this.engine = new Supervisor(module, instance, {
       trapped: (error) => this.#trapped(error),
       restartable: () => this.persistence.read(true),
@@ -104,6 +103,7 @@ export class Driver {
     const output = this.#run(command);
     if (output instanceof AnnalsError) throw output;
     if (output.error.length && !output.queued) throw embeddedError(output.error, source);
+    if (output.error.length) this.#error = embeddedError(output.error);
     return output;
   }
 

@@ -12,14 +12,13 @@ export interface Settings {
   carrier: Carrier;
   engine: Init<typeof SettingsSchema>;
   lingerMs: number;
-  maxPending: number;
   onRejected: ReplicaOptions["onRejected"];
 }
 
 const COUNT_MAX = 2 ** 32 - 1;
 
 export function settingsOf(options: ReplicaOptions): Settings {
-  const { database, token, history = {}, lingerMs = 30_000, maxPending = 10_000, onRejected } = options;
+  const { database, token, history = {}, lingerMs = 30_000, onRejected } = options;
   if (typeof database !== "string" || !database) throw invalid("the database is missing", "pass its name as database");
   const url = socketUrl(options.url);
   if (!options.WebSocket && !globalThis.WebSocket) {
@@ -34,8 +33,8 @@ export function settingsOf(options: ReplicaOptions): Settings {
   const isKey = typeof token === "string" && !own;
   const engine = {
     database,
-    historyCount: count("history.count", history.count ?? 0, 0),
-    historyMs: BigInt(count("history.ms", history.ms ?? 0, 0)),
+    historyCount: count("history.count", history.count ?? 0),
+    historyMs: BigInt(count("history.ms", history.ms ?? 0)),
     principal: user ? `${isKey ? "key" : "jwt"}:${user}` : "",
     claims: encode.value(new Map(Object.entries(options.claims ?? own ?? {}))),
   };
@@ -43,8 +42,7 @@ export function settingsOf(options: ReplicaOptions): Settings {
     storeName: `${escaped(database)}@${user === undefined && isKey ? fingerprint(token.trim()) : escaped(user ?? "")}`,
     carrier: new WebSocketCarrier(url, options.WebSocket, credential, typeof token === "function"),
     engine,
-    lingerMs: lingerMs === Infinity ? lingerMs : count("lingerMs", lingerMs, 0),
-    maxPending: count("maxPending", maxPending, 1),
+    lingerMs: lingerMs === Infinity ? lingerMs : count("lingerMs", lingerMs),
     onRejected,
   };
 }
@@ -81,9 +79,9 @@ function fingerprint(key: string): string {
   return `key.${(hash >>> 0).toString(16)}`;
 }
 
-function count(name: string, value: number, min: number): number {
-  if (Number.isInteger(value) && value >= min && value <= COUNT_MAX) return value;
-  throw invalid(`${name} is invalid: ${value}`, `use an integer from ${min} to ${COUNT_MAX}`);
+function count(name: string, value: number): number {
+  if (Number.isInteger(value) && value >= 0 && value <= COUNT_MAX) return value;
+  throw invalid(`${name} is invalid: ${value}`, `use an integer from 0 to ${COUNT_MAX}`);
 }
 
 function invalid(message: string, hint: string): AnnalsError {

@@ -32,6 +32,8 @@ interface Pending extends Intent {
 
 /** A transaction id ends with the id of its tab, so that only that tab reports its rejection while it is open. */
 const TAB_BYTES = 4;
+/** As many as the queue can hold. */
+const REJECTIONS_MAX = 10_000;
 
 /** Only `deliver` calls the application. */
 export class Transactions {
@@ -41,10 +43,7 @@ export class Transactions {
   readonly #pending = new Map<string, Pending>();
   readonly #failed: { rejection: Rejection; pending?: Pending }[] = [];
 
-  constructor(
-    private readonly audience: Audience,
-    private readonly rejectionsMax: number,
-  ) {
+  constructor(private readonly audience: Audience) {
     this.tab = tabOf(decode.uuid(this.newId()).text);
   }
 
@@ -83,11 +82,13 @@ export class Transactions {
     this.#pending.delete(id.text);
     pending?.stored.resolve();
     if (outcome.case !== "rejected") return pending?.committed.resolve(report(outcome.value));
+    const error = embeddedError(outcome.value);
+    // This tab has missed the outcome, so the application must not offer the data again.
+    if (error.code === "UNKNOWN_OUTCOME") return pending?.committed.reject(error);
     // After a restart of the engine, it can repeat an outcome of this tab.
     if (!pending && (tabOf(id.text) === this.tab || this.audience.isOpen(tabOf(id.text)))) return;
     const data = pending?.data ?? formsOf(forms?.data.case === "forms" ? forms.data.value : undefined);
-    const rejection = { id, data, error: embeddedError(outcome.value), conflicts: conflicts.flatMap(conflictOf) };
-    this.#failed.push({ rejection, pending });
+    this.#failed.push({ rejection: { id, data, error, conflicts: conflicts.flatMap(conflictOf) }, pending });
   }
 
   /** Gives up the stored transactions that have left `queue` without an outcome, and returns their ids. */
@@ -108,7 +109,7 @@ export class Transactions {
         continue;
       }
       pending?.committed.reject(rejection.error);
-      this.rejections = [...this.rejections, rejection].slice(-this.rejectionsMax);
+      this.rejections = [...this.rejections, rejection].slice(-REJECTIONS_MAX);
       if (pending || this.audience.isOwner()) guarded(() => this.audience.onRejected?.(rejection));
     }
   }

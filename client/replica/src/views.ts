@@ -54,10 +54,6 @@ export class LocalView extends LocalReader implements View {
   /** Queues a transaction. `command` returns the input for its id. */
   protected enqueue(command: (txId: Uint8Array) => Command, intent: Intent = {}, source?: unknown): Transaction {
     const { driver } = this;
-    if (driver.state.pending >= driver.settings.maxPending) {
-      const hint = "wait until some are committed, or raise the option maxPending";
-      throw new AnnalsError("busy", "OVERLOADED", `the replica has ${driver.state.pending} pending transactions`, { hint });
-    }
     const txId = driver.transactions.newId();
     const { queued } = driver.call(command(txId), source);
     if (!queued) throw new AnnalsError("fault", "INTERNAL", "the engine has not queued the transaction");

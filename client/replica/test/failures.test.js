@@ -131,9 +131,10 @@ test("after a trap, the replica is loaded from its store, with its subscriptions
   assert.deepEqual([rows.current.size, rows.current.complete, late.current.complete], [2, false, false]);
   await until(replica, () => replica.status.complete);
   assert.deepEqual([rows.current.size, late.current.size], [2, 2]);
-  assert.throws(() => replica.transact([add(before.tempids.new, "task/points", 1)]), { code: "NOT_AN_ENTITY" });
+  const stale = replica.transact([add(before.tempids.new, "task/points", 1)]);
   network.connect();
   await before.committed;
+  await assert.rejects(stale.committed, { code: "INVALID_ENTITY_ID" });
   assert.deepEqual([await titlesOn(db), rows.current.pending, replica.status.error.code], [["a", "b"], false, "INTERNAL"]);
 });
 

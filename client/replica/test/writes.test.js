@@ -134,14 +134,13 @@ test("a transaction about data that the replica lacks is sent without a predicti
   assert.deepEqual(await titlesOn(db), ["blind"]);
 });
 
-test("malformed data and a full queue throw, and queue nothing", async (t) => {
-  const [replica] = await offline(t, await database(), { maxPending: 1 });
+test("malformed data throws, and queues nothing", async (t) => {
+  const [replica] = await offline(t, await database());
   const malformed = "[{:task/title 1]";
   assert.throws(() => replica.transact(new Edn(malformed)), (error) => error.where().startsWith(`${malformed}\n`));
   assert.throws(() => replica.transact({}), TypeError);
-  replica.transact([{ "task/title": "a" }]);
-  assert.throws(() => replica.transact([{ "task/title": "b" }]), { code: "OVERLOADED" });
-  assert.deepEqual([titles(replica), replica.status.pending], [["a"], 1]);
+  assert.throws(() => replica.transact([], { draft: "plan", checked: true }), { code: "INVALID_ARGUMENT" });
+  assert.equal(replica.status.pending, 0);
 });
 
 test("a listener can transact, and the transactions keep their order", async (t) => {
