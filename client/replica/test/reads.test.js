@@ -106,7 +106,7 @@ test("a new attribute and a renamed one reach subscriptions", async (t) => {
   const db = await database([task("a")]);
   const replica = await loaded(t, db);
   const done = replica.subscribe("[:find [?done ...] :where [_ :task/done ?done]]");
-  assert.equal(done.current.error.code, "NOT_AN_ATTRIBUTE");
+  assert.equal(done.current.error.code, "NOT_AN_ENTITY");
   await db.transact([attribute("task/done", "boolean")]);
   await db.transact([add(["task/code", "a"], "task/done", true), add(kw("task/team"), "db/ident", kw("task/group"))]);
   await until(done, () => done.current.size);
