@@ -8,23 +8,36 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { promisify } from "node:util";
-import { startServer } from "annalsdb/testing";
+import { connect } from "annalsdb";
 import { attribute, followStore, lookup } from "../dist/index.js";
 
 const ANNALS = process.env.ANNALS || "annals";
 const ITEMS = 20_000;
 const TOTAL = "[:find (sum ?n) :with ?e :where [?e :item/n ?n]]";
 const VALUE = "[:find ?n :in $ ?id :where [?e :item/id ?id] [?e :item/n ?n]]";
-let server, db, directory, web, url;
+let server, profile, client, db, directory, web, url;
 /** The paths that were requested, and a function that can answer a request first. */
 let [requests, intercept] = [[], undefined];
 
-const annals = (...args) => promisify(execFile)(ANNALS, [...args, "--profile", server.profile]);
+const annals = (...args) => promisify(execFile)(ANNALS, [...args, "--profile", profile]);
 const setItem = (id, n) => db.transact([{ "item/id": id, "item/n": n }]);
 
+/** The server of annalsdb/testing runs in memory, and cannot be backed up. */
+async function startServer(data) {
+  const child = spawn(ANNALS, ["dev", "--listen", "127.0.0.1:0", "--data", data], { stdio: ["ignore", "pipe", "ignore"] });
+  [server, profile] = [{ child, closed: once(child, "close") }, join(data, "profile.toml")];
+  let output = "";
+  await new Promise((resolve, reject) => {
+    child.stdout.on("data", (text) => (output += text).includes("annals is ready") && resolve());
+    server.closed.then(() => reject(new Error(`annals dev did not start: ${output}`)), reject);
+  });
+}
+
 before(async () => {
-  [server, directory] = await Promise.all([startServer(), mkdtemp(join(tmpdir(), "annals-follower-"))]);
-  db = await server.client.createDatabase("shop");
+  directory = await mkdtemp(join(tmpdir(), "annals-follower-"));
+  await startServer(join(directory, "data"));
+  client = await connect({ profile });
+  db = await client.createDatabase("shop");
   await db.transact([attribute("item/id", "long", { unique: "identity" }), attribute("item/n", "long")]);
   await db.transact(Array.from({ length: ITEMS }, (_, id) => ({ "item/id": id, "item/n": id % 10 })));
   await annals("backup", "shop", join(directory, "store"));
@@ -41,7 +54,9 @@ before(async () => {
 after(async () => {
   web?.closeAllConnections();
   web?.close();
-  await server?.close();
+  client?.close();
+  server?.child.kill("SIGKILL");
+  await server?.closed;
   await rm(directory, { recursive: true, force: true });
 });
 
@@ -124,7 +139,7 @@ test("subscriptions follow new roots and tail files, and survive a failed check"
   assert.equal((await failure).code, "UNREACHABLE");
   intercept = undefined;
 
-  const copier = spawn(ANNALS, ["follow", "cluster", join(directory, "store"), "--every", "100ms", "--profile", server.profile]);
+  const copier = spawn(ANNALS, ["follow", "cluster", join(directory, "store"), "--every", "100ms", "--profile", profile]);
   const stopped = once(copier, "close");
   t.after(() => copier.kill("SIGKILL") && stopped);
   for (let n = 1; !requests.some((path) => path.includes("/tails/")); n++) {
@@ -138,5 +153,5 @@ test("subscriptions follow new roots and tail files, and survive a failed check"
   await annals("backup", "shop", join(directory, "store"));
   assert.equal(await follower.refresh(), basis);
   assert.deepEqual(one.current.rows, [{ "item/n": 1000 }]);
-  assert.deepEqual(total.current.rows, await db.query(TOTAL));
+  assert.deepEqual(total.current.rows, await db.query(TOTAL).all());
 });
