@@ -57,11 +57,11 @@ fn todo(id: usize, list: usize) -> String {
 /// Asserts that an edit, an insertion, a removal and `more` each evaluate one slice of a large result.
 fn assert_one_slice(spec: Spec, more: &[&str]) {
     static DB: LazyLock<Db> = LazyLock::new(|| lists(1, LARGE).db);
-    let mut timeline = Timeline::at(DB.fork());
+    let (mut timeline, slice_rows) = (Timeline::at(DB.fork()), Limits::default().slice_rows);
     let mut session = Session::new(&timeline.db, Limits::default());
     session.subscribe(spec);
     session.follow(&timeline.db);
-    assert_eq!(session.subscriptions[0].answer.slices(), LARGE / 100);
+    assert_eq!(session.subscriptions[0].answer.slices(), LARGE / slice_rows);
     session.context.query.limits.datoms = SLICE_READS as u64;
     let (edit, insertion) = (r#"[{:todo/id 7777 :todo/title "new"}]"#, format!("[{}]", todo(LARGE, 0)));
     for text in [edit, &insertion, "[[:db/retractEntity [:todo/id 12345]]]"].iter().chain(more) {
@@ -76,7 +76,11 @@ fn assert_one_slice(spec: Spec, more: &[&str]) {
         let subscription = &session.subscriptions[0];
         assert_eq!(subscription.answer.error().map(ToString::to_string), None, "{text}");
         assert_eq!(subscription.definition.state().runs, 1, "{text}");
-        assert!((100..=SLICE_READS).contains(&recorder.count()), "{} keys for {text}", recorder.count());
+        assert!(
+            (slice_rows..=SLICE_READS).contains(&recorder.count()),
+            "{} keys for {text}",
+            recorder.count()
+        );
         assert!((1..=4).contains(&subscription.edits), "{} edits for {text}", subscription.edits);
     }
     timeline.commit("[{:user/id 3}]");
@@ -203,7 +207,8 @@ fn a_subscription_beyond_a_limit_names_it_and_recovers() {
 
 fn report(query: &str) -> Report {
     let definition = Observed::new(Spec::new(Kind::Query, query, FIRST_LIST));
-    explain(&definition, &lists(2, 2000).db, &Context::default()).expect("the query is valid")
+    let context = Context { limits: Limits { slice_rows: 100, ..Limits::default() }, ..Context::default() };
+    explain(&definition, &lists(2, 2000).db, &context).expect("the query is valid")
 }
 
 /// Asserts the lines of the text from the cost of a change on, and the `:change` entry of the data.
