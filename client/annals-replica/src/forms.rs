@@ -2,6 +2,7 @@
 
 use annals_db::EntityId;
 use annals_edn::{Code, Error, read_one};
+use annals_wire::error_location::in_field;
 use annals_wire::v1::transaction_data::Data;
 use annals_wire::v1::value::Kind;
 use annals_wire::v1::{TaggedValue, TransactionData, Value, ValueList, ValueMap};
@@ -21,7 +22,10 @@ pub(crate) fn parse(data: Option<TransactionData>) -> Result<Vec<Value>> {
     let not_forms =
         || Error::new(Code::NotTransactionData, "transaction data must be a vector of maps and vectors");
     let mut forms = match data.and_then(|data| data.data).ok_or_else(not_forms)? {
-        Data::Edn(text) => read_one(&text)?.as_seq().ok_or_else(not_forms)?.iter().map(from_edn).collect(),
+        Data::Edn(text) => {
+            let form = read_one(&text).map_err(|error| in_field(error, "tx_data", Some(&text)))?;
+            form.as_seq().ok_or_else(not_forms)?.iter().map(from_edn).collect()
+        }
         Data::Forms(list) => list.values,
     };
     let mut unnamed = 0;
