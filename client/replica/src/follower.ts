@@ -3,8 +3,8 @@
 import { create, fromBinary, toBinary, type MessageInitShape } from "@bufbuild/protobuf";
 import { AnnalsError, type Entity, type EntityMap, type Value } from "annalsdb/browser";
 import { embeddedError, type Subject } from "annalsdb/internal";
-import type { LocalSubscription, PullResult, QueryResult } from "./api.js";
-import { Instance, compile, type WasmSource } from "./engine/module.js";
+import type { LocalSubscription, PullResult, QueryResult, WasmSource } from "./api.js";
+import { Instance, compile } from "./engine/module.js";
 import { WebStore, type FetchedFile } from "./follower/web.js";
 import { FollowerInputSchema, FollowerOutputSchema, type FollowerOutput } from "./generated/annals/replica/v1/replica_pb.js";
 import { Subscriptions, pullSubject, querySubject, rowsOf } from "./results.js";

@@ -62,7 +62,7 @@ export class Tabs {
   ) {
     this.#channel = new BroadcastChannel(name);
     this.#channel.onmessage = ({ data }) => this.#receive(data);
-    // The others must not hear of this tab before it has its lock, or they would take it for closed.
+    // The others must not get the scopes of this tab before it has its lock, or they would take it for closed.
     const join = () => {
       if (this.#lifetime.signal.aborted) return;
       this.#hasJoined = true;
@@ -150,7 +150,10 @@ export class Tabs {
   }
 
   #watch(tab: string): void {
-    const closed = () => void (this.scopes.delete(tab) && this.events.changed());
+    const closed = () => {
+      this.events.storeChanged(); // It may have stored a transaction without saying so.
+      if (this.scopes.delete(tab)) this.events.changed();
+    };
     this.#locks?.request(`${this.name} ${tab}`, { mode: "shared", signal: this.#lifetime.signal }, closed).catch(() => {});
   }
 
@@ -160,7 +163,8 @@ export class Tabs {
   }
 
   #post(message: Omit<Message, "from">): void {
-    if (this.#hasJoined && !this.#lifetime.signal.aborted) this.#channel.postMessage({ from: this.id, ...message });
+    if (this.#lifetime.signal.aborted || (message.scopes && !this.#hasJoined)) return;
+    this.#channel.postMessage({ from: this.id, ...message });
   }
 }
 

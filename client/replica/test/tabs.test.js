@@ -32,6 +32,14 @@ test("tabs share one connection and their pending transactions", async (t) => {
   assert.deepEqual([await titlesOn(db), second.inspect().digest], [["b"], first.inspect().digest]);
 });
 
+test("a transaction that a tab stores before it has its lock is sent", async (t) => {
+  const [db, [options]] = [await database(), browser()];
+  await loaded(t, db, options);
+  t.mock.method(navigator.locks, "request", () => new Promise(() => {}));
+  await (await open(t, db, options)).transact([task("early")]).committed;
+  assert.deepEqual(await titlesOn(db), ["early"]);
+});
+
 test("the connection has the scopes of all tabs, until they close", async (t) => {
   const [db, [shared]] = [await database([task("a"), task("b", "blue")]), browser()];
   const options = { ...shared, lingerMs: 0 };

@@ -3,8 +3,6 @@ import { AnnalsError } from "annalsdb/browser";
 import { download } from "#download";
 import type { WasmSource } from "../api.js";
 
-export type { WasmSource };
-
 interface Exports {
   memory: WebAssembly.Memory;
   input(length: number): number;

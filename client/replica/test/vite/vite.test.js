@@ -30,8 +30,9 @@ for (const [database, serve] of Object.entries(SITES)) {
       await page.goto(`${site.resolvedUrls.local[0]}?${new URLSearchParams({ url: "/", database, token: key, note })}`);
       return page;
     };
-    const fail = (error) => assert.fail(`${error} ${errors}`);
-    const shows = (page, text) => page.getByText(text, { exact: true }).waitFor().catch(fail);
+    const shows = (page, text) => page.getByText(text, { exact: true }).waitFor().catch(async () => {
+      assert.fail(`expected "${text}", found "${await page.textContent("output")}" and the errors [${errors}]`);
+    });
     const first = await open("a");
     await shows(first, "a 0 owner");
     const second = await open("b");
