@@ -73,6 +73,7 @@ const TOP_LEVEL: &[&str] = &[
     "deploy",
     "docs",
     "engine",
+    "examples",
     "peer",
     "peer-server",
     "proto",

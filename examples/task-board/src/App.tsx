@@ -1,0 +1,58 @@
+import { DRAFT_PATTERN } from "annalsdb-replica";
+import { DraftProvider, useQuery, useScope, useStatus } from "annalsdb-replica/react";
+import { useState } from "react";
+import { Board } from "./Board";
+import { DraftPanel, DraftTabs } from "./Drafts";
+import { Problems } from "./Problems";
+import { DRAFTS, TEAM_ITEMS, type Account, type DraftRow } from "./model";
+import { Avatar, Icon } from "./parts";
+import { setOffline, switchUser, useOffline } from "./session";
+
+export function App({ account: { user, team } }: { account: Account }) {
+  const scope = useScope(TEAM_ITEMS, [team], DRAFT_PATTERN);
+  const drafts = useQuery<DraftRow>(DRAFTS).data;
+  const [selected, select] = useState<string>();
+  // When someone commits or discards the selected draft, this falls back to the main board.
+  const draft = drafts.find(({ name }) => name === selected);
+  return (
+    <>
+      <header>
+        <span className="logo"><Icon name="board" /></span>
+        <h1>{team} team</h1>
+        <Connection />
+        <span className="account"><Avatar user={user} /> <span>{user}</span></span>
+        <button className="plain" onClick={() => switchUser("")}>Sign out</button>
+      </header>
+      <main>
+        {scope.status === "ready" ? (
+          <>
+            <DraftTabs team={team} drafts={drafts} selected={draft?.name} onSelect={select} />
+            {draft && <DraftPanel {...draft} />}
+            <DraftProvider name={draft?.name}>
+              <Board team={team} />
+            </DraftProvider>
+          </>
+        ) : (
+          <p className="empty">{scope.error?.message ?? "Loading the board. The first visit needs a connection."}</p>
+        )}
+      </main>
+      <Problems />
+    </>
+  );
+}
+
+function Connection() {
+  const [{ connection, pending, error }, offline] = [useStatus(), useOffline()];
+  const label = { connecting: "Connecting", connected: pending ? "Saving" : "Synced", offline: "Offline", closed: "Closed" };
+  return (
+    <div className="connection">
+      <span role="status" className={`pill ${connection}`} title={error?.message}>
+        {label[connection]}{pending > 0 && ` · ${pending} pending`}
+      </span>
+      <label>
+        Work offline
+        <input type="checkbox" role="switch" checked={offline} onChange={({ target }) => setOffline(target.checked)} />
+      </label>
+    </div>
+  );
+}

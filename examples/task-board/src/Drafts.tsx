@@ -1,0 +1,73 @@
+// Creating, choosing, reviewing and committing drafts.
+import type { Edit, Value } from "annalsdb-replica";
+import { useDiff, usePull, useReplica } from "annalsdb-replica/react";
+import { COLUMNS, TASK, type DraftRow, type Task } from "./model";
+import { AddField, Icon } from "./parts";
+
+interface TabsProps {
+  team: string;
+  drafts: readonly DraftRow[];
+  selected?: string;
+  onSelect: (name?: string) => void;
+}
+
+export function DraftTabs({ team, drafts, selected, onSelect }: TabsProps) {
+  const replica = useReplica();
+  function create(title: string) {
+    // Names are unique in the whole database, so they are not left to users.
+    const name = crypto.randomUUID();
+    replica.draft(name).create({ "item/team": team, "item/title": title });
+    onSelect(name);
+  }
+  return (
+    <nav>
+      <button aria-pressed={!selected} onClick={() => onSelect(undefined)}><Icon name="board" /> Main board</button>
+      {drafts.map(({ name, title }) => (
+        <button key={name} aria-pressed={name === selected} onClick={() => onSelect(name)}><Icon name="draft" /> {title}</button>
+      ))}
+      <AddField label="New draft" onAdd={create} />
+    </nav>
+  );
+}
+
+export function DraftPanel({ name, title }: DraftRow) {
+  const replica = useReplica();
+  const { data: edits, pending, error } = useDiff(name);
+  const tasks = [...new Set(edits.map(({ entity }) => entity))];
+  return (
+    <section className="draft" aria-label="Draft">
+      <div>
+        <h2>{title}</h2>
+        <p>{error?.message ?? "Your team sees this draft. The main board changes only when it is committed."}</p>
+      </div>
+      <div className="buttons">
+        <button onClick={() => replica.draft(name).discard()}>Discard</button>
+        {/* A draft can be committed once the server has all of its edits. */}
+        <button className="primary" disabled={!edits.length || pending} onClick={() => replica.draft(name).commit()}>
+          Commit
+        </button>
+      </div>
+      <ul>{tasks.map((id) => <Change key={id} edits={edits.filter(({ entity }) => entity === id)} />)}</ul>
+    </section>
+  );
+}
+
+/** The edits of one task. */
+function Change({ edits }: { edits: Edit[] }) {
+  const task = usePull<Task>(TASK, edits[0].entity).data;
+  const title = edits.find(({ attribute }) => attribute === "item/title");
+  if (title?.base === null) return <li><b className="tag added">Added</b> {`${title.value}`}</li>;
+  if (title?.value === null) return <li><b className="tag deleted">Deleted</b> {`${title.base}`}</li>;
+  return (
+    <li>
+      <b className="tag changed">Changed</b> {task?.["item/title"] ?? "A deleted task"}
+      {edits.map(({ attribute, base, value }) => (
+        <span key={attribute}><del>{show(attribute, base)}</del> <Icon name="right" /> <ins>{show(attribute, value)}</ins></span>
+      ))}
+    </li>
+  );
+}
+
+function show(attribute: string, value: Value): string {
+  return attribute === "task/column" ? COLUMNS[`${value}`] : `${value ?? "No owner"}`;
+}

@@ -1,0 +1,22 @@
+// The accounts, the columns and the queries. The attributes are in server/schema.edn.
+import type { EntityId } from "annalsdb-replica";
+import accounts from "../accounts.json";
+
+export type Account = (typeof accounts)[number];
+export const ACCOUNTS: Account[] = accounts;
+
+export const COLUMNS: Record<string, string> = { todo: "To do", doing: "In progress", done: "Done" };
+
+/** The scope: what the server sends to the replica. Its policy would hide the items of any other team. */
+export const TEAM_ITEMS = "[:find ?item :in $ ?team :where [?item :item/team ?team]]";
+
+// These run in the browser.
+export const COLUMN_TASKS = `[:find ?created ?task :in $ ?column
+  :where [?task :task/column ?column] [?task :task/created ?created]]`;
+export type ColumnRow = [created: Date, task: EntityId];
+
+export const TASK = "[:item/title :task/column :task/owner]";
+export type Task = { "item/title": string; "task/column": string; "task/owner"?: string };
+
+export const DRAFTS = "[:find ?title ?name :keys title name :where [?draft :draft/name ?name] [?draft :item/title ?title]]";
+export type DraftRow = { title: string; name: string };
