@@ -1,0 +1,76 @@
+// The servers of the tests. All of them listen on loopback.
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { readFile } from "node:fs/promises";
+import { connect, createServer } from "node:net";
+import { dirname, join } from "node:path";
+import { after } from "node:test";
+import { stripVTControlCharacters } from "node:util";
+import { attribute } from "annalsdb";
+import { startServer } from "annalsdb/testing";
+import { preview } from "vite";
+
+/** Starts Annals with the database of page/page.js, and a web server for that page. */
+export async function startNotes() {
+  const server = await startServer();
+  after(() => server.close());
+  const db = await server.client.createDatabase("notes");
+  // Nothing is unique, so a transaction that is applied twice leaves a duplicate.
+  await db.transact([
+    attribute("note/label", "string", { index: true }),
+    attribute("note/text", "string"),
+    attribute("note/parent", "ref"),
+    attribute("edit/serial", "string"),
+  ]);
+  const { urls, key } = JSON.parse(await readFile(join(dirname(server.profile), "web.json"), "utf8"));
+  return { db, key, port: Number(new URL(urls[0]).port) };
+}
+
+/** Serves the page, whose connection to Annals can be cut. Playwright's offline mode leaves open WebSockets alone. */
+export async function startSite({ key, port }) {
+  const links = new Set();
+  const site = { online: true, muted: false };
+  const proxy = createServer((client) => {
+    if (!site.online) return client.destroy();
+    const server = connect(port, "127.0.0.1");
+    const drop = () => void (links.delete(drop), client.destroy(), server.destroy());
+    links.add(drop);
+    for (const socket of [client, server]) socket.on("error", drop).on("close", drop);
+    client.pipe(server);
+    server.on("data", (data) => site.muted || client.write(data));
+  });
+  await once(proxy.listen(0, "127.0.0.1"), "listening");
+  const target = `http://127.0.0.1:${proxy.address().port}`;
+  const options = { host: "127.0.0.1", port: 0, proxy: { "/v1/live": { target, ws: true } } };
+  const pages = await preview({ logLevel: "silent", preview: options });
+  const setOnline = (online) => {
+    Object.assign(site, { online, muted: false });
+    if (!online) for (const drop of links) drop();
+  };
+  after(() => (setOnline(false), proxy.close(), pages.close()));
+  return {
+    url: `${pages.resolvedUrls.local[0]}?${new URLSearchParams({ url: "/", token: key })}`,
+    setOnline,
+    /** Discards the server's responses, until `setOnline` is called. */
+    mute: () => void (site.muted = true),
+    connections: () => links.size,
+  };
+}
+
+/** Starts a command that keeps running, and resolves when its output matches `ready`. */
+export function background(command, args, options, ready) {
+  const child = spawn(command, args, { ...options, detached: true });
+  const closed = once(child, "close");
+  let stopped;
+  const stop = () => (stopped ??= (child.exitCode === null && process.kill(-child.pid, "SIGINT"), closed));
+  after(stop);
+  let output = "";
+  return new Promise((resolve, reject) => {
+    const read = (text) => {
+      const match = ready.exec(stripVTControlCharacters((output += text)));
+      if (match) resolve({ match, stop });
+    };
+    for (const stream of [child.stdout, child.stderr]) stream.on("data", read);
+    closed.then(() => reject(new Error(`${command} has ended:\n${output}`)), reject);
+  });
+}
