@@ -36,6 +36,7 @@ const visible = (tasks, user) => tasks.whereExists("parent", (projects) => ofMem
 
 export const queries = defineQueries({
   tasks: defineQuery(({ args }) => zql.task.where("project", args)),
+  firstProjects: defineQuery(({ args }) => zql.task.where("project", "<", args)),
   memberTasks: defineQuery(({ args, ctx }) => visible(zql.task.where("project", args), ctx.user)),
 });
 
