@@ -18,14 +18,20 @@ impl Replica {
     /// Applies what the driver has read from the store.
     pub(super) fn load(&mut self, read: StoreRead) -> Result<()> {
         let entries: Vec<Entry> = read.entries.into_iter().map(Entry::decode).collect();
+        let decode =
+            |bytes: Bytes| (bytes.len(), Record::decode(bytes).ok().filter(|it| it.format == FORMAT));
+        let records: Vec<(usize, Option<Record>)> = read.records.into_iter().map(decode).collect();
         if read.is_whole {
+            let first = records.first().and_then(|(_, record)| record.as_ref()?.advance.as_ref());
+            self.keep_past(first.map_or(0, |advance| advance.basis_t));
             self.replace_confirmed(None);
             self.journal.restart();
+        }
+        // The stream's changes would no longer apply to the data.
+        if read.is_whole || !records.is_empty() {
             self.reconnect();
         }
-        for bytes in read.records {
-            let (size, record) =
-                (bytes.len(), Record::decode(bytes).ok().filter(|record| record.format == FORMAT));
+        for (size, record) in records {
             // A record cannot be applied after one that was lost.
             if self.journal.needs_snapshot && record.as_ref().is_none_or(|record| !record.is_snapshot) {
                 continue;
@@ -36,6 +42,8 @@ impl Replica {
                 self.discard(&cause);
             }
         }
+        // Another owner may have loaded further scopes, which would fall behind without a subscription.
+        self.link.held.iter_mut().for_each(|held| held.extend(self.confirmed.scopes.keys().cloned()));
         if read.is_whole {
             // An entry that the store no longer has was settled too long ago for its outcome to be known.
             let stored: BTreeSet<u128> = entries.iter().map(|entry| entry.id).collect();
