@@ -1,10 +1,10 @@
 //! Keeps the confirmed data in step with the server and with the store.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 use annals_db::EntityId;
 use annals_edn::{Code, Error};
-use annals_wire::{Message, decode_error, v1 as wire};
+use annals_wire::{Message, decode_error, encode_error, v1 as wire};
 use bytes::Bytes;
 
 use super::Replica;
@@ -45,10 +45,7 @@ impl Replica {
         // Another owner may have loaded further scopes, which would fall behind without a subscription.
         self.link.held.iter_mut().for_each(|held| held.extend(self.confirmed.scopes.keys().cloned()));
         if read.is_whole {
-            // An entry that the store no longer has was settled too long ago for its outcome to be known.
-            let stored: BTreeSet<u128> = entries.iter().map(|entry| entry.id).collect();
-            self.queue.entries.retain(|entry| !entry.is_stored || stored.contains(&entry.id));
-            self.queue.reopen(&stored);
+            self.reconcile(&entries.iter().map(|entry| entry.id).collect());
         }
         let is_blocked = entries.iter().any(|entry| !entry.is_readable());
         for entry in entries {
@@ -64,6 +61,24 @@ impl Replica {
             .hint("it and all later ones are kept, and are not sent; reload with the version that wrote it")),
             false => Ok(()),
         }
+    }
+
+    /// Makes the queue agree with the store, whose whole queue is `stored`.
+    fn reconcile(&mut self, stored: &BTreeSet<u128>) {
+        let (kept, gone): (VecDeque<Entry>, VecDeque<Entry>) =
+            self.queue.entries.drain(..).partition(|entry| !entry.is_stored || stored.contains(&entry.id));
+        self.queue.entries = kept;
+        for entry in gone.iter().filter(|entry| entry.is_readable()) {
+            let unknown = Error::new(
+                Code::UnknownOutcome,
+                "another tab received the outcome of the transaction, which is no longer stored",
+            )
+            .hint("read the data to see whether it was committed");
+            let outcome = Some(wire::live_outcome::Outcome::Rejected(encode_error(&unknown)));
+            let outcome = wire::LiveOutcome { tx_id: entry.stored.tx_id.clone(), outcome };
+            self.step.output.settled.push(self.settled(entry, &outcome));
+        }
+        self.queue.reopen(stored);
     }
 
     pub(super) fn hold(&mut self, held: BTreeSet<Bytes>) -> Result<()> {
