@@ -2,7 +2,8 @@
 //!
 //! Whatever an earlier stream may have sent must be in the first request of the next, or an update could show its effect
 //! without its outcome. A transaction is therefore sent only if it could also be sent after a restart: it is among the
-//! first 256 in the store's queue, and the outcomes that it depends on are durable.
+//! first 256 in the store's queue, and the outcomes that it depends on are durable, as are those of the earlier
+//! transactions that were rejected without being sent.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -26,6 +27,8 @@ const WINDOW_BYTES: usize = 4 << 20;
 pub(crate) struct Connection {
     /// The incarnation that it is for; empty until that is known.
     incarnation: Bytes,
+    /// Whether an update has confirmed the incarnation.
+    has_advanced: bool,
     /// It only finds out which incarnation the name has now.
     pub(crate) is_probe: bool,
     subscriptions: BTreeMap<Bytes, u64>,
@@ -112,7 +115,9 @@ impl Connection {
             }
             let must_wait =
                 |tx: &u128| undurable.contains(tx) || (queue.outcome(*tx).is_none() && queue.contains(*tx));
-            let is_undecided = self.incarnation.is_empty() && !entry.stored.incarnation.is_empty();
+            let is_undecided = !self.has_advanced
+                && !entry.stored.incarnation.is_empty()
+                && entry.stored.incarnation != self.incarnation;
             if !entry.is_stored
                 || !entry.is_readable()
                 || is_undecided
@@ -129,7 +134,7 @@ impl Connection {
                 }
             };
             bytes += transaction.encoded_len();
-            if at > 0 && bytes > WINDOW_BYTES {
+            if (at > 0 && bytes > WINDOW_BYTES) || journal.unsent.is_some_and(|tx| undurable.contains(&tx)) {
                 break;
             }
             self.sent.insert(entry.id, transaction.encoded_len());
@@ -139,7 +144,13 @@ impl Connection {
     }
 
     fn transaction(&self, entry: &Entry, queue: &Queue) -> Result<wire::LiveTransaction> {
-        if !entry.belongs_to(&self.incarnation) {
+        let is_elsewhere = |tx: &u128| match queue.outcome(*tx).and_then(|it| it.outcome.as_ref()) {
+            Some(Outcome::Committed(report)) => {
+                !self.incarnation.is_empty() && report.incarnation != self.incarnation
+            }
+            _ => false,
+        };
+        if !entry.belongs_to(&self.incarnation) || entry.dependencies.iter().any(is_elsewhere) {
             return Err(Error::new(
                 Code::DbNotFound,
                 "the transaction was made for a database that has been deleted",
@@ -160,7 +171,7 @@ impl Connection {
         };
         self.update.changes.extend(changes.into_iter().filter_map(of_scope));
         self.update.outcomes.extend(outcomes);
-        self.incarnation = advance.as_ref()?.incarnation.clone();
+        (self.incarnation, self.has_advanced) = (advance.as_ref()?.incarnation.clone(), true);
         for id in self.update.outcomes.iter().filter_map(|outcome| forms::tx_id(&outcome.tx_id).ok()) {
             self.sent.remove(&id);
         }

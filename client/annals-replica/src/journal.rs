@@ -24,6 +24,8 @@ pub(crate) struct Journal {
     records: usize,
     /// Set if the stored records no longer lead to the state in memory.
     pub(crate) needs_snapshot: bool,
+    /// The latest transaction that the replica has rejected without sending it.
+    pub(crate) unsent: Option<u128>,
     last_write: u64,
     /// The transactions whose outcome is not yet durable, each with the number of its write.
     undurable: VecDeque<(u64, u128)>,

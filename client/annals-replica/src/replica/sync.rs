@@ -116,6 +116,7 @@ impl Replica {
                 None => connection.hold(&stored(), &self.confirmed, &mut request),
             }
             let Some(rejected) = connection.send(&self.queue, &self.journal, &mut request) else { break };
+            self.journal.unsent = Some(forms::tx_id(&rejected.tx_id)?);
             let advance = self.confirmed.advance.clone();
             self.commit(&Record { format: FORMAT, outcomes: vec![rejected], advance, ..Record::default() })?;
         }
