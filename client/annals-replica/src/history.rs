@@ -23,6 +23,8 @@ pub(crate) struct History {
 struct Past {
     t: u64,
     db: Db,
+    /// The scopes that were loaded.
+    scopes: Vec<Bytes>,
     superseded_ms: i64,
 }
 
@@ -32,9 +34,9 @@ impl History {
     }
 
     /// Keeps the value that was current at `t` until now.
-    pub(crate) fn push(&mut self, t: u64, db: Db, now_ms: i64) {
+    pub(crate) fn push(&mut self, t: u64, db: Db, scopes: Vec<Bytes>, now_ms: i64) {
         if (self.max_count > 0 || self.max_ms > 0) && self.past.back().is_none_or(|last| last.t < t) {
-            self.past.push_back(Past { t, db, superseded_ms: now_ms });
+            self.past.push_back(Past { t, db, scopes, superseded_ms: now_ms });
         }
         self.trim(now_ms);
     }
@@ -56,18 +58,25 @@ impl History {
         }
     }
 
-    pub(crate) fn bases(&self) -> impl Iterator<Item = u64> {
-        self.past.iter().map(|past| past.t)
+    /// The bases at which all `wanted` scopes were loaded.
+    pub(crate) fn bases(&self, wanted: &[Bytes]) -> impl Iterator<Item = u64> {
+        self.past.iter().filter(|past| past.has(wanted)).map(|past| past.t)
     }
 
     /// # Errors
-    /// `BASIS_COLLECTED` unless the replica received `t` and has kept it.
-    pub(crate) fn at(&self, t: u64) -> Result<&Db> {
-        let found = self.past.binary_search_by_key(&t, |past| past.t).map(|at| &self.past[at].db);
-        found.map_err(|_| {
+    /// `BASIS_COLLECTED` unless `t` is one of [`History::bases`].
+    pub(crate) fn at(&self, t: u64, wanted: &[Bytes]) -> Result<&Db> {
+        let found = self.past.binary_search_by_key(&t, |past| past.t).ok().map(|at| &self.past[at]);
+        found.filter(|past| past.has(wanted)).map(|past| &past.db).ok_or_else(|| {
             Error::new(Code::BasisCollected, format!("this replica does not have the database as of t {t}"))
                 .with("t", t)
-                .hint("it keeps only the bases that it received within its history window; query the server as of that t")
+                .hint("it keeps only the bases within its history window at which it had all of its scopes; query the server as of that t")
         })
+    }
+}
+
+impl Past {
+    fn has(&self, wanted: &[Bytes]) -> bool {
+        wanted.iter().all(|scope| self.scopes.contains(scope))
     }
 }

@@ -229,7 +229,7 @@ impl Replica {
             entities: entities as u64,
             datoms: datoms as u64,
             digest: forms::id_bytes(digest),
-            bases: self.history.bases().filter(|t| Some(*t) < current).chain(current).collect(),
+            bases: self.history.bases(&self.wanted).filter(|t| Some(*t) < current).chain(current).collect(),
             scopes: scopes.filter_map(|key| wire::LiveScope::decode(key.clone()).ok()).collect(),
         }
     }

@@ -49,7 +49,7 @@ impl Replica {
             Some(t) if self.confirmed.advance.is_some() && t == self.confirmed.basis() => {
                 (self.confirmed.db(), &[][..])
             }
-            Some(t) => (self.history.at(t)?, &[][..]),
+            Some(t) => (self.history.at(t, &self.wanted)?, &[][..]),
         };
         let db = if draft.is_empty() {
             db.clone()

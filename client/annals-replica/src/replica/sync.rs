@@ -251,7 +251,8 @@ impl Replica {
     /// Adds the confirmed value to the history, if the next one has the later basis `next`.
     fn keep_past(&mut self, next: u64) {
         if self.confirmed.advance.is_some() && self.confirmed.basis() < next {
-            self.history.push(self.confirmed.basis(), self.confirmed.db().clone(), self.step.now_ms);
+            let scopes = self.confirmed.scopes.keys().cloned().collect();
+            self.history.push(self.confirmed.basis(), self.confirmed.db().clone(), scopes, self.step.now_ms);
         }
     }
 
