@@ -6,7 +6,7 @@ use annals_db::EntityId;
 use annals_edn::{Code, Error};
 use annals_wire::v1::live_outcome::Outcome;
 use annals_wire::v1::{LiveOutcome, Value};
-use annals_wire::{Message, v1 as wire};
+use annals_wire::{Message, decode_error, encode_error, v1 as wire};
 use bytes::Bytes;
 use rustc_hash::FxHashMap;
 
@@ -150,6 +150,19 @@ impl Queue {
             excess = excess.saturating_sub(1);
             is_kept || self.outcomes.remove(id).is_none()
         });
+    }
+
+    /// Keeps only the codes of the rejections, whose messages can quote values that must disappear.
+    pub(crate) fn forget_reasons(&mut self) {
+        for outcome in self.outcomes.values_mut() {
+            if let Some(Outcome::Rejected(status)) = &mut outcome.outcome {
+                let code = decode_error(status.clone()).code();
+                *status = encode_error(&Error::new(
+                    code,
+                    "the transaction was rejected; the details have been erased",
+                ));
+            }
+        }
     }
 
     /// The outcomes that are kept, oldest first.

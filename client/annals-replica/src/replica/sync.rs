@@ -178,6 +178,7 @@ impl Replica {
             // The caller may no longer read the database.
             Some(Code::RoleMissing) if self.confirmed.advance.is_some() => {
                 self.keep_held();
+                self.queue.forget_reasons();
                 self.replace_confirmed(None);
                 self.history.follow(self.confirmed.advance.as_ref());
                 self.write_snapshot(&[])?;
@@ -199,17 +200,20 @@ impl Replica {
             it.change.as_ref().is_some_and(|change| change.reset || !change.error.is_empty())
                 && self.confirmed.scopes.contains_key(&it.scope)
         };
+        let is_excised =
+            excised_t(&self.confirmed.advance).is_some_and(|was| Some(was) < excised_t(&record.advance));
         // Data that was excised or is no longer wanted must not stay in earlier records.
-        self.journal.needs_snapshot |= excised_t(&self.confirmed.advance)
-            .is_some_and(|was| Some(was) < excised_t(&record.advance))
-            || !record.dropped.is_empty()
-            || record.changes.iter().any(is_reloaded);
+        self.journal.needs_snapshot |=
+            is_excised || !record.dropped.is_empty() || record.changes.iter().any(is_reloaded);
         let settled: Vec<u128> =
             record.outcomes.iter().map(|outcome| forms::tx_id(&outcome.tx_id)).collect::<Result<_>>()?;
         let bytes = Bytes::from(record.encode_to_vec());
         if let Err(cause) = self.apply(record, bytes.len()) {
             self.discard(&cause);
             return Ok(());
+        }
+        if is_excised {
+            self.queue.forget_reasons();
         }
         if self.journal.is_snapshot_due() {
             return self.write_snapshot(&settled);
