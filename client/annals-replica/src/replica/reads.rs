@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use annals_db::{Datom, Db, EntityId, TxBody};
-use annals_edn::{Code, Error};
+use annals_edn::{Code, Error, read_one};
 use annals_wire::v1::entity_ref::Ref;
 use annals_wire::v1::query_input::Input;
 use annals_wire::v1::subscription::Subject as Asked;
 use annals_wire::v1::{LiveQuery, LiveScope};
+use annals_wire::value::{from_edn, to_edn};
 
 use super::Replica;
 use crate::Result;
@@ -116,18 +117,34 @@ fn current(mut asked: Option<Asked>, predictor: &Predictor) -> Option<Asked> {
     match asked.as_mut()? {
         Asked::Query(LiveQuery { inputs, .. }) | Asked::Scope(LiveScope { inputs, .. }) => {
             for input in inputs {
-                if let Some(Input::Value(value)) = &mut input.input {
-                    predictor.make_current(value);
+                match &mut input.input {
+                    Some(Input::Value(value)) => predictor.make_current(value),
+                    Some(Input::Edn(text)) => make_current(text, predictor),
+                    _ => {}
                 }
             }
         }
         Asked::Pull(pull) => {
             for entity in &mut pull.entities {
-                if let Some(Ref::Id(id)) = &mut entity.r#ref {
-                    *id = predictor.ids.current(EntityId(*id)).0;
+                match &mut entity.r#ref {
+                    Some(Ref::Id(id)) => *id = predictor.ids.current(EntityId(*id)).0,
+                    Some(Ref::Edn(text)) => make_current(text, predictor),
+                    _ => {}
                 }
             }
         }
     }
     asked
+}
+
+/// Text without an alias stays as it is, so that errors keep their positions.
+fn make_current(text: &mut String, predictor: &Predictor) {
+    let Ok(given) = read_one(text).map(|form| from_edn(&form)) else { return };
+    let mut current = given.clone();
+    predictor.make_current(&mut current);
+    if current != given
+        && let Ok(form) = to_edn(&current)
+    {
+        *text = form.to_string();
+    }
 }
