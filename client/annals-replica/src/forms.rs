@@ -53,7 +53,8 @@ fn name_entities(map: &mut ValueMap, unnamed: &mut usize) {
     if keys.iter().any(|key| key == "db/force-partition" || key == "db/match-partition") {
         return;
     }
-    for value in &mut map.values {
+    // The definition of a function is a map too.
+    for (value, _) in map.values.iter_mut().zip(&keys).filter(|(_, key)| *key != "db/fn") {
         let nested = match &mut value.kind {
             Some(Kind::VectorValue(list) | Kind::ListValue(list) | Kind::SetValue(list)) => {
                 &mut list.values[..]
