@@ -20,6 +20,8 @@ use crate::{Result, forms};
 
 /// The maximum size of a transaction. A larger one would not fit into a request, and would block the queue.
 const MAX_ENTRY_BYTES: usize = 8 << 20;
+/// The maximum number of transactions in the queue. Every update replays all of them.
+const MAX_PENDING: usize = 10_000;
 
 impl Replica {
     pub(super) fn transact(&mut self, transact: Transact) -> Result<()> {
@@ -58,6 +60,13 @@ impl Replica {
     fn enqueue(&mut self, id: u128, mut forms: Vec<wire::Value>, strong: bool, checked: bool) -> Result<()> {
         if id == DRAFTS || self.queue.contains(id) || self.queue.outcome(id).is_some() {
             return Err(Error::new(Code::TransactionIdReused, "another transaction has this id"));
+        }
+        if self.queue.entries.len() >= MAX_PENDING {
+            return Err(Error::new(
+                Code::Overloaded,
+                format!("{MAX_PENDING} transactions are already pending"),
+            )
+            .hint("this one was not queued; retry when the replica has reached a server"));
         }
         self.predictor.make_durable(&mut forms, &self.prediction.db, &self.queue)?;
         let (tx_id, incarnation, forms) =
