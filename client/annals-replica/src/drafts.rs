@@ -17,6 +17,7 @@ use annals_wire::value::from_edn;
 use crate::forms::{self, keyword, map, string, uuid, vector};
 use crate::ids::{DRAFTS, Ids};
 use crate::prediction::{Predictor, is_unnamed, unnamed};
+use crate::queue::Queue;
 use crate::{Result, v1};
 
 /// The transaction that installs the attributes of drafts, as EDN.
@@ -100,13 +101,20 @@ impl<'a> Draft<'a> {
     }
 
     /// The forms that commit the edits and remove the draft. They fail if a base value or the draft has changed.
-    pub(crate) fn commit(&self, db: &Db) -> Vec<wire::Value> {
+    ///
+    /// # Errors
+    /// `NOT_READY` if an edit is pending: its revision would hide the edits of others that are committed before it.
+    pub(crate) fn commit(&self, db: &Db, queue: &Queue) -> Result<Vec<wire::Value>> {
+        if matches!(&self.revision, Some(Value::Uuid(tx)) if queue.contains(tx.bits())) {
+            return Err(Error::new(Code::NotReady, format!("the draft {:?} has pending edits", self.name))
+                .hint("commit it when they have reached the server"));
+        }
         let revision = self.revision.as_ref().map_or_else(Edn::nil, |value| value_to_edn(&value.as_ref()));
         let revision = || [keyword("draft/revision"), from_edn(&revision)];
         // This lookup ref names nothing if an edit has been added since.
         let guard = [keyword("db/retract"), vector(revision().into())].into_iter().chain(revision());
         let edits = self.effective().map(|edit| edit.form(db, true));
-        edits.chain([vector(guard.collect())]).chain(discard(self.name)).collect()
+        Ok(edits.chain([vector(guard.collect())]).chain(discard(self.name)).collect())
     }
 
     /// The forms that add the effects of `body`, a transaction on the draft's `view`, to the draft.

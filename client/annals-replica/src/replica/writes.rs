@@ -46,7 +46,7 @@ impl Replica {
         let db = &self.prediction.db;
         let forms = match command.filter(|_| !name.is_empty()) {
             Some(Command::Create(more)) => drafts::create(&name, forms::tx_id(&tx_id)?, more)?,
-            Some(Command::Commit(_)) => Draft::read(db, &name)?.commit(db),
+            Some(Command::Commit(_)) => Draft::read(db, &name)?.commit(db, &self.queue)?,
             Some(Command::Discard(_)) => drafts::discard(&name),
             Some(Command::Diff(_)) => {
                 self.step.output.edits = Draft::read(db, &name)?.diff(db, &mut self.predictor.ids);
