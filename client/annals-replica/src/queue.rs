@@ -107,9 +107,14 @@ impl Queue {
             .map(|tempid| EntityId(tempid.entity))
     }
 
+    /// The number of entries that are in the store.
+    pub(crate) fn stored(&self) -> usize {
+        self.entries.partition_point(|entry| entry.is_stored)
+    }
+
     /// Adds the next entry of the store. Returns false if that changes neither the transactions nor their order.
     pub(crate) fn add_stored(&mut self, entry: Entry) -> bool {
-        let stored = self.entries.partition_point(|entry| entry.is_stored);
+        let stored = self.stored();
         let known = self.entries.iter().rposition(|known| known.id == entry.id);
         if self.outcomes.contains_key(&entry.id) || known.is_some_and(|at| at < stored) {
             return false;

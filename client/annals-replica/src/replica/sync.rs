@@ -1,6 +1,6 @@
 //! Keeps the confirmed data in step with the server and with the store.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 
 use annals_db::EntityId;
 use annals_edn::{Code, Error};
@@ -63,12 +63,11 @@ impl Replica {
         }
     }
 
-    /// Makes the queue agree with the store, whose whole queue is `stored`.
+    /// Prepares the queue for the whole queue of the store, whose ids are `stored`.
     fn reconcile(&mut self, stored: &BTreeSet<u128>) {
-        let (kept, gone): (VecDeque<Entry>, VecDeque<Entry>) =
-            self.queue.entries.drain(..).partition(|entry| !entry.is_stored || stored.contains(&entry.id));
-        self.queue.entries = kept;
-        for entry in gone.iter().filter(|entry| entry.is_readable()) {
+        // They are added again, in their order with those whose outcome was never stored.
+        let known: Vec<Entry> = self.queue.entries.drain(..self.queue.stored()).collect();
+        for entry in known.iter().filter(|entry| entry.is_readable() && !stored.contains(&entry.id)) {
             let unknown = Error::new(
                 Code::UnknownOutcome,
                 "another tab received the outcome of the transaction, which is no longer stored",
