@@ -6,6 +6,7 @@
 //! that it returned last and compares it with the current one, so a slow consumer needs no queue and delays nothing.
 //! The task stops after an error that retrying cannot fix, or when the session and its subscriptions are dropped.
 
+mod call;
 mod connection;
 mod list;
 mod rows;
@@ -27,6 +28,7 @@ use tokio::time::Instant;
 use crate::Result;
 use crate::client::{Client, DEFAULT_TIMEOUT};
 use crate::transact::{Report, TxId, outcome};
+pub use call::LiveCall;
 pub use rows::{Rows, RowsChange};
 pub use scope::{Datom, Entity, Scope, ScopeChange};
 use state::{Shared, Unanswered};

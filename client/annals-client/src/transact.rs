@@ -103,6 +103,14 @@ impl Report {
     }
 }
 
+impl TryFrom<v1::TransactionReport> for Report {
+    type Error = Error;
+
+    fn try_from(report: v1::TransactionReport) -> Result<Report> {
+        Report::of(report, false)
+    }
+}
+
 impl Client {
     /// Commits `tx_data`, an EDN vector of forms, under a new id.
     ///

@@ -8,7 +8,7 @@ use annals_wire::v1;
 use super::list::{List, without};
 use crate::Result;
 use crate::answer::Shape;
-use crate::results::Row;
+use crate::results::{Row, rows_of};
 
 /// The rows of a query or a pull, in the order in which a normal read returns them. Cloning takes constant time.
 #[derive(Clone, Debug, Default)]
@@ -77,6 +77,17 @@ impl Rows {
             && added.is_empty()
             && (before.is_empty() || self.list.iter().eq(old.list.iter()));
         (!is_same).then_some(RowsChange { removed, added })
+    }
+
+    /// Applies a message of the live protocol, for callers of [`Client::live_call`](crate::Client::live_call).
+    ///
+    /// # Errors
+    /// `INTERNAL` if it is not a change of these rows.
+    pub fn apply_change(&mut self, change: &v1::LiveChange) -> Result<()> {
+        if change.reset || !change.error.is_empty() {
+            *self = Rows::new(change.header.clone().unwrap_or_default());
+        }
+        self.apply(&change.splices, change.rows.as_ref().map_or(Ok(Vec::new()), rows_of)?)
     }
 
     /// Applies the splices of a change, which take their rows from `inserted`.
