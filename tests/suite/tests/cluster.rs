@@ -64,6 +64,8 @@ mod partitions;
 mod policies;
 #[path = "cluster/repl.rs"]
 mod repl;
+#[path = "cluster/replicas.rs"]
+mod replicas;
 #[path = "cluster/round_trips.rs"]
 mod round_trips;
 #[path = "cluster/sealed_tokens.rs"]

@@ -26,6 +26,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("annals-results", &["annals-live", "annals-wire"]),
     ("annals-replica", &["annals-results"]),
     ("annals-replica-wasm", &["annals-replica"]),
+    ("annals-replica-native", &["annals-replica", "annals-client"]),
     ("annals-formats", &["annals-wire"]),
     ("annals-transport", &["annals-wire"]),
     ("annals-peer", &["annals-query", "annals-store", "annals-wire", "annals-transport"]),

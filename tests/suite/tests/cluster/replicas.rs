@@ -1,0 +1,209 @@
+//! Native replicas against real servers: offline work, restarts, a killed peer server, drafts and the stored format.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use annals_client::{Client, Code, Profile, Read};
+use annals_replica_native::{DRAFT_SCHEMA, Options, Replica, Scope, Status, Subject, TransactOptions, View};
+
+use crate::server::{Folder, PATIENCE, signal};
+
+const DATABASE: &str = "board";
+const SCHEMA: &str = "[{:db/ident :task/code :db/valueType :db.type/string :db/cardinality :db.cardinality/one
+                        :db/unique :db.unique/identity}
+                       {:db/ident :task/title :db/valueType :db.type/string :db/cardinality :db.cardinality/one}
+                       {:db/ident :task/parent :db/valueType :db.type/ref :db/cardinality :db.cardinality/one}]";
+const TITLES: &str = "[:find [?title ...] :where [_ :task/title ?title] :order-by [[?title :asc]]]";
+const TASKS: &str = "[:find (pull ?e [*]) :where [?e :task/title]]";
+const EDITS: usize = 300;
+
+/// A replica of all tasks and drafts.
+struct Board {
+    replica: Replica,
+    scopes: [Scope; 2],
+}
+
+impl Board {
+    async fn open(client: &Client, directory: &Path) -> Board {
+        let options = Options { history_count: 10, linger: Duration::ZERO, ..Options::default() };
+        let replica = Replica::open(client, DATABASE, directory, &options).unwrap();
+        let tasks = replica.scope("[:find ?e :where [?e :task/title]]", &[], None).unwrap();
+        let drafts =
+            replica.scope("[:find ?e :where [?e :draft/name]]", &[], Some("[:draft/edits]")).unwrap();
+        within(tasks.loaded()).await.unwrap();
+        within(drafts.loaded()).await.unwrap();
+        Board { replica, scopes: [tasks, drafts] }
+    }
+
+    async fn until(&self, is_reached: impl Fn(&Status) -> bool) {
+        within(self.replica.status().wait_for(|status| is_reached(status))).await.unwrap();
+    }
+
+    fn titles(&self, view: &View) -> String {
+        self.replica.read(&Subject::query(TITLES, &[]), view).unwrap().answer().to_string()
+    }
+}
+
+async fn within<T>(wait: impl Future<Output = T>) -> T {
+    tokio::time::timeout(PATIENCE, wait).await.expect("in time")
+}
+
+async fn create(client: &Client) {
+    client.create_database(DATABASE, Default::default(), false).await.unwrap();
+    for data in [SCHEMA, DRAFT_SCHEMA, &retitle("first")] {
+        let t = client.transact(DATABASE, data).await.unwrap().t;
+        client.sync(DATABASE, Some(t), PATIENCE).await.unwrap();
+    }
+}
+
+fn retitle(title: &str) -> String {
+    format!(r#"[{{:task/code "a" :task/title "{title}"}}]"#)
+}
+
+/// A client without a peer server.
+fn offline(folder: &Folder) -> Client {
+    Client::new(&Profile { endpoints: Vec::new(), ..folder.profile() }).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn offline_and_online_edits_converge_across_restarts_and_a_killed_peer_server() {
+    let folder = Folder::new("replicas");
+    let _dev = folder.dev(&["--nodes", "1", "--peers", "2"]);
+    let (client, directory) = (folder.client(), folder.path().join("laptop"));
+    create(&client).await;
+    drop(Board::open(&client, &directory).await);
+    let desk = Board::open(&folder.client(), &folder.path().join("desk")).await;
+    let mut watched = desk.replica.subscribe(&Subject::query(TASKS, &[]), &View::Current).unwrap();
+
+    let (laptop, mut parent) = (Board::open(&offline(&folder), &directory).await, String::new());
+    for n in 0..EDITS {
+        let pending =
+            laptop.replica.transact(&format!(r#"[{{:db/id "new" :task/title "laptop {n}" {parent}}}]"#));
+        if n % 10 == 0 {
+            parent = format!(":task/parent {}", pending.unwrap().tempids[0].1);
+        }
+    }
+    drop(laptop);
+    let laptop = Board::open(&folder.client(), &directory).await;
+    laptop.until(|status| status.pending < EDITS).await;
+    drop(laptop);
+
+    let laptop = Board::open(&folder.client(), &directory).await;
+    let (peers, first) = (client.status().await.unwrap().peers, &folder.profile().endpoints[0]);
+    for n in 0..EDITS / 10 {
+        desk.replica.transact(&format!(r#"[{{:task/title "desk {n}"}}]"#)).unwrap();
+    }
+    signal("KILL", peers.iter().find(|peer| peer.endpoint == *first).expect("the peer server in use").pid);
+    for board in [&laptop, &desk] {
+        board.until(|status| status.pending == 0).await;
+    }
+    let t = client.transact(DATABASE, &retitle("last")).await.unwrap().t;
+    let expected =
+        client.query(DATABASE, TASKS, &[], &Read::default()).await.unwrap().answer().await.unwrap();
+    for board in [&laptop, &desk] {
+        board.until(|status| status.t == t).await;
+        let local = board.replica.query(TASKS, &[]).unwrap();
+        assert_eq!((local.answer(), local.complete, local.pending), (expected.clone(), true, false));
+        assert_eq!((local.rows.len(), board.replica.take_rejections().len()), (1 + EDITS + EDITS / 10, 0));
+    }
+    assert_eq!(watched.next().await.unwrap().answer(), expected);
+    let children = r#"[:find (count ?e) . :where [?e :task/parent ?p] [?p :task/title "laptop 280"]]"#;
+    assert_eq!(desk.replica.query(children, &[]).unwrap().answer().as_long(), Some(10));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn conflicts_drafts_history_scopes_and_storage_errors_reach_the_application() {
+    let folder = Folder::new("replica-api");
+    let _dev = folder.dev(&[]);
+    let (client, directory) = (folder.client(), folder.path().join("laptop"));
+    create(&client).await;
+    drop(Board::open(&client, &directory).await);
+    let checked = TransactOptions { checked: true, ..TransactOptions::default() };
+    Board::open(&offline(&folder), &directory)
+        .await
+        .replica
+        .transact_with(&retitle("mine"), &checked)
+        .unwrap();
+    client.transact(DATABASE, &retitle("theirs")).await.unwrap();
+    let board = Board::open(&client, &directory).await;
+    let replica = board.replica.clone();
+    board.until(|status| status.rejections == 1).await;
+    let rejection = replica.take_rejections().remove(0);
+    let (mine, theirs) = (&rejection.conflicts[0].mine, &rejection.conflicts[0].theirs);
+    let values =
+        [&mine.base, &mine.value, theirs].map(|value| value.as_ref().and_then(|value| value.as_str()));
+    assert_eq!((rejection.error.code(), values), (Code::CasFailed, ["first", "mine", "theirs"].map(Some)));
+
+    replica.create_draft("plan", "{}").unwrap();
+    let in_draft = TransactOptions { draft: Some("plan".to_owned()), ..TransactOptions::default() };
+    let before =
+        within(replica.transact_with(&retitle("planned"), &in_draft).unwrap().outcome()).await.unwrap().t;
+    assert_eq!(
+        [View::Current, View::Draft("plan".to_owned())].map(|view| board.titles(&view)),
+        [r#"["theirs"]"#, r#"["planned"]"#]
+    );
+    assert_eq!(replica.diff_draft("plan").unwrap()[0].attribute.as_str(), "task/title");
+    within(replica.commit_draft("plan").unwrap().outcome()).await.unwrap();
+    assert_eq!(
+        [View::AsOf(before), View::Current].map(|view| board.titles(&view)),
+        [r#"["theirs"]"#, r#"["planned"]"#]
+    );
+    assert!(replica.bases().unwrap().contains(&before));
+
+    let invalid = replica.scope("[:find ?e :where]", &[], None).unwrap();
+    assert_eq!(within(invalid.loaded()).await.unwrap_err().kind(), annals_client::Kind::Incorrect);
+    drop(invalid);
+
+    // An excision needs a snapshot, which cannot be written while this directory is in its way.
+    std::fs::create_dir(directory.join("records.new")).unwrap();
+    client.transact(DATABASE, r#"[{:db/excise [:task/code "a"]}]"#).await.unwrap();
+    board.until(|status| status.storage_error.is_some()).await;
+    within(replica.transact(&retitle("later")).unwrap().outcome()).await.unwrap();
+    std::fs::remove_dir(directory.join("records.new")).unwrap();
+    board.until(|status| status.storage_error.is_none()).await;
+    let stored = ["records", "queue"].map(|name| std::fs::read(directory.join(name)).unwrap()).concat();
+    assert!(!String::from_utf8_lossy(&stored).contains("theirs"));
+
+    let mut titles = replica.subscribe(&Subject::query(TITLES, &[]), &View::Current).unwrap();
+    assert_eq!(titles.next().await.unwrap().rows.len(), 1);
+    drop(board.scopes);
+    assert_eq!(within(titles.next()).await.unwrap().rows.len(), 0);
+    replica.close();
+    assert_eq!(titles.next().await.unwrap_err().code(), Code::Cancelled);
+}
+
+/// With `ANNALS_FREEZE`, the directory that this version writes is kept there.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_this_replica_stores_and_what_earlier_ones_stored_opens() {
+    let folder = Folder::new("replica-format");
+    let _dev = folder.dev(&[]);
+    let (client, current) = (folder.client(), folder.path().join("current"));
+    create(&client).await;
+    let board = Board::open(&client, &current).await;
+    within(board.replica.transact(&retitle("second")).unwrap().outcome()).await.unwrap();
+    drop(board);
+    Board::open(&offline(&folder), &current).await.replica.transact(r#"[{:task/title "queued"}]"#).unwrap();
+    if let Some(frozen) = std::env::var_os("ANNALS_FREEZE") {
+        copy(&current, &PathBuf::from(frozen).join("directory"));
+    }
+    let (frozen, earlier) =
+        (Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/compatibility"), folder.path().join("earlier"));
+    copy(&frozen.join("replica-1/directory"), &earlier);
+    for directory in [&current, &earlier] {
+        let board = Board::open(&offline(&folder), directory).await;
+        assert_eq!(board.titles(&View::Current), r#"["queued" "second"]"#);
+        board.until(|status| (status.t, status.pending) == (4, 1) && status.last_error.is_none()).await;
+    }
+    // It is a replica of another database of the same name.
+    let board = Board::open(&client, &earlier).await;
+    board.until(|status| status.rejections == 1 && status.complete).await;
+    assert!(board.replica.take_rejections()[0].tx_data.contains("queued"));
+    assert_eq!(board.titles(&View::Current), r#"["second"]"#);
+}
+
+fn copy(from: &Path, to: &Path) {
+    std::fs::create_dir_all(to).unwrap();
+    for name in ["format", "queue", "records"] {
+        std::fs::copy(from.join(name), to.join(name)).unwrap();
+    }
+}
