@@ -1,5 +1,7 @@
 //! Tests of the state machine against a model of the server, the store and the driver.
 
+#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "the helpers are tests too")]
+
 mod compatibility;
 mod drafts;
 mod history;

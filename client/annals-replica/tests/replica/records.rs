@@ -40,18 +40,16 @@ fn unreadable_records_are_loaded_again_and_the_queue_is_kept() {
 
 #[test]
 fn an_unreadable_entry_stops_the_queue_and_is_kept() {
-    let future =
+    let future: fn(Bytes) -> Bytes =
         |entry| QueueEntry { format: 2, ..QueueEntry::decode(entry).unwrap() }.encode_to_vec().into();
-    let cases: [(fn(Bytes) -> Bytes, Code); 2] =
-        [(future, Code::FormatUnsupported), (|_| Bytes::from_static(b"\xff\xff"), Code::FormatUnsupported)];
-    for (spoil, code) in cases {
+    for spoil in [future, |_| Bytes::from_static(b"\xff\xff")] {
         let (server, store) = filled();
         let entry = store.0.borrow().entries[1].2.clone();
         store.0.borrow_mut().entries[1].2 = spoil(entry);
         let mut tab = synced(&server, &store, Settings::default());
         tab.edit(&retitle("four"));
         tab.sync();
-        assert_eq!(tab.reported.errors[0].code(), code);
+        assert_eq!(tab.reported.errors[0].code(), Code::FormatUnsupported);
         assert_eq!((title(&server), store.0.borrow().entries.len()), ("one".to_owned(), 3));
     }
 }

@@ -1,5 +1,7 @@
 //! Native replicas against real servers: offline work, restarts, a killed peer server, drafts and the stored format.
 
+#![allow(clippy::unwrap_used, reason = "the helpers are tests too")]
+
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
