@@ -98,17 +98,21 @@ class LiveResponse(_message.Message):
     def __init__(self, changes: _Optional[_Iterable[_Union[LiveChange, _Mapping]]] = ..., outcomes: _Optional[_Iterable[_Union[LiveOutcome, _Mapping]]] = ..., advance: _Optional[_Union[LiveAdvance, _Mapping]] = ..., error: _Optional[bytes] = ...) -> None: ...
 
 class LiveAdvance(_message.Message):
-    __slots__ = ("incarnation", "basis_t", "instant_ms")
+    __slots__ = ("incarnation", "basis_t", "instant_ms", "excised_t", "schema_on_read")
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     BASIS_T_FIELD_NUMBER: _ClassVar[int]
     INSTANT_MS_FIELD_NUMBER: _ClassVar[int]
+    EXCISED_T_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_ON_READ_FIELD_NUMBER: _ClassVar[int]
     incarnation: bytes
     basis_t: int
     instant_ms: int
-    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., instant_ms: _Optional[int] = ...) -> None: ...
+    excised_t: int
+    schema_on_read: bool
+    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., instant_ms: _Optional[int] = ..., excised_t: _Optional[int] = ..., schema_on_read: _Optional[bool] = ...) -> None: ...
 
 class LiveChange(_message.Message):
-    __slots__ = ("id", "reset", "header", "splices", "rows", "left", "retracted", "asserted", "error", "ended", "resume_token")
+    __slots__ = ("id", "reset", "header", "splices", "rows", "left", "retracted", "asserted", "error", "ended", "resume_token", "digest")
     ID_FIELD_NUMBER: _ClassVar[int]
     RESET_FIELD_NUMBER: _ClassVar[int]
     HEADER_FIELD_NUMBER: _ClassVar[int]
@@ -120,6 +124,7 @@ class LiveChange(_message.Message):
     ERROR_FIELD_NUMBER: _ClassVar[int]
     ENDED_FIELD_NUMBER: _ClassVar[int]
     RESUME_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    DIGEST_FIELD_NUMBER: _ClassVar[int]
     id: int
     reset: bool
     header: _common_pb2.ResultHeader
@@ -131,7 +136,8 @@ class LiveChange(_message.Message):
     error: bytes
     ended: bool
     resume_token: bytes
-    def __init__(self, id: _Optional[int] = ..., reset: _Optional[bool] = ..., header: _Optional[_Union[_common_pb2.ResultHeader, _Mapping]] = ..., splices: _Optional[_Iterable[_Union[Splice, _Mapping]]] = ..., rows: _Optional[_Union[_value_pb2.Chunk, _Mapping]] = ..., left: _Optional[_Iterable[int]] = ..., retracted: _Optional[_Union[_value_pb2.Chunk, _Mapping]] = ..., asserted: _Optional[_Union[_value_pb2.Chunk, _Mapping]] = ..., error: _Optional[bytes] = ..., ended: _Optional[bool] = ..., resume_token: _Optional[bytes] = ...) -> None: ...
+    digest: bytes
+    def __init__(self, id: _Optional[int] = ..., reset: _Optional[bool] = ..., header: _Optional[_Union[_common_pb2.ResultHeader, _Mapping]] = ..., splices: _Optional[_Iterable[_Union[Splice, _Mapping]]] = ..., rows: _Optional[_Union[_value_pb2.Chunk, _Mapping]] = ..., left: _Optional[_Iterable[int]] = ..., retracted: _Optional[_Union[_value_pb2.Chunk, _Mapping]] = ..., asserted: _Optional[_Union[_value_pb2.Chunk, _Mapping]] = ..., error: _Optional[bytes] = ..., ended: _Optional[bool] = ..., resume_token: _Optional[bytes] = ..., digest: _Optional[bytes] = ...) -> None: ...
 
 class Splice(_message.Message):
     __slots__ = ("at", "removed", "inserted")
