@@ -188,8 +188,10 @@ async fn what_this_replica_stores_and_what_earlier_ones_stored_opens() {
     if let Some(frozen) = std::env::var_os("ANNALS_FREEZE") {
         copy(&current, &PathBuf::from(frozen).join("directory"));
     }
-    let (frozen, earlier) =
-        (Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/compatibility"), folder.path().join("earlier"));
+    let (frozen, earlier) = (
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/compatibility"),
+        folder.path().join("earlier"),
+    );
     copy(&frozen.join("replica-1/directory"), &earlier);
     for directory in [&current, &earlier] {
         let board = Board::open(&offline(&folder), directory).await;
