@@ -147,7 +147,7 @@ impl Session<'_> {
         let receipt = Receipt { digest: answer.digest(), basis: db.basis() };
         let token = receipt.seal(seal, &definition.request, clock());
         // The digest of a list also covers entities that are not in its rows.
-        let digest = answer.is_scope().then(|| answer.digest().to_be_bytes().to_vec()).unwrap_or_default();
+        let digest = if answer.is_scope() { answer.digest().to_be_bytes().to_vec() } else { Vec::new() };
         let first = v1::LiveChange { id, reset, header, ..Default::default() };
         self.outbox.change(first, &difference, (token, digest.into())).await
     }
