@@ -60,9 +60,8 @@ impl Session<'_> {
             if self.subscriptions.by_id.contains_key(&id) {
                 return Err(invalid(format!("the stream already has a subscription with the id {id}")));
             }
-            match self.add(subscription, &seal) {
-                Err(error) => self.report(id, &error, true).await?,
-                Ok(()) => {}
+            if let Err(error) = self.add(subscription, &seal) {
+                self.report(id, &error, true).await?;
             }
             tokio::task::consume_budget().await;
         }
