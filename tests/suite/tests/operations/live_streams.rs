@@ -257,7 +257,8 @@ async fn each_transaction_of_a_live_stream_has_an_audit_record() {
     let expected = [
         json!(["jwt:ann", [DATABASE], "OK", t]),
         json!(["jwt:ann", [DATABASE], "POLICY_DENIED", null]),
-        json!(["cert:admin", [DATABASE], "OK", t + 1]),
+        // An empty transaction has used up the id of the rejected one.
+        json!(["cert:admin", [DATABASE], "OK", t + 2]),
     ];
     assert_eq!(site.audited(3).await.iter().map(fields).collect::<Vec<_>>(), expected);
     site.cluster.stop().await;

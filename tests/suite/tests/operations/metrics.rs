@@ -180,7 +180,14 @@ fn files(folder: &Path, found: &mut Vec<PathBuf>) {
 fn every_metric_that_is_named_is_defined() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     // Rust crates and pytest fixtures have the same prefix.
-    let others = ["annals_client", "annals_db", "annals_peer", "annals_query", "annals_server"];
+    let others = [
+        "annals_client",
+        "annals_db",
+        "annals_peer",
+        "annals_query",
+        "annals_replica_native",
+        "annals_server",
+    ];
     let mut found = Vec::new();
     ["docs", "deploy"].iter().for_each(|folder| files(&root.join(folder), &mut found));
     for file in found {

@@ -10,8 +10,8 @@ use super::{is_test, root, sources};
 const LAYERS: &[(&str, &str)] = &[
     (
         "engine/db",
-        "datoms < reads < transaction < schema < excision < attribute_columns < novelty < segment < sources < scan < \
-         database < identify < build < tx < components",
+        "datoms < reads < transaction < schema < excision < attribute_columns < novelty < segment < layout < sources < \
+         scan < database < identify < build < tx < components",
     ),
     (
         "engine/query",
