@@ -16,6 +16,8 @@ use crate::v1::{LocalChange, ROW_FORMAT};
 
 /// The maximum number of query texts whose prepared queries are cached.
 const CACHED_QUERIES: usize = 256;
+/// Smaller than on a server: a replica has few subscriptions, and an edit waits for the evaluation of its slice.
+const SLICE_ROWS: usize = 32;
 
 /// The subscriptions to one changing value.
 pub(crate) struct Local {
@@ -113,7 +115,7 @@ impl Local {
         }
         while let Some(evaluation) = self.registry.claim(self.stream, |_| true) {
             let (outcome, error) = evaluation
-                .run(&context(Limits::default().slice_rows))
+                .run(&context(SLICE_ROWS))
                 .map_or_else(|error| (None, Some(error)), |it| (Some(it), None));
             self.registry.complete(&evaluation, outcome);
             error.map_or(Ok(()), Err)?;

@@ -81,7 +81,7 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Limits {
-        Limits { rows: 1_000_000, reads: 4_000_000, slice_rows: 32, plan_seed: None }
+        Limits { rows: 1_000_000, reads: 4_000_000, slice_rows: 100, plan_seed: None }
     }
 }
 
