@@ -181,8 +181,9 @@ test("hooks below a DraftProvider read and write the draft", async (t) => {
   }
   render(h(Titles), h(DraftProvider, { name: "plan" }, h(Editor)));
   await shows("milk;milk;");
-  transact([add(milk, "todo/title", "oats")], { checked: true });
+  const { committed } = transact([add(milk, "todo/title", "oats")], { checked: true });
   await shows("milk;oats;milk to oats");
+  await committed;
   draft.commit();
   await shows("oats;;");
 });
