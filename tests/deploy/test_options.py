@@ -7,7 +7,7 @@ import shutil
 import socket
 import time
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 
 import pytest
 
@@ -25,6 +25,7 @@ VALUES: Object = {
     "listenHost": "[::]" if socket.has_dualstack_ipv6() else "0.0.0.0",
     "transactor": {"config": {"index": {"threshold_bytes": 1 << 16}}},
     "peer": {"cache": {"size": "100Mi"}},
+    "live": {"rows": 100},
 }
 # What stays as it is, or is there too briefly to be seen, while all is well.
 STILL = {
@@ -60,6 +61,12 @@ def work(shop: Shop) -> None:
         transact(shop.pod, "shop", '[{:order/number "none"}]')
 
 
+def watch(shop: Shop, query: str, watchers: ExitStack) -> None:
+    """Subscribes to `query` until `watchers` is closed."""
+    command = {"name": f"watch-{time.monotonic_ns()}", "args": ["query", "shop", "--watch", query]}
+    watchers.callback(shop.pod.start(shop.pod.spec["containers"][0] | command).kill)
+
+
 def test_a_program_may_do_what_its_entry_says_and_no_more(cluster: Cluster, shop: Shop) -> None:
     cluster.annals("db", "create", "stock")
     shop.expect_all()
@@ -93,8 +100,12 @@ def test_every_panel_has_data(cluster: Cluster, shop: Shop) -> None:
     panels = json.loads((CHART / "files/dashboard.json").read_text())["panels"]
     empty = [(panel, target) for panel in panels for target in panel["targets"]]
     began = time.time()
-    with scraping(cluster):
+    with scraping(cluster), ExitStack() as watchers:
         while empty and time.time() < began + DEADLINE:
+            if any("annals_live" in target["expr"] for _, target in empty):
+                # A new result that changes, and one that exceeds live.rows.
+                watch(shop, f"[:find (count ?e) :where [?e :order/number] [(!= ?e {time.time_ns()})]]", watchers)
+                watch(shop, NUMBERS, watchers)
             work(shop)
             time.sleep(0.5)
             empty = [(panel, target) for panel, target in empty if not is_shown(panel, target, began)]
