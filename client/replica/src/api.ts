@@ -28,7 +28,7 @@ export interface ReplicaOptions {
   onRejected?: (rejection: Rejection) => void;
   /** An implementation for runtimes without a global one, such as the package `ws` in Node.js 20. */
   WebSocket?: WebSocketClass;
-  /** The engine, if a bundler cannot find `annalsdb-replica/annals.wasm` by itself. */
+  /** The engine, if a bundler cannot find `annalsdb-replica/annals.wasm` automatically. */
   wasm?: WasmSource;
 }
 

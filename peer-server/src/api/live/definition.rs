@@ -54,7 +54,7 @@ pub(super) struct Definition {
     lens: Arc<Lens>,
     pub(super) statement: Statement,
     pub(super) key: ViewKey,
-    /// Identifies the subject, whoever asks for it.
+    /// Identifies the subject, independently of the caller.
     pub(super) request: [u8; 16],
     bytes: usize,
 }
