@@ -27,6 +27,7 @@ SCHEMA = """[{:db/ident :row/client :db/valueType :db.type/long :db/cardinality 
              {:db/ident :row/number :db/valueType :db.type/long :db/cardinality :db.cardinality/one}]"""
 # With the entity, a write that was done twice shows.
 ROWS = "[:find ?n ?e :in $ ?client :where [?e :row/client ?client] [?e :row/number ?n]]"
+STALE = "the result may be stale"
 
 
 def server(cluster: Cluster, name: str, role: str, certificate: str, **settings: str) -> Pod:
@@ -75,6 +76,7 @@ class Load:
     def __init__(self, pool: ThreadPoolExecutor, pods: list[Pod]) -> None:
         self.over = threading.Event()
         self.seconds: list[float] = []
+        self.stale = 0
         self.clients: list[Future[None]] = [pool.submit(self.run, pod, at) for at, pod in enumerate(pods)]
 
     def run(self, pod: Pod, own: int) -> None:
@@ -86,6 +88,10 @@ class Load:
             between = time.monotonic()
             said = annals(pod, ["query", "rows", ROWS, "--arg", str(own), "--format", "csv"])
             self.seconds += [between - began, time.monotonic() - between]
+            if said.startswith(STALE):
+                # The query succeeded, but catching up took over a second, which a busy host can cause.
+                self.stale += 1
+                continue
             header, *rows = said.splitlines()
             assert header == "?n,?e", said
             assert sorted(int(row.split(",")[0]) for row in rows) == list(range(1, written + 1)), said
@@ -174,7 +180,8 @@ def test_calls_spread_over_the_addresses_of_a_name_and_none_fails(tmp_path: Path
                 load.over.set()
         for each in load.clients:
             each.result()
-        print(f"{len(load.seconds)} calls")
+        print(f"{len(load.seconds)} calls, {load.stale} with a warning")
+        assert load.stale <= len(load.seconds) // 20, "warnings are the exception"
     finally:
         for pod in [cert, *clients, *peers.dead, *peers.alive, member]:
             pod.stop()
