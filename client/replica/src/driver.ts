@@ -49,8 +49,12 @@ export class Driver {
     module: WebAssembly.Module,
     instance: Instance,
   ) {
-    const isOpen = (tab: string) => this.#tabs?.scopes.has(tab) ?? false;
-    this.transactions = new Transactions({ isOpen, isOwner: () => this.#role === "owner", onRejected: settings.onRejected });
+    this.transactions = new Transactions({
+      isOpen: (tab) => this.#tabs?.scopes.has(tab) ?? false,
+      isOwner: () => this.#role === "owner",
+      acknowledge: (id) => this.#tabs?.acknowledge(id),
+      onRejected: settings.onRejected,
+    });
     this.engine = new Supervisor(module, instance, {
       trapped: (error) => this.#trapped(error),
       restartable: () => this.persistence.read(true),
@@ -67,6 +71,7 @@ export class Driver {
       elected: () => this.#elected(),
       deposed: () => this.#deposed(),
       storeChanged: () => this.persistence.read(),
+      acknowledged: (id) => this.transactions.ofOtherTab(id),
       changed: () => {
         this.#holdScopes();
         this.publish();

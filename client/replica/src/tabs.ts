@@ -16,6 +16,8 @@ export interface TabEvents {
   elected(): void;
   deposed(): void;
   storeChanged(): void;
+  /** Another tab has the rejection of its transaction. */
+  acknowledged(id: string): void;
   /** `scopes` or `status` has changed. */
   changed(): void;
 }
@@ -31,6 +33,8 @@ interface Message {
   hasClosed?: boolean;
   scopes?: ScopeKey[];
   storeChanged?: boolean;
+  /** The id of a transaction of the sender, whose rejection it reports. */
+  acknowledged?: string;
   /** Requests the owner's status. */
   ping?: boolean;
   status?: { connection: Status["connection"]; error?: PlainError; storageError?: PlainError };
@@ -72,6 +76,10 @@ export class Tabs {
     };
     if (this.#locks) hold(this.#locks, `${name} ${id}`, false, this.#lifetime.signal, join).catch(join);
     else queueMicrotask(join);
+    if (this.#locks) return;
+    const { signal } = this.#lifetime;
+    globalThis.addEventListener?.("pagehide", () => this.#post({ hasClosed: true }), { signal });
+    globalThis.addEventListener?.("pageshow", () => this.#post({ isNew: true, scopes: this.#ownScopes }), { signal });
   }
 
   want(scopes: ScopeKey[]): void {
@@ -81,6 +89,10 @@ export class Tabs {
 
   storeChanged(): void {
     this.#post({ storeChanged: true });
+  }
+
+  acknowledge(id: string): void {
+    this.#post({ acknowledged: id });
   }
 
   /** Publishes the status, if this tab is the owner. */
@@ -134,7 +146,7 @@ export class Tabs {
     else this.#stand(true);
   }
 
-  #receive({ from, isNew, hasClosed, scopes, storeChanged, ping, status }: Message): void {
+  #receive({ from, isNew, hasClosed, scopes, storeChanged, acknowledged, ping, status }: Message): void {
     if (isNew) this.#post({ scopes: this.#ownScopes });
     if (ping && this.#isOwner) this.#postStatus();
     if (scopes && !this.scopes.has(from)) this.#watch(from);
@@ -145,6 +157,7 @@ export class Tabs {
       const storageError = revived(status.storageError, this.status.storageError);
       [this.status, this.#isAnswered] = [{ connection: status.connection, error, storageError }, true];
     }
+    if (acknowledged) this.events.acknowledged(acknowledged);
     if (storeChanged) this.events.storeChanged();
     if (scopes || hasClosed || status) this.events.changed();
   }

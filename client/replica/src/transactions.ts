@@ -20,6 +20,8 @@ export interface Audience {
   /** Whether another tab with this id is open. */
   isOpen(tab: string): boolean;
   isOwner(): boolean;
+  /** Tells the other tabs that this one has the rejection of its transaction. */
+  acknowledge(id: string): void;
   onRejected?: (rejection: Rejection) => void;
 }
 
@@ -42,6 +44,8 @@ export class Transactions {
   readonly #tabBytes = crypto.getRandomValues(new Uint8Array(TAB_BYTES));
   readonly #pending = new Map<string, Pending>();
   readonly #failed: { rejection: Rejection; pending?: Pending }[] = [];
+  /** The rejections that another tab has yet to acknowledge, and as `undefined` those that it has acknowledged early. */
+  readonly #ofOthers = new Map<string, Rejection | undefined>();
 
   constructor(private readonly audience: Audience) {
     this.tab = tabOf(decode.uuid(this.newId()).text);
@@ -86,9 +90,19 @@ export class Transactions {
     // This tab has missed the outcome, so the application must not offer the data again.
     if (error.code === "UNKNOWN_OUTCOME") return pending?.committed.reject(error);
     // After a restart of the engine, it can repeat an outcome of this tab.
-    if (!pending && (tabOf(id.text) === this.tab || this.audience.isOpen(tabOf(id.text)))) return;
+    if (!pending && tabOf(id.text) === this.tab) return;
     const data = pending?.data ?? formsOf(forms?.data.case === "forms" ? forms.data.value : undefined);
-    this.#failed.push({ rejection: { id, data, error, conflicts: conflicts.flatMap(conflictOf) }, pending });
+    const rejection = { id, data, error, conflicts: conflicts.flatMap(conflictOf) };
+    if (!pending && this.audience.isOpen(tabOf(id.text))) return this.ofOtherTab(id.text, rejection);
+    if (pending) this.audience.acknowledge(id.text);
+    this.#failed.push({ rejection, pending });
+  }
+
+  /** Records another tab's rejection, or without one its acknowledgment. They arrive in either order, and cancel out. */
+  ofOtherTab(id: string, rejection?: Rejection): void {
+    const isPair = this.#ofOthers.has(id) && !this.#ofOthers.get(id) !== !rejection;
+    if (isPair) this.#ofOthers.delete(id);
+    else if (this.#ofOthers.size < REJECTIONS_MAX) this.#ofOthers.set(id, rejection);
   }
 
   /** Gives up the stored transactions that have left `queue` without an outcome, and returns their ids. */
@@ -102,6 +116,11 @@ export class Transactions {
 
   /** Runs the handlers of the failed transactions. */
   deliver(): void {
+    for (const [id, rejection] of this.#ofOthers) {
+      if (this.audience.isOpen(tabOf(id))) continue;
+      this.#ofOthers.delete(id);
+      if (rejection) this.#failed.push({ rejection });
+    }
     for (const { rejection, pending } of this.#failed.splice(0)) {
       const retried = rejection.conflicts.length ? guarded(() => pending?.retry?.(rejection.conflicts)) : undefined;
       if (retried) {

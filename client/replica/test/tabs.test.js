@@ -83,6 +83,22 @@ test("a rejection is reported by its own tab, or once by the owner if that has c
   assert.deepEqual(tabs[0].status.rejections.map(({ id }) => id), [orphan.id]);
 });
 
+test("the owner reports a rejection whose tab closes before reading it, and no other of that tab", async (t) => {
+  let thaw, frozen;
+  const [db, [options], heard] = [await database([task("a")]), browser(), []];
+  const owner = await loaded(t, db, { ...options, onRejected: ({ id }) => heard.push(id) });
+  const tab = await loaded(t, db, { ...options, store: intercepted(options.store, (method) => method === "read" && frozen) });
+  const fail = () => tab.transact([cas(["task/code", "a"], "task/title", "wrong", "b")]);
+  await assert.rejects(fail().committed, { code: "CAS_FAILED" });
+  const unread = fail();
+  await unread.stored;
+  frozen = new Promise((resolve) => (thaw = resolve));
+  await owner.transact([task("later")]).committed;
+  await Promise.all([tab.close(), thaw()]);
+  await until(owner, () => owner.status.rejections.length);
+  assert.deepEqual(heard, [unread.id]);
+});
+
 test("a tab takes over from a frozen owner, whose late write is refused", async (t) => {
   t.mock.timers.enable({ apis: ["setInterval"] });
   let thaw, frozen;
