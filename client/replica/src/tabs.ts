@@ -155,7 +155,9 @@ export class Tabs {
     if (status && !this.#isOwner) {
       const error = revived(status.error, this.status.error);
       const storageError = revived(status.storageError, this.status.storageError);
-      [this.status, this.#isAnswered] = [{ connection: status.connection, error, storageError }, true];
+      this.status = { connection: status.connection, error, storageError };
+      // The token of this tab may be newer than the owner's.
+      this.#isAnswered ||= error?.code !== "UNAUTHENTICATED";
     }
     if (acknowledged) this.events.acknowledged(acknowledged);
     if (storeChanged) this.events.storeChanged();

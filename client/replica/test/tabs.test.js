@@ -3,7 +3,7 @@ import "fake-indexeddb/auto";
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { add, cas, indexedDbStore } from "../dist/index.js";
-import { Network, TASKS, caughtUp, database, intercepted, loaded, open, titles, titlesOn, until } from "./fixtures.js";
+import { Network, TASKS, annals, caughtUp, database, intercepted, loaded, open, titles, titlesOn, until } from "./fixtures.js";
 import { Locks } from "./locks.js";
 
 const OF_TEAM = "[:find ?e :in $ ?team :where [?e :task/team ?team]]";
@@ -114,6 +114,25 @@ test("a tab takes over from a frozen owner, whose late write is refused", async 
   await first.transact([task("c")]).committed;
   assert.deepEqual([first.status.owner, second.status.owner], [false, true]);
   assert.deepEqual([titles(first), titles(second)], [["b", "c"], ["b", "c"]]);
+});
+
+test("a tab takes over from an owner whose token is rejected", async (t) => {
+  t.mock.timers.enable({ apis: ["setInterval"] });
+  const [db, [options]] = [await database(), browser()];
+  const token = await annals("access", "key", "create", "old", "--role", "writer");
+  const first = await loaded(t, db, { ...options, user: "ana", token });
+  const second = await loaded(t, db, { ...options, user: "ana" });
+  await annals("access", "key", "revoke", "old");
+  await until(second, () => second.status.error?.code === "UNAUTHENTICATED");
+  t.mock.timers.tick(4000);
+  // The owner answers the ping before it reads this transaction.
+  const { committed } = second.transact([task("a")]);
+  await until(first, () => first.status.pending);
+  await first.transact([task("b")]).stored;
+  await until(second, () => second.status.pending === 2);
+  t.mock.timers.tick(4000);
+  await until(second, () => second.status.owner);
+  await committed;
 });
 
 test("without Web Locks, the newest tab takes over", async (t) => {
