@@ -39,6 +39,8 @@ export class Driver {
   /** Whether this tab is elected, and has the store's epoch. */
   #role: "reader" | "elected" | "owner" = "reader";
   #error?: AnnalsError;
+  /** Set from an erasure of the store until it is filled again, because the error of the connection hides `#error`. */
+  #erasure?: AnnalsError;
   #closing?: Promise<void>;
   #hasBadRecords = false;
   readonly #shown: { status?: Status; notified?: Status; scopesChanged?: boolean; isBusy?: boolean; isStale?: boolean } = {};
@@ -85,7 +87,7 @@ export class Driver {
     const status: Status = {
       connection: this.#closing ? "closed" : connection,
       error: this.#closing ? this.#error : (error ?? this.#error),
-      storageError: this.persistence.error ?? storageError,
+      storageError: this.persistence.error ?? storageError ?? this.#erasure,
       t: Number(basisT),
       complete,
       pending,
@@ -196,6 +198,7 @@ export class Driver {
 
   #setState(state: Driver["state"]): void {
     this.state = state;
+    if (state.complete) this.#erasure = undefined;
     if (this.scopes.update(state.scopes)) this.#shown.scopesChanged = true;
   }
 
@@ -212,6 +215,7 @@ export class Driver {
     this.#hasBadRecords = !this.feed({ case: "storeRead", value }) && isStarting;
     if (whole && this.engine.isRunning) this.#withdraw(this.transactions.forgetMissing(entries));
     if (erased) this.#error = new AnnalsError("fault", "DATA_LOSS", "the store was erased, including its queue");
+    if (erased && !this.state.complete) this.#erasure = this.#error;
     if (!isStarting) return;
     for (const [id, command] of this.subscribed) this.#resubscribe(id, command);
     this.#startConnection();

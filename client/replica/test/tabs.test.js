@@ -154,7 +154,9 @@ test("an erased store is reported, and filled again", async (t) => {
   await new Promise((resolve) => (globalThis.indexedDB.deleteDatabase(`annals/${db.name}@ana`).onsuccess = resolve));
   const kept = replica.transact([task("b")]);
   await assert.rejects(lost.committed, { code: "UNKNOWN_OUTCOME" });
+  assert.equal(replica.status.storageError.code, "DATA_LOSS");
   network.connect();
   await kept.committed;
   assert.deepEqual([titles(replica), replica.status.error.code], [["a", "b"], "DATA_LOSS"]);
+  assert.equal(replica.status.storageError, undefined);
 });
