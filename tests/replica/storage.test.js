@@ -53,3 +53,10 @@ test("confirmed data that does not fit is reported, and is stored once there is 
   assert.deepEqual(await shown(), ["before", "received"]);
   assert.deepEqual(browser.errors, []);
 });
+
+test("an edit that is made while the page unloads is kept", async () => {
+  await page.evaluate(() => addEventListener("pagehide", () => window.replica.transact([{ "note/label": "last" }])));
+  await page.reload();
+  await until(page, "status.pending === 1");
+  assert.deepEqual(await shown(), ["before", "last", "received"]);
+});

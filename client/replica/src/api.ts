@@ -120,7 +120,7 @@ export interface Status {
   readonly connection: "connecting" | "connected" | "offline" | "closed";
   /** Why it is offline, or the latest failure of the replica itself. */
   readonly error?: AnnalsError;
-  /** Set while the store fails. The replica keeps trying. */
+  /** Set while the store fails, or has been erased and not filled again. The replica keeps trying. */
   readonly storageError?: AnnalsError;
   /** The basis of the confirmed data. */
   readonly t: number;

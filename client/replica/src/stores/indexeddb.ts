@@ -52,7 +52,10 @@ class IndexedDbPart implements OpenStore {
   }
 
   async append(entries: readonly Entry[]): Promise<void> {
-    await this.#transact("readwrite", "strict", async ({ queue }) => entries.forEach((entry) => queue.add(entry)));
+    await this.#transact("readwrite", "strict", async ({ queue }) => {
+      for (const entry of entries) queue.add(entry);
+      queue.transaction.commit(); // An automatic commit waits for the page, and is lost if that unloads.
+    });
   }
 
   async acquire(): Promise<void> {
