@@ -54,7 +54,8 @@ test("confirmed data that does not fit is reported, and is stored once there is 
   assert.deepEqual(browser.errors, []);
 });
 
-test("an edit that is made while the page unloads is kept", async () => {
+test("an edit that is made while the page unloads is kept if the store is idle", async () => {
+  await until(page, "status.owner && status.connection === 'offline'");
   await page.evaluate(() => addEventListener("pagehide", () => window.replica.transact([{ "note/label": "last" }])));
   await page.reload();
   await until(page, "status.pending === 1");

@@ -1,7 +1,7 @@
 /**
  * Connects the state machine to the store, the connection, the other tabs and the application.
  *
- * Inputs never call the application. Whoever has run some calls `publish` afterwards, so that the application sees only
+ * Inputs never call the application. After running inputs, the caller calls `publish`, so that the application sees only
  * consistent states and may call the replica from any callback.
  */
 import { create } from "@bufbuild/protobuf";
