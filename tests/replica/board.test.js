@@ -1,4 +1,4 @@
-// examples/task-board, started with its own command. Each test is a row of "Things to try" in its README.
+// examples/task-board, started with its own command. The tests cover the rows of "Things to try" in its README.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { resolve } from "node:path";
@@ -105,6 +105,21 @@ test("a draft is shared, and changes the main board only when it is committed", 
   await card(first, "Print posters").waitFor();
   await card(column(first, "Done"), "Order paper").waitFor();
   assert.equal(await button(first, "Next week").count(), 0);
+});
+
+test("a draft is not committed while it contradicts the main board", async () => {
+  await enter(first.getByLabel("New draft"), "Stale");
+  await button(card(first, "Print posters"), "Move forward").click();
+  await card(first, "Print posters").getByLabel("Owner").selectOption("design-1");
+  await card(second, "Print posters").getByLabel("Owner").selectOption("design-2");
+  await status(second, "Synced");
+  await button(first, "Commit").click();
+  await first.getByRole("alert").getByText("The draft was not committed").waitFor();
+  await button(first, "Dismiss").click();
+  await card(second, "Print posters").getByLabel("Owner").selectOption("");
+  await status(second, "Synced");
+  await button(first, "Commit").click();
+  await card(column(second, "In progress"), "Print posters").getByText("d1").waitFor();
 });
 
 test("a discarded draft leaves nothing", async () => {

@@ -4,13 +4,11 @@ import { useReplica, useStatus } from "annalsdb-replica/react";
 import { useEffect, useState, type ReactNode } from "react";
 import { IconButton } from "./parts";
 
-const REASONS: Record<string, string> = {
-  CAS_FAILED: "Someone has changed or deleted one of its tasks in the meantime.",
-  POLICY_DENIED: "The task has been deleted, or does not belong to your team.",
-};
+const DELETED = "The task has been deleted, or does not belong to your team.";
+const STALE_DRAFT = "Someone has changed one of its tasks in the meantime. Undo that change, or discard the draft.";
 
 export function Problems() {
-  const [replica, { rejections, storageError }] = [useReplica(), useStatus()];
+  const { rejections, storageError } = useStatus();
   const [thrown, setThrown] = useState<Error>();
   useEffect(() => {
     // `transact` throws if it cannot queue an edit, for example one in a draft to a task that is still pending.
@@ -20,19 +18,22 @@ export function Problems() {
   }, []);
   return (
     <aside>
-      {storageError && <Notice title="This browser cannot store edits">{storageError.message}</Notice>}
+      {storageError && <Notice title="The browser's storage has failed">{storageError.message}</Notice>}
       {thrown && <Notice title="That edit is not possible" onClose={() => setThrown(undefined)}>{thrown.message}</Notice>}
-      {rejections.map((rejection) =>
-        rejection.conflicts.some(({ theirs }) => theirs !== null) ? (
-          <ConflictPrompt key={`${rejection.id}`} rejection={rejection} />
-        ) : (
-          <Notice key={`${rejection.id}`} title="An edit was rejected" onClose={() => replica.dismiss(rejection)}>
-            {REASONS[rejection.error.code] ?? rejection.error.message}
-          </Notice>
-        ),
-      )}
+      {rejections.map((rejection) => <Rejected key={`${rejection.id}`} rejection={rejection} />)}
     </aside>
   );
+}
+
+function Rejected({ rejection }: { rejection: Rejection }) {
+  const replica = useReplica();
+  const { data, error: { code, message }, conflicts: [conflict] } = rejection;
+  const notice = (title: string, text: string) => <Notice title={title} onClose={() => replica.dismiss(rejection)}>{text}</Notice>;
+  // Only renames and the commits of drafts can have a conflict.
+  const isRename = conflict?.attribute === "item/title" && Array.isArray(data) && data.length === 1;
+  if (isRename && conflict.theirs !== null) return <ConflictPrompt rejection={rejection} />;
+  if (!isRename && code === "CAS_FAILED") return notice("The draft was not committed", STALE_DRAFT);
+  return notice("An edit was rejected", isRename || code === "POLICY_DENIED" ? DELETED : message);
 }
 
 function ConflictPrompt({ rejection }: { rejection: Rejection }) {
