@@ -36,7 +36,7 @@ pub struct Engine {
 }
 
 impl Engine {
-    /// One whose values are read from an index, written anew after every transaction.
+    /// One whose values are read from an index, rewritten after every transaction.
     #[must_use]
     pub fn that_indexes() -> Engine {
         Engine { indexes: true, ..Engine::default() }

@@ -74,8 +74,8 @@ async fn a_peer_server_without_transactors_denies_no_database() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_knew_a_database_reads_the_one_that_was_made_anew_under_its_name() {
-    let folder = Folder::new("anew");
+async fn a_client_of_a_deleted_database_reads_the_one_that_was_recreated_under_its_name() {
+    let folder = Folder::new("recreated");
     let _dev = folder.dev(&["--nodes", "1", "--peers", "1"]);
     let [old, new] = [folder.client(), folder.client()];
     let create = |client: Client| async move {
