@@ -45,7 +45,7 @@ pub(crate) struct Store {
 /// What a directory contained when it was opened.
 pub(crate) struct Contents {
     pub(crate) read: StoreRead,
-    /// Set if records were corrupt. The replica resumes from the last one before them.
+    /// Set if records were corrupt, or if the queue ended within an entry. The replica continues with what precedes that.
     pub(crate) damage: Option<Error>,
 }
 
@@ -69,6 +69,7 @@ impl Store {
             )
             .hint("the replica loads the missing data from the server; check the disk")
         });
+        let damage = queue.has_tail.then(|| torn_queue(&queue)).or(damage);
         let mut store =
             Store { records, queue, queued: queue_frames.payloads, dequeued: Vec::new(), _lock: lock };
         store.dequeue(split.iter().flat_map(|(ids, _)| ids.chunks(ID_BYTES)).collect());
@@ -201,6 +202,13 @@ fn corrupt_queue(queue: &Log) -> Error {
     Error::new(Code::DataLoss, format!("the transaction queue {path} is corrupt at byte {valid}")).hint(format!(
         "nothing was changed; to give up the transactions from that byte on, keep a copy of the file and truncate it to {valid} bytes"
     ))
+}
+
+/// An interrupted write cannot be told from a file that was truncated later, so both are reported.
+fn torn_queue(queue: &Log) -> Error {
+    let (path, valid) = (queue.path.display(), queue.len);
+    Error::new(Code::DataLoss, format!("the transaction queue {path} has an incomplete entry at byte {valid}, which is dropped"))
+        .hint("this is expected after a crash during `transact`; otherwise the file was truncated, and transactions are lost")
 }
 
 fn failed(path: &Path) -> impl FnOnce(io::Error) -> Error {

@@ -22,7 +22,7 @@ pub(super) struct Log {
     /// The end of the last valid frame.
     pub(super) len: u64,
     /// Whether the file may have bytes after `len`.
-    has_tail: bool,
+    pub(super) has_tail: bool,
     /// Whether the directory has not been flushed since the file was replaced.
     is_renamed: bool,
 }

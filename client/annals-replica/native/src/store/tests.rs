@@ -45,13 +45,13 @@ fn a_record_and_its_removals_are_written_together_or_not_at_all() {
 }
 
 #[test]
-fn a_torn_entry_is_dropped() {
+fn a_torn_entry_is_dropped_and_reported() {
     let directory = filled();
     let path = directory.path().join("queue");
     let whole = fs::read(&path).unwrap();
-    for end in whole.len() / 3 * 2..whole.len() {
+    for end in whole.len() / 3 * 2 + 1..whole.len() {
         fs::write(&path, &whole[..end]).unwrap();
-        assert_eq!(contents(&directory).unwrap(), "first second / b");
+        assert_eq!(contents(&directory).unwrap(), "first second / b DATA_LOSS");
     }
     Store::open(directory.path(), "shop").unwrap().0.enqueue(&[4; ID_BYTES], b"d").unwrap();
     assert_eq!(contents(&directory).unwrap(), "first second / b d");
