@@ -135,6 +135,24 @@ test("a tab takes over from an owner whose token is rejected", async (t) => {
   await committed;
 });
 
+test("a tab that was frozen until the outcome of its transaction was forgotten stops predicting it", async (t) => {
+  let thaw, frozen;
+  const [db, [options]] = [await database(), browser()];
+  const owner = await loaded(t, db, options);
+  const tab = await loaded(t, db, { ...options, store: intercepted(options.store, (name) => name === "read" && frozen) });
+  frozen = new Promise((resolve) => (thaw = resolve));
+  const missed = tab.transact([{ "task/title": "once" }]);
+  await missed.stored;
+  await Promise.all(Array.from({ length: 600 }, () => owner.transact([]).committed));
+  // This outgrows the snapshot, and the next one has only the latest outcomes.
+  await owner.transact([{ "task/title": "large", "task/team": "x".repeat(200_000) }]).committed;
+  await owner.close();
+  thaw();
+  await assert.rejects(missed.committed, { code: "UNKNOWN_OUTCOME" });
+  await until(tab, () => !tab.status.pending);
+  assert.deepEqual([titles(tab), tab.query(TASKS).rows.length], [["large", "once"], 2]);
+});
+
 test("without Web Locks, the newest tab takes over", async (t) => {
   const { locks } = navigator;
   navigator.locks = undefined;
