@@ -2,11 +2,12 @@
 //!
 //! Whatever an earlier stream may have sent must be in the first request of the next, or an update could show its effect
 //! without its outcome. A transaction is therefore sent only if it could also be sent after a restart: it is among the
-//! first 256 in the store's queue, and the outcomes that it depends on are durable, as are those of the earlier
-//! transactions that were rejected without being sent.
+//! first 256 entries and 4 MiB of the store's queue, and the outcomes that it depends on are durable, as are those of the
+//! earlier transactions that were rejected without being sent.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
+use annals_db::Db;
 use annals_edn::{Code, Error};
 use annals_wire::v1::live_outcome::Outcome;
 use annals_wire::{Message, encode_error, v1 as wire};
@@ -16,7 +17,7 @@ use crate::confirmed::Confirmed;
 use crate::journal::Journal;
 use crate::queue::{Entry, Queue};
 use crate::v1::{FORMAT, ROW_FORMAT, Record, ScopeChange};
-use crate::{Result, forms};
+use crate::{Result, drafts, forms};
 
 /// The maximum number of transactions in flight, and their size. A single one may be larger.
 const WINDOW: usize = 256;
@@ -34,8 +35,8 @@ pub(crate) struct Connection {
     subscriptions: BTreeMap<Bytes, u64>,
     scopes: HashMap<u64, Bytes>,
     last_id: u64,
-    /// The transactions in flight, with their sizes.
-    sent: HashMap<u128, usize>,
+    /// The transactions in flight.
+    sent: HashSet<u128>,
     update: Record,
 }
 
@@ -103,14 +104,15 @@ impl Connection {
         &mut self,
         queue: &Queue,
         journal: &Journal,
+        confirmed: &Db,
         request: &mut wire::LiveRequest,
     ) -> Option<wire::LiveOutcome> {
         let undurable: BTreeSet<u128> = journal.undurable().collect();
         let room = WINDOW.saturating_sub(undurable.len());
-        let mut bytes = 0;
+        let mut bytes = journal.undurable_bytes();
         for (at, entry) in queue.entries.iter().take(room).enumerate().filter(|_| !self.is_probe) {
-            if let Some(size) = self.sent.get(&entry.id) {
-                bytes += size;
+            bytes += entry.bytes;
+            if self.sent.contains(&entry.id) {
                 continue;
             }
             let must_wait =
@@ -125,7 +127,7 @@ impl Connection {
             {
                 break;
             }
-            let transaction = match self.transaction(entry, queue) {
+            let transaction = match self.transaction(entry, queue, confirmed) {
                 Ok(transaction) => transaction,
                 Err(error) => {
                     let outcome = Some(Outcome::Rejected(encode_error(&error)));
@@ -133,17 +135,18 @@ impl Connection {
                         .then(|| wire::LiveOutcome { tx_id: entry.stored.tx_id.clone(), outcome });
                 }
             };
-            bytes += transaction.encoded_len();
-            if (at > 0 && bytes > WINDOW_BYTES) || journal.unsent.is_some_and(|tx| undurable.contains(&tx)) {
+            let is_first = at == 0 && undurable.is_empty();
+            if (!is_first && bytes > WINDOW_BYTES) || journal.unsent.is_some_and(|tx| undurable.contains(&tx))
+            {
                 break;
             }
-            self.sent.insert(entry.id, transaction.encoded_len());
+            self.sent.insert(entry.id);
             request.transactions.push(transaction);
         }
         None
     }
 
-    fn transaction(&self, entry: &Entry, queue: &Queue) -> Result<wire::LiveTransaction> {
+    fn transaction(&self, entry: &Entry, queue: &Queue, confirmed: &Db) -> Result<wire::LiveTransaction> {
         let is_elsewhere = |tx: &u128| match queue.outcome(*tx).and_then(|it| it.outcome.as_ref()) {
             Some(Outcome::Committed(report)) => {
                 !self.incarnation.is_empty() && report.incarnation != self.incarnation
@@ -157,6 +160,7 @@ impl Connection {
             )
             .hint("the database was recreated; apply the change again if it is still wanted"));
         }
+        entry.stored.draft.iter().try_for_each(|expected| drafts::verify(expected, confirmed))?;
         let data = Some(forms::data(entry.resolved(|tx, name| queue.committed_id(tx, name))?));
         // Another tab or an earlier run may have sent it, and a rejection must stand even if it is never stored.
         Ok(wire::LiveTransaction { tx_id: entry.stored.tx_id.clone(), data, resent: true })

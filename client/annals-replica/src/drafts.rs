@@ -13,12 +13,13 @@ use annals_query::Datum;
 use annals_query::datum::value_to_edn;
 use annals_wire::v1 as wire;
 use annals_wire::value::from_edn;
+use bytes::Bytes;
 
 use crate::forms::{self, keyword, map, string, uuid, vector};
 use crate::ids::{DRAFTS, Ids};
 use crate::prediction::{Predictor, is_unnamed, unnamed};
 use crate::queue::Queue;
-use crate::{Result, v1};
+use crate::{Result, checks, v1};
 
 /// The transaction that installs the attributes of drafts, as EDN.
 pub const DRAFT_SCHEMA: &str = include_str!("../drafts.edn");
@@ -64,6 +65,21 @@ pub(crate) fn discard(name: &str) -> Vec<wire::Value> {
     vec![vector(vec![keyword("db/retractEntity"), by_name(name)])]
 }
 
+/// Checks a commit that was queued behind edits of its draft, on `confirmed` data that has their outcomes.
+///
+/// The writer checks only the revision, and an edit overwrites the revision of those that were committed before it.
+///
+/// # Errors
+/// `CAS_FAILED` if the draft has the expected revision, but other edits.
+pub(crate) fn verify(expected: &v1::ExpectedDraft, confirmed: &Db) -> Result<()> {
+    let Ok(draft) = Draft::read(confirmed, &expected.name) else { return Ok(()) };
+    if draft.revision_id() != Some(forms::tx_id(&expected.revision)?) || draft.digest() == expected.digest {
+        return Ok(());
+    }
+    let message = format!("the draft {:?} has changed since its commit was queued", expected.name);
+    Err(Error::new(Code::CasFailed, message).hint("review its edits, and commit it again"))
+}
+
 fn by_name(name: &str) -> wire::Value {
     vector(vec![keyword("draft/name"), string(name.to_owned())])
 }
@@ -95,26 +111,27 @@ impl<'a> Draft<'a> {
 
     /// `db` with the edits, and the datoms that they add and retract.
     pub(crate) fn view(&self, db: &Db, predictor: &mut Predictor) -> Result<(Db, Arc<TxBody>)> {
-        let forms = self.effective().map(|edit| edit.form(db, false)).collect();
+        let forms = self.effective().map(Edit::form).collect();
         let body = predictor.evaluate(db, forms, db.last_instant(), |tempid| (DRAFTS, tempid.clone()))?;
         Ok((db.fork().apply(&body)?, body))
     }
 
-    /// The forms that commit the edits and remove the draft. They fail if a base value or the draft has changed.
-    ///
-    /// # Errors
-    /// `NOT_READY` if an edit is pending: its revision would hide the edits of others that are committed before it.
-    pub(crate) fn commit(&self, db: &Db, queue: &Queue) -> Result<Vec<wire::Value>> {
-        if matches!(&self.revision, Some(Value::Uuid(tx)) if queue.contains(tx.bits())) {
-            return Err(Error::new(Code::NotReady, format!("the draft {:?} has pending edits", self.name))
-                .hint("commit it when they have reached the server"));
-        }
+    /// The entry that commits the edits and removes the draft. It fails if a base value or the draft has changed.
+    pub(crate) fn commit(&self, db: &Db, queue: &Queue) -> v1::QueueEntry {
         let revision = self.revision.as_ref().map_or_else(Edn::nil, |value| value_to_edn(&value.as_ref()));
         let revision = || [keyword("draft/revision"), from_edn(&revision)];
         // This lookup ref names nothing if an edit has been added since.
         let guard = [keyword("db/retract"), vector(revision().into())].into_iter().chain(revision());
-        let edits = self.effective().map(|edit| edit.form(db, true));
-        Ok(edits.chain([vector(guard.collect())]).chain(discard(self.name)).collect())
+        let mut added: Vec<wire::Value> = self.effective().flat_map(|edit| edit.checks(db)).collect();
+        added.extend([vector(guard.collect())].into_iter().chain(discard(self.name)));
+        let checks = added.len() as u32;
+        let values = self.effective().map(Edit::form).chain(added).collect();
+        let draft = self.revision_id().filter(|tx| queue.contains(*tx)).map(|tx| v1::ExpectedDraft {
+            name: self.name.to_owned(),
+            revision: forms::id_bytes(tx),
+            digest: self.digest(),
+        });
+        v1::QueueEntry { forms: Some(wire::ValueList { values }), checks, draft, ..Default::default() }
     }
 
     /// The forms that add the effects of `body`, a transaction on the draft's `view`, to the draft.
@@ -190,6 +207,18 @@ impl<'a> Draft<'a> {
         edits
     }
 
+    fn revision_id(&self) -> Option<u128> {
+        if let Some(Value::Uuid(tx)) = &self.revision { Some(tx.bits()) } else { None }
+    }
+
+    fn digest(&self) -> Bytes {
+        let mut hasher = blake3::Hasher::new();
+        for Edit { entity, attribute, base, value } in self.effective() {
+            hasher.update(format!("[{entity} {attribute} {base} {value}]").as_bytes());
+        }
+        Bytes::copy_from_slice(&hasher.finalize().as_bytes()[..16])
+    }
+
     /// The edits that have not been changed back.
     fn effective(&self) -> impl Iterator<Item = &Edit> {
         self.edits.values().filter(|edit| edit.base.to_string() != edit.value.to_string())
@@ -210,16 +239,21 @@ impl Edit {
         Ok(Edit { entity: entity.clone(), attribute, base: base.clone(), value: value.clone() })
     }
 
-    fn form(&self, db: &Db, is_checked: bool) -> wire::Value {
+    fn form(&self) -> wire::Value {
+        let (operation, value) =
+            if self.value.is_nil() { ("db/retract", &self.base) } else { ("db/add", &self.value) };
+        let attribute = keyword(self.attribute.as_str());
+        vector(vec![keyword(operation), from_edn(&self.entity), attribute, from_edn(value)])
+    }
+
+    fn checks(&self, db: &Db) -> Vec<wire::Value> {
         let is_one =
             db.schema().attribute_of(&self.attribute).is_none_or(|it| it.cardinality == Cardinality::One);
-        let (operation, values) = match (&self.entity.node, self.value.is_nil()) {
-            (_, true) => ("db/retract", vec![&self.base]),
-            (Node::Long(_), false) if is_checked && is_one => ("db/cas", vec![&self.base, &self.value]),
-            _ => ("db/add", vec![&self.value]),
-        };
-        let head = [keyword(operation), from_edn(&self.entity), keyword(self.attribute.as_str())];
-        vector(head.into_iter().chain(values.into_iter().map(from_edn)).collect())
+        if !is_one || !matches!(self.entity.node, Node::Long(_)) {
+            return Vec::new();
+        }
+        let value = (!self.value.is_nil()).then(|| from_edn(&self.value));
+        checks::of_change(from_edn(&self.entity), &self.attribute, from_edn(&self.base), value)
     }
 }
 

@@ -28,7 +28,14 @@ pub(crate) struct Journal {
     pub(crate) unsent: Option<u128>,
     last_write: u64,
     /// The transactions whose outcome is not yet durable, each with the number of its write.
-    undurable: VecDeque<(u64, u128)>,
+    undurable: VecDeque<(u64, Dequeued)>,
+}
+
+/// The entry of a transaction that has an outcome.
+#[derive(Clone, Copy)]
+pub(crate) struct Dequeued {
+    pub(crate) id: u128,
+    pub(crate) bytes: usize,
 }
 
 impl Journal {
@@ -46,12 +53,12 @@ impl Journal {
     }
 
     /// The write of an encoded record, which has the outcomes of the transactions `settled`.
-    pub(crate) fn write(&mut self, record: Bytes, is_snapshot: bool, settled: &[u128]) -> StoreWrite {
+    pub(crate) fn write(&mut self, record: Bytes, is_snapshot: bool, settled: &[Dequeued]) -> StoreWrite {
         self.last_write += 1;
         // A snapshot also makes up for the writes that have failed.
         let first = if is_snapshot { 0 } else { self.undurable.len() };
-        self.undurable.extend(settled.iter().map(|id| (self.last_write, *id)));
-        let dequeue = self.undurable.range(first..).map(|(_, id)| forms::id_bytes(*id)).collect();
+        self.undurable.extend(settled.iter().map(|entry| (self.last_write, *entry)));
+        let dequeue = self.undurable.range(first..).map(|(_, entry)| forms::id_bytes(entry.id)).collect();
         StoreWrite { record, is_snapshot, dequeue, number: self.last_write }
     }
 
@@ -62,7 +69,12 @@ impl Journal {
 
     /// The transactions that have an outcome and are still in the store's queue.
     pub(crate) fn undurable(&self) -> impl ExactSizeIterator<Item = u128> {
-        self.undurable.iter().map(|(_, id)| *id)
+        self.undurable.iter().map(|(_, entry)| entry.id)
+    }
+
+    /// The size of the entries of [`Journal::undurable`].
+    pub(crate) fn undurable_bytes(&self) -> usize {
+        self.undurable.iter().map(|(_, entry)| entry.bytes).sum()
     }
 
     /// Forgets the writes of this replica, because it has read the store from its start.

@@ -6,9 +6,10 @@
 //!
 //! From lowest to highest, the layers are [`v1`] (the interface and the stored format), `forms` (transaction data),
 //! `confirmed` (what the server has sent), `history`, `queue` (pending transactions), `ids` (provisional ids),
-//! `prediction`, `drafts`, `local` (local subscriptions), `journal` (store writes), `connection` and `replica`.
-//! [`Follower`] shares `local`, and reads a published store instead of a server.
+//! `prediction`, `checks` (conflicts), `drafts`, `local` (local subscriptions), `journal` (store writes), `connection` and
+//! `replica`. [`Follower`] shares `local`, and reads a published store instead of a server.
 
+mod checks;
 mod confirmed;
 mod connection;
 mod drafts;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use annals_db::{Actor, Context, Datom, Db, EntityId, Limits, Partition, TxBody, Value, transact_as};
 use annals_edn::{Code, Error};
 use annals_query::Datalog;
-use annals_wire::db::{tx_data, value_to_wire};
+use annals_wire::db::tx_data;
 use annals_wire::v1 as wire;
 use rustc_hash::FxHashMap;
 
@@ -176,32 +176,4 @@ impl Prediction {
         };
         [only_in(self, old), only_in(old, self)].concat()
     }
-}
-
-/// The forms that make a transaction fail if a value that `body` replaces is no longer the one in `db`.
-pub(crate) fn checks(db: &Db, body: &TxBody, ids: &Ids) -> Vec<wire::Value> {
-    let is_checked = |datom: &Datom| {
-        let is_shared =
-            ids.name(datom.e).is_none() && datom.e.counter() < SCRATCH_COUNTER && datom.e.as_t().is_none();
-        datom.added && is_shared && !db.schema().composites().contains(&datom.a)
-    };
-    let check = |same: &[Datom]| {
-        let new = same.iter().find(|datom| is_checked(datom))?;
-        let attribute =
-            db.schema().attribute(new.a).filter(|it| it.cardinality == annals_db::Cardinality::One)?;
-        let base = same.iter().find(|datom| !datom.added).map(|old| value_to_wire(old.v.as_ref()));
-        // An entity that this transaction creates is named by its tempid.
-        let own = body.tempids.iter().find(|(_, e)| ids.name(*e).is_some() && new.v == Value::Ref(*e));
-        let value =
-            own.map_or_else(|| value_to_wire(new.v.as_ref()), |(name, _)| forms::string(name.to_string()));
-        let (cas, attribute) = (forms::keyword("db/cas"), forms::keyword(attribute.ident.as_str()));
-        Some(forms::vector(vec![
-            cas,
-            forms::entity(new.e),
-            attribute,
-            base.unwrap_or_else(annals_wire::value::nil),
-            value,
-        ]))
-    };
-    body.datoms.chunk_by(|x, y| (x.e, x.a) == (y.e, y.a)).filter_map(check).collect()
 }

@@ -29,8 +29,10 @@ pub(crate) struct Queue {
 pub(crate) struct Entry {
     pub(crate) id: u128,
     pub(crate) stored: QueueEntry,
-    /// The transactions whose entities it refers to.
+    /// The transactions whose entities it refers to, and the pending edit of the draft that it commits.
     pub(crate) dependencies: BTreeSet<u128>,
+    /// The size of `stored`, which is at least that of the transaction that is sent.
+    pub(crate) bytes: usize,
     pub(crate) is_stored: bool,
 }
 
@@ -43,7 +45,9 @@ impl Entry {
                 Ok(None)
             })?;
         }
-        Ok(Entry { id: forms::tx_id(&stored.tx_id)?, stored, dependencies, is_stored: false })
+        dependencies.extend(stored.draft.as_ref().map(|draft| forms::tx_id(&draft.revision)).transpose()?);
+        let (id, bytes) = (forms::tx_id(&stored.tx_id)?, stored.encoded_len());
+        Ok(Entry { id, stored, dependencies, bytes, is_stored: false })
     }
 
     /// An entry from the store. One that cannot be read keeps its place, so that no later one overtakes it.
@@ -55,6 +59,7 @@ impl Entry {
             ),
             stored: QueueEntry::default(),
             dependencies: BTreeSet::new(),
+            bytes: bytes.len(),
             is_stored: true,
         });
         Entry { is_stored: true, ..entry }
@@ -93,6 +98,11 @@ impl Entry {
 impl Queue {
     pub(crate) fn contains(&self, id: u128) -> bool {
         self.entries.iter().rev().any(|entry| entry.id == id)
+    }
+
+    /// The size of an entry, or 0 if there is none.
+    pub(crate) fn bytes_of(&self, id: u128) -> usize {
+        self.entries.iter().find(|entry| entry.id == id).map_or(0, |entry| entry.bytes)
     }
 
     pub(crate) fn outcome(&self, id: u128) -> Option<&LiveOutcome> {

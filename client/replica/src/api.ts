@@ -150,7 +150,7 @@ export interface Scope extends Disposable {
 export interface TransactOptions {
   /** If true, local results show it only once it is committed. */
   strong?: boolean;
-  /** If true, it fails if a value that it replaces has changed on the server. Otherwise the last commit wins. */
+  /** If true, it fails if a value that it replaces or retracts has changed on the server. Otherwise the last commit wins. */
   checked?: boolean;
   /**
    * Implies `checked`. If it returns data, that is transacted with the same options, and `committed` follows the new
@@ -180,7 +180,7 @@ export interface Rejection {
   /** Its data, in a form that `transact` accepts. */
   readonly data: TxData;
   readonly error: AnnalsError;
-  /** For a checked transaction, the values that had changed. */
+  /** For a checked transaction or the commit of a draft, the values that had changed. */
   readonly conflicts: readonly Conflict[];
 }
 
@@ -188,7 +188,7 @@ export interface Rejection {
 export interface Conflict {
   readonly entity: EntityId;
   readonly attribute: string;
-  /** The value that the transaction replaced locally. */
+  /** The value that the transaction replaced or retracted locally. */
   readonly base: Value;
   readonly mine: Value;
   readonly theirs: Value;
@@ -205,10 +205,7 @@ export interface Draft extends View {
   transact(data: TxData): Transaction;
   /** Returns its edits. */
   diff(): Edit[];
-  /**
-   * Commits its edits as one transaction, and removes it. That fails if a base value or the draft has changed. Throws
-   * `NOT_READY` while this replica has pending edits of the draft.
-   */
+  /** Commits its edits as one transaction, and removes it. That fails if a base value or the draft has changed. */
   commit(): Transaction;
   discard(): Transaction;
 }

@@ -45,10 +45,10 @@ impl Replica {
     }
 
     /// Queues one transaction that applies the edits of a draft and removes it. It is rejected if the draft or a value
-    /// that it replaces has changed.
+    /// that it replaces or retracts has changed.
     ///
     /// # Errors
-    /// `NOT_READY` while edits of the draft are pending; otherwise as [`Replica::diff_draft`] and [`Replica::transact`].
+    /// As [`Replica::diff_draft`] and [`Replica::transact`].
     pub fn commit_draft(&self, name: &str) -> Result<Pending> {
         self.enqueue(|tx_id| input(name, tx_id, Command::Commit(Empty {})))
     }

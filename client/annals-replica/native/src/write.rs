@@ -23,7 +23,7 @@ const MAX_REJECTIONS: usize = 100_000;
 pub struct TransactOptions {
     /// Local reads do not include it until it is committed.
     pub strong: bool,
-    /// It is rejected if a value that it replaces has changed on the server.
+    /// It is rejected if a value that it replaces or retracts has changed on the server.
     pub checked: bool,
     /// Its effects are added to the draft of this name instead of the database.
     pub draft: Option<String>,
@@ -53,11 +53,11 @@ pub struct Rejection {
     pub error: Error,
     /// Its forms, as EDN.
     pub tx_data: String,
-    /// For a checked transaction: the values that had changed.
+    /// For a checked transaction or the commit of a draft: the values that had changed.
     pub conflicts: Vec<Conflict>,
 }
 
-/// A value that a checked transaction replaced locally, and that had changed on the server.
+/// A value that a checked transaction replaced or retracted locally, and that had changed on the server.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Conflict {
     /// The local change.

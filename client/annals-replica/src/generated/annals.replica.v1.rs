@@ -39,7 +39,8 @@ pub mod input {
         Disconnected(::prost::bytes::Bytes),
         #[prost(message, tag = "10")]
         Transact(super::Transact),
-        /// The id of a transaction whose entry could not be stored. Its effects are withdrawn.
+        /// The id of a transaction whose entry could not be stored, or was stored but is missing from a later whole read.
+        /// Its effects are withdrawn.
         #[prost(bytes, tag = "11")]
         Withdraw(::prost::bytes::Bytes),
         /// Adds a local subscription. The output has its first change.
@@ -113,7 +114,7 @@ pub struct Transact {
     /// If true, it has no effect on local results until it is committed.
     #[prost(bool, tag = "3")]
     pub strong: bool,
-    /// If true, it is rejected if a value that it replaces has changed on the server.
+    /// If true, it is rejected if a value that it replaces or retracts has changed on the server.
     #[prost(bool, tag = "4")]
     pub checked: bool,
     /// If set, its effects are added to the draft with this name instead of the database.
@@ -162,7 +163,7 @@ pub mod draft_command {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Output {
     /// The encoded google.rpc.Status of an input that failed. After `received` or `store_read`, the replica has recovered
-    /// by itself, and the error is only to be reported.
+    /// automatically, and the error is only to be reported.
     #[prost(bytes = "bytes", tag = "1")]
     pub error: ::prost::bytes::Bytes,
     /// To be sent on the connection, in order.
@@ -242,13 +243,13 @@ pub struct Settled {
     /// For a rejected transaction: its data, so that the application can offer it again.
     #[prost(message, optional, tag = "2")]
     pub data: ::core::option::Option<::annals_wire::v1::TransactionData>,
-    /// For a rejected transaction that was checked: the values that had changed.
+    /// For a rejected transaction that was checked or commits a draft: the values that had changed.
     #[prost(message, repeated, tag = "3")]
     pub conflicts: ::prost::alloc::vec::Vec<Conflict>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Conflict {
-    /// `base` is the value that the transaction replaced locally, and `value` the one that it set.
+    /// `base` is the value that the transaction replaced or retracted locally, and `value` the one that it set.
     #[prost(message, optional, tag = "1")]
     pub mine: ::core::option::Option<Edit>,
     /// The committed value. Unset if there is none.
@@ -424,10 +425,26 @@ pub struct QueueEntry {
     pub forms: ::core::option::Option<::annals_wire::v1::ValueList>,
     #[prost(bool, tag = "4")]
     pub strong: bool,
-    /// The number of forms at the end that check the values it replaces: `\[:db/cas entity attribute base value\]`.
+    /// The number of forms at the end that the replica has added to the application's. The checks among them are
+    /// `\[:db/cas entity attribute base value\]` and `\[:db/retract entity attribute base\]`.
     #[prost(uint32, tag = "5")]
     pub checks: u32,
     /// The incarnation of the database that it was made for. Empty if the replica had never connected.
     #[prost(bytes = "bytes", tag = "6")]
     pub incarnation: ::prost::bytes::Bytes,
+    /// Set if it commits a draft whose latest edit was pending.
+    #[prost(message, optional, tag = "7")]
+    pub draft: ::core::option::Option<ExpectedDraft>,
+}
+/// Stored: the edits that a draft must have at a revision that is not yet committed.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExpectedDraft {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The id of the transaction that sets the revision.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub revision: ::prost::bytes::Bytes,
+    /// A hash of the edits.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub digest: ::prost::bytes::Bytes,
 }

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use super::Replica;
 use crate::confirmed::{Confirmed, schema_scope};
 use crate::connection::Connection;
+use crate::journal::Dequeued;
 use crate::queue::{Entry, tempids};
 use crate::v1::{FORMAT, Record, StoreRead};
 use crate::{Result, forms};
@@ -80,7 +81,11 @@ impl Replica {
         self.queue.reopen(stored);
     }
 
-    pub(super) fn hold(&mut self, held: BTreeSet<Bytes>) -> Result<()> {
+    pub(super) fn hold(&mut self, mut held: BTreeSet<Bytes>) -> Result<()> {
+        // An application releases a draft when it commits it, but the commit has yet to be verified against it.
+        if self.queue.entries.iter().any(|entry| entry.stored.draft.is_some()) {
+            held.extend(self.confirmed.scopes.keys().chain(self.link.held.iter().flatten()).cloned());
+        }
         let dropped: Vec<Bytes> =
             self.confirmed.scopes.keys().filter(|key| !held.contains(*key)).cloned().collect();
         self.link.held = Some(held);
@@ -114,7 +119,11 @@ impl Replica {
                 Some(held) => connection.hold(held, &self.confirmed, &mut request),
                 None => connection.hold(&stored(), &self.confirmed, &mut request),
             }
-            let Some(rejected) = connection.send(&self.queue, &self.journal, &mut request) else { break };
+            let Some(rejected) =
+                connection.send(&self.queue, &self.journal, self.confirmed.db(), &mut request)
+            else {
+                break;
+            };
             self.journal.unsent = Some(forms::tx_id(&rejected.tx_id)?);
             let advance = self.confirmed.advance.clone();
             self.commit(&Record { format: FORMAT, outcomes: vec![rejected], advance, ..Record::default() })?;
@@ -204,8 +213,10 @@ impl Replica {
         // Data that was excised or is no longer wanted must not stay in earlier records.
         self.journal.needs_snapshot |=
             is_excised || !record.dropped.is_empty() || record.changes.iter().any(is_reloaded);
-        let settled: Vec<u128> =
-            record.outcomes.iter().map(|outcome| forms::tx_id(&outcome.tx_id)).collect::<Result<_>>()?;
+        let dequeued = |outcome: &wire::LiveOutcome| {
+            forms::tx_id(&outcome.tx_id).map(|id| Dequeued { id, bytes: self.queue.bytes_of(id) })
+        };
+        let settled: Vec<Dequeued> = record.outcomes.iter().map(dequeued).collect::<Result<_>>()?;
         let bytes = Bytes::from(record.encode_to_vec());
         if let Err(cause) = self.apply(record, bytes.len()) {
             self.discard(&cause);
@@ -259,7 +270,7 @@ impl Replica {
         }
     }
 
-    pub(super) fn write_snapshot(&mut self, settled: &[u128]) -> Result<()> {
+    pub(super) fn write_snapshot(&mut self, settled: &[Dequeued]) -> Result<()> {
         let record = Record { outcomes: self.queue.outcomes(), ..self.confirmed.snapshot()? };
         let bytes = Bytes::from(record.encode_to_vec());
         self.journal.count(&record, bytes.len(), true);

@@ -3,10 +3,12 @@
 use annals_edn::{Code, Edn};
 use annals_replica::v1::draft_command::Command;
 use annals_replica::v1::input::Input;
-use annals_replica::v1::{DraftCommand, Empty, Read, Transact};
+use annals_replica::v1::{DraftCommand, Empty, Read, Scopes, Settings, Transact};
 use annals_wire::value::from_edn;
 
-use crate::model::{Server, TITLES, Tab, device, edit_text, query, quoted, retitle, server_with_a_task};
+use crate::model::{
+    Server, TITLES, Tab, device, edit_text, offline, query, quoted, retitle, server_with_a_task,
+};
 
 const DRAFT_ENTITIES: &str = "[:find [?e ...] :where (or [?e :draft/name] [?e :draft.edit/key])]";
 
@@ -113,11 +115,62 @@ fn a_commit_is_rejected_if_the_draft_has_an_edit_that_it_has_not_seen() {
 }
 
 #[test]
-fn a_draft_with_pending_edits_cannot_be_committed() {
-    let (_, mut one, _) = shared_draft();
+fn a_rejected_commit_reports_the_changed_values_that_it_replaces_or_retracts() {
+    let (server, mut one, _) = shared_draft();
+    server.commit(r#"[{:task/code "a" :task/owner [:person/name "Ana"]}]"#);
+    one.sync();
+    edit(
+        &mut one,
+        r#"[[:db/retract [:task/code "a"] :task/rank] [:db/retract [:task/code "a"] :task/owner]]"#,
+    );
+    one.sync();
+    one.take_outcomes();
+    let (rank, title) = ("task/rank 1 nil 2", r#"task/title "first" "planned" "theirs""#);
+    for (theirs, expected) in
+        [(r#"[{:task/code "a" :task/rank 2}]"#, &[rank][..]), (&retitle("theirs"), &[rank, title])]
+    {
+        server.commit(theirs);
+        run(&mut one, Command::Commit(Empty {}));
+        one.sync();
+        assert_eq!(one.conflicts(), expected);
+        assert_eq!(one.take_outcomes(), [Some(Code::CasFailed)]);
+    }
+}
+
+#[test]
+fn a_draft_can_be_created_edited_and_committed_offline() {
+    let server = server_with_a_task();
+    let mut tab = device(&server);
+    tab.disconnect(None);
+    run(&mut tab, Command::Create(from_edn(&Edn::map(Vec::new()))));
+    edit(&mut tab, &retitle("planned"));
+    edit(&mut tab, r#"[{:task/team "red" :task/title "added"}]"#);
+    run(&mut tab, Command::Commit(Empty {}));
+    tab.flush();
+    let mut tab = offline(&server, &tab.store, Settings::default());
+    assert_eq!(tab.rows(TITLES), quoted(["added", "planned"]));
+    tab.sync();
+    assert_eq!((tab.take_outcomes(), tab.rows(TITLES)), (vec![None; 4], quoted(["added", "planned"]).into()));
+    assert_eq!(server.query(DRAFT_ENTITIES).to_string(), "[]");
+}
+
+#[test]
+fn a_commit_is_rejected_if_its_pending_edits_follow_one_that_it_has_not_seen() {
+    let (server, mut one, mut two) = shared_draft();
+    one.disconnect(None);
     edit(&mut one, &retitle("pending"));
-    let commit = one.enqueue(|tx_id| input(tx_id, Command::Commit(Empty {})));
-    assert_eq!(commit.unwrap_err().code(), Code::NotReady);
+    run(&mut one, Command::Commit(Empty {}));
+    one.flush();
+    edit(&mut two, r#"[{:task/code "a" :task/rank 2}]"#);
+    two.sync();
+    // It restarts, and no longer wants the draft.
+    let mut one = offline(&server, &one.store, Settings::default());
+    one.notify(Input::Hold(Scopes { scopes: one.wanted[..1].to_vec() }));
+    one.sync();
+    assert_eq!(one.take_outcomes(), [None, Some(Code::CasFailed)]);
+    assert_eq!(one.rows(TITLES), quoted(["first"]));
+    two.sync();
+    assert_eq!(diff(&mut two), ["task/rank 1 2", r#"task/title "first" "pending""#]);
 }
 
 #[test]

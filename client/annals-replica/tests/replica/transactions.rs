@@ -7,8 +7,7 @@ use annals_wire::v1;
 use annals_wire::v1::subscription::Subject;
 
 use crate::model::{
-    Store, TITLES, Tab, device, edit_text, offline, query, quoted, retitle, scope, server_with_a_task,
-    synced, value_text,
+    Store, TITLES, Tab, device, offline, query, quoted, retitle, scope, server_with_a_task, synced,
 };
 
 const NEW_TASK: &str = r#"[{:db/id "task" :task/team "red" :task/title "new"}]"#;
@@ -108,9 +107,7 @@ fn a_checked_transaction_reports_base_mine_and_theirs() {
     tab.transact(r#"[{:task/code "a" :task/title "mine" :task/rank 2}]"#, checked.clone()).unwrap();
     server.commit(&retitle("theirs"));
     tab.sync();
-    let [conflict] = &tab.reported.settled[0].conflicts[..] else { panic!("{:?}", tab.reported.settled) };
-    assert_eq!(edit_text(conflict.mine.as_ref().unwrap()), r#"task/title "first" "mine""#);
-    assert_eq!(value_text(&conflict.theirs), r#""theirs""#);
+    assert_eq!(tab.conflicts(), [r#"task/title "first" "mine" "theirs""#]);
     assert_eq!(tab.rows(TITLES), quoted(["theirs"]));
     // The second builds on the first, and the server changes another attribute.
     tab.transact(&retitle("merged"), checked.clone()).unwrap();
@@ -118,6 +115,42 @@ fn a_checked_transaction_reports_base_mine_and_theirs() {
     server.commit(r#"[{:task/code "a" :task/rank 3}]"#);
     tab.sync();
     assert_eq!(tab.take_outcomes(), [Some(Code::CasFailed), None, None]);
+}
+
+#[test]
+fn a_checked_retraction_fails_only_if_the_value_has_been_replaced() {
+    let (retract, delete) = (
+        r#"[[:db/retract [:task/code "a"] :task/title "first"]]"#,
+        r#"[[:db/retractEntity [:task/code "a"]]]"#,
+    );
+    for mine in [retract, delete] {
+        for (theirs, is_conflict) in [(&*retitle("theirs"), true), (retract, false), ("[]", false)] {
+            let server = server_with_a_task();
+            let mut tab = device(&server);
+            tab.transact(mine, Transact { checked: true, ..Transact::default() }).unwrap();
+            server.commit(theirs);
+            tab.sync();
+            assert_eq!(
+                tab.conflicts(),
+                Vec::from_iter(is_conflict.then_some(r#"task/title "first" nil "theirs""#))
+            );
+            assert_eq!(tab.take_outcomes(), [is_conflict.then_some(Code::CasFailed)]);
+            assert_eq!(tab.rows(TITLES), Vec::from_iter(is_conflict.then_some(r#""theirs""#)));
+        }
+    }
+}
+
+#[test]
+fn a_checked_change_of_a_deleted_entity_is_rejected() {
+    let server = server_with_a_task();
+    let mut tab = device(&server);
+    let task = tab.rows("[:find ?e :where [?e :task/code]]").remove(0);
+    let data = format!(r#"[[:db/add {task} :task/title "mine"]]"#);
+    tab.transact(&data, Transact { checked: true, ..Transact::default() }).unwrap();
+    server.commit(&format!("[[:db/retractEntity {task}]]"));
+    tab.sync();
+    assert_eq!(tab.conflicts(), [r#"task/title "first" "mine" nil"#]);
+    assert_eq!(tab.take_outcomes(), [Some(Code::CasFailed)]);
 }
 
 #[test]
@@ -183,6 +216,27 @@ fn a_crash_after_a_local_rejection_shows_no_transaction_twice() {
         assert_eq!(tab.rows(r#"[:find ?e :where [?e :task/title "new"]]"#).len(), 1);
     }
     assert_eq!(tab.status.pending, 0);
+}
+
+#[test]
+fn a_crash_with_large_transactions_in_flight_shows_none_twice() {
+    let (server, store) = (server_with_a_task(), Store::default());
+    let mut tab = synced(&server, &store, Settings::default());
+    let large =
+        format!(r#"[{{:task/team "red" :task/title "new"}} {{:task/secret "{}"}}]"#, "x".repeat(900 << 10));
+    for _ in 0..6 {
+        tab.edit(&large);
+    }
+    tab.flush();
+    // No outcome is stored.
+    while tab.send() || tab.receive() || tab.update(0) {}
+    drop(tab);
+    let mut tab = offline(&server, &store, Settings::default());
+    tab.connect();
+    while tab.send() || tab.receive() || tab.update(0) || tab.flush() {
+        assert_eq!(tab.rows(r#"[:find ?e :where [?e :task/title "new"]]"#).len(), 6);
+    }
+    assert_eq!(tab.take_outcomes(), [None; 6]);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use super::store::{Cursor, basis_of};
 use super::stream::Stream;
-use super::{Server, Store, code, count, row_text};
+use super::{Server, Store, code, count, edit_text, row_text, value_text};
 
 pub struct Tab {
     pub replica: Replica,
@@ -164,6 +164,17 @@ impl Tab {
 
     pub fn report(&mut self) -> protocol::Report {
         self.call(Input::Inspect(Empty {})).unwrap().report.expect("a report")
+    }
+
+    /// The conflicts of the outcomes that were reported, as `attribute base mine theirs`, sorted.
+    pub fn conflicts(&self) -> Vec<String> {
+        let text = |it: &protocol::Conflict| {
+            format!("{} {}", edit_text(it.mine.as_ref().unwrap()), value_text(&it.theirs))
+        };
+        let mut all: Vec<String> =
+            self.reported.settled.iter().flat_map(|it| &it.conflicts).map(text).collect();
+        all.sort();
+        all
     }
 
     /// Removes the outcomes that were reported: `None` for a commit, or the code of a rejection.

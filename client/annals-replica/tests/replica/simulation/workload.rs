@@ -35,7 +35,10 @@ pub(super) fn edit(world: &mut World, device: usize, at: usize) {
         }
         (11, Some((e, _))) => format!(r#"{{:db/id {e} :task/team "{team}" :task/tags ["{code}" "{rank}"]}}"#),
         (12, Some((e, _))) => format!("[:db/cas {e} :task/rank {code} {rank}]"),
-        (13, Some((e, _))) => format!("[:db/retractEntity {e}]"),
+        (13, Some((e, _))) => {
+            options.checked = code == 0;
+            format!("[:db/retractEntity {e}]")
+        }
         (14, Some((e, _))) => format!(r#"{{:db/id {e} :task/owner [:person/name "Bo"]}}"#),
         (15, _) => format!(r#"{{{new_task} :task/owner {{:person/name "Person {code}"}}}}"#),
         (16, _) => String::new(),

@@ -21,7 +21,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file annals/replica/v1/replica.proto.
  */
 export const file_annals_replica_v1_replica: GenFile = /*@__PURE__*/
-  fileDesc("Ch9hbm5hbHMvcmVwbGljYS92MS9yZXBsaWNhLnByb3RvEhFhbm5hbHMucmVwbGljYS52MSKlBQoFSW5wdXQSDgoGbm93X21zGAEgASgSEiwKBXN0YXJ0GAIgASgLMhsuYW5uYWxzLnJlcGxpY2EudjEuU2V0dGluZ3NIABIyCgpzdG9yZV9yZWFkGAMgASgLMhwuYW5uYWxzLnJlcGxpY2EudjEuU3RvcmVSZWFkSAASMgoOd3JpdGVfc25hcHNob3QYBCABKAsyGC5hbm5hbHMucmVwbGljYS52MS5FbXB0eUgAEikKBHdhbnQYBSABKAsyGS5hbm5hbHMucmVwbGljYS52MS5TY29wZXNIABIpCgRob2xkGAYgASgLMhkuYW5uYWxzLnJlcGxpY2EudjEuU2NvcGVzSAASLQoJY29ubmVjdGVkGAcgASgLMhguYW5uYWxzLnJlcGxpY2EudjEuRW1wdHlIABIrCghyZWNlaXZlZBgIIAEoCzIXLmFubmFscy52MS5MaXZlUmVzcG9uc2VIABIWCgxkaXNjb25uZWN0ZWQYCSABKAxIABIvCgh0cmFuc2FjdBgKIAEoCzIbLmFubmFscy5yZXBsaWNhLnYxLlRyYW5zYWN0SAASEgoId2l0aGRyYXcYCyABKAxIABIsCglzdWJzY3JpYmUYDCABKAsyFy5hbm5hbHMucmVwbGljYS52MS5SZWFkSAASFQoLdW5zdWJzY3JpYmUYDSABKARIABInCgRyZWFkGA4gASgLMhcuYW5uYWxzLnJlcGxpY2EudjEuUmVhZEgAEjAKBWRyYWZ0GA8gASgLMh8uYW5uYWxzLnJlcGxpY2EudjEuRHJhZnRDb21tYW5kSAASKwoHaW5zcGVjdBgQIAEoCzIYLmFubmFscy5yZXBsaWNhLnYxLkVtcHR5SAASEQoHd3JpdHRlbhgRIAEoBEgAQgcKBWlucHV0IgcKBUVtcHR5IpABCghTZXR0aW5ncxIQCghkYXRhYmFzZRgBIAEoCRIVCg1oaXN0b3J5X2NvdW50GAIgASgNEhIKCmhpc3RvcnlfbXMYAyABKAQSEQoJcHJpbmNpcGFsGAQgASgJEiAKBmNsYWltcxgFIAEoCzIQLmFubmFscy52MS5WYWx1ZRISCgpnZW5lcmF0aW9uGAYgASgNIj8KCVN0b3JlUmVhZBIQCghpc193aG9sZRgBIAEoCBIPCgdyZWNvcmRzGAIgAygMEg8KB2VudHJpZXMYAyADKAwiLgoGU2NvcGVzEiQKBnNjb3BlcxgBIAMoCzIULmFubmFscy52MS5MaXZlU2NvcGUicwoIVHJhbnNhY3QSDQoFdHhfaWQYASABKAwSKAoEZGF0YRgCIAEoCzIaLmFubmFscy52MS5UcmFuc2FjdGlvbkRhdGESDgoGc3Ryb25nGAMgASgIEg8KB2NoZWNrZWQYBCABKAgSDQoFZHJhZnQYBSABKAkiZgoEUmVhZBItCgxzdWJzY3JpcHRpb24YASABKAsyFy5hbm5hbHMudjEuU3Vic2NyaXB0aW9uEg0KBWRyYWZ0GAIgASgJEhQKB2FzX29mX3QYAyABKARIAIgBAUIKCghfYXNfb2ZfdCLdAQoMRHJhZnRDb21tYW5kEgwKBG5hbWUYASABKAkSDQoFdHhfaWQYAiABKAwSIgoGY3JlYXRlGAMgASgLMhAuYW5uYWxzLnYxLlZhbHVlSAASKgoGY29tbWl0GAQgASgLMhguYW5uYWxzLnJlcGxpY2EudjEuRW1wdHlIABIrCgdkaXNjYXJkGAUgASgLMhguYW5uYWxzLnJlcGxpY2EudjEuRW1wdHlIABIoCgRkaWZmGAYgASgLMhguYW5uYWxzLnJlcGxpY2EudjEuRW1wdHlIAEIJCgdjb21tYW5kIuUDCgZPdXRwdXQSDQoFZXJyb3IYASABKAwSKAoIcmVxdWVzdHMYAiADKAsyFi5hbm5hbHMudjEuTGl2ZVJlcXVlc3QSEQoJcmVjb25uZWN0GAMgASgIEi0KBndyaXRlcxgEIAMoCzIdLmFubmFscy5yZXBsaWNhLnYxLlN0b3JlV3JpdGUSKQoGcXVldWVkGAUgASgLMhkuYW5uYWxzLnJlcGxpY2EudjEuUXVldWVkEi8KB2NoYW5nZXMYBiADKAsyHi5hbm5hbHMucmVwbGljYS52MS5Mb2NhbENoYW5nZRIuCgZyZXN1bHQYByABKAsyHi5hbm5hbHMucmVwbGljYS52MS5Mb2NhbENoYW5nZRIrCgdzZXR0bGVkGAggAygLMhouYW5uYWxzLnJlcGxpY2EudjEuU2V0dGxlZBIpCgdhbGlhc2VzGAkgAygLMhguYW5uYWxzLnJlcGxpY2EudjEuQWxpYXMSKQoGc3RhdHVzGAogASgLMhkuYW5uYWxzLnJlcGxpY2EudjEuU3RhdHVzEiYKBWVkaXRzGAsgAygLMhcuYW5uYWxzLnJlcGxpY2EudjEuRWRpdBIpCgZyZXBvcnQYDCABKAsyGS5hbm5hbHMucmVwbGljYS52MS5SZXBvcnQiUgoKU3RvcmVXcml0ZRIOCgZyZWNvcmQYASABKAwSEwoLaXNfc25hcHNob3QYAiABKAgSDwoHZGVxdWV1ZRgDIAMoDBIOCgZudW1iZXIYBCABKAQiUAoGUXVldWVkEg0KBWVudHJ5GAEgASgMEiIKB3RlbXBpZHMYAiADKAsyES5hbm5hbHMudjEuVGVtcGlkEhMKC3VucHJlZGljdGVkGAMgASgMIkUKC0xvY2FsQ2hhbmdlEiUKBmNoYW5nZRgBIAEoCzIVLmFubmFscy52MS5MaXZlQ2hhbmdlEg8KB3BlbmRpbmcYAiABKAgijAEKB1NldHRsZWQSJwoHb3V0Y29tZRgBIAEoCzIWLmFubmFscy52MS5MaXZlT3V0Y29tZRIoCgRkYXRhGAIgASgLMhouYW5uYWxzLnYxLlRyYW5zYWN0aW9uRGF0YRIuCgljb25mbGljdHMYAyADKAsyGy5hbm5hbHMucmVwbGljYS52MS5Db25mbGljdCJTCghDb25mbGljdBIlCgRtaW5lGAEgASgLMhcuYW5uYWxzLnJlcGxpY2EudjEuRWRpdBIgCgZ0aGVpcnMYAiABKAsyEC5hbm5hbHMudjEuVmFsdWUiagoERWRpdBIOCgZlbnRpdHkYASABKAYSEQoJYXR0cmlidXRlGAIgASgJEh4KBGJhc2UYAyABKAsyEC5hbm5hbHMudjEuVmFsdWUSHwoFdmFsdWUYBCABKAsyEC5hbm5hbHMudjEuVmFsdWUiLAoFQWxpYXMSEwoLcHJvdmlzaW9uYWwYASABKAYSDgoGZW50aXR5GAIgASgGImwKBlN0YXR1cxIPCgdiYXNpc190GAEgASgEEhAKCGNvbXBsZXRlGAIgASgIEg8KB3BlbmRpbmcYAyABKA0SLgoGc2NvcGVzGAQgAygLMh4uYW5uYWxzLnJlcGxpY2EudjEuU2NvcGVTdGF0dXMiLAoLU2NvcGVTdGF0dXMSDgoGbG9hZGVkGAEgASgIEg0KBWVycm9yGAIgASgMIm8KBlJlcG9ydBIQCghlbnRpdGllcxgBIAEoBBIOCgZkYXRvbXMYAiABKAQSDgoGZGlnZXN0GAMgASgMEg0KBWJhc2VzGAQgAygEEiQKBnNjb3BlcxgFIAMoCzIULmFubmFscy52MS5MaXZlU2NvcGUimAIKDUZvbGxvd2VySW5wdXQSLQoFZmlsZXMYASADKAsyHi5hbm5hbHMucmVwbGljYS52MS5GZXRjaGVkRmlsZRIzCgRvcGVuGAIgASgLMiMuYW5uYWxzLnJlcGxpY2EudjEuRm9sbG93ZXJTZXR0aW5nc0gAEigKBHBvbGwYAyABKAsyGC5hbm5hbHMucmVwbGljYS52MS5FbXB0eUgAEiwKCXN1YnNjcmliZRgEIAEoCzIXLmFubmFscy52MS5TdWJzY3JpcHRpb25IABIVCgt1bnN1YnNjcmliZRgFIAEoBEgAEicKBHJlYWQYBiABKAsyFy5hbm5hbHMudjEuU3Vic2NyaXB0aW9uSABCCwoJb3BlcmF0aW9uIjkKEEZvbGxvd2VyU2V0dGluZ3MSEAoIZGF0YWJhc2UYASABKAkSEwoLY2FjaGVfYnl0ZXMYAiABKAQiPQoLRmV0Y2hlZEZpbGUSDAoEbmFtZRgBIAEoCRIUCgdjb250ZW50GAIgASgMSACIAQFCCgoIX2NvbnRlbnQioAEKDkZvbGxvd2VyT3V0cHV0Eg0KBWVycm9yGAEgASgMEg0KBWZldGNoGAIgAygJEi8KB2NoYW5nZXMYAyADKAsyHi5hbm5hbHMucmVwbGljYS52MS5Mb2NhbENoYW5nZRIuCgZyZXN1bHQYBCABKAsyHi5hbm5hbHMucmVwbGljYS52MS5Mb2NhbENoYW5nZRIPCgdiYXNpc190GAUgASgEIsIBCgZSZWNvcmQSDgoGZm9ybWF0GAEgASgNEhMKC2lzX3NuYXBzaG90GAIgASgIEg8KB2Ryb3BwZWQYAyADKAwSLwoHY2hhbmdlcxgEIAMoCzIeLmFubmFscy5yZXBsaWNhLnYxLlNjb3BlQ2hhbmdlEigKCG91dGNvbWVzGAUgAygLMhYuYW5uYWxzLnYxLkxpdmVPdXRjb21lEicKB2FkdmFuY2UYBiABKAsyFi5hbm5hbHMudjEuTGl2ZUFkdmFuY2UiQwoLU2NvcGVDaGFuZ2USDQoFc2NvcGUYASABKAwSJQoGY2hhbmdlGAIgASgLMhUuYW5uYWxzLnYxLkxpdmVDaGFuZ2UihQEKClF1ZXVlRW50cnkSDgoGZm9ybWF0GAEgASgNEg0KBXR4X2lkGAIgASgMEiMKBWZvcm1zGAMgASgLMhQuYW5uYWxzLnYxLlZhbHVlTGlzdBIOCgZzdHJvbmcYBCABKAgSDgoGY2hlY2tzGAUgASgNEhMKC2luY2FybmF0aW9uGAYgASgMYgZwcm90bzM", [file_annals_v1_common, file_annals_v1_live, file_annals_v1_value]);
+  fileDesc("Ch9hbm5hbHMvcmVwbGljYS92MS9yZXBsaWNhLnByb3RvEhFhbm5hbHMucmVwbGljYS52MSKlBQoFSW5wdXQSDgoGbm93X21zGAEgASgSEiwKBXN0YXJ0GAIgASgLMhsuYW5uYWxzLnJlcGxpY2EudjEuU2V0dGluZ3NIABIyCgpzdG9yZV9yZWFkGAMgASgLMhwuYW5uYWxzLnJlcGxpY2EudjEuU3RvcmVSZWFkSAASMgoOd3JpdGVfc25hcHNob3QYBCABKAsyGC5hbm5hbHMucmVwbGljYS52MS5FbXB0eUgAEikKBHdhbnQYBSABKAsyGS5hbm5hbHMucmVwbGljYS52MS5TY29wZXNIABIpCgRob2xkGAYgASgLMhkuYW5uYWxzLnJlcGxpY2EudjEuU2NvcGVzSAASLQoJY29ubmVjdGVkGAcgASgLMhguYW5uYWxzLnJlcGxpY2EudjEuRW1wdHlIABIrCghyZWNlaXZlZBgIIAEoCzIXLmFubmFscy52MS5MaXZlUmVzcG9uc2VIABIWCgxkaXNjb25uZWN0ZWQYCSABKAxIABIvCgh0cmFuc2FjdBgKIAEoCzIbLmFubmFscy5yZXBsaWNhLnYxLlRyYW5zYWN0SAASEgoId2l0aGRyYXcYCyABKAxIABIsCglzdWJzY3JpYmUYDCABKAsyFy5hbm5hbHMucmVwbGljYS52MS5SZWFkSAASFQoLdW5zdWJzY3JpYmUYDSABKARIABInCgRyZWFkGA4gASgLMhcuYW5uYWxzLnJlcGxpY2EudjEuUmVhZEgAEjAKBWRyYWZ0GA8gASgLMh8uYW5uYWxzLnJlcGxpY2EudjEuRHJhZnRDb21tYW5kSAASKwoHaW5zcGVjdBgQIAEoCzIYLmFubmFscy5yZXBsaWNhLnYxLkVtcHR5SAASEQoHd3JpdHRlbhgRIAEoBEgAQgcKBWlucHV0IgcKBUVtcHR5IpABCghTZXR0aW5ncxIQCghkYXRhYmFzZRgBIAEoCRIVCg1oaXN0b3J5X2NvdW50GAIgASgNEhIKCmhpc3RvcnlfbXMYAyABKAQSEQoJcHJpbmNpcGFsGAQgASgJEiAKBmNsYWltcxgFIAEoCzIQLmFubmFscy52MS5WYWx1ZRISCgpnZW5lcmF0aW9uGAYgASgNIj8KCVN0b3JlUmVhZBIQCghpc193aG9sZRgBIAEoCBIPCgdyZWNvcmRzGAIgAygMEg8KB2VudHJpZXMYAyADKAwiLgoGU2NvcGVzEiQKBnNjb3BlcxgBIAMoCzIULmFubmFscy52MS5MaXZlU2NvcGUicwoIVHJhbnNhY3QSDQoFdHhfaWQYASABKAwSKAoEZGF0YRgCIAEoCzIaLmFubmFscy52MS5UcmFuc2FjdGlvbkRhdGESDgoGc3Ryb25nGAMgASgIEg8KB2NoZWNrZWQYBCABKAgSDQoFZHJhZnQYBSABKAkiZgoEUmVhZBItCgxzdWJzY3JpcHRpb24YASABKAsyFy5hbm5hbHMudjEuU3Vic2NyaXB0aW9uEg0KBWRyYWZ0GAIgASgJEhQKB2FzX29mX3QYAyABKARIAIgBAUIKCghfYXNfb2ZfdCLdAQoMRHJhZnRDb21tYW5kEgwKBG5hbWUYASABKAkSDQoFdHhfaWQYAiABKAwSIgoGY3JlYXRlGAMgASgLMhAuYW5uYWxzLnYxLlZhbHVlSAASKgoGY29tbWl0GAQgASgLMhguYW5uYWxzLnJlcGxpY2EudjEuRW1wdHlIABIrCgdkaXNjYXJkGAUgASgLMhguYW5uYWxzLnJlcGxpY2EudjEuRW1wdHlIABIoCgRkaWZmGAYgASgLMhguYW5uYWxzLnJlcGxpY2EudjEuRW1wdHlIAEIJCgdjb21tYW5kIuUDCgZPdXRwdXQSDQoFZXJyb3IYASABKAwSKAoIcmVxdWVzdHMYAiADKAsyFi5hbm5hbHMudjEuTGl2ZVJlcXVlc3QSEQoJcmVjb25uZWN0GAMgASgIEi0KBndyaXRlcxgEIAMoCzIdLmFubmFscy5yZXBsaWNhLnYxLlN0b3JlV3JpdGUSKQoGcXVldWVkGAUgASgLMhkuYW5uYWxzLnJlcGxpY2EudjEuUXVldWVkEi8KB2NoYW5nZXMYBiADKAsyHi5hbm5hbHMucmVwbGljYS52MS5Mb2NhbENoYW5nZRIuCgZyZXN1bHQYByABKAsyHi5hbm5hbHMucmVwbGljYS52MS5Mb2NhbENoYW5nZRIrCgdzZXR0bGVkGAggAygLMhouYW5uYWxzLnJlcGxpY2EudjEuU2V0dGxlZBIpCgdhbGlhc2VzGAkgAygLMhguYW5uYWxzLnJlcGxpY2EudjEuQWxpYXMSKQoGc3RhdHVzGAogASgLMhkuYW5uYWxzLnJlcGxpY2EudjEuU3RhdHVzEiYKBWVkaXRzGAsgAygLMhcuYW5uYWxzLnJlcGxpY2EudjEuRWRpdBIpCgZyZXBvcnQYDCABKAsyGS5hbm5hbHMucmVwbGljYS52MS5SZXBvcnQiUgoKU3RvcmVXcml0ZRIOCgZyZWNvcmQYASABKAwSEwoLaXNfc25hcHNob3QYAiABKAgSDwoHZGVxdWV1ZRgDIAMoDBIOCgZudW1iZXIYBCABKAQiUAoGUXVldWVkEg0KBWVudHJ5GAEgASgMEiIKB3RlbXBpZHMYAiADKAsyES5hbm5hbHMudjEuVGVtcGlkEhMKC3VucHJlZGljdGVkGAMgASgMIkUKC0xvY2FsQ2hhbmdlEiUKBmNoYW5nZRgBIAEoCzIVLmFubmFscy52MS5MaXZlQ2hhbmdlEg8KB3BlbmRpbmcYAiABKAgijAEKB1NldHRsZWQSJwoHb3V0Y29tZRgBIAEoCzIWLmFubmFscy52MS5MaXZlT3V0Y29tZRIoCgRkYXRhGAIgASgLMhouYW5uYWxzLnYxLlRyYW5zYWN0aW9uRGF0YRIuCgljb25mbGljdHMYAyADKAsyGy5hbm5hbHMucmVwbGljYS52MS5Db25mbGljdCJTCghDb25mbGljdBIlCgRtaW5lGAEgASgLMhcuYW5uYWxzLnJlcGxpY2EudjEuRWRpdBIgCgZ0aGVpcnMYAiABKAsyEC5hbm5hbHMudjEuVmFsdWUiagoERWRpdBIOCgZlbnRpdHkYASABKAYSEQoJYXR0cmlidXRlGAIgASgJEh4KBGJhc2UYAyABKAsyEC5hbm5hbHMudjEuVmFsdWUSHwoFdmFsdWUYBCABKAsyEC5hbm5hbHMudjEuVmFsdWUiLAoFQWxpYXMSEwoLcHJvdmlzaW9uYWwYASABKAYSDgoGZW50aXR5GAIgASgGImwKBlN0YXR1cxIPCgdiYXNpc190GAEgASgEEhAKCGNvbXBsZXRlGAIgASgIEg8KB3BlbmRpbmcYAyABKA0SLgoGc2NvcGVzGAQgAygLMh4uYW5uYWxzLnJlcGxpY2EudjEuU2NvcGVTdGF0dXMiLAoLU2NvcGVTdGF0dXMSDgoGbG9hZGVkGAEgASgIEg0KBWVycm9yGAIgASgMIm8KBlJlcG9ydBIQCghlbnRpdGllcxgBIAEoBBIOCgZkYXRvbXMYAiABKAQSDgoGZGlnZXN0GAMgASgMEg0KBWJhc2VzGAQgAygEEiQKBnNjb3BlcxgFIAMoCzIULmFubmFscy52MS5MaXZlU2NvcGUimAIKDUZvbGxvd2VySW5wdXQSLQoFZmlsZXMYASADKAsyHi5hbm5hbHMucmVwbGljYS52MS5GZXRjaGVkRmlsZRIzCgRvcGVuGAIgASgLMiMuYW5uYWxzLnJlcGxpY2EudjEuRm9sbG93ZXJTZXR0aW5nc0gAEigKBHBvbGwYAyABKAsyGC5hbm5hbHMucmVwbGljYS52MS5FbXB0eUgAEiwKCXN1YnNjcmliZRgEIAEoCzIXLmFubmFscy52MS5TdWJzY3JpcHRpb25IABIVCgt1bnN1YnNjcmliZRgFIAEoBEgAEicKBHJlYWQYBiABKAsyFy5hbm5hbHMudjEuU3Vic2NyaXB0aW9uSABCCwoJb3BlcmF0aW9uIjkKEEZvbGxvd2VyU2V0dGluZ3MSEAoIZGF0YWJhc2UYASABKAkSEwoLY2FjaGVfYnl0ZXMYAiABKAQiPQoLRmV0Y2hlZEZpbGUSDAoEbmFtZRgBIAEoCRIUCgdjb250ZW50GAIgASgMSACIAQFCCgoIX2NvbnRlbnQioAEKDkZvbGxvd2VyT3V0cHV0Eg0KBWVycm9yGAEgASgMEg0KBWZldGNoGAIgAygJEi8KB2NoYW5nZXMYAyADKAsyHi5hbm5hbHMucmVwbGljYS52MS5Mb2NhbENoYW5nZRIuCgZyZXN1bHQYBCABKAsyHi5hbm5hbHMucmVwbGljYS52MS5Mb2NhbENoYW5nZRIPCgdiYXNpc190GAUgASgEIsIBCgZSZWNvcmQSDgoGZm9ybWF0GAEgASgNEhMKC2lzX3NuYXBzaG90GAIgASgIEg8KB2Ryb3BwZWQYAyADKAwSLwoHY2hhbmdlcxgEIAMoCzIeLmFubmFscy5yZXBsaWNhLnYxLlNjb3BlQ2hhbmdlEigKCG91dGNvbWVzGAUgAygLMhYuYW5uYWxzLnYxLkxpdmVPdXRjb21lEicKB2FkdmFuY2UYBiABKAsyFi5hbm5hbHMudjEuTGl2ZUFkdmFuY2UiQwoLU2NvcGVDaGFuZ2USDQoFc2NvcGUYASABKAwSJQoGY2hhbmdlGAIgASgLMhUuYW5uYWxzLnYxLkxpdmVDaGFuZ2UitgEKClF1ZXVlRW50cnkSDgoGZm9ybWF0GAEgASgNEg0KBXR4X2lkGAIgASgMEiMKBWZvcm1zGAMgASgLMhQuYW5uYWxzLnYxLlZhbHVlTGlzdBIOCgZzdHJvbmcYBCABKAgSDgoGY2hlY2tzGAUgASgNEhMKC2luY2FybmF0aW9uGAYgASgMEi8KBWRyYWZ0GAcgASgLMiAuYW5uYWxzLnJlcGxpY2EudjEuRXhwZWN0ZWREcmFmdCI/Cg1FeHBlY3RlZERyYWZ0EgwKBG5hbWUYASABKAkSEAoIcmV2aXNpb24YAiABKAwSDgoGZGlnZXN0GAMgASgMYgZwcm90bzM", [file_annals_v1_common, file_annals_v1_live, file_annals_v1_value]);
 
 /**
  * @generated from message annals.replica.v1.Input
@@ -106,7 +106,8 @@ export type Input = Message<"annals.replica.v1.Input"> & {
     case: "transact";
   } | {
     /**
-     * The id of a transaction whose entry could not be stored. Its effects are withdrawn.
+     * The id of a transaction whose entry could not be stored, or was stored but is missing from a later whole read.
+     * Its effects are withdrawn.
      *
      * @generated from field: bytes withdraw = 11;
      */
@@ -311,7 +312,7 @@ export type Transact = Message<"annals.replica.v1.Transact"> & {
   strong: boolean;
 
   /**
-   * If true, it is rejected if a value that it replaces has changed on the server.
+   * If true, it is rejected if a value that it replaces or retracts has changed on the server.
    *
    * @generated from field: bool checked = 4;
    */
@@ -430,7 +431,7 @@ export const DraftCommandSchema: GenMessage<DraftCommand> = /*@__PURE__*/
 export type Output = Message<"annals.replica.v1.Output"> & {
   /**
    * The encoded google.rpc.Status of an input that failed. After `received` or `store_read`, the replica has recovered
-   * by itself, and the error is only to be reported.
+   * automatically, and the error is only to be reported.
    *
    * @generated from field: bytes error = 1;
    */
@@ -637,7 +638,7 @@ export type Settled = Message<"annals.replica.v1.Settled"> & {
   data?: TransactionData | undefined;
 
   /**
-   * For a rejected transaction that was checked: the values that had changed.
+   * For a rejected transaction that was checked or commits a draft: the values that had changed.
    *
    * @generated from field: repeated annals.replica.v1.Conflict conflicts = 3;
    */
@@ -656,7 +657,7 @@ export const SettledSchema: GenMessage<Settled> = /*@__PURE__*/
  */
 export type Conflict = Message<"annals.replica.v1.Conflict"> & {
   /**
-   * `base` is the value that the transaction replaced locally, and `value` the one that it set.
+   * `base` is the value that the transaction replaced or retracted locally, and `value` the one that it set.
    *
    * @generated from field: annals.replica.v1.Edit mine = 1;
    */
@@ -1119,7 +1120,8 @@ export type QueueEntry = Message<"annals.replica.v1.QueueEntry"> & {
   strong: boolean;
 
   /**
-   * The number of forms at the end that check the values it replaces: `[:db/cas entity attribute base value]`.
+   * The number of forms at the end that the replica has added to the application's. The checks among them are
+   * `[:db/cas entity attribute base value]` and `[:db/retract entity attribute base]`.
    *
    * @generated from field: uint32 checks = 5;
    */
@@ -1131,6 +1133,13 @@ export type QueueEntry = Message<"annals.replica.v1.QueueEntry"> & {
    * @generated from field: bytes incarnation = 6;
    */
   incarnation: Uint8Array;
+
+  /**
+   * Set if it commits a draft whose latest edit was pending.
+   *
+   * @generated from field: annals.replica.v1.ExpectedDraft draft = 7;
+   */
+  draft?: ExpectedDraft | undefined;
 };
 
 /**
@@ -1139,4 +1148,37 @@ export type QueueEntry = Message<"annals.replica.v1.QueueEntry"> & {
  */
 export const QueueEntrySchema: GenMessage<QueueEntry> = /*@__PURE__*/
   messageDesc(file_annals_replica_v1_replica, 25);
+
+/**
+ * Stored: the edits that a draft must have at a revision that is not yet committed.
+ *
+ * @generated from message annals.replica.v1.ExpectedDraft
+ */
+export type ExpectedDraft = Message<"annals.replica.v1.ExpectedDraft"> & {
+  /**
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * The id of the transaction that sets the revision.
+   *
+   * @generated from field: bytes revision = 2;
+   */
+  revision: Uint8Array;
+
+  /**
+   * A hash of the edits.
+   *
+   * @generated from field: bytes digest = 3;
+   */
+  digest: Uint8Array;
+};
+
+/**
+ * Describes the message annals.replica.v1.ExpectedDraft.
+ * Use `create(ExpectedDraftSchema)` to create a new message.
+ */
+export const ExpectedDraftSchema: GenMessage<ExpectedDraft> = /*@__PURE__*/
+  messageDesc(file_annals_replica_v1_replica, 26);
 

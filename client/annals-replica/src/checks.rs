@@ -1,0 +1,90 @@
+//! The forms that make a transaction fail if a value of cardinality one is no longer its *base*, and the conflicts that
+//! they reveal.
+//!
+//! A replacement is checked by `[:db/cas e a base value]`. That cannot retract, so a retraction is checked by the pair
+//! `[:db/retract e a] [:db/retract e a base]`: the writer rejects the retraction of two different values.
+
+use annals_db::{Cardinality, Datom, Db, Keyword, TxBody, Value};
+use annals_edn::{Code, Error};
+use annals_wire::db::value_to_wire;
+use annals_wire::v1::value::Kind;
+use annals_wire::value::{nil, to_edn};
+use annals_wire::{decode_error, encode_error, v1 as wire};
+use bytes::Bytes;
+
+use crate::confirmed::SCRATCH_COUNTER;
+use crate::forms::{self, keyword, vector};
+use crate::ids::Ids;
+use crate::v1::{Conflict, Edit};
+
+/// The checks of one change from `base`, which may be nil, to `value`.
+pub(crate) fn of_change(
+    e: wire::Value,
+    attribute: &Keyword,
+    base: wire::Value,
+    value: Option<wire::Value>,
+) -> Vec<wire::Value> {
+    let form = |operation: &str, values: Vec<wire::Value>| {
+        vector(
+            [keyword(operation), e.clone(), keyword(attribute.as_str())].into_iter().chain(values).collect(),
+        )
+    };
+    match value {
+        Some(value) => vec![form("db/cas", vec![base, value])],
+        None => vec![form("db/retract", Vec::new()), form("db/retract", vec![base])],
+    }
+}
+
+/// The checks of the values that `body`, a transaction on `db`, replaces or retracts.
+pub(crate) fn of_prediction(db: &Db, body: &TxBody, ids: &Ids) -> Vec<wire::Value> {
+    let check = |same: &[Datom]| {
+        let Datom { e, a, .. } = *same.first()?;
+        let is_shared = ids.name(e).is_none() && e.counter() < SCRATCH_COUNTER && e.as_t().is_none();
+        let is_checked = is_shared && !db.schema().composites().contains(&a);
+        let attribute =
+            db.schema().attribute(a).filter(|it| is_checked && it.cardinality == Cardinality::One)?;
+        let base =
+            same.iter().find(|datom| !datom.added).map_or_else(nil, |old| value_to_wire(old.v.as_ref()));
+        let value = same.iter().find(|datom| datom.added).map(|new| {
+            // An entity that this transaction creates is named by its tempid.
+            let own = body.tempids.iter().find(|(_, e)| ids.name(*e).is_some() && new.v == Value::Ref(*e));
+            own.map_or_else(|| value_to_wire(new.v.as_ref()), |(name, _)| forms::string(name.to_string()))
+        });
+        Some(of_change(forms::entity(e), &attribute.ident, base, value))
+    };
+    body.datoms.chunk_by(|x, y| (x.e, x.a) == (y.e, y.a)).filter_map(check).flatten().collect()
+}
+
+/// The conflict that makes the form `check` fail on `db`, if there is one.
+pub(crate) fn conflict(db: &Db, check: &wire::Value) -> Option<Conflict> {
+    let [_, e, wire::Value { kind: Some(Kind::KeywordValue(attribute)) }, base, value @ ..] =
+        forms::items(check)
+    else {
+        return None;
+    };
+    let (e, a) = (forms::entity_of(e)?, db.schema().attribute_of(&Keyword::new(attribute.as_str()))?.id);
+    let theirs = db.values(e, a).ok()?.pop().map(|(value, _)| value_to_wire(value.as_ref()));
+    let (base, value) = (Some(base).filter(|base| **base != nil()), value.first());
+    // A check can have a reference as a number, and a tuple as a vector.
+    let text = |value: Option<&wire::Value>| Some(to_edn(value?).ok()?.to_string());
+    if text(theirs.as_ref()) == text(base) || (theirs.is_none() && value.is_none()) {
+        return None;
+    }
+    let mine = Edit { entity: e.0, attribute: attribute.clone(), base: base.cloned(), value: value.cloned() };
+    Some(Conflict { mine: Some(mine), theirs })
+}
+
+/// Gives the failed check of a retraction the same code as that of a replacement. `status` is the encoded rejection.
+pub(crate) fn translate(status: &mut Bytes, conflicts: &[Conflict]) {
+    let mut edits = conflicts.iter().filter_map(|conflict| conflict.mine.as_ref());
+    if let Some(Edit { entity, attribute, .. }) = edits.find(|edit| edit.value.is_none())
+        && decode_error(status.clone()).code() == Code::DatomsConflict
+    {
+        let message =
+            format!("the transaction retracts a value of :{attribute} that has changed on the server");
+        let error = Error::new(Code::CasFailed, message)
+            .with("entity", entity)
+            .with("attribute", format!(":{attribute}"));
+        *status = encode_error(&error);
+    }
+}
