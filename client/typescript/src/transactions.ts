@@ -30,10 +30,19 @@ export function report(message?: TransactionReport): Report {
   };
 }
 
+/** Random bytes for 256 ids, because each call of the generator is slow. */
+const random = new Uint8Array(4096);
+let randomUsed = random.length;
+
 /** Returns a version 7 UUID. */
 export function newTxId(): Uint8Array {
-  const id = crypto.getRandomValues(new Uint8Array(16));
-  for (let [at, millis] = [5, Date.now()]; at >= 0; at--, millis /= 256) id[at] = millis % 256;
-  [id[6], id[8]] = [(id[6] & 0x0f) | 0x70, (id[8] & 0x3f) | 0x80];
+  if (randomUsed === random.length) {
+    crypto.getRandomValues(random);
+    randomUsed = 0;
+  }
+  const id = random.slice(randomUsed, (randomUsed += 16));
+  for (let at = 5, millis = Date.now(); at >= 0; at--, millis /= 256) id[at] = millis % 256;
+  id[6] = (id[6] & 0x0f) | 0x70;
+  id[8] = (id[8] & 0x3f) | 0x80;
   return id;
 }

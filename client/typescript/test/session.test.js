@@ -1,7 +1,9 @@
 // The live session against a scripted server.
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
+import { uuid } from "../dist/decode.js";
 import { ResultShape } from "../dist/generated/annals/v1/common_pb.js";
+import { newTxId } from "../dist/transactions.js";
 import { INCARNATION, committed, reset, scripted, settled, splice, status } from "./scripted.js";
 
 beforeEach((t) => t.mock.timers.enable({ apis: ["setTimeout", "Date"] }));
@@ -215,4 +217,11 @@ test("subscriptions see the client's writes, and updates advance its basis", asy
     await settled();
     assert.equal(server.requests.at(-1).atLeastT, expected);
   }
+});
+
+test("transaction ids are distinct version 7 UUIDs with the current time", (t) => {
+  t.mock.timers.setTime(0x0123_4567_89ab);
+  const texts = Array.from({ length: 1000 }, newTxId).map((id) => uuid(id).text);
+  assert.equal(new Set(texts).size, 1000);
+  for (const text of texts) assert.match(text, /^01234567-89ab-7...-[89ab]/);
 });
