@@ -53,7 +53,9 @@ export function value({ kind }: pb.Value): Value {
 
 export function rows({ columns, rowCount }: pb.Chunk): Value[][] {
   const decoded = columns.map(column);
-  return Array.from({ length: rowCount }, (_, row) => decoded.map((cells) => cells[row]));
+  const all = [];
+  for (let row = 0; row < rowCount; row++) all.push(decoded.map((cells) => cells[row]));
+  return all;
 }
 
 function column({ kind }: pb.Column): Value[] {

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 import { BigInteger, Decimal, Edn, Tagged, Uri, kw } from "../dist/browser.js";
-import { keyOf } from "../dist/live/results/equality.js";
+import { equal, keyOf } from "../dist/live/results/equality.js";
 import { chunk, random, reset, scripted, settled, splice } from "./scripted.js";
 
 beforeEach((t) => t.mock.timers.enable({ apis: ["setTimeout", "Date"] }));
@@ -126,4 +126,6 @@ test("only equal values have the same key", () => {
   assert.deepEqual(values().map(keyOf), values().map(keyOf));
   assert.equal(new Set(values().map(keyOf)).size, values().length);
   assert.equal(keyOf({ a: 1, b: 2 }), keyOf({ b: 2, a: 1 }));
+  const nested = () => [...values(), 1n, { a: 1, b: 2 }, { b: 2, a: 1 }].flatMap((x) => [x, [0, x], { a: x }, { b: x }]);
+  for (const a of nested()) for (const b of nested()) assert.equal(equal(a, b), keyOf(a) === keyOf(b), keyOf([a, b]));
 });

@@ -19,6 +19,20 @@ export function keyOf(x: unknown): string {
   return unorderedKey(Object.entries(x));
 }
 
+/** Whether two values have the same `keyOf`. It stops at the first difference, and mostly builds no keys. */
+export function equal(a: unknown, b: unknown): boolean {
+  if (Object.is(a, b)) return true;
+  if (typeof a === typeof b && typeof a !== "object") return false;
+  if (Array.isArray(a) && Array.isArray(b)) return a.length === b.length && a.every((item, at) => equal(item, b[at]));
+  if (!isRecord(a) || !isRecord(b)) return keyOf(a) === keyOf(b);
+  const keys = Object.keys(a);
+  return keys.length === Object.keys(b).length && keys.every((key) => Object.hasOwn(b, key) && equal(a[key], b[key]));
+}
+
+function isRecord(x: unknown): x is Record<string, unknown> {
+  return typeof x === "object" && x !== null && Object.getPrototypeOf(x) === Object.prototype;
+}
+
 /** Like `keyOf`, for a collection whose order does not matter. */
 export function unorderedKey(items: Iterable<unknown>): string {
   return `{${Array.from(items, keyOf).sort()}}`;

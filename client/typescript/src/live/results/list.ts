@@ -2,6 +2,8 @@
 
 const CHUNK_MAX = 256;
 const CHUNK_MIN = CHUNK_MAX / 4;
+/** The arguments of a call must fit on the stack. */
+const ARGUMENTS_MAX = 4096;
 
 /** A list in chunks. An edit or a comparison of two versions costs one step per chunk, plus the chunks that differ. */
 export class List<T> {
@@ -42,15 +44,13 @@ export class List<T> {
     const head = chunks[first]?.slice(0, at - this.#start(first)) ?? [];
     let items = head.concat(inserted, chunks[last]?.slice(at + removed - this.#start(last)) ?? []);
     if (items.length < CHUNK_MIN) items = items.concat(chunks[++last] ?? []);
-    const count = Math.ceil(items.length / CHUNK_MAX);
-    const bound = (piece: number) => Math.floor((piece * items.length) / count);
-    const pieces = Array.from({ length: count }, (_, piece) => items.slice(bound(piece), bound(piece + 1)));
-    return new List(chunks.slice(0, first).concat(pieces, chunks.slice(last + 1)));
+    return new List(chunks.slice(0, first).concat(split(items), chunks.slice(last + 1)));
   }
 
   /** Returns the items of this list and of `other`, except most of those that they have in common. */
   unshared(other: List<T>): [own: readonly T[], others: readonly T[]] {
     const [own, others] = trim(this.#chunks, other.#chunks);
+    if (own.length === 1 && others.length === 1) return trim(own[0], others[0]);
     return trim(flatten(without(own, others)), flatten(without(others, own)));
   }
 
@@ -62,9 +62,8 @@ export class List<T> {
 
   equals(other: List<T>, same: (a: T, b: T) => boolean): boolean {
     if (this.size !== other.size) return false;
-    const [own, others] = trim(this.#chunks, other.#chunks).map((chunks) => new List(chunks));
-    for (let at = 0; at < own.size; at++) if (!same(own.at(at) as T, others.at(at) as T)) return false;
-    return true;
+    const [own, others] = trim(this.#chunks, other.#chunks).map(flatten);
+    return own.every((item, at) => Object.is(item, others[at]) || same(item, others[at]));
   }
 
   #chunkOf(index: number): number {
@@ -87,6 +86,14 @@ function bisect<T>(items: readonly T[], before: (item: T) => boolean): number {
   return low;
 }
 
+/** Divides items into the fewest chunks, of equal sizes. */
+function split<T>(items: readonly T[]): (readonly T[])[] {
+  const count = Math.ceil(items.length / CHUNK_MAX);
+  if (count === 1) return [items];
+  const bound = (piece: number) => Math.floor((piece * items.length) / count);
+  return Array.from({ length: count }, (_, piece) => items.slice(bound(piece), bound(piece + 1)));
+}
+
 /** Removes the common prefix and suffix. */
 function trim<T>(a: readonly T[], b: readonly T[]): [readonly T[], readonly T[]] {
   const shorter = Math.min(a.length, b.length);
@@ -101,9 +108,9 @@ function without<T>(items: readonly T[], excluded: readonly T[]): T[] {
   return items.filter((item) => !set.has(item));
 }
 
-/** Several times faster than `Array.flat`. */
+/** Many times faster than `Array.flat`. */
 function flatten<T>(chunks: readonly (readonly T[])[]): T[] {
-  const items = [];
-  for (const chunk of chunks) for (const item of chunk) items.push(item);
+  let items: T[] = [];
+  for (let at = 0; at < chunks.length; ) items = items.concat(...chunks.slice(at, (at += ARGUMENTS_MAX)));
   return items;
 }

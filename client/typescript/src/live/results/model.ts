@@ -28,6 +28,8 @@ export interface Model<Item, S> {
   edit(items: List<Item>, change: LiveChange): List<Item>;
   /** Returns a string that only equal items have in common. */
   key(item: Item): string;
+  /** Whether two items have the same key. */
+  equal(a: Item, b: Item): boolean;
   /** Returns the snapshot for a consumer whose previous snapshot had the items `previous`. */
   snapshot(version: Version<Item>, previous: List<Item>): S;
 }

@@ -7,6 +7,9 @@ import { difference } from "./equality.js";
 import { List } from "./list.js";
 import type { Model, Version } from "./model.js";
 
+/** Up to this many pairs of a removed and an added item, comparing each pair is faster than building keys. */
+const PAIRS_MAX = 16;
+
 /**
  * Turns changes into immutable versions. Nothing is queued for a consumer: it keeps the version that it saw last, and its
  * next snapshot is the difference from that.
@@ -28,7 +31,8 @@ export class Result<Item, S> implements Sink {
 
   apply(changes: LiveChange[], t: number, flags?: number): void {
     const before = this.version?.items ?? new List<Item>();
-    let [items, error] = [before, this.version?.error];
+    let items = before;
+    let error = this.version?.error;
     for (const change of changes) {
       if (change.error.length) [items, error] = [new List(), embeddedError(change.error, this.source)];
       else if (change.reset) [items, error] = [this.model.edit(new List(), change), undefined];
@@ -36,7 +40,9 @@ export class Result<Item, S> implements Sink {
     }
     const version = { t, items: this.#reuse(before, items), error, flags };
     if (this.version && this.#same(this.version, version)) return;
-    [this.version, this.current, this.#changed] = [version, this.model.snapshot(version, before), true];
+    this.current = this.model.snapshot(version, before);
+    this.version = version;
+    this.#changed = true;
   }
 
   end(error?: Error): void {
@@ -57,16 +63,18 @@ export class Result<Item, S> implements Sink {
 
   /** Replaces new items by the equal ones that were removed, so that items keep their identity in a move or a reset. */
   #reuse(before: List<Item>, after: List<Item>): List<Item> {
-    if (!before.size) return after;
+    if (!before.size || before === after) return after;
+    const [removed, added] = before.unshared(after);
+    const isFew = removed.length * added.length <= PAIRS_MAX;
+    if (isFew && !removed.some((old) => added.some((copy) => this.model.equal(old, copy)))) return after;
     const originals = new Map<Item, Item>();
-    difference(...before.unshared(after), this.model.key, (old, copy) => originals.set(copy, old));
+    difference(removed, added, this.model.key, (old, copy) => originals.set(copy, old));
     return originals.size ? after.mapUnshared(before, (item) => originals.get(item) ?? item) : after;
   }
 
   #same(a: Version<Item>, b: Version<Item>): boolean {
     if (a === b) return true;
-    const sameItem = (x: Item, y: Item) => Object.is(x, y) || this.model.key(x) === this.model.key(y);
-    return a.flags === b.flags && describe(a.error) === describe(b.error) && a.items.equals(b.items, sameItem);
+    return a.flags === b.flags && describe(a.error) === describe(b.error) && a.items.equals(b.items, this.model.equal);
   }
 }
 

@@ -3,7 +3,7 @@ import * as decode from "../../decode.js";
 import type { ResultHeader } from "../../generated/annals/v1/common_pb.js";
 import type { LiveChange } from "../../generated/annals/v1/live_pb.js";
 import { asWritten } from "../../rows.js";
-import { difference, keyOf } from "./equality.js";
+import { difference, equal, keyOf } from "./equality.js";
 import type { List } from "./list.js";
 import { lazy, type Model, type Snapshot, type Version } from "./model.js";
 
@@ -19,6 +19,7 @@ export interface RowsSnapshot<T> extends Snapshot {
 
 export class RowsModel<T> implements Model<T, RowsSnapshot<T>> {
   readonly key = keyOf;
+  readonly equal = equal;
   #header?: ResultHeader;
 
   edit(items: List<T>, change: LiveChange): List<T> {

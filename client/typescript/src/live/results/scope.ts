@@ -32,6 +32,10 @@ type Member = readonly Fact[];
 export class ScopeModel implements Model<Member, ScopeSnapshot> {
   readonly key = unorderedKey;
 
+  equal(a: Member, b: Member): boolean {
+    return a.length === b.length && idOf(a) === idOf(b) && unorderedKey(a) === unorderedKey(b);
+  }
+
   edit(members: List<Member>, change: LiveChange): List<Member> {
     const edited = new Map<EntityId, Member>(change.left.map((id) => [decode.integer(id), []]));
     const current = (id: EntityId) => edited.get(id) ?? find(members, id) ?? [];
