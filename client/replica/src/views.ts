@@ -73,9 +73,12 @@ export class LocalView extends LocalReader implements View {
       const next = onConflict?.(conflicts);
       return next && this.transact(next, options);
     };
-    const value = { data: encode.transaction(data), strong, checked, draft };
+    const encoded = encode.transaction(data);
+    const command = (txId: Uint8Array): Command => {
+      return { case: "transact", value: { txId, data: encoded, strong, checked, draft } };
+    };
     const source = { data: data instanceof Edn ? data.text : undefined };
-    return this.enqueue((txId) => ({ case: "transact", value: { txId, ...value } }), draft ? {} : { data, retry }, source);
+    return this.enqueue(command, draft ? {} : { data, retry }, source);
   }
 
   #subscribe<T>(subject: Subject): LocalSubscription<T> {

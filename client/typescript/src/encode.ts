@@ -3,17 +3,16 @@ import type { MessageInitShape as Init } from "@bufbuild/protobuf";
 import { entityForm } from "./forms.js";
 import type { EntityRefSchema, TimePointSchema, TransactionDataSchema } from "./generated/annals/v1/common_pb.js";
 import type { QueryInputSchema } from "./generated/annals/v1/query_pb.js";
-import type { ValueSchema } from "./generated/annals/v1/value_pb.js";
+import type { Value as Message, ValueList } from "./generated/annals/v1/value_pb.js";
 import { BigInteger, Decimal, Edn, Keyword, Sym, Tagged, Uri, Uuid, kw } from "./values.js";
 import type { Entity, TxData, Value } from "./values.js";
-
-type Message = Init<typeof ValueSchema>;
 
 /** Protobuf parsers stop at 100 nested messages, and a level takes two. */
 const NESTING_MAX = 40;
 
+/** Returns a complete message, which `create` does not copy again. */
 export function value(x: Value, depth = 0): Message {
-  return { kind: typeof x === "object" && x !== null ? object(x, depth + 1) : primitive(x) };
+  return { $typeName: "annals.v1.Value", kind: typeof x === "object" && x !== null ? object(x, depth + 1) : primitive(x) };
 }
 
 function primitive(x: Value): Message["kind"] {
@@ -32,8 +31,8 @@ function primitive(x: Value): Message["kind"] {
 
 function object(x: Value & object, depth: number): Message["kind"] {
   if (depth > NESTING_MAX) throw new RangeError(`a value is nested over ${NESTING_MAX} levels deep or contains itself`);
-  const items = (all: Iterable<Value>) => Array.from(all, (item) => value(item, depth));
   if (x instanceof Keyword) return { case: "keywordValue", value: x.text };
+  if (Array.isArray(x)) return { case: "vectorValue", value: list(x, depth) };
   if (x instanceof Date) return { case: "instantValue", value: BigInt(x.getTime()) };
   if (x instanceof Decimal) return { case: "bigdecValue", value: x.text };
   if (x instanceof BigInteger) return { case: "bigintValue", value: x.text };
@@ -42,16 +41,32 @@ function object(x: Value & object, depth: number): Message["kind"] {
   if (x instanceof Uri) return { case: "uriValue", value: x.text };
   if (x instanceof Edn) return { case: "ednValue", value: x.text };
   if (x instanceof Uint8Array) return { case: "bytesValue", value: x };
-  if (x instanceof Tagged) return { case: "taggedValue", value: { tag: x.tag, value: value(x.value, depth) } };
-  if (Array.isArray(x)) return { case: "vectorValue", value: { values: items(x) } };
-  if (x instanceof Set) return { case: "setValue", value: { values: items(x) } };
-  if (x instanceof Map) return { case: "mapValue", value: { keys: items(x.keys()), values: items(x.values()) } };
+  if (x instanceof Tagged) {
+    return { case: "taggedValue", value: { $typeName: "annals.v1.TaggedValue", tag: x.tag, value: value(x.value, depth) } };
+  }
+  if (x instanceof Set) return { case: "setValue", value: list(x, depth) };
+  if (x instanceof Map) return map(x.keys(), x.values(), depth);
   if (Object.getPrototypeOf(Object.getPrototypeOf(x) ?? Object.prototype) !== null) {
     throw new TypeError(`Annals has no type for instances of ${x.constructor.name}`);
   }
   const entries = Object.entries(x).filter(([, item]) => item !== undefined);
-  const values = items(entries.map(([key, item]) => (key === "db/id" ? entityForm(item) : item)));
-  return { case: "mapValue", value: { keys: items(entries.map(([key]) => kw(key))), values } };
+  const values = entries.map(([key, item]) => (key === "db/id" ? entityForm(item) : item));
+  return map(entries.map(([key]) => kw(key)), values, depth);
+}
+
+function list(values: Iterable<Value>, depth: number): ValueList {
+  return { $typeName: "annals.v1.ValueList", values: items(values, depth) };
+}
+
+function map(keys: Iterable<Value>, values: Iterable<Value>, depth: number): Message["kind"] {
+  const entries = { $typeName: "annals.v1.ValueMap", keys: items(keys, depth), values: items(values, depth) } as const;
+  return { case: "mapValue", value: entries };
+}
+
+function items(all: Iterable<Value>, depth: number): Message[] {
+  const messages = [];
+  for (const item of all) messages.push(value(item, depth));
+  return messages;
 }
 
 export function uuidBytes(uuid: Uuid): Uint8Array {
@@ -65,7 +80,7 @@ export function input(x: Value): Init<typeof QueryInputSchema> {
 export function transaction(data: TxData): Init<typeof TransactionDataSchema> {
   if (data instanceof Edn) return { data: { case: "edn", value: data.text } };
   if (!Array.isArray(data)) throw new TypeError("a transaction is an array of entity maps and operations, or an Edn");
-  return { data: { case: "forms", value: { values: data.map((form) => value(form)) } } };
+  return { data: { case: "forms", value: list(data, 0) } };
 }
 
 export function entityRef(entity: Entity): Init<typeof EntityRefSchema> {
