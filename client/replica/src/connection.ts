@@ -5,8 +5,8 @@ import { LiveResponseSchema } from "annalsdb/internal/annals/v1/live_pb.js";
 
 export interface ConnectionEvents {
   opened(): void;
-  /** The encoded responses of one update. */
-  update(responses: Uint8Array[]): void;
+  /** An encoded response. The engine decodes the parts of a large update while the rest is still arriving. */
+  received(response: Uint8Array): void;
   /** The connection has ended, with the encoded status of the server if it sent one. */
   failed(status: Uint8Array): void;
 }
@@ -66,9 +66,10 @@ export class Connection {
     };
     const link: Link<Response> = new Link(read, {
       opened: () => this.events.opened(),
-      update: (responses) => {
+      partial: ({ bytes }) => this.events.received(bytes),
+      update: ([{ bytes }]) => {
         [this.state, this.error, this.#slowMs] = ["connected", undefined, SLOW_FIRST_MS];
-        this.events.update(responses.map(({ bytes }) => bytes));
+        this.events.received(bytes);
       },
       failed: (error) => {
         this.#failed(explained(error));

@@ -21,8 +21,8 @@ export class Owner {
     private readonly settings: Settings,
     private readonly host: Host,
   ) {
-    const feed = (...commands: Command[]) => {
-      for (const command of commands) host.feed(command);
+    const feed = (command: Command) => {
+      host.feed(command);
       if (this.#wasConnected !== (this.connection.state === "connected")) this.#hold();
       host.publish();
     };
@@ -32,7 +32,7 @@ export class Owner {
         this.#hold();
         feed({ case: "connected", value: {} });
       },
-      update: (responses) => feed(...responses.map((value) => ({ case: "response", value }) as const)),
+      received: (value) => feed({ case: "response", value }),
       failed: (value) => feed({ case: "disconnected", value }),
     });
   }

@@ -1,8 +1,9 @@
 // Scopes, local reads and history, against a real server.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { WebSocket } from "ws";
 import { add, attribute, kw, memoryStore, openReplica, retractEntity } from "../dist/index.js";
-import { Network, TASKS, TITLES, caughtUp, database, loaded, open, titles, until, url } from "./fixtures.js";
+import { Network, TASKS, TITLES, caughtUp, database, loaded, open, titles, titlesOn, until, url } from "./fixtures.js";
 
 const OF_TEAM = "[:find ?e :in $ ?team :where [?e :task/team ?team]]";
 const task = (title, team = "red") => ({ "task/code": title, "task/title": title, "task/team": team });
@@ -155,4 +156,30 @@ test("a closed replica ends its subscriptions and refuses calls", async (t) => {
   for (const call of [() => replica.query(TITLES), () => replica.transact([]), () => replica.scope(TASKS)]) {
     assert.throws(call, { code: "CANCELLED" });
   }
+});
+
+test("the first part of a large update has no effect if its connection breaks or its scope is released", async (t) => {
+  const db = await database(Array.from({ length: 3000 }, (_, n) => ({ "task/title": `${n}`.padEnd(100) })));
+  let afterPart;
+  class Observed extends WebSocket {
+    emit(event, data, ...rest) {
+      if (event === "message" && this.readyState !== WebSocket.OPEN) return false;
+      const result = super.emit(event, data, ...rest);
+      if (event === "message" && data.byteLength > 20_000) afterPart(this);
+      return result;
+    }
+  }
+  const replica = await open(t, db, { WebSocket: Observed, lingerMs: 0 });
+  await caughtUp(replica, db);
+  const released = replica.scope(TASKS);
+  await new Promise((resolve) => (afterPart = () => resolve(released.release())));
+  await caughtUp(replica, db);
+  assert.deepEqual(titles(replica), []);
+
+  const { loaded } = replica.scope(TASKS);
+  await new Promise((resolve) => (afterPart = (socket) => resolve(socket.terminate())));
+  afterPart = () => {};
+  assert.deepEqual(titles(replica), []);
+  await loaded;
+  assert.deepEqual([titles(replica), replica.status.error], [await titlesOn(db), undefined]);
 });

@@ -13,9 +13,11 @@ export interface Parsed {
   advance?: unknown;
 }
 
-/** What a link reports to its stream. An exception in `opened` or `update` fails the link. */
+/** What a link reports to its stream. An exception in any but `failed` fails the link. */
 export interface LinkEvents<R extends Parsed> {
   opened(): void;
+  /** If set, gets each response before the last of an update as it arrives, and `update` gets only the last. */
+  partial?(response: R): void;
   update(responses: R[], advance: NonNullable<R["advance"]>): void;
   failed(error: unknown): void;
 }
@@ -55,6 +57,7 @@ export class Link<R extends Parsed = LiveResponse> implements Connection {
       this.#heard();
       const response = this.parse(bytes);
       if (response.error.length) throw embeddedError(response.error);
+      if (!response.advance && this.events.partial) return this.events.partial(response);
       this.#responses.push(response);
       if (!response.advance) return;
       this.workingSince ??= this.heardAt;
