@@ -76,7 +76,7 @@ class FilePart implements OpenStore {
     try {
       await writeDurably(this.path, "a", frame);
     } catch (error) {
-      // The caller is told that nothing was stored, so the frame must not be found later.
+      // The error means that nothing was stored, so the frame must not be found later.
       this.#needsRepair = true;
       await this.#repair().catch(() => {});
       throw error;
