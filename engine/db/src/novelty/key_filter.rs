@@ -82,6 +82,11 @@ impl KeyHash {
     #[inline]
     pub(crate) fn of_entity(a: u32, e: u64) -> KeyHash {
         let fold = |word: u64| {
+            // WebAssembly has no instruction for a 128-bit product.
+            if cfg!(target_family = "wasm") {
+                let product = word.wrapping_mul(STEP);
+                return (product >> 32) ^ product;
+            }
             let product = u128::from(word) * u128::from(STEP);
             (product >> 64) as u64 ^ product as u64
         };

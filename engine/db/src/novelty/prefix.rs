@@ -5,11 +5,10 @@ use crate::datoms::value::{ValueRef, ValueType};
 /// An order-preserving prefix: `x < y` in index order implies `order_prefix(x) <= order_prefix(y)`, and identical
 /// values have the same prefix. Four bits of type rank, then the leading 60 bits of the value.
 pub(crate) fn order_prefix(v: &ValueRef<'_>) -> u64 {
-    const SIGN: u64 = 1 << 63;
     let bits = match v {
         ValueRef::Boolean(x) => u64::from(*x) << 63,
-        ValueRef::Long(x) | ValueRef::Instant(x) => *x as u64 ^ SIGN,
-        ValueRef::Ref(e) => e.0 ^ SIGN,
+        ValueRef::Long(x) | ValueRef::Instant(x) => integer(*x),
+        ValueRef::Ref(e) => integer(e.0 as i64),
         ValueRef::Float(x) => order_bits(f64::from(*x)),
         ValueRef::Double(x) => order_bits(*x),
         ValueRef::Uuid(x) => (x.bits() >> 64) as u64,
@@ -19,6 +18,12 @@ pub(crate) fn order_prefix(v: &ValueRef<'_>) -> u64 {
         ValueRef::BigInt(_) | ValueRef::BigDec(_) | ValueRef::Tuple(_) => 0,
     };
     (u64::from(v.value_type().rank()) << 60) | (bits >> 4)
+}
+
+/// Leading bits that are exact for integers of up to 58 bits, so that small neighbors differ. Larger ones lose six bits.
+fn integer(x: i64) -> u64 {
+    let exact = x.clamp(-(1 << 58), 1 << 58);
+    ((exact + ((x - exact) >> 6) + (1 << 59)) as u64) << 4
 }
 
 /// Bits of a double that compare as IEEE total order does.
@@ -92,5 +97,12 @@ mod tests {
             assert!(order_prefix(&pair[0]) <= order_prefix(&pair[1]), "{pair:?}");
         }
         assert_eq!(order_prefix(&ValueRef::Long(7)), order_prefix(&ValueRef::Ref(EntityId(7))));
+    }
+
+    #[test]
+    fn small_integers_have_distinct_prefixes() {
+        const EDGE: i64 = 1 << 58;
+        let ascending = [i64::MIN, -EDGE - 64, -EDGE, -1, 0, 1, EDGE - 1, EDGE, EDGE + 64, i64::MAX];
+        assert!(ascending.map(|x| order_prefix(&ValueRef::Long(x))).is_sorted_by(|x, y| x < y));
     }
 }

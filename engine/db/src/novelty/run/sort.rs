@@ -3,6 +3,8 @@
 use std::cmp::Ordering;
 use std::sync::{Arc, OnceLock};
 
+use rustc_hash::FxHashMap;
+
 use super::{BLOCK, BlockRetractions, SortedRun, UNFENCED, fence, whole_order};
 use crate::datoms::gallop::gallop;
 use crate::datoms::order::Index;
@@ -35,16 +37,14 @@ impl SortedRun {
     pub(crate) fn sorted(events: &Events, index: Index, positions: Vec<u32>) -> SortedRun {
         let (mut keyed, mut keys) = (Vec::with_capacity(positions.len()), KeyFilter::new(positions.len()));
         let (mut t_min, mut t_max, mut retracted) = (u32::MAX, 0, 0);
-        for at in positions {
+        for at in by_attribute(events, index, positions) {
             let event = &events[at as usize];
             keyed.push((fence(index, event), at));
             keys.insert(KeyHash::of_event(index, event));
             (t_min, t_max) = (t_min.min(event.t), t_max.max(event.t));
             retracted += u32::from(!event.added());
         }
-        keyed.sort_unstable_by(|x, y| {
-            x.0.cmp(&y.0).then_with(|| whole_order(index, &events[x.1 as usize], &events[y.1 as usize]))
-        });
+        sort_keyed(events, index, &mut keyed);
         let is_repeat = |&row: &usize| {
             let (x, y) = (keyed[row - 1], keyed[row]);
             x.0 == y.0 && events[x.1 as usize].same_fact(&events[y.1 as usize])
@@ -76,6 +76,31 @@ impl SortedRun {
         };
         let net = net.map(|net| extent.run(events, net, None));
         extent.run(events, all, net)
+    }
+}
+
+/// Groups many `positions` by ascending attribute, unless `index` is EAVT. Transactions list their datoms by entity,
+/// so this often sorts them completely.
+fn by_attribute(events: &Events, index: Index, positions: Vec<u32>) -> Vec<u32> {
+    if index == Index::Eavt || positions.len() <= UNFENCED {
+        return positions;
+    }
+    let mut groups: FxHashMap<u32, Vec<u32>> = FxHashMap::default();
+    positions.into_iter().for_each(|at| groups.entry(events[at as usize].a()).or_default().push(at));
+    let mut attributes: Vec<u32> = groups.keys().copied().collect();
+    attributes.sort_unstable();
+    attributes.iter().map(|a| &groups[a][..]).collect::<Vec<_>>().concat()
+}
+
+/// Sorts positions with their fences. Only events with equal fences are read from the arena.
+fn sort_keyed(events: &Events, index: Index, keyed: &mut [((u64, u64), u32)]) {
+    if keyed.is_sorted_by_key(|(fence, _)| fence.0) {
+        keyed.chunk_by_mut(|x, y| x.0.0 == y.0.0).for_each(<[_]>::sort_unstable);
+    } else {
+        keyed.sort_unstable();
+    }
+    for ties in keyed.chunk_by_mut(|x, y| x.0 == y.0).filter(|ties| ties.len() > 1) {
+        ties.sort_unstable_by(|x, y| whole_order(index, &events[x.1 as usize], &events[y.1 as usize]));
     }
 }
 
