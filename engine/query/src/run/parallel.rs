@@ -79,6 +79,10 @@ pub(crate) fn run<S: Sink>(
     pipeline: &Pipeline,
     new_sink: &(dyn Fn() -> S + Sync),
 ) -> Result<Option<Vec<S>>, Error> {
+    // WebAssembly has no threads, so its module can omit this code.
+    if cfg!(target_family = "wasm") {
+        return Ok(None);
+    }
     // The times of overlapping steps would not add up, so measured runs use one thread.
     let may_share = |resources: &&Resources| resources.threads_per_query > 1 && run.budget.meter.is_none();
     let Some(resources) = run.context.resources.as_deref().filter(may_share) else { return Ok(None) };

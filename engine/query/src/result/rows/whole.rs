@@ -12,11 +12,14 @@ use crate::run::context::Execution;
 use crate::run::parallel::{self, Sink};
 use crate::run::pipeline::RunningPipeline;
 
+/// WebAssembly has no disk, so its module can omit the code that spills.
+const CAN_SPILL: bool = !cfg!(target_family = "wasm");
+
 impl<'a> Rows<'a> {
     /// Materializes and sorts all requested rows.
     pub(super) fn whole(&mut self) -> Result<ResultState, Error> {
         let refusal = match self.in_memory() {
-            Err(error) if error.code() == Code::MemoryBudgetExceeded => error,
+            Err(error) if CAN_SPILL && error.code() == Code::MemoryBudgetExceeded => error,
             sorted => return Ok(ResultState::Sorted(sorted?, 0)),
         };
         let resources = self.context.resources.clone();
@@ -49,7 +52,7 @@ impl<'a> Rows<'a> {
 
     /// The state after the current sorted rows are exhausted: the next spilled batch, or the end.
     pub(super) fn after_sorted(&mut self) -> Result<ResultState, Error> {
-        let Some(runs) = &mut self.on_disk else { return Ok(ResultState::Done) };
+        let Some(runs) = self.on_disk.as_mut().filter(|_| CAN_SPILL) else { return Ok(ResultState::Done) };
         let next = self.budget.measure(self.plan.steps, || runs.next(&self.budget))?;
         let Some(frame) = next else { return Ok(ResultState::Done) };
         self.builder().refuse_given(&frame.marks, self.skip, self.left)?;
