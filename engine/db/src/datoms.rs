@@ -2,6 +2,7 @@
 
 pub(crate) mod codec;
 pub mod column;
+pub(crate) mod compact_sort;
 pub mod datom;
 pub(crate) mod decimal;
 pub mod form;

@@ -46,6 +46,7 @@ pub use annals_edn::{Code, Error, Keyword, Kind, Symbol};
 pub use column::{Column, TextColumn};
 pub use database::{Actor, Db, Dense, Filter, Scan, VisibleAttribute};
 pub use datom::{Datom, DatomRef};
+pub use datoms::compact_sort::{CompactSort, IndirectSort};
 pub use datoms::decimal::{Decimal, DecimalColumn, nearest_double};
 pub use datoms::identity::{Incarnation, Options, Point, View};
 pub use datoms::packed_column::PackedColumn;

@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use rustc_hash::FxHasher;
 
+use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::datom::DatomRef;
 use crate::datoms::id::AttrId;
 use crate::datoms::value::ValueRef;
@@ -101,7 +102,7 @@ impl ReadSet {
         let mut attributes: Vec<Option<AttrId>> = self.entities().map(|(a, _)| a).collect();
         attributes.extend(self.values.iter().map(|(a, _)| Some(*a)));
         attributes.extend(self.regions.iter().map(|region| region.attribute));
-        attributes.sort_unstable();
+        attributes.compact().sort_unstable();
         attributes.dedup();
         ReadSet { regions: attributes.into_iter().map(Region::of).collect(), ..ReadSet::default() }
     }

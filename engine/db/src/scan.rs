@@ -28,6 +28,7 @@ use smallvec::{SmallVec, smallvec};
 
 use crate::Result;
 use crate::attribute_columns::{LayerWindow, RowOrder, Window};
+use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::id::AttrId;
 use crate::datoms::order::Index;
 use crate::datoms::range::{Columns, Key, PackedBatch, Range};
@@ -273,7 +274,7 @@ fn avet_parts(sources: &Sources, range: &Range) -> SmallVec<[RangePart; 1]> {
     let kept = schema.attributes().filter(|attribute| attribute.kept_in_avet() && inside(attribute.id));
     let mut attrs: Vec<AttrId> =
         kept.map(|attribute| attribute.id).filter(|&a| TableColumn::ClientId.attr() != a).collect();
-    attrs.sort_unstable();
+    attrs.compact().sort_unstable();
     attrs.into_iter().map(|a| avet_part(sources, a, clip(range, a))).collect()
 }
 

@@ -13,6 +13,7 @@ use annals_edn::{Code, Error, Keyword};
 use rustc_hash::FxHashMap;
 
 use crate::Result;
+use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::id::{AttrId, EntityId, Partition};
 use crate::datoms::value::{Value, ValueType};
 use crate::transaction::TxBody;
@@ -125,7 +126,7 @@ impl Schema {
                 }
             }
         }
-        changed.sort_unstable();
+        changed.compact().sort_unstable();
         changed.dedup();
         for e in changed {
             next.rebuild(self, e, body)?;
@@ -160,7 +161,7 @@ impl Schema {
         let Some(attribute) = draft.finish(id, ident) else { return Ok(()) };
         if matches!(attribute.tuple, Some(TupleKind::Composite(_))) && !self.composites.contains(&id) {
             self.composites.push(id);
-            self.composites.sort_unstable();
+            self.composites.compact().sort_unstable();
         }
         Arc::make_mut(&mut self.attributes).insert(id, Arc::new(attribute));
         Ok(())

@@ -21,7 +21,7 @@ mod watches;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use annals_db::{Datom, Db, T};
+use annals_db::{CompactSort, Datom, Db, T};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::answer::Answer;
@@ -316,7 +316,7 @@ impl<D: Definition> Registry<D> {
             stream.awaited.insert(view_id);
         }
         // Views that were created together tend to have the same query.
-        stream.work.sort_unstable_by_key(|view| view.0);
+        stream.work.compact().sort_unstable_by_key(|view| view.0);
         stream.update = Some(Update { db: self.db.clone(), answers });
     }
 

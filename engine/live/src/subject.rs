@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use annals_db::{AttrId, Batch, Columns, Db, EntityId, Range, ValueRef};
+use annals_db::{AttrId, Batch, Columns, CompactSort, Db, EntityId, Range, ValueRef};
 use annals_edn::{Code, Edn, Error};
 use annals_query::ast::FindElem;
 use annals_query::functions::{Aggregate, Function};
@@ -185,7 +185,7 @@ impl Subject {
             Subject::Scope { db, pattern, .. } => {
                 let roots = found.batches.iter().flat_map(|batch| ids(&batch.columns[0]));
                 let mut entities = roots.collect::<Option<Vec<u64>>>().ok_or_else(not_an_entity)?;
-                entities.sort_unstable();
+                entities.compact().sort_unstable();
                 entities.dedup();
                 if let Some(pattern) = pattern {
                     entities = context.pull(db, pattern)?.reach(&entities)?;

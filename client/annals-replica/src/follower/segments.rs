@@ -6,9 +6,9 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use annals_db::Result;
 use annals_db::segment::port::missing;
 use annals_db::segment::{Hash, Segment, SegmentPort};
+use annals_db::{CompactSort, Result};
 use annals_edn::{Code, Error};
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -75,7 +75,7 @@ impl SegmentCache {
         if !hashes.is_empty() {
             hashes.extend(hinted.iter().rev().take(MAX_HINTS));
         }
-        hashes.sort_unstable();
+        hashes.compact().sort_unstable();
         hashes.dedup();
         hashes
     }
@@ -95,7 +95,7 @@ impl SegmentCache {
         let (now, segments) = (self.epoch(), &mut self.state().segments);
         let mut by_age: Vec<(u32, Hash)> =
             segments.iter().map(|(hash, (_, used))| (now.wrapping_sub(*used), *hash)).collect();
-        by_age.sort_unstable();
+        by_age.compact().sort_unstable();
         while bytes > self.limit_bytes
             && let Some((1.., hash)) = by_age.pop()
         {

@@ -4,6 +4,8 @@ use std::cmp::Ordering;
 
 use smallvec::SmallVec;
 
+use crate::datoms::compact_sort::CompactSort;
+
 /// The inclusive range of transactions that a view covers, and whether retractions are applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Window {
@@ -48,7 +50,7 @@ impl Window {
     /// Reduces the events of one fact to the visible ones, in index order: newest first, and within one t the
     /// retraction first. Outside history views, at most one assertion remains.
     pub(crate) fn net(&self, marks: &mut FactHistory) {
-        marks.sort_unstable_by(in_index);
+        marks.compact().sort_unstable_by(in_index);
         marks.dedup();
         hide_unkept(marks);
         marks.retain(|mark| self.shows(mark.t));
@@ -72,7 +74,7 @@ fn hide_unkept(marks: &mut FactHistory) {
     if !marks.iter().any(|mark| mark.unkept) {
         return;
     }
-    marks.sort_unstable_by(|x, y| y.t.cmp(&x.t).then(y.added.cmp(&x.added)));
+    marks.compact().sort_unstable_by(|x, y| y.t.cmp(&x.t).then(y.added.cmp(&x.added)));
     let mut hiding = false;
     marks.retain(|mark| {
         if !mark.added {
@@ -81,5 +83,5 @@ fn hide_unkept(marks: &mut FactHistory) {
         }
         !std::mem::take(&mut hiding)
     });
-    marks.sort_unstable_by(in_index);
+    marks.compact().sort_unstable_by(in_index);
 }

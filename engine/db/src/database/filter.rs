@@ -12,6 +12,7 @@ use super::restriction::{is_public, may_be_public};
 use super::{Db, View};
 use crate::Result;
 use crate::datoms::column::Column;
+use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::datom::Datom;
 use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::order::Index;
@@ -157,7 +158,7 @@ impl Db {
                 datoms.push(datom);
             }
         }
-        datoms.sort_by(|x, y| Index::Eavt.cmp(&x.as_ref(), &y.as_ref()));
+        datoms.compact().sort_by(|x, y| Index::Eavt.cmp(&x.as_ref(), &y.as_ref()));
         Ok(Some(Batch::of_datoms(&datoms)))
     }
 

@@ -8,6 +8,7 @@ use rustc_hash::FxHashMap;
 
 use super::{Db, View};
 use crate::Result;
+use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::datom::Datom;
 use crate::datoms::id::{EntityId, Partition, T};
 use crate::datoms::order::Index;
@@ -134,7 +135,7 @@ impl Db {
         }
         changes.remove(&T(0));
         let mut changes: Vec<(T, Vec<Datom>)> = changes.into_iter().collect();
-        changes.sort_unstable_by_key(|(t, _)| *t);
+        changes.compact().sort_unstable_by_key(|(t, _)| *t);
         let mut schema = Schema::bootstrap();
         for (t, datoms) in changes {
             let body = TxBody {

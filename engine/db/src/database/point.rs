@@ -8,6 +8,7 @@ use super::restriction::{Restriction, may_be_public};
 use super::{Db, View, VisibleAttribute};
 use crate::Result;
 use crate::attribute_columns::{FactEvent, FactHistory, LayerWindow, Window};
+use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::order::Index;
 use crate::datoms::range::{Batch, Columns, Key, Range};
@@ -52,7 +53,7 @@ impl Db {
             }
             return Ok(values);
         }
-        found.sort_by(|(x, _), (y, _)| x.cmp_index(y));
+        found.compact().sort_by(|(x, _), (y, _)| x.cmp_index(y));
         for fact in found.chunk_by(|(x, _), (y, _)| x.cmp_index(y) == Ordering::Equal) {
             let t = net(&window, fact.iter().map(|(_, mark)| *mark));
             values.extend(t.map(|t| (fact[0].0.clone(), t)));
@@ -235,7 +236,7 @@ impl Db {
     pub fn referrers(&self, target: EntityId) -> Result<Vec<(AttrId, EntityId, T)>> {
         let refs = self.schema().attributes().filter(|attribute| attribute.is_ref());
         let mut attrs: SmallVec<[AttrId; 16]> = refs.map(|attribute| attribute.id).collect();
-        attrs.sort_unstable();
+        attrs.compact().sort_unstable();
         let mut found = Vec::new();
         for a in attrs {
             if self.avet_is_whole(a) && !self.hides() {
@@ -278,7 +279,7 @@ impl Db {
                 found.extend(marks.iter().map(|mark| (row.e(), *mark)));
             })?;
         }
-        found.sort_by_key(|(e, _)| *e);
+        found.compact().sort_by_key(|(e, _)| *e);
         let facts = found.chunk_by(|(x, _), (y, _)| x == y);
         let held = |fact: &[(EntityId, FactEvent)]| {
             net(&window, fact.iter().map(|(_, mark)| *mark)).map(|t| (fact[0].0, t))

@@ -16,6 +16,7 @@ use super::{Db, View};
 use crate::Result;
 use crate::attribute_columns::{EndedFacts, FactEvent, FactHistory, LayerWindow, Window};
 use crate::datoms::column::Column;
+use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::gallop::gallop;
 use crate::datoms::id::{AttrId, EntityId};
 use crate::datoms::order::Index;
@@ -332,7 +333,7 @@ fn probe_key(
         None => x.v().cmp_index(&y.v()),
         Some(_) => x.e().cmp(&y.e()),
     };
-    events.sort_by(|(x, _), (y, _)| order(x, y));
+    events.compact().sort_by(|(x, _), (y, _)| order(x, y));
     for fact in events.chunk_by(|(x, _), (y, _)| order(x, y) == Ordering::Equal) {
         if let Some(t) = net(window, fact.iter().map(|(_, mark)| *mark)) {
             found(fact[0].0.e().0, fact[0].0.v(), t);
@@ -380,7 +381,7 @@ impl PackedProbe {
     /// Restores key order after a lookup with duplicate keys.
     fn sort(&mut self) {
         let mut order: Vec<u32> = (0..self.input.len() as u32).collect();
-        order.sort_by_key(|&row| self.input[row as usize]);
+        order.compact().sort_by_key(|&row| self.input[row as usize]);
         self.input.sort_unstable();
         for column in [&mut self.e, &mut self.t] {
             if !column.is_empty() {

@@ -6,6 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 
 use super::TAILS;
+use crate::datoms::compact_sort::CompactSort;
 use crate::{Incarnation, Lineage, Result, T};
 
 /// A position in the history of a database.
@@ -63,7 +64,7 @@ impl Piece {
     #[must_use]
     pub fn after(mut pieces: Vec<Piece>, t: T) -> Vec<Piece> {
         let mut reached = t.0;
-        pieces.sort_unstable();
+        pieces.compact().sort_unstable();
         pieces.retain(|piece| {
             let leads_on = (piece.first - 1..piece.last).contains(&reached);
             reached = if leads_on { piece.last } else { reached };

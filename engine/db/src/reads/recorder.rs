@@ -3,6 +3,7 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::{Entities, ReadSet, Region, value_hash};
+use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::id::AttrId;
 use crate::datoms::value::ValueRef;
 
@@ -104,9 +105,9 @@ impl Reads {
             entities.sort_unstable();
             entities.dedup();
         }
-        self.values.sort_unstable();
+        self.values.compact().sort_unstable();
         self.values.dedup();
-        self.regions.sort_by_key(|region| (region.attribute, *region.entities.start()));
+        self.regions.compact().sort_by_key(|region| (region.attribute, *region.entities.start()));
         self.regions.dedup();
         let entities: usize = self.entities.iter().map(|(_, entities)| entities.len()).sum();
         self.held = entities + self.values.len() + self.regions.len();

@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::ops::Bound;
 
 use super::fill;
+use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::datom::{Datom, DatomRef};
 use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::order::Index;
@@ -30,7 +31,7 @@ impl ByValue {
     }
 
     pub(crate) fn sort(&mut self) {
-        self.rows.sort_unstable_by(|x, y| Index::Avet.cmp(&x.as_ref(), &y.as_ref()));
+        self.rows.compact().sort_unstable_by(|x, y| Index::Avet.cmp(&x.as_ref(), &y.as_ref()));
     }
 
     pub(crate) fn fill(&mut self, columns: Columns, batch: &mut PackedBatch) {

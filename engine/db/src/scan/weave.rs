@@ -18,6 +18,7 @@ use super::level_endings::LevelEndings;
 use super::patch::{ScannedAttribute, copy_rows};
 use crate::Result;
 use crate::attribute_columns::{RowOrder, RowPlace, Window};
+use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::id::AttrId;
 use crate::datoms::range::{BATCH_ROWS, Columns, PackedBatch};
 
@@ -117,7 +118,7 @@ impl Weave {
             return chosen;
         }
         let mut order: SmallVec<[usize; 8]> = (0..self.strands.len()).collect();
-        order.sort_by(|x, y| self.order.cmp(self.strands[*x].head(), self.strands[*y].head()));
+        order.compact().sort_by(|x, y| self.order.cmp(self.strands[*x].head(), self.strands[*y].head()));
         let mut left = room;
         while left > 0 {
             let (least, next) = (order[0], order[1]);

@@ -12,6 +12,7 @@ use rustc_hash::FxHashMap;
 
 pub use super::built_in::*;
 use super::{Attribute, Cardinality, Checks, IdentNames, Schema, TupleKind};
+use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::datom::Datom;
 use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::order::Index;
@@ -43,7 +44,7 @@ fn build_datoms() -> Vec<Datom> {
     for part in [PART_DB, PART_TX, PART_USER] {
         fact(PART_DB, attr::INSTALL_PARTITION, Value::Ref(part));
     }
-    datoms.sort_by(|x, y| Index::Eavt.cmp(&x.as_ref(), &y.as_ref()));
+    datoms.compact().sort_by(|x, y| Index::Eavt.cmp(&x.as_ref(), &y.as_ref()));
     datoms
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use annals_edn::{Keyword, Symbol};
 
 use super::built_in::attr;
+use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::id::{AttrId, EntityId};
 use crate::datoms::value::Value;
 
@@ -49,8 +50,8 @@ impl Checks {
 
     /// Builds the checks from their stored lists.
     pub(crate) fn of(mut predicates: Vec<(AttrId, Symbol)>, mut always: Vec<(Keyword, EntityId)>) -> Checks {
-        predicates.sort_unstable();
-        always.sort_unstable();
+        predicates.compact().sort_unstable();
+        always.compact().sort_unstable();
         Checks { predicates: Arc::new(predicates), always: Arc::new(always) }
     }
 }

@@ -13,6 +13,7 @@ use super::tree::Tree;
 use super::{Hash, Segment, symbols};
 use crate::Result;
 use crate::datoms::codec::damaged;
+use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::id::{AttrId, T};
 use crate::datoms::identity::Incarnation;
 use crate::datoms::order::Index;
@@ -174,7 +175,7 @@ impl Base {
                 found.extend(level.entries.iter().map(|entry| entry.hash));
             }
         }
-        found.sort_unstable();
+        found.compact().sort_unstable();
         found.dedup();
         Ok(found)
     }

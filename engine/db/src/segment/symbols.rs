@@ -14,6 +14,7 @@ use super::leaf_writer::{LeafRow, OwnedRow, encode_leaf, span};
 use super::sep::Sep;
 use super::{Entry, Stats, Tree};
 use crate::Result;
+use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::id::{AttrId, EntityId};
 use crate::datoms::order::Index;
 use crate::datoms::range::{Key, Range};
@@ -27,7 +28,7 @@ pub(crate) fn holders(schema: &Schema, stats: &Stats) -> Vec<AttrId> {
         may_hold(schema, stats, attribute) && (is_own || stats.attribute(attribute.id).is_some())
     };
     let mut holders: Vec<AttrId> = schema.attributes().filter(holds).map(|attribute| attribute.id).collect();
-    holders.sort_unstable();
+    holders.compact().sort_unstable();
     holders
 }
 
@@ -93,7 +94,7 @@ fn sort(tree: &mut Tree, mut stretches: Vec<Rows<usize>>) -> Result<()> {
     if stretches.is_empty() {
         return Ok(());
     }
-    stretches.sort_unstable_by_key(|stretch| stretch.start);
+    stretches.compact().sort_unstable_by_key(|stretch| stretch.start);
     let mut apart: Vec<Rows<usize>> = Vec::new();
     for stretch in stretches {
         match apart.last_mut().filter(|last| stretch.start < last.end) {
@@ -120,7 +121,7 @@ fn sort_stretch(
         history = leaf.is_history();
         rows.extend((0..leaf.len()).map(|row| OwnedRow::of(&leaf, row)));
     }
-    rows.sort_by(|x, y| index.cmp(&x.datom(), &y.datom()));
+    rows.compact().sort_by(|x, y| index.cmp(&x.datom(), &y.datom()));
     let mut from = 0;
     for at in stretch.clone() {
         let mut entry = tree.entries()[at].clone();

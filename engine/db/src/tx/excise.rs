@@ -6,6 +6,7 @@ use rustc_hash::FxHashSet;
 
 use crate::Result;
 use crate::database::{Db, Point};
+use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::datom::Datom;
 use crate::datoms::id::{AttrId, EntityId, Partition, T};
 use crate::datoms::order::Index;
@@ -261,7 +262,7 @@ impl ExcisionRequest<'_> {
         }
         found.remove(&target);
         let mut parts: Vec<EntityId> = found.into_iter().collect();
-        parts.sort_unstable();
+        parts.compact().sort_unstable();
         Ok(parts)
     }
 

@@ -11,6 +11,7 @@ use rustc_hash::FxHashMap;
 
 use crate::Result;
 use crate::database::Db;
+use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::id::{AttrId, EntityId, Partition, T};
 use crate::datoms::value::Value;
 use crate::schema::Attribute;
@@ -230,7 +231,7 @@ fn named(temps: &Temps, ids: &[Option<EntityId>], own: EntityId) -> Vec<(Arc<str
     let names = temps.names().into_iter();
     let mut tempids: Vec<_> = names.filter_map(|(name, temp)| Some((name, ids[temp.0 as usize]?))).collect();
     tempids.extend(temps.own_names().iter().map(|name| (name.clone(), own)));
-    tempids.sort_unstable_by(|x, y| x.0.cmp(&y.0));
+    tempids.compact().sort_unstable_by(|x, y| x.0.cmp(&y.0));
     tempids.dedup_by(|x, y| x.0 == y.0);
     tempids
 }

@@ -9,6 +9,7 @@ use annals_edn::{Code, Error};
 
 use crate::Result;
 use crate::database::Db;
+use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::datom::Datom;
 use crate::datoms::id::{AttrId, EntityId, Partition, T};
 use crate::datoms::value::Value;
@@ -31,7 +32,7 @@ pub(super) fn settle(
     mut facts: Vec<ResolvedFact>,
     paths: Paths,
 ) -> Result<(Vec<Datom>, FactPlaces)> {
-    facts.sort_by_key(|fact| (fact.e, fact.a));
+    facts.compact().sort_by_key(|fact| (fact.e, fact.a));
     let mut settler = Settler {
         db,
         readable,
@@ -103,7 +104,7 @@ impl Settler<'_> {
         if let [fact] = facts {
             return self.single(&attribute, fact);
         }
-        facts.sort_by(|x, y| x.added.cmp(&y.added).then_with(|| x.v.cmp_index(&y.v)));
+        facts.compact().sort_by(|x, y| x.added.cmp(&y.added).then_with(|| x.v.cmp_index(&y.v)));
         let at = facts.partition_point(|fact| !fact.added);
         let (retracted, added) = facts.split_at_mut(at);
         let conflict = contradiction(retracted, added)
@@ -241,5 +242,7 @@ fn second_value<'f>(
 
 /// Sorts datoms the way a transaction body holds them.
 pub(super) fn sort(datoms: &mut [Datom]) {
-    datoms.sort_by(|x, y| (x.e, x.a, x.added).cmp(&(y.e, y.a, y.added)).then_with(|| x.v.cmp_index(&y.v)));
+    datoms
+        .compact()
+        .sort_by(|x, y| (x.e, x.a, x.added).cmp(&(y.e, y.a, y.added)).then_with(|| x.v.cmp_index(&y.v)));
 }

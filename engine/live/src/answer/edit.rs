@@ -5,6 +5,8 @@
 
 use std::ops::Range;
 
+use annals_db::CompactSort;
+
 use crate::rows::{Group, Row};
 
 /// Calls `replace` with ranges of old rows and the ranges of new rows that replace them, in ascending order. One of
@@ -42,7 +44,7 @@ struct Positions<'a>(Vec<(Row<'a>, usize)>);
 impl<'a> Positions<'a> {
     fn of(group: &Group<'a>, rows: Range<usize>) -> Positions<'a> {
         let mut positions: Vec<_> = rows.map(|at| (group.row(at), at)).collect();
-        positions.sort_unstable();
+        positions.compact().sort_unstable();
         Positions(positions)
     }
 

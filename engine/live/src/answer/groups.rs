@@ -3,6 +3,8 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
+use annals_db::CompactSort;
+
 use super::{Answer, Part, Shape};
 use crate::rows::Group;
 
@@ -29,7 +31,7 @@ pub(super) fn each_change<'a>(old: &'a Answer, new: &'a Answer, mut visit: impl 
     }
     let distinct = |side: fn(&Gap<'a>) -> &'a [Part]| {
         let mut all: Vec<Group<'a>> = gaps.iter().flat_map(|gap| groups(side(gap))).collect();
-        all.sort_by_key(|group| group.key);
+        all.compact().sort_by_key(|group| group.key);
         all.dedup_by_key(|group| group.key);
         all.into_iter()
     };

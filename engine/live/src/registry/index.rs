@@ -10,7 +10,7 @@ use std::hash::BuildHasher;
 use std::ops::RangeInclusive;
 
 use annals_db::reads::{ReadSet, Region, value_hash};
-use annals_db::{AttrId, DatomRef, Value, ValueRef};
+use annals_db::{AttrId, CompactSort, DatomRef, Value, ValueRef};
 use rustc_hash::{FxBuildHasher, FxHashMap};
 
 /// Read sets by slot number.
@@ -130,9 +130,9 @@ impl Footprint {
             footprint.add(Some(*a), Axis::EntitiesOfValue, *value, &(0..=u64::MAX));
         }
         reads.regions().iter().for_each(|region| footprint.add_region(region));
-        footprint.grids.sort_unstable();
+        footprint.grids.compact().sort_unstable();
         footprint.grids.dedup();
-        footprint.blocks.sort_unstable();
+        footprint.blocks.compact().sort_unstable();
         footprint.blocks.dedup();
         footprint
     }

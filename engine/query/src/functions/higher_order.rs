@@ -1,6 +1,7 @@
 //! Higher-order functions. They return vectors where Clojure returns lazy sequences, so the whole result is counted at
 //! once.
 
+use annals_db::CompactSort;
 use annals_edn::Error;
 
 use super::callee::Callee;
@@ -172,7 +173,7 @@ pub(super) fn reduce(args: &[Datum], nested: &dyn Nested) -> CallResult {
 
 pub(super) fn group_by(args: &[Datum], nested: &dyn Nested) -> CallResult {
     let mut keyed: Vec<_> = judged("group-by", args, nested)?.collect::<Result<_, _>>()?;
-    keyed.sort_by(|x, y| x.0.cmp_index(&y.0));
+    keyed.compact().sort_by(|x, y| x.0.cmp_index(&y.0));
     Ok(Datum::map(runs(&keyed, |(key, _), elements| (key.clone(), elements))))
 }
 
@@ -199,7 +200,7 @@ fn descends(name: &str, comparator: &Datum) -> Result<bool, Error> {
 }
 
 fn sorted(mut keyed: Vec<(Datum, Datum)>, descends: bool) -> Datum {
-    keyed.sort_by(|(x, _), (y, _)| if descends { compare(y, x) } else { compare(x, y) });
+    keyed.compact().sort_by(|(x, _), (y, _)| if descends { compare(y, x) } else { compare(x, y) });
     Datum::vector(keyed.into_iter().map(|(_, element)| element).collect())
 }
 

@@ -6,7 +6,7 @@
 mod numbers;
 mod texts;
 
-use annals_db::{Column, Decimal, PackedColumn, Value, ValueRef};
+use annals_db::{Column, CompactSort, Decimal, PackedColumn, Value, ValueRef};
 use annals_edn::instant::civil_from_days;
 
 use super::methods::DAY_MS;
@@ -119,7 +119,7 @@ fn members(items: &[Datum], column: &Column) -> Option<Vec<bool>> {
     let values = items.iter().filter_map(Datum::value).map(Value::as_ref);
     let integers = || {
         let mut integers: Vec<i64> = values.clone().filter_map(|value| value.as_integer()).collect();
-        integers.sort_unstable();
+        integers.compact().sort_unstable();
         integers
     };
     Some(match column {

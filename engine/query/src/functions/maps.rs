@@ -1,6 +1,6 @@
 //! Scalar functions on maps and sets.
 
-use annals_db::Value;
+use annals_db::{CompactSort, Value};
 use annals_edn::Error;
 
 use super::collections::items;
@@ -118,7 +118,7 @@ pub(super) fn zipmap(args: &[Datum]) -> CallResult {
 
 pub(super) fn frequencies(args: &[Datum]) -> CallResult {
     let mut all = items("frequencies", &args[0])?;
-    all.sort_by(Datum::cmp_index);
+    all.compact().sort_by(Datum::cmp_index);
     let runs = all.chunk_by(|x, y| x.cmp_index(y).is_eq());
     Ok(Datum::map(runs.map(|run| (run[0].clone(), Datum::long(run.len() as i64))).collect()))
 }

@@ -16,6 +16,7 @@ use std::borrow::Cow;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
+use annals_db::CompactSort;
 use annals_edn::{Code, Error};
 use rustc_hash::FxHashMap;
 
@@ -414,7 +415,7 @@ impl Frontier {
             order.select_nth_unstable_by(self.width, before);
             order.truncate(self.width);
         }
-        order.sort_unstable_by(before);
+        order.compact().sort_unstable_by(before);
         let best = order.into_iter().map(|(_, at)| self.reached[at]).collect();
         self.reached.clear();
         self.places.clear();

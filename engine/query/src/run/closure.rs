@@ -4,6 +4,7 @@ mod graph;
 
 use std::sync::Arc;
 
+use annals_db::CompactSort;
 use annals_edn::{Code, Error};
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -123,7 +124,7 @@ impl ClosureJoin {
         let at = |nodes: &[u32], row: u32| if nodes.len() == 1 { nodes[0] } else { nodes[row as usize] };
         // The rows are grouped by their first end, so that only one set of reachable nodes is held at a time.
         let (mut by_start, mut rows) = (Vec::from_iter(0..frame.rows as u32), Vec::new());
-        by_start.sort_by_key(|row| at(&from, *row));
+        by_start.compact().sort_by_key(|row| at(&from, *row));
         for group in by_start.chunk_by(|x, y| at(&from, *x) == at(&from, *y)) {
             let reached: FxHashSet<u32> =
                 graph.reach(run, closure, at(&from, group[0]))?.into_iter().collect();

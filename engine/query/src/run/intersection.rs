@@ -11,7 +11,7 @@ use std::borrow::Cow;
 use std::ops::{Bound, Range as Rows};
 use std::sync::Arc;
 
-use annals_db::{Column, EntityId, Value};
+use annals_db::{Column, CompactSort, EntityId, Value};
 use annals_edn::{Code, Error};
 use smallvec::SmallVec;
 
@@ -175,7 +175,7 @@ impl IntersectJoin {
         let sides = self.sides.iter_mut().zip(keys.ids.iter().map(|ids| ids[row]));
         let mut sides: SmallVec<[(&mut Adjacency, u64); 3]> =
             sides.filter(|(_, key)| *key != FAILED).collect();
-        sides.sort_by_key(|(lists, key)| lists.estimated_len(*key));
+        sides.compact().sort_by_key(|(lists, key)| lists.estimated_len(*key));
         let Some(((lists, key), rest)) = sides.split_first_mut() else {
             common.push(FAILED);
             return Ok(0);

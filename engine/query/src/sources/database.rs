@@ -15,8 +15,8 @@ use std::sync::Arc;
 use annals_db::bootstrap::attr;
 use annals_db::range::{Batch, Key};
 use annals_db::{
-    AttrId, Attribute, Column, Columns, Db, Direction, EntityId, Index, PackedColumn, PackedProbe, Probe,
-    Range, T, Value, ValueType,
+    AttrId, Attribute, Column, Columns, CompactSort, Db, Direction, EntityId, Index, PackedColumn,
+    PackedProbe, Probe, Range, T, Value, ValueType,
 };
 use annals_edn::Error;
 use smallvec::{SmallVec, smallvec};
@@ -292,7 +292,7 @@ impl Database<'_> {
         };
         let attributes = self.0.schema().attributes().filter(|attribute| attribute.id != attr::TX_ID);
         let mut attributes: Vec<&Arc<Attribute>> = attributes.collect();
-        attributes.sort_by_key(|attribute| attribute.id);
+        attributes.compact().sort_by_key(|attribute| attribute.id);
         let mut parts = ScanRanges::new();
         for attribute in attributes {
             let Some(value) = unless_unidentified(self.value(request, attribute, datum))? else { continue };

@@ -12,7 +12,7 @@ use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use annals_db::{Column, Value, ValueRef, ValueType};
+use annals_db::{Column, CompactSort, Value, ValueRef, ValueType};
 
 pub use edn::{show, value_to_edn};
 pub(crate) use size::Sharing;
@@ -68,7 +68,7 @@ impl Datum {
     /// A set of `items`.
     #[must_use]
     pub fn set(mut items: Vec<Datum>) -> Datum {
-        items.sort_by(Datum::cmp_index);
+        items.compact().sort_by(Datum::cmp_index);
         items.dedup();
         Datum::Set(items.into())
     }
@@ -76,7 +76,7 @@ impl Datum {
     /// Creates a map. If keys are equal, the first entry is kept.
     #[must_use]
     pub fn map(mut entries: Vec<(Datum, Datum)>) -> Datum {
-        entries.sort_by(|x, y| x.0.cmp_index(&y.0));
+        entries.compact().sort_by(|x, y| x.0.cmp_index(&y.0));
         entries.dedup_by(|later, first| later.0 == first.0);
         Datum::Map(entries.into())
     }

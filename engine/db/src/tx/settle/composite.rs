@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 use super::NewEntities;
 use crate::Result;
 use crate::database::Db;
+use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::datom::Datom;
 use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::value::Value;
@@ -45,7 +46,7 @@ impl TouchedComposites {
         if self.touched.is_empty() {
             return Ok(());
         }
-        self.touched.sort_unstable();
+        self.touched.compact().sort_unstable();
         self.touched.dedup();
         let t = T(db.basis().0 + 1);
         let mut changes = Vec::new();

@@ -7,6 +7,7 @@
 
 use std::ops::Range;
 
+use annals_db::CompactSort;
 use smallvec::SmallVec;
 
 use crate::plan::logical::extremum::is_plain;
@@ -72,7 +73,7 @@ pub(crate) fn groups(nodes: &[Node], asked: &VarSet, fixed: &VarSet) -> Vec<Semi
             }
         }
     }
-    groups.sort_by_key(|group| std::cmp::Reverse(group.members.len()));
+    groups.compact().sort_by_key(|group| std::cmp::Reverse(group.members.len()));
     groups.truncate(MOST_GROUPS);
     groups
 }
@@ -93,6 +94,6 @@ fn connected(vars: &[VarSet], first: usize, key: VarId) -> SmallVec<[usize; 4]> 
         reached.join(&vars[next].without(&without));
         members.push(next);
     }
-    members.sort_unstable();
+    members.compact().sort_unstable();
     members
 }

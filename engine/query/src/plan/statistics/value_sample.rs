@@ -4,7 +4,7 @@
 use std::cmp::Ordering;
 use std::ops::Bound;
 
-use annals_db::{AttrId, Db, Value};
+use annals_db::{AttrId, CompactSort, Db, Value};
 
 /// The default selectivity of a range if there are no statistics.
 const UNKNOWN_PART: f64 = 0.3;
@@ -28,7 +28,7 @@ impl ValueSample {
     /// Builds the estimates from a `sample` of `datoms` datoms. A sample of novelty is evenly spaced. For one of trees,
     /// their statistics give the number of `distinct` values.
     pub(crate) fn new(mut sample: Vec<Value>, datoms: f64, distinct: Option<u64>) -> ValueSample {
-        sample.sort_unstable_by(Value::cmp_index);
+        sample.compact().sort_unstable_by(Value::cmp_index);
         let (mut met, mut once, mut twice, mut pairs) = (0.0, 0.0, 0.0, 0.0);
         for same in sample.chunk_by(|x, y| x.cmp_index(y).is_eq()) {
             met += 1.0;

@@ -1,7 +1,7 @@
 //! Proves that rows are distinct, so that deduplication can be skipped. The retained variables must functionally
 //! determine every variable that produced rows, based on the cardinality and uniqueness of attributes.
 
-use annals_db::{Cardinality, Unique};
+use annals_db::{Cardinality, CompactSort, Unique};
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
@@ -114,7 +114,7 @@ impl Distinctness {
     /// Records that `left` functionally determines `right`.
     fn rule(&mut self, left: impl IntoIterator<Item = VarId>, right: impl IntoIterator<Item = VarId>) {
         let mut left: VariableList = left.into_iter().filter(|var| !self.fixed.has(*var)).collect();
-        left.sort_unstable();
+        left.compact().sort_unstable();
         left.dedup();
         if left.is_empty() {
             return self.given.extend(right);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use annals_db::{Attribute, Batch, Column, Columns, EntityId, Range, ValueRef};
+use annals_db::{Attribute, Batch, Column, Columns, CompactSort, EntityId, Range, ValueRef};
 use annals_edn::{Code, Edn, Error};
 use rustc_hash::FxHashMap;
 
@@ -355,7 +355,7 @@ impl PullRun<'_, '_> {
                 }
             }
         }
-        found.sort_by_key(|(attribute, _, _)| attribute.id);
+        found.compact().sort_by_key(|(attribute, _, _)| attribute.id);
         Ok(found)
     }
 }

@@ -6,7 +6,7 @@
 
 use std::ops::Bound;
 
-use annals_db::Index;
+use annals_db::{CompactSort, Index};
 use annals_edn::{Code, Error};
 
 use crate::batches::frame::{self, DataFrame, FrameColumn};
@@ -201,7 +201,7 @@ impl Graph {
         let sources = self.nodes.intern(found.bound(from)?, found.rows);
         let targets = self.nodes.intern(found.bound(to)?, found.rows);
         let mut pairs: Vec<(u32, u32)> = sources.into_iter().zip(targets).collect();
-        pairs.sort_unstable();
+        pairs.compact().sort_unstable();
         pairs.dedup();
         Ok(pairs.into_iter().unzip())
     }

@@ -1,5 +1,6 @@
 //! Derives the order of the result, which depends only on the query.
 
+use annals_db::CompactSort;
 use rustc_hash::FxHashSet;
 
 use crate::syntax::ast::{Clause, FindElem, OrderKey, Query, Term, VarId};
@@ -30,7 +31,7 @@ pub(crate) fn order(query: &Query, databases: &[bool]) -> Vec<OrderKey> {
         (false, _) => 2,
     };
     let mut keys: Vec<usize> = (0..basis.len()).collect();
-    keys.sort_by_key(|&column| class(&basis[column]));
+    keys.compact().sort_by_key(|&column| class(&basis[column]));
     keys.into_iter().map(|column| OrderKey { column, descending: false }).collect()
 }
 

@@ -3,7 +3,7 @@
 //! A pattern position that holds entity ids uses the id that such an input resolves to. Functions, the result and other
 //! positions use the original value. If the two can differ, the input variable is split in two.
 
-use annals_db::{Schema, ValueType};
+use annals_db::{CompactSort, Schema, ValueType};
 use annals_edn::Node;
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -18,7 +18,7 @@ pub(crate) fn split(query: &mut Query, databases: &[bool], inputs: &[InputShape]
             bound.extend(binding.vars());
         }
     }
-    bound.sort_unstable();
+    bound.compact().sort_unstable();
     bound.dedup();
     if bound.is_empty() {
         return Vec::new();

@@ -1,5 +1,6 @@
 //! The clauses of `:where` and of rules.
 
+use annals_db::CompactSort;
 use annals_edn::{Code, Edn, Error, Node, Span, Symbol};
 use rustc_hash::FxHashSet;
 
@@ -316,7 +317,7 @@ fn or(form: &Edn, rest: &[Edn], names: &mut Names) -> Result<Clause, Error> {
 fn different_vars(form: &Edn, first: &FxHashSet<VarId>, vars: &FxHashSet<VarId>, names: &Names) -> Error {
     let mut odd: Vec<&str> =
         first.symmetric_difference(vars).map(|var| names.vars[var.0 as usize].name.as_str()).collect();
-    odd.sort_unstable();
+    odd.compact().sort_unstable();
     invalid(form, format!("the branches of the or clause use different variables: {}", odd.join(" ")))
         .hint("list the join variables with or-join")
 }

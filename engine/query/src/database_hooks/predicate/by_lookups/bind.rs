@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use annals_db::{Attribute, Cardinality, Db, Index, Value};
+use annals_db::{Attribute, Cardinality, CompactSort, Db, Index, Value};
 use annals_edn::Error;
 use smallvec::{SmallVec, smallvec};
 
@@ -111,7 +111,7 @@ impl Binder<'_> {
     /// The test for having one of `values`. For a unique attribute, its few holders are looked up now.
     fn has(&self, a: &Arc<Attribute>, mut values: SmallVec<[Value; 1]>) -> Result<Test, Unbound> {
         if a.unique.is_none() && !values.is_empty() {
-            values.sort_by(Value::cmp_index);
+            values.compact().sort_by(Value::cmp_index);
             return Ok(Test::Has(HasValue { a: a.id, many: a.cardinality == Cardinality::Many, values }));
         }
         let mut holders = SmallVec::new();
@@ -172,7 +172,7 @@ fn references(entities: &[u64]) -> SmallVec<[Value; 1]> {
 }
 
 fn among(mut entities: SmallVec<[u64; 2]>) -> Test {
-    entities.sort_unstable();
+    entities.compact().sort_unstable();
     entities.dedup();
     if entities.is_empty() { Test::Const(false) } else { Test::Among(entities) }
 }

@@ -5,7 +5,7 @@
 //! The original clauses remain. An added comparison rejects only rows that they would reject whatever value a failed
 //! call had returned.
 
-use annals_db::ValueType;
+use annals_db::{CompactSort, ValueType};
 use annals_edn::{Node as Form, Symbol};
 
 use super::{Rewriter, added_call, indexed_value, pair, patterns, test, type_of, value_type};
@@ -73,7 +73,7 @@ impl Rewriter<'_> {
             let limit = self.limit(bound.side, &bound.limit);
             nodes.push(bound.predicate(bound.strict, limit));
         }
-        fixed.sort_by_key(|bound| (bound.var, bound.side == Side::Upper));
+        fixed.compact().sort_by_key(|bound| (bound.var, bound.side == Side::Upper));
         for same_side in fixed.chunk_by(|x, y| (x.var, x.side) == (y.var, y.side)) {
             nodes.extend(self.tightest(same_side));
         }
