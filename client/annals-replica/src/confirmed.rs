@@ -3,23 +3,28 @@
 //! Each scope has the set of its entities, and an entity is dropped with the last scope that has it. All scopes advance
 //! together, so they agree on the facts of an entity that they share. The same records update this state whether they
 //! come from the connection or from the store.
+//!
+//! The steps of a load are `#[inline(never)]`. A JavaScript engine optimizes a WebAssembly function as a whole, and only
+//! for its next call, so one large function with all loops would be compiled at great cost and to no effect.
 
+mod edits;
 mod facts;
 mod schema;
 
 use std::collections::BTreeMap;
 
-use annals_db::{Column, Datom, Db, Keyword, Value, ValueRef};
+use annals_db::{Column, Datom, Db, ValueRef};
 use annals_edn::{Code, Error};
-use annals_wire::db::{column_from_wire, column_in_format};
+use annals_wire::db::column_in_format;
 use annals_wire::{Message, v1 as wire};
 use bytes::Bytes;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::Result;
 use crate::v1::{FORMAT, ROW_FORMAT, Record, ScopeChange};
+use edits::Edits;
+use facts::Facts;
 pub(crate) use facts::SCRATCH_COUNTER;
-use facts::{Edit, Edits, Facts};
 
 /// The confirmed data.
 #[derive(Default)]
@@ -71,7 +76,7 @@ impl Confirmed {
         if record.is_snapshot {
             *self = Confirmed::default();
         }
-        let mut edits = Edits::default();
+        let mut edits = Edits::for_record(record);
         for key in &record.dropped {
             let members = self.scopes.remove(key).unwrap_or_default().members;
             members.into_iter().for_each(|e| release(&mut self.holders, &mut edits, e));
@@ -88,11 +93,16 @@ impl Confirmed {
         }
         self.advance.clone_from(&record.advance);
         let schema_on_read = record.advance.as_ref().is_some_and(|advance| advance.schema_on_read);
-        let changed = self.facts.apply(edits, |e| self.holders.contains_key(&e), schema_on_read)?;
+        let changed = self.facts.apply(edits, &|e| self.holders.contains_key(&e), schema_on_read)?;
         if self.holders.capacity() > 4 * self.holders.len() {
             self.holders.shrink_to_fit();
         }
         Ok(changed.filter(|_| !record.is_snapshot))
+    }
+
+    /// Computes digests along with the facts from now on, which is faster than reading the facts again later.
+    pub(crate) fn track_digests(&self) {
+        self.facts.digests();
     }
 
     /// The digest of one scope, as the server computes it. O(entities).
@@ -141,6 +151,7 @@ impl Confirmed {
 }
 
 impl Scope {
+    #[inline(never)]
     fn apply(
         &mut self,
         change: &wire::LiveChange,
@@ -149,13 +160,17 @@ impl Scope {
     ) -> Result<()> {
         (self.token, self.error) = (change.resume_token.clone(), change.error.clone());
         change.left.iter().filter(|e| self.members.remove(e)).for_each(|e| release(holders, edits, *e));
-        read(change.retracted.as_ref(), false, &mut edits.facts)?;
+        edits.read(change.retracted.as_ref(), false)?;
         let first = edits.facts.len();
-        read(change.asserted.as_ref(), true, &mut edits.facts)?;
-        for e in edits.facts[first..].chunk_by(|x, y| x.e == y.e).map(|facts| facts[0].e) {
+        edits.read(change.asserted.as_ref(), true)?;
+        let entities: Vec<u64> =
+            edits.facts[first..].chunk_by(|x, y| x.e == y.e).map(|facts| facts[0].e).collect();
+        self.members.reserve(entities.len().saturating_sub(self.members.len()));
+        holders.reserve(entities.len().saturating_sub(holders.len()));
+        for e in entities {
             if self.members.insert(e) {
                 *holders.entry(e).or_default() += 1;
-                edits.replaced.insert(e);
+                edits.replaced.push(e);
             }
         }
         Ok(())
@@ -168,28 +183,8 @@ fn release(holders: &mut FxHashMap<u64, u32>, edits: &mut Edits, e: u64) {
     *count -= 1;
     if *count == 0 {
         holders.remove(&e);
-        edits.replaced.insert(e);
+        edits.replaced.push(e);
     }
-}
-
-/// Appends the rows of a chunk with the columns e, a and v.
-fn read(chunk: Option<&wire::Chunk>, added: bool, out: &mut Vec<Edit>) -> Result<()> {
-    let Some(chunk) = chunk.filter(|chunk| chunk.row_count > 0) else { return Ok(()) };
-    let rows = chunk.row_count as usize;
-    let columns: Vec<Column> =
-        chunk.columns.iter().map(|column| column_from_wire(column, rows)).collect::<Result<_>>()?;
-    let Ok([Column::Ref(entities), Column::Keyword(attributes), values]) = <[Column; 3]>::try_from(columns)
-    else {
-        return Err(corrupt());
-    };
-    let mut idents: FxHashMap<&str, Keyword> = FxHashMap::default();
-    out.reserve(rows);
-    for (row, e) in entities.into_iter().enumerate() {
-        let ident = idents.entry(attributes.get(row)).or_insert_with_key(|name| Keyword::new(*name)).clone();
-        let value: Value = values.get(row).to_value();
-        out.push(Edit { e, ident, value, added });
-    }
-    Ok(())
 }
 
 fn corrupt() -> Error {

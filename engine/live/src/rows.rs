@@ -126,7 +126,10 @@ impl<'a> Group<'a> {
 }
 
 fn hash(key: u64, bytes: &[u8]) -> u128 {
-    let hash = blake3::Hasher::new().update(&key.to_le_bytes()).update(bytes).finalize();
+    truncated(blake3::Hasher::new().update(&key.to_le_bytes()).update(bytes).finalize())
+}
+
+fn truncated(hash: blake3::Hash) -> u128 {
     u128::from_le_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))
 }
 
@@ -134,10 +137,13 @@ fn hash(key: u64, bytes: &[u8]) -> u128 {
 /// attributes with their values, in index order.
 pub fn entity_digest<'a>(e: EntityId, facts: impl Iterator<Item = (&'a str, ValueRef<'a>)>) -> u128 {
     let mut bytes = Vec::with_capacity(256);
-    for cell in facts.flat_map(|(ident, value)| [ValueRef::Ref(e), ValueRef::Keyword(ident), value]) {
-        cell::put_value(&mut bytes, cell);
+    bytes.extend_from_slice(&e.0.to_le_bytes());
+    for (ident, value) in facts {
+        cell::put_value(&mut bytes, ValueRef::Ref(e));
+        cell::put_value(&mut bytes, ValueRef::Keyword(ident));
+        cell::put_value(&mut bytes, value);
     }
-    hash(e.0, &bytes)
+    truncated(blake3::hash(&bytes))
 }
 
 impl<'a> Row<'a> {

@@ -4,15 +4,18 @@
 //! history. Schema elements are also kept as they were received, because the database does not take all of their facts.
 //! Transactions and excisions are kept only that way: in the database they would mean something else.
 
+use std::cell::OnceCell;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use annals_db::{
-    AttrId, Batch, Columns, Datom, Db, EntityId, Index, Keyword, Partition, Range, Schema, T, Value,
+    AttrId, Batch, Columns, CompactSort, Datom, Db, EntityId, Index, Keyword, Partition, Range, Schema, T,
+    Value,
 };
 use annals_live::entity_digest;
 use rustc_hash::{FxHashMap, FxHashSet};
 
+use super::edits::{Edit, Edits};
 use super::schema::{self, Named};
 use crate::Result;
 
@@ -29,30 +32,38 @@ pub(super) struct Facts {
     db: Db,
     /// The entities that are kept as they were received.
     aside: BTreeMap<u64, Named>,
-    /// The term of each entity in a digest.
-    digests: FxHashMap<u64, u128>,
+    /// The entities in the database.
+    entities: FxHashSet<u64>,
+    /// The term of each entity in a digest. They are computed on first use, so that starting from a store is faster.
+    digests: OnceCell<FxHashMap<u64, u128>>,
     datoms: usize,
 }
 
-/// What one record says about facts. Scopes that share an entity repeat its edits.
-#[derive(Default)]
-pub(super) struct Edits {
-    pub(super) facts: Vec<Edit>,
-    /// The entities whose earlier facts no longer count, because they have entered a scope or left the last.
-    pub(super) replaced: FxHashSet<u64>,
-}
-
-pub(super) struct Edit {
-    pub(super) e: u64,
-    pub(super) ident: Keyword,
-    pub(super) value: Value,
-    pub(super) added: bool,
+/// The application of the edits of one record to the entities in the database.
+struct Update<'u> {
+    /// The schema after the record.
+    schema: &'u Schema,
+    /// The attribute of each ident in a retraction, which is that of the old schema.
+    retracted: Vec<Option<AttrId>>,
+    /// The attribute of each ident in an assertion.
+    asserted: Vec<Option<AttrId>>,
+    /// Ascending.
+    replaced: &'u [u64],
+    /// The new facts of the current entity.
+    new: Own,
+    changed: Vec<Datom>,
 }
 
 impl Default for Facts {
     fn default() -> Facts {
         let db = schema::build(&BTreeMap::new(), false).expect("an empty schema is valid");
-        Facts { db, aside: BTreeMap::new(), digests: FxHashMap::default(), datoms: 0 }
+        Facts {
+            db,
+            aside: BTreeMap::new(),
+            entities: FxHashSet::default(),
+            digests: OnceCell::new(),
+            datoms: 0,
+        }
     }
 }
 
@@ -66,7 +77,27 @@ impl Facts {
     }
 
     pub(super) fn digest(&self, e: u64) -> u128 {
-        self.digests.get(&e).copied().unwrap_or(0)
+        self.digests().get(&e).copied().unwrap_or(0)
+    }
+
+    /// The first call takes O(datoms).
+    pub(super) fn digests(&self) -> &FxHashMap<u64, u128> {
+        self.digests.get_or_init(|| {
+            let (schema, mut digests) = (self.db.schema(), FxHashMap::default());
+            let (mut e, mut facts) = (0, Own::new());
+            let add = |datom: Datom| {
+                if datom.e.0 != e {
+                    note(&mut digests, e, schema, &facts);
+                    facts.clear();
+                    e = datom.e.0;
+                }
+                facts.extend(is_data(datom.e).then_some((datom.a, datom.v)));
+            };
+            scan(&self.db, &Range::all(Index::Eavt), add).expect("a database in memory can be read");
+            note(&mut digests, e, schema, &facts);
+            self.aside.iter().for_each(|(e, named)| note(&mut digests, *e, schema, &resolved(schema, named)));
+            digests
+        })
     }
 
     pub(super) fn ident(&self, a: AttrId) -> &str {
@@ -76,64 +107,86 @@ impl Facts {
     /// The facts of one entity.
     pub(super) fn of(&self, e: u64) -> Result<Own> {
         if let Some(named) = self.aside.get(&e) {
-            return Ok(resolved(self.db.schema(), named.iter().map(|(ident, value)| (ident, value))));
+            return Ok(resolved(self.db.schema(), named));
         }
         let mut facts = Vec::new();
-        if self.digests.contains_key(&e) {
+        if self.entities.contains(&e) {
             scan(&self.db, &Range::entity(EntityId(e)), |datom| facts.push((datom.a, datom.v)))?;
         }
         Ok(facts)
     }
 
     /// Applies `edits`, and returns the datoms that have changed, unless the database was rebuilt.
+    #[inline(never)]
     pub(super) fn apply(
         &mut self,
-        edits: Edits,
-        is_held: impl Fn(u64) -> bool,
+        mut edits: Edits,
+        is_held: &dyn Fn(u64) -> bool,
         schema_on_read: bool,
     ) -> Result<Option<Vec<Datom>>> {
-        let Edits { mut facts, replaced } = edits;
-        facts.sort_by_key(|edit| edit.e);
-        let mut entities: Vec<(u64, &[Edit])> =
-            facts.chunk_by(|x, y| x.e == y.e).map(|edits| (edits[0].e, edits)).collect();
-        entities.extend(replaced.iter().filter(|e| !is_held(**e)).map(|e| (*e, &[][..])));
-        entities.sort_by_key(|(e, _)| *e);
-        entities.dedup_by_key(|(e, _)| *e);
-        let (aside, ordinary): (Vec<_>, Vec<_>) =
-            entities.into_iter().partition(|(e, edits)| self.is_aside(*e, edits));
+        edits.sort();
+        let Edits { facts, idents, replaced } = &edits;
+        let mut entities = edits.by_entity(is_held);
+        let aside: Vec<_> = entities.extract_if(.., |(e, edits)| self.is_aside(*e, edits, idents)).collect();
         let mut is_new_schema = schema_on_read == self.db.options().schema_on_write;
         for (e, edits) in &aside {
-            let has_changed =
-                self.edit_aside(*e, if is_held(*e) { edits } else { &[] }, replaced.contains(e));
+            let has_changed = self.edit_aside(*e, edits, idents, replaced.binary_search(e).is_ok());
             is_new_schema |= has_changed && EntityId(*e).partition() == Partition::DB;
         }
         let fresh = is_new_schema.then(|| schema::build(&self.aside, schema_on_read)).transpose()?;
         let schema = fresh.as_ref().unwrap_or(&self.db).schema().clone();
-        let mut changed = Vec::with_capacity(facts.len());
-        for (e, edits) in ordinary {
-            let old = self.of(e)?;
-            let kept = if replaced.contains(&e) { &[] } else { &old[..] };
-            let new = if is_held(e) { edited(kept, edits, self.db.schema(), &schema) } else { Vec::new() };
-            self.datoms = self.datoms + new.len() - old.len();
-            self.note(e, &schema, &new);
-            difference(EntityId(e), old, new, &mut changed);
+        let mut update = Update {
+            schema: &schema,
+            retracted: edits.attributes(self.db.schema()),
+            asserted: edits.attributes(&schema),
+            replaced,
+            new: Own::new(),
+            changed: Vec::with_capacity(facts.len()),
+        };
+        self.entities.reserve(entities.len().saturating_sub(self.entities.len()));
+        if let Some(digests) = self.digests.get_mut() {
+            digests.reserve(entities.len().saturating_sub(digests.len()));
         }
-        let changed = self.commit(changed, fresh)?;
+        entities.into_iter().try_for_each(|(e, edits)| self.edit(e, edits, &mut update))?;
         for (e, _) in aside {
-            let named = self.aside.get(&e).into_iter().flatten().map(|(ident, value)| (ident, value));
-            self.note(e, &schema, &resolved(&schema, named));
+            if let Some(digests) = self.digests.get_mut() {
+                note(digests, e, &schema, &resolved(&schema, self.aside.get(&e).unwrap_or(&Named::new())));
+            }
         }
-        Ok(changed)
+        let changed = update.changed;
+        // The database can reuse their memory.
+        drop(edits);
+        self.commit(changed, fresh)
     }
 
-    fn is_aside(&self, e: u64, edits: &[Edit]) -> bool {
-        matches!(EntityId(e).partition(), Partition::DB | Partition::TX)
+    /// Adds the changes of one entity to `update`.
+    #[inline(never)]
+    fn edit(&mut self, e: u64, edits: &[Edit], update: &mut Update<'_>) -> Result<()> {
+        let old = self.of(e)?;
+        let is_kept = !old.is_empty() && update.replaced.binary_search(&e).is_err();
+        update.edit(if is_kept { &old } else { &[] }, edits);
+        self.datoms = self.datoms + update.new.len() - old.len();
+        match update.new.is_empty() {
+            true => self.entities.remove(&e),
+            false => self.entities.insert(e),
+        };
+        if let Some(digests) = self.digests.get_mut() {
+            note(digests, e, update.schema, &update.new);
+        }
+        difference(EntityId(e), &old, &mut update.new, &mut update.changed);
+        Ok(())
+    }
+
+    fn is_aside(&self, e: u64, edits: &[Edit], idents: &[Keyword]) -> bool {
+        let is_excision = |edit: &Edit| idents[edit.ident].as_str() == "db/excise";
+        !is_data(EntityId(e))
             || self.aside.contains_key(&e)
-            || (!self.digests.contains_key(&e) && edits.iter().any(|edit| edit.ident.as_str() == "db/excise"))
+            || (edits.iter().any(is_excision) && !self.entities.contains(&e))
     }
 
     /// Returns whether the entity has changed.
-    fn edit_aside(&mut self, e: u64, edits: &[Edit], is_replaced: bool) -> bool {
+    #[inline(never)]
+    fn edit_aside(&mut self, e: u64, edits: &[Edit], idents: &[Keyword], is_replaced: bool) -> bool {
         let old = self.aside.remove(&e).unwrap_or_default();
         let order = |x: &(Keyword, Value), y: &(Keyword, Value)| {
             x.0.as_str().cmp(y.0.as_str()).then_with(|| x.1.cmp_index(&y.1))
@@ -142,28 +195,21 @@ impl Facts {
             edits
                 .iter()
                 .filter(move |edit| edit.added == added)
-                .map(|edit| (edit.ident.clone(), edit.value.clone()))
+                .map(|edit| (idents[edit.ident].clone(), edit.value.clone()))
         };
         let mut new = if is_replaced { Vec::new() } else { old.clone() };
         named(false).for_each(|gone| new.retain(|fact| order(fact, &gone).is_ne()));
         new.extend(named(true));
-        new.sort_by(order);
+        new.compact().sort_by(order);
         new.dedup_by(|x, y| order(x, y).is_eq());
         let has_changed = old.len() != new.len() || old.iter().zip(&new).any(|(x, y)| order(x, y).is_ne());
         self.aside.extend((!new.is_empty()).then_some((e, new)));
         has_changed
     }
 
-    fn note(&mut self, e: u64, schema: &Schema, facts: &Own) {
-        let named = facts.iter().map(|(a, value)| (ident(schema, *a), value.as_ref()));
-        match facts.is_empty() {
-            true => self.digests.remove(&e),
-            false => self.digests.insert(e, entity_digest(EntityId(e), named)),
-        };
-    }
-
     /// Applies `changed`, on top of `fresh` if the schema has changed.
-    fn commit(&mut self, changed: Vec<Datom>, fresh: Option<Db>) -> Result<Option<Vec<Datom>>> {
+    #[inline(never)]
+    fn commit(&mut self, mut changed: Vec<Datom>, fresh: Option<Db>) -> Result<Option<Vec<Datom>>> {
         let events = self.db.novelty_datoms() + changed.len() as u64;
         let garbage = events.saturating_sub(self.len() as u64);
         let fresh = match fresh {
@@ -178,20 +224,54 @@ impl Facts {
                 return Ok(Some(changed));
             }
         };
-        let (retracted, mut datoms): (Vec<Datom>, Vec<Datom>) =
-            changed.into_iter().partition(|datom| !datom.added);
-        let order = |x: &Datom, y: &Datom| Index::Eavt.cmp_eav(&x.as_ref(), &y.as_ref());
+        let retracted: Vec<Datom> = changed.extract_if(.., |datom| !datom.added).collect();
+        let (order, asserted) =
+            (|x: &Datom, y: &Datom| Index::Eavt.cmp_eav(&x.as_ref(), &y.as_ref()), changed.len());
         scan(&self.db, &Range::all(Index::Eavt), |datom| {
-            let is_data = !matches!(datom.e.partition(), Partition::DB | Partition::TX);
-            if is_data && retracted.binary_search_by(|gone| order(gone, &datom)).is_err() {
-                datoms.push(datom);
+            if is_data(datom.e) && retracted.binary_search_by(|gone| order(gone, &datom)).is_err() {
+                changed.push(datom);
             }
         })?;
-        datoms.sort_by(order);
-        self.db = schema::commit(&fresh, datoms)?.0;
-        self.digests.shrink_to_fit();
+        if changed.len() > asserted {
+            changed.compact().sort_by(order);
+        }
+        self.db = schema::commit(&fresh, changed)?.0;
+        self.entities.shrink_to_fit();
+        self.digests.get_mut().into_iter().for_each(FxHashMap::shrink_to_fit);
         Ok(None)
     }
+}
+
+impl Update<'_> {
+    /// Sets `new`, which must be empty, to `kept` after `edits`.
+    fn edit(&mut self, kept: &[(AttrId, Value)], edits: &[Edit]) {
+        if !kept.is_empty() {
+            let fact = |edit: &Edit| Some((self.retracted[edit.ident]?, edit.value.clone()));
+            let mut retracted: Own = edits.iter().filter(|edit| !edit.added).filter_map(fact).collect();
+            normalize(&mut retracted);
+            self.new.extend(kept.iter().filter(|fact| lacks(&retracted, fact)).cloned());
+        }
+        for edit in edits {
+            if let (true, Some(a)) = (edit.added, self.asserted[edit.ident]) {
+                self.new.push((a, edit.value.clone()));
+            }
+        }
+        normalize(&mut self.new);
+    }
+}
+
+/// Whether `e` is neither a schema element nor a transaction.
+fn is_data(e: EntityId) -> bool {
+    !matches!(e.partition(), Partition::DB | Partition::TX)
+}
+
+/// Records the digest of an entity with these `facts`.
+fn note(digests: &mut FxHashMap<u64, u128>, e: u64, schema: &Schema, facts: &Own) {
+    let named = facts.iter().map(|(a, value)| (ident(schema, *a), value.as_ref()));
+    match facts.is_empty() {
+        true => digests.remove(&e),
+        false => digests.insert(e, entity_digest(EntityId(e), named)),
+    };
 }
 
 fn ident(schema: &Schema, a: AttrId) -> &str {
@@ -202,40 +282,36 @@ fn order(x: &(AttrId, Value), y: &(AttrId, Value)) -> Ordering {
     x.0.cmp(&y.0).then_with(|| x.1.cmp_index(&y.1))
 }
 
-/// The facts whose attributes `schema` has, in index order.
-fn resolved<'a>(schema: &Schema, named: impl Iterator<Item = (&'a Keyword, &'a Value)>) -> Own {
-    let mut facts: Own =
-        named.filter_map(|(ident, value)| Some((schema.attribute_of(ident)?.id, value.clone()))).collect();
-    facts.sort_by(order);
-    facts.dedup_by(|x, y| order(x, y).is_eq());
-    facts
-}
-
-/// `kept` after `edits`. Retractions have the idents of the old schema.
-fn edited(kept: &[(AttrId, Value)], edits: &[Edit], old: &Schema, new: &Schema) -> Own {
-    let named = |added: bool| {
-        edits.iter().filter(move |edit| edit.added == added).map(|edit| (&edit.ident, &edit.value))
-    };
-    let (retracted, mut facts) = (resolved(old, named(false)), resolved(new, named(true)));
-    if !kept.is_empty() {
-        facts.extend(
-            kept.iter().filter(|fact| retracted.binary_search_by(|gone| order(gone, fact)).is_err()).cloned(),
-        );
-        facts.sort_by(order);
+/// Puts `facts` into index order, without duplicates.
+fn normalize(facts: &mut Own) {
+    if !facts.is_sorted_by(|x, y| x.0 < y.0) {
+        facts.compact().sort_by(order);
         facts.dedup_by(|x, y| order(x, y).is_eq());
     }
+}
+
+fn lacks(facts: &Own, fact: &(AttrId, Value)) -> bool {
+    facts.binary_search_by(|other| order(other, fact)).is_err()
+}
+
+/// The facts whose attributes `schema` has, in index order.
+fn resolved(schema: &Schema, named: &Named) -> Own {
+    let fact = |(ident, value): &(Keyword, Value)| Some((schema.attribute_of(ident)?.id, value.clone()));
+    let mut facts = named.iter().filter_map(fact).collect();
+    normalize(&mut facts);
     facts
 }
 
-/// Appends the datoms that turn `old` into `new`, with the retractions of each attribute before its assertions.
-fn difference(e: EntityId, old: Own, new: Own, out: &mut Vec<Datom>) {
-    let (first, lacks) = (out.len(), |facts: &Own, fact: &(AttrId, Value)| {
-        facts.binary_search_by(|other| order(other, fact)).is_err()
-    });
-    let datom = |(a, v): (AttrId, Value), added| Datom { e, a, v, t: T(0), added };
-    out.extend(old.iter().filter(|fact| lacks(&new, fact)).map(|fact| datom(fact.clone(), false)));
-    out.extend(new.into_iter().filter(|fact| lacks(&old, fact)).map(|fact| datom(fact, true)));
-    out[first..].sort_by_key(|datom| datom.a);
+/// Appends the datoms that turn `old` into `new`, with the retractions of each attribute before its assertions. Leaves
+/// `new` empty.
+fn difference(e: EntityId, old: &Own, new: &mut Own, out: &mut Vec<Datom>) {
+    let (first, datom) = (out.len(), |(a, v): (AttrId, Value), added| Datom { e, a, v, t: T(0), added });
+    if old.is_empty() {
+        return out.extend(new.drain(..).map(|fact| datom(fact, true)));
+    }
+    out.extend(old.iter().filter(|fact| lacks(new, fact)).map(|fact| datom(fact.clone(), false)));
+    out.extend(new.drain(..).filter(|fact| lacks(old, fact)).map(|fact| datom(fact, true)));
+    out[first..].compact().sort_by_key(|datom| datom.a);
 }
 
 fn scan(db: &Db, range: &Range, mut visit: impl FnMut(Datom)) -> Result<()> {

@@ -13,6 +13,7 @@ use crate::Result;
 pub(super) type Named = Vec<(Keyword, Value)>;
 
 /// A database that has only the schema elements among `entities`.
+#[inline(never)]
 pub(super) fn build(entities: &BTreeMap<u64, Named>, schema_on_read: bool) -> Result<Db> {
     let elements = || entities.iter().filter(|(e, _)| EntityId(**e).partition() == Partition::DB);
     let is_ident = |(name, _): &&(Keyword, Value)| name.as_str() == "db/ident";
@@ -44,6 +45,7 @@ pub(super) fn build(entities: &BTreeMap<u64, Named>, schema_on_read: bool) -> Re
 }
 
 /// Applies `datoms`, which must not be redundant, as the next local transaction.
+#[inline(never)]
 pub(super) fn commit(db: &Db, mut datoms: Vec<Datom>) -> Result<(Db, Vec<Datom>)> {
     let t = T(db.basis().0 + 1);
     datoms.iter_mut().for_each(|datom| datom.t = t);

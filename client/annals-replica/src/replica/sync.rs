@@ -158,6 +158,7 @@ impl Replica {
             self.confirmed.advance = Some(wire::LiveAdvance { excised_t: was.excised_t, ..advance });
             return Ok(());
         }
+        self.confirmed.track_digests();
         self.commit(&update)?;
         self.check_digests(&update)
     }

@@ -16,6 +16,11 @@ use annals_replica::{Follower, Replica};
 use annals_wire::{Message, encode_error};
 use bytes::Bytes;
 
+/// About how much memory it takes to apply one byte of encoded datoms.
+const HEAP_PER_INPUT_BYTE: usize = 16;
+/// Memory never shrinks, so this limits the cost of an estimate that is too high.
+const MAX_HEAP_STEP_BYTES: usize = 32 << 20;
+
 thread_local! {
     static INPUT: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
     static OUTPUT: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
@@ -29,6 +34,7 @@ thread_local! {
 pub extern "C" fn input(len: usize) -> *mut u8 {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| std::panic::set_hook(Box::new(|panic| PANIC.set(panic.to_string()))));
+    grow_heap(len.saturating_mul(HEAP_PER_INPUT_BYTE).min(MAX_HEAP_STEP_BYTES));
     INPUT.set(vec![0; len]);
     INPUT.with_borrow_mut(Vec::as_mut_ptr)
 }
@@ -64,6 +70,15 @@ pub extern "C" fn output() -> *const u8 {
 #[unsafe(no_mangle)]
 pub extern "C" fn panic_message() -> usize {
     set_output(PANIC.take().into_bytes())
+}
+
+/// Makes `bytes` available to the allocator in one step. On its own it takes many small ones, and the host may run its
+/// garbage collector for each.
+fn grow_heap(bytes: usize) {
+    let mut block = Vec::<u8>::new();
+    if block.try_reserve_exact(bytes).is_ok() {
+        std::hint::black_box(block);
+    }
 }
 
 /// Decodes the input. The error is an encoded `google.rpc.Status`.
