@@ -5,9 +5,11 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use annals_client::{Client, Code, Profile, Read};
+use annals_client::{Bearer, Client, Code, Profile, Read};
 use annals_replica_native::{DRAFT_SCHEMA, Options, Replica, Scope, Status, Subject, TransactOptions, View};
+use annals_wire::v1;
 
+use crate::policies::grant;
 use crate::server::{Folder, PATIENCE, signal};
 
 const DATABASE: &str = "board";
@@ -172,6 +174,91 @@ async fn conflicts_drafts_history_scopes_and_storage_errors_reach_the_applicatio
     assert_eq!(within(titles.next()).await.unwrap().rows.len(), 0);
     replica.close();
     assert_eq!(titles.next().await.unwrap_err().code(), Code::Cancelled);
+}
+
+async fn with_key(folder: &Folder, name: &str, grant: v1::Grant) -> Client {
+    let key = folder.client().create_access_key(name, grant).await.unwrap();
+    Client::with_bearer(&folder.profile(), Bearer::new(&key).unwrap()).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_edits_of_a_reader_are_rejected_and_its_replica_continues() {
+    let folder = Folder::new("replica-reader");
+    let _dev = folder.dev(&[]);
+    let admin = folder.client();
+    create(&admin).await;
+    let reader = v1::Grant { role: v1::AccessRole::Reader.into(), ..v1::Grant::default() };
+    let board = Board::open(&with_key(&folder, "reader", reader).await, &folder.path().join("kiosk")).await;
+    for pending in ["one", "two"].map(|title| board.replica.transact(&retitle(title)).unwrap()) {
+        assert_eq!(within(pending.outcome()).await.unwrap_err().code(), Code::RoleMissing);
+    }
+    assert_eq!(board.titles(&View::Current), r#"["first"]"#);
+    let t = admin.transact(DATABASE, &retitle("second")).await.unwrap().t;
+    board
+        .until(|status| (status.t, status.pending, status.complete, status.connected) == (t, 0, true, true))
+        .await;
+    assert_eq!(board.titles(&View::Current), r#"["second"]"#);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn under_a_policy_offline_edits_of_deleted_and_changed_entities_are_rejected() {
+    let folder = Folder::new("replica-policy");
+    let _dev = folder.dev(&[]);
+    let (admin, directory) = (folder.client(), folder.path().join("laptop"));
+    create(&admin).await;
+    let data = r#"[{:db/ident :task/is? :db/fn {:params [?e] :where [[?e :task/code]]}}
+                   {:db/id "b" :task/code "b" :task/title "doomed"} {:task/code "c" :task/title "done"}]"#;
+    admin.sync(DATABASE, Some(admin.transact(DATABASE, data).await.unwrap().t), PATIENCE).await.unwrap();
+    let policy =
+        v1::Policy { read: "(task/is? ?e)".into(), write: "(task/is? ?e)".into(), ..Default::default() };
+    let user = with_key(&folder, "ann", v1::Grant { policy: Some(policy), ..grant("ann", &[], "") }).await;
+    drop(Board::open(&user, &directory).await);
+
+    let Board { replica, scopes } = Board::open(&offline(&folder), &directory).await;
+    let doomed = replica.query(r#"[:find ?e . :where [?e :task/code "b"]]"#, &[]).unwrap().answer();
+    replica.transact(&format!(r#"[[:db/add {doomed} :task/title "edited"]]"#)).unwrap();
+    let checked = TransactOptions { checked: true, ..TransactOptions::default() };
+    for code in ["a", "c"] {
+        replica.transact_with(&format!(r#"[[:db/retractEntity [:task/code "{code}"]]]"#), &checked).unwrap();
+    }
+    drop((replica, scopes));
+    admin.transact(DATABASE, &format!("[[:db/retractEntity {doomed}]]")).await.unwrap();
+    admin.transact(DATABASE, &retitle("theirs")).await.unwrap();
+
+    let board = Board::open(&user, &directory).await;
+    board.until(|status| status.pending == 0).await;
+    let rejections = board.replica.take_rejections();
+    let reasons: Vec<_> = rejections.iter().map(|it| (it.error.code(), it.conflicts.len())).collect();
+    assert_eq!(reasons, [(Code::PolicyDenied, 0), (Code::CasFailed, 1)]);
+    assert_eq!(board.titles(&View::Current), r#"["theirs"]"#);
+}
+
+/// The test runs again in a child process, whose files cannot grow beyond 16 KiB (32 KiB in some shells).
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_transaction_that_the_disk_has_no_room_for_fails_and_the_others_are_kept() {
+    const NAME: &str = "a_transaction_that_the_disk_has_no_room_for";
+    let new_task = |title: &str| format!(r#"[{{:task/title "{title}"}}]"#);
+    if let Some(parent) = std::env::var_os(NAME).map(PathBuf::from) {
+        let profile =
+            Profile { endpoints: Vec::new(), ..Profile::load(&parent.join("profile.toml")).unwrap() };
+        let board = Board::open(&Client::new(&profile).unwrap(), &parent.join("laptop")).await;
+        let titles = ["before", &"x".repeat(64 << 10), "later"];
+        let errors = titles.map(|title| board.replica.transact(&new_task(title)).err().map(|it| it.code()));
+        assert_eq!(errors, [None, Some(Code::Storage), None]);
+        return assert_eq!(board.titles(&View::Current), r#"["before" "first" "later"]"#);
+    }
+    let folder = Folder::new("replica-full");
+    let _dev = folder.dev(&[]);
+    let (client, directory) = (folder.client(), folder.path().join("laptop"));
+    create(&client).await;
+    drop(Board::open(&client, &directory).await);
+    let mut child = std::process::Command::new("sh");
+    child.args(["-c", r#"trap "" XFSZ; ulimit -f 32; exec "$0" "$1""#]).env(NAME, folder.path());
+    let output = child.arg(std::env::current_exe().unwrap()).arg(NAME).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let board = Board::open(&client, &directory).await;
+    board.until(|status| status.pending == 0 && status.last_error.is_none()).await;
+    assert_eq!(board.titles(&View::Current), r#"["before" "first" "later"]"#);
 }
 
 /// With `ANNALS_FREEZE`, the directory that this version writes is kept there.
