@@ -178,8 +178,10 @@ fn check_format(directory: &Path, database: &str) -> Result<()> {
         );
     }
     if found != expected {
-        let message =
-            format!("{} is a replica of {}, not of {database}", directory.display(), owner.trim_end());
+        let message = format!(
+            "{} is not a replica of {database}: its file `format` has {owner:?}",
+            directory.display()
+        );
         return Err(
             Error::new(Code::DataDirInvalid, message).hint("use one directory per database and principal")
         );
