@@ -82,9 +82,11 @@ def check_store(annals: str, folder: Path) -> None:
         read_whole(store, file)
     databases = store.databases()
     assert sorted(annals_says("db", "list")) == list(databases)
-    for name, root in databases.items():
-        database = Database(store, root)
-        live = Counter(datom.a for datom in database.datoms(0) if datom.a != database.tx_instant)
+    for name, (root, later) in databases.items():
+        if not root:
+            continue
+        database = Database(store, root, later)
+        live = Counter(datom.a for datom in Database(store, root, []).datoms(0) if datom.a != database.tx_instant)
         assert live == Counter(segments.read_statistics(store.segment(database.root.statistics, segments.STATISTICS)))
         for view in VIEWS:
             what, *history = view.split()

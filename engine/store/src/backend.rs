@@ -1,11 +1,14 @@
 //! The interface of a storage backend, and the names of the files in it.
 //!
 //! [`files`] implements it for a directory, [`bucket`] for an object store, and [`web`] for a read-only web server.
-//! [`remote`] runs and retries the requests of the last two.
+//! [`remote`] runs and retries the requests of the last two. [`shared`] has the further operations that a standalone
+//! store needs, which [`memory`] implements too.
 
 pub(crate) mod bucket;
 pub mod files;
+pub(crate) mod memory;
 pub(crate) mod remote;
+pub(crate) mod shared;
 pub(crate) mod web;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +25,10 @@ use crate::Result;
 use crate::inventory::Witnesses;
 use crate::owned;
 
-pub(crate) use annals_db::layout::{FORMAT, check_format, name, parts, root, segment};
+pub(crate) use annals_db::layout::{FORMAT, name, parts, root, segment};
+
+/// The content of the file `format` in a standalone store.
+pub(crate) const STANDALONE_FORMAT: &str = "annals standalone 1\n";
 
 /// A set of write-once files with names that the store chooses. All calls may block.
 pub(crate) trait Backend: Send + Sync {
@@ -40,6 +46,11 @@ pub(crate) trait Backend: Send + Sync {
 
     /// Whether reads have high latency, so that many should be in flight at once.
     fn is_afar(&self) -> bool {
+        false
+    }
+
+    /// Whether this is the read-only view of a standalone store.
+    fn is_standalone(&self) -> bool {
         false
     }
 
@@ -133,6 +144,24 @@ pub struct Listed {
     pub name: Option<String>,
     /// the numbers of its roots
     pub numbers: Vec<u64>,
+}
+
+/// Checks the content of the file `format` of a cluster's store or a backup.
+pub(crate) fn check_format(location: impl Display, format: &str) -> Result<()> {
+    if format == STANDALONE_FORMAT {
+        return Err(standalone_only(Code::FormatUnsupported, location));
+    }
+    annals_db::layout::check_format(location, format)
+}
+
+/// The error for using a standalone store as another kind of store.
+pub(crate) fn standalone_only(code: Code, location: impl Display) -> Error {
+    let message = format!(
+        "{location} is a standalone store, so it cannot be a cluster's store, a backup or a web copy"
+    );
+    Error::new(code, message).hint(
+        "use another location; 'annals clone' makes a backup of this store, and 'annals restore' moves a database into a cluster",
+    )
 }
 
 /// The hash of the segment that is stored under exactly this name.

@@ -28,7 +28,7 @@
 //! writes. `fill` fetches a root's segments from [`remote_segments`], [`walk`] traverses them, and `collect` removes
 //! garbage. [`listing`] lists databases, `inventory` verifies the metadata files, `probe` checks readiness, and
 //! [`traffic`] counts requests, which `spans` adds to traces.
-//! `backup` has the parts that only backups use.
+//! `backup` has the parts that only backups use, and [`standalone`] is a store that processes write without a cluster.
 
 mod backend;
 mod backup;
@@ -45,6 +45,7 @@ mod probe;
 pub mod remote_segments;
 pub mod sink;
 mod spans;
+pub mod standalone;
 pub mod store;
 pub mod traffic;
 pub mod walk;

@@ -1,7 +1,8 @@
 //! Store locations: the only code that interprets a path or URL that a user has written.
 //!
-//! A location is a directory, a bucket or a read-only web server. Parsing does not create anything. It rejects a
-//! spelling if part of it would be ignored, or if a mistyped URL would otherwise become the name of a local directory.
+//! A location is a directory, a bucket, a read-only web server or `memory:`. Parsing does not create anything. It
+//! rejects a spelling if part of it would be ignored, or if a mistyped URL would otherwise become the name of a local
+//! directory.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -16,6 +17,7 @@ use crate::Result;
 
 const SPELLINGS: &str =
     "use file:///DIRECTORY, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX";
+const MEMORY: &str = "memory:";
 /// The characters of a path that cannot appear literally in its URL.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
@@ -35,6 +37,8 @@ pub(crate) enum Address {
     Bucket(Provider, Url),
     /// Any `http` or `https` URL, even if its host is an object store.
     Web(Url),
+    /// A new standalone store in the memory of this process.
+    Memory,
 }
 
 /// The API of an object store.
@@ -85,6 +89,7 @@ impl Location {
         match &self.address {
             Address::Directory(directory) => url_of(directory),
             Address::Bucket(_, url) | Address::Web(url) => url.to_string(),
+            Address::Memory => MEMORY.to_owned(),
         }
     }
 
@@ -157,6 +162,9 @@ fn is_meant_as_url(text: &str) -> bool {
 fn address(text: &str) -> Result<Address, String> {
     if text.contains(char::is_control) {
         return Err("it contains a control character".into());
+    }
+    if text == MEMORY {
+        return Ok(Address::Memory);
     }
     let (name, rest) = text.split_once(':').ok_or("it has no scheme")?;
     match Scheme::named(name).ok_or_else(|| format!("the scheme '{name}' is not supported"))? {

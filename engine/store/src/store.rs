@@ -27,6 +27,7 @@ use crate::location::{Address, Location};
 pub use crate::location::{directory, url_of};
 use crate::remote_segments::{self, Name, RemoteSegments};
 use crate::sink::Sink;
+use crate::standalone::{self, Standalone};
 use crate::traffic::{Event, happened};
 use crate::walk::{AT_A_TIME, Walk};
 
@@ -47,7 +48,8 @@ pub struct Store {
 }
 
 impl Store {
-    /// Opens the store at `url`. If it does not exist, it is created with its first segment.
+    /// Opens the store at `url`. If it does not exist, it is created with its first segment. A standalone store
+    /// is opened for reading only: it appears as a backup, whose state advances whenever its databases are listed.
     ///
     /// # Errors
     /// `CONFIG` for an unsupported URL; backend errors.
@@ -68,7 +70,12 @@ impl Store {
     /// # Errors
     /// Errors from [`Store::open`], and from the directory of the disk cache.
     pub fn open_with(url: &str, others: Option<Arc<RemoteSegments>>, caches: &Caches) -> Result<Store> {
-        let backend = place_of(url, false)?;
+        let backend = match place_of(url, false) {
+            Err(error) if error.code() == Code::FormatUnsupported && others.is_none() => {
+                Standalone::open(url, &standalone::Config::default())?.ok_or(error)?.view()
+            }
+            backend => backend?,
+        };
         let port = CachedPort::with(Some(backend.clone()), others, caches)?;
         Ok(Store::of(backend, port, None))
     }
@@ -86,10 +93,10 @@ impl Store {
 
     pub(crate) fn of(
         backend: Arc<dyn Backend>,
-        port: CachedPort,
+        port: impl Into<Arc<CachedPort>>,
         others: Option<Arc<RemoteSegments>>,
     ) -> Store {
-        let (port, claims, filling, known) = (Arc::new(port), Arc::default(), Arc::default(), Arc::default());
+        let (port, claims, filling, known) = (port.into(), Arc::default(), Arc::default(), Arc::default());
         Store { backend, port, others, lenders: None, claims, filling, known }
     }
 
@@ -473,5 +480,9 @@ fn place_of(url: &str, own: bool) -> Result<Arc<dyn Backend>> {
         Address::Directory(dir) => Arc::new(Files::open(dir)?),
         Address::Bucket(provider, url) => Arc::new(Bucket::open(*provider, url, own)?),
         Address::Web(url) => Arc::new(Web::open(url, location.to_string(), Timeouts::default())?),
+        Address::Memory => {
+            return Err(Error::new(Code::Config, "'memory:' can only be a standalone store")
+                .hint("use a directory or a bucket"));
+        }
     })
 }

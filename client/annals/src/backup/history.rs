@@ -16,7 +16,8 @@ pub enum Existing {
 
 /// The t and commit time of each restore point of `database`, oldest first, followed by those of the end of its tail.
 pub fn restore_points(store: &Store, database: &Kept) -> Result<Vec<(T, i64)>, Error> {
-    let mut points: Vec<(T, i64)> = database.roots.iter().map(|point| (point.t, point.instant)).collect();
+    let roots = database.roots.iter().filter(|point| point.t > T(0));
+    let mut points: Vec<(T, i64)> = roots.map(|point| (point.t, point.instant)).collect();
     if let Some(newest) = database.last() {
         let last = store.last_in_tail(database.incarnation, newest.t, last_t(store, database)?)?;
         points.extend(last.map(|last| (last.t, last.instant)));

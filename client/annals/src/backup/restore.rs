@@ -70,7 +70,12 @@ pub fn find(store: &Store, name: &str) -> Result<Kept, Error> {
 /// The last t of `database`. Fails if its newest files are lost, so that an older state is never restored silently.
 fn verified_end(store: &Store, database: &Kept) -> Result<T, Error> {
     store.cut_short()?.remove(&database.incarnation).map_or(Ok(()), Err)?;
-    newest_root(database).and_then(|_| store.verify_tail(database.incarnation))
+    let end = newest_root(database).and_then(|_| store.verify_tail(database.incarnation))?;
+    if end == T(0) {
+        let message = format!("database '{}' has no transactions", database.name);
+        return Err(Error::new(Code::InvalidArgument, message).hint("use 'annals db create' instead"));
+    }
+    Ok(end)
 }
 
 /// The newest root of `database`.
@@ -96,7 +101,7 @@ pub(super) fn newest_root(database: &Kept) -> Result<Hash, Error> {
 /// The root of `database` after transaction `t`. If that is not a restore point, the root is built in `scratch` from an
 /// older restore point and the log.
 fn root_at(store: &Store, scratch: &Store, database: &Kept, t: T) -> Result<Hash, Error> {
-    let older = database.roots.iter().rfind(|root| root.t <= t);
+    let older = database.roots.iter().rfind(|root| (T(1)..=t).contains(&root.t));
     if let Some(older) = older.filter(|older| older.t == t) {
         return Ok(older.root);
     }

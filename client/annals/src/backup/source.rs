@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use annals_client::Error;
 use annals_db::{Incarnation, T};
-use annals_store::{Listed, Location, RemoteSegments, Store};
+use annals_store::{Kept, Listed, Location, RemoteSegments, Store};
 
 use super::copy::{self, Cluster, Copied, SourceDatabase, incarnation, is_empty_or_deleted};
 use super::history::{Existing, last_t};
@@ -188,7 +188,9 @@ impl Source {
             Source::Store(store) => {
                 let store = store.clone();
                 blocking(move || {
-                    let readable = store.list()?.into_iter().filter(|database| database.last().is_some());
+                    // Only a standalone store has roots without a transaction.
+                    let has_data = |database: &Kept| database.last().is_some_and(|last| last.t > T(0));
+                    let readable = store.list()?.into_iter().filter(has_data);
                     let found = readable.map(|database| {
                         Ok(SourceDatabase {
                             t: last_t(&store, &database)?,

@@ -8,6 +8,7 @@ use annals_client::Code;
 use annals_db::build::build;
 use annals_db::segment::{Build, Hash};
 use annals_db::{Context, Db, Incarnation, Limits, Lineage, NoFunctions, Options, T, transact};
+use annals_store::standalone::{Config, Standalone};
 use annals_store::{Location, RemoteSegments, Store};
 
 use super::history::Existing::Trust;
@@ -151,4 +152,35 @@ async fn a_copy_reports_every_byte_within_a_transfer() {
     );
     assert!(source.copy_all(&to, &reporter).await.unwrap().is_empty());
     assert_eq!(*counts.lock().unwrap(), (None, vec![copied[0].bytes, 0]));
+}
+
+#[tokio::test]
+async fn a_clone_of_a_standalone_store_has_every_acknowledged_transaction() {
+    let directories = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
+    let [from, to] = directories.each_ref().map(|directory| annals_store::url_of(directory.path()));
+    let standalone = Standalone::open(&from, &Config::default()).unwrap().unwrap();
+    let [mut log, mut empty] = ["docs", "empty"].map(|name| standalone.log(name).unwrap());
+    assert!(log.create(Options::default()).unwrap() && empty.create(Options::default()).unwrap());
+    let (source, reporter) = (Source::Store(Store::open(&from).unwrap()), Reporter::new(|_| ()));
+    for t in 1..=6 {
+        let limits = Limits::default();
+        let context = Context { now: t, limits, functions: &NoFunctions, client_id: None, request_hash: 0 };
+        let forms = annals_edn::read_one(&format!("[{{:db/doc \"{t}\"}}]")).unwrap();
+        log.append(&[transact(&log.tip().unwrap().db.fork(), &forms, &context).unwrap()]).unwrap();
+        if t % 3 == 0 {
+            standalone.collect(Some(Duration::ZERO), false).unwrap();
+        }
+        source.copy_all(&Location::parse(&to).unwrap(), &reporter).await.unwrap();
+        let copy = Store::open(&to).unwrap();
+        let [kept] = &copy.list().unwrap()[..] else { panic!("an empty database is not copied") };
+        let (db, lineage) = copy.open_newest(kept.incarnation).unwrap().unwrap();
+        assert_eq!((db.basis().0 as i64, lineage), (t, log.head().unwrap().lineage));
+        for url in [&from, &to] {
+            let verified = super::verify::check(&Location::parse(url).unwrap(), &reporter).await.unwrap();
+            assert_eq!(verified.problems, [""; 0]);
+        }
+    }
+    let onto_standalone = Source::Store(Store::open(&to).unwrap());
+    let error = onto_standalone.copy_all(&Location::parse(&from).unwrap(), &reporter).await.err().unwrap();
+    assert_eq!(error.code(), Code::Config);
 }

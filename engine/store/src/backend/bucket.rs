@@ -4,10 +4,11 @@
 //! [`Bucket::check_writable`] tests. [`crate::backend::remote`] describes retries and deadlines.
 
 mod client;
+mod shared;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::SystemTime;
 
 use annals_db::build::SegmentSink;
@@ -77,7 +78,12 @@ impl Bucket {
     }
 
     fn list(&self, directory: &str) -> Result<Vec<ObjectMeta>> {
-        let listed = self.remote.run(list(self.objects.clone(), Path::from(directory), self.remote.timeouts));
+        self.list_first(directory, usize::MAX)
+    }
+
+    fn list_first(&self, directory: &str, limit: usize) -> Result<Vec<ObjectMeta>> {
+        let prefix = Path::from(directory);
+        let listed = self.remote.run(list(self.objects.clone(), prefix, limit, self.remote.timeouts));
         listed.map_err(|failure| self.remote.error(directory, &failure))
     }
 }
@@ -94,6 +100,9 @@ impl Backend for Bucket {
     fn check_writable(&self) -> Result<()> {
         // One name per process, so that repeated tests leave one object behind where deletion is denied.
         static FIRST_TEST: OnceLock<u128> = OnceLock::new();
+        // Another thread would remove the object between the two writes.
+        static TURN: Mutex<()> = Mutex::new(());
+        let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
         let since =
             FIRST_TEST.get_or_init(|| SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos());
         let name = format!("trial-{}-{since}", std::process::id());
@@ -234,11 +243,12 @@ async fn delete(objects: Objects, paths: Vec<Path>) -> Response<()> {
     Ok(())
 }
 
-/// Lists all objects below a prefix. That may take many requests, so the deadline restarts whenever it makes progress.
-async fn list(objects: Objects, prefix: Path, timeouts: Timeouts) -> Response<Vec<ObjectMeta>> {
+/// Lists up to `limit` objects below a prefix. That may take many requests, so the deadline restarts whenever it makes
+/// progress.
+async fn list(objects: Objects, prefix: Path, limit: usize, timeouts: Timeouts) -> Response<Vec<ObjectMeta>> {
     let (mut retry, mut furthest) = (Retry::new(Request::List, timeouts), 0);
     loop {
-        let (mut listing, mut found) = (objects.list(Some(&prefix)), Vec::new());
+        let (mut listing, mut found) = (objects.list(Some(&prefix)).take(limit), Vec::new());
         let failure = loop {
             match timeout(retry.remaining(), listing.next()).await {
                 Ok(Some(Ok(object))) => found.push(object),

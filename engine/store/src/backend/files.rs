@@ -2,6 +2,7 @@
 //! system call instead of a round trip through an async runtime.
 
 mod drafts;
+mod shared;
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -41,6 +42,8 @@ enum Owner {
     Copier,
     /// one member, which keeps it next to its log; recreated if missing, because other members have the same data
     Member,
+    /// it is a standalone store, which any number of processes write
+    Standalone,
 }
 
 impl Files {
@@ -80,7 +83,7 @@ impl Files {
         if self.is_there()? {
             return Ok(());
         }
-        if expected && self.owner != Owner::Member {
+        if (expected && self.owner != Owner::Member) || self.owner == Owner::Standalone {
             return Err(self.out_of_reach());
         }
         self.create(&self.dir.join("format"), backend::FORMAT.as_bytes())?;
@@ -90,6 +93,7 @@ impl Files {
     fn is_there(&self) -> Result<bool> {
         let path = self.dir.join("format");
         match fs::read_to_string(&path) {
+            Ok(format) if self.owner == Owner::Standalone => Ok(format == backend::STANDALONE_FORMAT),
             Ok(format) => {
                 backend::check_format(self.dir.display(), &format)?;
                 self.expected.store(true, Ordering::Release);
@@ -212,7 +216,7 @@ impl Backend for Files {
 
     /// The file is kept for diagnosis.
     fn set_aside(&self, hash: &Hash) -> Result<()> {
-        if self.owner == Owner::Nobody {
+        if matches!(self.owner, Owner::Nobody | Owner::Standalone) {
             return Ok(());
         }
         let path = self.segment(hash);

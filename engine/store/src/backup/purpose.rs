@@ -2,6 +2,7 @@
 //!
 //! A cluster writes segments that no root refers to yet, which a prune would remove, and collects older roots, which a
 //! backup must keep. So a cluster writes the file `cluster`, a backup has its `listing`, and each rejects the other.
+//! Both reject a standalone store.
 
 use annals_edn::{Code, Error};
 
@@ -31,6 +32,7 @@ impl Store {
     /// # Errors
     /// `CONFIG`; backend errors.
     pub fn refuse_copy(&self) -> Result<()> {
+        self.refuse_standalone()?;
         let names_something = |listing: String| is_of_copy(&listing) && listing.lines().count() > 1;
         if self.is_own() || self.is_of_cluster()? || !self.backend.text(LISTING)?.is_some_and(names_something)
         {
@@ -45,6 +47,7 @@ impl Store {
     /// # Errors
     /// `CONFIG`; backend errors.
     pub fn refuse_cluster(&self) -> Result<()> {
+        self.refuse_standalone()?;
         if !self.is_of_cluster()? {
             return Ok(());
         }
@@ -55,6 +58,11 @@ impl Store {
         .hint(format!(
             "use a different location; if that cluster no longer exists, delete the file '{CLUSTER}' there"
         )))
+    }
+
+    /// Returns the error with which the view of a standalone store rejects every write.
+    fn refuse_standalone(&self) -> Result<()> {
+        if self.backend.is_standalone() { self.backend.check_writable() } else { Ok(()) }
     }
 
     pub(crate) fn is_of_cluster(&self) -> Result<bool> {

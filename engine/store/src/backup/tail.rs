@@ -107,13 +107,8 @@ impl Store {
         if bodies.is_empty() {
             return Ok(0);
         }
-        let (to, mut text) = (from.after(bodies), String::new());
-        let between = bodies.iter().map(Bytes::as_ref);
-        for line in [&from.lineage.0[..]].into_iter().chain(between).chain([&to.lineage.0[..]]) {
-            STANDARD.encode_string(line, &mut text);
-            text.push('\n');
-        }
-        self.backend.put_text(&Piece { first: from.t.0 + 1, last: to.t.0 }.file(incarnation), &text)?;
+        let (piece, text) = encode(from, bodies);
+        self.backend.put_text(&piece.file(incarnation), &text)?;
         self.put_listing()?;
         Ok(text.len() as u64)
     }
@@ -254,6 +249,17 @@ impl Store {
         let text = self.backend.text(&file)?.ok_or_else(|| lost("missing"))?;
         piece.decode(&text).ok_or_else(|| lost("corrupt"))
     }
+}
+
+/// The name and content of the piece with the encoded transactions that follow `from`.
+pub(crate) fn encode(from: Position, bodies: &[Bytes]) -> (Piece, String) {
+    let (to, mut text) = (from.after(bodies), String::new());
+    let between = bodies.iter().map(Bytes::as_ref);
+    for line in [&from.lineage.0[..]].into_iter().chain(between).chain([&to.lineage.0[..]]) {
+        STANDARD.encode_string(line, &mut text);
+        text.push('\n');
+    }
+    (Piece { first: from.t.0 + 1, last: to.t.0 }, text)
 }
 
 #[cfg(test)]

@@ -1,0 +1,93 @@
+//! A bucket as the backend of a standalone store.
+
+use std::sync::atomic::AtomicBool;
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use object_store::Error::{AlreadyExists, Precondition};
+use object_store::path::Path;
+use object_store::{ObjectMeta, ObjectStore, PutMode};
+use url::Url;
+
+use super::{Bucket, Objects, client, get};
+use crate::Result;
+use crate::backend::remote::{Cause, Failure, Remote, Response, Retry, Timeouts};
+use crate::backend::shared::SharedBackend;
+use crate::location::Provider;
+use crate::traffic::{self, Request};
+
+/// Enough concurrent requests to read all log entries after a root in one round trip.
+const CONCURRENT_READS: usize = 128;
+/// The number of objects in one response to a list request.
+const PAGE: usize = 1_000;
+
+impl Bucket {
+    /// Opens the bucket of a standalone store without sending a request.
+    pub(crate) fn standalone(provider: Provider, url: &Url) -> Result<Bucket> {
+        let (objects, timeouts) = client::connect(provider, url, &client::environment())?;
+        let remote = Remote::new(url.to_string(), timeouts)?;
+        Ok(Bucket { objects, remote, own: false, is_made: AtomicBool::new(true) })
+    }
+}
+
+impl SharedBackend for Bucket {
+    fn get(&self, names: &[String]) -> Result<Vec<Option<Bytes>>> {
+        let Some(first) = names.first() else { return Ok(Vec::new()) };
+        let (objects, timeouts) = (self.objects.clone(), self.remote.timeouts);
+        let one = move |name: String| {
+            let (objects, path) = (objects.clone(), Path::from(name));
+            let attempt = move || get(objects.clone(), path.clone(), timeouts);
+            async move { if_found(Retry::new(Request::Get, timeouts).run(attempt).await) }
+        };
+        let responses = stream::iter(names.to_vec()).map(one).buffered(CONCURRENT_READS).boxed();
+        self.remote.run(responses.try_collect()).map_err(|failure| self.remote.error(first, &failure))
+    }
+
+    fn create_or_get(&self, name: &str, bytes: &Bytes) -> Result<Bytes> {
+        let (objects, path, timeouts) = (self.objects.clone(), Path::from(name), self.remote.timeouts);
+        let bytes = bytes.clone();
+        let attempt = move || create_or_get(objects.clone(), path.clone(), bytes.clone(), timeouts);
+        self.remote.call(Request::Put, attempt).map_err(|failure| self.remote.error(name, &failure))
+    }
+
+    fn few_names(&self, folder: &str) -> Result<Option<Vec<String>>> {
+        let objects = self.list_first(folder, PAGE)?;
+        let names = objects.iter().filter_map(|object| relative_name(object, folder));
+        Ok((objects.len() < PAGE).then(|| names.collect()))
+    }
+
+    fn write_times(&self, folder: &str) -> Result<Vec<(String, SystemTime)>> {
+        let time = |object: &ObjectMeta| Some((relative_name(object, folder)?, object.last_modified.into()));
+        Ok(self.list(folder)?.iter().filter_map(time).collect())
+    }
+
+    /// Empty objects do not count: consoles create them as folders, and so does the test for write access.
+    fn occupant(&self) -> Result<Option<String>> {
+        let objects = self.list_first("", PAGE)?;
+        Ok(objects.iter().find(|object| object.size > 0).map(|object| object.location.to_string()))
+    }
+}
+
+/// A rejected write may be a retry of one that succeeded, or S3's 409, which only means that another request for the
+/// same name was in flight. Reading the object back distinguishes them.
+async fn create_or_get(objects: Objects, path: Path, bytes: Bytes, timeouts: Timeouts) -> Response<Bytes> {
+    traffic::transferred(Request::Put, bytes.len());
+    match objects.put_opts(&path, bytes.clone().into(), PutMode::Create.into()).await {
+        Ok(_) => Ok(bytes),
+        Err(AlreadyExists { .. } | Precondition { .. }) => if_found(get(objects, path, timeouts).await)?
+            .ok_or_else(|| Failure::new(Cause::Busy, "the upload conflicts with another request")),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn if_found(response: Response<Bytes>) -> Response<Option<Bytes>> {
+    match response {
+        Err(failure) if failure.cause == Cause::NotFound => Ok(None),
+        response => response.map(Some),
+    }
+}
+
+fn relative_name(object: &ObjectMeta, folder: &str) -> Option<String> {
+    object.location.as_ref().strip_prefix(folder)?.strip_prefix('/').map(str::to_owned)
+}

@@ -1,0 +1,111 @@
+//! A directory as the backend of a standalone store.
+//!
+//! A file is synced before it gets its name, so that no crash leaves a partial log entry. Its directory is synced
+//! afterwards, which also makes the names of all earlier entries durable.
+
+use std::fs;
+use std::io::{self, ErrorKind, Write};
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use tempfile::TempPath;
+use uuid::Uuid;
+
+use super::{Files, Owner, make_folder, sync_folders, trouble};
+use crate::backend::Backend;
+use crate::backend::shared::SharedBackend;
+use crate::{Result, owned};
+
+impl Files {
+    /// Opens the directory of a standalone store without reading it.
+    pub(crate) fn standalone(dir: &Path) -> Files {
+        // A frozen process must not find another's temporary file under the name of its own, which was collected.
+        let next = AtomicU64::new(Uuid::new_v4().as_u64_pair().1);
+        Files { dir: dir.to_path_buf(), next, expected: AtomicBool::new(false), owner: Owner::Standalone }
+    }
+
+    /// Returns false if the file exists, or if the temporary file was collected while this process was frozen.
+    fn create_new(&self, path: &Path, bytes: &[u8]) -> io::Result<bool> {
+        let folder = path.parent().expect("every file of a store is in a folder");
+        // Only the file `format` creates the store's directory, so one that was removed or unmounted stays missing.
+        if folder == self.dir {
+            make_folder(folder)?;
+        }
+        let (draft, mut file) = self.draft()?;
+        let draft = TempPath::try_from_path(draft)?;
+        file.write_all(bytes)?;
+        file.sync_data()?;
+        make_folder(folder)?;
+        match draft.persist_noclobber(path).map_err(|failure| failure.error) {
+            Err(error) if matches!(error.kind(), ErrorKind::AlreadyExists | ErrorKind::NotFound) => Ok(false),
+            named => named.map(|()| true),
+        }
+    }
+
+    fn content(&self, name: &str) -> Result<Option<Bytes>> {
+        let path = self.dir.join(name);
+        match fs::read(&path) {
+            Ok(bytes) => Ok(Some(bytes.into())),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(trouble(&path, &error)),
+        }
+    }
+}
+
+impl SharedBackend for Files {
+    fn get(&self, names: &[String]) -> Result<Vec<Option<Bytes>>> {
+        names.iter().map(|name| self.content(name)).collect()
+    }
+
+    fn contains(&self, name: &str) -> Result<bool> {
+        Ok(self.about(&self.dir.join(name))?.is_some())
+    }
+
+    fn create_or_get(&self, name: &str, bytes: &Bytes) -> Result<Bytes> {
+        /// An attempt is repeated only if a file is removed during it.
+        const ATTEMPTS: usize = 16;
+        let path = self.dir.join(name);
+        let failed = |error| trouble(&path, &error);
+        for _ in 0..ATTEMPTS {
+            let held = match self.content(name)? {
+                None if self.create_new(&path, bytes).map_err(failed)? => bytes.clone(),
+                None => continue,
+                Some(held) => held,
+            };
+            if held == bytes {
+                sync_folders(path.parent()).map_err(failed)?;
+            }
+            return Ok(held);
+        }
+        Err(failed(io::Error::other("the file can be neither created nor read")))
+    }
+
+    fn sync(&self, folder: &str) -> Result<()> {
+        let path = self.dir.join(folder);
+        match sync_folders([path.as_path()]) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(trouble(&path, &error)),
+            _ => Ok(()),
+        }
+    }
+
+    fn write_times(&self, folder: &str) -> Result<Vec<(String, SystemTime)>> {
+        let mut found = Vec::new();
+        for name in self.names(folder)? {
+            let about = self.about(&self.dir.join(folder).join(&name))?;
+            found.extend(about.map(|(_, written)| (name, written)));
+        }
+        Ok(found)
+    }
+
+    fn occupant(&self) -> Result<Option<String>> {
+        let entries = match fs::read_dir(&self.dir) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            entries => entries.map_err(|error| trouble(&self.dir, &error))?,
+        };
+        let entries = entries.flatten().filter(|entry| !owned::is_draft(&entry.path()));
+        let mut names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
+        Ok(names.find(|name| !name.starts_with('.') && name != "lost+found"))
+    }
+}

@@ -1,0 +1,40 @@
+//! The operations that let several processes write to one backend without a lock or a coordinator.
+
+use std::time::SystemTime;
+
+use bytes::Bytes;
+
+use super::Backend;
+use crate::Result;
+
+/// The backend of a standalone store. Every call observes the writes that completed before it, and its methods do not
+/// check the file `format`.
+pub(crate) trait SharedBackend: Backend {
+    /// The content of each file, or `None` if it does not exist.
+    fn get(&self, names: &[String]) -> Result<Vec<Option<Bytes>>>;
+
+    /// Whether a file exists.
+    fn contains(&self, name: &str) -> Result<bool> {
+        Ok(self.get(&[name.to_owned()])?.pop().flatten().is_some())
+    }
+
+    /// Atomically creates a file unless it exists, and returns its content. If that equals `bytes`, the file is durable.
+    /// After an error, the file may have been created, or may still be.
+    fn create_or_get(&self, name: &str, bytes: &Bytes) -> Result<Bytes>;
+
+    /// Makes the files that other processes have created in a directory durable.
+    fn sync(&self, _folder: &str) -> Result<()> {
+        Ok(())
+    }
+
+    /// Like [`Backend::names`], but `None` if that takes more than one request.
+    fn few_names(&self, folder: &str) -> Result<Option<Vec<String>>> {
+        self.names(folder).map(Some)
+    }
+
+    /// The relative names of the files in a directory, with the times at which they were written.
+    fn write_times(&self, folder: &str) -> Result<Vec<(String, SystemTime)>>;
+
+    /// A file or directory that shows that the location is in use, if there is one.
+    fn occupant(&self) -> Result<Option<String>>;
+}

@@ -1,0 +1,178 @@
+//! Index jobs. Any process may run one at any time: the job that creates the next root file wins.
+//!
+//! A job extends root `n` and can publish only as root `n + 1`, and its segments have a random build number. So once
+//! that file has been created, the segments of all other jobs for it are garbage forever, even if such a job is frozen
+//! and later creates the file again as a stray.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use annals_db::Incarnation;
+use annals_db::build::{SegmentSink, build};
+use annals_db::layout::Position;
+use annals_db::segment::{Build, Hash, Segment, SegmentPort};
+use annals_edn::{Code, Error};
+use uuid::Uuid;
+
+use super::collect;
+use super::format::{Index, RootFile};
+use super::log::{Head, Log};
+use super::log_files::LogFiles;
+use crate::Result;
+use crate::store::Store;
+use crate::traffic::{Event, happened};
+use crate::walk::{AT_A_TIME, Walk};
+
+/// Indexes one committed state of a log. It is independent of the [`Log`], which can commit while it runs.
+pub struct IndexJob {
+    successor: Successor,
+    head: Option<Head>,
+}
+
+/// The root file that a job competes for.
+struct Successor {
+    files: LogFiles,
+    number: u64,
+    /// the last entry that it covers
+    position: u64,
+}
+
+/// Writes segments and records their hashes.
+struct RecordingSink<'a> {
+    into: Box<dyn SegmentSink + 'a>,
+    written: Vec<Hash>,
+}
+
+impl Log {
+    /// A job that indexes the head; `None` if the root covers it. This log adopts the new root in a later call.
+    #[must_use]
+    pub fn index_job(&self) -> Option<IndexJob> {
+        (self.position() > self.root().position)
+            .then(|| IndexJob { successor: self.successor(self.position()), head: self.head().cloned() })
+    }
+
+    /// Replaces the index `old` with `rebuilt`, whose other segments are in `source` and have a random build number.
+    /// Returns false if `old` is no longer the newest.
+    ///
+    /// # Errors
+    /// `DIVERGED` if `rebuilt` is not the state after an entry of this log; errors from `source` and the backend.
+    pub fn replace_index(&mut self, old: Hash, rebuilt: Hash, source: &Store) -> Result<bool> {
+        self.refresh()?;
+        let Some(old) = self.head().and_then(|head| head.db.base()).filter(|base| base.hash == old) else {
+            return Ok(false);
+        };
+        let (new, lineage) = source.open_root(old.incarnation(), rebuilt)?;
+        let position = self.position_of(old, Position { t: new.t(), lineage });
+        let position =
+            position.ok_or_else(|| Error::new(Code::Diverged, "the rebuilt index does not match the log"))?;
+        let shared: HashSet<Hash> = old.reachable()?.into_iter().collect();
+        self.successor(position).publish(self.files().store.policy.grace, |sink| {
+            for hash in new.reachable()?.into_iter().filter(|hash| !shared.contains(hash)) {
+                sink.put(hash, &source.stored_anywhere(&hash)?)?;
+            }
+            sink.flush()?;
+            describe(&*source.port(), old.incarnation(), rebuilt).map(Some)
+        })
+    }
+
+    /// Ensures that the next root file has been created, so that no job that has already started can publish later.
+    pub(super) fn supersede_jobs(&self, grace: Duration) -> Result<()> {
+        match (self.index_job(), &self.root().index) {
+            (Some(job), _) => job.run_with(grace).map(drop),
+            (None, Some(index)) => {
+                self.successor(self.position()).publish(grace, |_| Ok(Some(index.clone()))).map(drop)
+            }
+            (None, None) => Ok(()),
+        }
+    }
+
+    fn successor(&self, position: u64) -> Successor {
+        Successor { files: self.files().clone(), number: self.root().number + 1, position }
+    }
+}
+
+impl IndexJob {
+    /// Builds and publishes the index, and then removes the entries that it covers and the segments whose grace period
+    /// has ended. Returns false if another job was first.
+    ///
+    /// # Errors
+    /// If the backend fails. The log is intact, and a later job completes the work.
+    pub fn run(self) -> Result<bool> {
+        let grace = self.successor.files.store.policy.grace;
+        self.run_with(grace)
+    }
+
+    fn run_with(self, grace: Duration) -> Result<bool> {
+        self.successor.publish(grace, |sink| {
+            let Some(Head { db, lineage }) = &self.head else { return Ok(None) };
+            let job = Build { incarnation: db.incarnation(), raft_index: Uuid::new_v4().as_u64_pair().1 };
+            let root = build(db, job, *lineage, sink)?;
+            describe(&*self.successor.files.store.port, db.incarnation(), root).map(Some)
+        })
+    }
+}
+
+impl Successor {
+    /// Creates the root file for the index that `write` makes durable. Returns false if another job has created it.
+    fn publish(
+        &self,
+        grace: Duration,
+        write: impl FnOnce(&mut dyn SegmentSink) -> Result<Option<Index>>,
+    ) -> Result<bool> {
+        let (files, backend) = (&self.files, self.files.backend());
+        let mut sink = RecordingSink { into: backend.sink(), written: Vec::new() };
+        let index = match write(&mut sink) {
+            // The segments that this job reads may have been collected.
+            Err(_) if files.list()?.root() >= self.number => {
+                return collect::remove_segments(backend, &sink.written).map(|()| false);
+            }
+            index => index?,
+        };
+        let root = RootFile { number: self.number, position: self.position, index };
+        let bytes = root.encode();
+        let is_ours = backend.create_or_get(&files.root(self.number), &bytes)? == bytes;
+        let listing = files.list_all()?;
+        // If there is a newer root, the file may be a stray, and it is unknown whether this job's segments are in use.
+        if listing.root() != self.number {
+            return Ok(false);
+        }
+        if is_ours {
+            collect::remove_replaced(files, &root, &listing)?;
+            collect::remove_expired(files, grace)?;
+        } else {
+            collect::remove_segments(backend, &sink.written)?;
+        }
+        Ok(is_ours)
+    }
+}
+
+impl SegmentSink for RecordingSink<'_> {
+    fn put(&mut self, hash: Hash, stored: &[u8]) -> Result<()> {
+        self.written.push(hash);
+        self.into.put(hash, stored).inspect(|()| happened(Event::Written, 1))
+    }
+
+    fn flush(&mut self) -> Result<()> {
+        self.into.flush()
+    }
+}
+
+/// Finds the segments below `root` that opening it reads: all but the leaves.
+fn describe(port: &dyn SegmentPort, incarnation: Incarnation, root: Hash) -> Result<Index> {
+    let (mut walk, mut preload) = (Walk::new([root]), Vec::new());
+    loop {
+        let some = walk.step(AT_A_TIME);
+        if some.is_empty() {
+            return Ok(Index { incarnation, root, preload });
+        }
+        let (hashes, heights): (Vec<Hash>, Vec<u8>) =
+            some.into_iter().filter(|(_, height)| *height > 0).unzip();
+        for ((segment, hash), height) in port.get(&hashes)?.into_iter().zip(hashes).zip(heights) {
+            match &*segment {
+                Segment::Root(_, root) => preload.extend([root.schema, root.stats]),
+                _ => preload.push(hash),
+            }
+            walk.descend(&segment, height);
+        }
+    }
+}

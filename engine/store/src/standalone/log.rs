@@ -1,0 +1,279 @@
+//! The log of one database name: the fence between writers.
+//!
+//! Entries that a root covers are deleted, so a stale writer can create one again: a *stray*. One rule makes strays
+//! harmless: **an entry that was read or written counts only if a listing made afterwards shows no root that covers
+//! it.** The newest root is never deleted, so such a position has never been collected, and its file is the first that
+//! was ever created there. The same holds for a root file that is still the newest after it was read.
+//!
+//! [`refresh`] applies that rule to reads, and this file to writes. [`state`] applies entries to a database value.
+
+mod refresh;
+mod state;
+
+use std::sync::Arc;
+
+use annals_db::layout::Position;
+use annals_db::segment::Base;
+use annals_db::{Incarnation, Lineage, Options, TxBody};
+use annals_edn::{Code, Error};
+use bytes::Bytes;
+pub use state::Head;
+use state::State;
+use uuid::Uuid;
+
+use super::Standalone;
+use super::format::{Batch, Entry, RootFile};
+use super::index::IndexJob;
+use super::log_files::{Listing, LogFiles};
+use crate::Result;
+
+/// How often an operation starts again because other processes have advanced the log.
+const MAX_ATTEMPTS: usize = 256;
+
+/// One process's knowledge of the log of a database name. It outlives the deletion and creation of databases of that
+/// name. It owns the timeline of their values, so callers apply transactions only to forks.
+pub struct Log {
+    files: LogFiles,
+    /// the newest root that is confirmed
+    root: RootFile,
+    /// the state after the confirmed entries
+    confirmed: State,
+    /// the state after all entries that were read; a writer that waited to confirm them would lose to a busy one forever
+    tip: State,
+    /// the encoded transactions after the root, up to the tip, each with the position of its entry
+    unindexed: Vec<(u64, Bytes)>,
+    /// their total size
+    unindexed_bytes: u64,
+}
+
+/// The outcome of [`Log::append`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Appended {
+    /// The transactions are durable, and follow the state that they were evaluated on.
+    Committed,
+    /// Another writer was first. The transactions were not applied and never will be.
+    Lost,
+    /// The position was indexed before this writer could confirm it, and the transactions may be among those indexed.
+    /// Their ids tell.
+    Unknown,
+}
+
+impl Log {
+    pub(super) fn read(files: LogFiles, hint: Option<Listing>) -> Result<Log> {
+        let (confirmed, tip) = (State::default(), State::default());
+        let mut log = Log {
+            files,
+            root: RootFile::default(),
+            confirmed,
+            tip,
+            unindexed: Vec::new(),
+            unindexed_bytes: 0,
+        };
+        log.load(hint)?;
+        Ok(log)
+    }
+
+    /// The committed state, or `None` if the name has no database. It advances only during calls.
+    #[must_use]
+    pub fn head(&self) -> Option<&Head> {
+        self.confirmed.head.as_ref()
+    }
+
+    /// The state on which to evaluate the next transactions: the head, and any entries that are read but not confirmed.
+    /// Nothing derived from it may be shown before [`Log::append`] returns [`Appended::Committed`].
+    #[must_use]
+    pub fn tip(&self) -> Option<&Head> {
+        self.tip.head.as_ref()
+    }
+
+    /// Commits transactions that were evaluated on the tip. Unless it succeeds, the tip advances, and the caller should
+    /// evaluate them again at once.
+    ///
+    /// Without transactions it writes nothing, and confirms that the tip is the newest state and durable, as a rejection
+    /// or the response to a duplicate requires. If that is lost, the new tip is confirmed in the same way.
+    ///
+    /// # Errors
+    /// `DB_NOT_FOUND` if the tip has no database; `DIVERGED` if the transactions do not follow it. After any other error
+    /// the outcome is unknown.
+    pub fn append(&mut self, bodies: &[Arc<TxBody>]) -> Result<Appended> {
+        let Some(first) = bodies.first() else { return self.confirm_tip() };
+        let head = self.tip().ok_or_else(|| self.not_found())?;
+        // An entry that cannot be applied would make the log unreadable.
+        bodies.iter().try_fold(head.db.fork(), |db, body| db.apply(body))?;
+        let incarnation = head.db.incarnation();
+        let batch = Batch {
+            incarnation,
+            start: Position { t: head.db.basis(), lineage: head.lineage },
+            is_tentative: self.tip.position > self.confirmed.position,
+            bodies: bodies.iter().map(|body| body.encode().into()).collect(),
+        };
+        let outcome = match self.write(&Entry::Transact(batch))? {
+            Appended::Committed => return Ok(Appended::Committed),
+            Appended::Unknown if self.is_not_indexed(incarnation, first)? => Appended::Lost,
+            outcome => outcome,
+        };
+        self.read_ahead()?;
+        Ok(outcome)
+    }
+
+    /// Creates a database, and the store if it does not exist. Returns false if the name has one.
+    ///
+    /// # Errors
+    /// `CONFIG` if the location is in use or cannot fence writers; `UNKNOWN_OUTCOME`; errors from [`Log::refresh`].
+    pub fn create(&mut self, options: Options) -> Result<bool> {
+        Standalone(self.files.store.clone()).make()?;
+        let incarnation = Incarnation(Uuid::now_v7().as_u128());
+        for _ in 0..MAX_ATTEMPTS {
+            self.refresh()?;
+            if self.head().is_some() {
+                return self.sync().map(|()| false);
+            }
+            match self.write(&Entry::Create(incarnation, options))? {
+                Appended::Lost => {}
+                Appended::Unknown if self.incarnation() != Some(incarnation) => {
+                    let message =
+                        format!("database '{}' may have been created and deleted", self.files.name());
+                    return Err(Error::new(Code::UnknownOutcome, message).hint("create it again"));
+                }
+                Appended::Committed | Appended::Unknown => return Ok(true),
+            }
+        }
+        Err(self.contended())
+    }
+
+    /// Deletes the database. Returns false if the name has none. Its segments are removed after the grace period.
+    ///
+    /// # Errors
+    /// Errors from [`Log::refresh`], after which the outcome is unknown.
+    pub fn delete(&mut self) -> Result<bool> {
+        for _ in 0..MAX_ATTEMPTS {
+            self.refresh()?;
+            let Some(incarnation) = self.incarnation() else { return self.sync().map(|()| false) };
+            if self.write(&Entry::Delete(incarnation))? == Appended::Lost
+                || self.incarnation() == Some(incarnation)
+            {
+                continue;
+            }
+            // A root without a database lets the entries and segments be removed. Garbage collection also writes it.
+            if let Some(Err(error)) = self.index_job().map(IndexJob::run) {
+                tracing::warn!(database = self.files.name(), %error, "cannot remove the files of a deleted database");
+            }
+            return self.sync().map(|()| true);
+        }
+        Err(self.contended())
+    }
+
+    /// Whether the log after the root has reached its limit of entries or bytes, or contains an excision.
+    #[must_use]
+    pub fn is_index_due(&self) -> bool {
+        let policy = &self.files.store.policy;
+        let entries = self.confirmed.position - self.root.position;
+        entries > 0
+            && (entries >= policy.index_entries
+                || self.unindexed_bytes >= policy.index_bytes
+                || self.head().is_some_and(|head| head.db.has_excised()))
+    }
+
+    pub(super) fn files(&self) -> &LogFiles {
+        &self.files
+    }
+
+    pub(super) fn root(&self) -> &RootFile {
+        &self.root
+    }
+
+    /// The position of the last confirmed entry.
+    pub(super) fn position(&self) -> u64 {
+        self.confirmed.position
+    }
+
+    /// The last `count` encoded transactions, which must all follow the root.
+    pub(super) fn last_bodies(&self, count: usize) -> Vec<Bytes> {
+        self.unindexed[self.unindexed.len() - count..].iter().map(|(_, body)| body.clone()).collect()
+    }
+
+    /// The position of the entry after which the database, whose index is `base`, was in the state `wanted`.
+    pub(super) fn position_of(&self, base: &Base, wanted: Position) -> Option<u64> {
+        let (mut position, mut at) =
+            (self.root.position, Position { t: base.t(), lineage: Lineage(base.root.lineage) });
+        for entry in self.unindexed.chunk_by(|x, y| x.0 == y.0) {
+            if at == wanted {
+                break;
+            }
+            for (of, body) in entry {
+                (position, at) = (*of, at.after(std::slice::from_ref(body)));
+            }
+        }
+        (at == wanted).then_some(position)
+    }
+
+    /// Creates the entry after the tip. Returns [`Appended::Unknown`] whenever a root covers its position.
+    fn write(&mut self, entry: &Entry) -> Result<Appended> {
+        let position = self.tip.position + 1;
+        let (file, bytes) = (self.files.entry(position), entry.encode(position));
+        let held = self.files.backend().create_or_get(&file, &bytes)?;
+        let listing = self.files.list()?;
+        if let Some(error) = self.rollback(&listing)? {
+            // It would be an entry after a gap in the log that has replaced this one.
+            return self
+                .files
+                .backend()
+                .remove(Vec::from_iter((held == bytes).then_some(file)))
+                .and(Err(error));
+        }
+        let applied = if listing.root() == self.root.number {
+            self.confirm(vec![held])?
+        } else {
+            self.catch_up(listing, true)?
+        };
+        if applied.contains(&bytes) {
+            return Ok(Appended::Committed);
+        }
+        if position > self.root.position {
+            return Ok(Appended::Lost);
+        }
+        // The next index job also removes a stray, so a failure does not matter.
+        let backend = self.files.backend();
+        let _removed = backend.sync(&self.files.roots_folder()).and_then(|()| backend.remove(vec![file]));
+        Ok(Appended::Unknown)
+    }
+
+    /// Whether the root proves that it does not contain `body`. Two writers can produce equal transactions, so it cannot
+    /// prove whose it contains.
+    fn is_not_indexed(&self, incarnation: Incarnation, body: &TxBody) -> Result<bool> {
+        let base =
+            self.head().and_then(|head| head.db.base()).filter(|base| base.incarnation() == incarnation);
+        let Some(base) = base else { return Ok(false) };
+        Ok(body.t > base.t()
+            || base.log.row(body.t)?.is_some_and(|(leaf, row)| leaf.digest(row) != body.digest()))
+    }
+
+    fn confirm_tip(&mut self) -> Result<Appended> {
+        let identity = |head: Option<&Head>| head.map(|head| (head.db.incarnation(), head.lineage));
+        let (before, root) = (identity(self.tip()), self.root.number);
+        self.refresh()?;
+        self.sync()?;
+        // The evaluation may have failed only because segments of the previous root were collected.
+        let is_same = identity(self.head()) == before && self.root.number == root;
+        Ok(if is_same { Appended::Committed } else { Appended::Lost })
+    }
+
+    /// Makes the confirmed entries durable: their writer may have died before it did.
+    fn sync(&self) -> Result<()> {
+        self.files.backend().sync(&self.files.entries_folder())
+    }
+
+    fn incarnation(&self) -> Option<Incarnation> {
+        self.head().map(|head| head.db.incarnation())
+    }
+
+    fn not_found(&self) -> Error {
+        let name = self.files.name();
+        Error::new(Code::DbNotFound, format!("database '{name}' does not exist")).with("database", name)
+    }
+
+    fn contended(&self) -> Error {
+        let message = format!("other processes keep changing the log of database '{}'", self.files.name());
+        Error::new(Code::Overloaded, message).hint("try again, or use fewer writers")
+    }
+}

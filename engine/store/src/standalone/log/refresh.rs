@@ -1,0 +1,185 @@
+//! Reads what other processes have committed: first the files, and then the listing that confirms them.
+
+use std::collections::BTreeMap;
+
+use annals_db::segment::Base;
+use annals_edn::Error;
+use bytes::Bytes;
+
+use super::state::State;
+use super::{Log, MAX_ATTEMPTS};
+use crate::Result;
+use crate::standalone::both;
+use crate::standalone::format::{Entry, RootFile};
+use crate::standalone::log_files::Listing;
+
+/// The number of entries that a writer requests from a bucket at once after it has lost.
+const READ_AHEAD: u64 = 8;
+
+/// Files that no listing has confirmed yet.
+struct Unconfirmed {
+    /// a root that is newer than the log's; an error counts only if the root is still the newest afterwards
+    root: Result<Option<RootFile>>,
+    /// the consecutive entries after the tip, or after that root if it replaces the tip
+    entries: Vec<Bytes>,
+}
+
+impl Log {
+    /// Advances the head to include everything that was acknowledged before the call. Never writes. In a bucket it takes
+    /// one round trip if nothing is new, and otherwise three.
+    ///
+    /// # Errors
+    /// `DATA_LOSS` or `DIVERGED` if files are missing, corrupt or replaced; backend errors.
+    pub fn refresh(&mut self) -> Result<()> {
+        let listing = self.files.list()?;
+        self.rollback(&listing)?.map_or(Ok(()), Err)?;
+        if listing.root() == self.root.number && listing.last().is_some_and(|last| last <= self.tip.position)
+        {
+            return self.confirm(Vec::new()).map(drop);
+        }
+        self.catch_up(listing, true).map(drop)
+    }
+
+    /// The first read. It lists the entries even in a directory, so that a gap is not mistaken for the end of the log.
+    pub(super) fn load(&mut self, hint: Option<Listing>) -> Result<()> {
+        let is_current = hint.is_none();
+        let listing = hint.map_or_else(|| self.files.list_all(), Ok)?;
+        if listing.root() == 0 && listing.last() == Some(0) {
+            return Ok(());
+        }
+        self.catch_up(listing, is_current).map(drop)
+    }
+
+    /// Reads and confirms the files in `listing`, and those of a later listing unless it `is_current`. Returns the
+    /// entries that took effect.
+    pub(super) fn catch_up(&mut self, mut listing: Listing, mut is_current: bool) -> Result<Vec<Bytes>> {
+        let mut applied = Vec::new();
+        for _ in 0..MAX_ATTEMPTS {
+            let Unconfirmed { root, entries } = self.fetch(&listing)?;
+            let files = &self.files;
+            let index = root.as_ref().ok().and_then(|root| root.as_ref()?.index.as_ref());
+            let (later, base) = match index {
+                Some(index) => both(files.backend(), || files.list(), || files.open(index).map(Some)),
+                None => (files.list(), Ok(None)),
+            };
+            let later = later?;
+            if later.root() == listing.root() {
+                if let Some(root) = root? {
+                    self.install(root, base?)?;
+                }
+                applied.extend(self.confirm(entries)?);
+                let position = self.confirmed.position;
+                if listing.last().is_some_and(|last| last > position) {
+                    return Err(self.files.lost(&self.files.entry(position + 1), "missing"));
+                }
+                if is_current || later.last().is_some_and(|last| last <= position) {
+                    return Ok(applied);
+                }
+            }
+            (listing, is_current) = (later, true);
+        }
+        Err(self.contended())
+    }
+
+    /// The error for a store that has lost the newest file that this log knows, because it was emptied or replaced.
+    pub(super) fn rollback(&self, listing: &Listing) -> Result<Option<Error>> {
+        if listing.root() < self.root.number {
+            return Ok(Some(self.files.lost(&self.files.root(self.root.number), "missing")));
+        }
+        if listing.root() > self.root.number || self.tip.position == self.root.position {
+            return Ok(None);
+        }
+        let file = self.files.entry(self.tip.position);
+        let is_explained = match &listing.entries {
+            Some(entries) => entries.contains(&self.tip.position),
+            None => self.files.backend().contains(&file)? || self.files.list()?.root() > self.root.number,
+        };
+        Ok((!is_explained).then(|| self.files.lost(&file, "missing")))
+    }
+
+    /// Confirms the tip and the `entries` after it, once a later listing has shown that the log's root is the newest.
+    /// Returns the entries that took effect.
+    pub(super) fn confirm(&mut self, entries: Vec<Bytes>) -> Result<Vec<Bytes>> {
+        self.confirmed = self.tip.clone();
+        let mut applied = Vec::new();
+        for bytes in entries {
+            if self.apply(&bytes)? {
+                applied.push(bytes);
+            }
+            self.confirmed = self.tip.clone();
+        }
+        Ok(applied)
+    }
+
+    /// Advances the tip to the end of the log, without confirming it.
+    pub(super) fn read_ahead(&mut self) -> Result<()> {
+        let width = if self.files.store.policy.is_remote { READ_AHEAD } else { 1 };
+        loop {
+            let positions = self.tip.position + 1..=self.tip.position + width;
+            let mut found = self.files.read_entries(positions.clone().collect())?;
+            for position in positions {
+                // An entry that cannot be applied may be a stray. If it is not, the next append reports it.
+                if found.remove(&position).is_none_or(|bytes| self.apply(&bytes).is_err()) {
+                    return Ok(());
+                }
+            }
+        }
+    }
+
+    /// Reads the newest root of `listing` and the entries after it, in one round trip if it lists them.
+    fn fetch(&self, listing: &Listing) -> Result<Unconfirmed> {
+        let files = &self.files;
+        let listed = listing.entries.iter().flat_map(|all| all.range(self.tip.position + 1..));
+        let listed: Vec<u64> = listed.copied().collect();
+        let read_listed = || files.read_entries(listed);
+        let (root, found) = match listing.root() {
+            number if number == self.root.number => (Ok(None), read_listed()),
+            number if number < self.root.number => {
+                (Err(files.lost(&files.root(self.root.number), "missing")), Ok(BTreeMap::new()))
+            }
+            number => both(files.backend(), || files.read_root(number).map(Some), read_listed),
+        };
+        let (mut found, mut entries) = (found?, Vec::new());
+        let start = match &root {
+            Ok(Some(root)) if root.position > self.confirmed.position => root.position,
+            Ok(_) => self.tip.position,
+            Err(_) => return Ok(Unconfirmed { root, entries }),
+        };
+        for position in start + 1..=listing.last().unwrap_or(u64::MAX) {
+            let bytes = match found.remove(&position) {
+                None => files.read_entries(vec![position])?.remove(&position),
+                listed => listed,
+            };
+            let Some(bytes) = bytes else { break };
+            entries.push(bytes);
+        }
+        Ok(Unconfirmed { root, entries })
+    }
+
+    /// Moves to a confirmed root. If it covers more than the confirmed entries, the tip may contain strays and is dropped.
+    fn install(&mut self, root: RootFile, base: Option<Base>) -> Result<()> {
+        if root.position > self.confirmed.position {
+            self.tip = State::of_root(root.position, base);
+            self.unindexed.clear();
+        } else {
+            self.tip.adopt(base)?;
+            self.unindexed.retain(|(position, _)| *position > root.position);
+        }
+        self.unindexed_bytes = self.unindexed.iter().map(|(_, body)| body.len() as u64).sum();
+        (self.root, self.confirmed) = (root, self.tip.clone());
+        Ok(())
+    }
+
+    /// Applies the entry after the tip, and returns false if it is void.
+    fn apply(&mut self, bytes: &[u8]) -> Result<bool> {
+        let position = self.tip.position + 1;
+        let entry = Entry::decode(position, bytes);
+        let entry = entry.ok_or_else(|| self.files.lost(&self.files.entry(position), "corrupt"))?;
+        let has_effect = self.tip.apply(&entry).map_err(|error| error.with("database", self.files.name()))?;
+        if let (true, Entry::Transact(batch)) = (has_effect, entry) {
+            self.unindexed_bytes += batch.bodies.iter().map(|body| body.len() as u64).sum::<u64>();
+            self.unindexed.extend(batch.bodies.into_iter().map(|body| (position, body)));
+        }
+        Ok(has_effect)
+    }
+}

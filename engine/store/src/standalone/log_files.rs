@@ -1,0 +1,181 @@
+//! The names of the files of one log, and the requests that list and read them.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use annals_db::segment::{Base, SegmentPort};
+use annals_edn::{Code, Error};
+use bytes::Bytes;
+
+use super::Shared;
+use super::format::{Index, RootFile};
+use crate::backend::shared::SharedBackend;
+use crate::{Result, cache};
+
+pub(super) const LOGS: &str = "logs";
+/// Sorts before [`ROOTS`], so a listing that misses a collected entry includes the root that covers it.
+const ENTRIES: &str = "entries";
+const ROOTS: &str = "roots";
+const RETIRED: &str = "retired";
+/// Numbers in file names are padded to this width, so that listings are in numeric order.
+const DIGITS: usize = 20;
+const MAX_NAME_BYTES: usize = 128;
+
+/// The files of the log of one database name.
+#[derive(Clone)]
+pub(super) struct LogFiles {
+    pub(super) store: Arc<Shared>,
+    name: String,
+}
+
+/// The numbers of the files of a log.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Listing {
+    /// `None` if only the roots were listed
+    pub(super) entries: Option<BTreeSet<u64>>,
+    pub(super) roots: BTreeSet<u64>,
+}
+
+impl LogFiles {
+    pub(super) fn new(store: Arc<Shared>, name: &str) -> Result<LogFiles> {
+        if !is_name(name) {
+            let shown: String = name.chars().take(MAX_NAME_BYTES).collect();
+            return Err(Error::new(Code::DbName, format!("invalid database name {shown:?}"))
+                .hint("use up to 128 letters, digits and hyphens")
+                .with("database", shown));
+        }
+        Ok(LogFiles { store, name: name.to_owned() })
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.name
+    }
+
+    pub(super) fn backend(&self) -> &dyn SharedBackend {
+        &*self.store.backend
+    }
+
+    pub(super) fn entries_folder(&self) -> String {
+        format!("{LOGS}/{}/{ENTRIES}", self.name)
+    }
+
+    pub(super) fn roots_folder(&self) -> String {
+        format!("{LOGS}/{}/{ROOTS}", self.name)
+    }
+
+    pub(super) fn retired_folder(&self) -> String {
+        format!("{RETIRED}/{}", self.name)
+    }
+
+    pub(super) fn entry(&self, position: u64) -> String {
+        format!("{}/{position:0DIGITS$}", self.entries_folder())
+    }
+
+    pub(super) fn root(&self, number: u64) -> String {
+        format!("{}/{number:0DIGITS$}", self.roots_folder())
+    }
+
+    pub(super) fn retired(&self, number: u64) -> String {
+        format!("{}/{number:0DIGITS$}", self.retired_folder())
+    }
+
+    /// Lists the roots, and also the entries if that costs no more.
+    pub(super) fn list(&self) -> Result<Listing> {
+        if self.store.policy.is_remote {
+            return self.list_all();
+        }
+        Ok(Listing { entries: None, roots: self.numbers(&self.roots_folder())? })
+    }
+
+    /// Lists the entries and then the roots.
+    pub(super) fn list_all(&self) -> Result<Listing> {
+        if !self.store.policy.is_remote {
+            let entries = Some(self.numbers(&self.entries_folder())?);
+            return Ok(Listing { entries, roots: self.numbers(&self.roots_folder())? });
+        }
+        let mut listing = Listing { entries: Some(BTreeSet::new()), roots: BTreeSet::new() };
+        for file in self.backend().names(&format!("{LOGS}/{}", self.name))? {
+            listing.add(&file);
+        }
+        Ok(listing)
+    }
+
+    fn numbers(&self, folder: &str) -> Result<BTreeSet<u64>> {
+        Ok(self.backend().names(folder)?.iter().filter_map(|name| number(name)).collect())
+    }
+
+    /// The entries at those of `positions` that have one.
+    pub(super) fn read_entries(&self, positions: Vec<u64>) -> Result<BTreeMap<u64, Bytes>> {
+        let names: Vec<String> = positions.iter().map(|position| self.entry(*position)).collect();
+        let read = positions.into_iter().zip(self.backend().get(&names)?);
+        Ok(read.filter_map(|(position, bytes)| Some((position, bytes?))).collect())
+    }
+
+    /// Fails with `DATA_LOSS` if the file is missing or corrupt.
+    pub(super) fn read_root(&self, number: u64) -> Result<RootFile> {
+        let file = self.root(number);
+        let bytes = self.backend().get(std::slice::from_ref(&file))?.pop().flatten();
+        let bytes = bytes.ok_or_else(|| self.lost(&file, "missing"))?;
+        RootFile::decode(number, &bytes).ok_or_else(|| self.lost(&file, "corrupt"))
+    }
+
+    /// Opens an index in one round trip.
+    pub(super) fn open(&self, index: &Index) -> Result<Base> {
+        // Any error recurs when the segment is actually needed.
+        let _preloaded = self.store.port.get(&[&[index.root], &index.preload[..]].concat());
+        Ok(cache::open_root(self.store.port.clone(), index.incarnation, index.root)?.0)
+    }
+
+    /// The error for a file that the log needs.
+    pub(super) fn lost(&self, file: &str, how: &str) -> Error {
+        Error::new(Code::DataLoss, format!("{}: {file} is {how}", self.store.location))
+            .with("database", &self.name)
+            .hint("put the file back, or restore the database from a backup; exclude the store from lifecycle rules")
+    }
+}
+
+impl Listing {
+    /// Groups the names of the files in [`LOGS`] by log, and ignores foreign files.
+    pub(super) fn by_name(files: &[String]) -> HashMap<String, Listing> {
+        let mut logs: HashMap<String, Listing> = HashMap::new();
+        for (name, file) in files.iter().filter_map(|file| file.split_once('/')) {
+            if is_name(name) {
+                logs.entry(name.to_owned()).or_default().add(file);
+            }
+        }
+        logs.retain(|_, listing| listing.entries.is_some());
+        logs
+    }
+
+    fn add(&mut self, file: &str) {
+        match file.split_once('/').and_then(|(folder, name)| Some((folder, number(name)?))) {
+            Some((ENTRIES, position)) => self.entries.get_or_insert_default().insert(position),
+            Some((ROOTS, number)) => {
+                self.entries.get_or_insert_default();
+                self.roots.insert(number)
+            }
+            _ => false,
+        };
+    }
+
+    /// The number of the newest root, or 0 if there is none.
+    pub(super) fn root(&self) -> u64 {
+        self.roots.last().copied().unwrap_or(0)
+    }
+
+    /// The position of the last entry, or 0 if there is none; `None` if the entries were not listed.
+    pub(super) fn last(&self) -> Option<u64> {
+        self.entries.as_ref().map(|entries| entries.last().copied().unwrap_or(0))
+    }
+}
+
+/// The number in the name of a file.
+pub(super) fn number(name: &str) -> Option<u64> {
+    let is_number = name.len() == DIGITS && name.bytes().all(|digit| digit.is_ascii_digit());
+    name.parse().ok().filter(|_| is_number)
+}
+
+fn is_name(name: &str) -> bool {
+    (1..=MAX_NAME_BYTES).contains(&name.len())
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+}
