@@ -1,6 +1,7 @@
 //! Starting and stopping a peer server.
 
 mod credentials;
+mod in_process;
 mod web;
 
 use std::net::SocketAddr;
@@ -20,6 +21,7 @@ use annals_transport::{
 use annals_wire::v1;
 
 use self::credentials::Credentials;
+pub use self::in_process::in_process;
 use self::web::Web;
 use crate::Result;
 use crate::activity::Activity;
@@ -94,6 +96,29 @@ impl Reads {
         let live = Live::new(LiveLimits::default(), &memory, &scheduler);
         let workers = Workers::scheduled_by(scheduler, Activity::default());
         Ok(Reads { limits, resources: queries.resources()?, workers, live })
+    }
+
+    fn into_api(
+        self,
+        names: Names,
+        peer: &Peer,
+        identity: &TlsIdentity,
+        draining: CancellationToken,
+    ) -> Arc<Api> {
+        Arc::new(Api {
+            id: names.id,
+            endpoint: names.endpoint,
+            cluster_id: names.cluster_id,
+            forward: Forward::new(peer.clone(), identity.clone()),
+            peer: peer.clone(),
+            functions: Arc::default(),
+            plans: Arc::new(Plans::using(self.resources)),
+            limits: self.limits,
+            workers: self.workers,
+            parked: Parked::default(),
+            live: self.live,
+            draining,
+        })
     }
 }
 
@@ -187,23 +212,10 @@ impl PeerServer {
         peer: Peer,
         identity: TlsIdentity,
         names: Names,
-        Reads { limits, resources, workers, live }: Reads,
+        reads: Reads,
         web: Web,
     ) -> Result<PeerServer> {
-        let api = Arc::new(Api {
-            id: names.id,
-            endpoint: names.endpoint,
-            cluster_id: names.cluster_id,
-            forward: Forward::new(peer.clone(), identity.clone()),
-            peer: peer.clone(),
-            functions: Arc::default(),
-            plans: Arc::new(Plans::using(resources)),
-            limits,
-            workers,
-            parked: Parked::default(),
-            live,
-            draining: server.readiness().draining(),
-        });
+        let api = reads.into_api(names, &peer, &identity, server.readiness().draining());
         metrics::add(&server.metrics(), api.clone());
         let front_ends = web.front_ends(api.clone())?;
         let http_routes = front_ends.routes();

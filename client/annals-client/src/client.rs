@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Edn, Error};
-use annals_transport::client::Bearer;
+use annals_transport::client::{Bearer, Pipe};
 use annals_transport::{Connections, TlsIdentity};
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
 use annals_wire::v1::live_service_client::LiveServiceClient;
@@ -83,6 +83,20 @@ impl Client {
     /// `CONFIG` if the CA certificate cannot be read.
     pub fn with_bearer(profile: &Profile, bearer: Bearer) -> Result<Client> {
         Ok(Client::of(profile, TlsIdentity::anonymous(&profile.ca)?, Some(bearer)))
+    }
+
+    /// Creates a client of a peer in this process, which `annalsdb::connect` starts. Administration goes to the
+    /// transactors of `cluster`, if there is one.
+    ///
+    /// # Errors
+    /// As [`Client::new`].
+    pub fn in_process(pipe: Pipe, cluster: Option<&Profile>) -> Result<Client> {
+        let transactors = match cluster {
+            Some(profile) => Pool::new(TRANSACTOR, profile.transactors.clone(), profile.tls()?),
+            None => Pool::in_process(pipe.clone()),
+        };
+        let peers = Pool::in_process(pipe);
+        Ok(Client { shared: Arc::new(Shared { peers, transactors, basis: SessionBasis::default() }) })
     }
 
     fn of(profile: &Profile, identity: TlsIdentity, bearer: Option<Bearer>) -> Client {
@@ -279,6 +293,15 @@ impl Client {
     /// # Errors
     /// `BASIS_NOT_REACHED` if `timeout` expires first; `DB_NOT_FOUND`.
     pub async fn sync(&self, database: &str, t: Option<u64>, timeout: Duration) -> Result<u64> {
+        Ok(self.synced(database, t, timeout).await?.t)
+    }
+
+    pub(crate) async fn synced(
+        &self,
+        database: &str,
+        t: Option<u64>,
+        timeout: Duration,
+    ) -> Result<v1::SyncResponse> {
         let request =
             v1::SyncRequest { database: database.to_string(), t, timeout_ms: timeout.as_millis() as u32 };
         let response = retry(&self.shared.peers, timeout, &request, |channel, request| async move {
@@ -286,7 +309,7 @@ impl Client {
         })
         .await?;
         self.shared.basis.record(database, &response.incarnation, response.t);
-        Ok(response.t)
+        Ok(response)
     }
 
     /// The database value for a request: the view at the highest basis seen so far or later, or at the fixed basis of a
@@ -300,6 +323,7 @@ impl Client {
         };
         v1::DatabaseValue {
             name: database.to_string(),
+            incarnation: read.with.incarnation.clone(),
             view: Some(read.view),
             read_level: level.map(|level| v1::ReadLevel { level: Some(level) }),
             with: read.with.tx_data.clone(),

@@ -7,7 +7,8 @@
 //! use this crate.
 //!
 //! Modules: [`profile`] has the connection settings and [`pool`] the connections with failover. [`client`] and
-//! [`entities`] have the basic calls, [`results`] and [`answer`] result streams and their shapes, [`mod@transact`] and
+//! [`entities`] have the basic calls, [`database`] database values,
+//! [`results`] and [`answer`] result streams and their shapes, [`mod@transact`] and
 //! [`stream`] single and pipelined transactions, [`with`] speculation, and [`mod@explain`] query plans. [`live`] has
 //! subscriptions, and [`follow`] streams the log. [`survey`], [`access`], [`activity`], [`members`] and [`storage`] are
 //! for administration. A [`Bearer`] is a credential other than a certificate. [`propagate_traces`] adds W3C trace
@@ -17,6 +18,7 @@ pub mod access;
 pub mod activity;
 pub mod answer;
 pub mod client;
+pub mod database;
 pub mod entities;
 pub mod explain;
 pub mod follow;
@@ -38,6 +40,7 @@ pub mod with;
 pub use annals_edn::{Code, Edn, Error, Keyword, Kind, Node};
 pub use annals_transport::client::Bearer;
 pub use client::{Client, DEFAULT_TIMEOUT, Read};
+pub use database::Db;
 pub use entities::Walk;
 pub use explain::Explanation;
 pub use follow::{Follow, Transaction};

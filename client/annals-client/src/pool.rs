@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error, Kind};
 use annals_transport::auth::{is_denial, unknown_outcome};
-use annals_transport::client::Bearer;
+use annals_transport::client::{Bearer, Pipe};
 use annals_transport::{Backoff, ConnectOptions, Connections, TlsIdentity};
 use annals_wire::error::{asks_to_reconnect, retry_delay};
 use annals_wire::{from_status, is_broken};
@@ -74,6 +74,12 @@ impl Pool {
             on_wait: OnceLock::new(),
             round_robin: OnceLock::new(),
         }
+    }
+
+    /// Creates a pool of one server in this process. Its calls need no credential, like those with a certificate.
+    pub(crate) fn in_process(pipe: Pipe) -> Pool {
+        let pool = Pool::new("peer", vec!["this process".to_owned()], TlsIdentity::none());
+        Pool { connections: Connections::in_process(pipe), has_certificate: true, ..pool }
     }
 
     /// Sets the credential that [`Pool::authorized`] adds to requests.

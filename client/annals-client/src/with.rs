@@ -4,6 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use annals_edn::Span;
 use annals_wire::v1;
+use tonic::codegen::Bytes;
 
 use crate::client::{Client, MESSAGE_BYTES, Read, queries, retry, timeout_of};
 use crate::transact::Report;
@@ -15,6 +16,8 @@ pub struct With {
     pub(crate) tx_data: Vec<String>,
     /// The basis that they are applied to; the latest if `None`.
     pub(crate) basis_t: Option<u64>,
+    /// The incarnation that `basis_t` refers to; any if empty.
+    pub(crate) incarnation: Bytes,
     /// Their transaction time.
     pub(crate) instant_ms: i64,
 }

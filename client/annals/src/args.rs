@@ -59,9 +59,10 @@ pub struct Arguments {
     /// ./.annals/profile.toml]
     #[arg(long, global = true, value_name = "FILE")]
     pub profile: Option<PathBuf>,
-    /// Read from the backup or store in this directory or bucket, without a server; may be repeated
+    /// Use the store in this directory or bucket, without a server; may be repeated. With --profile, queries can join it
+    /// with the cluster
     #[cfg(feature = "dev")]
-    #[arg(long, global = true, value_name = "LOCATION", conflicts_with = "profile")]
+    #[arg(long, global = true, value_name = "LOCATION")]
     pub store: Vec<String>,
     /// The log format
     #[arg(long, global = true, value_enum, default_value = "text")]

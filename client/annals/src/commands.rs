@@ -52,8 +52,6 @@ use tokio::runtime::Builder;
 
 use crate::args::{Arguments, Command, LogFormat, PageArguments, ViewArguments};
 use crate::failure::Failure;
-#[cfg(feature = "dev")]
-use crate::offline::OfflineServer;
 use crate::output::note;
 
 /// How long to wait for the transactors before falling back to the peer servers. It is longer than an election.
@@ -91,18 +89,9 @@ fn internal(error: std::io::Error) -> Error {
 }
 
 async fn dispatch(arguments: Arguments) -> Outcome {
-    #[cfg(feature = "dev")]
-    let offline = match &arguments.store[..] {
-        [] => None,
-        stores => Some(OfflineServer::start(stores).await?),
-    };
-    #[cfg(feature = "dev")]
-    let profile = offline.as_ref().map(OfflineServer::profile_file).or(arguments.profile);
-    #[cfg(not(feature = "dev"))]
-    let profile = arguments.profile;
-    let profile = profile.as_deref();
-    #[cfg(feature = "dev")]
-    let connect = |profile| offline.as_ref().map_or_else(|| connect(profile), OfflineServer::client);
+    let (embedded, target) = (embedded(&arguments).await?, target_options(&arguments));
+    let profile = arguments.profile.as_deref();
+    let connect = |profile| embedded.clone().map_or_else(|| connect(profile), Ok);
     match arguments.command {
         #[cfg(feature = "dev")]
         Command::Dev(command) => dev::run(command).await,
@@ -137,7 +126,7 @@ async fn dispatch(arguments: Arguments) -> Outcome {
         Command::Db { command } => db::run(&connect(profile)?, command).await,
         Command::Transact(command) => transact::run(&connect(profile)?, &command).await,
         Command::Tx { command } => tx::run(&connect(profile)?, command).await,
-        Command::Import(command) => import::run(&connect(profile)?, profile, &command).await,
+        Command::Import(command) => import::run(&connect(profile)?, &target, &command).await,
         Command::Export(command) => export::run(&connect(profile)?, &command).await,
         Command::Repl(command) => repl::run(&connect(profile)?, &command).await,
         Command::Query(command) => query::run(&connect(profile)?, &command).await,
@@ -155,6 +144,40 @@ async fn dispatch(arguments: Arguments) -> Outcome {
         Command::Completions { shell } => manual::completions(shell),
         Command::Man { directory } => manual::pages(&directory),
     }
+}
+
+/// The client of `--store`, which runs in this process. With `--profile`, it is also a peer of that cluster.
+#[cfg(feature = "dev")]
+async fn embedded(arguments: &Arguments) -> Result<Option<Client>, Error> {
+    let Some((first, others)) = arguments.store.split_first() else { return Ok(None) };
+    if matches!(arguments.command, Command::Backup(_) | Command::Restore(_) | Command::Fork(_)) {
+        return Err(Error::new(
+            Code::Config,
+            "this command works on a cluster, so it does not accept --store",
+        )
+        .hint(
+            "to copy a store, run 'annals clone FROM TO'; to load it into a cluster, 'annals restore FROM'",
+        ));
+    }
+    let config = match arguments.profile.as_deref() {
+        Some(profile) => annalsdb::Config::peer(Profile::find(Some(profile))?).with_store(first)?,
+        None => annalsdb::Config::standalone(first)?,
+    };
+    let config = others.iter().try_fold(config, |config, store| config.with_store(store))?;
+    config.connect().await.map(Some)
+}
+
+#[cfg(not(feature = "dev"))]
+async fn embedded(_: &Arguments) -> Result<Option<Client>, Error> {
+    Ok(None)
+}
+
+/// The options that select the same cluster or store in a suggested command.
+fn target_options(arguments: &Arguments) -> Vec<(&'static str, String)> {
+    let options = arguments.profile.iter().map(|profile| ("--profile", profile.display().to_string()));
+    #[cfg(feature = "dev")]
+    let options = options.chain(arguments.store.iter().map(|store| ("--store", store.clone())));
+    options.collect()
 }
 
 /// Whether the command runs until it is stopped.

@@ -9,8 +9,6 @@ mod failure;
 mod import;
 mod inputs;
 mod interrupt;
-#[cfg(feature = "dev")]
-mod offline;
 mod output;
 mod point;
 

@@ -2,7 +2,8 @@
 //!
 //! Reading order: [`names`] (name resolution), [`scalar`] and the files by topic (scalar functions), [`refusal`]
 //! (errors and limits), [`callee`] (function arguments), [`database`] (functions that read a database), [`batch`]
-//! (calls on columns), [`kernels`] (calls on typed columns) and [`aggregate`].
+//! (calls on columns), [`kernels`] (calls on typed columns) and [`aggregate`]. A program adds
+//! its own functions with [`register`].
 //!
 //! Names are resolved when a query is parsed, so a call needs no lookup at run time. A failed call marks its row
 //! ([`Evaluated::errors`]) and execution continues, so the error that a query reports does not depend on its plan.
@@ -28,6 +29,7 @@ mod names;
 mod reading;
 mod refusal;
 mod regexes;
+mod registered;
 mod scalar;
 mod sequences;
 mod size;
@@ -43,6 +45,8 @@ pub use crate::values::compare::{self, Comparison};
 use crate::values::datum::{Datum, DatumColumn};
 use crate::values::identify::Role;
 pub use crate::values::number::{self, Arithmetic};
+
+pub use registered::register;
 
 pub(crate) use callee::{check as check_callee, makes as makes_callee};
 pub(crate) use database::get_else_column;

@@ -3,12 +3,13 @@
 //! [`mod@connect`] opens a channel to one endpoint, and [`Connections`] caches channels by endpoint. [`Transactions`]
 //! multiplexes transactions over one call, [`segments`] fetches segments from other nodes, and [`Backoff`] computes
 //! retry delays. A [`ServerCall`] is a call that goes to every server. A [`Bearer`] is the credential of a client
-//! that has no certificate.
+//! that has no certificate. A [`Pipe`] leads to a server in the same process.
 
 mod backoff;
 mod bearer;
 pub mod connect;
 mod connections;
+pub(crate) mod pipe;
 pub mod segments;
 mod server_call;
 pub(crate) mod transactions;
@@ -16,5 +17,6 @@ pub(crate) mod transactions;
 pub use backoff::Backoff;
 pub use bearer::Bearer;
 pub use connections::Connections;
+pub use pipe::Pipe;
 pub use server_call::{ServerCall, is_same_server};
 pub use transactions::Transactions;

@@ -11,6 +11,7 @@ mod connection;
 mod contract;
 mod cutoffs;
 pub mod health;
+mod in_process;
 mod limits;
 pub mod log_level;
 mod metrics;
@@ -50,6 +51,7 @@ use registry::{Capacity, Registry};
 
 pub use buffered_requests::{Backlog, BufferedRequests};
 pub use connection::RemoteAddr;
+pub use in_process::serve_in_process;
 pub use limits::Limits;
 pub use middleware::deadline::{Deadline, timed};
 pub use middleware::dispatch::unreadable_request;

@@ -62,6 +62,8 @@ enum Source {
     Files(TlsFiles),
     /// Trusts a CA and presents no certificate.
     Anonymous(PathBuf),
+    /// Trusts nobody.
+    None,
 }
 
 /// One consistent set of settings.
@@ -95,8 +97,14 @@ impl TlsIdentity {
         Self::from_source(Source::Anonymous(ca.into()))
     }
 
+    /// The identity of a process that connects to no server. It reads no file, and trusts no certificate.
+    #[must_use]
+    pub fn none() -> Self {
+        Self::from_source(Source::None).expect("only files can be invalid")
+    }
+
     fn from_source(source: Source) -> Result<Self, Error> {
-        let material = Material::build(&source.read()?)?;
+        let material = source.read()?.as_ref().map_or_else(Material::none, Material::build)?;
         let current = ArcSwap::from_pointee(material);
         Ok(Self(Arc::new(Inner { source, current, failed_reloads: Counter::default() })))
     }
@@ -110,7 +118,7 @@ impl TlsIdentity {
     }
 
     fn try_reload(&self) -> Result<bool, Error> {
-        let texts = self.0.source.read()?;
+        let Some(texts) = self.0.source.read()? else { return Ok(false) };
         if texts.digest() == self.0.current.load().digest {
             return Ok(false);
         }
@@ -199,13 +207,14 @@ struct Text {
 }
 
 impl Source {
-    fn read(&self) -> Result<Texts, Error> {
-        match self {
-            Source::Anonymous(ca) => Ok(Texts { ca: read(ca)?, own: None }),
+    fn read(&self) -> Result<Option<Texts>, Error> {
+        Ok(match self {
+            Source::None => None,
+            Source::Anonymous(ca) => Some(Texts { ca: read(ca)?, own: None }),
             Source::Files(files) => {
-                Ok(Texts { ca: read(&files.ca)?, own: Some((read(&files.cert)?, read(&files.key)?)) })
+                Some(Texts { ca: read(&files.ca)?, own: Some((read(&files.cert)?, read(&files.key)?)) })
             }
-        }
+        })
     }
 }
 
@@ -251,6 +260,12 @@ fn certificates(Text { path, bytes }: &Text) -> Result<Vec<CertificateDer<'stati
 }
 
 impl Material {
+    fn none() -> Result<Self, Error> {
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let client = Arc::new(client_config(&provider, Arc::new(RootCertStore::empty()), None)?);
+        Ok(Self { digest: digest([]), client, server: None, identity: None, facts: None, ca_end_s: i64::MAX })
+    }
+
     fn build(texts: &Texts) -> Result<Self, Error> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut roots = RootCertStore::empty();

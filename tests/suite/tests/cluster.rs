@@ -44,6 +44,8 @@ mod guides;
 mod imports;
 #[path = "cluster/key_pairs.rs"]
 mod key_pairs;
+#[path = "cluster/library.rs"]
+mod library;
 #[path = "cluster/limits.rs"]
 mod limits;
 #[path = "cluster/live.rs"]

@@ -34,7 +34,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("annals-peer-server", &["annals-peer", "annals-results", "annals-formats"]),
     ("annals-client", &["annals-edn", "annals-wire", "annals-transport"]),
     ("annals-files", &["annals-edn"]),
-    ("annals", &["annals-client", "annals-files", "annals-transactor", "annals-peer-server"]),
+    ("annalsdb", &["annals-client", "annals-peer-server"]),
+    ("annals", &["annalsdb", "annals-files", "annals-transactor"]),
 ];
 
 /// Packages of tests: anything goes, nothing depends on them.

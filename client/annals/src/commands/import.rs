@@ -2,7 +2,6 @@
 
 use std::collections::{HashMap, HashSet};
 use std::io::IsTerminal;
-use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -39,7 +38,7 @@ struct Total {
     bad: usize,
 }
 
-pub async fn run(client: &Client, profile: Option<&Path>, arguments: &ImportArguments) -> Outcome {
+pub async fn run(client: &Client, target: &[(&str, String)], arguments: &ImportArguments) -> Outcome {
     let (started, reading) = (Instant::now(), arguments.reading());
     let mut total = Total::default();
     if !arguments.dry_run {
@@ -65,7 +64,7 @@ pub async fn run(client: &Client, profile: Option<&Path>, arguments: &ImportArgu
         }
         total.bad += match arguments.dry_run {
             true => dry_run(&file)?,
-            false => import(client, profile, arguments, file, &mut total.tally).await.map_err(resumable)?,
+            false => import(client, target, arguments, file, &mut total.tally).await.map_err(resumable)?,
         };
     }
     if !arguments.dry_run {
@@ -143,7 +142,7 @@ fn dry_run(file: &ImportFile) -> std::io::Result<usize> {
 /// Imports a file, and returns the number of rejected records.
 async fn import(
     client: &Client,
-    profile: Option<&Path>,
+    target: &[(&str, String)],
     arguments: &ImportArguments,
     mut file: ImportFile,
     tally: &mut Tally,
@@ -151,7 +150,7 @@ async fn import(
     runs::begin(client, arguments, &mut file).await?;
     let file = Arc::new(file);
     let (rejections, names) = send_all(client, arguments, &file, tally).await?;
-    rejections.finish(&file, &names, |rejects_file| command(profile, arguments, &file, rejects_file));
+    rejections.finish(&file, &names, |rejects_file| command(target, arguments, &file, rejects_file));
     runs::end(client, &arguments.database, &file).await?;
     Ok(rejections.count())
 }

@@ -107,15 +107,14 @@ fn write(
     if is_vector { writeln!(out, "]") } else { Ok(()) }
 }
 
-/// The command that imports `rejects_file` with the options that were used for `file`.
+/// The command that imports `rejects_file` into `target`, with the options that were used for `file`.
 pub fn command(
-    profile: Option<&Path>,
+    target: &[(&str, String)],
     arguments: &ImportArguments,
     file: &ImportFile,
     rejects_file: &Path,
 ) -> String {
-    let mut options: Vec<(&str, String)> = Vec::new();
-    options.extend(profile.map(|profile| ("--profile", profile.display().to_string())));
+    let mut options = target.to_vec();
     options.extend(arguments.key.clone().map(|key| ("--key", key)));
     if let Some(plan) = file.plan() {
         // Make explicit what was inferred from the other records or from the original file name.
@@ -224,7 +223,7 @@ mod tests {
         let (arguments, file) = imported(&directory, "kg;version\n12,50;2.5\n1.234;2.5\n", &[]);
         let rejects_file = save(&file, &RejectedRecords::from([(1, false)]), &Names::default()).unwrap();
         assert_eq!(std::fs::read_to_string(&rejects_file).unwrap(), "\u{feff}kg;version\n1234;2.5\n");
-        let command = command(None, &arguments, &file, &rejects_file);
+        let command = command(&[], &arguments, &file, &rejects_file);
         assert!(command.ends_with(" --decimal point"), "{command}");
         std::fs::remove_dir_all(&directory).unwrap();
     }
@@ -235,8 +234,12 @@ mod tests {
         let options =
             ["--key", "name", "--null", "n/a", "--null", "-", "--encoding", "windows-1252", "--yes"];
         let (arguments, file) = imported(&directory, "name;kg\nRex;1.234,5\nTom;n/a\n", &options);
-        let command =
-            command(Some(Path::new("a b.toml")), &arguments, &file, Path::new("my pets.rejected.csv"));
+        let command = command(
+            &[("--profile", "a b.toml".to_owned())],
+            &arguments,
+            &file,
+            Path::new("my pets.rejected.csv"),
+        );
         let expected = " import zoo 'my pets.rejected.csv' --profile 'a b.toml' --key name --namespace my-pets \
                         --decimal comma --null n/a --null=-";
         assert!(command.ends_with(expected), "{command}");

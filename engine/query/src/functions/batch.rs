@@ -5,9 +5,9 @@ use annals_db::{Column, Value};
 use annals_edn::{Code, Edn, Error};
 
 use super::kernels::TypedOperand;
-use super::scalar::{Eval, TABLE};
+use super::scalar::Eval;
 use super::size::{AnswerMemory, bounded, reserve};
-use super::{Evaluated, Function, Nested, Operand, Scalar, database, math, stops};
+use super::{Evaluated, Function, Nested, Operand, database, math, stops};
 use crate::batches::selection::selection;
 use crate::batches::text_places::TextPlaces;
 use crate::values::compare::{equal, same_number};
@@ -78,10 +78,11 @@ impl Function {
             Function::Ground => Ok(args[0].clone()),
             Function::Tuple => Ok(Datum::vector(args.to_vec())),
             Function::Untuple => untuple(&args[0]),
-            Function::Scalar(Scalar(at)) => match TABLE[at as usize].eval {
+            Function::Scalar(scalar) => match scalar.entry().eval {
                 Eval::OfValues(eval) => eval(args),
                 Eval::Expanding(eval, bytes) => reserve(nested, bytes(args)).and_then(|()| eval(args)),
                 Eval::OfFunctions(eval, _) => eval(args, nested),
+                Eval::Registered(eval) => eval(args),
             },
             _ => Err(Error::new(Code::Internal, format!("{} is not a pure function", self.name()))),
         }

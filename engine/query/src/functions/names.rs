@@ -3,8 +3,8 @@
 use annals_edn::suggest::nearest;
 use annals_edn::{Code, Error, Symbol};
 
-use super::scalar::{self, ALIASES, Eval, TABLE};
-use super::{Aggregate, Arithmetic, Comparison, Function, Scalar};
+use super::scalar::{self, ALIASES, Eval};
+use super::{Aggregate, Arithmetic, Comparison, Function};
 
 /// The minimum and maximum number of arguments.
 pub(super) type Arity = (usize, usize);
@@ -93,7 +93,7 @@ impl Function {
         }
         special(plain)
             .or_else(|| special(name.as_str()))
-            .or_else(|| scalar::find(plain).map(|at| (Function::Scalar(at), TABLE[at.0 as usize].arity)))
+            .or_else(|| scalar::find(plain).map(|at| (Function::Scalar(at), at.entry().arity)))
             .ok_or_else(|| unknown(name, plain))
     }
 
@@ -101,8 +101,8 @@ impl Function {
     #[must_use]
     pub fn takes_function(self, position: usize, args: usize) -> bool {
         match self {
-            Function::Scalar(Scalar(at)) => {
-                matches!(TABLE[at as usize].eval, Eval::OfFunctions(_, places) if places.has(position, args))
+            Function::Scalar(scalar) => {
+                matches!(scalar.entry().eval, Eval::OfFunctions(_, places) if places.has(position, args))
             }
             _ => false,
         }
@@ -145,7 +145,7 @@ impl Function {
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
-            Function::Scalar(Scalar(at)) => TABLE[at as usize].name,
+            Function::Scalar(scalar) => scalar.entry().name,
             Function::Fulltext => "fulltext",
             Function::Identify(_) => "identify",
             _ => SPECIAL.iter().find(|(_, function, _)| *function == self).map_or("?", |(name, _, _)| name),
@@ -189,7 +189,7 @@ fn unknown(name: &Symbol, plain: &str) -> Error {
 
 /// Every name that a call may have.
 fn known() -> impl Iterator<Item = &'static str> {
-    let table = TABLE.iter().map(|entry| entry.name).chain(ALIASES.iter().map(|(alias, _)| *alias));
+    let table = scalar::entries().map(|entry| entry.name).chain(ALIASES.iter().map(|(alias, _)| *alias));
     SPECIAL.iter().map(|(name, _, _)| *name).chain(table)
 }
 

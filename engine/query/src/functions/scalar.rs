@@ -7,7 +7,7 @@ use annals_edn::Error;
 use super::higher_order::{self as higher, FunctionArguments};
 use super::{
     Nested, Scalar, bits, callee, collections as coll, conditionals, decimals, format, maps, math, methods,
-    reading, regexes, sequences as seqs, text,
+    reading, regexes, registered, sequences as seqs, text,
 };
 use crate::values::datum::Datum;
 use crate::values::number::{Arithmetic, IntegerDivision};
@@ -21,6 +21,8 @@ pub(super) enum Eval {
     Expanding(fn(&[Datum]) -> Result<Datum, Error>, fn(&[Datum]) -> usize),
     /// a higher-order function, with the positions of its function arguments
     OfFunctions(fn(&[Datum], &dyn Nested) -> Result<Datum, Error>, FunctionArguments),
+    /// a function of the embedding program
+    Registered(&'static (dyn Fn(&[Datum]) -> Result<Datum, Error> + Sync)),
 }
 
 /// One function of the table.
@@ -68,7 +70,19 @@ pub(super) fn find(name: &str) -> Option<Scalar> {
         Some(method) => known.strip_prefix("clojure.math/") == Some(method),
         None => known == name,
     };
-    TABLE.iter().position(|entry| is_named(entry.name)).map(|at| Scalar(at as u16))
+    entries().position(|entry| is_named(entry.name)).map(|at| Scalar(at as u16))
+}
+
+/// The table, followed by the registered functions.
+pub(super) fn entries() -> impl Iterator<Item = &'static Entry> {
+    TABLE.iter().chain(registered::entries())
+}
+
+impl Scalar {
+    pub(super) fn entry(self) -> &'static Entry {
+        let at = usize::from(self.0);
+        TABLE.get(at).unwrap_or_else(|| registered::at(at - TABLE.len()))
+    }
 }
 
 /// Alternative names, each with its canonical name.

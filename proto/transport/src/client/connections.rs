@@ -8,6 +8,7 @@ use annals_edn::Error;
 use tonic::transport::Channel;
 
 use crate::client::connect::{ConnectOptions, Traffic, connect_for, connect_to_each_address};
+use crate::client::pipe::Pipe;
 use crate::client::transactions::Transactions;
 use crate::tls::TlsIdentity;
 
@@ -19,6 +20,8 @@ pub struct Connections {
     identity: TlsIdentity,
     options: ConnectOptions,
     traffic: Traffic,
+    /// If set, every endpoint stands for this server in the same process.
+    pipe: Option<Pipe>,
     open: Mutex<HashMap<String, Connection>>,
 }
 
@@ -33,7 +36,13 @@ impl Connections {
     /// Creates an empty cache.
     #[must_use]
     pub fn new(identity: TlsIdentity, options: ConnectOptions) -> Self {
-        Self { identity, options, traffic: Traffic::Calls, open: Mutex::default() }
+        Self { identity, options, traffic: Traffic::Calls, pipe: None, open: Mutex::default() }
+    }
+
+    /// Creates a cache whose channels go through `pipe`, whatever their endpoint.
+    #[must_use]
+    pub fn in_process(pipe: Pipe) -> Self {
+        Self { pipe: Some(pipe), ..Self::new(TlsIdentity::none(), ConnectOptions::client()) }
     }
 
     /// Marks the connections as [`Traffic::Bulk`].
@@ -54,7 +63,10 @@ impl Connections {
     /// # Errors
     /// As [`Connections::to`]; [`Code::Unreachable`](annals_edn::Code::Unreachable) if the name does not resolve.
     pub async fn to_each_address(&self, endpoint: &str) -> Result<Vec<Channel>, Error> {
-        connect_to_each_address(endpoint, &self.identity, &self.options).await
+        match &self.pipe {
+            Some(pipe) => Ok(vec![pipe.channel()]),
+            None => connect_to_each_address(endpoint, &self.identity, &self.options).await,
+        }
     }
 
     /// The transaction multiplexer for `endpoint`. Must be called inside a tokio runtime.
@@ -77,7 +89,10 @@ impl Connections {
         if let Some(connection) = open.get(endpoint) {
             return Ok(connection.clone());
         }
-        let channel = connect_for(self.traffic, endpoint, &self.identity, &self.options)?;
+        let channel = match &self.pipe {
+            Some(pipe) => pipe.channel(),
+            None => connect_for(self.traffic, endpoint, &self.identity, &self.options)?,
+        };
         let transactions = Transactions::over(channel.clone());
         let connection = Connection { channel, transactions, created: Instant::now() };
         open.insert(endpoint.to_owned(), connection.clone());

@@ -17,6 +17,7 @@ def main() -> int:
     """Returns the exit code."""
     parser = argparse.ArgumentParser(description="Runs the client conformance suite against a runner.")
     parser.add_argument("--smoke", action="store_true", help="run only the cases that need no cluster")
+    parser.add_argument("--in-process", choices=("peer", "standalone"), help="run the engine in the runner (Rust only)")
     parser.add_argument("--only", action="append", metavar="PREFIX", help="run the cases whose id starts with this")
     parser.add_argument("--skip", action="append", default=[], metavar="ID", help="omit this case")
     parser.add_argument("--verbose", action="store_true", help="print the duration of every case")
@@ -24,28 +25,42 @@ def main() -> int:
     arguments = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
 
-    selected = [*cases.types(), *cases.scripted("calls"), *cases.scripted("credentials")]
-    selected += [*cases.scripted("live"), *cases.live_types()]
+    selected = [*cases.types(), *cases.scripted("calls"), *cases.scripted("live"), *cases.live_types()]
+    if not arguments.in_process:
+        selected += _network_cases(arguments.smoke)
     if not arguments.smoke:
-        selected += [*cases.scripted("access"), *cases.scripted("positions"), *cases.scripted("faults")]
-        selected += cases.scripted("live-faults")
-        if balancer.HAPROXY:
-            selected += cases.scripted("balancers")
-        else:
-            print("SKIPPED clients behind a load balancer: haproxy is missing")
-        selected += cases.queries()
+        selected += [*cases.scripted("positions"), *cases.queries()]
     selected = [case for case in selected if case.id not in arguments.skip]
     selected = [case for case in selected if case.id.startswith(tuple(arguments.only or [""]))]
     with tempfile.TemporaryDirectory(prefix="annals-clients-") as directory:
         servers = Servers(Path(directory))
         try:
-            start = servers.start_dev if arguments.smoke else servers.start_cluster
-            start()
+            _start(servers, arguments.smoke, arguments.in_process)
             failed = _run(selected, servers, arguments.runner, arguments.verbose)
         finally:
             servers.stop()
     print(f"conformance: {len(selected) - failed} passed; {failed} failed")
     return 1 if failed or not selected else 0
+
+
+def _network_cases(smoke: bool) -> list[cases.Case]:
+    """Returns the cases about credentials and failing peer servers, which only a thin client has."""
+    names = ["credentials"] if smoke else ["credentials", "access", "faults", "live-faults"]
+    if not smoke:
+        if balancer.HAPROXY:
+            names.append("balancers")
+        else:
+            print("SKIPPED clients behind a load balancer: haproxy is missing")
+    return [case for name in names for case in cases.scripted(name)]
+
+
+def _start(servers: Servers, smoke: bool, in_process: str | None) -> None:
+    if in_process == "standalone":
+        servers.target = str(servers.directory / "store")
+        return
+    (servers.start_dev if smoke else servers.start_cluster)()
+    if in_process == "peer":
+        servers.target = f"peer:{servers.profile_for_peer()}"
 
 
 def _run(selected: list[cases.Case], servers: Servers, command: list[str], verbose: bool) -> int:

@@ -19,6 +19,8 @@ class Servers:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self.profile = directory / "profile.toml"
+        self.target: str | None = None
+        """What the runner connects to instead of `profile`, if it runs the engine itself."""
         self.addresses: dict[str, str] = {}
         self._processes: dict[str, subprocess.Popen[str]] = {}
         self._reserved: list[socket.socket] = []
@@ -60,6 +62,14 @@ class Servers:
             self.cli("cert", "node", "faulty")
         return certificate
 
+    def profile_for_peer(self) -> Path:
+        """Returns a profile with a node certificate."""
+        self.cli("cert", "node", "embedded")
+        transactors = json.dumps(tomllib.loads(self.profile.read_text())["transactors"])
+        profile = self.directory / "embedded.toml"
+        profile.write_text(f"endpoints = []\ntransactors = {transactors}\n{tls('node-embedded')}")
+        return profile
+
     def start_cluster(self) -> None:
         """Starts three transactors and two peer servers."""
         self.addresses = addresses = {name: self.reserve_address() for name in NODES + PEERS}
@@ -80,7 +90,7 @@ class Servers:
 
     def restart(self) -> None:
         """Starts the members of the cluster that are not running, and waits until they are ready."""
-        stopped = [name for name in NODES + PEERS if name not in self._processes and "dev" not in self._processes]
+        stopped = [name for name in self.addresses if name not in self._processes]
         for name in stopped:
             command = "transactor" if name in NODES else "peer-server"
             self.spawn(name, [ANNALS, command, "--config", f"{name}.toml", "--stop-with-input"])

@@ -77,7 +77,9 @@ class Session:
 
     def connect(self, profile: object, timeout_ms: int = TIMEOUT_MS) -> None:
         """Gives the runner a new client."""
-        self.call({"op": "connect", "profile": str(profile), "timeout_ms": {"long": str(timeout_ms)}})
+        target = self.servers.target if profile == self.servers.profile else None
+        where: Step = {"target": target} if target else {"profile": str(profile)}
+        self.call({"op": "connect", **where, "timeout_ms": {"long": str(timeout_ms)}})
 
     def _check_sequence(self, name: str, snapshot: snapshots.Snapshot | None) -> None:
         previous, self._snapshots[name] = self._snapshots.get(name), snapshot

@@ -1,10 +1,10 @@
 //! Converts between the suite's JSON encoding of values and [`Edn`].
 
-use annals_client::{Edn, Node};
 use annals_edn::read_one;
-use annals_wire::v1;
-use annals_wire::v1::value::Kind;
 use annals_wire::value::{from_edn, to_edn};
+use annalsdb::v1;
+use annalsdb::v1::value::Kind;
+use annalsdb::{Edn, Node};
 use serde_json::{Value, json};
 use uuid::Uuid;
 

@@ -3,10 +3,8 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use annals_client::live::{Datom, LiveResult, Scope};
-use annals_client::{
-    Client, Edn, Follow, LiveOptions, Read, Result, Row, Session, Snapshot, Subscription, TxId,
-};
+use annalsdb::live::{Datom, LiveResult, Scope};
+use annalsdb::{Client, Edn, Follow, LiveOptions, Read, Result, Row, Session, Snapshot, Subscription, TxId};
 use serde_json::{Value, json};
 
 use crate::values::{edn_text, items, string, to_json};

@@ -8,12 +8,12 @@ use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
-use annals_client::{
-    Bearer, Client, Code, Error, Node, Outcome, Profile, Read, Report, Result, Results, StreamOptions, TxId,
-    With,
+use annalsdb::v1::time_point::Point;
+use annalsdb::v1::{self, DatomsMode, IndexKind};
+use annalsdb::{
+    Bearer, Client, Code, Config, Error, Node, Outcome, Profile, Read, Report, Result, Results,
+    StreamOptions, TxId, With,
 };
-use annals_wire::v1::time_point::Point;
-use annals_wire::v1::{self, DatomsMode, IndexKind};
 use serde_json::{Map, Value, json};
 
 use values::{edn_text, from_json, items, string, to_json};
@@ -38,7 +38,7 @@ async fn main() -> std::io::Result<()> {
     for line in std::io::stdin().lines() {
         let request: Value = serde_json::from_str(&line?)?;
         let result = match string(&request["op"]) {
-            "connect" => Runner::connect(&request).map(|new| runner = Some(new)).map(Value::from),
+            "connect" => Runner::connect(&request).await.map(|new| runner = Some(new)).map(Value::from),
             op => runner.as_mut().expect("connect is the first request").execute(op, &request).await,
         };
         let response = match result {
@@ -51,12 +51,14 @@ async fn main() -> std::io::Result<()> {
 }
 
 impl Runner {
-    fn connect(request: &Value) -> Result<Runner> {
-        let profile = Profile::find(request["profile"].as_str().map(Path::new))?;
-        let client = match (request["access_key"].as_str(), request["access_key_file"].as_str()) {
-            (Some(key), _) => Client::with_bearer(&profile, Bearer::new(key)?),
-            (None, Some(file)) => Client::with_bearer(&profile, bearer_in(file.to_owned())),
-            (None, None) => Client::new(&profile),
+    async fn connect(request: &Value) -> Result<Runner> {
+        let field = |name: &str| request[name].as_str();
+        let profile = || Profile::find(field("profile").map(Path::new));
+        let client = match (field("target"), field("access_key"), field("access_key_file")) {
+            (Some(target), ..) => annalsdb::connect(target).await,
+            (_, Some(key), _) => Client::with_bearer(&profile()?, Bearer::new(key)?),
+            (_, _, Some(file)) => Client::with_bearer(&profile()?, bearer_in(file.to_owned())),
+            _ => Config::thin(profile()?).connect().await,
         };
         let client = client?.balanced();
         let timeout_ms = timeout_ms(request).expect("connect has a timeout");
