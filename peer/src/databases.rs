@@ -7,8 +7,9 @@ use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
 use annals_db::segment::Base;
-use annals_db::{Db, Incarnation, Lineage, Options};
+use annals_db::{Db, Incarnation, Lineage};
 use annals_edn::{Code, Error, Kind};
+use annals_transactions::catalog::options_of;
 use annals_wire::v1;
 use tokio::sync::watch;
 
@@ -201,7 +202,7 @@ impl Databases {
 
     /// Adds an empty database that has no root.
     pub(crate) fn add_empty(&self, info: &v1::DatabaseInfo, incarnation: Incarnation) {
-        let db = Db::empty(incarnation, options_of(info));
+        let db = Db::empty(incarnation, options_of(info.options.as_ref()));
         self.add(Database::new(info.name.clone(), db, Lineage::default()));
     }
 
@@ -294,12 +295,4 @@ fn unheard() -> Error {
     Error::new(Code::NotReady, "this peer has not received the list of databases yet").hint(
         "retry shortly; if the error persists, check that the transactors in the peer's configuration are running",
     )
-}
-
-fn options_of(info: &v1::DatabaseInfo) -> Options {
-    let options = info.options.unwrap_or_default();
-    Options {
-        schema_on_write: options.schema_flexibility() != v1::SchemaFlexibility::Read,
-        keep_history: options.keep_history.unwrap_or(true),
-    }
 }

@@ -58,12 +58,9 @@ use serde::Deserialize;
 
 use crate::raft::{Member, NodeId};
 
+pub use annals_transactions::MAX_BODY_BYTES;
 pub use budget::MIN_MEMORY_BYTES;
 pub(crate) use budget::MemoryBudget;
-
-/// The maximum size of a transaction in the log, including the values that it supersedes. With its framing, it must fit
-/// in a Raft message, a feed frame and a log leaf, each limited to 64 MiB; a larger entry would block the cluster.
-pub const MAX_BODY_BYTES: usize = 48 << 20;
 
 /// The configuration of a transactor.
 #[derive(Clone, Debug, Deserialize)]

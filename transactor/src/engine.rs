@@ -3,7 +3,6 @@
 //! [`Engine`] computes database values from transactions, and [`SegmentStore`] manages stored segments. [`db`] is the
 //! production implementation of both; tests use a simpler one.
 
-mod author;
 pub mod db;
 pub mod job_progress;
 mod segment_store;
@@ -18,80 +17,19 @@ use annals_db::{Incarnation, Limits, Options};
 use annals_edn::{Code, Error};
 use annals_store::Collected;
 use annals_transport::SegmentSource;
-use annals_wire::{Message, v1};
+use annals_wire::v1;
 use bytes::Bytes;
 
 use crate::machine::{Lineage, RootHash, RootRef, Tx};
 use job_progress::JobProgress;
 use segment_store::NoStore;
 
-pub use author::Author;
+pub use annals_transactions::{Author, CommittedRequest, DataFormat, Receipt, Request};
 pub use segment_store::SegmentStore;
 pub(crate) use store_adapter::store_of;
 
 #[doc(hidden)]
 pub use CommittedRequest as Known;
-
-/// A transaction as received from a client.
-#[derive(Clone, Debug)]
-pub struct Request {
-    /// The id that the client chose.
-    pub tx_id: u128,
-    /// A 64-bit hash of `tx_data`, which distinguishes a resend from a reuse of the id.
-    pub request_hash: u64,
-    /// The transaction data.
-    pub tx_data: Bytes,
-    /// The encoding of `tx_data`.
-    pub format: DataFormat,
-}
-
-/// The encoding of transaction data.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DataFormat {
-    /// EDN text.
-    Text,
-    /// An encoded `annals.v1.ValueList`.
-    Values,
-}
-
-impl Request {
-    /// Creates a request from EDN text.
-    #[must_use]
-    pub fn new(tx_id: u128, tx_data: Bytes) -> Self {
-        Self { tx_id, request_hash: hash(&tx_data), tx_data, format: DataFormat::Text }
-    }
-
-    /// Creates a request from forms given as values. They are re-encoded, so that the hash depends only on their
-    /// content.
-    #[must_use]
-    pub fn of_values(tx_id: u128, forms: &v1::ValueList) -> Self {
-        let tx_data = Bytes::from(forms.encode_to_vec());
-        // Differs from the hash of text with the same bytes.
-        let request_hash = hash(&tx_data).rotate_left(1);
-        Self { tx_id, request_hash, tx_data, format: DataFormat::Values }
-    }
-}
-
-fn hash(data: &[u8]) -> u64 {
-    let mut first = [0; 8];
-    first.copy_from_slice(&blake3::hash(data).as_bytes()[..8]);
-    u64::from_le_bytes(first)
-}
-
-/// A committed transaction, as reported to its client.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Receipt {
-    /// The database.
-    pub incarnation: Incarnation,
-    /// The transaction number.
-    pub t: u64,
-    /// The encoded `TxBody`: instant, tempids and datoms.
-    pub body: Bytes,
-    /// The lineage after the transaction; `None` for a replayed one.
-    pub lineage: Option<Lineage>,
-    /// Whether an earlier request had already committed the transaction.
-    pub replayed: bool,
-}
 
 /// The result of evaluating a transaction: its log record and the new database value.
 #[derive(Clone, Debug)]
@@ -104,17 +42,6 @@ pub struct Decision<V> {
     pub tx: Tx,
     /// The number of assertions and retractions.
     pub datoms: usize,
-}
-
-/// A committed transaction, looked up by the id that its client chose.
-#[derive(Clone, Debug)]
-pub struct CommittedRequest {
-    /// The transaction number.
-    pub t: u64,
-    /// The hash of the original request's data.
-    pub request_hash: u64,
-    /// The encoded `TxBody`.
-    pub body: Bytes,
 }
 
 /// The parameters of an index build.
@@ -208,7 +135,7 @@ pub trait Engine: Send + Sync + 'static {
         author: &Author,
         now_ms: i64,
     ) -> Result<Decision<Self::Value>, Error> {
-        author.check_unrestricted()?;
+        check_unrestricted(author)?;
         self.evaluate(value, request, now_ms)
     }
 
@@ -311,7 +238,7 @@ pub trait Engine: Send + Sync + 'static {
         author: &Author,
         datoms: bool,
     ) -> Result<v1::TransactionReport, Error> {
-        author.check_unrestricted()?;
+        check_unrestricted(author)?;
         self.report(value, receipt, datoms)
     }
 
@@ -410,5 +337,23 @@ pub trait Engine: Send + Sync + 'static {
         dry_run: bool,
     ) -> Result<Option<Collected>, Error> {
         self.segment_store().collect_garbage(roots, min_age, dry_run)
+    }
+}
+
+/// Looks up the transaction that `author` sent with the id `sent`; see [`Author::find`].
+pub(crate) fn find_as<E: Engine>(
+    engine: &E,
+    value: &E::Value,
+    author: &Author,
+    sent: u128,
+) -> Result<Option<CommittedRequest>, Error> {
+    author.find(sent, |id| engine.find(value, id), |t| engine.recorded_principal(value, t))
+}
+
+/// Fails for an author with a policy, on behalf of an engine that cannot enforce it.
+fn check_unrestricted(author: &Author) -> Result<(), Error> {
+    match author.policy() {
+        None => Ok(()),
+        Some(_) => Err(Error::new(Code::PolicyDenied, "this engine does not support row-level policies")),
     }
 }

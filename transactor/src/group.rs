@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use annals_db::{Incarnation, Options};
 use annals_edn::{Code, Error};
+use annals_transactions::errors::exists;
 use annals_transport::telemetry::metrics::{Counter, Durations};
 use annals_wire::db::not_found;
 use tokio::time::Instant;
@@ -26,13 +27,11 @@ use crate::replica::subscribers::Subscribers;
 use access::Enforcement;
 use member_calls::{GrpcCalls, MemberCalls};
 
+pub use annals_transactions::catalog::{MAX_NAME, check_name};
 pub use collector_state::CollectorState;
 
 /// The timeout for confirming with a majority that a database does not exist.
 const FIND_LIMIT: Duration = Duration::from_secs(5);
-
-/// The maximum length of a database name, in characters.
-pub const MAX_NAME: usize = 128;
 
 /// One member. Clones share it.
 pub struct GroupMember<E: Engine> {
@@ -249,10 +248,7 @@ impl<E: Engine> GroupMember<E> {
         match self.command(&Command::CreateDb(create)).await? {
             CommandResult::Created(_) => {}
             CommandResult::Refused(Refusal::Exists(existing)) if existing == incarnation => {}
-            _ => {
-                let message = format!("database '{name}' already exists");
-                return Err(Error::new(Code::DbExists, message).with("database", name));
-            }
+            _ => return Err(exists(name)),
         }
         self.committed().get(incarnation).ok_or_else(|| not_found(name))
     }
@@ -313,19 +309,4 @@ pub(crate) async fn blocking<E: Engine, T: Send + 'static>(
     }
     let done = tokio::task::spawn_blocking(work).await;
     done.unwrap_or_else(|panic| Err(Error::new(Code::Internal, format!("index task failed: {panic}"))))
-}
-
-/// Validates a database name.
-///
-/// # Errors
-/// `DB_NAME`.
-pub fn check_name(name: &str) -> Result<(), Error> {
-    let legal = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
-    if !name.is_empty() && name.len() <= MAX_NAME && name.bytes().all(legal) {
-        return Ok(());
-    }
-    let shown: String = name.chars().take(MAX_NAME).collect();
-    Err(Error::new(Code::DbName, format!("invalid database name {shown:?}"))
-        .hint("use up to 128 letters, digits and hyphens")
-        .with("database", shown))
 }

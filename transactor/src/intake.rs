@@ -36,6 +36,7 @@ use std::time::Duration;
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
+use annals_transactions::errors::queue_full;
 use annals_transport::Tasks;
 use tokio::sync::{mpsc, oneshot};
 
@@ -51,12 +52,11 @@ use throttle::Throttle;
 use workers::Workers;
 
 pub use crate::engine::Receipt;
+pub use annals_transactions::MAX_REQUEST_BYTES;
 pub use chain::RequestChain;
 pub use gate::{Epoch, Phase};
 pub use workers::Evaluators;
 
-/// The maximum size of a request's data, in bytes. The expanded transaction has separate limits.
-pub const MAX_REQUEST_BYTES: usize = 8 << 20;
 /// The maximum total size of the requests that await evaluation, in bytes. Further requests are rejected as busy.
 /// A low memory limit reduces it.
 pub const MAX_QUEUED_BYTES: usize = 64 << 20;
@@ -205,14 +205,8 @@ impl<E: Engine> Intake<E> {
         author: Option<Author>,
         chain: Option<RequestChain>,
     ) -> Result<(oneshot::Receiver<Answer>, bool), Error> {
+        request.check_size()?;
         let size = request.tx_data.len();
-        if size > MAX_REQUEST_BYTES {
-            let message =
-                format!("transaction of {size} bytes exceeds the maximum size of {MAX_REQUEST_BYTES} bytes");
-            return Err(
-                Error::new(Code::TransactionTooLarge, message).hint("split it into several transactions")
-            );
-        }
         // Counted before it can be evaluated, so that the counter never underflows.
         let waiting = Counted::new(&self.shared.queued_bytes, size, self.shared.max_queued_bytes())?;
         if self.shared.max_novelty_bytes.is_some_and(|max| self.shared.committed.novelty_load() > max) {
@@ -312,9 +306,7 @@ impl<'a> Counted<'a> {
     fn new(total: &'a AtomicUsize, size: usize, max: usize) -> Result<Self, Error> {
         let this = Self { total, size };
         if total.fetch_add(size, Ordering::Relaxed) + size > max {
-            return Err(
-                Error::new(Code::Overloaded, "too many transactions are queued").with("retry-after-ms", 100)
-            );
+            return Err(queue_full());
         }
         Ok(this)
     }

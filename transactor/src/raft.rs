@@ -29,9 +29,10 @@ mod wire;
 #[cfg(test)]
 pub(crate) use {host::Threads, start::RaftResources, state_machine::SnapshotLocation};
 
+pub(crate) use annals_transactions::errors::unknown_outcome;
 pub use grpc::{Channels, Connect, Purpose};
+pub(crate) use host::not_leader;
 pub use host::{Outcome, RaftHandle};
-pub(crate) use host::{not_leader, unknown_outcome};
 pub use identity::{DATA_FORMAT, number_of, set_aside};
 pub use member_check::was_removed;
 pub(crate) use membership::no_member;

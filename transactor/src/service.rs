@@ -12,10 +12,8 @@ mod transact;
 
 use std::time::Duration;
 
-use annals_db::Incarnation;
-use annals_edn::{Code, Error};
+use annals_transactions::catalog::incarnation_of;
 use annals_transport::{Caller, Routes};
-use annals_wire::db::incarnation_from_wire;
 use annals_wire::to_status;
 use annals_wire::v1::access_service_server::AccessServiceServer;
 use annals_wire::v1::admin_service_server::AdminServiceServer;
@@ -71,13 +69,4 @@ fn check_scope<T>(request: &Request<T>, database: &str) -> Result<(), Status> {
 
 fn timeout(timeout_ms: u32) -> Duration {
     if timeout_ms == 0 { DEFAULT_TIMEOUT } else { Duration::from_millis(timeout_ms.into()) }
-}
-
-/// Parses an optional incarnation, which is 16 bytes or empty.
-fn incarnation_of(bytes: &[u8]) -> Result<Option<Incarnation>, Error> {
-    if bytes.is_empty() {
-        return Ok(None);
-    }
-    let malformed = || Error::new(Code::InvalidArgument, "an incarnation must be 16 bytes long");
-    incarnation_from_wire(bytes).ok_or_else(malformed).map(Some)
 }

@@ -5,29 +5,23 @@ mod rate_limiter;
 mod segment_store;
 mod store_marker;
 
-use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
-use annals_db::schema::built_in::attr;
 use annals_db::segment::{Base, Build, Hash};
 use annals_db::tx::recorded_principal;
-use annals_db::{
-    AttrId, Attribute, Context, Db, EntityId, Functions, Incarnation, Limits, Options, T, TxBody, transact,
-};
-use annals_edn::{Code, Edn, Error};
+use annals_db::{Db, Functions, Incarnation, Limits, Options, T, TxBody};
+use annals_edn::{Code, Error};
 use annals_query::policy::Policies;
 use annals_store::{Probe, RemoteSegments, Store};
+use annals_transactions::{Evaluated, Evaluator};
 use annals_transport::SegmentSource;
-use annals_wire::db::{datoms_of, incarnation_to_wire};
-use annals_wire::error_location::in_field;
-use annals_wire::v1::transaction_data::Data;
-use annals_wire::{Message, v1};
+use annals_wire::v1;
 use bytes::Bytes;
 
 use super::Receipt;
 use super::job_progress::JobProgress;
-use super::{Author, CommittedRequest, DataFormat, Decision, Engine, IndexJob, Request, SegmentStore};
-use crate::config::{Config, MAX_BODY_BYTES};
+use super::{Author, CommittedRequest, Decision, Engine, IndexJob, Request, SegmentStore};
+use crate::config::Config;
 use crate::machine::{RootRef, Tx};
 use index_jobs::{IndexJobs, ProgressSink};
 use rate_limiter::RateLimiter;
@@ -40,7 +34,7 @@ fn log_purge_failure(done: Result<(), Error>) {
     }
 }
 
-/// Evaluates with [`transact`] on [`Db`] values.
+/// Evaluates with an [`Evaluator`] on [`Db`] values.
 pub struct DbEngine {
     /// The transaction limits.
     pub limits: Limits,
@@ -122,33 +116,16 @@ impl DbEngine {
         author: Option<&Author>,
         now_ms: i64,
     ) -> Result<Decision<Db>, Error> {
-        let policy = author.and_then(Author::policy);
-        let place = |error| match policy {
+        let evaluator =
+            Evaluator { limits: self.limits, functions: &*self.functions, policies: &self.policies };
+        let with_progress = |error| match author.and_then(Author::policy) {
             // The progress of an index job reveals the size of the database.
-            Some(_) => locate(error, request),
-            None => self.index_jobs.with_progress(locate(error, request), value.incarnation()),
+            Some(_) => error,
+            None => self.index_jobs.with_progress(error, value.incarnation()),
         };
-        let tx_data = tx_data(value, request).map_err(place)?;
-        let context = Context {
-            now: now_ms,
-            limits: self.limits,
-            functions: &*self.functions,
-            client_id: Some(request.tx_id),
-            request_hash: request.request_hash,
-        };
-        let body = match author {
-            Some(author) => {
-                self.policies.transact(value, value, &tx_data, &context, author.actor(), policy, false)
-            }
-            None => transact(value, &tx_data, &context),
-        };
-        let body = body.map_err(place)?;
-        let encoded = body.encode();
-        if encoded.len() > MAX_BODY_BYTES {
-            return Err(too_large(encoded.len()));
-        }
-        let after = value.apply(&body)?;
-        let tx = Tx { instant: body.instant, next_counter: body.next_counter, body: encoded.into() };
+        let Evaluated { after, body, encoded } =
+            evaluator.evaluate(value, request, author, now_ms).map_err(with_progress)?;
+        let tx = Tx { instant: body.instant, next_counter: body.next_counter, body: encoded };
         // The transaction's instant is a datom too.
         Ok(Decision { after, t: body.t.0, tx, datoms: body.datoms.len() + 1 })
     }
@@ -228,12 +205,7 @@ impl Engine for DbEngine {
     }
 
     fn find(&self, value: &Db, tx_id: u128) -> Result<Option<CommittedRequest>, Error> {
-        let found = value.transaction_by_client_id(tx_id)?;
-        Ok(found.map(|body| CommittedRequest {
-            t: body.t.0,
-            request_hash: body.request_hash,
-            body: body.encode().into(),
-        }))
+        CommittedRequest::find(value, tx_id)
     }
 
     fn indexes(&self) -> bool {
@@ -241,11 +213,7 @@ impl Engine for DbEngine {
     }
 
     fn awaits_index(&self, value: &Db) -> bool {
-        // Client ids have their own table and are not in AVET.
-        let waits = |attribute: &Arc<Attribute>| {
-            attribute.in_avet() && attribute.id != attr::TX_ID && !value.avet_is_whole(attribute.id)
-        };
-        self.has_excised(value) || value.schema().attributes().any(waits)
+        annals_transactions::awaits_index(value)
     }
 
     fn novelty_datoms(&self, value: &Db) -> u64 {
@@ -300,25 +268,7 @@ impl Engine for DbEngine {
     }
 
     fn report(&self, value: &Db, receipt: &Receipt, datoms: bool) -> Result<v1::TransactionReport, Error> {
-        let spared = match value.has_excised() {
-            true => Some(value.told(TxBody::decode(&receipt.body)?)?.encode().into()),
-            false => None,
-        };
-        let body: &Bytes = spared.as_ref().unwrap_or(&receipt.body);
-        let head = TxBody::head(body)?;
-        let tempid = |(name, e): &(Arc<str>, EntityId)| v1::Tempid { name: name.to_string(), entity: e.0 };
-        Ok(v1::TransactionReport {
-            incarnation: incarnation_to_wire(receipt.incarnation),
-            t: head.t.0,
-            tx: EntityId::of_tx(head.t).0,
-            instant_ms: head.instant,
-            tempids: head.tempids.iter().map(tempid).collect(),
-            datoms: datoms.then(|| datom_chunk(value, body)).transpose()?,
-            lineage: receipt.lineage.map_or_else(Bytes::new, |lineage| Bytes::copy_from_slice(&lineage.0)),
-            // The transaction's instant is a datom too.
-            datom_count: head.datom_count as u64 + 1,
-            ..v1::TransactionReport::default()
-        })
+        annals_transactions::report(value, receipt, datoms)
     }
 
     fn report_as(
@@ -328,67 +278,8 @@ impl Engine for DbEngine {
         author: &Author,
         datoms: bool,
     ) -> Result<v1::TransactionReport, Error> {
-        let Some(policy) = author.policy() else { return self.report(value, receipt, datoms) };
-        let body = TxBody::decode(&receipt.body)?;
-        let readable = self.policies.report(value, value, &body, policy.read, author.actor())?;
-        // The lineage is a hash over hidden data.
-        self.report(value, &Receipt { body: readable.encode().into(), lineage: None, ..*receipt }, datoms)
+        annals_transactions::report_as(&self.policies, value, receipt, author, datoms)
     }
-}
-
-fn too_large(bytes: usize) -> Error {
-    let message =
-        format!("the transaction is too large: {bytes} bytes, including the values that it replaces");
-    Error::new(Code::TransactionTooLarge, message)
-        .hint("split it into several transactions")
-        .with("limit", MAX_BODY_BYTES)
-        .with("seen", bytes)
-}
-
-fn tx_data(value: &Db, request: &Request) -> Result<Edn, Error> {
-    match request.format {
-        DataFormat::Text => {
-            let text = std::str::from_utf8(&request.tx_data);
-            let no_text = |_| Error::new(Code::EdnInvalidToken, "transaction data is not valid UTF-8");
-            annals_edn::read_one(text.map_err(no_text)?)
-        }
-        DataFormat::Values => {
-            let forms = v1::ValueList::decode(request.tx_data.clone());
-            let forms = forms.map_err(|error| Error::new(Code::InvalidArgument, error.to_string()))?;
-            annals_wire::db::tx_data(value, &v1::TransactionData { data: Some(Data::Forms(forms)) })
-        }
-    }
-}
-
-/// Adds the request field that caused the error.
-fn locate(error: Error, request: &Request) -> Error {
-    let form = error.details().iter().find(|(name, _)| name == "form").map(|(_, form)| form.clone());
-    match (request.format, form) {
-        (DataFormat::Text, _) => in_field(error, "tx_data", std::str::from_utf8(&request.tx_data).ok()),
-        (DataFormat::Values, Some(form)) => in_field(error, format_args!("data.forms.values[{form}]"), None),
-        (DataFormat::Values, None) => in_field(error, "data", None),
-    }
-}
-
-/// A transaction's datoms as columns.
-fn datom_chunk(value: &Db, body: &Bytes) -> Result<v1::Chunk, Error> {
-    let body = TxBody::decode(body)?;
-    let names = names_at(value, &body)?;
-    Ok(datoms_of(&body, |a| names.get(&a).cloned().unwrap_or_default()))
-}
-
-/// Returns the attribute names as of the transaction, so that a resend gets the same report as the original.
-fn names_at(value: &Db, body: &TxBody) -> Result<HashMap<AttrId, String>, Error> {
-    let mut names = HashMap::new();
-    for datom in &body.datoms {
-        if names.contains_key(&datom.a) {
-            continue;
-        }
-        let e = datom.a.entity();
-        let name = value.ident_at(e, body.t)?;
-        names.insert(datom.a, name.map_or_else(|| e.to_string(), |ident| ident.as_str().to_owned()));
-    }
-    Ok(names)
 }
 
 #[cfg(test)]

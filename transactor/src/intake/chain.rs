@@ -3,8 +3,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use annals_edn::{Code, Error};
-
 /// The state that the requests of one stream share. Once one of them fails to commit, no later one is applied. Clones
 /// share it.
 #[derive(Clone, Debug, Default)]
@@ -27,10 +25,4 @@ impl RequestChain {
     pub(super) fn is(&self, other: &RequestChain) -> bool {
         Arc::ptr_eq(&self.ended, &other.ended)
     }
-}
-
-/// The error for a request that follows a failed one.
-pub(super) fn not_applied() -> Error {
-    Error::new(Code::NotApplied, "an earlier transaction in the stream was not committed")
-        .hint("resolve the earlier transaction, then resend this one with the same id")
 }

@@ -7,7 +7,8 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::{Mutex, MutexGuard};
 
-use annals_edn::{Code, Error};
+use annals_edn::Error;
+use annals_transactions::errors::reused;
 use tokio::sync::oneshot;
 
 use super::Answer;
@@ -66,9 +67,4 @@ impl Pending {
     fn lock(&self) -> MutexGuard<'_, HashMap<u128, Waiters>> {
         self.ids.lock().expect("the pending calls lock is not poisoned")
     }
-}
-
-pub(super) fn reused() -> Error {
-    Error::new(Code::TransactionIdReused, "this transaction id was already used for a different transaction")
-        .hint("use a new id for each transaction; reuse an id only to resend identical data")
 }

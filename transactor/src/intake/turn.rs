@@ -1,21 +1,20 @@
 //! One turn of a database on an evaluator: process settled sections, validate the speculative value, then evaluate
 //! requests until the turn ends.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use annals_edn::{Code, Error};
+use annals_edn::Error;
+use annals_transactions::catching_panics;
+use annals_transactions::errors::not_applied;
 use annals_wire::db::not_found;
 use tokio::time::Instant;
 
 use super::actor::{Actor, DeferredRefusal, EvaluatorState, Speculation, Work};
-use super::chain::not_applied;
 use super::gate::{Epoch, Phase};
-use super::pending::reused;
 use super::{Receipt, Shared};
-use crate::engine::{Author, CommittedRequest, Decision, Engine, Request};
+use crate::engine::{Author, Decision, Engine, Request, find_as};
 use crate::machine::{Lineage, Section, Tx};
 use crate::raft::{not_leader, unknown_outcome};
 
@@ -162,7 +161,7 @@ fn one<E: Engine>(
     let speculation = state.speculation.as_mut()?;
     let (engine, value, author) = (&*shared.engine, &speculation.value, work.author.as_ref());
     let known = match author {
-        Some(author) => author.find(engine, value, work.sent_id),
+        Some(author) => find_as(engine, value, author, work.sent_id),
         None => engine.find(value, work.sent_id),
     };
     match known {
@@ -173,7 +172,7 @@ fn one<E: Engine>(
             return None;
         }
         Ok(Some(known)) => {
-            let answer = replay(actor, &work, known);
+            let answer = known.replay(actor.slot.incarnation, &work.request);
             actor.answer(&work, answer);
             return None;
         }
@@ -202,8 +201,6 @@ fn one<E: Engine>(
     }
 }
 
-/// Converts a panic into a rejection. Otherwise it would end this process, and also the next leader when the client
-/// resends the transaction.
 fn evaluated<E: Engine>(
     engine: &E,
     value: &E::Value,
@@ -214,26 +211,12 @@ fn evaluated<E: Engine>(
         Some(author) => engine.evaluate_as(value, request, author, crate::clock::now_ms()),
         None => engine.evaluate(value, request, crate::clock::now_ms()),
     };
-    catch_unwind(AssertUnwindSafe(evaluate)).unwrap_or_else(|_| {
-        Err(Error::new(
-            Code::Internal,
-            "internal error while evaluating the transaction",
-        )
-        .hint("this is a bug; please report it with the transaction and the panic message in the transactor's log"))
-    })
+    catching_panics(evaluate)
 }
 
 fn receipt<E: Engine>(actor: &Actor<E>, t: u64, tx: &Tx, lineage: Lineage) -> Receipt {
     let incarnation = actor.slot.incarnation;
     Receipt { incarnation, t, body: tx.body.clone(), lineage: Some(lineage), replayed: false }
-}
-
-fn replay<E: Engine>(actor: &Actor<E>, work: &Work, known: CommittedRequest) -> Result<Receipt, Error> {
-    if known.request_hash != work.request.request_hash {
-        return Err(reused());
-    }
-    let incarnation = actor.slot.incarnation;
-    Ok(Receipt { incarnation, t: known.t, body: known.body, lineage: None, replayed: true })
 }
 
 /// Defers a rejection, which reveals the speculative value, until that value is committed and leadership is confirmed.

@@ -424,11 +424,6 @@ pub(crate) fn not_leader(leader: Option<NodeId>) -> Error {
     }
 }
 
-pub(crate) fn unknown_outcome() -> Error {
-    Error::new(Code::UnknownOutcome, "the transaction may or may not have been committed")
-        .hint("resend it with the same transaction id; it is committed at most once")
-}
-
 pub(super) fn stopped(error: impl std::fmt::Display) -> Error {
     Error::new(Code::Unreachable, format!("raft: {error}"))
 }

@@ -9,12 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
+use annals_transactions::errors::unknown_outcome;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::{ChangeMembers, Instant as _};
 use tokio::time::Instant;
 
-use super::host::{RaftHandle, not_leader, stopped, unknown_outcome};
+use super::host::{RaftHandle, not_leader, stopped};
 use super::identity::number_of;
 use super::types::{Member, NodeId, Types};
 

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuar
 
 use annals_db::{Incarnation, Options};
 use annals_edn::{Code, Error};
+use annals_transactions::catalog::options_to_wire;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1;
 use bytes::Bytes;
@@ -174,12 +175,6 @@ impl<E: Engine> DatabaseSlot<E> {
     fn lock_expected(&self) -> MutexGuard<'_, VecDeque<Expected<E::Value>>> {
         self.expected.lock().expect("the expected values lock is not poisoned")
     }
-}
-
-fn options_to_wire(options: Options) -> v1::DatabaseOptions {
-    let flexibility =
-        if options.schema_on_write { v1::SchemaFlexibility::Write } else { v1::SchemaFlexibility::Read };
-    v1::DatabaseOptions { schema_flexibility: flexibility.into(), keep_history: Some(options.keep_history) }
 }
 
 /// All databases of this process.

@@ -2,6 +2,7 @@
 
 use annals_db::{Incarnation, Options};
 use annals_edn::{Code, Error};
+use annals_transactions::catalog::options_of;
 use annals_transport::{Caller, timed};
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
@@ -142,13 +143,5 @@ fn shown_to(caller: &Caller, info: v1::DatabaseInfo) -> v1::DatabaseInfo {
     match caller.policy(&info.name) {
         Some(_) => v1::DatabaseInfo { lineage: Bytes::new(), root_hash: Bytes::new(), ..info },
         None => info,
-    }
-}
-
-fn options_of(options: Option<&v1::DatabaseOptions>) -> Options {
-    let Some(options) = options else { return Options::default() };
-    Options {
-        schema_on_write: options.schema_flexibility() != v1::SchemaFlexibility::Read,
-        keep_history: options.keep_history.unwrap_or(true),
     }
 }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
+use annals_transactions::request_of;
 use annals_transport::context::note_t;
 use annals_transport::telemetry::traces::{ServerSpan, SharedCall};
 use annals_transport::{Backlog, BufferedRequests, Caller};
@@ -23,7 +24,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
-use super::transact::{reported, request_of};
+use super::transact::reported;
 use super::{caller, incarnation_of};
 use crate::engine::{Author, Engine, Request};
 use crate::group::GroupMember;

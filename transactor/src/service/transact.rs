@@ -1,7 +1,8 @@
 //! `annals.v1.TransactService`.
 
 use annals_db::Incarnation;
-use annals_edn::{Code, Error};
+use annals_edn::Error;
+use annals_transactions::{request_of, tx_id_of};
 use annals_transport::context::note_t;
 use annals_transport::server::{Outcomes, outcomes};
 use annals_transport::{Backlog, Caller, timed};
@@ -9,9 +10,7 @@ use annals_wire::db::incarnation_to_wire;
 use annals_wire::sizes::{fitted, limit, settled};
 use annals_wire::v1::transact_service_client::TransactServiceClient;
 use annals_wire::v1::transact_service_server::TransactService;
-use annals_wire::v1::transaction_data::Data;
 use annals_wire::{to_status, v1};
-use bytes::Bytes;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
@@ -140,7 +139,7 @@ impl<E: Engine> TransactService for Service<E> {
             self.group.parts().raft.read_index(timeout(0)).await?;
             let engine = &self.group.parts().engine;
             slot.readable()?;
-            let known = run_blocking(|| author.find(&**engine, &slot.tip().value, tx_id))?;
+            let known = run_blocking(|| engine::find_as(&**engine, &slot.tip().value, &author, tx_id))?;
             Ok(v1::TxStatusResponse {
                 t: known.map(|known| known.t),
                 incarnation: incarnation_to_wire(slot.incarnation),
@@ -156,32 +155,4 @@ impl<E: Engine> TransactService for Service<E> {
         let (group, draining) = (self.group.clone(), self.draining.clone());
         stream::start(group, draining, &self.backlog, request).await.map(Response::new)
     }
-}
-
-/// The transaction of a request, given as text or as values.
-pub(super) fn request_of(
-    tx_id: &[u8],
-    text: String,
-    data: Option<&v1::TransactionData>,
-) -> Result<engine::Request, Error> {
-    let tx_id = tx_id_of(tx_id)?;
-    match data.and_then(|data| data.data.as_ref()) {
-        Some(_) if !text.is_empty() => {
-            Err(Error::new(Code::InvalidArgument, "tx_data and data cannot both be set")
-                .hint("use either the text field or the typed field"))
-        }
-        Some(Data::Forms(forms)) => Ok(engine::Request::of_values(tx_id, forms)),
-        Some(Data::Edn(text)) => Ok(engine::Request::new(tx_id, Bytes::from(text.clone()))),
-        None => Ok(engine::Request::new(tx_id, Bytes::from(text))),
-    }
-}
-
-pub(super) fn tx_id_of(bytes: &[u8]) -> Result<u128, Error> {
-    let bytes: [u8; 16] = bytes.try_into().map_err(|_| {
-        Error::new(
-            Code::TransactionIdInvalid,
-            format!("a transaction id must be 16 bytes long, but this one has {}", bytes.len()),
-        )
-    })?;
-    Ok(u128::from_be_bytes(bytes))
 }

@@ -3,6 +3,7 @@
 use annals_transport::auth::RowPolicy;
 
 use super::*;
+use crate::engine::find_as;
 
 const OWNERS: &str = "[{:db/ident :p/owner :db/valueType :db.type/string :db/cardinality :db.cardinality/one}
   {:db/ident :p/own? :db/fn {:params [?e ?who] :where [[?e :p/owner ?who]]}}]";
@@ -35,7 +36,7 @@ async fn ids_and_reports_are_scoped_to_the_principal() {
     assert_eq!((first.t, first.replayed), (3, false), "another caller's id does not block it");
     assert_eq!(send(&running, &bob, 1, ANNS).await.unwrap_err().code(), Code::PolicyDenied);
     let status =
-        |author: &Author, id| author.find(engine, &slot.tip().value, id).unwrap().map(|known| known.t);
+        |author: &Author, id| find_as(engine, &slot.tip().value, author, id).unwrap().map(|known| known.t);
     assert_eq!([status(&ann, 1), status(&bob, 1), status(&ann, 2)], [Some(3), None, None]);
 
     let report = engine.report_as(&slot.tip().value, &first, &ann, true).unwrap();

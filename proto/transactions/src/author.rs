@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use annals_db::Actor;
-use annals_edn::{Code, Error};
+use annals_db::tx::recorded_principal;
+use annals_db::{Actor, Db, T};
+use annals_edn::Error;
 use annals_query::policy::Policy;
 use annals_transport::Caller;
 use annals_transport::auth::RowPolicy;
 
-use super::{CommittedRequest, Engine};
+use crate::report::CommittedRequest;
 
 /// The bits of an id that scoping keeps: the time of a UUIDv7, so that recent ids stay close together in the index.
 const TIME_BITS: u128 = !0 << 80;
@@ -53,39 +54,50 @@ impl Author {
     }
 
     /// The id that a new transaction with the client's id `sent` is stored under.
-    pub(crate) fn stored_id(&self, sent: u128) -> u128 {
+    #[must_use]
+    pub fn stored_id(&self, sent: u128) -> u128 {
         if self.policy.is_some() { scoped(&self.actor.principal, sent) } else { sent }
     }
 
     /// Looks up this author's transaction with the client's id `sent`, also if it was committed before the author's
-    /// policy was added or removed.
-    pub(crate) fn find<E: Engine>(
+    /// policy was added or removed. `by_id` looks up a stored id, and `principal_at` the principal recorded at a t.
+    ///
+    /// # Errors
+    /// Those of the two lookups.
+    pub fn find(
         &self,
-        engine: &E,
-        value: &E::Value,
         sent: u128,
+        by_id: impl Fn(u128) -> Result<Option<CommittedRequest>, Error>,
+        principal_at: impl Fn(u64) -> Result<Option<Arc<str>>, Error>,
     ) -> Result<Option<CommittedRequest>, Error> {
-        if let Some(known) = engine.find(value, self.stored_id(sent))? {
+        if let Some(known) = by_id(self.stored_id(sent))? {
             return Ok(Some(known));
         }
         match self.policy {
-            None if self.finds_scoped => engine.find(value, scoped(&self.actor.principal, sent)),
+            None if self.finds_scoped => by_id(scoped(&self.actor.principal, sent)),
             None => Ok(None),
             Some(_) => {
                 // An unscoped id may be anybody's, unless the database recorded the principal.
-                let Some(known) = engine.find(value, sent)? else { return Ok(None) };
-                let principal = engine.recorded_principal(value, known.t)?;
-                Ok((principal.as_ref() == Some(&self.actor.principal)).then_some(known))
+                let Some(known) = by_id(sent)? else { return Ok(None) };
+                Ok((principal_at(known.t)?.as_ref() == Some(&self.actor.principal)).then_some(known))
             }
         }
     }
 
-    /// Fails for an author with a policy, on behalf of an engine that cannot enforce it.
-    pub(super) fn check_unrestricted(&self) -> Result<(), Error> {
-        match self.policy {
-            None => Ok(()),
-            Some(_) => Err(Error::new(Code::PolicyDenied, "this engine does not support row-level policies")),
-        }
+    /// Like [`Author::find`], in a database value.
+    ///
+    /// # Errors
+    /// Store errors.
+    pub fn find_in(&self, db: &Db, sent: u128) -> Result<Option<CommittedRequest>, Error> {
+        self.find(sent, |id| CommittedRequest::find(db, id), |t| recorded_principal(db, T(t)))
+    }
+
+    /// An access key with this principal id and policy, for tests.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_key(principal: &str, policy: Option<RowPolicy>) -> Author {
+        let actor = Actor { principal: principal.into(), claims: Arc::default() };
+        Author { actor, policy: policy.map(Arc::new), finds_scoped: true }
     }
 }
 
@@ -96,15 +108,6 @@ fn scoped(principal: &str, id: u128) -> u128 {
     let mut first = [0; 16];
     first.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
     (id & TIME_BITS) | (u128::from_be_bytes(first) & !TIME_BITS)
-}
-
-#[cfg(test)]
-impl Author {
-    /// An access key with this principal id and policy.
-    pub(crate) fn of_key(principal: &str, policy: Option<RowPolicy>) -> Author {
-        let actor = Actor { principal: principal.into(), claims: Arc::default() };
-        Author { actor, policy: policy.map(Arc::new), finds_scoped: true }
-    }
 }
 
 #[cfg(test)]

@@ -1,0 +1,19 @@
+//! Converts the write requests of the API to evaluated transactions, and committed transactions to reports.
+//!
+//! Transactors and standalone writers both use it, so that they accept, reject and report the same transactions alike.
+//! It neither orders nor stores transactions, and its only I/O is the segment reads of a database value.
+//!
+//! Layout: [`Request`] is what a client sent, and [`Author`] who sent it. [`Evaluator`] turns it into datoms, [`report`]
+//! describes the commit, [`catalog`] converts the names and options of databases, and [`errors`] has shared errors.
+
+mod author;
+pub mod catalog;
+pub mod errors;
+mod evaluate;
+mod report;
+mod request;
+
+pub use author::Author;
+pub use evaluate::{Evaluated, Evaluator, MAX_BODY_BYTES, awaits_index, catching_panics};
+pub use report::{CommittedRequest, Receipt, report, report_as};
+pub use request::{DataFormat, MAX_REQUEST_BYTES, Request, request_of, tx_id_of};

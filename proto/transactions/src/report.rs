@@ -1,0 +1,133 @@
+//! Committed transactions, and their reports to clients.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use annals_db::{AttrId, Db, EntityId, Incarnation, Lineage, TxBody};
+use annals_edn::Error;
+use annals_query::policy::Policies;
+use annals_wire::db::{datoms_of, incarnation_to_wire};
+use annals_wire::v1;
+use bytes::Bytes;
+
+use crate::author::Author;
+use crate::errors::reused;
+use crate::request::Request;
+
+/// A committed transaction, as reported to its client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Receipt {
+    /// The database.
+    pub incarnation: Incarnation,
+    /// The transaction number.
+    pub t: u64,
+    /// The encoded `TxBody`: instant, tempids and datoms.
+    pub body: Bytes,
+    /// The lineage after the transaction; `None` for a replayed one.
+    pub lineage: Option<Lineage>,
+    /// Whether an earlier request had already committed the transaction.
+    pub replayed: bool,
+}
+
+/// A committed transaction, looked up by the id that its client chose.
+#[derive(Clone, Debug)]
+pub struct CommittedRequest {
+    /// The transaction number.
+    pub t: u64,
+    /// The hash of the original request's data.
+    pub request_hash: u64,
+    /// The encoded `TxBody`.
+    pub body: Bytes,
+}
+
+impl CommittedRequest {
+    /// Looks up the transaction that is stored under `tx_id`.
+    ///
+    /// # Errors
+    /// Store errors.
+    pub fn find(value: &Db, tx_id: u128) -> Result<Option<CommittedRequest>, Error> {
+        let found = value.transaction_by_client_id(tx_id)?;
+        Ok(found.map(|body| CommittedRequest {
+            t: body.t.0,
+            request_hash: body.request_hash,
+            body: body.encode().into(),
+        }))
+    }
+
+    /// The receipt for `request`, which has the id of this transaction.
+    ///
+    /// # Errors
+    /// `TX_ID_REUSED` if it has different data.
+    pub fn replay(self, incarnation: Incarnation, request: &Request) -> Result<Receipt, Error> {
+        if self.request_hash != request.request_hash {
+            return Err(reused());
+        }
+        Ok(Receipt { incarnation, t: self.t, body: self.body, lineage: None, replayed: true })
+    }
+}
+
+/// Builds the report of a committed transaction, optionally with its datoms. `value` is any later value of the same
+/// database.
+///
+/// # Errors
+/// The body is corrupt; store errors.
+pub fn report(value: &Db, receipt: &Receipt, datoms: bool) -> Result<v1::TransactionReport, Error> {
+    let spared = match value.has_excised() {
+        true => Some(value.told(TxBody::decode(&receipt.body)?)?.encode().into()),
+        false => None,
+    };
+    let body: &Bytes = spared.as_ref().unwrap_or(&receipt.body);
+    let head = TxBody::head(body)?;
+    let tempid = |(name, e): &(Arc<str>, EntityId)| v1::Tempid { name: name.to_string(), entity: e.0 };
+    Ok(v1::TransactionReport {
+        incarnation: incarnation_to_wire(receipt.incarnation),
+        t: head.t.0,
+        tx: EntityId::of_tx(head.t).0,
+        instant_ms: head.instant,
+        tempids: head.tempids.iter().map(tempid).collect(),
+        datoms: datoms.then(|| datom_chunk(value, body)).transpose()?,
+        lineage: receipt.lineage.map_or_else(Bytes::new, |lineage| Bytes::copy_from_slice(&lineage.0)),
+        // The transaction's instant is a datom too.
+        datom_count: head.datom_count as u64 + 1,
+        ..v1::TransactionReport::default()
+    })
+}
+
+/// Like [`report`], with only what `author` can read.
+///
+/// # Errors
+/// As [`report`].
+pub fn report_as(
+    policies: &Policies,
+    value: &Db,
+    receipt: &Receipt,
+    author: &Author,
+    datoms: bool,
+) -> Result<v1::TransactionReport, Error> {
+    let Some(policy) = author.policy() else { return report(value, receipt, datoms) };
+    let body = TxBody::decode(&receipt.body)?;
+    let readable = policies.report(value, value, &body, policy.read, author.actor())?;
+    // The lineage is a hash over hidden data.
+    report(value, &Receipt { body: readable.encode().into(), lineage: None, ..*receipt }, datoms)
+}
+
+/// A transaction's datoms as columns.
+fn datom_chunk(value: &Db, body: &Bytes) -> Result<v1::Chunk, Error> {
+    let body = TxBody::decode(body)?;
+    let names = names_at(value, &body)?;
+    Ok(datoms_of(&body, |a| names.get(&a).cloned().unwrap_or_default()))
+}
+
+/// Returns the attribute names as of the transaction, so that a resend gets the same report as the original.
+fn names_at(value: &Db, body: &TxBody) -> Result<HashMap<AttrId, String>, Error> {
+    let mut names = HashMap::new();
+    for datom in &body.datoms {
+        if names.contains_key(&datom.a) {
+            continue;
+        }
+        let e = datom.a.entity();
+        let name = value.ident_at(e, body.t)?;
+        names.insert(datom.a, name.map_or_else(|| e.to_string(), |ident| ident.as_str().to_owned()));
+    }
+    Ok(names)
+}

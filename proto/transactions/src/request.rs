@@ -1,0 +1,100 @@
+//! A transaction as a client sent it: its id and its unparsed data.
+
+use annals_edn::{Code, Error};
+use annals_wire::v1::transaction_data::Data;
+use annals_wire::{Message, v1};
+use bytes::Bytes;
+
+/// The maximum size of a request's data, in bytes. The expanded transaction has separate limits.
+pub const MAX_REQUEST_BYTES: usize = 8 << 20;
+
+/// A transaction as received from a client.
+#[derive(Clone, Debug)]
+pub struct Request {
+    /// The id that the client chose.
+    pub tx_id: u128,
+    /// A 64-bit hash of `tx_data`, which distinguishes a resend from a reuse of the id.
+    pub request_hash: u64,
+    /// The transaction data.
+    pub tx_data: Bytes,
+    /// The encoding of `tx_data`.
+    pub format: DataFormat,
+}
+
+/// The encoding of transaction data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DataFormat {
+    /// EDN text.
+    Text,
+    /// An encoded `annals.v1.ValueList`.
+    Values,
+}
+
+impl Request {
+    /// Creates a request from EDN text.
+    #[must_use]
+    pub fn new(tx_id: u128, tx_data: Bytes) -> Self {
+        Self { tx_id, request_hash: hash(&tx_data), tx_data, format: DataFormat::Text }
+    }
+
+    /// Creates a request from forms given as values. They are re-encoded, so that the hash depends only on their
+    /// content.
+    #[must_use]
+    pub fn of_values(tx_id: u128, forms: &v1::ValueList) -> Self {
+        let tx_data = Bytes::from(forms.encode_to_vec());
+        // Differs from the hash of text with the same bytes.
+        let request_hash = hash(&tx_data).rotate_left(1);
+        Self { tx_id, request_hash, tx_data, format: DataFormat::Values }
+    }
+
+    /// Checks the size of the data.
+    ///
+    /// # Errors
+    /// `TX_TOO_LARGE` above [`MAX_REQUEST_BYTES`].
+    pub fn check_size(&self) -> Result<(), Error> {
+        let size = self.tx_data.len();
+        if size <= MAX_REQUEST_BYTES {
+            return Ok(());
+        }
+        let message =
+            format!("transaction of {size} bytes exceeds the maximum size of {MAX_REQUEST_BYTES} bytes");
+        Err(Error::new(Code::TransactionTooLarge, message).hint("split it into several transactions"))
+    }
+}
+
+fn hash(data: &[u8]) -> u64 {
+    let mut first = [0; 8];
+    first.copy_from_slice(&blake3::hash(data).as_bytes()[..8]);
+    u64::from_le_bytes(first)
+}
+
+/// The transaction of a request, given as text or as values.
+///
+/// # Errors
+/// `TX_ID_INVALID`; `INVALID_ARGUMENT` if both are set.
+pub fn request_of(tx_id: &[u8], text: String, data: Option<&v1::TransactionData>) -> Result<Request, Error> {
+    let tx_id = tx_id_of(tx_id)?;
+    match data.and_then(|data| data.data.as_ref()) {
+        Some(_) if !text.is_empty() => {
+            Err(Error::new(Code::InvalidArgument, "tx_data and data cannot both be set")
+                .hint("use either the text field or the typed field"))
+        }
+        Some(Data::Forms(forms)) => Ok(Request::of_values(tx_id, forms)),
+        Some(Data::Edn(text)) => Ok(Request::new(tx_id, Bytes::from(text.clone()))),
+        None => Ok(Request::new(tx_id, Bytes::from(text))),
+    }
+}
+
+/// Parses a transaction id.
+///
+/// # Errors
+/// `TX_ID_INVALID` unless it has 16 bytes.
+pub fn tx_id_of(bytes: &[u8]) -> Result<u128, Error> {
+    let bytes: [u8; 16] = bytes.try_into().map_err(|_| {
+        Error::new(
+            Code::TransactionIdInvalid,
+            format!("a transaction id must be 16 bytes long, but this one has {}", bytes.len()),
+        )
+    })?;
+    Ok(u128::from_be_bytes(bytes))
+}
