@@ -11,7 +11,7 @@
 
 mod access;
 mod activity;
-mod admin;
+pub(crate) mod admin;
 mod catalog;
 pub mod follow;
 pub mod live;

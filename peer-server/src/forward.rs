@@ -110,7 +110,7 @@ impl Forward {
         if !self.peer.is_written() {
             let error = Error::new(
                 Code::Unsupported,
-                "these databases are read-only: they are served from a store, without a transactor",
+                "this operation requires a cluster, but these databases are served from a store",
             );
             return Err(to_status(&error));
         }

@@ -9,6 +9,7 @@ use annals_db::{Db, Incarnation, Lineage, TxBody};
 use annals_edn::{Code, Error};
 use annals_wire::v1;
 use arc_swap::ArcSwap;
+use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
 use crate::Result;
@@ -25,7 +26,12 @@ pub struct Database {
     committed: watch::Sender<u64>,
     /// not set if the peer has no maintenance worker
     wake_maintainer: OnceLock<Wake>,
+    /// set if no feed advances the value
+    poll: Option<Poll>,
 }
+
+/// Checks a store for new transactions for as long as the returned future is polled.
+pub(crate) type Poll = Arc<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// Wakes the maintenance worker; see [`Db::attach_maintainer`].
 type Wake = Arc<dyn Fn() -> bool + Send + Sync>;
@@ -55,7 +61,13 @@ impl Database {
             basis: watch::Sender::new(basis),
             committed: watch::Sender::new(basis),
             wake_maintainer: OnceLock::new(),
+            poll: None,
         }
+    }
+
+    /// Makes readers run `poll` while they wait for a later t.
+    pub(crate) fn polled_by(self, poll: Poll) -> Database {
+        Database { poll: Some(poll), ..self }
     }
 
     /// From now on, the maintenance worker sorts and builds for the readers of this database.
@@ -94,9 +106,21 @@ impl Database {
     /// `BASIS_NOT_REACHED` if `timeout` expires first.
     pub async fn reached(&self, t: u64, timeout: Duration) -> Result<Db> {
         let mut basis = self.basis.subscribe();
-        let waited = tokio::time::timeout(timeout, basis.wait_for(|basis| *basis >= t)).await;
-        match waited {
-            Ok(Ok(_)) => Ok(self.db()),
+        let polling = async {
+            match &self.poll {
+                Some(poll) => poll().await,
+                None => std::future::pending().await,
+            }
+        };
+        let arrival = async {
+            tokio::select! {
+                biased;
+                arrived = basis.wait_for(|basis| *basis >= t) => arrived.is_ok(),
+                () = polling => false,
+            }
+        };
+        match tokio::time::timeout(timeout, arrival).await {
+            Ok(true) => Ok(self.db()),
             _ => Err(Error::new(
                 Code::BasisNotReached,
                 format!(
@@ -177,6 +201,18 @@ impl Database {
             self.replace(held.db.adopt(base)?, held.lineage);
         }
         Ok(())
+    }
+
+    /// Moves to the same or a later value of a timeline that a log owns.
+    pub(crate) fn advance(&self, db: Db, lineage: Lineage) {
+        let (held, root) = (self.db(), |db: &Db| db.base().map(|base| base.hash));
+        if root(&held) != root(&db) {
+            self.attach_maintainer(&db);
+            self.replace(db, lineage);
+            held.detach_maintainer();
+        } else if held.basis() < db.basis() {
+            self.replace(db, lineage);
+        }
     }
 
     fn replace(&self, db: Db, lineage: Lineage) {

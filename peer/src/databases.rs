@@ -1,6 +1,6 @@
 //! The databases of a peer. Readers look them up by name, and the feed by incarnation.
 //!
-//! Only the feed changes them. If the root of a database cannot be read yet, its name is recorded with the error.
+//! Only the feed or the stores change them. If the root of a database cannot be read yet, its name is recorded with the error.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -256,6 +256,7 @@ impl Databases {
         }
         let mut catalog = self.write();
         catalog.closed.remove(&database.name);
+        catalog.unreadable.remove(&database.name);
         // The name may have belonged to another database that the same message drops.
         if let Some(before) = catalog.by_name.insert(database.name.clone(), database.clone()) {
             catalog.by_incarnation.remove(&before.incarnation);
@@ -263,6 +264,16 @@ impl Databases {
         catalog.by_incarnation.insert(database.incarnation, database);
         drop(catalog);
         self.changed.send_modify(|count| *count += 1);
+    }
+
+    /// Removes the database of that name, if there is one.
+    pub(crate) fn remove(&self, name: &str) {
+        let mut catalog = self.write();
+        if let Some(database) = catalog.by_name.remove(name) {
+            catalog.by_incarnation.remove(&database.incarnation);
+            drop(catalog);
+            self.changed.send_modify(|count| *count += 1);
+        }
     }
 
     fn read(&self) -> RwLockReadGuard<'_, Catalog> {

@@ -1,14 +1,18 @@
 //! The peer library: database values in your process, kept current by the novelty feed.
 //!
 //! A peer subscribes to the feed of any transactor and maintains its databases as immutable values, which queries read
-//! locally. It does not serve clients (the peer server does) or evaluate transactions (the transactors do). The peer
+//! locally. It does not serve clients (the peer server does) or evaluate a cluster's transactions. The peer
 //! server and applications embed it. It owns two tasks, the feed and the maintenance worker, and one value per
 //! database, which is replaced as transactions arrive. While all transactors are down, it continues to serve reads at
 //! its current basis. [`Peer::stop`] ends the tasks.
 //!
+//! A peer can also serve the databases in stores, instead of or in addition to those of a cluster. It is then the writer
+//! of the standalone ones; see [`Peer::standalone`].
+//!
 //! Layout: [`peer`] is the handle, [`databases`] the catalog, `database` one advancing value, [`feed`] the
 //! subscription, and `maintenance` the worker that prepares values for readers. [`roots`] opens published roots,
-//! [`spill`] provides disk space for large queries, and [`open`] opens a database without a server.
+//! [`spill`] provides disk space for large queries, [`Stores`] serves the databases in stores, and [`open`] opens one
+//! without a runtime.
 
 mod database;
 pub mod databases;
@@ -18,6 +22,7 @@ mod maintenance;
 pub mod peer;
 pub mod roots;
 pub mod spill;
+mod stores;
 mod unserved;
 
 pub use annals_db as db;
@@ -25,6 +30,7 @@ pub use annals_query as query;
 pub use annals_store as store;
 pub use databases::{Database, Databases, Roots};
 pub use peer::{Config, Peer, Selection};
+pub use stores::Stores;
 pub use unserved::open;
 
 /// The result type of this crate.

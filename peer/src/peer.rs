@@ -1,12 +1,10 @@
 //! The handle of a running peer.
 
-use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_db::{Db, Limits};
 use annals_edn::{Code, Error, Kind};
-use annals_store::Store;
 use annals_transport::auth::AccessControl;
 use annals_transport::{Backoff, ConnectOptions, Connections, Tasks, TlsIdentity};
 use annals_wire::from_status;
@@ -20,7 +18,8 @@ use tonic::{Request, Response};
 use crate::Result;
 use crate::databases::{Database, Databases, Roots};
 use crate::feed::{Feed, Group};
-use crate::{maintenance, roots};
+use crate::maintenance;
+use crate::stores::{Freshness, Mode, Stores};
 
 /// The timeout of a request to one transactor, which grows with each round over the transactors.
 const SYNC_TIMEOUT_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(3600));
@@ -68,6 +67,7 @@ pub struct Peer {
     stop: CancellationToken,
     tasks: Tasks,
     task: Arc<tokio::sync::Mutex<Option<JoinHandle<()>>>>,
+    stores: Option<Stores>,
 }
 
 impl Peer {
@@ -115,13 +115,25 @@ impl Peer {
             feed.run().await;
         });
         let task = Arc::new(tokio::sync::Mutex::new(Some(running)));
-        Ok(Peer { databases, group, access, transactors, selection, connections, stop, tasks, task })
+        Ok(Peer {
+            databases,
+            group,
+            access,
+            transactors,
+            selection,
+            connections,
+            stop,
+            tasks,
+            task,
+            stores: None,
+        })
     }
 
-    /// A read-only peer of the databases in the store at `url`, each at its newest state. It contacts no server.
+    /// A read-only peer of the databases in the store at `url`, each at its newest state. It contacts no server. Blocks
+    /// while it opens them.
     ///
     /// # Errors
-    /// Errors from [`Store::open`] and [`Store::list`].
+    /// `FILE_NOT_FOUND` if the location has no store; store errors.
     pub fn of_store(url: &str, identity: TlsIdentity) -> Result<Peer> {
         Peer::of_stores(&[url], identity)
     }
@@ -132,39 +144,105 @@ impl Peer {
     /// # Errors
     /// As [`Peer::of_store`]; `CONFIG` if `urls` is empty.
     pub fn of_stores(urls: &[impl AsRef<str>], identity: TlsIdentity) -> Result<Peer> {
-        let stores = urls.iter().map(|url| Store::open(url.as_ref())).collect::<Result<Vec<_>>>()?;
-        let first = stores.first().ok_or_else(|| Error::new(Code::Config, "no store is specified"))?;
-        let (databases, mut taken) = (Arc::new(Databases::new(roots::of(first.clone()))), HashSet::new());
-        for (store, number) in stores.iter().zip(1..) {
-            let mut cut_short = store.cut_short()?;
-            // If several databases in one store have the same name, the last one is used.
-            let kept = store.list()?.into_iter().map(|kept| (kept.name, kept.incarnation));
-            for (mut name, incarnation) in BTreeMap::from_iter(kept) {
-                while !taken.insert(name.clone()) {
-                    name = format!("{name}-{number}");
-                }
-                match cut_short.remove(&incarnation).map_or_else(|| store.open_newest(incarnation), Err) {
-                    Ok(Some((db, lineage))) => databases.add(Database::new(name, db, lineage)),
-                    Ok(None) => {}
-                    Err(error) => databases.give_up(name, error),
-                }
-            }
-        }
-        databases.told();
-        let group = watch::channel(Group { catalog_seen: true, ..Group::default() }).1;
-        let connections = Arc::new(Connections::new(identity, ConnectOptions::node()));
-        let (transactors, stop) = (Arc::default(), CancellationToken::new());
-        Ok(Peer {
-            databases,
-            group,
+        let stores = Stores::new(urls, Mode::ReadOnly)?;
+        stores.open_all()?;
+        Ok(Peer::without_cluster(stores, identity))
+    }
+
+    /// A peer of the databases in the stores at `urls`, which also writes to the standalone ones; see [`Stores`]. Names
+    /// are assigned as in [`Peer::of_stores`].
+    ///
+    /// It accesses no store yet. A database is opened by the first operation that waits for it, such as [`Peer::sync`].
+    ///
+    /// # Errors
+    /// `CONFIG` if `urls` is empty or has an invalid URL.
+    pub fn standalone(urls: &[impl AsRef<str>]) -> Result<Peer> {
+        Ok(Peer::without_cluster(Stores::new(urls, Mode::Standalone)?, TlsIdentity::none()))
+    }
+
+    fn without_cluster(stores: Stores, identity: TlsIdentity) -> Peer {
+        Peer {
+            databases: stores.catalog().clone(),
+            group: watch::channel(Group { catalog_seen: true, ..Group::default() }).1,
             access: AccessControl::default(),
-            transactors,
+            transactors: Arc::default(),
             selection: Arc::new(Selection::All),
-            connections,
-            stop,
+            connections: Arc::new(Connections::new(identity, ConnectOptions::node())),
+            stop: CancellationToken::new(),
             tasks: Tasks::default(),
             task: Arc::default(),
-        })
+            stores: Some(stores),
+        }
+    }
+
+    /// This peer of a cluster with the databases in the stores at `urls` added, read-only, so that one query can read
+    /// both. They are opened as in [`Peer::standalone`]. If the cluster has the same name, it counts as the first store:
+    /// the database of the first URL is `shop-2`.
+    ///
+    /// # Errors
+    /// `CONFIG` for an invalid URL, or if this peer already has stores.
+    pub fn with_stores(&self, urls: &[impl AsRef<str>]) -> Result<Peer> {
+        if urls.is_empty() {
+            return Ok(self.clone());
+        }
+        if self.stores.is_some() {
+            return Err(
+                Error::new(Code::Config, "this peer already has stores").hint("specify them all at once")
+            );
+        }
+        let stores = Stores::new(urls, Mode::WithCluster(self.databases.clone()))?;
+        Ok(Peer { stores: Some(stores), ..self.clone() })
+    }
+
+    /// The stores, unless this peer has a cluster. They then take the place of the transactors.
+    #[must_use]
+    pub fn stores(&self) -> Option<&Stores> {
+        self.stores.as_ref().filter(|_| !self.is_written())
+    }
+
+    /// Like [`Peer::stores`], but with a cluster also if `name` has been opened in a store.
+    #[must_use]
+    pub fn stores_of(&self, name: &str) -> Option<&Stores> {
+        self.stores_for(name).filter(|stores| !self.is_written() || stores.catalog().get(name).is_ok())
+    }
+
+    /// The stores, unless the cluster has `name` or may have it.
+    fn stores_for(&self, name: &str) -> Option<&Stores> {
+        let is_unknown = || self.databases.get(name).is_err_and(|error| error.code() == Code::DbNotFound);
+        self.stores.as_ref().filter(|_| !self.is_written() || is_unknown())
+    }
+
+    /// The database of that name in a store, or `None` if it can only be in the cluster.
+    async fn stored(
+        &self,
+        name: &str,
+        freshness: Freshness,
+        timeout: Duration,
+    ) -> Result<Option<Arc<Database>>> {
+        let Some(stores) = self.stores_for(name) else { return Ok(None) };
+        match stores.database(name, freshness, timeout).await {
+            Err(error) if error.code() == Code::DbNotFound && self.is_written() => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    /// If `name` is in a store, opens it or catches up with other writers: completely in a directory, and to within a
+    /// second in a bucket. A database of the cluster needs neither.
+    ///
+    /// # Errors
+    /// `DB_NOT_FOUND` if there is no cluster; `FILE_NOT_FOUND` if a location has no store; store errors.
+    pub async fn refresh(&self, name: &str, timeout: Duration) -> Result<()> {
+        self.stored(name, Freshness::Default, timeout).await.map(drop)
+    }
+
+    /// Opens and refreshes all databases in the stores, and returns them.
+    ///
+    /// # Errors
+    /// `FILE_NOT_FOUND` if a location has no store; store errors.
+    pub async fn refresh_stores(&self, timeout: Duration) -> Result<Vec<Arc<Database>>> {
+        let Some(stores) = &self.stores else { return Ok(Vec::new()) };
+        stores.refresh_all(timeout).await?;
+        Ok(stores.catalog().all().into_iter().filter(|it| self.stores_for(&it.name).is_some()).collect())
     }
 
     /// Whether its [`Selection`] includes the database `name`.
@@ -233,7 +311,7 @@ impl Peer {
     /// # Errors
     /// Errors from [`Databases::get`].
     pub fn db(&self, name: &str) -> Result<Db> {
-        Ok(self.databases.get(name)?.db())
+        Ok(self.database(name)?.db())
     }
 
     /// The database of that name. Never waits.
@@ -241,7 +319,7 @@ impl Peer {
     /// # Errors
     /// Errors from [`Databases::get`].
     pub fn database(&self, name: &str) -> Result<Arc<Database>> {
-        self.databases.get(name)
+        self.stores_for(name).map_or(&self.databases, Stores::catalog).get(name)
     }
 
     /// Returns a value that includes every transaction acknowledged before the call: requests the basis from the
@@ -259,8 +337,8 @@ impl Peer {
     /// # Errors
     /// As [`Peer::sync`].
     pub async fn synced(&self, name: &str, timeout: Duration) -> Result<Arc<Database>> {
-        if !self.is_written() {
-            return self.database(name);
+        if let Some(database) = self.stored(name, Freshness::Current, timeout).await? {
+            return Ok(database);
         }
         let deadline = Instant::now() + timeout;
         let left = || deadline.saturating_duration_since(Instant::now());
@@ -308,6 +386,9 @@ impl Peer {
         max_staleness: Duration,
         timeout: Duration,
     ) -> Result<Arc<Database>> {
+        if let Some(database) = self.stored(name, Freshness::Within(max_staleness), timeout).await? {
+            return Ok(database);
+        }
         let heard = self.group.borrow().heard;
         if heard.is_some_and(|heard| heard.elapsed() < max_staleness)
             && let Ok(database) = self.database(name)

@@ -16,7 +16,6 @@
 //! turn. All queues are bounded. After [`Intake::stop`], requests without an outcome get `UNKNOWN_OUTCOME`.
 
 mod actor;
-mod chain;
 mod completion;
 mod gate;
 mod leadership;
@@ -52,8 +51,7 @@ use throttle::Throttle;
 use workers::Workers;
 
 pub use crate::engine::Receipt;
-pub use annals_transactions::MAX_REQUEST_BYTES;
-pub use chain::RequestChain;
+pub use annals_transactions::{MAX_REQUEST_BYTES, RequestChain};
 pub use gate::{Epoch, Phase};
 pub use workers::Evaluators;
 

@@ -1,11 +1,22 @@
-//! The status of this peer server. The transactors administer the cluster.
+//! The status of this peer server. The transactors administer a cluster, and this server only its standalone stores.
 
+use std::time::Duration;
+
+use annals_edn::{Code, Error};
 use annals_transport::Caller;
 use annals_transport::auth::CLUSTER_VERSION;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1;
+use bytes::Bytes;
 
-use super::Api;
+use super::catalog::info;
+use super::{Api, timeout_or};
+use crate::Result;
+
+/// The timeout of an index build that does not specify one.
+const INDEX_TIMEOUT: Duration = Duration::from_secs(600);
+/// The timeout for opening all databases in the stores.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Api {
     /// Describes this server and its progress in each database that the caller can access.
@@ -46,4 +57,51 @@ impl Api {
             ..v1::StatusResponse::default()
         }
     }
+
+    /// Like [`Api::status`], but first opens all databases in the peer's stores.
+    ///
+    /// # Errors
+    /// Store errors.
+    pub async fn refreshed_status(&self, caller: &Caller) -> Result<v1::StatusResponse> {
+        self.peer.refresh_stores(OPEN_TIMEOUT).await?;
+        Ok(self.status(caller))
+    }
+
+    /// Indexes a database of a standalone store.
+    ///
+    /// # Errors
+    /// `ROLE_MISSING`, `DB_NOT_FOUND`; `UNSUPPORTED` in a cluster or a read-only store; store errors.
+    pub async fn checkpoint(
+        &self,
+        caller: &Caller,
+        request: v1::CheckpointRequest,
+    ) -> Result<v1::CheckpointResponse> {
+        caller.scope().check(&request.database)?;
+        let stores = self.peer.stores().ok_or_else(|| unsupported("build indexes"))?;
+        let database = stores.index(&request.database, timeout_or(request.timeout_ms, INDEX_TIMEOUT)).await?;
+        let mut described = info(caller, &database);
+        if let Some(base) = database.db().base().filter(|_| caller.policy(&database.name).is_none()) {
+            (described.root_t, described.root_hash) = (base.t().0, Bytes::copy_from_slice(&base.hash.0));
+        }
+        Ok(v1::CheckpointResponse { database: Some(described) })
+    }
+
+    /// Indexes the databases of the standalone stores, and deletes the files that they no longer need.
+    ///
+    /// # Errors
+    /// `UNSUPPORTED` in a cluster or a read-only store; store errors.
+    pub async fn collect_garbage(
+        &self,
+        _caller: &Caller,
+        request: v1::CollectGarbageRequest,
+    ) -> Result<v1::CollectGarbageResponse> {
+        let stores = self.peer.stores().ok_or_else(|| unsupported("collect garbage"))?;
+        Ok(v1::CollectGarbageResponse { places: stores.collect_garbage(None, request.dry_run).await? })
+    }
+}
+
+/// The error for an operation that only a transactor performs.
+pub(crate) fn unsupported(action: &str) -> Error {
+    Error::new(Code::Unsupported, format!("a peer server cannot {action}"))
+        .hint("send the request to a transactor")
 }

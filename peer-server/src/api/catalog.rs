@@ -1,8 +1,10 @@
-//! The catalog of databases. Reads use this peer's copy; changes are forwarded to the transactors.
+//! The catalog of databases. Reads use this peer's copy; changes go to the transactors or to a standalone store.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_peer::Database;
+use annals_transactions::catalog::options_to_wire;
 use annals_transport::Caller;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1;
@@ -25,8 +27,12 @@ impl Api {
         request: v1::CreateDatabaseRequest,
     ) -> Result<v1::CreateDatabaseResponse> {
         caller.scope().check(&request.name)?;
-        let deadline = Instant::now() + timeout_or(request.timeout_ms, DEFAULT_TIMEOUT);
-        self.forward.create_database(caller, request, deadline).await
+        let timeout = timeout_or(request.timeout_ms, DEFAULT_TIMEOUT);
+        let Some(stores) = self.peer.stores() else {
+            return self.forward.create_database(caller, request, Instant::now() + timeout).await;
+        };
+        let (database, created) = stores.create_database(&request, timeout).await?;
+        Ok(v1::CreateDatabaseResponse { database: Some(info(caller, &database)), created })
     }
 
     /// Deletes a database.
@@ -39,8 +45,12 @@ impl Api {
         request: v1::DeleteDatabaseRequest,
     ) -> Result<v1::DeleteDatabaseResponse> {
         caller.scope().check(&request.name)?;
-        let deadline = Instant::now() + timeout_or(request.timeout_ms, DEFAULT_TIMEOUT);
-        self.forward.delete_database(caller, &request, deadline).await
+        let timeout = timeout_or(request.timeout_ms, DEFAULT_TIMEOUT);
+        let Some(stores) = self.peer.stores_of(&request.name) else {
+            return self.forward.delete_database(caller, &request, Instant::now() + timeout).await;
+        };
+        let incarnation = stores.delete_database(&request.name, timeout).await?;
+        Ok(v1::DeleteDatabaseResponse { incarnation: incarnation_to_wire(incarnation) })
     }
 
     /// Lists the databases that the caller can access.
@@ -48,9 +58,20 @@ impl Api {
     /// # Errors
     /// `NOT_READY` until the peer has received the catalog.
     pub fn list_databases(&self, caller: &Caller) -> Result<v1::ListDatabasesResponse> {
-        let all = self.peer.databases().list()?;
-        let visible = all.iter().filter(|database| caller.scope().includes(&database.name));
-        Ok(v1::ListDatabasesResponse { databases: visible.map(|database| info(caller, database)).collect() })
+        Ok(listing(caller, &self.peer.databases().list()?))
+    }
+
+    /// Like [`Api::list_databases`], but includes the databases in the peer's stores, which it opens.
+    ///
+    /// # Errors
+    /// As [`Api::list_databases`]; store errors.
+    pub async fn list_all_databases(&self, caller: &Caller) -> Result<v1::ListDatabasesResponse> {
+        let mut all = self.peer.refresh_stores(DEFAULT_TIMEOUT).await?;
+        if self.peer.is_written() {
+            all.extend(self.peer.databases().list()?);
+            all.sort_by(|a, b| a.name.cmp(&b.name));
+        }
+        Ok(listing(caller, &all))
     }
 
     /// Like [`Api::list_databases`], but reflects every change that was acknowledged before the call. The entries have
@@ -66,7 +87,7 @@ impl Api {
         let deadline = Instant::now() + timeout_or(timeout_ms, DEFAULT_TIMEOUT);
         let all = match self.peer.is_written() {
             true => self.forward.list_databases(deadline).await?,
-            false => self.list_databases(caller)?,
+            false => self.list_all_databases(caller).await?,
         };
         let is_visible = |name: &str| caller.scope().includes(name) && self.peer.selects(name);
         let visible = all.databases.into_iter().filter(|info| is_visible(&info.name));
@@ -84,6 +105,20 @@ impl Api {
         Ok(v1::BasisResponse { database: Some(info(caller, &database)) })
     }
 
+    /// Like [`Api::basis`], but opens or refreshes a database that is in a store.
+    ///
+    /// # Errors
+    /// As [`Api::basis`]; store errors.
+    pub async fn refreshed_basis(
+        &self,
+        caller: &Caller,
+        request: &v1::BasisRequest,
+    ) -> Result<v1::BasisResponse> {
+        caller.scope().check(&request.database)?;
+        self.peer.refresh(&request.database, DEFAULT_TIMEOUT).await?;
+        self.basis(caller, request)
+    }
+
     /// Waits until this peer has reached the requested t, or the latest committed t if the request has none.
     ///
     /// # Errors
@@ -93,7 +128,10 @@ impl Api {
         let timeout = timeout_or(request.timeout_ms, DEFAULT_TIMEOUT);
         let synced = async {
             match request.t {
-                Some(t) => self.peer.database(&request.database)?.reached(t, timeout).await,
+                Some(t) => {
+                    self.peer.refresh(&request.database, DEFAULT_TIMEOUT.max(timeout)).await?;
+                    self.peer.database(&request.database)?.reached(t, timeout).await
+                }
                 None => self.peer.sync(&request.database, timeout).await,
             }
         };
@@ -102,21 +140,17 @@ impl Api {
     }
 }
 
-fn info(caller: &Caller, database: &Database) -> v1::DatabaseInfo {
-    let db = database.db();
-    let options = db.options();
-    let flexibility = match options.schema_on_write {
-        true => v1::SchemaFlexibility::Write,
-        false => v1::SchemaFlexibility::Read,
-    };
+fn listing(caller: &Caller, all: &[Arc<Database>]) -> v1::ListDatabasesResponse {
+    let visible = all.iter().filter(|database| caller.scope().includes(&database.name));
+    v1::ListDatabasesResponse { databases: visible.map(|database| info(caller, database)).collect() }
+}
+
+pub(super) fn info(caller: &Caller, database: &Database) -> v1::DatabaseInfo {
     let position = database.position();
     v1::DatabaseInfo {
         name: database.name.clone(),
         incarnation: position.incarnation,
-        options: Some(v1::DatabaseOptions {
-            schema_flexibility: flexibility.into(),
-            keep_history: Some(options.keep_history),
-        }),
+        options: Some(options_to_wire(database.db().options())),
         t: position.t,
         // The lineage is a hash over hidden facts too, against which guesses could be tested.
         lineage: if caller.policy(&database.name).is_none() { position.lineage } else { Bytes::new() },

@@ -1,4 +1,5 @@
-//! Transactions. They are forwarded to the writer unparsed, together with their caller.
+//! Transactions. They are forwarded to the writer unparsed, together with their caller, or committed to a
+//! standalone store.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +10,7 @@ use annals_transport::{Caller, child_span};
 use annals_wire::db::datoms_of;
 use annals_wire::v1;
 use annals_wire::v1::transact_stream_request::Request as Message;
-use futures_util::Stream;
+use futures_util::{Stream, StreamExt};
 use tracing::Instrument;
 
 use super::read::cursor::datoms::ident;
@@ -35,7 +36,23 @@ impl Api {
     ) -> Result<v1::TransactResponse> {
         let caller = caller.on_behalf_of(&request.caller)?;
         caller.scope().check(&request.database)?;
-        let deadline = Instant::now() + timeout_or(request.timeout_ms, DEFAULT_TIMEOUT);
+        let timeout = timeout_or(request.timeout_ms, DEFAULT_TIMEOUT);
+        let response = match self.peer.stores_of(&request.database) {
+            Some(stores) => stores.transact(&caller, request, timeout).await?,
+            None => self.forward_transaction(&caller, request, Instant::now() + timeout).await?,
+        };
+        if let Some(report) = &response.report {
+            note_t(report.t);
+        }
+        Ok(response)
+    }
+
+    async fn forward_transaction(
+        &self,
+        caller: &Caller,
+        request: v1::TransactRequest,
+        deadline: Instant,
+    ) -> Result<v1::TransactResponse> {
         let span = child_span!(
             "forward",
             otel.kind = "client",
@@ -44,11 +61,7 @@ impl Api {
             db.operation.name = "transact",
             db.namespace = request.database,
         );
-        let response = self.forward.commit(&caller, request, deadline).instrument(span).await?;
-        if let Some(report) = &response.report {
-            note_t(report.t);
-        }
-        Ok(response)
+        self.forward.commit(caller, request, deadline).instrument(span).await
     }
 
     /// As [`Api::transact`], but the report has every datom that the caller may see, whatever its size. It returns once
@@ -93,9 +106,17 @@ impl Api {
         first: v1::TransactStreamRequest,
         rest: impl Stream<Item = Result<v1::TransactStreamRequest>> + Send + 'static,
     ) -> Result<Commits> {
-        // The writer rejects any other first message.
-        if let Some(Message::Start(start)) = &first.request {
-            caller.scope().check(&start.database)?;
+        let stores = match &first.request {
+            Some(Message::Start(start)) => {
+                caller.scope().check(&start.database)?;
+                self.peer.stores_of(&start.database)
+            }
+            // The writer rejects any other first message.
+            _ => self.peer.stores(),
+        };
+        if let Some(stores) = stores {
+            let rest = rest.take_until(self.draining.clone().cancelled_owned());
+            return stores.transact_stream(caller, first, rest).await;
         }
         self.forward.commit_stream(caller, first, rest, self.draining.clone()).await
     }
@@ -110,7 +131,10 @@ impl Api {
         request: v1::TxStatusRequest,
     ) -> Result<v1::TxStatusResponse> {
         caller.scope().check(&request.database)?;
-        self.forward.tx_status(caller, &request, Instant::now() + DEFAULT_TIMEOUT).await
+        match self.peer.stores_of(&request.database) {
+            Some(stores) => stores.tx_status(caller, &request, DEFAULT_TIMEOUT).await,
+            None => self.forward.tx_status(caller, &request, Instant::now() + DEFAULT_TIMEOUT).await,
+        }
     }
 }
 

@@ -1,18 +1,18 @@
-//! `annals.v1.AdminService`. A peer server implements only `Status`, `LogLevel` and `FinalizeUpgrade`.
+//! `annals.v1.AdminService`. A peer server implements only `Status`, `LogLevel` and `FinalizeUpgrade`, and
+//! for standalone stores `Checkpoint` and `CollectGarbage`.
 
-use annals_edn::{Code, Error};
 use annals_transport::client::ServerCall;
 use annals_transport::timed;
 use annals_wire::v1::admin_service_server::AdminService;
 use annals_wire::{to_status, v1};
-use tonic::{Request, Response, Status};
+use tonic::{Request, Status};
 
 use super::{Reply, Service, caller, reply};
 
 #[tonic::async_trait]
 impl AdminService for Service {
     async fn status(&self, request: Request<v1::StatusRequest>) -> Reply<v1::StatusResponse> {
-        Ok(Response::new(self.api.status(&caller(&request)?)))
+        reply(self.api.refreshed_status(&caller(&request)?).await)
     }
 
     async fn log_level(&self, request: Request<v1::LogLevelRequest>) -> Reply<v1::LogLevelResponse> {
@@ -52,8 +52,8 @@ impl AdminService for Service {
         Err(unsupported("replace members"))
     }
 
-    async fn checkpoint(&self, _: Request<v1::CheckpointRequest>) -> Reply<v1::CheckpointResponse> {
-        Err(unsupported("build indexes"))
+    async fn checkpoint(&self, request: Request<v1::CheckpointRequest>) -> Reply<v1::CheckpointResponse> {
+        reply(self.api.checkpoint(&caller(&request)?, timed(request, |m| &mut m.timeout_ms)).await)
     }
 
     async fn restore_database(
@@ -65,13 +65,12 @@ impl AdminService for Service {
 
     async fn collect_garbage(
         &self,
-        _: Request<v1::CollectGarbageRequest>,
+        request: Request<v1::CollectGarbageRequest>,
     ) -> Reply<v1::CollectGarbageResponse> {
-        Err(unsupported("collect garbage"))
+        reply(self.api.collect_garbage(&caller(&request)?, request.into_inner()).await)
     }
 }
 
 fn unsupported(action: &str) -> Status {
-    let error = Error::new(Code::Unsupported, format!("a peer server cannot {action}"));
-    to_status(&error.hint("send the request to a transactor"))
+    to_status(&crate::api::admin::unsupported(action))
 }

@@ -27,11 +27,11 @@ impl DatabaseService for Service {
         &self,
         request: Request<v1::ListDatabasesRequest>,
     ) -> Reply<v1::ListDatabasesResponse> {
-        reply(self.api.list_databases(&caller(&request)?))
+        reply(self.api.list_all_databases(&caller(&request)?).await)
     }
 
     async fn basis(&self, request: Request<v1::BasisRequest>) -> Reply<v1::BasisResponse> {
-        reply(self.api.basis(&caller(&request)?, request.get_ref()))
+        reply(self.api.refreshed_basis(&caller(&request)?, request.get_ref()).await)
     }
 
     async fn sync(&self, request: Request<v1::SyncRequest>) -> Reply<v1::SyncResponse> {

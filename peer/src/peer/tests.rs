@@ -61,6 +61,7 @@ async fn what_may_be_older_than_a_read_allows_is_no_answer() {
         stop: CancellationToken::new(),
         tasks: Tasks::default(),
         task: Arc::default(),
+        stores: None,
     };
     let hour = Duration::from_secs(3600);
     assert_eq!(peer.recent("shop", hour, Duration::ZERO).await.unwrap().incarnation, Incarnation(1));

@@ -8,12 +8,14 @@
 
 mod author;
 pub mod catalog;
+mod chain;
 pub mod errors;
 mod evaluate;
 mod report;
 mod request;
 
 pub use author::Author;
+pub use chain::RequestChain;
 pub use evaluate::{Evaluated, Evaluator, MAX_BODY_BYTES, awaits_index, catching_panics};
 pub use report::{CommittedRequest, Receipt, report, report_as};
 pub use request::{DataFormat, MAX_REQUEST_BYTES, Request, request_of, tx_id_of};

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::Answer;
-use super::chain::RequestChain;
+use super::RequestChain;
 use super::gate::Epoch;
 use super::pending::Pending;
 use super::stages::Stages;

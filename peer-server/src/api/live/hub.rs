@@ -28,7 +28,8 @@ const INLINE_DATOMS: u64 = 2048;
 
 /// The hubs of a server.
 pub(super) struct Hubs {
-    by_database: Mutex<HashMap<Incarnation, Weak<Hub>>>,
+    /// A database and its backup can be served under two names, and have the same incarnation.
+    by_database: Mutex<HashMap<(String, Incarnation), Weak<Hub>>>,
     used_bytes: Arc<AtomicUsize>,
 }
 
@@ -53,7 +54,8 @@ impl Hubs {
     /// The hub of `database`, which is started if necessary.
     pub(super) fn of(&self, api: &Arc<Api>, database: Arc<Database>) -> Arc<Hub> {
         let mut hubs = self.by_database.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = hubs.get(&database.incarnation).and_then(Weak::upgrade);
+        let key = (database.name.clone(), database.incarnation);
+        let known = hubs.get(&key).and_then(Weak::upgrade);
         if let Some(hub) = known.filter(|hub| !hub.has_failed.is_cancelled()) {
             return hub;
         }
@@ -68,7 +70,7 @@ impl Hubs {
             used_bytes: self.used_bytes.clone(),
         });
         hubs.retain(|_, hub| hub.strong_count() > 0);
-        hubs.insert(hub.database.incarnation, Arc::downgrade(&hub));
+        hubs.insert(key, Arc::downgrade(&hub));
         tokio::spawn(supervise(api.clone(), Arc::downgrade(&hub), hub.has_failed.clone()));
         hub
     }
@@ -153,7 +155,7 @@ async fn follow(api: &Api, weak: &Weak<Hub>) -> Result<()> {
         let since = matched.basis();
         let db = match database.reached(since.0 + 1, CHECK_INTERVAL).await {
             Ok(db) => db,
-            Err(_) => still_served(api, &database)?,
+            Err(_) => still_served(api, &database).await?,
         };
         let Some(hub) = weak.upgrade() else { return Ok(()) };
         // The log is in memory only after the index root.
@@ -169,7 +171,8 @@ async fn follow(api: &Api, weak: &Weak<Hub>) -> Result<()> {
 }
 
 /// The newest value of `database`, if that is still the one that the peer updates.
-fn still_served(api: &Api, database: &Arc<Database>) -> Result<Db> {
+async fn still_served(api: &Api, database: &Arc<Database>) -> Result<Db> {
+    api.peer.refresh(&database.name, BASIS_TIMEOUT).await?;
     let (current, name) = (api.peer.database(&database.name)?, &database.name);
     if current.incarnation != database.incarnation {
         return Err(Error::new(

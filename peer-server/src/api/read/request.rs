@@ -360,6 +360,11 @@ impl<'a> Resolver<'a> {
     /// database of that name, so on a miss the peer catches up first.
     async fn known(&self, wanted: &v1::DatabaseValue) -> Result<Arc<Database>> {
         let peer = &self.api.peer;
+        // A read at a fixed t needs nothing newer from a store.
+        let is_pinned = self.fixed.is_some() || matches!(level_of(wanted), Some(Level::ExactlyT(_)));
+        if !is_pinned || peer.database(&wanted.name).is_err() {
+            peer.refresh(&wanted.name, self.deadline.saturating_duration_since(Instant::now())).await?;
+        }
         let here = peer.database(&wanted.name);
         let is_meant = |database: &Arc<Database>| {
             !is_another(&wanted.incarnation, database) && !is_another(&wanted.seen_incarnation, database)

@@ -18,11 +18,13 @@ impl RequestChain {
     }
 
     /// Called before the error is delivered, so that its receiver finds the chain ended.
-    pub(super) fn end(&self) {
+    pub fn end(&self) {
         self.ended.store(true, Ordering::Release);
     }
 
-    pub(super) fn is(&self, other: &RequestChain) -> bool {
+    /// Whether both belong to the same stream.
+    #[must_use]
+    pub fn is(&self, other: &RequestChain) -> bool {
         Arc::ptr_eq(&self.ended, &other.ended)
     }
 }

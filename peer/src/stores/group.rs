@@ -1,0 +1,175 @@
+//! Evaluates queued transactions as one group, which becomes one log entry.
+//!
+//! The outcomes are provisional. They are delivered only once the log has confirmed that the group was evaluated on the
+//! newest state, and are otherwise discarded.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use annals_db::{Db, Incarnation, Limits, Lineage, TxBody};
+use annals_edn::Error;
+use annals_query::Datalog;
+use annals_query::policy::Policies;
+use annals_store::standalone::Head;
+use annals_transactions::errors::not_applied;
+use annals_transactions::{
+    Author, Evaluated, Evaluator, Receipt, Request, RequestChain, catching_panics, report_as,
+};
+use annals_wire::db::not_found;
+use annals_wire::sizes::fitted;
+use annals_wire::v1;
+use tokio::sync::oneshot;
+
+use crate::Result;
+
+/// A group is closed at this many transactions, this size, or this evaluation time. A group that takes long to evaluate
+/// would keep losing to other writers.
+const GROUP_TRANSACTIONS: usize = 1024;
+const GROUP_BYTES: usize = 4 << 20;
+const GROUP_TIME: Duration = Duration::from_millis(100);
+
+/// The caches of stored functions and policies, which all databases share.
+#[derive(Default)]
+pub(super) struct Engine {
+    functions: Datalog,
+    policies: Policies,
+}
+
+/// A transaction whose caller waits for its outcome.
+pub(super) struct Pending {
+    /// With the id that it is stored under.
+    request: Request,
+    sent_id: u128,
+    author: Author,
+    terms: Terms,
+    reply: oneshot::Sender<Result<v1::TransactResponse>>,
+}
+
+/// What a caller specifies besides the transaction.
+#[derive(Clone)]
+pub(super) struct Terms {
+    /// The database must have this incarnation.
+    pub(super) incarnation: Option<Incarnation>,
+    pub(super) with_datoms: bool,
+    pub(super) response_bytes: usize,
+    /// The stream that it belongs to.
+    pub(super) chain: Option<RequestChain>,
+}
+
+/// The evaluation of the first transactions of a queue.
+pub(super) struct Group {
+    /// The accepted transactions.
+    pub(super) bodies: Vec<Arc<TxBody>>,
+    /// One for each evaluated transaction of the queue.
+    outcomes: Vec<Result<Receipt>>,
+    db: Db,
+    lineage: Lineage,
+    bytes: usize,
+}
+
+impl Pending {
+    pub(super) fn new(
+        mut request: Request,
+        author: Author,
+        terms: Terms,
+    ) -> Result<(Pending, oneshot::Receiver<Result<v1::TransactResponse>>)> {
+        request.check_size()?;
+        let ((reply, outcome), sent_id) = (oneshot::channel(), request.tx_id);
+        request.tx_id = author.stored_id(sent_id);
+        Ok((Pending { request, sent_id, author, terms, reply }, outcome))
+    }
+
+    /// Whether its caller still waits. If not, no later transaction of its stream is applied.
+    pub(super) fn is_awaited(&self) -> bool {
+        let is_awaited = !self.reply.is_closed();
+        if !is_awaited {
+            self.end_chain();
+        }
+        is_awaited
+    }
+
+    pub(super) fn fail(self, error: Error) {
+        self.respond(Err(error));
+    }
+
+    fn respond(self, outcome: Result<v1::TransactResponse>) {
+        if outcome.is_err() {
+            self.end_chain();
+        }
+        // The caller may have given up.
+        let _ = self.reply.send(outcome);
+    }
+
+    fn end_chain(&self) {
+        if let Some(chain) = &self.terms.chain {
+            chain.end();
+        }
+    }
+}
+
+impl Group {
+    /// Evaluates transactions from the front of `queue` on a fork of `tip`.
+    pub(super) fn evaluate(engine: &Engine, name: &str, tip: &Head, queue: &VecDeque<Pending>) -> Group {
+        let (db, lineage, started) = (tip.db.fork(), tip.lineage, Instant::now());
+        let mut group = Group { bodies: Vec::new(), outcomes: Vec::new(), db, lineage, bytes: 0 };
+        // The streams that have a rejection in this group.
+        let mut cut: Vec<&RequestChain> = Vec::new();
+        for pending in queue.iter().take(GROUP_TRANSACTIONS) {
+            let Terms { incarnation, chain, .. } = &pending.terms;
+            let is_cut = |chain: &RequestChain| chain.is_ended() || cut.iter().any(|other| other.is(chain));
+            let outcome = if chain.as_ref().is_some_and(is_cut) {
+                Err(not_applied())
+            } else if incarnation.is_some_and(|wanted| wanted != tip.db.incarnation()) {
+                Err(not_found(name))
+            } else {
+                catching_panics(|| group.add(engine, pending)).inspect_err(|_| cut.extend(chain))
+            };
+            group.outcomes.push(outcome);
+            if group.bytes >= GROUP_BYTES || started.elapsed() >= GROUP_TIME {
+                break;
+            }
+        }
+        group
+    }
+
+    fn add(&mut self, engine: &Engine, pending: &Pending) -> Result<Receipt> {
+        let (Pending { request, author, .. }, incarnation) = (pending, self.db.incarnation());
+        if let Some(known) = author.find_in(&self.db, pending.sent_id)? {
+            return known.replay(incarnation, request);
+        }
+        let evaluator =
+            Evaluator { limits: Limits::default(), functions: &engine.functions, policies: &engine.policies };
+        let Evaluated { after, body, encoded } =
+            evaluator.evaluate(&self.db, request, Some(author), now_ms())?;
+        (self.db, self.lineage) = (after, self.lineage.next(&encoded));
+        self.bytes += encoded.len();
+        let receipt =
+            Receipt { incarnation, t: body.t.0, body: encoded, lineage: Some(self.lineage), replayed: false };
+        self.bodies.push(body);
+        Ok(receipt)
+    }
+
+    /// Removes the transactions of a committed group from `queue`, and responds to their callers.
+    pub(super) fn acknowledge(self, engine: &Engine, queue: &mut VecDeque<Pending>) {
+        for (pending, outcome) in queue.drain(..self.outcomes.len()).zip(self.outcomes) {
+            let Terms { with_datoms, response_bytes, .. } = pending.terms;
+            let response = outcome.and_then(|receipt| {
+                let report = report_as(&engine.policies, &self.db, &receipt, &pending.author, with_datoms)?;
+                let report = Some(fitted(report, response_bytes));
+                Ok(v1::TransactResponse { report, replayed: receipt.replayed })
+            });
+            pending.respond(response);
+        }
+    }
+
+    /// Removes the transactions of the group from `queue`, and fails them.
+    pub(super) fn fail(self, error: &Error, queue: &mut VecDeque<Pending>) {
+        queue.drain(..self.outcomes.len()).for_each(|pending| pending.fail(error.clone()));
+    }
+}
+
+fn now_ms() -> i64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+}

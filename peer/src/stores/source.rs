@@ -1,0 +1,125 @@
+//! One store of a peer. Its kind is determined on first use.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use annals_db::{Db, Incarnation, Lineage};
+use annals_edn::{Code, Error};
+use annals_store::standalone::{Config, Standalone};
+use annals_store::{Location, Store};
+
+use super::lock;
+use crate::Result;
+
+/// The URL of a store that exists only in this process.
+const MEMORY: &str = "memory:";
+
+/// A location, and what it contains.
+pub(super) struct Source {
+    pub(super) location: Location,
+    url: String,
+    contents: Mutex<Option<Arc<Contents>>>,
+}
+
+/// The kinds of store.
+pub(super) enum Contents {
+    /// A standalone store, or a location where one can be created.
+    Standalone(Standalone),
+    /// A backup, a copy or the store of a cluster.
+    Copy(Box<Snapshot>),
+}
+
+/// The databases that a store of another kind had when it was opened.
+pub(super) struct Snapshot {
+    store: Store,
+    exists: bool,
+    /// If several databases have the same name, the last one is used.
+    by_name: BTreeMap<String, Incarnation>,
+    cut_short: BTreeMap<Incarnation, Error>,
+}
+
+impl Source {
+    pub(super) fn new(url: &str) -> Result<Source> {
+        Ok(Source { location: Location::parse(url)?, url: url.to_owned(), contents: Mutex::default() })
+    }
+
+    /// Opens the store once. Blocks.
+    pub(super) fn contents(&self) -> Result<Arc<Contents>> {
+        let mut known = lock(&self.contents);
+        if let Some(contents) = &*known {
+            return Ok(contents.clone());
+        }
+        let contents = match Standalone::open(&self.url, &Config::default())? {
+            Some(store) => Contents::Standalone(store),
+            None => Contents::Copy(Box::new(Snapshot::read(Store::open(&self.url)?)?)),
+        };
+        Ok(known.insert(Arc::new(contents)).clone())
+    }
+
+    /// Like [`Source::contents`], but fails if the location has no store, which usually means that it is misspelled.
+    pub(super) fn existing(&self) -> Result<Arc<Contents>> {
+        let contents = self.contents()?;
+        let exists = match &*contents {
+            Contents::Standalone(store) => self.url == MEMORY || store.exists()?,
+            Contents::Copy(copy) => copy.exists,
+        };
+        if exists {
+            return Ok(contents);
+        }
+        Err(Error::new(Code::FileNotFound, format!("no store found in {}", self.location)).hint(
+            "specify a backup or the directory 'store' in a member's data directory, \
+             or create a store with 'annals --store URL db create NAME'",
+        ))
+    }
+
+    /// The names of the databases, sorted. Those of a standalone store may include deleted ones. Blocks.
+    pub(super) fn names(&self) -> Result<Vec<String>> {
+        match &*self.existing()? {
+            Contents::Standalone(store) => store.names(),
+            Contents::Copy(copy) => Ok(copy.by_name.keys().cloned().collect()),
+        }
+    }
+
+    /// Whether one of [`Source::names`] belongs to a deleted database. Blocks.
+    pub(super) fn is_deleted(&self, name: &str) -> Result<bool> {
+        match &*self.contents()? {
+            Contents::Standalone(store) => Ok(store.log(name)?.head().is_none()),
+            Contents::Copy(_) => Ok(false),
+        }
+    }
+
+    /// The error for a write to a store that is not standalone.
+    pub(super) fn not_standalone(&self) -> Error {
+        let message = format!(
+            "{} is read-only: it is a backup, a copy or the store of a cluster, and a write would fork its history",
+            self.location
+        );
+        Error::new(Code::Unsupported, message)
+            .hint("write to the original database, or restore this one into a cluster with 'annals restore'")
+    }
+}
+
+impl Snapshot {
+    fn read(store: Store) -> Result<Snapshot> {
+        if !store.is_there()? {
+            return Ok(Snapshot {
+                store,
+                exists: false,
+                by_name: BTreeMap::new(),
+                cut_short: BTreeMap::new(),
+            });
+        }
+        let cut_short = store.cut_short()?;
+        let by_name = store.list()?.into_iter().map(|kept| (kept.name, kept.incarnation)).collect();
+        Ok(Snapshot { store, exists: true, by_name, cut_short })
+    }
+
+    /// The newest value of a database. Blocks.
+    pub(super) fn open(&self, name: &str) -> Result<Option<(Db, Lineage)>> {
+        let Some(incarnation) = self.by_name.get(name) else { return Ok(None) };
+        match self.cut_short.get(incarnation) {
+            Some(error) => Err(error.clone()),
+            None => self.store.open_newest(*incarnation),
+        }
+    }
+}

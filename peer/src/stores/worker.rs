@@ -1,0 +1,291 @@
+//! The owner of one log: it commits groups of transactions, refreshes, starts index jobs, and publishes the result.
+//!
+//! It runs on a blocking thread. An index job runs on another one while commits continue, unless transactions must wait
+//! for it; reads never do. The job is only an optimization: if the process ends first, the next writer repeats it.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use annals_db::{Incarnation, Options};
+use annals_edn::{Code, Error, Kind};
+use annals_store::standalone::{Appended, Log};
+use annals_transactions::errors::unknown_outcome;
+use annals_transactions::{awaits_index, catching_panics};
+use annals_transport::Backoff;
+use annals_wire::db::not_found;
+use tokio::sync::oneshot;
+
+use super::group::{Engine, Group, Pending};
+use super::lock;
+use crate::Result;
+use crate::database::{Database, Poll};
+use crate::databases::Databases;
+
+/// How often in a row a group that lost the fence is retried at once. The loser has just read the newest state, which is
+/// its best chance.
+const IMMEDIATE_RETRIES: u32 = 3;
+/// The pause before further retries, which breaks a lockstep with another writer.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(32)).with_jitter();
+/// The time after a failed index job in which no other starts automatically.
+const INDEX_RETRY_DELAY: Duration = Duration::from_secs(10);
+/// With more unindexed datoms than this, transactions wait for an index job.
+const MAX_NOVELTY_DATOMS: u64 = 4 << 20;
+
+/// Where the result of a command is sent.
+pub(super) type Reply<A> = oneshot::Sender<Result<A>>;
+
+/// A request to the worker.
+pub(super) enum Command {
+    Transact(Box<Pending>),
+    /// Publishes everything that has been acknowledged so far.
+    Refresh(Reply<()>),
+    /// Creates the database. The result is false if it exists.
+    Create(Options, Reply<bool>),
+    Delete(Reply<Incarnation>),
+    /// Indexes everything that has been acknowledged so far.
+    Index(Reply<()>),
+    /// An index job has ended. The result is false if another process published a root first.
+    Indexed(Result<bool>, Vec<Reply<()>>),
+}
+
+/// The last operation that showed the published value to be the newest.
+#[derive(Clone, Copy)]
+pub(super) struct Confirmed {
+    /// The value includes everything that was acknowledged before this time.
+    pub(super) started: Instant,
+    pub(super) finished: Instant,
+}
+
+/// What a worker shares with the rest of the peer.
+pub(super) struct Links {
+    pub(super) catalog: Arc<Databases>,
+    pub(super) engine: Arc<Engine>,
+    pub(super) confirmed: Arc<Mutex<Confirmed>>,
+    /// For the readers of the published database.
+    pub(super) poll: Poll,
+    /// Sends a command to this worker.
+    pub(super) send: Arc<dyn Fn(Command) + Send + Sync>,
+}
+
+/// The state of one database.
+pub(super) struct Worker {
+    name: String,
+    log: Log,
+    links: Links,
+    queue: VecDeque<Pending>,
+    /// The number of consecutive attempts that lost the fence.
+    losses: u32,
+    backoff: Backoff,
+    indexing: Indexing,
+}
+
+struct Indexing {
+    is_running: bool,
+    /// A job was due when the log was loaded, so earlier writers may not live long enough to finish one.
+    is_overdue: bool,
+    /// No job starts automatically before this time. `None` until the next commit, once one has started.
+    allowed_from: Option<Instant>,
+    /// The callers that wait for a job that has not started yet.
+    requests: Vec<Reply<()>>,
+}
+
+impl Confirmed {
+    pub(super) fn since(started: Instant) -> Confirmed {
+        Confirmed { started, finished: Instant::now() }
+    }
+}
+
+impl Worker {
+    pub(super) fn new(name: String, log: Log, links: Links) -> Worker {
+        let (is_overdue, allowed_from) = (log.is_index_due(), Some(Instant::now()));
+        let indexing = Indexing { is_running: false, is_overdue, allowed_from, requests: Vec::new() };
+        Worker { name, log, links, queue: VecDeque::new(), losses: 0, backoff: BACKOFF, indexing }
+    }
+
+    /// Whether a turn without commands would make progress.
+    pub(super) fn can_commit(&self) -> bool {
+        !self.queue.is_empty() && !(self.indexing.is_running && self.needs_index())
+    }
+
+    /// Executes `commands`, and makes one attempt to commit a group.
+    pub(super) fn turn(&mut self, commands: Vec<Command>) {
+        let (started, mut refreshes) = (Instant::now(), Vec::new());
+        // A caller that has given up does not receive its result.
+        for command in commands {
+            match command {
+                Command::Transact(pending) => self.queue.push_back(*pending),
+                Command::Refresh(reply) => refreshes.push(reply),
+                Command::Create(options, reply) => drop(reply.send(self.create(options))),
+                Command::Delete(reply) => drop(reply.send(self.delete())),
+                Command::Index(reply) => self.indexing.requests.push(reply),
+                Command::Indexed(result, requests) => self.finish_index(result, requests),
+            }
+        }
+        self.queue.retain(Pending::is_awaited);
+        if !self.queue.is_empty() && self.needs_index() {
+            self.index_automatically();
+        }
+        if self.can_commit() {
+            self.commit();
+        }
+        if !refreshes.is_empty() {
+            let is_confirmed = lock(&self.links.confirmed).started > started;
+            respond(refreshes, &if is_confirmed { Ok(()) } else { self.refresh() });
+        }
+        self.index_on_request();
+    }
+
+    /// Drops the transactions of a turn that panicked. Their callers report an unknown outcome.
+    pub(super) fn abandon(&mut self) {
+        self.fail_all(&unknown_outcome());
+    }
+
+    /// Makes the committed state of the log the value that readers get.
+    pub(super) fn publish(&self) {
+        let Links { catalog, poll, .. } = &self.links;
+        let Some(head) = self.log.head() else { return catalog.remove(&self.name) };
+        let (db, lineage) = (head.db.clone(), head.lineage);
+        match catalog.get(&self.name) {
+            Ok(database) if database.incarnation == db.incarnation() => database.advance(db, lineage),
+            _ => catalog.add(Database::new(self.name.clone(), db, lineage).polled_by(poll.clone())),
+        }
+    }
+
+    fn commit(&mut self) {
+        if self.losses > IMMEDIATE_RETRIES {
+            std::thread::sleep(self.backoff.pause());
+        }
+        if (self.losses > IMMEDIATE_RETRIES || self.log.tip().is_none())
+            && let Err(error) = self.refresh()
+        {
+            return self.fail_all(&error);
+        }
+        let Some(tip) = self.log.tip() else { return self.fail_all(&not_found(&self.name)) };
+        let group = Group::evaluate(&self.links.engine, &self.name, tip, &self.queue);
+        let started = Instant::now();
+        // Without bodies, this only confirms the state on which the rejections and replays are based.
+        let appended = self.log.append(&group.bodies);
+        self.publish();
+        match appended {
+            Ok(Appended::Committed) => {
+                *lock(&self.links.confirmed) = Confirmed::since(started);
+                (self.losses, self.backoff) = (0, BACKOFF);
+                self.indexing.allowed_from.get_or_insert(started);
+                // Started before the acknowledgment, so that a process that then shuts down waits for it.
+                if self.log.is_index_due() || self.needs_index() {
+                    self.index_automatically();
+                }
+                group.acknowledge(&self.links.engine, &mut self.queue);
+            }
+            // The next evaluation finds by their ids the transactions that were applied.
+            Ok(Appended::Lost | Appended::Unknown) => self.losses += 1,
+            Err(error) => group.fail(&write_failed(error), &mut self.queue),
+        }
+    }
+
+    fn fail_all(&mut self, error: &Error) {
+        self.queue.drain(..).for_each(|pending| pending.fail(error.clone()));
+    }
+
+    fn refresh(&mut self) -> Result<()> {
+        let started = Instant::now();
+        self.log.refresh()?;
+        self.publish();
+        *lock(&self.links.confirmed) = Confirmed::since(started);
+        Ok(())
+    }
+
+    fn create(&mut self, options: Options) -> Result<bool> {
+        let is_created = self.log.create(options)?;
+        self.publish();
+        Ok(is_created)
+    }
+
+    fn delete(&mut self) -> Result<Incarnation> {
+        self.refresh()?;
+        let incarnation = self.log.head().map(|head| head.db.incarnation());
+        let is_deleted = incarnation.is_some() && self.log.delete()?;
+        self.publish();
+        incarnation.filter(|_| is_deleted).ok_or_else(|| not_found(&self.name))
+    }
+
+    /// Whether transactions wait while an index job runs.
+    fn needs_index(&self) -> bool {
+        self.indexing.is_overdue
+            || self.is_overfull()
+            || self.log.head().is_some_and(|head| awaits_index(&head.db))
+    }
+
+    fn is_overfull(&self) -> bool {
+        self.log.head().is_some_and(|head| head.db.novelty_datoms() > MAX_NOVELTY_DATOMS)
+    }
+
+    fn index_automatically(&mut self) {
+        if !self.indexing.is_running && self.indexing.allowed_from.is_some_and(|from| from <= Instant::now())
+        {
+            self.start_index(Vec::new());
+        }
+    }
+
+    fn index_on_request(&mut self) {
+        self.indexing.requests.retain(|reply| !reply.is_closed());
+        if !self.indexing.is_running && !self.indexing.requests.is_empty() {
+            let requests = std::mem::take(&mut self.indexing.requests);
+            match self.refresh() {
+                Ok(()) => self.start_index(requests),
+                failed => respond(requests, &failed),
+            }
+        }
+    }
+
+    fn start_index(&mut self, requests: Vec<Reply<()>>) {
+        let Some(job) = self.log.index_job() else {
+            self.indexing.is_overdue = false;
+            return respond(requests, &Ok(()));
+        };
+        (self.indexing.is_running, self.indexing.allowed_from) = (true, None);
+        let send = self.links.send.clone();
+        tokio::task::spawn_blocking(move || send(Command::Indexed(catching_panics(|| job.run()), requests)));
+    }
+
+    fn finish_index(&mut self, result: Result<bool>, requests: Vec<Reply<()>>) {
+        (self.indexing.is_running, self.indexing.is_overdue) = (false, false);
+        // The refresh adopts the new root.
+        match result.and_then(|is_published| self.refresh().map(|()| is_published)) {
+            Ok(true) => respond(requests, &Ok(())),
+            // The other root may cover less.
+            Ok(false) => self.indexing.requests.extend(requests),
+            Err(error) => {
+                tracing::warn!(database = self.name, %error, "index build failed");
+                let mut delay = INDEX_RETRY_DELAY;
+                if self.is_overfull() {
+                    self.fail_all(&error);
+                    delay = Duration::ZERO;
+                }
+                self.indexing.allowed_from = Some(Instant::now() + delay);
+                respond(requests, &Err(error));
+            }
+        }
+        // What was committed during the job may need another one.
+        if self.log.is_index_due() {
+            self.index_automatically();
+        }
+    }
+}
+
+fn respond(replies: Vec<Reply<()>>, result: &Result<()>) {
+    replies.into_iter().for_each(|reply| drop(reply.send(result.clone())));
+}
+
+/// The error for a group whose log entry may or may not have been written. A client resends after an outage, and
+/// otherwise needs to see the cause.
+fn write_failed(error: Error) -> Error {
+    let resend = "resend it with the same transaction id; it is committed at most once";
+    if error.kind() == Kind::Unavailable {
+        let message = format!("the transaction may or may not have been committed: {}", error.message());
+        return Error::new(Code::UnknownOutcome, message).hint(resend);
+    }
+    let cause = error.hint_text().map_or_else(String::new, |hint| format!("{hint}; "));
+    error.hint(format!("{cause}the transaction may have been committed, so {resend}"))
+}
